@@ -93,7 +93,8 @@ enum skein_msg_dialect {
 
 /* ---- messages ---- */
 
-/* In skein_msg.flags: the first publication after a reconnect. Any number may have been missed. */
+/* In skein_msg.flags: the first publication after a reconnect, also one behind a proxy. Any number
+ * may have been missed. */
 #define SKEIN_MSG_RECONNECTED 1u
 /* In skein_msg.flags: the body starts with the topic, so SP and ZMTP do not send it again, and
  * prefix filters are compared with the body. A publication without a topic is treated alike. */
@@ -132,11 +133,14 @@ struct skein_msg {
     int32_t status;
     uint64_t peer; /* the sender; for a ROUTER also the addressee. Never reused by a socket. */
     uint64_t tag;  /* REQ and SURVEYOR: any value; it comes back with the outcome */
-    /* REQ and SURVEYOR, when sending: when to give up; 0 means after the socket's timeout_ns. */
+    /* REQ and SURVEYOR, when sending: when to give up; 0 means after the socket's timeout_ns. With
+     * SKEIN_MSG_SEND_DEADLINES a job may have one too, and the receiver finds it here, or 0. */
     uint64_t deadline_ns;
     /* Who sent it, as proved by the transport, the hook or ZMTP. NULL only without a peer. */
     const struct skein_identity *identity;
-    uint32_t gap_count; /* SUB: how many messages a Skein publisher dropped just before this one */
+    /* SUB: how many messages a Skein publisher dropped just before this one. What was dropped on
+     * the way to a proxy counts for all its subscribers. */
+    uint32_t gap_count;
     uint32_t flags;
     struct {
         const uint8_t *route;
@@ -196,8 +200,8 @@ enum skein_msg_overflow {
 /* How much a busy sender queues before it lets the socket write. */
 enum skein_msg_profile {
     SKEIN_MSG_BALANCED,
-    SKEIN_MSG_LATENCY, /* small batches, and skein_hurry while the socket is open */
-    SKEIN_MSG_THROUGHPUT,
+    SKEIN_MSG_LATENCY,    /* small batches, and skein_hurry while the socket is open */
+    SKEIN_MSG_THROUGHPUT, /* large batches; a proxy's XPUB gathers a steady feed for 0.5 ms */
 };
 
 enum skein_msg_compression {
@@ -284,7 +288,8 @@ struct skein_msg_options {
     /* SUB: filters are prefixes instead of dotted patterns. msg-rs publishers have no prefixes. */
     bool prefix_topics;
     /* PUB: keep the latest message of each topic, up to this many bytes in all, and send it to each
-     * new subscription that matches; default: no cache. */
+     * new subscription that matches; default: no cache. A proxy passes its publishers' values on
+     * without one, and its own cache forgets what may be outdated. */
     size_t last_value_bytes_max;
 
     uint32_t peer_metrics_count_max; /* peers that get their own series in the metrics; 32 */
@@ -398,7 +403,20 @@ enum skein_msg_option_name {
     SKEIN_MSG_SUBSCRIPTION_BYTES_MAX,
     /* The permissions of the socket files of ipc://PATH, such as 0660, from the first connection
      * on. Abstract names, which have none, are then refused. By default the umask decides. */
-    SKEIN_MSG_IPC_MODE
+    SKEIN_MSG_IPC_MODE,
+    /*
+     * REQ, PUSH and DEALER: send each message to the peer that has the fewest outstanding, and
+     * wait while every peer has this many. A request is outstanding until it is answered or
+     * skipped, and a job until its worker has taken it and asks for the next one. By default the
+     * peers take turns. A PULL of another library reports nothing, and just gets its turn.
+     */
+    SKEIN_MSG_PEER_OUTSTANDING_MAX,
+    /*
+     * REQ, PUSH and DEALER: with 1, a message's deadline travels to a Skein peer, also through
+     * proxies. The receiver finds it in skein_msg.deadline_ns, and skips a message that has
+     * expired before it is taken. The machines' clocks need not agree.
+     */
+    SKEIN_MSG_SEND_DEADLINES
 };
 
 /*
@@ -540,13 +558,22 @@ int skein_msg_reply(struct skein_msg_socket *socket, const struct skein_msg *req
 
 /* skein_msg_recv_batch - wait for a message, and take up to @count (at least 1) that are there.
  * Peers take turns, one message each. Release the messages afterwards. **Returns** how many were
- * stored. */
+ * stored; -SKEIN_EEOF after skein_msg_leave, once nothing more will come. */
 int skein_msg_recv_batch(struct skein_msg_socket *socket, struct skein_msg *out_messages,
                          size_t count, uint64_t deadline_ns) SKEIN_MUST_CHECK;
 
 /* skein_msg_recv - skein_msg_recv_batch for one message. **Returns** 0. */
 int skein_msg_recv(struct skein_msg_socket *socket, struct skein_msg *out_message,
                    uint64_t deadline_ns) SKEIN_MUST_CHECK;
+
+/*
+ * skein_msg_leave - let a PULL, REP, DEALER or ROUTER leave its pool of workers without loss. Skein
+ * senders (PUSH, REQ and DEALER) give it no more work. Receiving returns what they had sent, and
+ * then -SKEIN_EEOF; send the last replies and close the socket. Other senders cannot be told, so
+ * they are no longer read from. A second call does nothing. Does not suspend. **Returns** 0;
+ * -EOPNOTSUPP for another pattern.
+ */
+int skein_msg_leave(struct skein_msg_socket *socket);
 
 /* ---- subscriptions ---- */
 
@@ -567,8 +594,8 @@ int skein_msg_unsubscribe(struct skein_msg_socket *socket, const void *filter, s
 
 /*
  * skein_msg_wait_subscribed - wait until a SUB has a peer and its subscriptions are in effect at
- * every connected Skein publisher, so that nothing published afterwards is missed. Other publishers
- * do not acknowledge; for them it waits until the subscriptions were sent.
+ * every connected Skein publisher, also behind proxies, so that nothing published afterwards is
+ * missed. Other publishers do not acknowledge; for them it waits until the subscriptions were sent.
  * **Returns** 0. If a publisher has refused a subscription since the last call: -EACCES from its
  * function authorize, or -SKEIN_ETOOBIG at one of its limits, which skein_msg_last_error names.
  */
@@ -591,7 +618,8 @@ int skein_msg_wait_subscribers(struct skein_msg_socket *socket, const void *topi
  * the two sockets meanwhile. A message that cannot be forwarded is counted as a drop by the socket
  * that should have sent it. Runs in a fiber, until @deadline_ns, cancellation, or the closing of
  * one of the sockets.
- * **Returns** -SKEIN_ETIMEDOUT, -SKEIN_ECANCELED or -SKEIN_ECLOSED accordingly; -SKEIN_EINVALID if
+ * **Returns** -SKEIN_ETIMEDOUT, -SKEIN_ECANCELED or -SKEIN_ECLOSED accordingly; -SKEIN_EEOF once a
+ * PULL has left its pool (skein_msg_leave) and everything is forwarded; -SKEIN_EINVALID if
  * a socket is a REQ, REP, SURVEYOR or RESPONDENT, if nothing could flow, or if @capture cannot send
  * or is a ROUTER; an error of skein_spawn.
  */
@@ -613,7 +641,7 @@ enum skein_msg_drop {
     /* Counted by the receiver. */
     SKEIN_MSG_DROP_MALFORMED, /* bad compression, or a bad envelope */
     SKEIN_MSG_DROP_TOO_BIG,   /* above message_bytes_max */
-    SKEIN_MSG_DROP_LATE,      /* a reply to no outstanding request or survey */
+    SKEIN_MSG_DROP_LATE,      /* a reply that nothing awaits, or a message past its deadline */
     SKEIN_MSG_DROP_DUPLICATE, /* a resent request that had arrived before */
     SKEIN_MSG_DROP_FILTERED,  /* from an SP or ZMTP publisher, and not subscribed to */
     SKEIN_MSG_DROP_COUNT
@@ -622,7 +650,8 @@ enum skein_msg_drop {
 /*
  * Counters of one peer or of a whole socket. A message counts as sent once for each addressee, even
  * if it is dropped at once. When the queues are empty, the sent messages equal those received, plus
- * the drops of both sides, plus at most the socket's unconfirmed_count.
+ * the drops of both sides, plus at most the socket's unconfirmed_count. A message that a worker
+ * skips after its deadline counts both as received and as dropped.
  */
 struct skein_msg_traffic {
     uint64_t sent_count, sent_bytes; /* bytes as written, with framing */
