@@ -62,6 +62,7 @@ enum attribute {
     PEER,
     TAG,
     IDENTITY,
+    DEADLINE,
     GAP,
     RECONNECTED,
     FLAGS,
@@ -71,8 +72,8 @@ enum attribute {
 };
 
 static const char *const attribute_texts[ATTRIBUTE_COUNT] = {
-    "body",     "topic", "routing_id",  "parts",  "peer",     "tag",
-    "identity", "gap",   "reconnected", "_flags", "_pointer", "_owner"};
+    "body",     "topic", "routing_id",  "parts",  "peer",     "tag",   "identity",
+    "deadline", "gap",   "reconnected", "_flags", "_pointer", "_owner"};
 static PyObject *attribute_names[ATTRIBUTE_COUNT], *message_type, *piece_type, *no_arguments;
 
 static bool
@@ -297,6 +298,8 @@ fill(PyObject *object, const struct skein_msg *message, long form, PyObject *vie
            (message->part_count == 0 || set(object, PARTS, list_of(message, 0, viewed))) &&
            (!name[0] || set(object, IDENTITY, text_of(name, strlen(name), "replace"))) &&
            set_number(object, TAG, message->tag) && set_number(object, GAP, message->gap_count) &&
+           (message->deadline_ns == 0 || message->deadline_ns == SKEIN_NEVER ||
+            set(object, DEADLINE, PyFloat_FromDouble((double)message->deadline_ns / 1e9))) &&
            set_number(object, FLAGS, message->flags) &&
            (!(message->flags & SKEIN_MSG_RECONNECTED) ||
             set(object, RECONNECTED, Py_NewRef(Py_True)));

@@ -15,7 +15,7 @@ from select import POLLHUP, POLLIN, POLLOUT
 
 from ._base import NO_WAIT, CloseReport, Event, Stats
 from ._buffers import Loan
-from ._errors import Closed, Error, RemoteError, Timeout, UnsentWarning
+from ._errors import Closed, Error, Left, RemoteError, Timeout, UnsentWarning
 from ._message import DoesNotFit, Message
 from ._poller import Poller
 from ._security import Challenge, Curve, Plain, Tls, Token, curve_keypair
@@ -23,6 +23,6 @@ from ._socket import Socket, proxy
 
 __all__ = [
     "NO_WAIT", "POLLHUP", "POLLIN", "POLLOUT", "Challenge", "CloseReport", "Closed", "Curve",
-    "DoesNotFit", "Error", "Event", "Loan", "Message", "Plain", "Poller", "RemoteError", "Socket",
-    "Stats", "Timeout", "Tls", "Token", "UnsentWarning", "curve_keypair", "proxy",
+    "DoesNotFit", "Error", "Event", "Left", "Loan", "Message", "Plain", "Poller", "RemoteError",
+    "Socket", "Stats", "Timeout", "Tls", "Token", "UnsentWarning", "curve_keypair", "proxy",
 ]  # fmt: skip

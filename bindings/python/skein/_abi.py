@@ -245,6 +245,7 @@ _PROTOTYPES: dict[str, list[Any]] = {  # the result, then the arguments
     "skein_msgt_reply_lent": [c_int, *[c_void_p] * 5, c_int],
     "skein_msgt_request_start_lent": [c_int, *[c_void_p] * 5, c_int],
     "skein_msgt_recv_into": [c_int, c_void_p, c_void_p, c_size_t, c_void_p, c_int],
+    "skein_msgt_leave": [c_int, c_void_p],
     "skein_msgt_request_wait": [c_int, c_void_p, c_void_p, c_int],
     "skein_msgt_request_end": [None, c_void_p],
     "skein_msgt_free": [None, c_void_p],

@@ -281,6 +281,8 @@ class BaseSocket:
         subscription_count_max: int = 0,
         subscription_bytes_max: int = 0,
         ipc_mode: int = 0,
+        peer_outstanding_max: int = 0,
+        send_deadlines: bool = False,
         authorize: Callable[[str, Access, str], bool] | None = None,
         on_event: Callable[[Event], object] | None = None,
     ) -> None:
@@ -327,6 +329,8 @@ class BaseSocket:
             unsigned("subscription_count_max", subscription_count_max, 32),
             unsigned("subscription_bytes_max", subscription_bytes_max),
             unsigned("ipc_mode", ipc_mode, 32),
+            unsigned("peer_outstanding_max", peer_outstanding_max),
+            int(bool(send_deadlines)),
         )
         number = choice("pattern", pattern, Pattern)
         resources = _Resources(name or pattern)
@@ -521,6 +525,12 @@ class BaseSocket:
         """Undo one call of subscribe."""
         data = as_bytes(topic_filter)
         self._check(lib.skein_msgt_unsubscribe(self._handle, data, len(data)))
+
+    def leave(self) -> None:
+        """Stop getting new work, on a pull, rep, dealer or router. Receiving returns what was sent
+        before, and then raises Left, which ends a loop over the socket. Any thread or signal
+        handler may call this."""
+        self._check(retried(lib.skein_msgt_leave, self._handle))
 
     def fileno(self) -> int:
         """A descriptor that is readable for as long as recv would not wait. Only poll it."""

@@ -26,6 +26,10 @@ class Closed(Error):
     """The socket was closed, perhaps by another thread."""
 
 
+class Left(Error, EOFError):
+    """The socket has left its pool of workers, and everything that was sent to it is received."""
+
+
 class RemoteError(Error):
     """The peer answered a request with an error reply."""
 
@@ -34,8 +38,14 @@ class UnsentWarning(RuntimeWarning):
     """A socket was closed with messages that had not reached a peer."""
 
 
-_KINDS = {_abi.ETIMEDOUT: Timeout, _abi.ECLOSED: Closed, errno.EREMOTEIO: RemoteError}
+_KINDS = {
+    _abi.ETIMEDOUT: Timeout,
+    _abi.ECLOSED: Closed,
+    _abi.EEOF: Left,
+    errno.EREMOTEIO: RemoteError,
+}
 _TEXTS = {
+    _abi.EEOF: b"the socket has left its pool, and no more messages will come",
     _abi.ETOOBIG: b"larger than the limit: message_bytes_max (16 MiB by default), 1,024 parts, "
     b"or a topic of 65,000 bytes",
     errno.EDEADLK: b"a callback must not wait for a socket; hand the work to another thread",

@@ -12,7 +12,7 @@ from typing import Any
 from . import _abi
 from ._abi import lib
 from ._buffers import Loan, Received, c_view, pinned
-from ._convert import Data, as_bytes, as_text, name_of, read
+from ._convert import Data, as_bytes, as_text, name_of, nanoseconds, read
 from ._errors import Error, error_of
 
 ANSWERING = ("rep", "respondent")
@@ -38,6 +38,12 @@ class Outgoing:
             c.parts = (_abi.skein_bytes * len(parts))(*parts)
         return c
 
+    def due(self, deadline: float | None) -> Outgoing:
+        """Give it a `deadline` on the clock of time.monotonic(), which is the library's too."""
+        if deadline is not None:
+            self.deadline_ns = nanoseconds("deadline", max(deadline, 1e-9))
+        return self
+
     def lend(self) -> None:
         self.loan = Loan()
         self.flags |= _abi.MSG_SHARE_PARTS
@@ -58,7 +64,8 @@ class Message:
     `error` is set if this is the outcome of a request that failed. `last` marks the empty message
     that ends a survey. `gap` counts the publications that were dropped just before this one, and
     `reconnected` says that any number may have been. `routing_id` is the name that the sender gave
-    itself at a router, or empty; unlike `identity`, it proves nothing. After `copy=False`, `body`
+    itself at a router, or empty; unlike `identity`, it proves nothing. `deadline` is the value of
+    time.monotonic() at which the sender gives up, if it has sent that. After `copy=False`, `body`
     and `parts` are read-only memoryviews.
     """
 
@@ -69,6 +76,7 @@ class Message:
     routing_id: bytes = b""
     identity: str = ""
     tag: int = 0
+    deadline: float | None = None
     gap: int = 0
     reconnected: bool = False
     last: bool = False
@@ -91,6 +99,8 @@ class Message:
         self.peer = c.peer
         self.identity = name_of(c.identity)
         self.tag = c.tag
+        if c.deadline_ns not in (0, _abi.NEVER):
+            self.deadline = c.deadline_ns / 1e9
         self.gap = c.gap_count
         self.reconnected = bool(c.flags & _abi.MSG_RECONNECTED)
         self.last = c.status == -_abi.EEOF

@@ -16,7 +16,7 @@ from ._abi import lib
 from ._base import BaseSocket, CloseReport, checked, fitted
 from ._buffers import Loan, c_view, writable
 from ._convert import SLICE_MS, Data, as_bytes, milliseconds, retried, sliced
-from ._errors import Closed, Error, error_of
+from ._errors import Closed, Error, Left, error_of
 from ._fast import VIEWS, speedups
 from ._message import Message, Outgoing, to_json
 
@@ -35,11 +35,11 @@ class Socket(BaseSocket):
         self.close()
 
     def __iter__(self) -> Iterator[Message]:
-        """Receive messages until the socket is closed."""
+        """Receive messages until the socket is closed or has left its pool."""
         try:
             while True:
                 yield self.recv()
-        except Closed:
+        except (Closed, Left):
             return
 
     def _wait(self, function: Callable[..., int], timeout: float | None, *arguments: Any) -> None:
@@ -62,18 +62,21 @@ class Socket(BaseSocket):
         peer: int = 0,
         routing_id: Data = b"",
         tag: int = 0,
+        deadline: float | None = None,
         timeout: float | None = None,
         copy: bool = True,
     ) -> Loan | None:
         """Queue a message. A router names the `peer` or its `routing_id`, and `tag` returns with a
-        request's outcome. A rep answers the request that this thread received last."""
-        if self._address and copy:
+        request's outcome. A rep answers the request that this thread received last. With
+        send_deadlines, a worker skips the message once time.monotonic() has passed `deadline`."""
+        if self._address and copy and deadline is None:
             if self._answers or peer or routing_id or tag:
                 if self._sent(body, parts, peer, routing_id, tag, timeout):
                     return None
             elif speedups.send(self._address, timeout, b"", body, parts):
                 return None
-        return self._send(self._plain(body, parts, peer, routing_id, tag), timeout, copy)
+        message = self._plain(body, parts, peer, routing_id, tag).due(deadline)
+        return self._send(message, timeout, copy)
 
     def send_multipart(
         self,
@@ -81,19 +84,30 @@ class Socket(BaseSocket):
         *,
         peer: int = 0,
         routing_id: Data = b"",
+        deadline: float | None = None,
         timeout: float | None = None,
         copy: bool = True,
     ) -> Loan | None:
         """Send exactly these parts. A publication's first frame is its topic."""
-        if self._address and copy and self._sent_frames(frames, peer, routing_id, timeout):
-            return None
-        return self._send(self._framed(frames, peer, routing_id), timeout, copy)
+        if self._address and copy and deadline is None:
+            if self._sent_frames(frames, peer, routing_id, timeout):
+                return None
+        return self._send(self._framed(frames, peer, routing_id).due(deadline), timeout, copy)
 
     def send_json(
-        self, value: Any, *, peer: int = 0, routing_id: Data = b"", timeout: float | None = None
+        self,
+        value: Any,
+        *,
+        peer: int = 0,
+        routing_id: Data = b"",
+        deadline: float | None = None,
+        timeout: float | None = None,
     ) -> None:
         """Send `value` as JSON."""
-        Socket.send(self, to_json(value), peer=peer, routing_id=routing_id, timeout=timeout)
+        body = to_json(value)
+        Socket.send(
+            self, body, peer=peer, routing_id=routing_id, deadline=deadline, timeout=timeout
+        )
 
     def publish(
         self,
@@ -236,7 +250,7 @@ class Socket(BaseSocket):
 
 
 def proxy(front: Socket, back: Socket, capture: Socket | None = None) -> None:
-    """Forward messages in both directions until one of the sockets is closed.
+    """Forward messages in both directions until a socket is closed, or a pull has left its pool.
 
     The usual pairs are router and dealer, xsub and xpub, and pull and push. `capture` gets a copy
     of each message. If a signal handler raises an exception here, forwarding still goes on until a
@@ -256,5 +270,5 @@ def proxy(front: Socket, back: Socket, capture: Socket | None = None) -> None:
     done.wait()
     if results[0] == -_abi.EINVALID:
         raise Error(_abi.EINVALID, f"a {front.pattern} and a {back.pattern} cannot form this proxy")
-    if results[0] != -_abi.ECLOSED:
+    if results[0] not in (-_abi.ECLOSED, -_abi.EEOF):
         raise error_of(results[0])

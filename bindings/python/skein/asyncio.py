@@ -33,7 +33,7 @@ from ._abi import lib
 from ._base import BaseSocket, CloseReport, checked, fitted
 from ._buffers import Loan, c_view, writable
 from ._convert import Data, as_bytes, end_of, nanoseconds, retried
-from ._errors import Closed, Error, error_of
+from ._errors import Closed, Error, Left, error_of
 from ._fast import VIEWS, speedups
 from ._message import Message, Outgoing, to_json
 
@@ -146,11 +146,11 @@ class Socket(BaseSocket):
         await self.close()
 
     async def __aiter__(self) -> AsyncIterator[Message]:
-        """Receive messages until the socket is closed."""
+        """Receive messages until the socket is closed or has left its pool."""
         try:
             while True:
                 yield await self.recv()
-        except Closed:
+        except (Closed, Left):
             return
 
     def _descriptor(self, event: int) -> int:
@@ -229,18 +229,21 @@ class Socket(BaseSocket):
         peer: int = 0,
         routing_id: Data = b"",
         tag: int = 0,
+        deadline: float | None = None,
         timeout: float | None = None,
         copy: bool = True,
     ) -> Loan | None:
         """Queue a message. A router names the `peer` or its `routing_id`, and `tag` returns with a
-        request's outcome. A rep answers the last request; with several tasks, use reply."""
+        request's outcome. A rep answers the last request; with several tasks, use reply. With
+        send_deadlines, a worker skips the message once time.monotonic() has passed `deadline`."""
         # If a rep gave way here, another task could receive a later request. Its recv gives way.
         if not self._answers and next(self._send_turns):
             await self._end_turn()
-        if self._address and copy and not self._lines:
+        if self._address and copy and deadline is None and not self._lines:
             if self._sent(body, parts, peer, routing_id, tag, 0):
                 return None
-        return await self._send(self._plain(body, parts, peer, routing_id, tag), timeout, copy)
+        message = self._plain(body, parts, peer, routing_id, tag).due(deadline)
+        return await self._send(message, timeout, copy)
 
     async def send_multipart(
         self,
@@ -248,22 +251,32 @@ class Socket(BaseSocket):
         *,
         peer: int = 0,
         routing_id: Data = b"",
+        deadline: float | None = None,
         timeout: float | None = None,
         copy: bool = True,
     ) -> Loan | None:
         """Send exactly these parts. A publication's first frame is its topic."""
         if not self._answers and next(self._send_turns):
             await self._end_turn()
-        if self._address and copy and not self._lines:
+        if self._address and copy and deadline is None and not self._lines:
             if self._sent_frames(frames, peer, routing_id, 0):
                 return None
-        return await self._send(self._framed(frames, peer, routing_id), timeout, copy)
+        return await self._send(self._framed(frames, peer, routing_id).due(deadline), timeout, copy)
 
     async def send_json(
-        self, value: Any, *, peer: int = 0, routing_id: Data = b"", timeout: float | None = None
+        self,
+        value: Any,
+        *,
+        peer: int = 0,
+        routing_id: Data = b"",
+        deadline: float | None = None,
+        timeout: float | None = None,
     ) -> None:
         """Send `value` as JSON."""
-        await Socket.send(self, to_json(value), peer=peer, routing_id=routing_id, timeout=timeout)
+        body = to_json(value)
+        await Socket.send(
+            self, body, peer=peer, routing_id=routing_id, deadline=deadline, timeout=timeout
+        )
 
     async def publish(
         self,
