@@ -190,6 +190,9 @@ tool_open(struct tool *tool)
     if (rc >= 0 && proxy)
         rc = skein_msg_open(&tool->back, tool->mode->back_pattern, &options, why);
     if (rc >= 0)
+        rc = skein_msg_set(proxy ? tool->back : tool->socket, SKEIN_MSG_PEER_OUTSTANDING_MAX,
+                           o->peer_outstanding_max, why);
+    if (rc >= 0)
         rc = open_endpoints(tool, tool->socket, &o->listen, &o->connect, why);
     if (rc >= 0 && proxy)
         rc = open_endpoints(tool, tool->back, &o->back_listen, &o->back_connect, why);

@@ -174,6 +174,10 @@ static const struct flags_row rows[] = {
         flags_parse_bytes, send_bytes_max, .min = 1, .max = INT64_MAX),
     ROW("max-recv-bytes", "BYTES", NULL, "The size of all receive queues of a socket (256M).",
         flags_parse_bytes, recv_bytes_max, .min = 1, .max = INT64_MAX),
+    ROW("max-peer-outstanding", "N", NULL,
+        "req, push, dealer and their proxies: send to the worker with the fewest outstanding "
+        "messages, and wait while each has this many.",
+        flags_parse_number, peer_outstanding_max, .min = 1, .max = INT32_MAX),
     ROW("max-last-value-bytes", "BYTES", NULL,
         "pub and proxy xsub-xpub: keep the latest message of each topic for new subscribers, in a "
         "cache of this size.",
@@ -251,6 +255,11 @@ limit_conflict(const struct tool *tool)
         return "--heartbeat-timeout-ms needs heartbeats; remove it or --heartbeat-ms 0";
     if (o->heartbeat_timeout_ns && o->heartbeat_timeout_ns <= o->heartbeat_ns)
         return "--heartbeat-timeout-ms must exceed --heartbeat-ms";
+    enum skein_msg_pattern sender =
+        tool->mode->run == tool_run_proxy ? tool->mode->back_pattern : pattern;
+    if (o->peer_outstanding_max && sender != SKEIN_MSG_REQ && sender != SKEIN_MSG_PUSH &&
+        sender != SKEIN_MSG_DEALER)
+        return "--max-peer-outstanding is only for req, push, dealer, and their proxies";
     if (o->last_value_bytes_max && pattern != SKEIN_MSG_PUB && pattern != SKEIN_MSG_XSUB)
         return "--max-last-value-bytes is only for pub and proxy xsub-xpub";
     if (tool->bench && o->size > o->message_bytes_max)

@@ -35,6 +35,7 @@ struct tool_options {
     uint64_t subscription_bytes_max, last_value_bytes_max;
     uint64_t peer_send_bytes_max, peer_recv_bytes_max, send_bytes_max, recv_bytes_max;
     uint64_t heartbeat_ns, heartbeat_timeout_ns;
+    uint64_t peer_outstanding_max;
     const char *metrics;
     struct tool_list connect, listen, back_connect, back_listen, topics;
     const char *data, *token, *secret, *routing_id;

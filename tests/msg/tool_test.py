@@ -91,6 +91,25 @@ def a_proxy_notices_a_silent_worker(case):
     proxy.stop()
 
 
+def a_proxy_passes_a_hung_worker_over(case):
+    refuses(case, "only for req", "rep", "--listen", "ipc://*", "--max-peer-outstanding", 1)
+    proxy, front = case.listen("proxy", "router-dealer", "--back-listen", "tcp://127.0.0.1:0",
+                               "--max-peer-outstanding", 1, "--heartbeat-ms", 0)
+    back = proxy.error_line().split()[-1]
+    # An SP replier that takes one request and never answers.
+    with socket.create_connection(("127.0.0.1", int(back.rpartition(":")[2]))) as hung:
+        hung.sendall(b"\0SP\0\0\x31\0\0")
+        case.skein("req", "--connect", front, "--data", "held", *WAIT)
+        seen = b""
+        while not seen.endswith(b"held"):
+            data = hung.recv(100)
+            assert data, "the proxy has closed the connection"
+            seen += data
+        case.skein("rep", "--connect", back)
+        client = case.skein("req", "--connect", front, *WAIT, stdin=b"a\nb\nc\nd\n")
+        assert client.finish() == list("abcd")
+
+
 def json_is_exact(case):
     receiver, url = case.listen("sub", "--topic", "x", "--topic", "a.>", "--json", "--count", 2)
     text = 'é "\\\x1b\n'.encode() + b"\xed\xa0\x80\n"
@@ -247,6 +266,7 @@ programs.run(
         (nothing_is_lost, "pub", "sub"),
         (a_proxy_has_limits_and_metrics,),
         (a_proxy_notices_a_silent_worker,),
+        (a_proxy_passes_a_hung_worker_over,),
         (survey,),
         (both_ways, "pair"),
         (both_ways, "bus"),
