@@ -682,8 +682,8 @@ struct skein_msg_stats {
     uint64_t reconnect_count;             /* those that were not a dialer's first */
     uint64_t dial_failure_count;
     uint64_t handshake_failure_count; /* timed out, refused, or of an unsuitable pattern */
-    uint64_t refused_count;           /* connections closed because of peer_count_max, or by PAIR */
-    uint64_t protocol_error_count;    /* connections ended by a malformed or oversized frame */
+    uint64_t refused_count;        /* connections refused at a limit, in a shortage, or by PAIR */
+    uint64_t protocol_error_count; /* connections ended by a malformed or oversized frame */
     uint64_t heartbeat_failure_count;
     uint64_t denied_count; /* PUB: subscriptions refused by authorize or at a limit */
 };

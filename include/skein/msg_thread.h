@@ -237,7 +237,7 @@ int skein_msgt_flush(struct skein_msgt *socket, int timeout_ms) SKEIN_MUST_CHECK
  * skein_msgt_fd - get a descriptor for another event loop. With @event POLLIN it is readable for as
  * long as skein_msgt_recv would not wait, and with POLLOUT it is *readable* for as long as sending
  * would not wait (except for one addressee of a ROUTER). Both are readable after a shutdown. Only
- * poll the descriptor: the socket reads it, and skein_msgt_close closes it.
+ * poll the descriptor: the socket reads it, and closing or retiring the socket closes it.
  * **Returns** the descriptor; -SKEIN_EINVALID for another @event; -EMFILE.
  */
 int skein_msgt_fd(struct skein_msgt *socket, short event) SKEIN_MUST_CHECK;

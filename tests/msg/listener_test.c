@@ -322,10 +322,10 @@ publisher_main(void *arg)
 }
 
 static int
-run(int (*fn)(void *arg), void *arg, uint32_t fiber_count_max)
+run(int (*fn)(void *arg), void *arg, struct skein_runtime_options options)
 {
-    struct skein_runtime_options options = {
-        .shard_count = 1, .stall_ns = SKEIN_NEVER, .fiber_count_max = fiber_count_max};
+    options.shard_count = 1;
+    options.stall_ns = SKEIN_NEVER;
     char why[SKEIN_WHY_BYTES];
     int result = 1;
     MUST_BE(skein_runtime_run(&options, fn, arg, &result, why), 0);
@@ -345,10 +345,10 @@ run_crowd(struct crowd *crowd)
         if (fork() == 0) {
             close(crowd->url_pipe[1]);
             MUST_BE(prctl(PR_SET_PDEATHSIG, SIGKILL), 0);
-            _exit(run(child_main, crowd, 0));
+            _exit(run(child_main, crowd, (struct skein_runtime_options){0}));
         }
     }
-    int result = run(publisher_main, crowd, 0);
+    int result = run(publisher_main, crowd, (struct skein_runtime_options){0});
     for (int status; wait(&status) > 0;)
         MUST_BE(status, 0);
     return result;
@@ -359,5 +359,8 @@ main(int argc, char **argv)
 {
     if (argc == 3)
         return run_crowd(&(struct crowd){argv[1], strtoul(argv[2], NULL, 10)});
-    return run(resources, NULL, 100);
+    struct skein_runtime_options options = {.fiber_count_max = 100};
+    MUST_BE(run(resources, NULL, options), 0);
+    options.backend = SKEIN_BACKEND_EPOLL;
+    return run(resources, NULL, options);
 }
