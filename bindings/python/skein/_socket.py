@@ -201,7 +201,8 @@ class Socket(BaseSocket):
                 return checked(self._adopted(result))
         message = Outgoing(body, parts=parts)
         pending, pointer = ctypes.c_void_p(), ctypes.c_void_p()
-        head, tail = (self._handle, byref(message.for_ctypes())), (byref(pending), milliseconds(timeout))
+        head = self._handle, byref(message.for_ctypes())
+        tail = byref(pending), milliseconds(timeout)
         try:
             if copy:
                 rc = lib.skein_msgt_request_start(*head, *tail)

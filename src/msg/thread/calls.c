@@ -167,6 +167,7 @@ skein_msgt_tls_reload(struct skein_msgt *socket, struct skein_tls *tls,
                       struct skein_tls_error *out_error)
 {
     OBJECT_CHECK(socket);
+    OBJECT_CHECK(tls);
     return skein_msgt_call(socket, do_tls_reload, &(struct tls_arguments){&tls, NULL, out_error});
 }
 
