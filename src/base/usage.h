@@ -79,6 +79,7 @@ __attribute__((cold)) _Noreturn void usage_not_initialized(const char *function,
     X(metrics, "skein_metrics_open or skein_shard_metrics", "skein_metrics_close")              \
     X(msg_socket, "skein_msg_open", "skein_msg_close")                                          \
     X(msgt, "skein_msgt_open", "skein_msgt_close")                                              \
+    X(msgt_mailbox, "skein_msgt_mailbox_open", "skein_msgt_mailbox_close")                      \
     X(msgt_pending, "skein_msgt_request_start", "skein_msgt_request_end")                       \
     X(netem, "skein_netem_open", "skein_netem_close")                                           \
     X(node, "skein_node_open", "skein_node_close")                                              \

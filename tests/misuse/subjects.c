@@ -336,6 +336,8 @@ open_shard(void)
       USE(skein_msg_publish(o, "a", "x", 1, 0)), skein_msg_close(o, 0, NULL), ) \
     X(msgt, ON_THREAD, ok(skein_msgt_open(&o, SKEIN_MSG_PUB, NULL, why)), \
       USE(skein_msgt_publish(o, "a", "x", 1, 0)), skein_msgt_close(o), ) \
+    X(msgt_mailbox, ON_THREAD, o = skein_msgt_mailbox_open(), skein_msgt_mailbox_take(o), \
+      skein_msgt_mailbox_close(o), ) \
     X(msgt_pending, ON_THREAD, ok(skein_msgt_open(&the.msgt, SKEIN_MSG_REQ, NULL, why)); \
       ok(skein_msgt_request_start(the.msgt, OUT(msg), &o, 1000)), \
       struct skein_msg *reply; USE(skein_msgt_request_wait(o, &reply, 0)), \

@@ -39,6 +39,7 @@ struct skein_msgt_mailbox *
 skein_msgt_mailbox_open(void)
 {
     struct skein_msgt_mailbox *mailbox = mem_zalloc(sizeof(*mailbox));
+    OBJECT_OPEN(mailbox);
     pthread_mutex_init(&mailbox->lock, NULL);
     condition_init(&mailbox->arrived);
     list_init(&mailbox->entries);
@@ -48,6 +49,7 @@ skein_msgt_mailbox_open(void)
 void
 skein_msgt_mailbox_close(struct skein_msgt_mailbox *mailbox)
 {
+    OBJECT_CHECK_OR_NULL(mailbox);
     if (!mailbox)
         return;
     while (skein_msgt_mailbox_take(mailbox))
@@ -56,12 +58,14 @@ skein_msgt_mailbox_close(struct skein_msgt_mailbox *mailbox)
                   "a ticket is still in use; pass each to skein_msgt_mailbox_release first");
     condition_deinit(&mailbox->arrived);
     pthread_mutex_destroy(&mailbox->lock);
+    OBJECT_CLOSE(mailbox);
     mem_free(mailbox);
 }
 
 void *
 skein_msgt_mailbox_ticket(struct skein_msgt_mailbox *mailbox, uint64_t tag)
 {
+    OBJECT_CHECK(mailbox);
     struct entry *ticket = mem_alloc(sizeof(*ticket));
     *ticket = (struct entry){.mailbox = mailbox, .notice.tag = tag};
     pthread_mutex_lock(&mailbox->lock);
@@ -120,6 +124,7 @@ skein_msgt_mailbox_release(void *ticket)
 int
 skein_msgt_mailbox_wait(struct skein_msgt_mailbox *mailbox, int timeout_ms)
 {
+    OBJECT_CHECK(mailbox);
     uint64_t deadline_ns = timeout_ms == 0 ? 0 : condition_deadline(timeout_ms);
     int rc = timeout_ms == 0 ? -SKEIN_ETIMEDOUT : 0;
     pthread_mutex_lock(&mailbox->lock);
@@ -134,6 +139,7 @@ skein_msgt_mailbox_wait(struct skein_msgt_mailbox *mailbox, int timeout_ms)
 const struct skein_msgt_notice *
 skein_msgt_mailbox_take(struct skein_msgt_mailbox *mailbox)
 {
+    OBJECT_CHECK(mailbox);
     pthread_mutex_lock(&mailbox->lock);
     struct entry *previous = mailbox->taken, *entry = NULL;
     if (mailbox->entry_count > 0) {
