@@ -1,10 +1,13 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * The usual sends and receives of the Python package, as an extension module. A call through ctypes
- * costs more than the library needs for a whole message.
+ * The sends and receives of the Python package, as an extension module. A call through ctypes costs
+ * more than the library needs for a whole message.
  *
- * The module is optional. It handles only plain bodies and reports no errors: whatever it has not
- * done, the package does again through ctypes. It calls the library that ctypes has loaded.
+ * The module is optional. It explains no errors: what `send`, `reply` and `request` have not done,
+ * the package checks and does again the slow way. It calls the library that ctypes has loaded.
+ *
+ * Every call of a socket releases the GIL, even one that does not wait for a peer, because it may
+ * wait for the background thread while that runs `admit` or `authorize`.
  */
 #define Py_LIMITED_API 0x030a0000
 #include <Python.h>
@@ -14,10 +17,28 @@
 
 /* Signal handlers run only between calls (_convert.py). */
 #define SLICE_MS 100
+/* A message with more pieces than this takes an allocation. */
+#define USUAL_PIECE_COUNT 16
+
+/* Python 3.11 has added the buffer protocol to the stable ABI in the form that 3.10 has too. */
+struct python_buffer {
+    void *data;
+    PyObject *owner;
+    Py_ssize_t bytes, item_bytes;
+    int is_readonly, dimension_count;
+    void *format, *shape, *strides, *suboffsets, *internal;
+};
+PyAPI_FUNC(int) PyObject_GetBuffer(PyObject *object, struct python_buffer *out_buffer, int flags);
+PyAPI_FUNC(void) PyBuffer_Release(struct python_buffer *buffer);
+PyAPI_FUNC(int) PyBuffer_FillInfo(struct python_buffer *out_buffer, PyObject *owner, void *data,
+                                  Py_ssize_t bytes, int is_readonly, int flags);
+#define SLOT_GET_BUFFER 1
 
 static struct {
     __typeof__(skein_msgt_send) *send;
     __typeof__(skein_msgt_reply) *reply;
+    __typeof__(skein_msgt_send_lent) *send_lent;
+    __typeof__(skein_msgt_reply_lent) *reply_lent;
     __typeof__(skein_msgt_recv) *recv;
     __typeof__(skein_msgt_free) *free;
     __typeof__(skein_msgt_request_start) *request_start;
@@ -25,11 +46,35 @@ static struct {
     __typeof__(skein_msgt_request_end) *request_end;
 } library;
 
-enum attribute { BODY, TOPIC, PEER, TAG, IDENTITY, POINTER, OWNER, ATTRIBUTE_COUNT };
+/* What a received message becomes; _fast.py has the same values. */
+enum form {
+    FORM_ANSWERABLE = 1, /* it keeps the C message, for a reply */
+    FORM_ROUTED = 2,     /* its topic is a routing id */
+    FORM_FRAMES = 4,     /* a list, instead of a Message */
+    FORM_VIEWS = 8,      /* its contents are memoryviews of the C message */
+};
 
-static const char *const attribute_texts[ATTRIBUTE_COUNT] = {"body",     "topic",    "peer",  "tag",
-                                                             "identity", "_pointer", "_owner"};
-static PyObject *attribute_names[ATTRIBUTE_COUNT], *message_type, *no_arguments;
+enum attribute {
+    BODY,
+    TOPIC,
+    ROUTING_ID,
+    PARTS,
+    PEER,
+    TAG,
+    IDENTITY,
+    DEADLINE,
+    GAP,
+    RECONNECTED,
+    FLAGS,
+    POINTER,
+    OWNER,
+    ATTRIBUTE_COUNT
+};
+
+static const char *const attribute_texts[ATTRIBUTE_COUNT] = {
+    "body",     "topic", "routing_id",  "parts",  "peer",     "tag",   "identity",
+    "deadline", "gap",   "reconnected", "_flags", "_pointer", "_owner"};
+static PyObject *attribute_names[ATTRIBUTE_COUNT], *message_type, *piece_type, *no_arguments;
 
 static bool
 has_arguments(Py_ssize_t count, Py_ssize_t wanted)
@@ -40,18 +85,98 @@ has_arguments(Py_ssize_t count, Py_ssize_t wanted)
     return false;
 }
 
-/* Only a call without a timeout waits here, so that there is no time left to work out. */
-static int
-wait_ms(PyObject *timeout)
+/* ---- messages to send ---- */
+
+/* A message, and what keeps its bytes in place while the GIL is released. */
+struct outgoing {
+    struct skein_msg message;
+    struct skein_bytes *pieces; /* the topic, the body and the parts */
+    struct python_buffer *holds;
+    size_t piece_count, hold_count;
+    struct skein_bytes usual_pieces[USUAL_PIECE_COUNT];
+    struct python_buffer usual_holds[USUAL_PIECE_COUNT];
+};
+
+static void
+outgoing_deinit(struct outgoing *out)
 {
-    return timeout == Py_None ? SLICE_MS : 0;
+    for (size_t i = 0; i < out->hold_count; i++)
+        PyBuffer_Release(&out->holds[i]);
+    if (out->pieces != out->usual_pieces) {
+        PyMem_Free(out->pieces);
+        PyMem_Free(out->holds);
+    }
 }
 
-static struct skein_msg
-message_of(PyObject *body)
+static bool
+add_piece(struct outgoing *out, PyObject *object)
 {
-    return (struct skein_msg){.body = {.data = (const uint8_t *)PyBytes_AsString(body),
-                                       .count = (size_t)PyBytes_Size(body)}};
+    struct python_buffer *hold = &out->holds[out->hold_count];
+    PyObject *encoded = NULL;
+    if (!PyBytes_CheckExact(object) && PyUnicode_Check(object) &&
+        !(object = encoded = PyUnicode_AsEncodedString(object, NULL, "surrogateescape")))
+        return false;
+    int rc = PyObject_GetBuffer(object, hold, 0); /* which is contiguous, or fails */
+    Py_XDECREF(encoded);
+    if (rc < 0)
+        return false;
+    out->hold_count++;
+    out->pieces[out->piece_count++] =
+        (struct skein_bytes){.data = hold->data, .count = (size_t)hold->bytes};
+    return true;
+}
+
+/* **Returns** the length of a list or a tuple; -1 for anything else. */
+static Py_ssize_t
+length_of(PyObject *sequence)
+{
+    if (PyTuple_CheckExact(sequence))
+        return PyTuple_Size(sequence);
+    return PyList_CheckExact(sequence) ? PyList_Size(sequence) : -1;
+}
+
+/*
+ * The pieces are @topic, @body and @rest. Where one of the first two is Ellipsis, it is the next
+ * item of @rest; @topic may be NULL. Call outgoing_deinit afterwards in every case.
+ * **Returns** false, perhaps with an exception, for arguments that ctypes has to handle or explain.
+ */
+static bool
+outgoing_init(struct outgoing *out, PyObject *topic, PyObject *body, PyObject *rest)
+{
+    Py_ssize_t count = length_of(rest);
+    out->pieces = out->usual_pieces;
+    out->holds = out->usual_holds;
+    out->piece_count = out->hold_count = 0;
+    if (count < 0 || count > SKEIN_MSG_PART_COUNT_MAX + 1)
+        return false;
+    if (count + 2 > USUAL_PIECE_COUNT) {
+        out->pieces = PyMem_Malloc((size_t)(count + 2) * sizeof(*out->pieces));
+        out->holds = PyMem_Malloc((size_t)(count + 2) * sizeof(*out->holds));
+        if (!out->pieces || !out->holds)
+            return false;
+    }
+    if (!topic)
+        out->pieces[out->piece_count++] = (struct skein_bytes){0};
+    else if (topic != Py_Ellipsis && !add_piece(out, topic))
+        return false;
+    if (body != Py_Ellipsis && !add_piece(out, body))
+        return false;
+    for (Py_ssize_t i = 0; i < count; i++) {
+        PyObject *item = PySequence_GetItem(rest, i);
+        bool is_added = item && add_piece(out, item);
+        Py_XDECREF(item);
+        if (!is_added)
+            return false;
+    }
+    if (out->piece_count < 2)
+        return false;
+    out->message = skein_msg_of(out->pieces[1].data, out->pieces[1].count);
+    out->message.topic = out->pieces[0];
+    out->message.part_count = (uint32_t)out->piece_count - 2;
+    out->message.parts = out->piece_count > 2 ? out->pieces + 2 : NULL;
+    if (topic == Py_Ellipsis && out->message.topic.count == 0)
+        out->message.flags = SKEIN_MSG_TOPIC_EMPTY;
+    return true;
 }
 
 /* ---- received messages ---- */
@@ -65,25 +190,119 @@ set(PyObject *object, enum attribute attribute, PyObject *value)
     return done;
 }
 
+static bool
+set_number(PyObject *object, enum attribute attribute, uint64_t value)
+{
+    return value == 0 || set(object, attribute, PyLong_FromUnsignedLongLong(value));
+}
+
 static PyObject *
 text_of(const void *data, size_t count, const char *errors)
 {
     return PyUnicode_DecodeUTF8(data, (Py_ssize_t)count, errors);
 }
 
+static PyObject *
+bytes_of(const struct skein_bytes *view)
+{
+    return PyBytes_FromStringAndSize((const char *)view->data, (Py_ssize_t)view->count);
+}
+
+/* What a memoryview shows: a part of the message that @owner keeps alive. */
+struct piece {
+    PyObject base;
+    PyObject *owner;
+    struct skein_bytes bytes;
+};
+
+static int
+piece_get_buffer(PyObject *object, struct python_buffer *out_buffer, int flags)
+{
+    const struct skein_bytes *bytes = &((struct piece *)object)->bytes;
+    const void *data = bytes->count > 0 ? (const void *)bytes->data : "";
+    return PyBuffer_FillInfo(out_buffer, object, (void *)(uintptr_t)data, (Py_ssize_t)bytes->count,
+                             true, flags);
+}
+
+static void
+piece_free(PyObject *object)
+{
+    Py_XDECREF(((struct piece *)object)->owner);
+    PyObject_Free(object);
+    Py_DECREF(piece_type);
+}
+
+/* A memoryview that keeps @viewed alive; a copy if that is NULL. */
+static PyObject *
+contents_of(const struct skein_bytes *bytes, PyObject *viewed)
+{
+    if (!viewed)
+        return bytes_of(bytes);
+    struct piece *piece = PyObject_New(struct piece, (PyTypeObject *)piece_type);
+    if (!piece)
+        return NULL;
+    piece->owner = Py_NewRef(viewed);
+    piece->bytes = *bytes;
+    PyObject *view = PyMemoryView_FromObject(&piece->base);
+    Py_DECREF(&piece->base);
+    return view;
+}
+
+/* Lists the parts, after the last @head_count of the topic and the body. */
+static PyObject *
+list_of(const struct skein_msg *message, Py_ssize_t head_count, PyObject *viewed)
+{
+    Py_ssize_t count = head_count + message->part_count;
+    PyObject *list = PyList_New(count);
+    for (Py_ssize_t i = 0; list && i < count; i++) {
+        PyObject *item;
+        if (i >= head_count)
+            item = contents_of(&message->parts[i - head_count], viewed);
+        else if (i == head_count - 1)
+            item = contents_of(&message->body, viewed);
+        else
+            item = bytes_of(&message->topic);
+        if (!item || PyList_SetItem(list, i, item) < 0)
+            Py_CLEAR(list);
+    }
+    return list;
+}
+
+/* The same as Message.frames. */
+static PyObject *
+frames_of(const struct skein_msg *message, long form, PyObject *viewed)
+{
+    bool has_topic = message->topic.count > 0 && !(form & FORM_ROUTED) &&
+                     !(message->flags & SKEIN_MSG_TOPIC_IN_BODY);
+    return list_of(message, has_topic || message->flags & SKEIN_MSG_TOPIC_EMPTY ? 2 : 1, viewed);
+}
+
+static bool
+fill_topic(PyObject *object, const struct skein_bytes *topic, long form)
+{
+    if (topic->count == 0)
+        return true;
+    if (form & FORM_ROUTED)
+        return set(object, ROUTING_ID, bytes_of(topic));
+    return set(object, TOPIC, text_of(topic->data, topic->count, "surrogateescape"));
+}
+
 /* The class has the defaults of all that is left out. */
 static bool
-fill(PyObject *object, const struct skein_msg *message)
+fill(PyObject *object, const struct skein_msg *message, long form, PyObject *viewed)
 {
     const char *name = message->identity ? message->identity->name : "";
-    const struct skein_bytes *body = &message->body, *topic = &message->topic;
-    return set(object, BODY,
-               PyBytes_FromStringAndSize((const char *)body->data, (Py_ssize_t)body->count)) &&
+    return set(object, BODY, contents_of(&message->body, viewed)) &&
            set(object, PEER, PyLong_FromUnsignedLongLong(message->peer)) &&
-           (message->tag == 0 || set(object, TAG, PyLong_FromUnsignedLongLong(message->tag))) &&
+           fill_topic(object, &message->topic, form) &&
+           (message->part_count == 0 || set(object, PARTS, list_of(message, 0, viewed))) &&
            (!name[0] || set(object, IDENTITY, text_of(name, strlen(name), "replace"))) &&
-           (topic->count == 0 ||
-            set(object, TOPIC, text_of(topic->data, topic->count, "surrogateescape")));
+           set_number(object, TAG, message->tag) && set_number(object, GAP, message->gap_count) &&
+           (message->deadline_ns == 0 || message->deadline_ns == SKEIN_NEVER ||
+            set(object, DEADLINE, PyFloat_FromDouble((double)message->deadline_ns / 1e9))) &&
+           set_number(object, FLAGS, message->flags) &&
+           (!(message->flags & SKEIN_MSG_RECONNECTED) ||
+            set(object, RECONNECTED, Py_NewRef(Py_True)));
 }
 
 static void
@@ -92,80 +311,162 @@ free_owned(PyObject *capsule)
     library.free(PyCapsule_GetPointer(capsule, NULL));
 }
 
-/* Takes over @message. **Returns** a Message; its address if it is not plain; NULL. */
+/* @owner frees the C message, and is NULL if the form needs none. */
 static PyObject *
-adopt(struct skein_msg *message, bool to_answer)
+convert(struct skein_msg *message, long form, PyObject *owner)
 {
-    if (message->status != 0 || message->part_count > 0 || message->flags != 0 ||
-        message->gap_count > 0)
-        return PyLong_FromVoidPtr(message);
+    PyObject *viewed = form & FORM_VIEWS ? owner : NULL;
+    if (form & FORM_FRAMES)
+        return frames_of(message, form, viewed);
     newfunc make = (newfunc)PyType_GetSlot((PyTypeObject *)message_type, Py_tp_new);
     PyObject *object = make((PyTypeObject *)message_type, no_arguments, NULL);
-    bool done = object && fill(object, message);
-    PyObject *owner = done && to_answer ? PyCapsule_New(message, NULL, free_owned) : NULL;
-    if (!owner)
-        library.free(message);
-    if (done && to_answer)
-        done = set(object, OWNER, owner) && set(object, POINTER, PyLong_FromVoidPtr(message));
+    bool done = object && fill(object, message, form, viewed);
+    if (done && form & FORM_ANSWERABLE)
+        done = set(object, OWNER, Py_NewRef(owner)) &&
+               set(object, POINTER, PyLong_FromVoidPtr(message));
     if (!done)
         Py_CLEAR(object);
     return object;
 }
 
+/* Takes over @message. **Returns** it in its @form; its address if it has a status; NULL. */
+static PyObject *
+adopt(struct skein_msg *message, long form)
+{
+    if (message->status != 0)
+        return PyLong_FromVoidPtr(message);
+    bool is_kept = form & (FORM_ANSWERABLE | FORM_VIEWS);
+    PyObject *owner = is_kept ? PyCapsule_New(message, NULL, free_owned) : NULL;
+    PyObject *object = owner || !is_kept ? convert(message, form, owner) : NULL;
+    if (owner)
+        Py_DECREF(owner);
+    else
+        library.free(message);
+    return object;
+}
+
 /* ---- the functions ---- */
 
-/* send(socket, body, request, timeout): whether it is queued. `request` is an address, or None. */
+/* Only a call without a timeout waits here, so that there is no time left to work out. */
 static PyObject *
-send_plain(PyObject *module, PyObject *const *arguments, Py_ssize_t count)
+attempt(PyObject *address, struct outgoing *out, bool is_valid, const struct skein_msg *request,
+        PyObject *timeout)
 {
-    if (!has_arguments(count, 4))
-        return NULL;
-    if (!PyBytes_CheckExact(arguments[1]))
-        Py_RETURN_FALSE;
-    struct skein_msgt *socket = PyLong_AsVoidPtr(arguments[0]);
-    struct skein_msg message = message_of(arguments[1]);
-    struct skein_msg *request = arguments[2] == Py_None ? NULL : PyLong_AsVoidPtr(arguments[2]);
-    if (PyErr_Occurred())
-        return NULL;
-    int timeout_ms = wait_ms(arguments[3]);
-    PyThreadState *thread = PyEval_SaveThread();
-    int rc = request ? library.reply(socket, request, &message, timeout_ms)
-                     : library.send(socket, &message, timeout_ms);
-    PyEval_RestoreThread(thread);
+    struct skein_msgt *socket = is_valid ? PyLong_AsVoidPtr(address) : NULL;
+    int rc = -SKEIN_EINVALID, timeout_ms = timeout == Py_None ? SLICE_MS : 0;
+    if (socket && !PyErr_Occurred()) {
+        PyThreadState *thread = PyEval_SaveThread();
+        rc = request ? library.reply(socket, request, &out->message, timeout_ms)
+                     : library.send(socket, &out->message, timeout_ms);
+        PyEval_RestoreThread(thread);
+    }
+    if (rc < 0)
+        PyErr_Clear();
+    outgoing_deinit(out);
     return PyBool_FromLong(rc == 0);
 }
 
-/* recv(socket, to_answer, timeout): as adopt(), or a negative error. */
+/* send(socket, timeout, topic, body, parts[, peer, tag, deadline_ns]): whether it is queued. */
 static PyObject *
-recv_plain(PyObject *module, PyObject *const *arguments, Py_ssize_t count)
+send_message(PyObject *module, PyObject *const *arguments, Py_ssize_t count)
 {
-    if (!has_arguments(count, 3))
+    if (!has_arguments(count, count > 5 ? 8 : 5))
         return NULL;
-    struct skein_msgt *socket = PyLong_AsVoidPtr(arguments[0]);
-    if (!socket)
-        return NULL;
-    struct skein_msg *message;
-    int timeout_ms = wait_ms(arguments[2]);
-    PyThreadState *thread = PyEval_SaveThread();
-    int rc = library.recv(socket, &message, timeout_ms);
-    PyEval_RestoreThread(thread);
-    return rc < 0 ? PyLong_FromLong(rc) : adopt(message, arguments[1] == Py_True);
+    struct outgoing out;
+    bool is_valid = outgoing_init(&out, arguments[2], arguments[3], arguments[4]);
+    uint64_t *numbers[] = {&out.message.peer, &out.message.tag, &out.message.deadline_ns};
+    for (Py_ssize_t i = 5; i < count && is_valid; i++) {
+        *numbers[i - 5] = PyLong_AsUnsignedLongLong(arguments[i]);
+        is_valid = *numbers[i - 5] != UINT64_MAX || !PyErr_Occurred();
+    }
+    return attempt(arguments[0], &out, is_valid, NULL, arguments[1]);
 }
 
-/* request(socket, body, timeout_ms): as recv. `body` must be bytes. */
+/* reply(socket, timeout, request, body, parts): as send. `request` is an address. */
 static PyObject *
-request_plain(PyObject *module, PyObject *const *arguments, Py_ssize_t count)
+send_reply(PyObject *module, PyObject *const *arguments, Py_ssize_t count)
+{
+    if (!has_arguments(count, 5))
+        return NULL;
+    const struct skein_msg *request = PyLong_AsVoidPtr(arguments[2]);
+    if (!request)
+        return NULL;
+    struct outgoing out;
+    bool is_valid = outgoing_init(&out, NULL, arguments[3], arguments[4]);
+    return attempt(arguments[0], &out, is_valid, request, arguments[1]);
+}
+
+/*
+ * offer(socket, timeout_ms, request, pieces, peer, tag, deadline_ns, flags, status, release,
+ * ticket): the result of the library, for a message that the package has checked. `pieces` are its
+ * topic, body and parts. `request` may be 0. Unless `release` is 0, the caller keeps the pieces in
+ * place.
+ */
+static PyObject *
+offer(PyObject *module, PyObject *const *arguments, Py_ssize_t count)
+{
+    if (!has_arguments(count, 11))
+        return NULL;
+    struct outgoing out;
+    struct skein_msg *message = &out.message;
+    if (!outgoing_init(&out, Py_Ellipsis, Py_Ellipsis, arguments[3])) {
+        outgoing_deinit(&out);
+        return PyErr_Occurred() ? NULL : PyLong_FromLong(-SKEIN_ETOOBIG);
+    }
+    struct skein_msgt *socket = PyLong_AsVoidPtr(arguments[0]);
+    int timeout_ms = (int)PyLong_AsLong(arguments[1]);
+    const struct skein_msg *request = PyLong_AsVoidPtr(arguments[2]);
+    message->peer = PyLong_AsUnsignedLongLongMask(arguments[4]);
+    message->tag = PyLong_AsUnsignedLongLongMask(arguments[5]);
+    message->deadline_ns = PyLong_AsUnsignedLongLongMask(arguments[6]);
+    message->flags = (uint32_t)PyLong_AsLong(arguments[7]);
+    message->status = (int32_t)PyLong_AsLong(arguments[8]);
+    void (*release)(void *) = (void (*)(void *))PyLong_AsVoidPtr(arguments[9]);
+    void *ticket = PyLong_AsVoidPtr(arguments[10]);
+    PyObject *result = NULL;
+    if (!PyErr_Occurred()) {
+        PyThreadState *thread = PyEval_SaveThread();
+        int rc;
+        if (release && request)
+            rc = library.reply_lent(socket, request, message, release, ticket, timeout_ms);
+        else if (release)
+            rc = library.send_lent(socket, message, release, ticket, timeout_ms);
+        else if (request)
+            rc = library.reply(socket, request, message, timeout_ms);
+        else
+            rc = library.send(socket, message, timeout_ms);
+        PyEval_RestoreThread(thread);
+        result = PyLong_FromLong(rc);
+    }
+    outgoing_deinit(&out);
+    return result;
+}
+
+/* recv(socket, form, timeout_ms): as adopt(), or a negative error. */
+static PyObject *
+receive(PyObject *module, PyObject *const *arguments, Py_ssize_t count)
 {
     if (!has_arguments(count, 3))
         return NULL;
     struct skein_msgt *socket = PyLong_AsVoidPtr(arguments[0]);
-    struct skein_msg message = message_of(arguments[1]), *reply = NULL;
+    long form = PyLong_AsLong(arguments[1]);
     int timeout_ms = (int)PyLong_AsLong(arguments[2]);
     if (PyErr_Occurred())
         return NULL;
-    struct skein_msgt_pending *pending;
+    struct skein_msg *message;
     PyThreadState *thread = PyEval_SaveThread();
-    int rc = library.request_start(socket, &message, &pending, timeout_ms);
+    int rc = library.recv(socket, &message, timeout_ms);
+    PyEval_RestoreThread(thread);
+    return rc < 0 ? PyLong_FromLong(rc) : adopt(message, form);
+}
+
+static PyObject *
+exchange(struct skein_msgt *socket, const struct skein_msg *request, int timeout_ms)
+{
+    struct skein_msgt_pending *pending;
+    struct skein_msg *reply = NULL;
+    PyThreadState *thread = PyEval_SaveThread();
+    int rc = library.request_start(socket, request, &pending, timeout_ms);
     for (bool waits = rc == 0; waits;) {
         rc = library.request_wait(pending, &reply, SLICE_MS);
         if (rc != -SKEIN_EAGAIN && rc != -EINTR)
@@ -177,8 +478,27 @@ request_plain(PyObject *module, PyObject *const *arguments, Py_ssize_t count)
     library.request_end(pending);
     PyEval_RestoreThread(thread);
     if (reply)
-        return adopt(reply, false);
+        return adopt(reply, 0);
     return PyErr_Occurred() ? NULL : PyLong_FromLong(rc);
+}
+
+/* request(socket, timeout_ms, body, parts): as recv, or None if nothing was sent. */
+static PyObject *
+send_request(PyObject *module, PyObject *const *arguments, Py_ssize_t count)
+{
+    if (!has_arguments(count, 4))
+        return NULL;
+    struct skein_msgt *socket = PyLong_AsVoidPtr(arguments[0]);
+    int timeout_ms = (int)PyLong_AsLong(arguments[1]);
+    if (PyErr_Occurred())
+        return NULL;
+    struct outgoing out;
+    bool is_valid = outgoing_init(&out, NULL, arguments[2], arguments[3]);
+    if (!is_valid)
+        PyErr_Clear();
+    PyObject *result = is_valid ? exchange(socket, &out.message, timeout_ms) : Py_NewRef(Py_None);
+    outgoing_deinit(&out);
+    return result;
 }
 
 /* bind(Message, addresses): `addresses` are those of `library`'s functions, in its order. */
@@ -186,9 +506,9 @@ static PyObject *
 bind_library(PyObject *module, PyObject *arguments)
 {
     PyObject *type;
-    unsigned long at[7];
-    if (!PyArg_ParseTuple(arguments, "O!(kkkkkkk)", &PyType_Type, &type, &at[0], &at[1], &at[2],
-                          &at[3], &at[4], &at[5], &at[6]))
+    unsigned long at[9];
+    if (!PyArg_ParseTuple(arguments, "O!(kkkkkkkkk)", &PyType_Type, &type, &at[0], &at[1], &at[2],
+                          &at[3], &at[4], &at[5], &at[6], &at[7], &at[8]))
         return NULL;
     _Static_assert(sizeof(at) == sizeof(library), "one address for each function");
     memcpy(&library, at, sizeof(library));
@@ -205,12 +525,20 @@ PyMODINIT_FUNC
 PyInit__speedups(void)
 {
     static PyMethodDef methods[] = {{"bind", bind_library, METH_VARARGS, NULL},
-                                    {"send", FASTCALL(send_plain)},
-                                    {"recv", FASTCALL(recv_plain)},
-                                    {"request", FASTCALL(request_plain)},
+                                    {"send", FASTCALL(send_message)},
+                                    {"reply", FASTCALL(send_reply)},
+                                    {"recv", FASTCALL(receive)},
+                                    {"request", FASTCALL(send_request)},
+                                    {"offer", FASTCALL(offer)},
                                     {0}};
     static PyModuleDef definition = {PyModuleDef_HEAD_INIT, .m_name = "_speedups", .m_size = -1,
                                      .m_methods = methods};
+    static PyType_Slot slots[] = {
+        {SLOT_GET_BUFFER, (void *)piece_get_buffer}, {Py_tp_dealloc, (void *)piece_free}, {0}};
+    static PyType_Spec piece = {"skein._speedups.Piece", sizeof(struct piece), 0,
+                                Py_TPFLAGS_DEFAULT | Py_TPFLAGS_DISALLOW_INSTANTIATION, slots};
+    if (!(piece_type = PyType_FromSpec(&piece)))
+        return NULL;
     for (size_t i = 0; i < ATTRIBUTE_COUNT; i++)
         if (!(attribute_names[i] = PyUnicode_InternFromString(attribute_texts[i])))
             return NULL;

@@ -12,39 +12,50 @@ from typing import Any
 from . import _abi
 from ._abi import lib
 from ._buffers import Loan, Received, c_view, pinned
-from ._convert import Data, as_bytes, as_text, name_of, read
+from ._convert import Data, as_bytes, as_text, name_of, nanoseconds, read
 from ._errors import Error, error_of
 
 ANSWERING = ("rep", "respondent")
 
 
 class Outgoing:
-    """A C message, and the objects that it points into."""
+    """A message to send, whose buffers stay in place for as long as it lives."""
+
+    peer = tag = deadline_ns = flags = status = 0
+    request: Message | None = None  # what this answers
+    loan: Loan | None = None
 
     def __init__(self, body: Data, topic: Data = b"", parts: Sequence[Data] = ()) -> None:
         if parts and isinstance(parts, (str, bytes, bytearray, memoryview)):
             raise ValueError("give the parts as a list, even if there is only one")
-        self.buffers = [pinned(data) for data in (body, topic, *parts)]
-        views = [c_view(data) for data in self.buffers]
-        self.c = _abi.skein_msg(views[0], views[1], part_count=len(parts))
+        self.buffers = list(map(pinned, (topic, body, *parts)))
+
+    def for_ctypes(self) -> _abi.skein_msg:
+        topic, body, *parts = map(c_view, self.buffers)
+        c = _abi.skein_msg(body, topic, None, len(parts), self.status, self.peer, self.tag)
+        c.deadline_ns, c.flags = self.deadline_ns, self.flags
         if parts:
-            self.c.parts = (_abi.skein_bytes * len(parts))(*views[2:])
-        self.request: Message | None = None  # what this answers
-        self.loan: Loan | None = None
+            c.parts = (_abi.skein_bytes * len(parts))(*parts)
+        return c
+
+    def due(self, deadline: float | None) -> Outgoing:
+        """Give it a `deadline` on the clock of time.monotonic(), which is the library's too."""
+        if deadline is not None:
+            self.deadline_ns = nanoseconds("deadline", max(deadline, 1e-9))
+        return self
 
     def lend(self) -> None:
         self.loan = Loan()
-        self.c.flags |= _abi.MSG_SHARE_PARTS
+        self.flags |= _abi.MSG_SHARE_PARTS
 
     def addressee(self) -> int | bytes:
         """The peer or routing id of a reply or a router's message; a raw one's is its body."""
         if self.request is not None:
             return self.request.peer
-        return int(self.c.peer) or bytes(self.buffers[1] or self.buffers[0])
+        return self.peer or bytes(self.buffers[0] or self.buffers[1])
 
 
-def to_json(value: Any) -> bytes:
-    return json.dumps(value, separators=(",", ":")).encode()
+to_json = json.JSONEncoder(separators=(",", ":")).encode
 
 
 class Message:
@@ -53,17 +64,19 @@ class Message:
     `error` is set if this is the outcome of a request that failed. `last` marks the empty message
     that ends a survey. `gap` counts the publications that were dropped just before this one, and
     `reconnected` says that any number may have been. `routing_id` is the name that the sender gave
-    itself at a router, or empty; unlike `identity`, it proves nothing. After `copy=False`, `body`
+    itself at a router, or empty; unlike `identity`, it proves nothing. `deadline` is the value of
+    time.monotonic() at which the sender gives up, if it has sent that. After `copy=False`, `body`
     and `parts` are read-only memoryviews.
     """
 
-    # speedups.c makes plain messages without __init__, and sets only what differs from these.
+    # speedups.c makes messages without __init__, and sets only what differs from these.
     body: bytes
     peer: int
     topic: str = ""
     routing_id: bytes = b""
     identity: str = ""
     tag: int = 0
+    deadline: float | None = None
     gap: int = 0
     reconnected: bool = False
     last: bool = False
@@ -86,6 +99,8 @@ class Message:
         self.peer = c.peer
         self.identity = name_of(c.identity)
         self.tag = c.tag
+        if c.deadline_ns not in (0, _abi.NEVER):
+            self.deadline = c.deadline_ns / 1e9
         self.gap = c.gap_count
         self.reconnected = bool(c.flags & _abi.MSG_RECONNECTED)
         self.last = c.status == -_abi.EEOF

@@ -6,7 +6,7 @@
 #include <errno.h>
 
 #include "base/mem.h"
-#include "msg/inbox.h"
+#include "msg/pattern.h"
 #include "msg/peer/control.h"
 #include "msg/peer/target.h"
 #include "msg/stats.h"
@@ -149,6 +149,12 @@ on_end(struct msg_peer *peer, ssize_t result)
 {
     if (result == 0)
         msg_control_on_eof(peer);
+    if (result == -SKEIN_ETOOBIG && peer->sp_websocket) {
+        msg_peer_count_drop(peer, SKEIN_MSG_DROP_TOO_BIG, 1);
+        msg_peer_fail(peer, -SKEIN_ETOOBIG,
+                      "the peer sent too large a WebSocket message; message_bytes_max is %zu",
+                      peer->socket->options.message_bytes_max);
+    }
     /* A Skein sender counts the loss itself. */
     if (peer->state != PEER_FAILED && peer->id != 0 && !peer->extended && !peer->shut_down &&
         peer->role != ROLE_PUBLISH && result != -SKEIN_ECANCELED && is_within_message(&peer->input))
@@ -225,7 +231,7 @@ pause_on(struct msg_peer *peer, struct skein_waitq *queue, uint64_t deadline_ns)
     if (rc == -SKEIN_ETIMEDOUT && watched)
         msg_control_on_behind(peer);
     peer->paused = false;
-    peer->control.has_paused = true;
+    peer->control.has_paused = peer->sender.offset.has_paused = true;
     peer->control.silent_ns = 0;
     peer->control.heard_bytes = 0; /* the pause was no silence of the peer */
     if (rc < 0 && rc != -SKEIN_ETIMEDOUT)
@@ -362,6 +368,8 @@ consume(struct msg_peer *peer)
     if (MSG_UNLIKELY(peer->socket->target.peer == peer))
         msg_target_finish(peer);
     msg_stats_flush_latency(peer);
+    if (MSG_UNLIKELY(peer->socket->pool.chooses))
+        msg_balance_resume(peer->socket);
     if (MSG_UNLIKELY(peer->socket->closing))
         msg_inbox_discard(peer->socket);
     struct msg_input *input = &peer->input;

@@ -11,6 +11,7 @@
 #define WRITE_PIECE_COUNT_MAX MSG_INPROC_PIECE_COUNT_MAX
 /* Budgets are released after each write, so a write is not much larger than this. */
 #define WRITE_BYTES_MAX ((size_t)512 << 10)
+#define RETRY_NS (10 * MS_NS)
 
 uint8_t *
 msg_peer_reserve(struct msg_peer *peer, size_t bytes)
@@ -62,7 +63,7 @@ write_batch(struct msg_peer *peer)
     if (rc < 0) {
         if (peer->state == PEER_READY && rc != -SKEIN_ENOMEM)
             msg_peer_stop_sending(peer);
-        else
+        else if (peer->state != PEER_DRAINING)
             msg_peer_fail(peer, rc, NULL);
         msg_leftovers_pump(socket);
         return;
@@ -84,23 +85,36 @@ writer_main(void *arg)
 {
     struct msg_peer *peer = arg;
     while (peer->state <= PEER_READY) {
-        if (peer->backlog.count > 0)
+        if (msg_peer_has_backlog(peer))
             msg_backlog_refill(peer);
-        if (peer->gap_unreported && peer->backlog.count == 0) {
-            peer->gap_unreported = false;
+        if (peer->feed.gap_unreported && !msg_peer_has_backlog(peer)) {
+            peer->feed.gap_unreported = false;
             peer->control.status_due = true;
         }
         if (peer->control.status_due || peer->socket->closing)
             msg_control_before_write(peer);
-        if (peer->queue.bytes == 0 && peer->backlog.count == 0)
+        if (peer->sender.report_due)
+            msg_worker_put_report(peer);
+        if (peer->source.is_announced)
+            msg_source_before_write(peer);
+        if (peer->queue.bytes == 0 && !msg_peer_has_backlog(peer))
             break;
         if (peer->queue.bytes > 0)
             write_batch(peer);
     }
+    msg_wake_all(&peer->socket->room);  /* the last of a backlog may have needed no write */
     msg_send_queue_clear(&peer->queue); /* an idle peer keeps no chunk */
     if (peer->socket->closing)
         msg_control_on_drained(peer);
     peer->writing = false;
+}
+
+void
+msg_writer_on_retry(void *arg)
+{
+    struct msg_peer *peer = arg;
+    peer->writing = false;
+    msg_writer_start(peer);
 }
 
 void
@@ -109,7 +123,12 @@ msg_writer_start(struct msg_peer *peer)
     if (peer->state > PEER_READY || peer->shut_down)
         return;
     int rc = skein_spawn(&peer->writer, "msg-writer", writer_main, peer, SKEIN_STACK_LARGE);
-    if (rc < 0) {
+    /* One publication starts the writers of all peers at once, which can take more stacks than a
+     * process may have. Most of them end with their first write, so the others can wait. */
+    if (rc < 0 && peer->state == PEER_READY) {
+        msg_peer_note_error(peer, "writing is delayed, because there is no free fiber or stack");
+        skein_timer_arm(&peer->writer_retry, skein_deadline_in(RETRY_NS));
+    } else if (rc < 0) {
         msg_peer_fail(peer, rc, "cannot start a fiber to write: %s", skein_error_text(rc));
         return;
     }

@@ -156,6 +156,22 @@ skein_msgt_tls_open(struct skein_msgt *socket, struct skein_tls **out_tls,
 }
 
 static int
+do_tls_reload(struct skein_msg_socket *core, void *arg)
+{
+    struct tls_arguments *a = arg;
+    return skein_tls_reload(*a->out_tls, a->out_error);
+}
+
+int
+skein_msgt_tls_reload(struct skein_msgt *socket, struct skein_tls *tls,
+                      struct skein_tls_error *out_error)
+{
+    OBJECT_CHECK(socket);
+    OBJECT_CHECK(tls);
+    return skein_msgt_call(socket, do_tls_reload, &(struct tls_arguments){&tls, NULL, out_error});
+}
+
+static int
 do_subscribe(struct skein_msg_socket *core, void *arg)
 {
     struct arguments *a = arg;
@@ -183,6 +199,19 @@ skein_msgt_unsubscribe(struct skein_msgt *socket, const void *filter, size_t fil
     OBJECT_CHECK(socket);
     return skein_msgt_call(socket, do_unsubscribe,
                            &(struct arguments){.data = filter, .bytes = filter_bytes});
+}
+
+static int
+do_leave(struct skein_msg_socket *core, void *arg)
+{
+    return skein_msg_leave(core);
+}
+
+int
+skein_msgt_leave(struct skein_msgt *socket)
+{
+    OBJECT_CHECK(socket);
+    return skein_msgt_call(socket, do_leave, NULL);
 }
 
 static int
