@@ -11,6 +11,7 @@ struct msg_outgoing {
     const struct skein_msg *message;
     size_t queued_bytes; /* an upper bound of its size in a send queue */
     uint64_t stamp_us;
+    uint64_t deadline_ns; /* that travels with it in the msg dialect, or 0 */
     uint32_t id;          /* of a request; the bytes at `route`; a publication's audience */
     bool is_error;        /* an error reply */
     bool compress_tried;  /* the body is compressed once for all peers */
@@ -139,6 +140,9 @@ bool msg_native_consume_split(struct msg_peer *peer, struct skein_bytes body);
 int msg_native_greet(struct msg_peer *peer) SKEIN_MUST_CHECK;
 int msg_sp_greet(struct msg_peer *peer, const uint8_t *first, uint64_t deadline_ns);
 int msg_zmtp_greet(struct msg_peer *peer, const uint8_t *first, uint64_t deadline_ns);
+
+/* msg_native_put_clock - tell a worker this side's time, by which it converts deadlines. */
+void msg_native_put_clock(struct msg_peer *peer);
 
 /* Subscription changes, at a SUB. */
 void msg_native_put_filter(struct msg_peer *peer, bool add, const void *filter, size_t count);

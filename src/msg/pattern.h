@@ -211,8 +211,6 @@ int msg_balance_send(struct msg_peer *peer, struct msg_outgoing *out,
                      uint64_t deadline_ns) SKEIN_MUST_CHECK;
 /* msg_balance_resume - a worker of the socket @arg may have room again. */
 void msg_balance_resume(void *arg);
-/* msg_balance_put_deadline - send this side's time, and the next message's deadline or 0. */
-void msg_balance_put_deadline(struct msg_peer *peer, uint64_t deadline_ns);
 void msg_balance_on_report(struct msg_peer *peer, const uint8_t *body);
 void msg_balance_on_leave(struct msg_peer *peer);
 

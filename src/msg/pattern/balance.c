@@ -90,15 +90,6 @@ msg_balance_resume(void *arg)
 
 /* ---- deadlines ---- */
 
-void
-msg_balance_put_deadline(struct msg_peer *peer, uint64_t deadline_ns)
-{
-    uint8_t *body = msg_control_put(peer, CONTROL_DEADLINE, 0, DEADLINE_BYTES);
-    if (body)
-        frame_store(frame_store(body, skein_now_ns(), 8), deadline_ns, 8);
-    peer->worker.needs_clock = true;
-}
-
 int
 msg_balance_send(struct msg_peer *peer, struct msg_outgoing *out, uint64_t deadline_ns)
 {
@@ -109,12 +100,9 @@ msg_balance_send(struct msg_peer *peer, struct msg_outgoing *out, uint64_t deadl
     peer->worker.due_ns = msg_max(peer->worker.due_ns, due_ns);
     bool travels = socket->settings.send_deadlines && peer->control.reports_work &&
                    deadline_ns != 0 && deadline_ns != SKEIN_NEVER;
-    if (travels)
-        msg_balance_put_deadline(peer, deadline_ns);
-    int rc = peer->state == PEER_READY ? msg_peer_send(peer, out) : -SKEIN_ENOMEM;
-    if (rc < 0 && travels) /* or the next message would get this deadline */
-        msg_balance_put_deadline(peer, 0);
-    return rc;
+    out->deadline_ns = travels ? deadline_ns : 0;
+    peer->worker.needs_clock |= travels;
+    return msg_peer_send(peer, out);
 }
 
 /* ---- hearing from a worker ---- */

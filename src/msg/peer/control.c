@@ -303,7 +303,7 @@ on_hello(struct msg_peer *peer, const uint8_t *body, size_t body_bytes)
     if (flags & HELLO_LEAVING)
         msg_balance_on_leave(peer);
     if (control->reports_work && peer->socket->given.send_deadlines)
-        msg_balance_put_deadline(peer, 0);
+        msg_native_put_clock(peer);
     msg_worker_on_hello(peer);
     if (peer->state == PEER_HANDSHAKE && msg_peer_ready(peer) < 0)
         return;
@@ -350,7 +350,7 @@ msg_control_before_write(struct msg_peer *peer)
     at = frame_store(at, control->filter_ack_count, 4);
     frame_store(at, control->denied_count, 4);
     if (peer->worker.needs_clock)
-        msg_balance_put_deadline(peer, 0);
+        msg_native_put_clock(peer);
     peer->sender.report_due |= peer->sender.wants_reports;
 }
 

@@ -25,6 +25,7 @@
 
 #define CONTROL_BYTES_MAX 4096
 #define PART_HEADER_BYTES ((size_t)4)
+#define DEADLINE_FRAME_BYTES (FRAME_DATA_HEADER_BYTES + DEADLINE_BYTES)
 #define EXTENSION_FLAGS \
     (FRAME_FLAG_PARTS | FRAME_FLAG_ERROR | FRAME_FLAG_TRACE | FRAME_FLAG_IN_BODY | FRAME_FLAG_EMPTY)
 #define SHAPE_FLAGS (SKEIN_MSG_TOPIC_IN_BODY | SKEIN_MSG_TOPIC_EMPTY)
@@ -43,11 +44,32 @@ starts_with(const uint8_t *data, size_t count, const char *text)
 
 /* ---- sending ---- */
 
+/* **Returns** the position after the frame. */
+static __attribute__((noinline)) uint8_t *
+put_deadline(uint8_t *at, uint64_t deadline_ns)
+{
+    frame_put_data(at, FRAME_CONTROL, CONTROL_DEADLINE, 0, DEADLINE_BYTES);
+    return frame_store(frame_store(at + FRAME_DATA_HEADER_BYTES, skein_now_ns(), 8), deadline_ns,
+                       8);
+}
+
+void
+msg_native_put_clock(struct msg_peer *peer)
+{
+    uint8_t *frame = msg_peer_reserve(peer, DEADLINE_FRAME_BYTES);
+    if (frame)
+        put_deadline(frame, 0);
+    peer->worker.needs_clock = true;
+}
+
+/* A deadline's frame counts as part of the header, so that the two stay together if the message
+ * goes to another peer (pattern/leftover.c). */
 static inline size_t
 header_bytes_of(const struct msg_peer *peer, const struct msg_outgoing *out)
 {
-    return peer->role == ROLE_PUBLISH ? FRAME_TOPIC_HEADER_BYTES + out->message->topic.count
-                                      : FRAME_DATA_HEADER_BYTES;
+    if (peer->role == ROLE_PUBLISH)
+        return FRAME_TOPIC_HEADER_BYTES + out->message->topic.count;
+    return FRAME_DATA_HEADER_BYTES + (out->deadline_ns != 0 ? DEADLINE_FRAME_BYTES : 0);
 }
 
 static inline __attribute__((always_inline)) void
@@ -55,6 +77,8 @@ put_header(struct msg_peer *peer, uint8_t *at, const struct msg_outgoing *out, u
            size_t body_bytes)
 {
     const struct skein_bytes *topic = &out->message->topic;
+    if (MSG_UNLIKELY(out->deadline_ns != 0))
+        at = put_deadline(at, out->deadline_ns);
     if (peer->role == ROLE_PUBLISH)
         frame_copy(
             frame_put_topic(at, flags, topic->count, out->stamp_us, peer->sequence++, body_bytes),
