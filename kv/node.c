@@ -295,8 +295,6 @@ kv_node_update(struct kv_node *node, const struct kv_node_options *options)
     update_replicas(node);
     if (node->options.resources.is_watched)
         kv_shortage_set_limits(&node->shortage, &options->resources);
-    if (node->shards)
-        atomic_store(&node->shards->event_mask, server->event_mask);
     kv_server_recall(node->server);
 }
 

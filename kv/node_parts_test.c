@@ -167,9 +167,7 @@ partitions_body(struct fixture *f)
     struct kv_shortage *shortage = server->options.shortage;
     expect(f, "SET k v", "+OK");
     CHECK(&f->check, shards->room_bytes > 0);
-    f->options.server.event_mask = 1;
     kv_node_update(f->node, &f->options);
-    CHECK(&f->check, atomic_load(&shards->event_mask) == 1);
     CHECK(&f->check, shards->host->update.keep_log_bytes < f->options.replica.keep_log_bytes);
     char log[4200], moved[4200];
     snprintf(log, sizeof log, "%.4000s/wal", f->data);

@@ -6,8 +6,6 @@
 #include "app/manage/call.h"
 #include "cluster/admin/transport/command.h"
 
-#define DATA_NODE_ERROR "NOTLEADER " ADMIN_ASK_A_MEMBER
-
 static void
 send_request(struct kv_client *client, const struct admin_request *request, bool as_api)
 {
@@ -23,18 +21,6 @@ send_request(struct kv_client *client, const struct admin_request *request, bool
         argv[argc++] = (struct kv_arg){request->value.data, request->value.count};
     kv_client_send(client, argv, argc);
     json_decref(words);
-}
-
-/* A data node that cannot forward a command names the members, which are then asked as well. */
-static void
-learn_members(struct nodes *nodes, struct bytes error)
-{
-    size_t count = strlen(DATA_NODE_ERROR);
-    char list[1024];
-    if (error.count < count || memcmp(error.data, DATA_NODE_ERROR, count) != 0)
-        return;
-    snprintf(list, sizeof(list), "%.*s", (int)(error.count - count), error.data + count);
-    nodes_extend(nodes, list);
 }
 
 int
@@ -60,8 +46,6 @@ manage_send_resp(struct nodes *nodes, uint32_t node, const struct admin_request 
     bool is_error = reply.type == KV_REPLY_ERROR;
     rc = nodes_check_reply(&nodes->list[node], &reply);
     snprintf(out_why, 512, "%s", nodes_error_text(rc < 0 ? rc : -EACCES));
-    if (rc == 0 && is_error)
-        learn_members(nodes, reply.text);
     if (rc == 0)
         rc = admin_command_response(request->operation, as_api, is_error, reply.text, out_response);
     kv_reply_deinit(&reply);

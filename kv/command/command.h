@@ -244,7 +244,7 @@ struct kv_key_range kv_keys_georadius(const struct kv_arg *argv, uint32_t argc);
 /* The same for a client that has not asked for redirections, and so expects a transaction. */
 #define KV_REPLY_NO_TRANSACTIONS                                                                \
     KV_REPLY_CROSSSLOT ", and transactions across partitions begin only once every member has " \
-                       "run version 0.3.0 or later; start, upgrade or remove the others"
+                       "run version 0.4.0 or later; start, upgrade or remove the others"
 
 /* Client libraries recognize these words. */
 #define KV_REPLY_OOM "OOM command not allowed when used memory > 'maxmemory'."

@@ -5,8 +5,7 @@
 /* The first byte of a PARTITION_SERVE request, which kv/partition/serve.c answers. */
 enum kv_service {
     KV_SERVE_WAIT,
-    KV_SERVE_ROLE,
-    KV_SERVE_EXPORT,
+    KV_SERVE_EXPORT = 2, /* only release 0.2.0 used 1 */
     KV_SERVE_FEED,
     KV_SERVE_TRANSACTION,
     KV_SERVE_FEEDS

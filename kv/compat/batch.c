@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The edition of a new batch while the cluster has members of 0.1.0, 0.2.0 or 0.3.0. */
+/* The edition of a new batch, which must not exceed the one in force. */
 #include "kv/compat/commands.h"
 
 void

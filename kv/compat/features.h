@@ -4,14 +4,17 @@
 
 #include "kv/command/edition.h"
 
-/* What a server must do without while its cluster has nodes of release 0.1.0, 0.2.0 or 0.3.0. */
+/*
+ * What a server must do without while the edition in force is old. No running peer is that old
+ * (replica/compat/oldest.h), but stored data can be, and so is a new log. The edition rises once
+ * every member has reported, and until then nothing may be logged that would keep an old program
+ * from starting again.
+ */
 
 struct kv_conn;
-struct kv_layout;
 struct kv_part;
 struct kv_server;
 struct replica;
-struct root_access;
 
 /* The value of a feature is the edition that brought it. */
 enum kv_feature {
@@ -26,13 +29,11 @@ enum kv_feature {
     KV_FEATURE_ORIGINS = KV_EDITION_FIELDS,  /* a batch names its tracking client */
     KV_FEATURE_USERS = KV_EDITION_USERS,
     /* 0.4.0 */
-    KV_FEATURE_FANOUT = KV_EDITION_REDIS_8,          /* kv/server/fanout.h */
     KV_FEATURE_MULTI_MARK = KV_EDITION_REDIS_8,      /* kv_context.in_multi */
     KV_FEATURE_RETRY_RULES = KV_EDITION_REDIS_8,     /* kv_batch_checksum ignores rules */
     KV_FEATURE_SCRIPT_SHORTAGE = KV_EDITION_REDIS_8, /* a script carries an enum kv_lack */
-    KV_FEATURE_TXN_TIME = KV_EDITION_TXN_TIME,       /* and groups of transactions */
+    KV_FEATURE_TXN_TIME = KV_EDITION_TXN_TIME,       /* which every transaction needs */
     /* 0.5.0 */
-    KV_FEATURE_SCAN_IN_STEP = KV_EDITION_SHARED,   /* also without a map */
     KV_FEATURE_SHARED_BATCHES = KV_EDITION_SHARED, /* kv/server/conn/turn.h */
     KV_FEATURE_JOINED = KV_EDITION_JOINED,         /* kv_context.is_joined */
     KV_FEATURE_WEIGH = KV_EDITION_WEIGH,           /* kv/machine/txn_commands.h */
@@ -47,21 +48,10 @@ bool kv_conn_refuse_without(struct kv_conn *conn, enum kv_feature feature);
 /* kv_replica_has - whether one Raft group has @feature, as of its last applied entry. */
 bool kv_replica_has(const struct replica *replica, enum kv_feature feature);
 
-/* kv_compat_skips_fanout - whether some node is known to ignore a request to all nodes. */
-bool kv_compat_skips_fanout(const struct kv_server *server);
-/* kv_compat_sync_users - root_access_sync, also with members that have no users. Suspends. */
-int kv_compat_sync_users(struct kv_server *server, struct root_access *root, uint64_t deadline_ns);
-
 /* kv_compat_session_form - give a session's @batch its first (0) or its next form, or return false
  * if it has no more. The checksum of 0.3.0 covers the user's rules, and the retry of a write may
  * come on the other side of the upgrade. Suspends. */
 bool kv_compat_session_form(struct kv_conn *conn, struct wire_writer *batch, uint32_t form);
-
-/* kv_compat_scan_group - the Raft group that a step of SCAN must visit alone, or NULL. @group is
- * the number in its cursor. It suspends unless the step is part of a transaction, which has
- * @layout. */
-const struct kv_part *kv_compat_scan_group(const struct kv_server *server,
-                                           const struct kv_layout *layout, uint64_t group);
 
 /* kv_compat_start_versions - unless @part is known to record key versions, make @batch one that
  * starts them, and return true. The batch must then go through the log. */

@@ -9,7 +9,6 @@
 #include "base/copy.h"
 #include "base/sometimes.h"
 #include "base/spare.h"
-#include "kv/compat/features.h"
 #include "kv/partition/shards.h"
 #include "kv/server/feed/filter.h"
 #include "replica/inspect.h"
@@ -162,13 +161,6 @@ append(struct kv_part_replica *part_replica, const struct kv_feed_record *record
     }
 }
 
-/* Every replica changes from notes to the feed at the same entry. */
-static bool
-is_relayed(const struct replica *replica)
-{
-    return !kv_replica_has(replica, KV_FEATURE_FEEDS);
-}
-
 /* For want of memory. Followers see the gap, and ask another replica. */
 static void
 leave_out(struct kv_part_replica *part_replica, const struct kv_feed_record *record)
@@ -182,12 +174,10 @@ leave_out(struct kv_part_replica *part_replica, const struct kv_feed_record *rec
 static void
 report(struct kv_part_replica *part_replica, const struct kv_feed_record *record)
 {
-    bool is_kept = !is_relayed(part_replica->replica);
-    if (is_kept && spare_allows(record->text.count))
+    if (spare_allows(record->text.count))
         append(part_replica, record);
-    else if (is_kept)
+    else
         leave_out(part_replica, record);
-    kv_relay_to_old(part_replica, record, is_kept);
 }
 
 static uint64_t
@@ -380,8 +370,7 @@ kv_feed_read(struct kv_part_replica *part_replica, struct kv_feed_request *reque
     wire_put_space(out, head_bytes);
     bool is_whole = !kv_feed_precedes(asked, end) || collect(feed, request, end, out);
     uint8_t *head = out->data + begin;
-    head[0] =
-        (is_whole ? 0 : KV_FEED_MORE) | (is_relayed(part_replica->replica) ? KV_FEED_RELAYED : 0);
+    head[0] = is_whole ? 0 : KV_FEED_MORE;
     if (replica_leads(part_replica->replica) && !feed->is_closing)
         head[0] |= KV_FEED_LEADS;
     kv_feed_store_position(head + 1, is_whole ? end : request->position);

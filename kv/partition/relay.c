@@ -1,7 +1,12 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Notes between nodes. A node that is short of room or has a memory limit tells all others:
  *
- *   u8 KV_NOTE_SHORTAGE | u8 KV_SHORT_OF_ bits | u64 room, or 0 (from release 0.5.0 on)
+ *   u8 KV_NOTE_SHORTAGE | u8 KV_SHORT_OF_ bits | u64 room, or 0
+ *
+ * Leaders of releases up to 0.7.0 also repeat each published message as a marked note, until the
+ * node answers that it follows their feeds:
+ *
+ *   u8 KV_NOTE_FOLLOWS
  */
 #include "base/amount.h"
 #include "base/units.h"
@@ -75,13 +80,15 @@ kv_relay_on_note(void *owner, uint32_t from, bool is_marked, struct bytes note)
             kv_fanout_on_frame(shards->of[0]->server, from, note);
         return;
     }
-    if (note.count < 2 || note.data[0] != KV_NOTE_SHORTAGE) {
-        kv_relay_on_old_note(shards, from, is_marked, note);
-    } else if (from != shards->options.replica.node) {
+    if (is_marked && shards->of[0]->partitions) {
+        partition_note(shards->of[0]->partitions, from, false,
+                       bytes_borrow(&(uint8_t){KV_NOTE_FOLLOWS}, 1), (struct bytes){0});
+    } else if (note.count >= NOTE_BYTES && note.data[0] == KV_NOTE_SHORTAGE &&
+               from != shards->options.replica.node) {
         struct kv_node_report *report = place_report(&shards->reports, from);
         report->shortage =
             note.data[1] & (KV_SHORT_OF_MEMORY | KV_SHORT_OF_DISK | KV_SHORT_RECLAIMS);
-        report->room_bytes = note.count >= NOTE_BYTES ? wire_load(note.data + 2, 8) : 0;
+        report->room_bytes = wire_load(note.data + 2, 8);
         report->heard_ns = skein_now_ns();
     }
 }

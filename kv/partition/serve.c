@@ -3,17 +3,6 @@
 #include "kv/partition/shards.h"
 #include "kv/server/wait.h"
 
-/* For a data node of version 0.2.0. */
-static int
-serve_role(const struct replica *root, struct wire_writer *reply)
-{
-    enum skein_role role = SKEIN_ROLE_ADMIN;
-    if (!access_anonymous_role(access_view_of(root), &role))
-        return -SKEIN_ENOTLEADER;
-    wire_put_u8(reply, (uint8_t)role);
-    return 0;
-}
-
 int
 kv_serve(void *shards, uint32_t id, struct replica *replica, struct bytes request,
          struct wire_writer *reply, uint64_t deadline_ns)
@@ -24,8 +13,6 @@ kv_serve(void *shards, uint32_t id, struct replica *replica, struct bytes reques
     switch (wire_get_u8(&in)) {
     case KV_SERVE_WAIT:
         return kv_wait_serve(replica, &in, reply, wait_ns < deadline_ns ? wait_ns : deadline_ns);
-    case KV_SERVE_ROLE:
-        return serve_role(replica, reply);
     case KV_SERVE_EXPORT:
         return transfer_serve(&shard->sources, shard->partitions, id, replica,
                               bytes_borrow(in.at, wire_left(&in)), reply, deadline_ns);

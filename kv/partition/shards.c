@@ -177,7 +177,6 @@ kv_shards_create(const struct kv_node_options *options, const struct kv_machine_
         shards->count;
     shards->room_bytes = options->resources.is_watched ? 0 : UINT64_MAX;
     shards->of = mem_zalloc(shards->count * sizeof(struct kv_shard *));
-    atomic_store(&shards->event_mask, options->server.event_mask);
     shards->reports.own.node = options->replica.node;
     skein_scope_init(&shards->scope);
     partition_on_all(open_shard, shards);

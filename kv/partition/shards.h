@@ -80,8 +80,6 @@ struct kv_shards {
     struct kv_shard **of;
     uint64_t feed_bytes_max; /* on each shard */
     atomic_bool has_had_subscribers;
-    /* For relay_old.c: this node's events, and a bit for each node that is known to be newer. */
-    atomic_uint event_mask, followers[(UINT16_MAX + 1) / 32];
     struct kv_node_reports reports;
 
     /* The rest belongs to shard 0. */
@@ -156,16 +154,10 @@ int kv_part_replica_prune(void *shards, struct replica *replica, uint32_t genera
 /* kv_part_replica_slots - those that it certainly owns as of its last applied entry. */
 struct kv_slots kv_part_replica_slots(const struct kv_part_replica *part_replica);
 
-/* ---- relay.c, relay_old.c ---- */
+/* ---- relay.c ---- */
 
-enum { KV_NOTE_MESSAGE, KV_NOTE_EVENT, KV_NOTE_SHORTAGE, KV_NOTE_FOLLOWS };
+enum { KV_NOTE_SHORTAGE = 2, KV_NOTE_FOLLOWS };
 
-/* kv_relay_to_old - if the partition replica leads, send a message or an event to the nodes that
- * need it. */
-void kv_relay_to_old(const struct kv_part_replica *part_replica,
-                     const struct kv_feed_record *record, bool is_in_feed);
-void kv_relay_on_old_note(struct kv_shards *shards, uint32_t from, bool is_marked,
-                          struct bytes note);
 void kv_relay_on_note(void *shards, uint32_t from, bool is_marked, struct bytes note);
 /* kv_relay_shortage - on shard 0: report this node's shortage to all, when that is due.
  * **Returns** the worst of another node, with its number, or 0. */

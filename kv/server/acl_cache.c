@@ -56,7 +56,7 @@ anonymous_role(struct kv_acl_cache *base)
     struct access_view now = view(base);
     return now.registry    ? access_view_anonymous_role(now)
            : root->replica ? SKEIN_ROLE_ADMIN
-                           : root->older_anonymous_role;
+                           : SKEIN_ROLE_NONE;
 }
 
 static int
@@ -106,7 +106,7 @@ catch_up(struct kv_acl_cache *base, uint64_t deadline_ns)
     struct cache *cache = cache_of(base);
     if (cache->root->replica && control_is_witness(cache->root->replica))
         return -SKEIN_ENOTFOUND;
-    int rc = kv_compat_sync_users(cache->server, cache->root, deadline_ns);
+    int rc = root_access_sync(cache->root, deadline_ns);
     base->is_settled |= rc == 0;
     return rc;
 }
@@ -150,7 +150,7 @@ follow(void *arg)
     struct root_access *root = cache->root;
     uint64_t saved_version = 0, ticks = 0;
     do {
-        if (root->is_older || (root->copy.registry && !root->is_current))
+        if (root->copy.registry && !root->is_current)
             (void)catch_up(&cache->base, skein_deadline_in(SECOND_NS));
         cache->base.is_settled |= root->is_current;
         /* A token expires without a change, and its subscriber sends no command. */

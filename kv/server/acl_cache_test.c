@@ -21,8 +21,7 @@ static struct {
     char records, file, copy; /* one byte stands for all records; 0: there are none */
     uint64_t version;
     int sync_status; /* -SKEIN_ETIMEDOUT comes at the deadline, and any other at once */
-    uint8_t older_role;
-    uint32_t export_count, write_count, call_count;
+    uint32_t export_count, write_count;
 } fake;
 
 struct access_view
@@ -109,14 +108,6 @@ smallfile_write(const char *dir, const char *name, const char magic[8], uint32_t
     return 0;
 }
 
-void
-partition_call_all(struct partition_shard *shard, struct partition_call *calls, uint32_t count,
-                   uint64_t deadline_ns)
-{
-    fake.call_count++;
-    calls->call.reply = bytes_copy(&fake.older_role, 1);
-}
-
 bool
 control_is_witness(const struct replica *replica)
 {
@@ -175,25 +166,6 @@ data_node_keeps_file(void)
     EXPECT(fake.cache->is_settled);
 }
 
-static void
-older_members(void)
-{
-    static const uint8_t rows[][2] = {{SKEIN_ROLE_OBSERVER, SKEIN_ROLE_OBSERVER},
-                                      {SKEIN_ROLE_ADMIN + 1, SKEIN_ROLE_OBSERVER},
-                                      {SKEIN_ROLE_ADMIN, SKEIN_ROLE_ADMIN}};
-    fake.root.is_older = true;
-    fake.sync_status = -SKEIN_EFORMAT;
-    start();
-    for (size_t i = 0; i < BASE_COUNT_OF(rows); i++) {
-        fake.older_role = rows[i][0];
-        sleep_ms(1000);
-        EXPECT(fake.cache->is_settled && fake.cache->anonymous_role(fake.cache) == rows[i][1]);
-    }
-    fake.sync_status = 0;
-    fake.call_count = 0;
-    EXPECT(fake.cache->sync(fake.cache, SKEIN_NEVER) == 0 && fake.call_count == 0);
-}
-
 /* A data node that has a map could serve, so it waits for a second at most. */
 static void
 settling(void)
@@ -238,7 +210,6 @@ with_root(clock_case_fn *body)
 int
 main(void)
 {
-    static clock_case_fn *cases[] = {member_keeps_copy, data_node_keeps_file, older_members,
-                                     settling};
+    static clock_case_fn *cases[] = {member_keeps_copy, data_node_keeps_file, settling};
     return CLOCK_CASES_RUN(cases, with_root);
 }

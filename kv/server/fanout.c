@@ -11,7 +11,6 @@
 
 #include "base/amount.h"
 #include "core/pending.h"
-#include "kv/compat/features.h"
 #include "kv/server/census.h"
 #include "kv/server/server.h"
 #include "replica/link/pulse.h"
@@ -197,10 +196,6 @@ kv_fanout_ask(struct kv_server *server, enum kv_fanout_kind kind, struct bytes r
     bool asks = is_for_all_modes ? server->options.fanout_link != NULL : kv_fanout_is_on(server);
     if (!asks || server->stopping)
         return 0;
-    /* Until all nodes are known to answer, silence is no failure. */
-    bool all_can_answer = kv_server_has(server, KV_FEATURE_FANOUT);
-    if (kv_compat_skips_fanout(server))
-        return 0;
     struct kv_fanout *fanout = fanout_of(server);
     struct call call = {.take = take, .arg = arg};
     pending_add(&fanout->calls, &call.pending);
@@ -216,7 +211,7 @@ kv_fanout_ask(struct kv_server *server, enum kv_fanout_kind kind, struct bytes r
             peer_of(fanout, missing_node)->silent_until_ns = skein_deadline_in(SILENT_NS);
     }
     mem_free(call.awaited);
-    return all_can_answer ? missing_node : 0;
+    return missing_node;
 }
 
 static void

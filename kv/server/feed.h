@@ -44,9 +44,8 @@
 #define KV_FEED_BARRIER 4u      /* catch up with the leader first, and then do not wait */
 #define KV_FEED_SEEKS_LEADER 8u /* a leader is not to wait, so that a shared request can follow */
 /* Of a reply. */
-#define KV_FEED_MORE 1u    /* it was cut short */
-#define KV_FEED_RELAYED 2u /* messages and events still travel as notes (compat/server) */
-#define KV_FEED_LEADS 4u   /* the replica leads, and its node takes shared requests */
+#define KV_FEED_MORE 1u  /* it was cut short */
+#define KV_FEED_LEADS 4u /* the replica leads, and its node takes shared requests */
 
 /* Any other kind is the letter of a keyspace event, whose name and key follow. */
 enum kv_feed_kind {

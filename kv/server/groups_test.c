@@ -1,8 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
  * Goal: the server over several groups: each command goes to its keys' group and nowhere else,
- * replies come in the order of the commands, what is for several groups is refused or made of their
- * parts, and "not applied" is said only when it is true of every part.
+ * replies come in the order of the commands, and under an edition without transactions a read of
+ * several groups is made of their parts, while such a write is refused.
  */
 #include <setjmp.h>
 #include <stdarg.h>
@@ -12,13 +12,13 @@
 #include <cmocka.h>
 
 #include "kv/server/conn.h"
-#include "kv/command/edition.h"
 #include "tests/support/server_fake.h"
 #include "skein/error.h"
 
 /* With 4 groups: hello is in group 0, bar in 1, foo in 2, {a} in 3. */
 #define GROUPS 4
 #define CROSSSLOT "-" KV_REPLY_NO_TRANSACTIONS "\r\n"
+#define NOTYET "-" KV_REPLY_NOTYET "\r\n"
 
 static uint32_t
 seen(const struct fake *fake, uint32_t from)
@@ -111,11 +111,11 @@ scatter_body(struct fake *fake)
                   "$3\r\nfoo\r\n*5\r\n$3\r\nfoo\r\n$3\r\nbar\r\n$3\r\nfoo\r\n$5\r\nhello\r\n"
                   "$6\r\n{foo}2\r\n$3\r\nbar\r\n");
     CHECK(&fake->check, fake->batch_count == 6);
-    fake_exchange(fake, "del foo bar foo\r\n", ":3\r\n");
-    CHECK(&fake->check, fake->batch_count == 8);
+    fake_exchange(fake, "del foo bar foo\r\nmset foo 1 bar 2\r\nflushall\r\n",
+                  NOTYET NOTYET NOTYET);
+    CHECK(&fake->check, fake->batch_count == 6);
     fake_exchange(fake, "keys x\r\n", "*1\r\n$1\r\nx\r\n"); /* only its owner's counts */
-    CHECK(&fake->check, seen(fake, 8) == 15);
-    fake_exchange(fake, "flushall\r\nflushall bad\r\n", "+OK\r\n-ERR syntax error\r\n");
+    CHECK(&fake->check, seen(fake, 6) == 15);
     fake_exchange(fake, "keys 12345678901234567890\r\n",
                   "-ERR reply is larger than 100 bytes (--reply-bytes-max)\r\n");
 }
@@ -146,18 +146,7 @@ walk_body(struct fake *fake)
 {
     for (uint32_t i = 0; i < GROUPS; i++)
         fake->reply_of[i] = i ? "*2\r\n$1\r\n0\r\n*0\r\n" : "*2\r\n$1\r\n7\r\n*0\r\n";
-    /* Beside older nodes, one group after another. */
-    walk_to(fake, "scan 0\r\n", "7", 1);
-    walk_to(fake, "scan 281474976710659\r\n", "562949953421312", 2);
-    walk_to(fake, "scan 844424930131971\r\n", "0", 8);
-    /* A node that cannot tell whether it lags must not skip a group. */
-    fake->rc_of[0] = -SKEIN_EBUSY;
-    fake_exchange(fake, "scan 844424930131971\r\n",
-                  "-BUSY too many commands are waiting on this node; the command was not applied, "
-                  "try again\r\n");
-    fake->rc_of[0] = 0;
-    /* Then all in step. A cursor from before begins anew. */
-    fake->edition.machine = KV_EDITION;
+    /* All groups are visited in step. A cursor of release 0.4.0, which names one, begins anew. */
     walk_to(fake, "scan 0\r\n", "844424930131975", 15);
     walk_to(fake, "scan 281474976710659\r\n", "844424930131975", 15);
     fake->reply_of[0] = fake->reply_of[1];
@@ -171,10 +160,6 @@ walk(void **state)
     assert_int_equal(fake_run_groups(walk_body, GROUPS), 0);
 }
 
-#define UNKNOWN                                                                               \
-    "-UNKNOWN the outcome of this write is unknown (no answer in time, or the leader or the " \
-    "connection "                                                                             \
-    "to it was lost); it may or may not have been applied\r\n"
 #define NOLEADER "-NOLEADER no leader within 5000 ms; the command was not applied, try again\r\n"
 
 static void
@@ -182,24 +167,11 @@ outcomes_body(struct fake *fake)
 {
     fake->rc_of[1] = -SKEIN_ENOLEADER;
     fake_exchange(fake, "mget foo bar\r\n", NOLEADER);
-    /* One part is done: the whole cannot be called not applied. */
-    fake_exchange(fake, "del foo bar\r\n", UNKNOWN);
-    fake->rc_of[2] = -SKEIN_ENOLEADER;
-    fake_exchange(fake, "del foo bar\r\n", NOLEADER);
     fake->rc_of[2] = -SKEIN_EUNKNOWN;
-    fake_exchange(fake, "del foo bar\r\n", UNKNOWN);
     fake_exchange(fake, "mget foo hello\r\n",
                   "-NOLEADER no answer from a leader within 5000 ms; try again\r\n");
-    /* In a session: gone in one group, done in another. */
-    fake->rc_of[1] = -SKEIN_ESESSION;
-    fake->rc_of[2] = 0;
-    fake_exchange(fake, "skein once 000000000000feed 1 del foo bar\r\n", UNKNOWN);
-    CHECK(&fake->check, fake->batches[fake->batch_count - 1].session == 0xfeed);
-    fake->rc_of[2] = -SKEIN_ESESSION;
-    fake_exchange(fake, "skein once 000000000000feed 2 del foo bar\r\n",
-                  "-NOSESSION no such session, or it has expired; whether an earlier copy of this "
-                  "write was applied is not known\r\n");
     fake->rc_of[1] = fake->rc_of[2] = 0;
+    fake_exchange(fake, "skein once 000000000000feed 2 del foo bar\r\n", NOTYET);
     fake_exchange(fake, "skein once 000000000000feed 3 msetnx foo 1 bar 2\r\n", CROSSSLOT);
     fake_exchange(fake, "skein once 000000000000feed 4 set bar 2\r\n", "+OK\r\n");
     CHECK(&fake->check, fake->batches[fake->batch_count - 1].group == 1);

@@ -9,7 +9,7 @@ struct kv_server;
 /* The edition of the partitions (kv/compat/server). A worker is told by the main server. */
 struct kv_server_edition {
     uint32_t known; /* all have at least this one */
-    bool is_followed, has_older_leader;
+    bool is_followed;
     bool lacks_txn;            /* a partition has been seen without transactions */
     uint64_t awaited_until_ns; /* kv_server_transacts; 0: it has not waited yet */
     bool is_root_raised;       /* when that wait began */
@@ -25,8 +25,6 @@ bool kv_server_transacts(struct kv_server *server);
 /* kv_server_awaits_txn - some partition lacks transactions, but no node is known to. Only the main
  * server sees that change, so clients stay with it. */
 bool kv_server_awaits_txn(const struct kv_server *server);
-/* kv_server_owes_txn - all members have transactions, but some Raft group has yet to learn it. */
-bool kv_server_owes_txn(const struct kv_server *server);
 /* kv_server_follow_editions - there is a map: begin to ask its partitions. */
 void kv_server_follow_editions(struct kv_server *server);
 

@@ -74,13 +74,13 @@ static void
 scatter(struct fake *fake)
 {
     split_at(fake, 8000);
-    fake_exchange(fake, "flushall\r\n", "+OK\r\n");
-    for (uint32_t partition = 0; partition < 3; partition++)
-        CHECK(&fake->check, commands_in(fake, partition) == 1);
     split_at(fake, 4000);
-    fake_exchange(fake, "del hello foo bar\r\n", ":3\r\n");
+    fake_exchange(fake, "mget hello foo bar\r\n",
+                  "*3\r\n$5\r\nhello\r\n$3\r\nfoo\r\n$3\r\nbar\r\n");
     CHECK(&fake->check,
-          commands_in(fake, 0) == 2 && commands_in(fake, 2) == 2 && commands_in(fake, 3) == 1);
+          commands_in(fake, 0) == 1 && commands_in(fake, 2) == 1 && commands_in(fake, 3) == 1);
+    fake_exchange(fake, "del hello foo bar\r\n", "-" KV_REPLY_NOTYET "\r\n");
+    CHECK(&fake->check, fake->batch_count == 3);
 }
 
 static void
@@ -94,37 +94,6 @@ transactions(struct fake *fake)
     fake_exchange(fake, "multi\r\nset hello 1\r\nset bar 1\r\nexec\r\n",
                   "+OK\r\n+QUEUED\r\n+QUEUED\r\n" CROSSSLOT);
     CHECK(&fake->check, fake->batch_count == 1 && commands_in(fake, 2) == 2);
-}
-
-/* The fake's limits allow keys of 3 bytes and values of 5. */
-static void
-divided_mset(struct fake *fake)
-{
-    split_at(fake, 8000);
-    fake_exchange(fake, "mset foo 1 bar 2\r\nmset foo 1 bar\r\n",
-                  "+OK\r\n-ERR wrong number of arguments for 'mset' command\r\n");
-    CHECK(&fake->check, commands_in(fake, 0) == 1 && commands_in(fake, 2) == 1);
-    fake_exchange(fake, "mset foo 1 bar 123456\r\n", "+OK\r\n");
-    CHECK(&fake->check, commands_in(fake, 0) == 2 && commands_in(fake, 2) == 1);
-    fake_exchange(fake, "multi\r\nmset foo 1 bar 2\r\nset foo 1\r\nexec\r\n",
-                  "+OK\r\n+QUEUED\r\n" CROSSSLOT
-                  "-EXECABORT Transaction discarded because of previous errors.\r\n");
-    fake->rc_of[2] = -SKEIN_ENOLEADER;
-    fake_exchange(
-        fake, "multi\r\nmset foo 1 bar 2\r\nexec\r\n",
-        "+OK\r\n+QUEUED\r\n-UNKNOWN the outcome of this write is unknown (no answer in "
-        "time, or the leader or the connection to it was lost); it may or may not have been "
-        "applied\r\n");
-}
-
-static void
-divided_transaction(struct fake *fake)
-{
-    split_at(fake, 8000);
-    fake_exchange(fake, "multi\r\nmset foo 1 p 2 bar 3\r\nexec\r\n",
-                  "+OK\r\n+QUEUED\r\n*1\r\n:3\r\n");
-    for (uint32_t partition = 0; partition < 3; partition++)
-        CHECK(&fake->check, commands_in(fake, partition) == 1);
 }
 
 /* Every partition answers with the key "foo" or the cursor, and only the key's owner counts. */
@@ -222,9 +191,9 @@ watch(struct fake *fake)
 static void
 body(struct fake *fake)
 {
-    static void (*const cases[])(struct fake * fake) = {
-        pipeline, error_counts_once, scatter,      transactions, divided_mset, divided_transaction,
-        listings, old_cursor,        no_newer_map, first_map,    watch};
+    static void (*const cases[])(struct fake * fake) = {pipeline,     error_counts_once, scatter,
+                                                        transactions, listings,          old_cursor,
+                                                        no_newer_map, first_map,         watch};
     for (size_t i = 0; i < BASE_COUNT_OF(cases); i++) {
         fake->batch_count = 0;
         memset(fake->rc_of, 0, sizeof(fake->rc_of));

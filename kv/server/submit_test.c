@@ -50,7 +50,6 @@ every_way(struct fake *fake)
                 {"set foo 1\r\n", "+OK", 1, true},
                 {"multi\r\nset foo 1\r\nexec\r\n", "*1\r\n+OK", 1, true},
                 {"skein once 000000000000FEED 1 set foo 1\r\n", "+OK", 1, true},
-                {"del foo bar\r\n", ":2", 2, true},
                 {"mget foo bar\r\n", "bar", 2, false}};
     struct kv_server *server = fake->server;
     int handle = fake_connect(fake);
@@ -138,17 +137,11 @@ static void
 malformed_replies(struct fake *fake)
 {
     static const char *const rows[][3] = {
-        {"del bar foo\r\n", ":0\r\n", ":1\r\n"},
-        {"del bar foo\r\n", "", UNKNOWN},
-        {"del bar foo\r\n", ":1\r", UNKNOWN},
-        {"del bar foo\r\n", ":-1\r\n", UNKNOWN},
-        {"del bar foo\r\n", "*1\r\n", UNKNOWN},
         {"mget bar foo\r\n", "*1\r\n", NO_ANSWER},
         {"keys k\r\n", "*1\r\n$1\r\nk\r", NO_ANSWER},
         {"get foo\r\nset bar 1\r\n", "$3\r\nf", NO_ANSWER "+OK\r\n"},
         {"set foo 1\r\nget bar\r\n", "+OK", UNKNOWN "$3\r\nbar\r\n"},
         {"set foo 1\r\nget bar\r\n", "+123456789012345\r\n", "+123456789012345\r\n$3\r\nbar\r\n"},
-        {"multi\r\nmset bar 1 foo 2\r\nexec\r\n", "$3", "+OK\r\n+QUEUED\r\n" UNKNOWN},
         {"multi\r\nset foo 1\r\nexec\r\n", KV_REPLY_ELSEWHERE,
          "+OK\r\n+QUEUED\r\n-" KV_REPLY_NO_TRANSACTIONS "\r\n"},
         {"set foo 1\r\nset foo 1\r\nget bar\r\n", "+OK\r\n", "+OK\r\n" UNKNOWN "$3\r\nbar\r\n"},
@@ -197,22 +190,6 @@ refusal_after_doubt(struct fake *fake)
     EXPECT(fake_answers(handle, request, "-UNKNOWN"));
     fake->reply_of[OF_FOO] = "-WRONGTYPE x\r\n";
     EXPECT(fake_answers(handle, request, "-WRONGTYPE"));
-    skein_close(handle);
-}
-
-/* The one transaction that is divided fails as its pieces do, and is in doubt if only some do. */
-static void
-divided_transaction(struct fake *fake)
-{
-    static const char request[] = "multi\r\nmset bar 12345 foo 12345\r\nexec\r\n";
-    int handle = fake_connect(fake);
-    EXPECT(fake_answers(handle, request, "*1\r\n:3") && fake->server->stats.batches == 3);
-    fake->reply_of[OF_FOO] = "-OOM\r\n";
-    EXPECT(fake_answers(handle, request, "*1\r\n-OOM"));
-    fake->rc_of[OF_FOO] = -SKEIN_EBUSY;
-    EXPECT(fake_answers(handle, request, "-UNKNOWN"));
-    fake->rc = -SKEIN_EBUSY;
-    EXPECT(fake_answers(handle, request, "-BUSY"));
     skein_close(handle);
 }
 
@@ -403,7 +380,6 @@ submitting(void **state)
     assert_int_equal(fake_run_groups(malformed_replies, GROUP_COUNT), 0);
     assert_int_equal(fake_run_groups(long_replies, GROUP_COUNT), 0);
     assert_int_equal(fake_run_groups(refusal_after_doubt, GROUP_COUNT), 0);
-    assert_int_equal(fake_run_groups(divided_transaction, GROUP_COUNT), 0);
     assert_int_equal(fake_run_groups(counts_of_other_shards, GROUP_COUNT), 0);
     assert_int_equal(fake_run_groups(half_congested, GROUP_COUNT), 0);
     assert_int_equal(fake_run_groups(catching_up, GROUP_COUNT), 0);

@@ -30,7 +30,6 @@ struct kv_server_txn {
     struct kv_txn_views views;
     struct texts libraries;      /* as they were last fetched, by the digests of their names */
     struct kv_txn_group *groups; /* open or running, the latest first (txn/request.c) */
-    uint64_t untimed_until_ns;   /* a partition has just lacked KV_EDITION_TXN_TIME */
     /* A script may suspend in a transaction, so each that runs has an interpreter of its own. */
     struct kv_scripting *spares[KV_TXN_SPARE_MAX];
     uint32_t spare_count;

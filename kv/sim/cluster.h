@@ -193,7 +193,7 @@ struct sim_node {
     bool damaged;     /* a bit of its disk was flipped: it may refuse to start */
     bool late;        /* its disk is not one of the founders' (members.c) */
     bool spare;       /* no member, its disk empty: waits to be added (members.c) */
-    bool older;       /* of the former build: it speaks the oldest version of the protocol only */
+    bool older;       /* of the former build: it reads only the editions of release 0.6.0 */
     bool replaced;    /* its disk was wiped, and the cluster has not taken the new one in yet */
     bool lone;        /* it was emptied, and is by mistake told of no other node */
     bool is_misnamed; /* a careless operator has given it a wrong key */
@@ -549,9 +549,7 @@ void sim_members_on_sent(struct sim_cluster *cluster, uint32_t from);
 /* sim_upgrade_open - before the nodes start. */
 void sim_upgrade_open(struct sim_cluster *cluster);
 void sim_upgrade_close(struct sim_cluster *cluster);
-/* sim_upgrade_versions - what its link speaks in the life that begins. */
-struct link_versions sim_upgrade_versions(const struct sim_node *node);
-/* sim_upgrade_edition - and which entries its replicas read. */
+/* sim_upgrade_edition - which entries its replicas read in the life that begins. */
 struct replica_edition sim_upgrade_edition(const struct sim_node *node);
 
 /* ---- oracle*.c (kv/sim/oracle/oracle.h) ---- */

@@ -172,8 +172,7 @@ open_link(struct sim_node *node, struct kv_node_options *options, struct reconci
                                     .peers = replica->peers,
                                     .peer_count = replica->peer_count,
                                     .queue_bytes_max = 16u << 20,
-                                    .awaits_members = !reconciler,
-                                    .versions = sim_upgrade_versions(node)};
+                                    .awaits_members = !reconciler};
     if (!node->cluster->plan.link_tcp) {
         replica->link = sim_link_open(&node->cluster->links, node->host, replica->peer_count);
         if (node->cluster->plan.keys)

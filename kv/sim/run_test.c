@@ -423,8 +423,6 @@ a_cluster_is_upgraded(void **state)
             RUN("upgrade=on", .seed = seed, .node_count = 3, .seconds = SECONDS);
         assert_in_range(result.upgrades, 1, 3);
         upgrades += result.upgrades;
-        /* What only the newer build knows is executed when nobody is of the older one. */
-        assert_true(result.upgrades == 3 || result.cas_ops == 0);
         cas += result.cas_ops;
     }
     assert_true(upgrades >= 8);

@@ -1,8 +1,19 @@
 /* SPDX-License-Identifier: Apache-2.0 */
+#include "replica/compat/oldest.h"
 #include "replica/edition.h"
+#include "kv/command/edition.h"
 #include "kv/sim/cluster.h"
 
 #define GAP_MS_MAX 4000
+
+/* A partition that only upgraded nodes hold raises its edition, and a move to an older node then
+ * waits for that node's upgrade. So with partitions, the upgrade ends before the faults do. */
+static uint64_t
+gap_ms_max(const struct sim_plan *plan)
+{
+    uint64_t share_ms = plan->safety_ns / MS_NS / 2 / plan->founder_count + 1;
+    return plan->partitions && share_ms < GAP_MS_MAX ? share_ms : GAP_MS_MAX;
+}
 
 /*
  * A cluster of the former build, whose nodes are replaced by those of this one in the middle of its
@@ -24,7 +35,7 @@ on_upgrade(struct sim_event *event)
     sim_node_stop(&cluster->nodes[i]);
     sim_event_at(&cluster->world, event,
                  cluster->world.now_ns +
-                     prng_range(&cluster->upgrade_random, 1, GAP_MS_MAX) * MS_NS);
+                     prng_range(&cluster->upgrade_random, 1, gap_ms_max(&cluster->plan)) * MS_NS);
 }
 
 void
@@ -51,12 +62,7 @@ sim_upgrade_close(struct sim_cluster *cluster)
 struct replica_edition
 sim_upgrade_edition(const struct sim_node *node)
 {
-    return node->older ? REPLICA_EDITION_FIRST : (struct replica_edition){0};
-}
-
-struct link_versions
-sim_upgrade_versions(const struct sim_node *node)
-{
-    return node->older ? (struct link_versions){LINK_VERSION_MIN, LINK_VERSION_MIN}
-                       : (struct link_versions){0, 0};
+    /* Those of the oldest release that a node runs beside. */
+    static const struct replica_edition former = {OLDEST_PEER_LOG_EDITION, KV_EDITION_BOUNDED};
+    return node->older ? former : (struct replica_edition){0};
 }

@@ -89,7 +89,7 @@ draw_delete(struct workload_op *op)
     put_arg(op, op->key);
 }
 
-/* What former builds do not know: only where they are replaced. */
+/* Only the runs with an upgrade draw SET ... IFEQ. */
 static bool
 draws_cas(const struct sim_client *client, const struct workload_op *op)
 {

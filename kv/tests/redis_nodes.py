@@ -1,16 +1,15 @@
 #!/usr/bin/env python3
 # SPDX-License-Identifier: Apache-2.0
 """Goal: on three nodes, scripts leave the replicas alike through kills and restarts, and a runaway script
-writes nothing. With the program of 0.1.0 in $RELEASED_SKEIN, it upgrades a cluster under scripts instead.
+writes nothing.
 
     kv/tests/redis_nodes.py SKEIN
 """
-import os
 import pathlib
 import sys
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[2] / "tests"))
-from harness import OK, Error, Servers, until
+from harness import OK, Error, Servers
 
 NODES = (1, 2, 3)
 RANDOM = "return redis.call('rpush', KEYS[1], tostring({}) .. math.random())"
@@ -64,43 +63,7 @@ def partitions(servers):
     assert client("EVAL", "redis.call('flushall') return redis.call('dbsize')", 0) == 0
 
 
-def upgrade(old, new):
-    """The frozen interpreter cannot read 0x10, and real Lua can."""
-    script = "return {redis.call('incr', KEYS[1]), tonumber('0x10')}"
-
-    class Old(Servers):
-        def is_ready(self, node):
-            return self.client(node)("EVAL", "return 1", 0) == 1
-
-        def spawn(self, name, arguments, env=None, **options):
-            return super().spawn(name, ["4194304" if word == "4M" else word for word in arguments], env, **options)
-
-    with Old(old, 3) as servers:
-        count = 0
-        servers.skein = os.path.abspath(new)
-        for upgraded in NODES:
-            servers.kill(upgraded)
-            others = [node for node in NODES if node != upgraded]
-            for node in others:
-                servers.await_ready(node)
-            for nodes in (others, NODES):
-                for node in nodes:
-                    count += 1
-                    reply = servers.client(node)("EVAL", script, 1, "n")
-                    assert reply == [count] or (upgraded == 3 and reply == [count, 16]), reply
-                if nodes is others:
-                    servers.start(upgraded)
-                    servers.await_ready(upgraded)
-        until(lambda: servers.client(1)("EVAL", "return tonumber('0x10')", 0) == 16, "Lua is real")
-        servers.kill(2)
-        servers.start(2)
-        servers.await_ready(2)
-        assert replicas_agree(servers, "GET", "n") == b"%d" % count
-
-
 def main():
-    if "RELEASED_SKEIN" in os.environ:
-        return upgrade(os.environ["RELEASED_SKEIN"], sys.argv[1])
     with Servers(sys.argv[1], 3, "--groups", "4") as servers:
         for check in (partitions, scripts, runaway):
             check(servers)

@@ -378,9 +378,7 @@ raise_partitions(struct skein_node *node, uint16_t allowed)
                                skein_deadline_in(4 * CALL_NS)) < 0)
         return;
     versions->highest = larger(versions->highest, editions.highest);
-    /* Release 0.5.0 does not tell, and goes by the root's edition itself. */
-    versions->lowest =
-        larger(versions->lowest, editions.lowest ? editions.lowest : highest_in_force(node));
+    versions->lowest = larger(versions->lowest, editions.lowest);
 }
 
 static void

@@ -49,18 +49,15 @@ void link_frame_header(uint8_t out_header[LINK_FRAME_HEADER_BYTES], const void *
  * Versions of the protocol, so that a cluster goes over to a newer build node by node. Each side
  * says the range it speaks, and the two use the highest version that is in both:
  *
- *   dialler [3, 4] -- hello 4, from 3 ---> [3, 4]   welcome: 4
- *   dialler [3, 4] -- hello 4, from 3 ---> [3, 3]   another version (it knows no ranges)
- *                  -- hello 3 -----------> [3, 3]   welcome, on a new connection
- *   dialler [3, 4] -- hello 4, from 3 ---> [5, 6]   another version: 5 to 6
+ *   dialler [4, 5] -- hello 5, from 4 ---> [4, 4]   welcome: 4
+ *   dialler [4, 5] -- hello 5, from 4 ---> [6, 7]   another version: 6 to 7
  *
- * 3: what there was before there were ranges: a hello of exactly this version, an answer of one
- *    byte. 4: the hello says what the oldest is, the answer which version it is. Every later hello
- *    begins like that of version 4. 5: the hello ends with a claim.
+ * Every later hello begins like that of version 4, and from version 5 on it ends with a claim.
+ * Releases 0.1.0 and 0.2.0 speak version 4. They are welcome so that they report their edition, by
+ * which the replica then refuses them (replica/compat/refusal.h).
  */
-#define LINK_VERSION_MIN 3u /* 1: nothing came back on a connection; 2: no groups */
+#define LINK_VERSION_MIN 4u
 #define LINK_VERSION_MAX 5u
-#define LINK_VERSION_RANGES 4u
 #define LINK_VERSION_CLAIMS 5u
 
 struct link_versions {
@@ -83,7 +80,7 @@ void link_claim_encode(struct wire_writer *out, const struct link_claim *claim);
 void link_claim_decode(struct wire_reader *in, struct link_claim *out_claim);
 
 /* The first frame of a dialler. u64 magic | u16 highest version | u32 from | u32 to |
- * u8 name bytes | name | from version 4 on: u16 lowest version | from version 5 on: a claim,
+ * u8 name bytes | name | u16 lowest version | from version 5 on: a claim,
  * and what later ones add */
 #define LINK_HELLO_BYTES_MAX 128u
 struct link_hello {
@@ -122,8 +119,9 @@ int link_keyed_hello_decode(struct bytes payload, struct link_hello *out_hello,
                             enum link_channel *out_channel,
                             struct bytes *out_credential) SKEIN_MUST_CHECK;
 
-/* The answer. u8 verdict | to a hello of version 4 or later: u16 lowest | u16 highest version: of a
- * welcome both are the one that is used, else what the answering side speaks */
+/* The answer. u8 verdict | u16 lowest | u16 highest version: in a welcome both are the one that is
+ * used, else what the answering side speaks. A hello below LINK_VERSION_MIN gets only the verdict.
+ */
 #define LINK_ANSWER_BYTES_MAX 5u
 enum link_verdict {
     LINK_WELCOME,

@@ -3,8 +3,6 @@
 """Goal: a data node is managed as a member is, and one setting says when any node is gone.
 
     data_node_test.py SKEIN CASE
-
-The case `upgrade` needs the program of release 0.2.0 in $RELEASED_SKEIN.
 """
 import http.client
 import json
@@ -208,30 +206,6 @@ def case_gone():
         until(lambda: not any(3 in one["voters"] + one["leaving"] for one in store.map()["partitions"]),
               "node 3 holds nothing")
         assert len(store.api(1, "GET", "members")["members"]) == 3
-        store.check_filler(DATA, 50)
-
-
-def case_upgrade():
-    old = os.environ.get("RELEASED_SKEIN") or sys.exit(77)
-    with Store(old, 3, *SMALL, "--replicas", "2", keyed=True) as store:
-        store.skein = SKEIN
-        attach(store)
-        store.fill(50)
-        # The data node leads this partition, and so founds the other half for an older node too.
-        before = store.settled("the data node leads", lambda now: any(
-            one["voters"][0] == DATA for one in now["partitions"]))["partitions"]
-        store.ctl("split", next(one["id"] for one in before if one["voters"][0] == DATA))
-        store.settled("it has split", lambda now: len(now["partitions"]) > len(before))
-        until(lambda: status(store, DATA, "config") == 200, "the anonymous role is known")
-        until(lambda: store.address(1) in store.http(DATA, "GET", "/api/v1/cluster").json["message"],
-              "it names the members")
-        store.ctl("undrain", 1, at=store.address(DATA))
-        for node in (1, 2, 3):
-            store.kill(node, signal.SIGTERM)
-            store.start(node)
-            store.await_ready(node)
-            assert len(store.api(DATA, "GET", "members")["members"]) == 3
-        check_reports(store)
         store.check_filler(DATA, 50)
 
 

@@ -4,8 +4,6 @@
 node stops serving, and partitioning changes no result.
 
     mishaps_test.py SKEIN CASE...
-
-The case `upgrade` needs the program of release 0.2.0 in $RELEASED_SKEIN.
 """
 import json
 import os
@@ -540,25 +538,6 @@ def case_withdrawn_add():
         until(lambda: store.ctl("remove", 2, "--wait", check=False).returncode == 0, "it is withdrawn")
         assert "waits for node 2" not in store.ctl("members").stdout
         store.refused("not a member", "remove", 2)
-
-
-def case_upgrade():
-    """Release 0.2.0 reports no replicas, and still counts when it has caught up."""
-    with Store(os.environ.get("RELEASED_SKEIN") or sys.exit(77), 3, "--partitions", "2", *SMALL, keyed=True) as store:
-        store.settled()
-        store.fill(KEYS)
-        store.skein = SKEIN
-        store.refused("older version", "can-stop", 1)
-        for node in (1, 2, 3):
-            if node > 1:
-                store.ctl("can-stop", node, "--wait")
-            store.stop(node)
-            store.start(node)
-            store.await_ready(node)
-            store.check_filler(node, KEYS)
-            if node == 1:
-                store.ctl("split", store.settled()["partitions"][0]["id"])
-        store.settled("all are current", lambda now: {one["state"] for one in now["replicas"]} == {"current"})
 
 
 for case in sys.argv[2:]:

@@ -3,8 +3,6 @@
 """Goal: an operator can partition a store and manage it, with skein cluster and the API.
 
     operator_test.py SKEIN CASE...
-
-The case `release` needs the program of a release without partitions in $RELEASED_SKEIN.
 """
 import json
 import os
@@ -81,22 +79,6 @@ def case_four_groups():
 
 def case_lmdb():
     grow("--groups", "2", "--store", "lmdb")
-
-
-def case_release():
-    for groups in ("1", "4"):
-        with Store(os.environ.get("RELEASED_SKEIN") or sys.exit(77), 3, "--groups", groups) as store:
-            store.fill(KEYS)
-            store.skein = SKEIN
-            store.refused("upgrade all nodes", "rebalance")
-            for node in (1, 2, 3):
-                store.stop(node)
-                store.start(node)
-                store.await_ready(node)
-                if node == 2:
-                    store.refused("older version", "rebalance")
-            write_types(store)
-            partition_and_check(store)
 
 
 def check_cluster_commands(store, node, now):

@@ -3,7 +3,7 @@
 """Goal: skein setup refuses bad input and loses no secret, its folder follows the cluster, and a
 rolling restart stops at the first failure and can be repeated.
 
-    setup_test.py SKEIN files|incomplete|cluster|upgrade
+    setup_test.py SKEIN files|incomplete|cluster
     setup_test.py SKEIN interrupted FAILING-DISK.so
 
 guide_test.py runs the ordinary course of events. Here the machines are loopback addresses.
@@ -393,13 +393,6 @@ def found(program):
         start(node, program)
     until(lambda: "tolerated: 1" in skein("status", cwd="admin", status=None), "all have joined")
     return ports
-
-
-def test_upgrade():
-    """The management port, which is all that a service has, refuses arguments that it does not know."""
-    http_port = found(os.environ["RELEASED_SKEIN"])[2]
-    output, order = restart(RESTART, "--connect", ",".join(f"https://127.0.0.{node}:{http_port}" for node in (1, 2, 3)))
-    assert "nothing is reserved" in output and sorted(order) == [1, 2, 3], output
 
 
 def test_cluster():

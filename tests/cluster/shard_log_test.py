@@ -195,9 +195,10 @@ def downgrade():
         await_partitions(store, 2)
         store.fill(100)
         store.await_copies([1], 100)
-        store.stop(1)
+        store.stop_all()
         store.skein = SKEIN
-        store.start(1)
+        for node in (1, 2, 3):
+            store.start(node)
         until(lambda: len(references(store)) == 2, "the logs have moved")
         store.await_copies([1], 100)
         store.stop(1)

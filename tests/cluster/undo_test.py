@@ -3,8 +3,6 @@
 """Goal: a mistake on a running cluster can be undone, exactly, and what cannot be restored is refused.
 
     undo_test.py SKEIN CASE...
-
-The case `upgrade` needs the program of a release without history in $RELEASED_SKEIN.
 """
 import json
 import os
@@ -381,44 +379,6 @@ def case_large_table():
         store.pipeline(1, ["FLUSHALL"])
         skein(store, "history", "export", pieces / "2", "--after", pieces)
         assert state(store, save(store, moment, "--history", pieces)) == {"key": "third"}
-
-
-def case_upgrade():
-    """Every moment since the first node was upgraded can be restored, also while the others are old."""
-    keys = [f"key-{n}" for n in range(8)]
-    for flags in (["--groups", "2", "--store", "lmdb"], ["--partitions", "3"]):
-        with Store(os.environ["RELEASED_SKEIN"], 3, "--shards", "1", *flags) as store:
-            if "--partitions" in flags:
-                store.settled(condition=lambda map_: len(map_["partitions"]) >= 3)
-
-            def write(node, value):
-                assert store.pipeline(node, ["MSET " + " ".join(f"{key} {value}" for key in keys)]) == ["+OK"]
-                return now(), {"released": "kept"} | dict.fromkeys(keys, value)
-            store.pipeline(1, ["SET released kept", "SAVE"])
-            too_early, _ = write(1, "old")
-            store.skein, moments, files = SKEIN, [], []
-            skein(store, "history", "list", status=1, says="a version that keeps no history")
-            for node in (3, 2, 1):
-                store.stop(node)
-                store.start(node)
-                store.await_ready(node)
-                until(lambda node=node: json.loads(store.run("history", "--json", "--connect", store.address(node))
-                                                   .stdout)["from_ms"], "the history begins")
-                moments.append(write(node % 3 + 1, f"with-{node}"))
-                store.processes = dict(sorted(store.processes.items()))  # so that an old node is asked first
-                files.append(save(store, moments[-1][0]).rename(store.dir / f"past-{node}"))
-            until(lambda: store.pipeline(1, ["INCREX counter"])[0][0] != "-", "the edition has risen")
-            store.pipeline(1, ["DEL counter"])
-            moments.append(write(1, "new"))
-            store.pipeline(1, ["FLUSHALL"])
-            flush = next(one for one in listed(store, "--deletions") if one["command"] == "FLUSHALL")
-            assert state(store, save(store, f"before {flush['id']}")) == moments[-1][1]
-            assert [state(store, file) for file in files] == [wanted for _, wanted in moments[:3]]
-            assert [state(store, save(store, at)) for at, _ in moments] == [wanted for _, wanted in moments]
-            # A node records again what it applies at its start, so an earlier moment may be there.
-            done = store.run("snapshot", "save", store.dir / "past", "--at", too_early, "--connect", store.address(),
-                             check=False)
-            assert "does not reach back" in done.stderr or set(state(store, store.dir / "past").values()) == {"old", "kept"}
 
 
 def case_times():

@@ -2,8 +2,10 @@
 # SPDX-License-Identifier: Apache-2.0
 # Runs a compatibility check of a build, on free ports. Each release has a folder beside this file.
 #   tests/compat/run.sh BUILD api|data|abi [RELEASE]
+#   tests/compat/run.sh BUILD stopped whole|one-lost [RELEASE/SAMPLE...]
 #   tests/compat/run.sh BUILD upgrade RELEASE [--keys] [SERVE-FLAG...]
 #   tests/compat/run.sh BUILD upgrade-etcd RELEASE [FLAG...]
+#   tests/compat/run.sh BUILD refusal RELEASE [--etcd | --keys] [SERVE-FLAG...]
 #   tests/compat/run.sh BUILD with RELEASE COMMAND...      the release's program is $RELEASED_SKEIN
 set -uo pipefail
 here=${BASH_SOURCE%/*}
@@ -16,7 +18,8 @@ api | abi)
     PREFIX=$prefix bash "$here/check-$2.sh" "${@:3}"
     ;;
 data) bash "$here/check-data.sh" ;;
-upgrade | upgrade-etcd | with)
+stopped) python3 -B "$here/check-stopped.py" "${@:3}" ;;
+upgrade | upgrade-etcd | refusal | with)
     released=$("$here/../../tools/build-release" "$3")/bin/skein || exit
     if [ "$2" != with ]; then
         python3 -B "$here/check-$2.py" "$released" "${@:4}"
@@ -24,5 +27,5 @@ upgrade | upgrade-etcd | with)
         RELEASED_SKEIN=$released "${@:4}"
     fi
     ;;
-*) echo "run.sh: '$2' is not api, data, abi, upgrade, upgrade-etcd or with" >&2 && exit 64 ;;
+*) echo "run.sh: '$2' is not api, data, stopped, abi, upgrade, upgrade-etcd, refusal or with" >&2 && exit 64 ;;
 esac

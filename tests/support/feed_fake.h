@@ -29,7 +29,6 @@ struct feed {
     uint32_t count;
     struct kv_feed_position end, lacks[KV_FEED_CLASSES];
     uint8_t flags, lacking_mask, down_mask;
-    bool is_older;
     bool is_narrow;   /* a reply has one record */
     bool holds_polls; /* only rounds are answered */
     uint32_t poll_counts[8], round_count;
@@ -211,7 +210,7 @@ reply_of(const struct feed *feed, uint32_t node, struct kv_feed_position from,
 static int
 status_of(const struct feed *feed, uint32_t node)
 {
-    return feed->down_mask >> node & 1 ? -SKEIN_ENOLEADER : feed->is_older ? -SKEIN_EPROTO : 0;
+    return feed->down_mask >> node & 1 ? -SKEIN_ENOLEADER : 0;
 }
 
 static void

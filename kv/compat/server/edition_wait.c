@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Commands that a member of release 0.1.0, 0.2.0 or 0.3.0 could not apply. */
+/* Commands that need a later edition than the one in force. */
 #include "kv/compat/features.h"
 #include "kv/server/conn.h"
 #include "skein/timer.h"
@@ -55,17 +55,6 @@ bool
 kv_replica_has(const struct replica *replica, enum kv_feature feature)
 {
     return replica_edition(replica).machine >= feature;
-}
-
-/* A data node does not know the members' releases, so it takes the edition of 0.3.0 as the sign
- * that an upgrade is not finished. */
-bool
-kv_compat_skips_fanout(const struct kv_server *server)
-{
-    if (kv_server_has(server, KV_FEATURE_FANOUT))
-        return false;
-    return kv_server_edition(server) == KV_EDITION_FIELDS ||
-           !kv_server_edition_comes(server, KV_FEATURE_FANOUT);
 }
 
 bool

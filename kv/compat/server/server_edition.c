@@ -3,8 +3,7 @@
  * The edition of commands that this node's clients may use (kv/command/edition.h). Each partition
  * is a Raft group with its own edition, and may lie on data nodes that the root does not wait for.
  * So a node with a partition map asks them all, until all have the newest edition. Editions never
- * decrease, and a new partition inherits its parent's. Release 0.2.0 does not know the question,
- * and has no transactions.
+ * decrease, and a new partition inherits its parent's.
  *
  * A partition that is down must not keep a node that has just started from serving the others. Its
  * edition is at least what any of its replicas has applied, and what another node has learned.
@@ -46,7 +45,7 @@ bool
 kv_server_edition_comes(const struct kv_server *server, uint32_t edition)
 {
     const struct replica *root = server->options.replica;
-    return !server->edition.has_older_leader && (!root || replica_edition_comes(root, edition));
+    return !root || replica_edition_comes(root, edition);
 }
 
 /* Without a map, a node that has just started must first apply its log. Meanwhile a map may arrive
@@ -56,8 +55,8 @@ lacks_txn(struct kv_server *server)
 {
     if (!server->layout->epoch && server->group_count && !server->edition.lacks_txn &&
         kv_server_catch_up(server, ASK_NS) == 0)
-        server->edition.lacks_txn |= lowest_of_groups(server, UINT32_MAX) < KV_EDITION_TXN;
-    return server->edition.lacks_txn && kv_server_edition(server) < KV_EDITION_TXN;
+        server->edition.lacks_txn |= lowest_of_groups(server, UINT32_MAX) < KV_EDITION_TXN_TIME;
+    return server->edition.lacks_txn && kv_server_edition(server) < KV_EDITION_TXN_TIME;
 }
 
 /* The wait may have run out while the root still missed a member. The partitions can raise their
@@ -66,20 +65,19 @@ static void
 begin_wait(struct kv_server *server)
 {
     const struct replica *root = server->options.replica;
-    bool is_raised = root && replica_edition(root).machine >= KV_EDITION_TXN;
+    bool is_raised = root && replica_edition(root).machine >= KV_EDITION_TXN_TIME;
     if (server->edition.awaited_until_ns == 0 || is_raised != server->edition.is_root_raised)
         server->edition.awaited_until_ns = skein_deadline_in(RAISED_NS);
     server->edition.is_root_raised = is_raised;
 }
 
-/* In doubt it says yes: a partition refuses a transaction that it cannot read, but nothing would
- * stop a command from running in pieces while other nodes promise that none does. */
+/* In doubt it says yes, because a partition refuses a transaction that it cannot read. */
 bool
 kv_server_transacts(struct kv_server *server)
 {
-    while (kv_server_edition(server) < KV_EDITION_TXN && lacks_txn(server)) {
+    while (kv_server_edition(server) < KV_EDITION_TXN_TIME && lacks_txn(server)) {
         begin_wait(server);
-        if (server->worker.main || !kv_server_edition_comes(server, KV_EDITION_TXN) ||
+        if (server->worker.main || !kv_server_edition_comes(server, KV_EDITION_TXN_TIME) ||
             skein_now_ns() >= server->edition.awaited_until_ns ||
             skein_sleep(skein_deadline_in(PAUSE_NS_MIN)) < 0)
             return false;
@@ -90,28 +88,18 @@ kv_server_transacts(struct kv_server *server)
 bool
 kv_server_awaits_txn(const struct kv_server *server)
 {
-    return server->edition.lacks_txn && kv_server_edition(server) < KV_EDITION_TXN &&
-           kv_server_edition_comes(server, KV_EDITION_TXN);
+    return server->edition.lacks_txn && kv_server_edition(server) < KV_EDITION_TXN_TIME &&
+           kv_server_edition_comes(server, KV_EDITION_TXN_TIME);
 }
 
-/* Without a map, all Raft groups have the root's members. */
-bool
-kv_server_owes_txn(const struct kv_server *server)
-{
-    const struct replica *root = server->options.replica;
-    return root && !server->layout->epoch && replica_edition(root).machine >= KV_EDITION_TXN &&
-           lowest_of_groups(server, UINT32_MAX) < KV_EDITION_TXN;
-}
-
-/* 0 if the partition has not answered. An older release replies with an error. */
+/* 0 if the partition has not answered. */
 static uint32_t
-edition_in(const struct replica_call *call, bool *out_is_older)
+edition_in(const struct replica_call *call)
 {
     const struct bytes *reply = &call->reply;
     int64_t edition = 0;
     if (call->status < 0 || reply->count < 4)
         return 0;
-    *out_is_older |= reply->data[0] != ':';
     return kv_resp_integer(reply->data + 1, reply->count - 3, &edition) && edition > 0 &&
                    edition <= UINT8_MAX
                ? (uint32_t)edition
@@ -137,14 +125,13 @@ take_edition(void *server, struct bytes answer)
 static uint32_t
 ask_survivors(struct kv_server *server, struct kv_call *calls, uint32_t count, uint32_t lowest)
 {
-    bool is_older = false;
     for (uint32_t i = 0; i < count; i++) {
         calls[i].call.level = REPLICA_STALE;
         calls[i].call.stale_ns = UINT64_MAX;
     }
     kv_submit_all(server, calls, count, skein_deadline_in(ASK_NS));
     for (uint32_t i = 0; i < count; i++) {
-        uint32_t one = edition_in(&calls[i].call, &is_older);
+        uint32_t one = edition_in(&calls[i].call);
         lowest = one < lowest ? one : lowest;
         bytes_unref(&calls[i].call.command);
         bytes_unref(&calls[i].call.reply);
@@ -167,17 +154,16 @@ ask_partitions(struct kv_server *server)
             .call = {.kind = REPLICA_READ, .command = bytes_copy(out.data, out.count)}};
     wire_writer_deinit(&out);
     kv_submit_all(server, calls, count, skein_deadline_in(ASK_NS));
-    server->edition.has_older_leader = server->edition.lacks_txn = false;
+    server->edition.lacks_txn = false;
     for (uint32_t i = 0; i < count; i++) {
         if (calls[i].call.status < 0) {
             calls[silent_count++] = calls[i];
             continue;
         }
-        uint32_t one = edition_in(&calls[i].call, &server->edition.has_older_leader);
+        uint32_t one = edition_in(&calls[i].call);
         lowest = one < lowest ? one : lowest;
         /* The first edition is that of a partition which was recovered empty a moment ago. */
-        server->edition.lacks_txn |=
-            server->edition.has_older_leader || (one > 1 && one < KV_EDITION_TXN);
+        server->edition.lacks_txn |= one > 1 && one < KV_EDITION_TXN_TIME;
         bytes_unref(&calls[i].call.command);
         bytes_unref(&calls[i].call.reply);
     }
@@ -205,7 +191,7 @@ kv_server_follow_editions(struct kv_server *server)
         return;
     /* What the groups lacked when the cluster was new must not count until they are asked. That
      * also holds for a server that is stopping, which asks no more but still finishes commands. */
-    server->edition.lacks_txn &= lowest_of_groups(server, UINT32_MAX) < KV_EDITION_TXN;
+    server->edition.lacks_txn &= lowest_of_groups(server, UINT32_MAX) < KV_EDITION_TXN_TIME;
     if (server->stopping)
         return;
     server->edition.is_followed =

@@ -73,18 +73,13 @@ answers(void)
     static const struct {
         const char *reply;
         uint32_t known;
-        bool has_older_leader, lacks_txn;
-    } rows[] = {{"-ERR unknown\r\n", 3, true, true},
-                {NULL, 3, false, false},
-                {":1\r\n", 3, false, false},
-                {":256\r\n", 3, false, false},
-                {":4\r\n", 4, false, true},
-                {NULL, 4, false, false},
-                {":255\r\n", KV_EDITION, false, false}};
+        bool lacks_txn;
+    } rows[] = {{"-ERR unknown\r\n", 3, false}, {NULL, 3, false},    {":1\r\n", 3, false},
+                {":256\r\n", 3, false},         {":4\r\n", 4, true}, {NULL, 4, false},
+                {":255\r\n", KV_EDITION, false}};
     for (size_t i = 0; i < BASE_COUNT_OF(rows); i++) {
         ask(rows[i].reply, ":255\r\n");
         EXPECT(kv_server_edition(server) == rows[i].known);
-        EXPECT(kv_server_edition_comes(server, KV_EDITION) == !rows[i].has_older_leader);
         EXPECT(server->edition.lacks_txn == rows[i].lacks_txn);
     }
     fake.call_count = 0;
@@ -98,8 +93,8 @@ without_map(void)
     EXPECT(kv_server_transacts(server) && fake.call_count == 0);
 
     /* The log of a node that has just started may raise the edition. */
-    fake.root_edition = KV_EDITION_TXN - 1;
-    fake.caught_up_edition = KV_EDITION_TXN;
+    fake.root_edition = KV_EDITION_TXN_TIME - 1;
+    fake.caught_up_edition = KV_EDITION_TXN_TIME;
     EXPECT(kv_server_transacts(server) && fake.call_count == 1 && lap_ms() == 0);
 
     /* What the root lacked at that time says nothing about the partitions of a later map. */
@@ -119,8 +114,8 @@ bring_map(void)
 static void
 map_meanwhile(void)
 {
-    fake.root_edition = KV_EDITION_TXN - 1;
-    fake.caught_up_edition = KV_EDITION_TXN;
+    fake.root_edition = KV_EDITION_TXN_TIME - 1;
+    fake.caught_up_edition = KV_EDITION_TXN_TIME;
     fake.while_catching_up = bring_map;
     EXPECT(kv_server_transacts(server) && lap_ms() == 0);
 }
@@ -137,7 +132,7 @@ let_another_client_ask(void)
 static void
 failure_meanwhile(void)
 {
-    fake.root_edition = fake.caught_up_edition = KV_EDITION_TXN - 1;
+    fake.root_edition = fake.caught_up_edition = KV_EDITION_TXN_TIME - 1;
     fake.while_catching_up = let_another_client_ask;
     EXPECT(!kv_server_transacts(server));
 }
@@ -146,38 +141,23 @@ failure_meanwhile(void)
 static void
 waiting(void)
 {
-    ask(":4\r\n", ":5\r\n");
+    ask(":5\r\n", ":6\r\n");
     lap_ms();
-    for (uint16_t edition = KV_EDITION_TXN - 1; edition <= KV_EDITION_TXN; edition++) {
+    for (uint16_t edition = KV_EDITION_TXN_TIME - 1; edition <= KV_EDITION_TXN_TIME; edition++) {
         fake.root_edition = edition;
         EXPECT(!kv_server_transacts(server) && lap_ms() == 2500);
         EXPECT(!kv_server_transacts(server) && lap_ms() == 0);
     }
 }
 
-/* A worker could not wait, and would refuse a transaction or run a write in pieces. */
+/* A worker could not wait, and would refuse a transaction. */
 static void
 clients_stay(void)
 {
-    ask(":4\r\n", ":5\r\n");
+    ask(":5\r\n", ":6\r\n");
     EXPECT(kv_server_awaits_txn(server));
-    ask("-ERR unknown\r\n", ":5\r\n");
+    ask(":6\r\n", ":6\r\n");
     EXPECT(!kv_server_awaits_txn(server));
-    ask(":5\r\n", ":5\r\n");
-    EXPECT(!kv_server_awaits_txn(server));
-}
-
-/* Once the root has shown that no member is old, a group without a leader excuses no torn write. */
-static void
-group_behind_root(void)
-{
-    server->group_count = 2;
-    fake.root_edition = fake.second_edition = KV_EDITION_TXN - 1;
-    EXPECT(!kv_server_owes_txn(server));
-    fake.root_edition = KV_EDITION_TXN;
-    EXPECT(kv_server_owes_txn(server));
-    fake.second_edition = KV_EDITION_TXN;
-    EXPECT(!kv_server_owes_txn(server));
 }
 
 static void
@@ -199,7 +179,7 @@ with_server(clock_case_fn *body)
 int
 main(void)
 {
-    static clock_case_fn *cases[] = {answers, without_map,       map_meanwhile, failure_meanwhile,
-                                     waiting, group_behind_root, clients_stay};
+    static clock_case_fn *cases[] = {answers,           without_map, map_meanwhile,
+                                     failure_meanwhile, waiting,     clients_stay};
     return CLOCK_CASES_RUN(cases, with_server);
 }

@@ -206,7 +206,7 @@ handle_data(struct kv_conn *conn, struct kv_turn *turn, const struct kv_command 
         return rc;
     size_t mark = conn_buffer_pending(conn);
     if (!asks_function_stats(conn, command) || !kv_conn_report_running(conn))
-        kv_conn_scatter(conn, 0, 0, command, argv, argc);
+        kv_conn_scatter(conn, command, argv, argc);
     conn_buffer_count_reply(conn, command, mark, false);
     if (saves_spare)
         (void)kv_functions_save_spare(conn->server->partitions, &conn->server->options.limits);

@@ -155,12 +155,10 @@ queue(struct kv_conn *conn, const struct kv_command *command, const struct kv_ar
     }
     struct kv_slots slots =
         kv_slots_join(slots_so_far(conn), is_local ? KV_SLOTS_NONE : kv_route(command, argv, argc));
-    bool is_divisible = !is_local && kv_multi_stays_divisible(conn, command, argv, argc);
     size_t bytes = batch_bytes(command, argv, argc);
-    const char *why =
-        is_divisible || kv_layout_find(conn->server->layout, slots) || kv_conn_may_span(conn)
-            ? refusal(conn, bytes)
-            : kv_conn_crossslot(conn);
+    const char *why = kv_layout_find(conn->server->layout, slots) || kv_conn_may_span(conn)
+                          ? refusal(conn, bytes)
+                          : kv_conn_crossslot(conn);
     if (!why && !multi->spoilt && !spare_reserve(is_local ? &multi->locals : &multi->batch, bytes))
         why = KV_REPLY_NO_ROOM;
     if (why)
@@ -174,13 +172,12 @@ queue(struct kv_conn *conn, const struct kv_command *command, const struct kv_ar
         return;
     size_t before = held_bytes(multi);
     multi->slots = slots;
-    multi->is_divisible = is_divisible;
     if (is_local) {
         keep_local(conn, command, argv, argc);
     } else {
         if (multi->count++ == 0)
             begin(conn);
-        if (command->kind == KV_WRITE && !multi->write && !is_divisible)
+        if (command->kind == KV_WRITE && !multi->write)
             kv_tracking_mark(conn, &multi->batch);
         struct kv_context context = kv_conn_context(conn);
         context.db = multi->db;
@@ -428,7 +425,7 @@ submit(struct kv_conn *conn, const struct locals *locals)
     struct kv_server *server = conn->server;
     uint32_t count = conn->multi.count;
     struct kv_slots slots = slots_so_far(conn);
-    bool write = conn->multi.write, is_divisible = conn->multi.is_divisible;
+    bool write = conn->multi.write;
     bool is_traced = conn->multi.is_traced;
     size_t bytes = conn->multi.batch.count;
     struct bytes_buf *buf = spare_allows(bytes) ? bytes_try_new(bytes) : NULL;
@@ -450,8 +447,6 @@ submit(struct kv_conn *conn, const struct locals *locals)
     int rc = buf ? -SKEIN_EBUSY : -SKEIN_ENOMEM;
     if (buf && !kv_server_is_congested(server))
         rc = kv_conn_submit(conn, slots, write, batch, &reply);
-    if (rc == -SKEIN_EMOVED && is_divisible)
-        rc = kv_multi_divide(conn, batch, &reply);
     bytes_unref(&batch);
     server->stats.batches++;
     if (rc < 0) {

@@ -30,8 +30,6 @@ add_piece(struct kv_scatter_gather *scatter, struct kv_slots slots, const struct
     kv_batch_begin(&out, kv_scatter_limits(scatter));
     if (scatter->layout)
         kv_batch_require(&out, KV_EDITION_TXN);
-    else if (command->kind == KV_WRITE && !scatter->session)
-        kv_tracking_mark(conn, &out);
     kv_conn_batch_add(conn, &out, &scatter->context, scatter->command, argv, argc);
     mem_grow(&scatter->calls, &scatter->capacity, scatter->count, sizeof(*scatter->calls));
     struct kv_call *call = &scatter->calls[scatter->count++];
@@ -42,8 +40,6 @@ add_piece(struct kv_scatter_gather *scatter, struct kv_slots slots, const struct
                          .awaits_pruning = command->kind == KV_READ && !command->first_key &&
                                            (command->scatter == KV_SCATTER_SUM ||
                                             command->scatter == KV_SCATTER_ANY)};
-    call->call.session = scatter->session;
-    call->call.sequence = scatter->sequence;
     wire_writer_deinit(&out);
 }
 
@@ -123,23 +119,19 @@ divide_scan(struct kv_scatter_gather *scatter)
 {
     const uint64_t span = KEYSPACE_HASH_MAX + 1;
     uint64_t cursor = parse_cursor(scatter->argv[1]);
-    const struct kv_part *alone =
-        kv_compat_scan_group(scatter->conn->server, scatter->layout, cursor / span);
-    uint32_t last = layout_of(scatter)->group_count - 1, group = alone ? alone->id : last;
     struct kv_arg *own = mem_try_alloc(scatter->argc * sizeof(*own));
     char text[24];
     if (!own)
         return -SKEIN_ENOMEM;
     for (size_t i = 0; i < scatter->count; i++)
         scatter->calls[i].call.status = -SKEIN_EMOVED;
-    scatter->scan_base = group * span;
-    scatter->scan_end = group == last ? 0 : scatter->scan_base + span;
+    scatter->scan_base = (layout_of(scatter)->group_count - 1) * span;
     uint64_t hash = cursor > scatter->scan_base ? cursor - scatter->scan_base : 0;
     memcpy(own, scatter->argv, scatter->argc * sizeof(*own));
     if (hash < span)
         own[1] = (struct kv_arg){(const uint8_t *)text,
                                  (size_t)snprintf(text, sizeof(text), "%" PRIu64, hash)};
-    divide_slots(scatter, alone ? alone->slots : KV_SLOTS_ALL, own);
+    divide_slots(scatter, KV_SLOTS_ALL, own);
     mem_free(own);
     return 0;
 }
@@ -184,28 +176,14 @@ kv_scatter_deinit(struct kv_scatter_gather *scatter)
     mem_free(scatter->call_of);
 }
 
-/*
- * Combines the statuses of the pieces. A write is "not applied" only if no piece was applied. If
- * some may have been and others were not, its outcome is unknown.
- * @missing: why further pieces could not be made, or 0.
- */
+/* The first failure among the pieces, or 0. */
 static int
-outcome(const struct kv_scatter_gather *scatter, int missing)
+outcome(const struct kv_scatter_gather *scatter)
 {
-    bool touched = false, differ = false;
-    int first = missing;
-    for (size_t i = 0; i < scatter->count; i++) {
-        int status = scatter->calls[i].call.status;
-        if (kv_scatter_counts(&scatter->calls[i]) && first == 0)
-            first = status;
-    }
-    for (size_t i = 0; i < scatter->count; i++) {
-        int status = scatter->calls[i].call.status;
-        differ |= kv_scatter_counts(&scatter->calls[i]) && status != first;
-        touched |= status == 0 || status == -SKEIN_EUNKNOWN || status == -SKEIN_ECANCELED ||
-                   status == -SKEIN_EREPEATED || status == -SKEIN_ESESSION;
-    }
-    return scatter->command->kind == KV_WRITE && touched && differ ? -SKEIN_EUNKNOWN : first;
+    for (size_t i = 0; i < scatter->count; i++)
+        if (kv_scatter_counts(&scatter->calls[i]) && scatter->calls[i].call.status != 0)
+            return scatter->calls[i].call.status;
+    return 0;
 }
 
 static int
@@ -224,48 +202,28 @@ submit(struct kv_scatter_gather *scatter, uint64_t deadline_ns)
         for (size_t i = begun; i < scatter->count; i++)
             moved |= !kv_scatter_counts(&scatter->calls[i]);
     }
-    return outcome(scatter, rc);
-}
-
-/* The position of the first pair with a key or a value that is too long, or 0. */
-static uint32_t
-find_refused_pair(const struct kv_limits *limits, const struct kv_arg *argv, uint32_t argc)
-{
-    for (uint32_t i = 1; i + 1 < argc; i += 2)
-        if (argv[i].count > limits->key_bytes_max || argv[i + 1].count > limits->value_bytes_max)
-            return i;
-    return 0;
+    return rc < 0 ? rc : outcome(scatter);
 }
 
 bool
 kv_scatter_is_refused(const struct kv_limits *limits, const struct kv_command *command,
                       const struct kv_arg *argv, uint32_t argc)
 {
-    return command->key_step == 2 && (argc % 2 == 0 || find_refused_pair(limits, argv, argc));
-}
-
-/* The machine refuses an MSET as a whole for such a pair. It is therefore sent alone, and nothing
- * is written. */
-static void
-keep_refused_pair(struct kv_scatter_gather *scatter, struct kv_arg pair[3])
-{
-    uint32_t at = find_refused_pair(kv_scatter_limits(scatter), scatter->argv, scatter->argc);
-    if (at == 0)
-        return;
-    pair[0] = scatter->argv[0];
-    pair[1] = scatter->argv[at];
-    pair[2] = scatter->argv[at + 1];
-    scatter->argv = pair;
-    scatter->argc = 3;
+    if (command->key_step != 2)
+        return false;
+    for (uint32_t i = 1; i + 1 < argc; i += 2)
+        if (argv[i].count > limits->key_bytes_max || argv[i + 1].count > limits->value_bytes_max)
+            return true;
+    return argc % 2 == 0;
 }
 
 static void
-execute(struct kv_scatter_gather *scatter)
+read_in_pieces(struct kv_scatter_gather *scatter)
 {
     struct kv_conn *conn = scatter->conn;
     struct kv_server *server = conn->server;
     uint64_t begun_ns = skein_now_ns(), timeout_ns = server->options.command_timeout_ns;
-    bool read = scatter->command->kind == KV_READ;
+    skein_assert(scatter->command->kind == KV_READ);
     int rc = kv_server_is_congested(server) ? -SKEIN_EBUSY : 0;
     if (rc == 0) {
         struct kv_measure measure;
@@ -275,13 +233,13 @@ execute(struct kv_scatter_gather *scatter)
         server->clients.waiting_count--;
         kv_measure_end_command(&measure, conn, scatter->argv, scatter->argc);
     }
-    kv_server_metrics_batch(server, !read, skein_now_ns() - begun_ns);
+    kv_server_metrics_batch(server, false, skein_now_ns() - begun_ns);
     server->stats.batches += scatter->count;
     server->stats.failed_batches += rc < 0 ? scatter->count : 0;
     if (rc == 0)
         kv_scatter_reply(scatter, conn_buffer_out(conn));
     else
-        kv_conn_error(conn_buffer_out(conn), rc, read, timeout_ns);
+        kv_conn_error(conn_buffer_out(conn), rc, true, timeout_ns);
 }
 
 /* Redirected clients keep CROSSSLOT, and add up what each node says about all keys. */
@@ -339,33 +297,22 @@ transact(struct kv_conn *conn, const struct kv_command *command, const struct kv
 }
 
 void
-kv_conn_scatter(struct kv_conn *conn, uint64_t session, uint64_t sequence,
-                const struct kv_command *command, const struct kv_arg *argv, uint32_t argc)
+kv_conn_scatter(struct kv_conn *conn, const struct kv_command *command, const struct kv_arg *argv,
+                uint32_t argc)
 {
-    struct kv_scatter_gather scatter = {
-        conn, command, argv, argc, session, sequence, kv_conn_context(conn)};
-    struct kv_arg pair[3];
-    if (!session && wants_transaction(conn, command, argv, argc) &&
+    struct kv_scatter_gather scatter = {conn, command, argv, argc, kv_conn_context(conn)};
+    if (wants_transaction(conn, command, argv, argc) &&
         (command->script || kv_server_transacts(conn->server)) &&
         transact(conn, command, argv, argc))
         return;
     if (command->scatter == KV_SCATTER_REFUSED || (conn->watch && command->first_key)) {
         kv_reply_error(conn_buffer_out(conn), kv_conn_crossslot(conn));
-        return;
+    } else if (command->kind == KV_READ) {
+        read_in_pieces(&scatter);
+        kv_scatter_deinit(&scatter);
+    } else if (!kv_conn_refuse_without(conn, KV_FEATURE_TXN_TIME) &&
+               !transact(conn, command, argv, argc)) {
+        /* In pieces, a write could be applied in part, so it has waited for transactions. */
+        kv_reply_error(conn_buffer_out(conn), KV_REPLY_NOTYET);
     }
-    if (command->key_step == 2 && argc % 2 == 0) {
-        kv_reply_wrong_arity(conn_buffer_out(conn), command);
-        return;
-    }
-    /* Only an old member excuses a write in pieces. */
-    if (command->kind == KV_WRITE && kv_server_owes_txn(conn->server)) {
-        kv_reply_error(conn_buffer_out(conn),
-                       "NOTYET a Raft group supports transactions only after it has had a leader "
-                       "with all its members up; the command was not applied, try again");
-        return;
-    }
-    if (command->key_step == 2)
-        keep_refused_pair(&scatter, pair);
-    execute(&scatter);
-    kv_scatter_deinit(&scatter);
 }

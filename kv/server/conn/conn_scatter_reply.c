@@ -131,7 +131,7 @@ put_walked(struct kv_scatter_gather *scatter, struct wire_writer *out)
             end_hash = hash;
         }
     }
-    uint64_t next = end ? scatter->scan_base + end : scatter->scan_end;
+    uint64_t next = end ? scatter->scan_base + end : 0;
     kv_reply_array(out, 2);
     kv_reply_bulk(out, text, (size_t)snprintf(text, sizeof(text), "%" PRIu64, next));
     return put_keys(scatter, end_hash, out);

@@ -9,7 +9,6 @@
 #include "kv/command/command.h"
 #include "kv/machine/txn_commands.h"
 #include "kv/server/conn.h"
-#include "kv/server/conn/scatter.h"
 #include "kv/server/conn/session.h"
 #include "kv/server/local.h"
 #include "kv/server/submit.h"
@@ -239,8 +238,14 @@ once(struct kv_conn *conn, const struct kv_arg *argv, uint32_t argc)
     kv_server_metrics_command(conn->server, command);
     if (conn->tracker)
         kv_tracking_note(conn, command, argv, argc);
-    if (!submit_once(conn, kv_route(command, argv, argc), id, (uint64_t)sequence, argv, argc))
-        kv_conn_scatter(conn, id, (uint64_t)sequence, command, argv, argc);
+    const struct kv_slots slots = kv_route(command, argv, argc);
+    if (submit_once(conn, slots, id, (uint64_t)sequence, argv, argc))
+        return;
+    if (command->scatter == KV_SCATTER_REFUSED)
+        kv_reply_error(conn_buffer_out(conn), kv_conn_crossslot(conn));
+    else if (!kv_conn_refuse_without(conn, KV_FEATURE_TXN_TIME) &&
+             !submit_once(conn, slots, id, (uint64_t)sequence, argv, argc))
+        kv_reply_error(conn_buffer_out(conn), KV_REPLY_NOTYET);
 }
 
 bool

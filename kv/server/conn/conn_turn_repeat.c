@@ -171,7 +171,7 @@ run(struct kv_conn *conn, struct kv_turn_repeat *again, const struct kv_command 
     if (multi->count > 0)
         run_multi_alone(conn, multi);
     else
-        kv_conn_scatter(conn, 0, 0, command, again->argv, again->argc);
+        kv_conn_scatter(conn, command, again->argv, again->argc);
     conn_buffer_count_reply(conn, command, mark, false);
     return 0;
 }

@@ -22,7 +22,6 @@ struct kv_conn_multi {
     bool write;                       /* there is a WRITE among the commands */
     bool grows;                       /* one of them may add data */
     bool is_marked;                   /* a command has kv_context.in_multi */
-    bool is_divisible;                /* compat/server/multi_mset.c */
     bool has_script;
     bool is_traced;        /* a script of it is (kv/server/monitor.h) */
     bool is_costly;        /* one of them does not suit a bulk turn */
@@ -59,14 +58,6 @@ void kv_conn_exec_reply(struct kv_conn *conn, uint32_t count, struct bytes repli
 void kv_conn_multi_spoil(struct kv_conn *conn);
 /* kv_conn_multi_reset - discard the transaction, if any. */
 void kv_conn_multi_reset(struct kv_conn *conn);
-
-/* kv_multi_stays_divisible - whether the transaction may span partitions once it has @command
- * (compat/server/multi_mset.c). kv_multi_divide - run such a transaction. Returns as
- * kv_conn_submit. */
-bool kv_multi_stays_divisible(const struct kv_conn *conn, const struct kv_command *command,
-                              const struct kv_arg *argv, uint32_t argc);
-int kv_multi_divide(struct kv_conn *conn, struct bytes batch,
-                    struct bytes *out_reply) SKEIN_MUST_CHECK;
 
 /* kv_conn_multi_bytes - the transaction's part of the server's query_bytes. */
 size_t kv_conn_multi_bytes(const struct kv_conn *conn);

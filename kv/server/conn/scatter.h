@@ -9,27 +9,26 @@
  * A command for several partitions (enum kv_scatter, kv/command/command.h). conn_scatter.c divides
  * it, and conn_scatter_reply.c makes one reply of those of its pieces.
  *
- * The pieces are a transaction's (kv/server/txn.h). Only SCAN's, and all while the cluster has no
- * transactions, are submitted each for itself. Such a piece whose partition was split meanwhile
- * keeps the status -SKEIN_EMOVED, and is replaced by further pieces.
+ * The pieces are a transaction's (kv/server/txn.h). Only those of SCAN, and of other reads that
+ * need or can have no transaction, are submitted each for itself. Such a piece whose
+ * partition was split meanwhile keeps the status -SKEIN_EMOVED, and is replaced by further pieces.
  *
  * SCAN visits all partitions in step, in the order of the hash, so that no split disturbs it. Its
- * cursor is a hash, plus 2^48 times the number of the root's last Raft group. Earlier releases have
- * given the lower numbers another meaning (kv_compat_scan_group).
+ * cursor is a hash, plus 2^48 times the number of the root's last Raft group. Releases up to 0.4.0
+ * gave the lower numbers another meaning, so such a cursor begins the scan again.
  */
 struct kv_scatter_gather {
     struct kv_conn *conn;
     const struct kv_command *command;
     const struct kv_arg *argv;
     uint32_t argc;
-    uint64_t session, sequence;
     struct kv_context context;
     const struct kv_layout *layout; /* of a transaction; NULL: the server's, as it changes */
     const struct kv_limits *limits; /* likewise */
     struct kv_call *calls;
     size_t count, capacity;
-    uint32_t *call_of;            /* for each argument that is a key: 1 + the number of its call */
-    uint64_t scan_base, scan_end; /* added to SCAN's next hash; its cursor after the last */
+    uint32_t *call_of;  /* for each argument that is a key: 1 + the number of its call */
+    uint64_t scan_base; /* added to SCAN's next hash */
 };
 
 static inline const struct kv_limits *
@@ -55,9 +54,9 @@ void kv_scatter_deinit(struct kv_scatter_gather *scatter);
 
 /*
  * kv_conn_scatter - execute a command whose keys are in several partitions, or which is for all,
- * and append one reply. @session: 0, or a write's, with @sequence. Suspends.
+ * and append one reply. Suspends.
  */
-void kv_conn_scatter(struct kv_conn *conn, uint64_t session, uint64_t sequence,
-                     const struct kv_command *command, const struct kv_arg *argv, uint32_t argc);
+void kv_conn_scatter(struct kv_conn *conn, const struct kv_command *command,
+                     const struct kv_arg *argv, uint32_t argc);
 
 #endif

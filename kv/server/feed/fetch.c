@@ -15,7 +15,6 @@
 #include "replica/link/pulse.h"
 
 #define POLL_NS (KV_FEED_WAIT_NS + 700 * MS_NS)
-#define OLDER_RETRY_NS (200 * MS_NS)
 #define SEARCH_NS (3000 * MS_NS)
 /* This shard may be wrong about a leader for a while, and must not spin meanwhile. */
 #define SHARE_PAUSE_NS (200 * MS_NS)
@@ -134,12 +133,10 @@ make_call(const struct feed_fetch *fetch, struct partition_call *call, struct li
 static enum feed_outcome
 end_barrier(const struct feed_fetch *fetch, struct feed_stream *stream, enum feed_outcome outcome)
 {
-    if (outcome == FEED_OLDER)
-        kv_tracking_invalidate(fetch->follower->server, NULL, 0);
     /* Behind a fence, a child that this shard does not know may have taken writes. */
     if (outcome == FEED_CURRENT && stream->position.generation > stream->generation)
         outcome = FEED_HELD;
-    if (outcome == FEED_CURRENT || outcome == FEED_OLDER)
+    if (outcome == FEED_CURRENT)
         feed_tickets_serve(&stream->tickets, fetch->ticket);
     stream->route.has_failed = outcome > FEED_BEHIND && feed_tickets_are_open(&stream->tickets);
     return outcome;
@@ -157,7 +154,7 @@ take(const struct feed_fetch *fetch, const struct fetch_item *item, int status, 
     if (!route->is_open || skein_cancelled())
         return FEED_FAILED;
     enum feed_outcome outcome = feed_stream_take(stream, &reply, accepts_gap);
-    if (outcome <= FEED_BEHIND || outcome == FEED_OLDER)
+    if (outcome <= FEED_BEHIND)
         fetch->follower->in_touch_ns = skein_now_ns();
     if (fetch->is_barrier)
         outcome = end_barrier(fetch, stream, outcome);
@@ -237,7 +234,7 @@ ask_alone(struct feed_fetch *fetch)
     struct kv_server *server = fetch->follower->server;
     skein_assert(fetch->count == 1);
     enum feed_outcome outcome = ask_replica(fetch, 0, false);
-    if (!is_in_charge(fetch, fetch->items->stream) || (fetch->is_barrier && outcome == FEED_OLDER))
+    if (!is_in_charge(fetch, fetch->items->stream))
         return;
     if (outcome == FEED_GAP && !fetch->is_barrier && !search_replicas(fetch))
         outcome = ask_replica(fetch, 0, true);
@@ -246,7 +243,7 @@ ask_alone(struct feed_fetch *fetch)
     /* A removed member keeps running, but no replica will answer it again. */
     if (partition_is_removed(server->partitions))
         kv_pubsub_report_gap(server);
-    (void)!skein_sleep(skein_deadline_in(outcome == FEED_OLDER ? OLDER_RETRY_NS : FEED_RETRY_NS));
+    (void)!skein_sleep(skein_deadline_in(FEED_RETRY_NS));
 }
 
 /* ---- the streams of a source ---- */

@@ -284,42 +284,6 @@ backlog_before_missed_abort(void)
     EXPECT(hears(30, "GAP"));
 }
 
-/* A partition that relays its messages loses none, until it has said that it no longer does. */
-static void
-older_partition(void)
-{
-    parent->is_older = true;
-    begin();
-    parent->is_older = false;
-    drop_entry(parent, KV_FEED_OF_MESSAGES, ALL_NODES);
-    publish(parent, "a");
-    EXPECT(hears(300, "a"));
-
-    /* It has no feed of changes either, and a refusal takes no position back. */
-    parent->is_older = true;
-    track();
-    EXPECT(hears(10, "FLUSH"));
-    server->tracking.tracker_count = 0;
-    parent->is_older = false;
-    publish(parent, "b");
-    EXPECT(hears(300, "b"));
-    drop_entry(parent, KV_FEED_OF_MESSAGES, ALL_NODES);
-    EXPECT(hears(100, "GAP"));
-}
-
-static void
-relaying_partition(void)
-{
-    begin();
-    parent->flags = KV_FEED_RELAYED;
-    drop_entry(parent, KV_FEED_OF_MESSAGES, ALL_NODES);
-    EXPECT(hears(100, ""));
-    split_at(8000);
-    drop_entry(child, KV_FEED_OF_MESSAGES, ALL_NODES);
-    learn_map();
-    EXPECT(hears(100, ""));
-}
-
 /* The nodes 1 to 3 have replicas, and node 4 has none. */
 static void
 gaps(void)
@@ -623,8 +587,6 @@ main(void)
                                      split_without_position,
                                      missed_abort,
                                      backlog_before_missed_abort,
-                                     older_partition,
-                                     relaying_partition,
                                      gaps,
                                      removed_node,
                                      first_map,

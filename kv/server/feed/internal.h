@@ -47,7 +47,6 @@ struct feed_stream {
     /* Every child that it has had since this generation names it as its parent. */
     uint32_t traced_since;
     struct kv_feed_position position; /* everything up to here is delivered */
-    bool is_relayed;                  /* as KV_FEED_RELAYED, so a gap loses no message */
     bool has_subscribers;             /* a subscription that depends on it has been confirmed */
     /* Versions of the filter: what the next barrier puts in force, and what a reply must have. */
     uint64_t next_version, version_min;
@@ -122,7 +121,6 @@ enum feed_outcome {
     FEED_BEHIND, /* ask again at once */
     FEED_HELD,   /* the rest must wait for a newer map, or for the parent */
     FEED_GAP,    /* that replica lacks messages */
-    FEED_OLDER,  /* that node has no feeds */
     FEED_FAILED
 };
 

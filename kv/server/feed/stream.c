@@ -118,7 +118,6 @@ feed_adopt_map(struct kv_follower *follower)
         }
         stream->generation = stream->last_split = stream->birth;
         stream->position = (struct kv_feed_position){stream->birth, 0};
-        stream->is_relayed = parent->is_relayed;
     }
     bool has_orphans = known_count == 0;
     for (const struct partition *one = map->partitions; one < map->partitions + map->count; one++) {
@@ -202,17 +201,6 @@ take_records(struct feed_stream *stream, const struct feed_reply *reply, struct 
     return FEED_CURRENT;
 }
 
-/* Version 0.2.0 has no feed. Its partition relays, and whatever a feed has later is new. */
-static enum feed_outcome
-take_refusal(struct feed_stream *stream)
-{
-    stream->is_relayed = true;
-    if (stream->position.generation == FEED_UNKNOWN ||
-        stream->position.generation < stream->generation)
-        stream->position = (struct kv_feed_position){stream->generation, 0};
-    return FEED_OLDER;
-}
-
 /* A replica that lags must not take the stream back to slots that a child is delivering. */
 static void
 begin_at(struct feed_stream *stream, struct kv_feed_position end)
@@ -233,8 +221,6 @@ feed_stream_take(struct feed_stream *stream, const struct feed_reply *reply, boo
     bool lacks[KV_FEED_CLASSES];
     for (unsigned i = 0; i < KV_FEED_CLASSES; i++)
         lacks[i] = kv_feed_precedes(stream->position, kv_feed_get_position(&in));
-    if (reply->status == -SKEIN_EPROTO && !feed_stream_awaits_parent(stream))
-        return take_refusal(stream);
     if (reply->status < 0 || in.failed)
         return FEED_FAILED;
     if (stream->position.generation == FEED_UNKNOWN)
@@ -247,14 +233,12 @@ feed_stream_take(struct feed_stream *stream, const struct feed_reply *reply, boo
     /* It was made before the stream had this position, and there are entries between the two. */
     if (kv_feed_precedes(stream->position, reply->asked) && kv_feed_precedes(stream->position, end))
         return FEED_BEHIND;
-    stream->is_relayed |= flags & KV_FEED_RELAYED;
-    if (server->pubsub.client_count && !stream->is_relayed &&
+    if (server->pubsub.client_count &&
         (lacks[KV_FEED_OF_MESSAGES] || (lacks[KV_FEED_OF_EVENTS] && server->pubsub.event_mask))) {
         if (!accepts_gap)
             return FEED_GAP;
         close_subscribers(stream);
     }
-    stream->is_relayed = flags & KV_FEED_RELAYED;
     if (lacks[KV_FEED_OF_CHANGES])
         kv_tracking_invalidate(server, NULL, 0);
     enum feed_outcome outcome = take_records(stream, reply, &in, end);

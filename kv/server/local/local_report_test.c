@@ -95,19 +95,10 @@ slots(struct fake *fake)
     fake->map_status = (struct partition_map_status){0};
 }
 
-/* The last hash of one Raft group comes just before the first of the next. */
-static void
-scan_cursors(struct fake *fake)
-{
-    fake_exchange(fake, "scan 562949953421311\r\n",
-                  "*2\r\n$15\r\n562949953421312\r\n*1\r\n$15\r\n281474976710655\r\n");
-}
-
 static void
 reports(void **state)
 {
-    static void (*const bodies[])(struct fake * fake) = {sums_of_groups, hosts, slots,
-                                                         scan_cursors};
+    static void (*const bodies[])(struct fake * fake) = {sums_of_groups, hosts, slots};
     for (size_t i = 0; i < BASE_COUNT_OF(bodies); i++)
         assert_int_equal(fake_run_groups(bodies[i], GROUP_COUNT), 0);
 }

@@ -263,7 +263,7 @@ take_fetched(struct kv_attempt *attempt, struct kv_sub_batch *sub, struct wire_w
     if (lacks_room(reply))
         return KV_TXN_NO_ROOM;
     if (!end || reply.data[0] != '$' || end + 3 > reply.data + reply.count)
-        return -SKEIN_EFORMAT; /* the leader runs a release without transactions */
+        return -SKEIN_EFORMAT; /* the partition's edition has no transactions */
     *out_rest = wire_reader_of(end + 1, (size_t)(reply.data + reply.count - end) - 3);
     attempt->extends |= !wire_get_u8(out_rest);
     uint64_t partition_version = wire_get_u64(out_rest), term = wire_get_u64(out_rest);
@@ -309,7 +309,7 @@ void
 kv_times_add(struct kv_times *times, struct wire_reader *in)
 {
     uint64_t log_ms = wire_get_u64(in), next_expiry_ms = wire_get_u64(in);
-    if (in->failed) /* release 0.3.0 sends none */
+    if (in->failed)
         return;
     if (log_ms > times->log_ms)
         times->log_ms = log_ms;
@@ -321,7 +321,7 @@ void
 kv_attempt_ask_at(struct kv_attempt *attempt, struct kv_sub_batch *sub, uint64_t time_ms)
 {
     uint8_t time[8];
-    skein_assert(attempt->txn->is_timed && attempt->txn->phase == TXN_PHASE_LOCKING);
+    skein_assert(attempt->txn->phase == TXN_PHASE_LOCKING);
     wire_store(time, time_ms, sizeof(time));
     kv_attempt_add(attempt, &sub->query, 0, KV_INTERNAL_FETCH, KV_FETCH_AT,
                    &(struct kv_arg){time, sizeof(time)}, 1);

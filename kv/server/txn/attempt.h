@@ -122,7 +122,7 @@ kv_attempt_spend(struct kv_attempt *attempt, size_t bytes)
 static inline bool
 kv_attempt_peeks(const struct kv_attempt *attempt)
 {
-    return attempt->txn->is_timed && attempt->txn->phase == TXN_PHASE_LOCKING;
+    return attempt->txn->phase == TXN_PHASE_LOCKING;
 }
 
 /* kv_attempt_sub - add the partition to the transaction, unless it is in it. */

@@ -370,12 +370,11 @@ static int
 run_reads(struct division *division)
 {
     struct kv_attempt *attempt = division->attempt;
-    bool has_versions = !attempt->txn->locks_first;
     struct wire_reader rest = {0};
     struct kv_times times = {0, UINT64_MAX};
-    if (attempt->txn->locks_first && attempt->txn->is_timed)
+    if (attempt->txn->locks_first)
         return run_reads_at_one_time(division);
-    for (uint32_t i = 0; i < attempt->used_count && has_versions; i++) {
+    for (uint32_t i = 0; i < attempt->used_count; i++) {
         struct kv_sub_batch *sub = attempt->used[i];
         /* Each read has its check. */
         skein_assert(kv_batch_count(&sub->query) == kv_batch_count(&sub->checks));
@@ -387,11 +386,11 @@ run_reads(struct division *division)
     int rc = kv_attempt_read(attempt);
     if (rc == 0)
         rc = merge_reads(division);
-    for (uint32_t i = 0; i < attempt->used_count && has_versions; i++)
+    for (uint32_t i = 0; i < attempt->used_count; i++)
         for (uint32_t left = kv_batch_count(&attempt->used[i]->checks); left > 0 && rc == 0; left--)
             if ((rc = kv_attempt_take_fetched(attempt, attempt->used[i], &rest)) == 0)
                 kv_times_add(&times, &rest);
-    if (rc == 0 && attempt->txn->is_timed && times.next_expiry_ms <= times.log_ms) {
+    if (rc == 0 && times.next_expiry_ms <= times.log_ms) {
         sometimes("txn.read_straddles_expiry");
         return -SKEIN_EAGAIN;
     }

@@ -156,7 +156,7 @@ take_piece(struct execution *run, struct kv_call *piece)
     piece->call.reply = kv_attempt_next_reply(sub);
     rc = attempt->txn->locks_first ? kv_attempt_take_unchecked(attempt, sub, &rest)
                                    : kv_attempt_take_fetched(attempt, sub, &rest);
-    if (rc < 0 || !attempt->txn->is_timed)
+    if (rc < 0)
         return rc;
     kv_times_add(&remote->times, &rest);
     /* Without locks the partition answers at its own time, at which more keys may exist. */

@@ -126,8 +126,6 @@ kv_attempt_piece_bytes(const struct kv_attempt *attempt, size_t total_bytes)
 {
     /* A LOCK also has locks and checks. */
     uint64_t bytes = attempt->conn->server->options.command_bytes_max / 2;
-    if (!attempt->txn->is_timed) /* release 0.3.0 may be among the participants */
-        return SIZE_MAX;
     if (bytes == 0 || bytes > PIECE_BYTES_MAX)
         bytes = PIECE_BYTES_MAX;
     if (total_bytes / 2 < bytes && buggify("txn.writes_in_pieces"))

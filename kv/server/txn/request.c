@@ -31,7 +31,6 @@
 /* For the list of a batch's keys and the array of one command's arguments. */
 #define BATCH_COPY_COUNT 4u
 #define RETURN_NS_MAX UINT64_C(3000000)
-#define UNTIMED_NS UINT64_C(1000000000)
 
 struct kv_txn_group {
     struct kv_txn_group *next; /* the next older one */
@@ -201,7 +200,7 @@ yields(const struct kv_txn_request *request)
 
 /* Runs @body as the transaction of the attempt's requests. */
 static int
-transact(struct kv_attempt *attempt, int (*body)(struct txn *txn, void *attempt), bool is_timed)
+transact(struct kv_attempt *attempt, int (*body)(struct txn *txn, void *attempt))
 {
     struct kv_txn_request *first = attempt->requests[0];
     struct kv_server *server = first->conn->server;
@@ -210,8 +209,8 @@ transact(struct kv_attempt *attempt, int (*body)(struct txn *txn, void *attempt)
                       .level = first->call->level == REPLICA_STALE ? REPLICA_FOLLOWER
                                                                    : first->call->level,
                       .locks_first = attempt->is_group,
-                      .is_timed = is_timed,
-                      .renews_locks = is_timed,
+                      .is_timed = true,
+                      .renews_locks = true,
                       .never_waits_first = first->may_group || yields(first),
                       .is_uncounted = true};
     attempt->conn = first->conn;
@@ -246,24 +245,20 @@ attempt_alone(struct txn *txn, void *arg)
     return yields(attempt->request) ? -SKEIN_EBUSY : KV_TXN_RESTART;
 }
 
-/* Release 0.3.0 refuses a timed LOCK and misreads a peek, and nothing is applied. A node that has
- * just started does not know the partitions' editions, so it finds out by trying. */
+/* A node that has just started does not know the partitions' editions, so it finds out by trying. A
+ * partition whose edition is too old applies nothing. */
 static int
 run_alone(struct kv_txn_request *request)
 {
     struct kv_server *server = request->conn->server;
     struct kv_attempt attempt = {.requests = &request, .request_count = 1};
-    if (kv_server_has(server, KV_FEATURE_TXN_TIME))
-        return transact(&attempt, attempt_alone, true);
-    if (skein_now_ns() < server->txn.untimed_until_ns)
-        return transact(&attempt, attempt_alone, false);
-    int rc = transact(&attempt, attempt_alone, true);
-    if (rc != -SKEIN_EFORMAT && rc != -SKEIN_EPROTO)
+    bool is_in_doubt = !kv_server_has(server, KV_FEATURE_TXN_TIME);
+    int rc = transact(&attempt, attempt_alone);
+    if (rc != -SKEIN_EFORMAT || !is_in_doubt ||
+        !kv_server_await(server, KV_FEATURE_TXN_TIME, request->deadline_ns))
         return rc;
     skein_assert(!request->has_succeeded);
-    if ((rc = transact(&attempt, attempt_alone, false)) == 0)
-        server->txn.untimed_until_ns = skein_deadline_in(UNTIMED_NS);
-    return rc;
+    return transact(&attempt, attempt_alone);
 }
 
 /* ---- groups ---- */
@@ -415,7 +410,7 @@ lead_group(struct kv_txn_request *request, struct kv_arg key, bool has_previous)
                                    .attempt = {.requests = group->requests, .is_group = true}};
     own->groups = group;
     add_to_group(group, request);
-    int rc = transact(&group->attempt, attempt_as_group, true);
+    int rc = transact(&group->attempt, attempt_as_group);
     if (group->is_open)
         close_group(group);
     end_group(group, rc);

@@ -162,9 +162,6 @@ sim_commands_on_start(struct sim_cluster *cluster, struct sim_host *host,
     /* Only in this mode do the servers ask each other (kv/server/fanout.h). */
     if (cluster->plan.seed % 3 == 2)
         options->server.redis_mode = KV_REDIS_STANDALONE;
-    /* The first release had scripts, in an interpreter of its own. */
-    if (options->replica.edition_max.machine == 1)
-        options->replica.edition_max.machine = KV_EDITION_SCRIPT;
 }
 
 int

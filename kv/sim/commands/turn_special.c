@@ -88,8 +88,6 @@ void
 turn_model(struct command_client *client)
 {
     struct exchange exchange = {0};
-    if (client->cluster->plan.upgrade) /* the first release's interpreter cannot run it */
-        return;
     sim_generate_checked(&client->generator, MODEL_COMMAND_COUNT, exchange_next(&exchange));
     run_check(client, &exchange, "the model disagrees");
 }
@@ -98,8 +96,7 @@ void
 turn_script(struct command_client *client)
 {
     struct exchange exchange = {0};
-    size_t count =
-        client->cluster->plan.upgrade ? SIM_FROZEN_SCRIPT_COUNT : sim_checking_script_count;
+    size_t count = sim_checking_script_count;
     EXCHANGE_ADD(&exchange, "EVAL", sim_checking_scripts[client_below(client, count)], "1",
                  "{1}script");
     run_check(client, &exchange, "one of sim_checking_scripts fails");

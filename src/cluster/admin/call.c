@@ -135,7 +135,7 @@ admin_anonymous_role(struct skein_admin *admin)
     if (access_anonymous_role(root_access_view(admin->root), &admin->anonymous_role))
         return admin->anonymous_role;
     if (!admin->replica)
-        return admin->root->older_anonymous_role;
+        return SKEIN_ROLE_NONE;
     const json_t *report = admin_report_of(admin, control_figures(admin->replica).leader, false);
     int role = access_role_find(admin_text(report, "anonymous"));
     if (role >= 0)
@@ -205,8 +205,7 @@ identify(struct skein_admin *admin, struct admin_caller *caller)
     if (caller->role > caller->ceiling)
         caller->role = caller->ceiling;
     /* Until a data node has heard from the root, it cannot tell what anybody may do. */
-    bool is_known =
-        admin->replica || admin->root->is_older || root_access_view(admin->root).registry;
+    bool is_known = admin->replica || root_access_view(admin->root).registry;
     return is_known ? 0 : -SKEIN_EAGAIN;
 }
 

@@ -11,7 +11,6 @@
 #include <stdio.h>
 
 #include "cluster/admin/internal.h"
-#include "cluster/compat/peers.h"
 #include "cluster/partition/operator.h"
 
 #define FOLLOW_NS (250 * MS_NS)
@@ -46,9 +45,7 @@ forward(struct admin_call *call)
                  call->deadline_ns, &reply);
     int64_t status = admin_integer(reply, "status");
     json_t *result = json_object_get(reply, "result");
-    if (rc == -SKEIN_EFORMAT) {
-        compat_refer_to_members(call);
-    } else if (rc < 0 || status < 200 || status > 599) {
+    if (rc < 0 || status < 200 || status > 599) {
         admin_fail_with(call, rc < 0 ? rc : -SKEIN_EUNKNOWN, "");
     } else {
         admin_reply(call, json_is_object(result) ? json_incref(result) : NULL);

@@ -4,7 +4,6 @@
 #include <string.h>
 
 #include "base/units.h"
-#include "cluster/compat/peers.h"
 #include "cluster/member_list.h"
 #include "cluster/partition/node.h"
 #include "replica/inspect.h"
@@ -113,7 +112,7 @@ root_ask(struct partition_shard *shard, enum replica_kind kind, struct wire_writ
         .op = PARTITION_SERVE,
         .partition = PARTITION_DIRECTORY,
         .call = {.kind = kind, .command = bytes_borrow(request->data, request->count)}};
-    compat_call_root(shard, &call, deadline_ns);
+    partition_call_all(shard, &call, 1, deadline_ns);
     wire_writer_deinit(request);
     *out_reply = call.call.reply;
     return call.call.status;
@@ -144,8 +143,6 @@ fetch(struct root_access *root, bool waits, uint64_t deadline_ns)
     }
     if (rc == 0 && log_time_ms > root->copy.log_time_ms)
         root->copy.log_time_ms = log_time_ms;
-    if (!root->replica && (rc == 0 || rc == -SKEIN_EFORMAT))
-        root->is_older = rc < 0;
     root->is_current |= !root->replica && rc == 0;
     bytes_unref(&reply);
     return rc;
@@ -157,7 +154,7 @@ follow_main(void *arg)
     struct root_access *root = arg;
     while (!skein_cancelled())
         if (fetch(root, root->is_current, skein_deadline_in(POLL_NS)) < 0)
-            (void)!skein_sleep(skein_deadline_in(root->is_older ? SECOND_NS : LOOK_NS));
+            (void)!skein_sleep(skein_deadline_in(LOOK_NS));
 }
 
 int

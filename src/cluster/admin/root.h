@@ -41,12 +41,9 @@ struct root_access {
 
     /* A member has a copy only from root_access_set_copy, and uses it until it has caught up. */
     struct access_view copy;
-    uint64_t copy_count;     /* how often it has been replaced */
-    uint64_t copied_version; /* of the registry that it is a copy of */
-    bool is_current;         /* the node has caught up since it started */
-    /* Members of version 0.2.0 serve no records. The store then asks them for this one role. */
-    bool is_older;
-    enum skein_role older_anonymous_role;
+    uint64_t copy_count;        /* how often it has been replaced */
+    uint64_t copied_version;    /* of the registry that it is a copy of */
+    bool is_current;            /* the node has caught up since it started */
     struct skein_waitq changed; /* the copy was replaced */
     struct skein_scope scope;
 };
@@ -72,7 +69,7 @@ bool root_access_is_members_key(const struct root_access *root, const struct ske
 enum skein_role root_access_key_role(const struct root_access *root,
                                      const struct skein_public_key *key);
 
-/* These suspend. With members of version 0.2.0, a data node gets -SKEIN_EFORMAT. */
+/* These suspend. */
 
 /* root_access_sync - wait for every change that was acknowledged before the call. **Returns** as
  * control_catch_up. */

@@ -30,9 +30,9 @@ struct sighting {
     uint64_t since_ns, polled_ns; /* 0: it has not polled */
     /* The partitions' controller keeps these here. */
     uint64_t room_bytes;
-    uint8_t rank;      /* from its --priority; 0 if it has not said */
-    bool has_reported; /* its last poll had a report, which those of version 0.2.0 lack */
-    bool counted;      /* the map has been rebalanced since it came up */
+    uint8_t rank;    /* from its --priority; 0 if it has not said */
+    bool is_refused; /* its last poll came from a release that is too old */
+    bool counted;    /* the map has been rebalanced since it came up */
 };
 
 struct detector {

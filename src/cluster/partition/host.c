@@ -4,6 +4,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "cluster/compat/peers.h"
 #include "cluster/partition/internal.h"
 #include "cluster/partition/owner.h"
 #include "disk/explain.h"
@@ -306,10 +307,14 @@ start(struct partition_host *host, char out_why[512])
     host->guest = (struct link_guest){mesh_on_connection, mesh_on_stream, mesh_knows_key};
     host->link_handler.admit = refuse;
     link_tcp_share_port(link, &host->guest);
-    if (!host->options.root && (rc = link->ops->start(link, &host->link_handler)) < 0)
+    if (!host->options.root && (rc = link->ops->start(link, &host->link_handler)) < 0) {
         snprintf(out_why, 512, "cannot listen for peers on port %u: %s", link->listen_port,
                  skein_error_text(rc));
-    else if ((rc = agent_start(host)) < 0)
+        return rc;
+    }
+    if ((rc = compat_check_peers(host, out_why)) < 0)
+        return rc;
+    if ((rc = agent_start(host)) < 0)
         snprintf(out_why, 512, "cannot start another fiber: %s", skein_error_text(rc));
     return rc;
 }

@@ -161,6 +161,7 @@ struct partition_host {
     struct fence_guard guard;
     struct bytes pending_map; /* borrowed while the leader stores it (map/drain.h) */
     bool owner_recorded;      /* cluster/partition/owner.h */
+    bool lacks_owner_file;    /* it had replicas but no such record when it started */
     struct node_admission admission;
     struct stop_watch stops;
     struct key_history key_history;
@@ -257,8 +258,7 @@ struct presence {
     uint64_t process, uptime_ns;
     bool is_ready; /* as partition_is_ready, if that was asked */
 };
-/* local_presence_ask - suspends. **Returns** 0; -SKEIN_EFORMAT if @node runs an older version;
- * -SKEIN_ENOLEADER if it does not answer. */
+/* local_presence_ask - suspends. **Returns** 0; -SKEIN_ENOLEADER if @node does not answer. */
 int local_presence_ask(struct partition_shard *shard, uint32_t node, bool asks_readiness,
                        struct presence *out_presence) SKEIN_MUST_CHECK;
 /* local_links_try - call each node that votes beside this one in a partition. Suspends. */
@@ -304,8 +304,8 @@ void part_replica_follow_pruning(struct part_replica *part_replica);
 bool controller_is_current(const struct partition_host *host);
 /* controller_turn - if this node leads the root, bring the map one step forward. Suspends. */
 void controller_turn(struct partition_host *host);
-/* controller_heard - @report is the rest of @node's poll. */
-void controller_heard(struct partition_host *host, uint32_t node, struct wire_reader *report);
+/* controller_heard - @report is the rest of @node's poll. False if its release is too old. */
+bool controller_heard(struct partition_host *host, uint32_t node, struct wire_reader *report);
 void controller_close(struct partition_host *host);
 /* controller_objects - the fence_guard of a host's root. */
 bool controller_objects(struct fence_guard *guard, const struct roster *wanted,

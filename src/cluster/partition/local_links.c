@@ -56,8 +56,7 @@ local_presence_ask(struct partition_shard *shard, uint32_t node, bool asks_readi
     if (reply.status == 0 && !in.failed)
         return 0;
     *out_presence = (struct presence){0};
-    /* A node that is stopping gives the same answer as one of release 0.2.0. */
-    return reply.status == -SKEIN_EPROTO ? -SKEIN_EFORMAT : -SKEIN_ENOLEADER;
+    return -SKEIN_ENOLEADER;
 }
 
 /* ---- links ---- */
@@ -110,7 +109,7 @@ local_links_try(struct partition_shard *shard, struct wire_writer *out_cuts)
     }
     struct ask_replies replies = ask_all(
         shard, &nodes, ASK_PRESENCE, bytes_borrow(&asks_readiness, 1), skein_deadline_in(TRY_NS));
-    /* An error from the node, as release 0.4.0 gives, proves the link just as well. */
+    /* An error from the node proves the link just as well. */
     for (uint32_t i = 0; i < replies.count; i++)
         if (replies.list[i].status == -SKEIN_ENOLEADER)
             put_cut(out_cuts, replies.list[i].node, false);

@@ -8,8 +8,6 @@
  *            u64 last term | u64 last index | u64 commit | u64 applied |
  *            u64 keys | u8 count x (u16 node | u8 roles);
  *            then the outlook (outlook.h) and the links (local_links.c)
- *
- * A request of release 0.4.0 ends with the partition, and such a node ignores the rest.
  */
 #include <stdio.h>
 
@@ -32,7 +30,7 @@
 #define COPY_GAP_NS_PER_PARTITION (20 * MS_NS)
 #define LOOK_NS (2 * MS_NS)
 
-/* Each includes those before it. Release 0.5.0 knows only the links, and 0.6.0 no relays. */
+/* Each includes those before it. Release 0.6.0 knows no relays. */
 enum extras { EXTRAS_NONE, EXTRAS_LINKS, EXTRAS_OUTLOOK, EXTRAS_RELAYED };
 
 struct subject;

@@ -160,7 +160,7 @@ check_replicas(struct partition_shard *shard, const struct replica_change *chang
     replica_reports_collect(shard, map, REPLICA_REPORTS_ALL, &replica_reports);
     for (size_t i = 0; i < replica_reports.count; i++) {
         struct replica_report one = *replica_reports_at(&replica_reports, i);
-        bool has_just_stopped = one.state == REPLICA_REPORT_UNKNOWN && !one.is_older &&
+        bool has_just_stopped = one.state == REPLICA_REPORT_UNKNOWN &&
                                 !is_leaving(change, one.node) &&
                                 partition_node_is_up(shard, one.node);
         bool has_new_disk = replica_report_disk_count(&one, one.node) > 1;

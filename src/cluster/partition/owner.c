@@ -10,7 +10,7 @@
 #include "disk/explain.h"
 #include "disk/smallfile.h"
 
-#define FILE_NAME "owner"
+#define FILE_NAME PARTITION_OWNER_FILE
 #define FILE_VERSION 1
 #define FILE_BYTES_MAX (3 + BOOTSTRAP_NAME_BYTES_MAX)
 #define PATH_BYTES 4400

@@ -18,6 +18,7 @@
  */
 
 #define PARTITION_FOLDER "partitions"
+#define PARTITION_OWNER_FILE "owner"
 
 /* Stored on disk. */
 enum partition_owner_kind {

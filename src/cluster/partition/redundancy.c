@@ -293,9 +293,6 @@ explain_lack(const struct replica_reports *group, uint32_t lacking, char *out, s
         snprintf(out, bytes, "it has too few voters; add replicas first");
     else if (is_reserved(group, lacking))
         snprintf(out, bytes, "node %u is reserved for a stop, and is not back yet", lacking);
-    else if (report && report->is_older)
-        snprintf(out, bytes,
-                 "node %u runs an older version, and has not shown that it has caught up", lacking);
     else if (state == REPLICA_REPORT_UNKNOWN)
         snprintf(out, bytes, "node %u does not answer", lacking);
     else if (state == REPLICA_REPORT_CURRENT)

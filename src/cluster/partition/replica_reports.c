@@ -2,7 +2,6 @@
 /* The nodes' reports on their replicas, joined with what the map and the root expect of them. */
 #include <stdlib.h>
 
-#include "cluster/compat/peers.h"
 #include "cluster/failure/detector.h"
 #include "cluster/partition/internal.h"
 #include "cluster/partition/transport/ask.h"
@@ -183,7 +182,6 @@ expect(struct inquiry *inquiry, uint32_t partition, uint32_t node, uint32_t sinc
         replica_report->state = REPLICA_REPORT_EMPTY;
     }
     replica_report->is_root = since == 0;
-    replica_report->is_older = reply && reply->status == -SKEIN_EFORMAT;
 }
 
 struct replica_reports
@@ -279,7 +277,6 @@ collect(struct partition_shard *shard, struct partition_map *map, uint32_t parti
             *replica_reports_add(out, 0, 0) = *one;
     }
     sort(out);
-    compat_probe_replicas(inquiry->shard, inquiry->map != NULL, out);
     if (map && all)
         replica_reports_discount_removed(out, map);
     if (all)

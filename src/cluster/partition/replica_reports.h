@@ -47,7 +47,6 @@ struct replica_report {
     uint32_t partition, node, since;
     enum replica_report_state state;
     bool is_root;       /* `partition` is a Raft group of the root */
-    bool is_older;      /* the node runs a version that reports no figures */
     bool has_other_map; /* it is unlisted, but its node's own map still lists it */
     bool is_moving;     /* its partition is changing its members */
     bool will_vote;     /* the partition is moving, and this is one of its voters afterwards */

@@ -201,7 +201,6 @@ the_voters_after_a_move_need_a_majority_too(void **state)
     replica_reports_deinit(&replica_reports);
 }
 
-/* As when all of them run version 0.2.0. */
 static void
 without_a_list_of_members_all_listed_replicas_vote(void **state)
 {
@@ -212,8 +211,6 @@ without_a_list_of_members_all_listed_replicas_vote(void **state)
     expect_objection(&replica_reports, "it has too few voters");
     add(&replica_reports, 3, REPLICA_REPORT_UNKNOWN, 0, 0, 0);
     expect_objection(&replica_reports, "node 3 does not answer");
-    replica_reports.list[2].is_older = true;
-    expect_objection(&replica_reports, "node 3 runs an older version");
     replica_reports.list[2].state = REPLICA_REPORT_CURRENT;
     add(&replica_reports, 4, REPLICA_REPORT_UNLISTED, 0, 0, 0);
     assert_true(redundancy_can_stop(&replica_reports, 1, why));

@@ -177,17 +177,14 @@ confirm(struct partition_shard *shard, const struct reservation *wanted, char ou
     return refuse(out_why, "the reservation has ended already; ask again");
 }
 
-/* **Returns** 0, or the node because of which nothing can be reserved. */
-static uint32_t
-find_older(struct partition_shard *shard, struct reservation *wanted)
+/* The process that runs as @node, so that its successor can be recognized; 0 if it is down. */
+static uint64_t
+ask_process(struct partition_shard *shard, uint32_t node)
 {
-    struct presence presence = {0};
-    uint32_t older = replica_find_older_member(shard->host->options.root);
-    if (!older && mesh_connected(shard, wanted->node) &&
-        local_presence_ask(shard, wanted->node, false, &presence) == -SKEIN_EFORMAT)
-        older = wanted->node;
-    wanted->process = presence.process;
-    return older;
+    struct presence presence;
+    if (!mesh_connected(shard, node) || local_presence_ask(shard, node, false, &presence) < 0)
+        return 0;
+    return presence.process;
 }
 
 int
@@ -206,12 +203,7 @@ partition_reserve_stop(struct partition_shard *shard, uint32_t node, uint32_t va
             snprintf(out_why, 512, "node %u is reserved for a stop already", node);
             return -SKEIN_EREFUSED;
         }
-        uint32_t older = find_older(shard, &wanted);
-        if (older) {
-            snprintf(out_why, 512, "node %u runs an older version, or has not been heard from",
-                     older);
-            return 0;
-        }
+        wanted.process = ask_process(shard, node);
         rc = store(shard->host->options.root, &context.reservations, &wanted, out_why);
     }
     if (rc == -SKEIN_ENOTFOUND)

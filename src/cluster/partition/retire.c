@@ -35,7 +35,7 @@ ask_successors(struct partition_shard *shard, struct partition_map *map,
             partition_holder(partition, one->node)->role != PARTITION_VOTER)
             continue;
         voter_count++;
-        if (one->state != REPLICA_REPORT_CURRENT || one->is_older)
+        if (one->state != REPLICA_REPORT_CURRENT)
             continue;
         if (one->lineage == lineage)
             same_count++;

@@ -1,8 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
  * Children that begin as whole copies, for a state machine whose rows Skein cannot see, and while a
- * member runs release 0.5.0 or an earlier one. They start from a checkpoint of the parent, are fed
- * its entries, and drop the others' keys after the commit. Their other members get snapshots.
+ * member that is down keeps the parent's edition from rising. They start from a checkpoint of the
+ * parent, are fed its entries, and drop the others' keys after the commit. Their other members get
+ * snapshots.
  */
 #include <stdio.h>
 #include <string.h>

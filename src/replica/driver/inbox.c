@@ -5,6 +5,7 @@
 #include "raft/codec.h"
 #include "replica/apply/snapshot_receive.h"
 #include "replica/audit.h"
+#include "replica/compat/refusal.h"
 #include "replica/control.h"
 #include "replica/control/internal.h"
 #include "replica/driver/inbox.h"
@@ -64,6 +65,8 @@ inbox_on_message(void *owner, uint32_t from, struct bytes message)
     if (message.count == 0 || host->failure < 0 || host->ending ||
         (!host->link->ops->set_peer && !peer))
         return;
+    if (peer && message.data[0] != ENVELOPE_STATUS_MSG && refusal_applies(host, peer->edition))
+        return;
     if (peer)
         peer->is_down = false;
     if (message.data[0] == ENVELOPE_BEAT) {
@@ -98,7 +101,7 @@ inbox_on_lost(void *owner, uint32_t node)
     peer->lost = true;
     peer->busy_until_ns = 0;
     peer->pauses = false;
-    peer->takes_timing = peer->takes_pieces = peer->takes_streams = false;
+    peer->takes_timing = peer->takes_pieces = false;
     peer->shares_timing = false;
     peer->edition = (struct replica_edition){0}; /* who comes back may be of another build */
     for (uint32_t g = 0; g < host->group_count; g++)

@@ -70,7 +70,6 @@ is_of_other_cluster(const struct link_tcp *tcp, enum link_verdict verdict,
            handler->on_claim(handler->owner, hello->from, &hello->claim, credential);
 }
 
-/* @out_answer: versions as the sender of the hello can read them. */
 static void
 judge(struct link_tcp_conn *conn, struct bytes payload, struct link_answer *out_answer,
       uint32_t *out_node, uint16_t *out_version)
@@ -85,12 +84,10 @@ judge(struct link_tcp_conn *conn, struct bytes payload, struct link_answer *out_
         (struct link_answer){rc == -SKEIN_EFORMAT ? LINK_WRONG_VERSION : LINK_VERDICT_END, {0, 0}};
     if (rc < 0)
         return;
-    bool has_ranges = tcp->versions.max >= LINK_VERSION_RANGES;
     *out_node = hello.from;
     *out_version = link_versions_choose(tcp->versions, hello.versions);
-    if (has_ranges && hello.versions.max >= LINK_VERSION_RANGES)
-        out_answer->versions = tcp->versions;
-    if (*out_version == 0 || (!has_ranges && hello.versions.max != tcp->versions.max))
+    out_answer->versions = tcp->versions;
+    if (*out_version == 0)
         out_answer->verdict = LINK_WRONG_VERSION;
     else if (strcmp(hello.name, tcp->cluster_name) != 0)
         out_answer->verdict = LINK_WRONG_CLUSTER;
@@ -100,7 +97,7 @@ judge(struct link_tcp_conn *conn, struct bytes payload, struct link_answer *out_
         out_answer->verdict = authorize(conn, hello.from, credential);
     if (is_of_other_cluster(tcp, out_answer->verdict, &hello, credential))
         out_answer->verdict = LINK_OTHER_CLUSTER;
-    if (out_answer->verdict == LINK_WELCOME && out_answer->versions.max)
+    if (out_answer->verdict == LINK_WELCOME)
         out_answer->versions = (struct link_versions){*out_version, *out_version};
 }
 

@@ -79,8 +79,7 @@ struct link_tcp_outbound {
     struct skein_addr dialled_addr;           /* of the last attempt */
     int last_error;                           /* logged when it changes */
     int lookup_error;                         /* of its name; logged when it changes */
-    bool dials_given;     /* the last attempt went to the address in the options */
-    bool knows_no_ranges; /* it refused our hello: the next one is of the oldest version */
+    bool dials_given; /* the last attempt went to the address in the options */
 };
 
 /* One accepted connection: a reader fiber in a scope of its own. */

@@ -124,10 +124,8 @@ read_details(struct link_tcp_outbound *out, struct skein_stream *stream, uint64_
                          count == LINK_REASON_BYTES && length > 0 ? (const char *)payload : NULL);
 }
 
-/* -SKEIN_EFORMAT: it is of a build that knows no ranges: to be asked again in its own way. */
 static int
-read_verdict(struct link_tcp_outbound *out, struct skein_stream *stream,
-             const struct link_versions *said, uint64_t deadline_ns)
+read_verdict(struct link_tcp_outbound *out, struct skein_stream *stream, uint64_t deadline_ns)
 {
     struct link_answer answer;
     int rc = receive_answer(stream, &answer, deadline_ns);
@@ -135,9 +133,6 @@ read_verdict(struct link_tcp_outbound *out, struct skein_stream *stream,
         return rc;
     if (answer.verdict == LINK_WELCOME)
         return 0;
-    if (answer.verdict == LINK_WRONG_VERSION && answer.versions.max == 0 &&
-        said->max >= LINK_VERSION_RANGES && said->min < LINK_VERSION_RANGES)
-        return -SKEIN_EFORMAT;
     if (answer.verdict == LINK_NOT_YET) {
         read_details(out, stream, deadline_ns);
         return -SKEIN_EAGAIN;
@@ -162,8 +157,6 @@ say_hello(struct link_tcp_outbound *out, struct skein_stream *stream, uint64_t d
 {
     struct link_hello hello = {
         .from = out->tcp->node, .to = out->peer.node, .versions = out->tcp->versions};
-    if (out->knows_no_ranges)
-        hello.versions.max = LINK_VERSION_RANGES - 1;
     snprintf(hello.name, sizeof hello.name, "%s", out->tcp->cluster_name);
     if (out->tcp->handler->claim)
         out->tcp->handler->claim(out->tcp->handler->owner, &hello.claim);
@@ -179,11 +172,7 @@ say_hello(struct link_tcp_outbound *out, struct skein_stream *stream, uint64_t d
                       frame.count - LINK_FRAME_HEADER_BYTES);
     int rc = skein_stream_write(stream, frame.data, frame.count, deadline_ns);
     wire_writer_deinit(&frame);
-    if (rc == 0)
-        rc = read_verdict(out, stream, &hello.versions, deadline_ns);
-    /* The next connection asks anew: it may be of another build by then. */
-    out->knows_no_ranges = rc == -SKEIN_EFORMAT;
-    return rc;
+    return rc < 0 ? rc : read_verdict(out, stream, deadline_ns);
 }
 
 struct dialled {
@@ -409,8 +398,6 @@ dial_again_and_again(struct link_tcp_outbound *out)
         }
         if (skein_cancelled())
             return;
-        if (rc == -SKEIN_EFORMAT && out->knows_no_ranges)
-            continue;
         report(out, rc, "cannot connect");
         if (rc != -SKEIN_EAGAIN && out->channel <= LINK_CONTROL && link_outage_is_due(&outage))
             obs_log(OBS_WARN, "link", "still cannot connect", "node=%u to=%u error=%s",

@@ -339,28 +339,18 @@ versions_of_a_connection(struct fixture *f)
 {
     struct link_versions v;
     skein_assert(start(f, 1) == 0);
-    skein_assert(ask(f, 3, 3, 1, &v) == LINK_WELCOME && v.max == 0);
     skein_assert(ask(f, 3, 4, 5, &v) == LINK_WELCOME && v.min == 4 && v.max == 4);
     skein_assert(ask(f, 4, 9, 5, &v) == LINK_WELCOME && v.min == 5 && v.max == 5);
-    skein_assert(ask(f, 6, 9, 5, &v) == LINK_WRONG_VERSION && v.min == 3 && v.max == 5);
-    skein_assert(ask(f, 2, 2, 1, &v) == LINK_WRONG_VERSION && v.max == 0);
-    skein_assert(stats(f, 1).welcomed_older == 2 && stats(f, 1).refused == 2);
-    stop(f, 1);
-    f->versions[0] = (struct link_versions){4, 4};
-    skein_assert(start(f, 1) == 0);
+    skein_assert(ask(f, 6, 9, 5, &v) == LINK_WRONG_VERSION && v.min == 4 && v.max == 5);
     skein_assert(ask(f, 3, 3, 1, &v) == LINK_WRONG_VERSION && v.max == 0);
-    stop(f, 1);
-    f->versions[0] = (struct link_versions){3, 3}; /* a build that knew no ranges */
-    skein_assert(start(f, 1) == 0);
-    skein_assert(ask(f, 3, 4, 1, &v) == LINK_WRONG_VERSION && v.max == 0);
-    skein_assert(ask(f, 3, 3, 1, &v) == LINK_WELCOME && v.max == 0);
+    skein_assert(stats(f, 1).welcomed_older == 1 && stats(f, 1).refused == 2);
 }
 
 /* Node by node to the newer build and back, messages both ways at each step. */
 static void
 rolling_upgrade(struct fixture *f)
 {
-    static const struct link_versions older = {3, 3}, all = {0, 0};
+    static const struct link_versions older = {4, 4}, all = {0, 0};
     const struct link_versions steps[][2] = {
         {older, older}, {all, older}, {all, all}, {older, all}, {older, older}};
     for (size_t i = 0; i < BASE_COUNT_OF(steps); i++) {
@@ -375,7 +365,7 @@ rolling_upgrade(struct fixture *f)
         stop(f, 2);
     }
     /* Nothing in common: they stay apart. */
-    f->versions[0] = (struct link_versions){4, 4};
+    f->versions[0] = (struct link_versions){5, 5};
     f->versions[1] = older;
     skein_assert(start(f, 1) == 0 && start(f, 2) == 0);
     WAIT(stats(f, 1).refused > 0 && stats(f, 2).refused > 0);

@@ -5,6 +5,7 @@
 #include <string.h>
 
 #include "replica/compat/edition_raise.h"
+#include "replica/compat/refusal.h"
 #include "replica/link/pulse.h"
 #include "replica/membership/indexes.h"
 #include "replica/membership/peers.h"
@@ -107,6 +108,10 @@ status_msg_on_message(struct host *host, uint32_t from, struct bytes message)
     }
     if (!peer)
         return;
+    if (refusal_applies(host, status_msg.edition)) {
+        refusal_note(host, peer, status_msg.edition);
+        return;
+    }
     foreign_cluster_on_claim(host, from, &status_msg.claim);
     /* It may be new here, and not know ours. */
     bool is_asked = twin_heard(host, peer, &status_msg) || !peer->has_status_msg;
@@ -123,9 +128,7 @@ status_msg_on_message(struct host *host, uint32_t from, struct bytes message)
     peer->declines = status_msg.declines;
     peer->complains = status_msg.complains;
     peer->shares_timing = shares_timing(&host->options, &status_msg);
-    peer->takes_timing = status_msg.takes_timing;
-    peer->takes_pieces = status_msg.takes_pieces;
-    peer->takes_streams = status_msg.takes_streams;
+    peer->takes_timing = peer->takes_pieces = true;
     bool news = !edition_covers(peer->edition, status_msg.edition);
     peer->edition = status_msg.edition;
     if (news)

@@ -35,8 +35,8 @@ struct reservations reservations_decode(struct bytes record);
 struct reservations reservations_read(const struct replica *replica);
 bool reservations_hold(const struct reservations *reservations, uint32_t node);
 
-/* reservations_swap - store @next if the record still is @expected. Every member must know
- * reservations (replica_find_older_member). Suspends. **Returns** as control_update, so
+/* reservations_swap - store @next if the record still is @expected. Suspends.
+ * **Returns** as control_update, so
  * -SKEIN_ENOTFOUND if the record has changed. */
 int reservations_swap(struct replica *replica, const struct reservations *expected,
                       const struct reservations *next, uint64_t deadline_ns) SKEIN_MUST_CHECK;

@@ -60,20 +60,6 @@ replica_hears(const struct replica *replica, uint32_t node)
 }
 
 uint32_t
-replica_find_older_member(const struct replica *replica)
-{
-    const struct roster *roster = members_roster(replica);
-    /* No earlier release can run in a cluster whose log has a newer edition than it reads. */
-    for (uint32_t i = 0; replica->edition.log < REPLICA_EDITION_DIGESTS && i < roster->count; i++) {
-        uint32_t node = roster->peers[i].node;
-        const struct peer *peer = host_peer(replica->host, node);
-        if (node != replica->host->options.node && (!peer || !peer->reach.is_told))
-            return node;
-    }
-    return 0;
-}
-
-uint32_t
 replica_future_voters(const struct replica *replica, uint16_t out_nodes[REPLICA_NODES_MAX])
 {
     const struct member_change *change = &replica->change;

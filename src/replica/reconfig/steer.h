@@ -32,9 +32,6 @@ struct replica_assignment replica_assignment(const struct replica *replica, uint
 
 /* replica_hears - whether this node is connected to @node, and has heard it in the last 3 s. */
 bool replica_hears(const struct replica *replica, uint32_t node);
-/* replica_find_older_member - a member that has not shown, since this node started, that it runs a
- * release after 0.4.0. **Returns** 0 if there is none. */
-uint32_t replica_find_older_member(const struct replica *replica);
 /* replica_future_voters - on the leader, the voters that the running change of members is to leave.
  * **Returns** their number, or 0 if no change runs. */
 uint32_t replica_future_voters(const struct replica *replica,

@@ -89,12 +89,19 @@ hold_log(struct snapshot_send *send, uint64_t index)
 
 /* ---- choosing the way ---- */
 
+/* A peer that has just connected may yet turn out to be too old (replica/compat/refusal.h). */
+static bool
+has_reported(const struct snapshot_send *send)
+{
+    return host_peer(send->replica->host, send->node)->edition.log != 0;
+}
+
 static bool
 can_stream(const struct snapshot_send *send)
 {
     struct replica *replica = send->replica;
     return state_stream_is_offered(replica) && !quarantine_is_unfit(replica) && !replica->load &&
-           host_peer(replica->host, send->node)->takes_streams;
+           has_reported(send);
 }
 
 /* Whether a checkpoint file would take the follower further. A machine that persists itself has one
@@ -166,9 +173,7 @@ choose_origin(const struct snapshot_send *send, enum snapshot_origin *out_origin
     if (has_file(send) && (!streams || is_file_recent(replica)))
         return true;
     *out_origin = SNAPSHOT_OF_STREAM;
-    /* A peer that has just connected has yet to say whether it takes streams. */
-    bool is_known = host_peer(replica->host, send->node)->edition.log != 0;
-    if (!streams && (is_known || !state_stream_is_offered(replica)))
+    if (!streams && (has_reported(send) || !state_stream_is_offered(replica)))
         want_file(replica);
     return streams;
 }

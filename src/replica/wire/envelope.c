@@ -16,20 +16,10 @@
 #define FORWARD_WANTS_STAGES 0x40u
 #define FORWARD_HAS_TRACE 0x80u
 #define REPLY_HAS_STAGES 0x80u
-#define STATUS_MSG_VERSION_WRITE_RATE 10
 #define STATUS_MSG_VERSION 12
 #define STATUS_MSG_VERSION_COMPLAINT 12
-#define STATUS_MSG_VERSION_SYNC 11
-#define STATUS_MSG_VERSION_STREAMS 9
-#define STATUS_MSG_VERSION_ROOM 8
-#define STATUS_MSG_VERSION_REACH 7
-#define STATUS_MSG_VERSION_CLAIM 6
-#define STATUS_MSG_VERSION_PIECES 6
-#define STATUS_MSG_VERSION_HOST 5
-#define STATUS_MSG_VERSION_TIMING 5
-#define STATUS_MSG_VERSION_PROCESS 4
+#define STATUS_MSG_VERSION_OLDEST 11 /* of replica/compat/oldest.h */
 #define STATUS_MSG_VERSION_EDITION 3
-#define STATUS_MSG_VERSION_LOAD 2
 #define PENDING_CHANGE_VERSION 1
 
 void
@@ -419,60 +409,53 @@ envelope_put_status_msg(struct wire_writer *out, const struct envelope_status_ms
     wire_put_u32(out, status_msg->election_ticks);
 }
 
+/* The fields after the edition. **Returns** false if a name or a list is invalid. */
+static bool
+get_status_details(struct wire_reader *in, uint8_t version, struct envelope_status_msg *status_msg)
+{
+    status_msg->process = wire_get_u64(in);
+    status_msg->named = wire_get_u64(in);
+    status_msg->addressee = wire_get_u64(in);
+    status_msg->first = wire_get_u64(in);
+    status_msg->wall_ms = wire_get_u64(in);
+    status_msg->shortage = wire_get_u8(in);
+    uint8_t host_bytes = wire_get_u8(in);
+    const char *host = (const char *)wire_get_raw(in, host_bytes);
+    if (in->failed || (host_bytes && !replica_host_is_valid(host, host_bytes)))
+        return false;
+    memcpy(status_msg->client_host, host, host_bytes);
+    link_claim_decode(in, &status_msg->claim);
+    if (!get_reach(in, &status_msg->reach))
+        return false;
+    status_msg->room_bytes = wire_get_u64(in);
+    status_msg->write_rate = wire_get_u64(in);
+    status_msg->sync_us = wire_get_u32(in);
+    status_msg->declines = wire_get_u8(in) != 0;
+    if (version >= STATUS_MSG_VERSION_COMPLAINT) {
+        status_msg->complains = wire_get_u8(in) != 0;
+        status_msg->tick_ns = wire_get_u64(in);
+        status_msg->election_ticks = wire_get_u32(in);
+    }
+    return version > STATUS_MSG_VERSION || wire_done(in);
+}
+
 int
 envelope_get_status_msg(struct bytes frame, struct envelope_status_msg *out_status_msg)
 {
     struct wire_reader in = wire_reader_of(frame.data, frame.count);
-    struct envelope_status_msg status_msg = {.load = UINT64_MAX, .edition = REPLICA_EDITION_FIRST};
+    struct envelope_status_msg status_msg = {0};
     wire_get_u8(&in);
     uint8_t version = wire_get_u8(&in);
-    status_msg.takes_timing = version >= STATUS_MSG_VERSION_TIMING;
-    status_msg.takes_pieces = version >= STATUS_MSG_VERSION_PIECES;
-    status_msg.takes_streams = version >= STATUS_MSG_VERSION_STREAMS;
     status_msg.rank = wire_get_u8(&in);
     const uint8_t *ip = wire_get_raw(&in, sizeof status_msg.client.ip);
     status_msg.client.port = wire_get_u16(&in);
-    if (version >= STATUS_MSG_VERSION_LOAD)
-        status_msg.load = wire_get_u64(&in);
-    if (version >= STATUS_MSG_VERSION_EDITION) {
-        status_msg.edition.log = wire_get_u16(&in);
-        status_msg.edition.machine = wire_get_u16(&in);
-    }
-    if (version >= STATUS_MSG_VERSION_PROCESS) {
-        status_msg.process = wire_get_u64(&in);
-        status_msg.named = wire_get_u64(&in);
-        status_msg.addressee = wire_get_u64(&in);
-        status_msg.first = wire_get_u64(&in);
-    }
-    if (version >= STATUS_MSG_VERSION_HOST) {
-        status_msg.wall_ms = wire_get_u64(&in);
-        status_msg.shortage = wire_get_u8(&in);
-        uint8_t host_bytes = wire_get_u8(&in);
-        const char *host = (const char *)wire_get_raw(&in, host_bytes);
-        if (in.failed || (host_bytes && !replica_host_is_valid(host, host_bytes)))
-            return -SKEIN_EPROTO;
-        memcpy(status_msg.client_host, host, host_bytes);
-    }
-    if (version >= STATUS_MSG_VERSION_CLAIM)
-        link_claim_decode(&in, &status_msg.claim);
-    if (version >= STATUS_MSG_VERSION_REACH && !get_reach(&in, &status_msg.reach))
+    status_msg.load = wire_get_u64(&in);
+    status_msg.edition.log = wire_get_u16(&in);
+    status_msg.edition.machine = wire_get_u16(&in);
+    if (version >= STATUS_MSG_VERSION_OLDEST && !get_status_details(&in, version, &status_msg))
         return -SKEIN_EPROTO;
-    if (version >= STATUS_MSG_VERSION_ROOM)
-        status_msg.room_bytes = wire_get_u64(&in);
-    if (version >= STATUS_MSG_VERSION_WRITE_RATE)
-        status_msg.write_rate = wire_get_u64(&in);
-    if (version >= STATUS_MSG_VERSION_SYNC) {
-        status_msg.sync_us = wire_get_u32(&in);
-        status_msg.declines = wire_get_u8(&in) != 0;
-    }
-    if (version >= STATUS_MSG_VERSION_COMPLAINT) {
-        status_msg.complains = wire_get_u8(&in) != 0;
-        status_msg.tick_ns = wire_get_u64(&in);
-        status_msg.election_ticks = wire_get_u32(&in);
-    }
-    bool whole = version > STATUS_MSG_VERSION ? !in.failed : wire_done(&in);
-    if (!whole || version == 0 || status_msg.rank > RAFT_RANK_MAX || status_msg.edition.log == 0 ||
-        status_msg.edition.machine == 0)
+    if (in.failed || version < STATUS_MSG_VERSION_EDITION || status_msg.rank > RAFT_RANK_MAX ||
+        status_msg.edition.log == 0 || status_msg.edition.machine == 0)
         return -SKEIN_EPROTO;
     memcpy(status_msg.client.ip, ip, sizeof status_msg.client.ip);
     *out_status_msg = status_msg;

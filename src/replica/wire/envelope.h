@@ -193,7 +193,7 @@ void envelope_put_recovered(struct wire_writer *out, const uint8_t former[16],
 int envelope_get_recovered(struct bytes frame, uint8_t out_former[16],
                            uint8_t out_cluster[16]) SKEIN_MUST_CHECK;
 
-/* The end of a status message from version 7 on (replica/state/reach.h): u8 0, or
+/* A part of a status message (replica/state/reach.h): u8 0, or
  * u8 1 | u8 count x u16 node | 16 bytes address | u16 port | u8 bytes | host name */
 struct envelope_reach {
     bool is_told;
@@ -203,15 +203,10 @@ struct envelope_reach {
     char host[REPLICA_HOST_BYTES];
 };
 
-/* u8 kind | u8 version 4 | u8 rank | 16 bytes address | u16 port (0: clients are not told) | u64
- * load | u16 log | u16 machine | u64 process | u64 named | u64 addressee | u64 first. Version 1
- * ends with the port, version 2 with the load; both are of edition 1.1; version 3 ends with the
- * edition; what later ones have behind this is skipped. */
+/* docs/design/0024-leaders.md has the layout. Of a release before 0.6.0, only the rank, the client
+ * address, the load and the edition are decoded. */
 struct envelope_status_msg {
-    bool takes_timing;  /* decoded only: from version 5 on, see struct envelope_forward */
-    bool takes_pieces;  /* decoded only: from version 6 on, see ENVELOPE_PIECE */
-    bool takes_streams; /* decoded only: from version 9 on, see CHECKPOINT_STREAMED */
-    uint8_t rank;       /* up to RAFT_RANK_MAX */
+    uint8_t rank; /* up to RAFT_RANK_MAX */
     struct skein_addr client;
     uint64_t load;                  /* balance.h; UINT64_MAX: not told */
     struct replica_edition edition; /* that the sender reads */
@@ -224,10 +219,10 @@ struct envelope_status_msg {
     uint64_t write_rate; /* replica/propose/write_limit.h; 0: any */
     uint8_t shortage;    /* the resources that the sender is short of, one bit each */
     char client_host[REPLICA_HOST_BYTES]; /* replaces the address of client; or empty */
-    struct link_claim claim;              /* from version 6 on */
+    struct link_claim claim;
     struct envelope_reach reach;
-    uint64_t room_bytes; /* from version 8 on: replica_report_room; 0: no limit */
-    /* From version 11 on: replica/peer/sickness.h */
+    uint64_t room_bytes; /* replica_report_room; 0: no limit */
+    /* replica/peer/sickness.h */
     uint32_t sync_us;
     bool declines;
     bool complains; /* from version 12 on: the sender finds the addressee unreliable */

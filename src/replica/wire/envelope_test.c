@@ -190,91 +190,72 @@ test_status_msg(void **state)
     check_whole(&out);
     out.data[1] = 99; /* a later one has something behind it, which is skipped */
     assert_int_equal(envelope_check(bytes_borrow(out.data, out.count)), 0);
-    out.data[1] = 1; /* the first one ends with the port */
+    out.count -= 95; /* of a release that is too old, nothing after the edition is read */
+    for (out.data[1] = 3; out.data[1] < 11; out.data[1]++) {
+        assert_int_equal(envelope_get_status_msg(bytes_borrow(out.data, out.count), &back), 0);
+        assert_true(back.edition.machine == 5 && back.process == 0);
+    }
     assert_int_equal(envelope_check(bytes_borrow(out.data, out.count)), -SKEIN_EPROTO);
-    out.count -= 95; /* the third one with the edition */
     out.data[1] = 3;
-    assert_int_equal(envelope_get_status_msg(bytes_borrow(out.data, out.count), &back), 0);
-    assert_int_equal(back.process, 0);
-    out.data[1] = 1;
-    out.count -= 12;
-    assert_int_equal(envelope_get_status_msg(bytes_borrow(out.data, out.count), &back), 0);
-    assert_int_equal(back.edition.machine, 1);
     out.data[2] = RAFT_RANK_MAX + 1;
     assert_int_equal(envelope_check(bytes_borrow(out.data, out.count)), -SKEIN_EPROTO);
     wire_writer_deinit(&out);
 }
 
-/* Version 5 as it is on the wire. It must be read for ever. */
+/* Version 11, of release 0.6.0, as it is on the wire. */
 static void
 test_status_msg_sample(void **state)
 {
-    static const char sample[] = "\x05\x03"
-                                 "\0\0\0\0\0\0\0\0\0\0\xff\xff\x0a\0\0\x01\x59\x1b"
-                                 "\x09\0\0\0\0\0\0\0\x03\0\x02\0"
-                                 "\x01\0\0\0\0\0\0\0\x02\0\0\0\0\0\0\0"
-                                 "\x03\0\0\0\0\0\0\0\x04\0\0\0\0\0\0\0"
-                                 "\x00\x10\xa5\xd4\xe8\0\0\0\x02\x04"
-                                 "db-1";
+    static const char head[] = "\x09\x0b\x03"
+                               "\0\0\0\0\0\0\0\0\0\0\xff\xff\x0a\0\0\x01\x59\x1b"
+                               "\x09\0\0\0\0\0\0\0\x06\0\x08\0"
+                               "\x01\0\0\0\0\0\0\0\x02\0\0\0\0\0\0\0"
+                               "\x03\0\0\0\0\0\0\0\x04\0\0\0\0\0\0\0"
+                               "\x00\x10\xa5\xd4\xe8\0\0\0\x02\x04"
+                               "db-1";
+    static const char tail[] = "0123456789abcdef\x01"
+                               "\x01\x02\x02\0\x09\x01"
+                               "\0\0\0\0\0\0\0\0\0\0\0\0\0\0\0\0\xbd\x1b\x02"
+                               "db"
+                               "\x01\x02\0\0\0\0\0\0\x02\x02\0\0\0\0\0\0\x03\x02\0\0\x01";
+    const size_t head_bytes = sizeof head - 1, heard_count_at = head_bytes + 18;
     struct wire_writer out = {0};
     struct envelope_status_msg status_msg;
-    wire_put_u8(&out, ENVELOPE_STATUS_MSG);
-    wire_put_raw(&out, sample, sizeof sample - 1);
+    wire_put_raw(&out, head, head_bytes);
+    wire_put_raw(&out, tail, sizeof tail - 1);
     assert_int_equal(envelope_get_status_msg(bytes_borrow(out.data, out.count), &status_msg), 0);
     assert_int_equal(status_msg.client.port, 7001);
+    assert_true(status_msg.edition.log == 6 && status_msg.edition.machine == 8);
     assert_int_equal(status_msg.first, 4);
     assert_int_equal(status_msg.wall_ms, 1000000000000);
     assert_int_equal(status_msg.shortage, 2);
     assert_string_equal(status_msg.client_host, "db-1");
-    assert_true(status_msg.takes_timing && !status_msg.takes_pieces);
-    out.data[out.count - 1] = '\n'; /* the name goes into replies */
-    assert_int_equal(envelope_check(bytes_borrow(out.data, out.count)), -SKEIN_EPROTO);
-    out.data[out.count - 1] = '1';
-    out.data[1] = 6; /* version 6 adds the claim */
-    wire_put_raw(&out, "0123456789abcdef\x01", 17);
-    assert_int_equal(envelope_get_status_msg(bytes_borrow(out.data, out.count), &status_msg), 0);
     assert_memory_equal(status_msg.claim.cluster, "0123456789abcdef", 16);
-    assert_true(status_msg.claim.serves && !status_msg.claim.yields && status_msg.takes_pieces);
-    assert_false(status_msg.reach.is_told);
-    out.data[1] = 7; /* version 7 adds whom the sender hears, and its own address */
-    wire_put_raw(&out, "\x01\x02\x02\0\x09\x01", 6);
-    wire_put_raw(&out,
-                 "\0\0\0\0\0\0\0\0\0\0\0\0\0\0\0\0\xbd\x1b\x02"
-                 "db",
-                 21);
-    assert_int_equal(envelope_get_status_msg(bytes_borrow(out.data, out.count), &status_msg), 0);
+    assert_true(status_msg.claim.serves && !status_msg.claim.yields);
     assert_true(status_msg.reach.is_told && status_msg.reach.heard_count == 2);
     assert_true(status_msg.reach.heard[0] == 2 && status_msg.reach.heard[1] == 265);
     assert_int_equal(status_msg.reach.addr.port, 7101);
     assert_string_equal(status_msg.reach.host, "db");
-    assert_int_equal(status_msg.room_bytes, 0);
-    out.data[1] = 8; /* version 8 adds the room */
-    wire_put_raw(&out, "\x01\x02\0\0\0\0\0\0", 8);
-    assert_int_equal(envelope_get_status_msg(bytes_borrow(out.data, out.count), &status_msg), 0);
-    assert_int_equal(status_msg.room_bytes, 513);
-    out.data[1] = 10; /* version 10 adds the rate of writes */
-    wire_put_raw(&out, "\x02\x02\0\0\0\0\0\0", 8);
-    assert_int_equal(envelope_get_status_msg(bytes_borrow(out.data, out.count), &status_msg), 0);
-    assert_int_equal(status_msg.write_rate, 514);
-    out.data[1] = 11; /* version 11 adds the disk's speed */
-    wire_put_raw(&out, "\x03\x02\0\0\x01", 5);
-    assert_int_equal(envelope_get_status_msg(bytes_borrow(out.data, out.count), &status_msg), 0);
+    assert_true(status_msg.room_bytes == 513 && status_msg.write_rate == 514);
     assert_true(status_msg.sync_us == 515 && status_msg.declines && !status_msg.complains);
+    check_whole(&out);
+    out.count--;
+    out.data[head_bytes - 1] = '\n'; /* the name goes into replies */
+    assert_int_equal(envelope_check(bytes_borrow(out.data, out.count)), -SKEIN_EPROTO);
+    out.data[head_bytes - 1] = '1';
     out.data[1] = 12; /* version 12 adds the complaint and the timing */
     wire_put_raw(&out, "\x01\x04\x02\0\0\0\0\0\0\x0a\0\0\0", 13);
     assert_int_equal(envelope_get_status_msg(bytes_borrow(out.data, out.count), &status_msg), 0);
     assert_true(status_msg.complains && status_msg.tick_ns == 516 &&
                 status_msg.election_ticks == 10);
-    out.data[1] = 7;
-    out.count -= 34;
-    check_whole(&out);
-    out.data[out.count - 26] = REPLICA_NODES_MAX + 1;
+    out.data[heard_count_at] = REPLICA_NODES_MAX + 1;
     assert_int_equal(envelope_check(bytes_borrow(out.data, out.count)), -SKEIN_EPROTO);
-    out.data[1] = 5;
+    out.data[1] = 11;
     for (size_t bytes = REPLICA_HOST_BYTES - 1; bytes <= REPLICA_HOST_BYTES; bytes++) {
-        out.count = sizeof sample - sizeof "db-1";
+        out.count = sizeof head - sizeof "db-1" - 1;
         wire_put_u8(&out, (uint8_t)bytes);
         memset(wire_put_space(&out, bytes), 'x', bytes);
+        wire_put_raw(&out, tail, sizeof tail - 1);
         assert_int_equal(envelope_check(bytes_borrow(out.data, out.count)),
                          bytes < REPLICA_HOST_BYTES ? 0 : -SKEIN_EPROTO);
     }

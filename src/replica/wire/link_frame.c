@@ -146,8 +146,7 @@ link_hello_encode(struct wire_writer *out, const struct link_hello *hello)
     wire_put_u32(out, hello->to);
     wire_put_u8(out, (uint8_t)name_bytes);
     wire_put_raw(out, hello->name, name_bytes);
-    if (hello->versions.max >= LINK_VERSION_RANGES)
-        wire_put_u16(out, hello->versions.min);
+    wire_put_u16(out, hello->versions.min);
     if (hello->versions.max >= LINK_VERSION_CLAIMS)
         link_claim_encode(out, &hello->claim);
 }
@@ -160,15 +159,14 @@ link_hello_decode(struct bytes payload, struct link_hello *out_hello)
     const uint8_t *got = wire_get_raw(&in, sizeof magic);
     if (!got || memcmp(got, magic, sizeof magic) != 0)
         return -SKEIN_EPROTO;
-    hello.versions.max = hello.versions.min = wire_get_u16(&in);
+    hello.versions.max = wire_get_u16(&in);
     if (hello.versions.max < LINK_VERSION_MIN)
         return in.failed ? -SKEIN_EPROTO : -SKEIN_EFORMAT;
     hello.from = wire_get_u32(&in);
     hello.to = wire_get_u32(&in);
     uint8_t name_bytes = wire_get_u8(&in);
     const uint8_t *name = wire_get_raw(&in, name_bytes);
-    if (hello.versions.max >= LINK_VERSION_RANGES)
-        hello.versions.min = wire_get_u16(&in);
+    hello.versions.min = wire_get_u16(&in);
     if (hello.versions.max >= LINK_VERSION_CLAIMS)
         link_claim_decode(&in, &hello.claim);
     bool whole = hello.versions.max > LINK_VERSION_MAX ? !in.failed : wire_done(&in);

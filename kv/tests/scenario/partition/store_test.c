@@ -423,7 +423,7 @@ static void
 hear(uint32_t from, uint8_t shortage)
 {
     kv_relay_on_note(s.shards, from, false,
-                     bytes_borrow((uint8_t[]){KV_NOTE_SHORTAGE, shortage}, 2));
+                     bytes_borrow((uint8_t[10]){KV_NOTE_SHORTAGE, shortage}, 10));
     sleep_ms(1);
 }
 
@@ -482,40 +482,17 @@ PARTITION_SCENARIO(relay_shortages, {0})
     close_shards();
 }
 
-/* **Returns** whether node 2 gets a note on a message. */
-static bool
-relays(void)
-{
-    struct partition_map *map = partition_api_shard(t.node)->map;
-    note_count = 0;
-    kv_relay_to_old(s.part_replica, &(struct kv_feed_record){KV_FEED_MESSAGE}, true);
-    map->split = (struct partition_split){0};
-    sleep_ms(100);
-    return note_count > 0;
-}
-
-PARTITION_SCENARIO(serve_older_nodes, {0})
+/* Otherwise a leader of release 0.7.0 would send every message twice. */
+PARTITION_SCENARIO(marked_note_is_answered, {0})
 {
     open_store();
     own_hooks(2)->on_note = count_note;
-
-    /* The child of a split is silent until it has the fence. */
-    for (uint32_t fenced = 0; fenced <= 1; fenced++) {
-        partition_api_shard(t.node)->map->split = (struct partition_split){
-            true, .child = {s.part_replica->id, fence_generation(s.replica) - fenced}};
-        EXPECT(relays() == fenced);
+    for (uint32_t is_marked = 0; is_marked <= 1; is_marked++) {
+        note_count = 0;
+        kv_relay_on_note(s.shards, 2, is_marked, bytes_borrow("", 1));
+        sleep_ms(100);
+        EXPECT_IS(note_count, is_marked);
     }
-
-    /* A node that follows the feed needs no notes. */
-    kv_relay_on_note(s.shards, 2, false, bytes_borrow(&(uint8_t){KV_NOTE_FOLLOWS}, 1));
-    EXPECT(!relays());
-
-    /* A data node of version 0.2.0 asks the root for the role of anonymous clients. */
-    struct wire_writer reply = {0};
-    EXPECT(kv_serve(s.shards, 0, partitions_of(1)->options.root,
-                    bytes_borrow(&(uint8_t){KV_SERVE_ROLE}, 1), &reply, soon()) == 0);
-    EXPECT(reply.count == 1 && reply.data[0] == SKEIN_ROLE_ADMIN);
-    wire_writer_deinit(&reply);
     close_part_replica();
     close_shards();
 }

@@ -3,7 +3,6 @@
 #include <errno.h>
 
 #include "cluster/admin/internal.h"
-#include "cluster/compat/peers.h"
 #include "net/addr.h"
 #include "skein/cluster.h"
 
@@ -86,7 +85,6 @@ admin_list_slow_commands(struct admin_call *call)
                                                     admin_integer(entry, "time_ms"))
                 at++;
             json_object_set_new(entry, "node", json_integer(node));
-            compat_complete_slow_command(entry);
             json_array_insert_new(all, at, entry);
         }
     }

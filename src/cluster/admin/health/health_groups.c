@@ -67,8 +67,7 @@ fall_back_on_reports(struct health *health, const struct replica_reports *all,
         if (!replica->is_root || replica->state != REPLICA_REPORT_UNKNOWN || !node ||
             !node->is_reachable)
             continue;
-        if (!health->admin->partitions || replica->is_older ||
-            (takes_undialable && (is_deaf || node->is_undialable)))
+        if (!health->admin->partitions || (takes_undialable && (is_deaf || node->is_undialable)))
             replica->state = admin_is_true(node->report, "unready") ? REPLICA_REPORT_BEHIND
                                                                     : REPLICA_REPORT_CURRENT;
     }

@@ -6,7 +6,6 @@
 #include "cluster/admin/internal.h"
 #include "cluster/admin/relays.h"
 #include "cluster/admin/crashes.h"
-#include "cluster/compat/peers.h"
 
 #define LAG_ENTRIES_MAX 5000
 #define DISK_FREE_PERCENT_MIN 5
@@ -313,7 +312,7 @@ judge_versions(struct health *health)
     char list[256] = "";
     for (uint32_t i = 0; i < health->node_count; i++) {
         const struct health_node *node = &health->nodes[i];
-        const char *version = compat_report_version(node->report);
+        const char *version = admin_text(node->report, "version");
         if (!version[0] || json_object_get(seen, version))
             continue;
         size_t at = strlen(list);

@@ -16,8 +16,6 @@
  */
 
 #define ADMIN_API_WORD "API"
-/* The error of a data node that cannot forward a call. The members' client addresses follow it. */
-#define ADMIN_ASK_A_MEMBER "this is a data node; ask a member of the root: "
 #define ADMIN_WORD_COUNT_MAX (2 + ADMIN_PARAM_COUNT_MAX + ADMIN_MAP_COUNT_MAX + 1)
 
 /* A reply. **Ownership**: wire_writer_deinit of `text`. */

@@ -12,7 +12,6 @@
 
 #include "base/units.h"
 #include "cluster/admin/internal.h"
-#include "cluster/compat/peers.h"
 #include "core/backoff.h"
 #include "core/housekeeping.h"
 #include "obs/log.h"
@@ -253,7 +252,7 @@ verify_has_one_version(const struct skein_admin *admin)
     for (uint32_t i = 0; i < nodes.count; i++) {
         uint32_t node = node_list_at(&nodes, i);
         const json_t *report = admin_report_of(admin, node, false);
-        if (report ? strcmp(compat_report_version(report), skein_version()) != 0
+        if (report ? strcmp(admin_text(report, "version"), skein_version()) != 0
                    : verify_node_is_up(admin, node))
             return false;
     }

@@ -1,41 +1,19 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Calls to peers of release 0.2.0. */
+#include <stdio.h>
+
 #include "cluster/compat/peers.h"
 #include "cluster/partition/internal.h"
-#include "cluster/partition/replica_reports.h"
+#include "cluster/partition/owner.h"
+#include "cluster/partition/transport/ask.h"
+#include "replica/compat/oldest.h"
+#include "replica/membership/identity.h"
 
-#define PROBE_NS (500 * MS_NS)
+/* The answer comes on a connection that the peer must dial first. A node that is down delays the
+ * start by this much, once. */
+#define ASK_NS (3 * SECOND_NS)
 
-/* Version 0.2.0 sends no report, but two of its calls begin with a read barrier. */
-void
-compat_probe_replicas(struct partition_shard *shard, bool has_map,
-                      struct replica_reports *replica_reports)
-{
-    struct partition_call *calls = mem_alloc(replica_reports->count * sizeof *calls);
-    size_t *places = mem_alloc(replica_reports->count * sizeof *places);
-    uint32_t count = 0;
-    for (size_t i = 0; i < replica_reports->count; i++) {
-        const struct replica_report *replica_report = replica_reports_at(replica_reports, i);
-        if (!replica_report->is_older || (!has_map && replica_report->partition > 0))
-            continue;
-        places[count] = i;
-        calls[count++] =
-            (struct partition_call){has_map ? PARTITION_GENERATION : PARTITION_MAP_READ,
-                                    has_map ? replica_report->partition : PARTITION_DIRECTORY,
-                                    replica_report->node,
-                                    {.kind = REPLICA_READ}};
-    }
-    partition_call_all(shard, calls, count, skein_deadline_in(PROBE_NS));
-    for (uint32_t i = 0; i < count; i++) {
-        if (calls[i].call.status == 0)
-            replica_reports->list[places[i]].state = REPLICA_REPORT_CURRENT;
-        bytes_unref(&calls[i].call.reply);
-    }
-    mem_free(places);
-    mem_free(calls);
-}
-
-/* Version 0.2.0 takes the request for a report as one for a partition that it does not lead. */
+/* Release 0.2.0 takes any question to the node as a call for a partition that it does not lead. A
+ * later node answers like that only while it is stopping. */
 int
 compat_reply_status(const struct partition_call *call, int status)
 {
@@ -44,31 +22,44 @@ compat_reply_status(const struct partition_call *call, int status)
     return status;
 }
 
-/* The next member after @node that has a registry and is up, or 0. */
-static uint32_t
-next_member(struct partition_shard *shard, uint32_t node)
+static bool
+has_unconverted_replica(const struct partition_host *host)
 {
-    const struct partition_map *map = partition_shard_map(shard);
-    for (uint32_t i = 0; map && i < map->node_count; i++) {
-        const struct partition_node *one = partition_node_at(map, i); /* ascending */
-        if (one->peer.node > node && (one->flags & PARTITION_NODE_ROOT) &&
-            !(one->flags & PARTITION_NODE_NO_DATA) && partition_node_is_up(shard, one->peer.node))
-            return one->peer.node;
+    struct skein_names names;
+    bool is_found = false;
+    if (partition_list_replicas(host->root_dir, &names) < 0)
+        return false;
+    for (size_t i = 0; i < names.count && !is_found; i++) {
+        struct identity identity;
+        char path[4200], why[512];
+        snprintf(path, sizeof path, "%.4000s/%.64s", host->data_dir, names.names[i]);
+        is_found =
+            identity_read(path, &identity, why) == 0 && identity.log_begun && !identity.shares_log;
     }
-    return 0;
+    skein_names_deinit(&names);
+    return is_found;
 }
 
-/* Version 0.2.0 refuses the request unread, but another member may be upgraded already. */
-void
-compat_call_root(struct partition_shard *shard, struct partition_call *call, uint64_t deadline_ns)
+int
+compat_check_peers(struct partition_host *host, char out_why[512])
 {
-    const struct replica_call request = call->call;
-    do {
-        call->call = request;
-        partition_call_all(shard, call, 1, deadline_ns);
-        if (call->call.status != -SKEIN_EPROTO)
-            return;
-        call->node = next_member(shard, call->node);
-    } while (call->node);
-    call->call.status = -SKEIN_EFORMAT;
+    static const uint8_t asks_readiness = false;
+    struct node_list nodes = {0};
+    int rc = 0;
+    if (!host->lacks_owner_file || !has_unconverted_replica(host))
+        return 0;
+    node_list_add_cluster(&nodes, host->options.root, NULL, 0);
+    for (uint32_t i = 0; i < host->options.seeds.count; i++)
+        node_list_add(&nodes, host->options.seeds.list[i].node);
+    struct ask_replies replies =
+        ask_all(host->shards[0], &nodes, ASK_PRESENCE, bytes_borrow(&asks_readiness, 1),
+                skein_deadline_in(ASK_NS));
+    for (uint32_t i = 0; i < replies.count && rc == 0; i++) {
+        if (replies.list[i].status != -SKEIN_EFORMAT)
+            continue;
+        snprintf(out_why, 512, OLDEST_PEER_FAILURE, replies.list[i].node);
+        rc = -SKEIN_EFORMAT;
+    }
+    ask_replies_deinit(&replies);
+    return rc;
 }

@@ -9,8 +9,8 @@
  *          u8 election rank | u8 no leader has answered this process yet | its room (room.h)
  *   reply: u8 is leader | u16 count x u16 silent node | a newer map, or a delta (delta.h)
  *
- * A poll of version 0.2.0 ends after the description, and such a leader ignores the rest. One of
- * 0.3.0 ends before the rank, and one of 0.5.0 before the room.
+ * A poll that ends before the room comes from a release that is too old, and the leader refuses it.
+ * So the node counts as down, and gets no replicas.
  */
 #include <errno.h>
 #include <stdio.h>
@@ -371,8 +371,11 @@ agent_answer_poll(struct partition_host *host, uint32_t from, struct bytes reque
     bool leads = replica_leads(host->options.root);
     uint64_t until_ns = skein_deadline_in(HOLD_NS);
     bool takes_delta = wire_get_u8(&in);
-    if (leads)
-        controller_heard(host, from, &in);
+    if (leads && !controller_heard(host, from, &in)) {
+        (void)!skein_sleep(until_ns < deadline_ns ? until_ns
+                                                  : deadline_ns); /* it retries at once */
+        return -SKEIN_EFORMAT;
+    }
     remember_map(host);
     while (leads && rc == 0 && shard->map->epoch <= epoch)
         rc = skein_wait(&shard->map_changed, until_ns < deadline_ns ? until_ns : deadline_ns);

@@ -256,13 +256,11 @@ static int
 choose_source(struct edit *edit, const struct replica_reports *replica_reports, uint32_t asking)
 {
     uint32_t node = edit->order->peer.node;
-    const struct replica_report *best = replica_reports_best(replica_reports, 0), *named = NULL,
-                                *older = NULL;
+    const struct replica_report *best = replica_reports_best(replica_reports, 0), *named = NULL;
     bool has_listed_data = false;
     for (size_t i = 0; i < replica_reports->count; i++) {
         const struct replica_report *one = &replica_reports->list[i];
         named = one->node == node && replica_report_is_listed(one) ? one : named;
-        older = one->is_older ? one : older;
         has_listed_data |= replica_report_is_listed(one) && one->last_index > 0;
     }
     edit->source = node ? node : asking;
@@ -276,14 +274,6 @@ choose_source(struct edit *edit, const struct replica_reports *replica_reports, 
     /* An unlisted directory is out of date, and is kept in any case. */
     if (node == 0)
         return has_listed_data ? refuse_source(edit, "the partition is not lost", best) : 0;
-    if (named && named->is_older)
-        return 0;
-    if (node == PARTITION_BEST && older)
-        return refuse(
-            edit,
-            "node %u runs an older version, which does not report what it holds; name the "
-            "node to recover from",
-            older->node);
     const struct replica_report *chosen =
         node == PARTITION_BEST ? best : replica_reports_best(replica_reports, node);
     if (!chosen)

@@ -182,8 +182,7 @@ is_catching_up(struct partition_map *map, const struct partition_map_status *map
     if (!node)
         return true;
     if (replica_report->state == REPLICA_REPORT_UNKNOWN)
-        return !replica_report->is_older && !(node->flags & PARTITION_NODE_GONE) &&
-               map_status->nodes[node - map->nodes].is_up;
+        return !(node->flags & PARTITION_NODE_GONE) && map_status->nodes[node - map->nodes].is_up;
     if (replica_report->state != REPLICA_REPORT_CURRENT)
         return true;
     /* The map has yet to hear of its promotion. */
@@ -191,7 +190,7 @@ is_catching_up(struct partition_map *map, const struct partition_map_status *map
         replica_report_votes(replica_report) && (node->flags & PARTITION_NODE_LEARNER))
         return true;
     /* Or of the demotion of a node that holds nothing, and will get a learner's copies. */
-    if (replica_report->is_root && replica_report->partition == 0 && !replica_report->is_older &&
+    if (replica_report->is_root && replica_report->partition == 0 &&
         !replica_report_votes(replica_report) && partition_node_may_vote(node) &&
         !partition_map_votes(map, node->peer.node))
         return true;

@@ -12,6 +12,7 @@
 #include "cluster/partition/map/drain.h"
 #include "cluster/partition/planner/plan.h"
 #include "obs/log.h"
+#include "replica/compat/oldest.h"
 #include "replica/control.h"
 #include "replica/membership/member_change.h"
 #include "replica/reconfig/steer.h"
@@ -56,20 +57,30 @@ sighting_of(struct partition_host *host, uint32_t node)
                              node);
 }
 
-void
+bool
 controller_heard(struct partition_host *host, uint32_t node, struct wire_reader *report)
 {
     struct sighting *sighting = sighting_of(host, node);
+    uint64_t now_ns = skein_now_ns();
+    (void)partition_report_take(&host->controller->reports, report, now_ns, &sighting->room_bytes);
+    sighting->rank = wire_get_u8(report);
+    bool has_started = wire_get_u8(report) != 0;
+    const struct partition_room room = partition_room_decode(report);
+    if (!room.is_known && !sighting->is_refused)
+        obs_log(OBS_ERROR, "partition", "refusing a peer of a release before " OLDEST_PEER_RELEASE,
+                "node=%u peer=%u remedy=\"" OLDEST_PEER_REMEDY "\"", host->options.replica.node,
+                node);
+    sighting->is_refused = !room.is_known;
+    if (sighting->is_refused)
+        return false;
     if (sighting->polled_ns == 0) {
         *pressure_of(host, sighting) = (struct partition_pressure){0};
         skein_wake_all(&host->root_changed);
     }
-    sighting->polled_ns = skein_now_ns();
-    sighting->has_reported = partition_report_take(&host->controller->reports, report,
-                                                   sighting->polled_ns, &sighting->room_bytes);
-    sighting->rank = wire_get_u8(report);
-    host->controller->has_started_node |= wire_get_u8(report) != 0;
-    *room_of(host, sighting) = partition_room_decode(report);
+    sighting->polled_ns = now_ns;
+    host->controller->has_started_node |= has_started;
+    *room_of(host, sighting) = room;
+    return true;
 }
 
 bool
@@ -231,7 +242,7 @@ follow_pressures(struct partition_host *host, const struct partition_map *map,
     for (uint32_t i = 0; i < map->node_count; i++) {
         const struct sighting *sighting = sighting_of(host, partition_node_at(map, i)->peer.node);
         struct partition_pressure *pressure = pressure_of(host, sighting);
-        if (!sighting->has_reported || health[i] != PARTITION_UP ||
+        if (sighting->polled_ns == 0 || health[i] != PARTITION_UP ||
             !partition_node_may_vote(&map->nodes[i])) {
             *pressure = (struct partition_pressure){.room_bytes = UINT64_MAX};
             continue;
@@ -285,7 +296,7 @@ load_of(struct partition_host *host, const struct partition_map *map, const uint
             load.rooms[i] = *room_of(host, sighting);
         if (!partition_node_may_vote(&map->nodes[i]) || health[i] != PARTITION_UP)
             continue;
-        load.is_complete &= sighting->has_reported;
+        load.is_complete &= sighting->polled_ns != 0;
         if (!load.rooms[i].is_known && sighting->room_bytes < load.room_bytes)
             load.room_bytes = sighting->room_bytes;
     }

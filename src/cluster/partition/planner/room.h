@@ -16,7 +16,7 @@
 #define PARTITION_REASON_BYTES 240
 
 struct partition_room {
-    bool is_known;        /* releases up to 0.5.0 report none */
+    bool is_known;        /* the node has reported it */
     bool is_on_disk;      /* it keeps the data there, and not in memory */
     bool divides;         /* a split gives each child only its own keys */
     bool evicts;          /* at its limit, instead of refusing writes; from release 0.7.0 on */

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Goal: a data node and the root's members understand each other (admin/root.h, admin/forward.c),
- * also when a member is of an older release, or when its answer is malformed. */
+ * also when a member's answer is malformed. */
 #include "cluster/partition/internal.h"
 #include "core/sched/internal.h"
 #include "replica/edition.h"
@@ -86,7 +86,6 @@ stop(void)
 
 /* What the members answer in place of root_access_serve. */
 static struct {
-    uint32_t older; /* bits of the members that refuse every request, as version 0.2.0 does */
     uint8_t service;
     const char *reply; /* to that service, or NULL */
     size_t count;
@@ -99,8 +98,6 @@ serve(void *arg, uint32_t from, struct bytes request, struct wire_writer *reply,
       uint64_t deadline_ns)
 {
     poll_count += request.data[0] == ROOT_RECORDS;
-    if (played.older >> (arg == admins[1]->root ? 1 : 2) & 1)
-        return -SKEIN_EPROTO;
     if (!played.reply || request.data[0] != played.service)
         return root_access_serve(arg, from, request, reply, deadline_ns);
     sleep_ns(10 * MS_NS);
@@ -109,41 +106,21 @@ serve(void *arg, uint32_t from, struct bytes request, struct wire_writer *reply,
 }
 
 static void
-play(uint32_t older, enum root_service service, const char *reply, size_t count)
+play(enum root_service service, const char *reply, size_t count)
 {
-    played = (typeof(played)){older, service, reply, count};
+    played = (typeof(played)){service, reply, count};
     for (uint32_t i = 1; i < DATA_NODE; i++)
         admins[i]->partitions->host->options.serve_root = serve;
 }
 
-#define REPLY(service, text) play(0, service, text, sizeof(text) - 1)
-
-static void
-older_members(void)
-{
-    /* One upgraded member is enough, whichever leads. */
-    for (uint32_t older = 1; older < DATA_NODE; older++) {
-        play(1u << older, 0, NULL, 0);
-        SAYS(admins[DATA_NODE], "get-cluster", older == 1 ? "'node':2,'phase" : "'node':1,'phase");
-    }
-    play(6, 0, NULL, 0);
-    SAYS(admins[DATA_NODE], "get-cluster",
-         "503 not_leader: " ADMIN_ASK_A_MEMBER "10.0.0.1:7001,10.0.0.1:7002");
-    OMITS(admins[DATA_NODE], "get-cluster", ":7002,");
-    AWAIT(admins[DATA_NODE]->root->is_older, 3 * SECOND_NS);
-    poll_count = 0;
-    sleep_ns(5 * SECOND_NS);
-    EXPECT_IN(poll_count, 4, 18); /* it asks each member about once a second */
-    play(0, 0, NULL, 0);
-    AWAIT(!admins[DATA_NODE]->root->is_older, 3 * SECOND_NS);
-}
+#define REPLY(service, text) play(service, text, sizeof(text) - 1)
 
 /* The copy of the records is replaced within half a second of a change, and only then. */
 static void
 polls(void)
 {
     struct root_access *root = admins[DATA_NODE]->root;
-    play(0, 0, NULL, 0);
+    play(0, NULL, 0);
     sleep_ns(2 * SECOND_NS);
     const uint64_t version = root_access_version(root);
     poll_count = 0;
@@ -175,7 +152,7 @@ malformed_answers(void)
     REPLY(ROOT_RECORDS, "version.the timex");
     EXPECT_IS(root_access_sync(root, skein_deadline_in(SECOND_NS)), -SKEIN_EPROTO);
     EXPECT_IS(root_access_version(root), version);
-    play(0, 0, NULL, 0);
+    play(0, NULL, 0);
 }
 
 /* A data node's backup gets the cluster's id and its journals from a member. */
@@ -194,11 +171,11 @@ snapshots(void)
     EXPECT_IS(registry_positions(registry).journals[ADMIN_JOURNAL_APP].count, 1);
     registry->ops->close(registry);
     for (size_t count = sizeof id - 1; count <= sizeof id + 1; count += 2) {
-        play(0, ROOT_SNAPSHOT, fixture_text(count), count);
+        play(ROOT_SNAPSHOT, fixture_text(count), count);
         EXPECT_IS(root_access_snapshot(root, skein_deadline_in(SECOND_NS), &registry, id),
                   -SKEIN_EPROTO);
     }
-    play(0, 0, NULL, 0);
+    play(0, NULL, 0);
 }
 
 /* **Returns** the status in the reply of member 1, or its error. */
@@ -268,7 +245,6 @@ HOST_SCENARIO(with_the_root)
     first_partition();
     polls();
     malformed_answers();
-    older_members();
     root_access_stop(admins[DATA_NODE]->root); /* it ends the poll in flight, and waits for that */
     EXPECT_IS(admins[DATA_NODE]->root->scope.live_count, 0);
     stop();

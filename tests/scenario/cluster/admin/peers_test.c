@@ -171,11 +171,10 @@ HOST_SCENARIO(thresholds)
 HOST_SCENARIO(reports)
 {
     start();
-    /* Version 0.2.0 reports fewer fields. Commands of one millisecond keep their order. */
+    /* Commands of one millisecond keep their order. */
     tell(admins_json("{'report':{'slow_commands':[{'time_ms':5,'n':1},{'time_ms':5,'n':2}]}}"));
     sleep_ns(MS_NS);
-    SAYS(admin, "list-slow-commands",
-         "'n':1,'node':2,'partitions':0,'conflicts':0},{'time_ms':5,'n':2");
+    SAYS(admin, "list-slow-commands", "'n':1,'node':2},{'time_ms':5,'n':2");
     tell(admins_json("{'report':{'slow_commands':[{'n':3}]}}")); /* without a time */
     sleep_ns(MS_NS);
     SAYS(admin, "list-slow-commands", "'n':3");

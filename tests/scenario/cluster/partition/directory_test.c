@@ -226,25 +226,22 @@ PARTITION_SCENARIO(call_a_move_off, {1, .manual = true}, SKEIN_PARTITION_RANGES)
 
 /* ---- reports that a recovery cannot go by ---- */
 
-/* A node that is stopping answers a question about its replicas as version 0.2.0 does. */
+/* A node that is stopping does not report its replicas. */
 static void
-pass_for_older(uint32_t number, bool is_older)
+set_stopping(uint32_t number, bool is_stopping)
 {
-    partitions_of(number)->shards[0]->stopping = is_older;
+    partitions_of(number)->shards[0]->stopping = is_stopping;
 }
 
 PARTITION_SCENARIO(doubt_reports, {2, .manual = true}, SKEIN_PARTITION_RANGES)
 {
     uint32_t id = move_to_data_nodes(5);
-    pass_for_older(4, true);
-    struct replica_report older = replica_report_of(id, 4, REPLICA_REPORT_CURRENT);
-    EXPECT(older.is_older && older.last_index == 0 &&
-           !replica_report_of(id, 5, REPLICA_REPORT_CURRENT).is_older);
+    set_stopping(4, true);
     set_running(5, false);
     sleep_ms(2000);
-    EXPECT(replica_report_of(id, 4, REPLICA_REPORT_UNKNOWN).is_older);
-    EXPECT_REFUSED(recover_from(id, PARTITION_BEST), "node 4 runs an older version");
-    pass_for_older(4, false);
+    EXPECT(replica_report_of(id, 4, REPLICA_REPORT_UNKNOWN).last_index == 0);
+    EXPECT_REFUSED(recover_from(id, PARTITION_BEST), "no node that answers has any of its data");
+    set_stopping(4, false);
 
     /* The map of a root that was recovered may list an earlier stay of the node. */
     partition_holder(owner_of(0), 4)->since--;
@@ -256,18 +253,18 @@ PARTITION_SCENARIO(doubt_reports, {2, .manual = true}, SKEIN_PARTITION_RANGES)
     increment_all();
 }
 
-/* One of two voters is no majority, and an older version does not prove its lineage. */
-PARTITION_SCENARIO(keep_for_older_successors, {2, .manual = true}, SKEIN_PARTITION_RANGES)
+/* One of two voters is no majority, and a stopping node does not prove its lineage. */
+PARTITION_SCENARIO(keep_for_stopping_successors, {2, .manual = true}, SKEIN_PARTITION_RANGES)
 {
     uint32_t id = move_to_data_nodes(5), since = since_of(5);
     set_running(6, true);
     (void)settle(6);
-    pass_for_older(4, true);
+    set_stopping(4, true);
     EXPECT(skein_partitions_move(t.node, id, 5, 6, soon(), t.why) == 0);
     (void)settle(6);
     sleep_ms(3000);
     EXPECT(exists(5, path_of(id, since, "")));
-    pass_for_older(4, false);
+    set_stopping(4, false);
     await_verdicts();
     sleep_ms(200);
     EXPECT(logged_count("replica removed") == 1 && logged_count("quarantined") == 0);
@@ -288,11 +285,11 @@ PARTITION_SCENARIO(keep_for_half_a_recovery, {1, .manual = true}, SKEIN_PARTITIO
     while (holds(5) + holds(6) < 2)
         (void)settle(6);
     (void)settle(6);
-    pass_for_older(6, true);
+    set_stopping(6, true);
     set_running(4, true);
     sleep_ms(3000);
     EXPECT(exists(4, path_of(id, since, "")));
-    pass_for_older(6, false);
+    set_stopping(6, false);
     await_verdicts();
     EXPECT(exists(4, path_of(id, since, ".quarantined")));
 }
@@ -481,7 +478,7 @@ PARTITION_SCENARIO(leave_a_full_disk, {1, .manual = true}, SKEIN_PARTITION_RANGE
     EXPECT(skein_partitions_move(t.node, id, holder, target, soon(), t.why) == 0);
     for (; !replica_on(target, id); sleep_ms(1))
         continue;
-    pass_for_older(target, true);
+    set_stopping(target, true);
     (void)settle(5);
     sleep_ms(3000);
     EXPECT(logged_count("a replica waits for disk space") == 1 &&
@@ -491,5 +488,5 @@ PARTITION_SCENARIO(leave_a_full_disk, {1, .manual = true}, SKEIN_PARTITION_RANGE
     t.nodes[holder].may_fail = true;
     fail_replicas_with(holder, -EIO);
     await_failure(holder, -EIO, "data/partitions/");
-    pass_for_older(target, false);
+    set_stopping(target, false);
 }

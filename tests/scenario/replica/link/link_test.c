@@ -366,22 +366,18 @@ HOST_SCENARIO(hellos)
         struct link_versions own;
         struct link_hello hello;
         struct link_answer answer;
-    } rows[] = {{{3, 5}, {2, 1, "c", {3, 5}}, {LINK_WELCOME, {5, 5}}},
-                {{3, 5}, {2, 1, "c", {5, 9}}, {LINK_WELCOME, {5, 5}}},
-                {{3, 5}, {2, 1, "c", {3, 4}}, {LINK_WELCOME, {4, 4}}},
-                {{3, 5}, {2, 1, "c", {3, 3}}, {LINK_WELCOME}},
-                {{3, 4}, {2, 1, "c", {3, 5}}, {LINK_WELCOME, {4, 4}}},
-                {{3, 3}, {2, 1, "c", {3, 3}}, {LINK_WELCOME}},
-                {{3, 3}, {2, 1, "c", {3, 5}}, {LINK_WRONG_VERSION}},
-                {{3, 5}, {2, 1, "c", {2, 2}}, {LINK_WRONG_VERSION}},
+    } rows[] = {{{4, 5}, {2, 1, "c", {3, 5}}, {LINK_WELCOME, {5, 5}}},
+                {{4, 5}, {2, 1, "c", {5, 9}}, {LINK_WELCOME, {5, 5}}},
+                {{4, 5}, {2, 1, "c", {3, 4}}, {LINK_WELCOME, {4, 4}}},
+                {{4, 4}, {2, 1, "c", {4, 5}}, {LINK_WELCOME, {4, 4}}},
                 {{4, 5}, {2, 1, "c", {3, 3}}, {LINK_WRONG_VERSION}},
-                {{3, 5}, {2, 1, "c", {6, 7}}, {LINK_WRONG_VERSION, {3, 5}}},
-                {{3, 5}, {2, 1, "d", {3, 5}, {{[15] = 7}, true}}, {LINK_WRONG_CLUSTER, {3, 5}}},
-                {{3, 5}, {2, 3, "c", {3, 5}}, {LINK_WRONG_NODE, {3, 5}}},
-                {{3, 5}, {1, 1, "c", {3, 5}}, {LINK_WRONG_NODE, {3, 5}}},
-                {{3, 5}, {3, 1, "c", {3, 5}, {{[15] = 7}, true, true}}, {LINK_WRONG_NODE, {3, 5}}},
-                {{3, 5}, {3, 1, "c", {3, 5}, {{[15] = 7}, true}}, {LINK_OTHER_CLUSTER, {3, 5}}},
-                {{3, 5}, {2, 1, "c", {3, 5}, {{[15] = 7}, true}}, {LINK_WELCOME, {5, 5}}}};
+                {{4, 5}, {2, 1, "c", {6, 7}}, {LINK_WRONG_VERSION, {4, 5}}},
+                {{4, 5}, {2, 1, "d", {4, 5}, {{[15] = 7}, true}}, {LINK_WRONG_CLUSTER, {4, 5}}},
+                {{4, 5}, {2, 3, "c", {4, 5}}, {LINK_WRONG_NODE, {4, 5}}},
+                {{4, 5}, {1, 1, "c", {4, 5}}, {LINK_WRONG_NODE, {4, 5}}},
+                {{4, 5}, {3, 1, "c", {4, 5}, {{[15] = 7}, true, true}}, {LINK_WRONG_NODE, {4, 5}}},
+                {{4, 5}, {3, 1, "c", {4, 5}, {{[15] = 7}, true}}, {LINK_OTHER_CLUSTER, {4, 5}}},
+                {{4, 5}, {2, 1, "c", {4, 5}, {{[15] = 7}, true}}, {LINK_WELCOME, {5, 5}}}};
     for (size_t i = 0; i < BASE_COUNT_OF(rows); i++) {
         struct link_tcp_options options = options_of(1, PLAIN);
         struct link_answer answer;
@@ -506,7 +502,7 @@ HOST_SCENARIO(answers)
             put_frame(handle, (const uint8_t[]){(uint8_t)verdict, 6, 0, 7, 0}, 5);
             expect_end(handle, SOON);
         }
-        EXPECT_IS(logged_count("versions=3-5 its_versions=6-7"), verdict != LINK_NOT_YET);
+        EXPECT_IS(logged_count("versions=4-5 its_versions=6-7"), verdict != LINK_NOT_YET);
         EXPECT_IS(logged_count(" link "), verdict != LINK_NOT_YET);
         EXPECT(ends[1].refused == (verdict == LINK_WRONG_NODE ? 2 : 0) &&
                ends[1].ticket_refused == 0);
@@ -530,12 +526,7 @@ HOST_SCENARIO(answers)
     EXPECT_IS(skein_socket_send(handle, "\1\0\0\0sum?\0", FRAME_BYTES + 1, SKEIN_NEVER), 0);
     expect_end(handle, SOON);
 
-    /* A build that knows no ranges is asked again at once in its own way, but only once. */
     handle = take_call(listener, &hello, SECOND_NS + SOON);
-    put_frame(handle, (const uint8_t[]){LINK_WRONG_VERSION}, 1);
-    expect_end(handle, SOON);
-    handle = take_call(listener, &hello, 2 * MS_NS);
-    EXPECT_IS(hello.versions.max, 3);
     put_frame(handle, (const uint8_t[]){LINK_WELCOME}, 1);
     put_frame(handle, "", 1);
     AWAIT(ends[1].received_count == 1, SOON);

@@ -734,13 +734,6 @@ HOST_SCENARIO(bad_messages)
     expect_field(&last[ENVELOPE_PENDING_CHANGE], 26, 8, 1, 0);
     expect_field(&last[ENVELOPE_PENDING_CHANGE], 35, 4, INT32_MAX, 1u + INT32_MAX);
     expect_field(&last[ENVELOPE_PENDING_CHANGE], 40, 1, ' ', ' ' - 1);
-    static const size_t status_msg_bytes[] = {21, 29, 33, 65, 75};
-    for (size_t version = 1; version <= BASE_COUNT_OF(status_msg_bytes); version++) {
-        wire_put_raw(&out, last[ENVELOPE_STATUS_MSG].data, status_msg_bytes[version - 1]);
-        out.data[1] = (uint8_t)version;
-        check_cuts(&out);
-        out.count = 0;
-    }
     envelope_put_recovered(&out, (const uint8_t[16]){1}, (const uint8_t[16]){2});
     check_cuts(&out);
     out.count = 0;

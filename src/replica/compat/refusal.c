@@ -1,0 +1,49 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "replica/compat/refusal.h"
+
+#include "replica/compat/oldest.h"
+#include "replica/membership/indexes.h"
+#include "replica/state/log.h"
+#include "replica/state/replica.h"
+#include "skein/error.h"
+
+bool
+refusal_applies(const struct host *host, struct replica_edition edition)
+{
+    /* A host that imitates such a release (edition_max) accepts its own kind. */
+    return edition.log != 0 && edition.log < OLDEST_PEER_LOG_EDITION &&
+           edition_known(host).log >= OLDEST_PEER_LOG_EDITION;
+}
+
+/* Whether this node was upgraded too far ahead of its cluster. If the log is already beyond the old
+ * releases, the mistake is on the other nodes, and must not stop this one. */
+static bool
+is_outnumbered(struct host *host)
+{
+    const struct replica *replica = host->groups[0];
+    uint32_t voter_count = 0, refused_count = 0;
+    if (replica->edition.log >= OLDEST_PEER_LOG_EDITION)
+        return false;
+    for (uint32_t i = 0; i < replica->config.count; i++) {
+        const struct peer *peer = host_peer(host, replica_raft_node(id_at(&replica->config, i)));
+        if (!(replica->config.roles[i] & RAFT_VOTER))
+            continue;
+        voter_count++;
+        refused_count += peer && refusal_applies(host, peer->edition);
+    }
+    return refused_count > 0 && 2 * refused_count >= voter_count;
+}
+
+void
+refusal_note(struct host *host, struct peer *peer, struct replica_edition edition)
+{
+    skein_assert(refusal_applies(host, edition));
+    if (!refusal_applies(host, peer->edition))
+        host_log(host, OBS_ERROR, "refusing a peer of a release before " OLDEST_PEER_RELEASE,
+                 "peer=%u reads=%u.%u remedy=\"" OLDEST_PEER_REMEDY "\"", peer->node, edition.log,
+                 edition.machine);
+    peer->edition = edition;
+    peer->heard_ns = 0; /* its status messages must not make it count as up */
+    if (is_outnumbered(host))
+        host_fail(host, -SKEIN_EFORMAT, OLDEST_PEER_FAILURE, peer->node);
+}
