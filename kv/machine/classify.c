@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Whether a leader runs a batch on its fork before it logs it (docs/design/0103-turns.md). One pass
- * over the commands finds the batch's traits. Those settle most batches, and otherwise tell which
- * of the guards have to look at its keys. */
+/* Whether a leader runs a batch on its fork before it logs it (docs/design/0095-writes.md). One
+ * pass over the commands finds the batch's traits. Those settle most batches, and otherwise tell
+ * which of the guards have to look at its keys. */
 #include "base/mem.h"
 #include "base/sometimes.h"
 #include "kv/command/edition.h"

@@ -8,7 +8,7 @@ struct keyspace;
 
 /*
  * An upper bound on the replies of a batch, with which a leader proves that they fit without
- * executing it (docs/design/0103-turns.md). A command that this module does not understand makes
+ * executing it (docs/design/0095-writes.md). A command that this module does not understand makes
  * the bound infinite, so a new one is safe as long as its row has the right reach and growth.
  */
 

@@ -7,7 +7,7 @@
 struct keyspace;
 
 /*
- * Marks on a batch whose commands share it only to save commits (docs/design/0103-turns.md).
+ * Marks on a batch whose commands share it only to save commits (docs/design/0095-writes.md).
  * They ask the leader to discard the batch rather than let a command fail for its neighbours. Each
  * is a KV_INTERNAL_SHARED at the end of the batch, and does nothing when it is applied.
  */

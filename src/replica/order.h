@@ -7,7 +7,7 @@
 #include "base/wire.h"
 
 /*
- * An abandoned write never overtakes a later write of its node (docs/design/0095-write-order.md).
+ * An abandoned write never overtakes a later write of its node (docs/design/0095-writes.md).
  * A write is abandoned if its call ends while a copy of it may still wait somewhere.
  *
  * 1. A write leaves its origin with a stamp, which no relay changes.

@@ -7,7 +7,7 @@
 
 /*
  * A node finds out what became of a write whose reply does not come
- * (docs/design/0097-write-outcomes.md).
+ * (docs/design/0095-writes.md).
  *
  * 1. A write that leaves its process has a number, which the leader logs with it.
  * 2. Every replica records the number and the reply when it executes the write.

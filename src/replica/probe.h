@@ -10,7 +10,7 @@
  * are counted instead of timed, so a stall of the sender accuses nobody.
  *
  * The evidence may be false. It decides when a request takes another route, and never whether that
- * is safe (docs/design/0097-write-outcomes.md).
+ * is safe (docs/design/0095-writes.md).
  */
 
 /* A long command takes longer to send and to commit. */

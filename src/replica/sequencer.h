@@ -8,7 +8,7 @@
 
 /*
  * A sequencer tells a leader in which order to log the attempts of clients that have waited for
- * their turn (docs/design/0104-shared-commits.md). It only delays and reorders writes that are
+ * their turn (docs/design/0095-writes.md). It only delays and reorders writes that are
  * concurrent and not yet in the log, so it may use knowledge that is not replicated.
  */
 

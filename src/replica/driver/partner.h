@@ -8,7 +8,7 @@
  * The leaders of a transaction's partitions propose at the same moment. If each also follows the
  * other's partition, they are partners: when each takes the other for its quorum, and writes both
  * entries with one sync, the two commits cost two syncs instead of four
- * (docs/design/0027-deferred-appends.md). This only affects timing. Nothing here suspends.
+ * (docs/design/0095-writes.md). This only affects timing. Nothing here suspends.
  */
 
 /* How long a leader's own write waits for its partner's entry. */

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
  * Forwarded requests whose reply is overdue. The wait ends on evidence that the target is deposed
- * or does not answer (docs/design/0097-write-outcomes.md). What follows depends on the request:
+ * or does not answer (docs/design/0095-writes.md). What follows depends on the request:
  *
  *   it carried no token, and so had no effect    it is queued again
  *   it is a read, or a write in a session        it is repeated

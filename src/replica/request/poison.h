@@ -8,7 +8,7 @@
 /*
  * A write that has crashed or hung its leader before it was logged is void, but would do the same
  * to the next leader. A void write that may be such a poison is therefore not sent again. It ends
- * with -SKEIN_EUNKNOWN, which no layer retries (docs/design/0097-write-outcomes.md).
+ * with -SKEIN_EUNKNOWN, which no layer retries (docs/design/0095-writes.md).
  */
 
 struct void_write {

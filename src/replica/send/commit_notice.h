@@ -8,7 +8,7 @@
  * A follower learns of a commit from the next append. If none follows, its subscribers and blocked
  * clients would wait for a heartbeat, so the leader sends an empty append: at once after a lone
  * write, and after a short pause at the end of a run of writes. Under steady load it sends none
- * (docs/design/0027-deferred-appends.md).
+ * (docs/design/0095-writes.md).
  */
 
 /* commit_notice_on_entries - the leader has appended entries. */

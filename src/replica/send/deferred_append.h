@@ -5,7 +5,7 @@
 #include "replica/state/replica.h"
 
 /*
- * Deferred appends (docs/design/0027-deferred-appends.md). An append costs a follower two
+ * Deferred appends (docs/design/0095-writes.md). An append costs a follower two
  * wake-ups and a sync, whatever is in it, and a commit needs a bare quorum. So while entries follow
  * each other closely, those who acknowledged first get each at once, and the others get several in
  * one message:

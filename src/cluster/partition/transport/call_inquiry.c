@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Calls whose node does not answer (docs/design/0097-write-outcomes.md). One that is safe to repeat
+ * Calls whose node does not answer (docs/design/0095-writes.md). One that is safe to repeat
  * simply goes elsewhere. For a numbered write, the caller asks the partition what became of it. Any
  * other write ends in doubt, but only once the partition has answered through another node, because
  * its own node may just be busy with a long command.
