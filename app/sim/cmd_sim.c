@@ -68,8 +68,8 @@ static const struct flags_row rows[] = {
      FLAGS_FIELD(struct sim_flags, marks)},
     {.name = "world",
      .value = "NAME",
-     .help = "Run one mechanism against a model instead of a cluster: raft, log, replay, shipper "
-             "or guard.",
+     .help = "Run one mechanism against a model instead of a cluster: raft, log, replay, shipper, "
+             "guard or delivery.",
      .parse = flags_parse_text,
      FLAGS_FIELD(struct sim_flags, world)},
     {.name = "nodes",

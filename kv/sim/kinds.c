@@ -81,6 +81,7 @@ const struct sim_kind sim_kinds[] = {
     {"replay", 60, 200, "--world replay", NULL, 64},
     {"shipper", 60, 200, "--world shipper", NULL, 32},
     {"guard", 15, 100, "--world guard", NULL, 128},
+    {"delivery", 5, 100, "--world delivery", NULL, 128},
 };
 const uint32_t sim_kind_count = BASE_COUNT_OF(sim_kinds);
 _Static_assert(BASE_COUNT_OF(sim_kinds) <= SIM_KINDS_MAX, "the guide has room for each");

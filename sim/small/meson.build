@@ -2,7 +2,7 @@
 # Single mechanisms against models. None of them needs the store.
 sim_small_lib = static_library('skein_sim_small',
   'small.c', 'bucket.c', 'guard.c', 'log.c', 'raft.c', 'raft_checks.c', 'raft_node.c', 'raft_recount.c',
-  'replay.c', 'replay_chain.c', 'replay_cluster.c', 'shipper.c',
+  'delivery.c', 'replay.c', 'replay_chain.c', 'replay_cluster.c', 'shipper.c',
   include_directories: inc)
 sim_small = declare_dependency(link_with: sim_small_lib, dependencies: [sim_world, shipping, replica])
 

@@ -14,8 +14,13 @@
 #define PAUSE_NS_MAX (20 * MS_NS)
 
 const struct small_world small_worlds[] = {
-    {"raft", small_raft},       {"log", small_log},     {"replay", small_replay},
-    {"shipper", small_shipper}, {"guard", small_guard}, {NULL},
+    {"raft", small_raft},
+    {"log", small_log},
+    {"replay", small_replay},
+    {"shipper", small_shipper},
+    {"guard", small_guard},
+    {"delivery", small_delivery},
+    {NULL},
 };
 
 static struct {

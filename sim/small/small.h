@@ -34,6 +34,7 @@ void small_run(const struct small_world *world, uint64_t seed, FILE *trace, bool
 
 /* ---- for the worlds, during small_run ---- */
 
+void small_delivery(struct sim_world *world);
 void small_guard(struct sim_world *world);
 void small_log(struct sim_world *world);
 void small_raft(struct sim_world *world);

@@ -32,6 +32,7 @@ static const char *const names[MUTATION_COUNT] = {
     [MUTATION_LAGGING_FOLLOWER_ANSWERS] = "lagging-follower-answers",
     [MUTATION_DEDUPE_FORGOTTEN] = "dedupe-forgotten",
     [MUTATION_FORWARD_RESENT] = "forward-resent",
+    [MUTATION_LATE_REFUSAL_COUNTS] = "late-refusal-counts",
     [MUTATION_ABANDONED_OVERTAKES] = "abandoned-overtakes",
     [MUTATION_WAITERS_RACE] = "waiters-race",
     [MUTATION_TEXT_MISTAKEN] = "text-mistaken",

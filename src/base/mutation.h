@@ -38,6 +38,7 @@ enum mutation {
     MUTATION_LAGGING_FOLLOWER_ANSWERS, /* it answers a read that it should forward */
     MUTATION_DEDUPE_FORGOTTEN,         /* a repeated hand-over of a write is executed again */
     MUTATION_FORWARD_RESENT,           /* a write of unknown outcome is handed on once more */
+    MUTATION_LATE_REFUSAL_COUNTS,      /* an earlier attempt's refusal counts for the last one */
     MUTATION_ABANDONED_OVERTAKES,      /* a leader appends a write whatever its stamp says */
     MUTATION_CARRY_FORGOTTEN,          /* term and vote are not carried into a new segment */
     MUTATION_CHECKPOINT_UNSYNCED,      /* a checkpoint gets its name before it is durable */
@@ -104,8 +105,7 @@ enum mutation {
     MUTATION_OUTCOME_OF_SKIPPED,        /* a write that was skipped for a lock counts as applied */
     MUTATION_OUTCOME_SCRIPT_UNNUMBERED, /* an entry with a script lacks the numbers of its writes */
     MUTATION_SCRIPT_MISSES_LAST_ENTRY,  /* a script does not see the entry that is in flight */
-    MUTATION_OUTCOME_CALL_UNASKED, /* a call to a partition is sent again whatever its inquiry finds
-                                    */
+    MUTATION_OUTCOME_CALL_UNASKED,      /* a write is sent again whatever its inquiry finds */
     MUTATION_UNDO_TRUSTS_OLD_BASE, /* undo takes a base long before the moment for early enough */
     MUTATION_COUNT
 };

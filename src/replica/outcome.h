@@ -20,8 +20,21 @@
 #define OUTCOME_REPLY_BYTES_MAX ((size_t)1 << 20)
 #define OUTCOME_INQUIRY_BYTES 32u
 
-/* The first byte of an inquiry's answer. The write's reply follows OUTCOME_APPLIED. */
-enum write_outcome { OUTCOME_UNDECIDED, OUTCOME_VOID, OUTCOME_APPLIED };
+/* The first byte of an inquiry's answer, which is never OUTCOME_POISON. The write's reply follows
+ * OUTCOME_APPLIED. */
+enum write_outcome { OUTCOME_UNDECIDED, OUTCOME_VOID, OUTCOME_APPLIED, OUTCOME_POISON };
+
+struct pulse;
+struct replica_options;
+
+/* What the origin knows of a write that it has asked about. */
+struct asked_write {
+    struct order_stamp stamp;
+    struct bytes command;
+    uint64_t sent_ns;
+    uint32_t target, leader;   /* where it went, and who leads now */
+    uint32_t unanswered_count; /* of the probes of its target */
+};
 
 /* outcome_index - an index that every write which is sent from now on will follow. It is 0 while
  * the log edition allows no numbers. */
@@ -32,7 +45,9 @@ uint64_t outcome_index(const struct replica *replica);
 void outcome_inquire(struct order_origin *origin, struct order_stamp stamp, uint64_t index,
                      uint8_t out_body[OUTCOME_INQUIRY_BYTES]);
 
-/* outcome_read - what @answer says of the write of @stamp. */
-enum write_outcome outcome_read(struct order_stamp stamp, struct bytes answer);
+/* outcome_read - what @answer says of @write. A void write that may have crashed or hung its leader
+ * is OUTCOME_POISON, because it would do the same to the next one. */
+enum write_outcome outcome_read(const struct asked_write *write, struct bytes answer,
+                                const struct pulse *pulse, const struct replica_options *options);
 
 #endif

@@ -465,10 +465,10 @@ void serve_on_call(struct partition_shard *shard, const struct mesh_head *head, 
 #define CALL_HEAD_BYTES 49u
 /* This bit of the op says that a struct skein_trace_context precedes the command. */
 #define CALL_TRACED 0x80u
-/* This one says that a stamp (replica/order.h) precedes both. Release 0.5.0 drops such a call, but
- * ignores a write's stale_ns. So a caller first sets that to CALL_OFFERS_STAMP, and a node that
- * takes stamps asks for one with -SKEIN_ESTALE. The reply with that error is a u64 term, and
- * from release 0.7.0 on a u64 outcome_index (replica/outcome.h). */
+/* This one says that a stamp (replica/order.h) precedes both. A write without one may set its
+ * stale_ns to CALL_OFFERS_STAMP, and is then refused with -SKEIN_ESTALE. Releases up to 0.7.0 do so
+ * before they send their first stamp. The reply with that error is a u64 term, and from release
+ * 0.7.0 on a u64 outcome_index (replica/outcome.h). */
 #define CALL_STAMPED 0x40u
 /* A u64 number follows the stamp, and a successful reply has an outcome_index after its head. */
 #define CALL_NUMBERED 0x20u

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Says in a crash record what a host was applying or asking, and warns its peers of a write that
- * must not be sent again (replica/request/poison.h). It runs in a signal handler. */
+ * must not be sent again (replica/state/outcomes.c). It runs in a signal handler. */
 #include <stdio.h>
 
 #include "disk/crash_log.h"

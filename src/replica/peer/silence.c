@@ -104,7 +104,7 @@ silence_tick_group(struct replica *replica, uint64_t now_ns)
         return;
     if (!list_is_empty(&replica->forwarded)) {
         const struct request *oldest = LIST_ENTRY(replica->forwarded.next, struct request, link);
-        (void)pulse_await(pulse, oldest->target, oldest->timing.sent_ns);
+        (void)pulse_await(pulse, oldest->attempt.target, oldest->timing.sent_ns);
     }
     const struct peer *leader = leader_of(replica);
     uint64_t asked_ns = follower_reads_asked_ns(replica);

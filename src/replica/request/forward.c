@@ -1,16 +1,11 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * This node is the origin: commands handed to the leader, and what comes back.
- *
- * A command is handed on as an attempt with an id of its own, never used again. It may be handed on
- * once more only when the attempt before it is known to be without effect: the answer is
- * NOT_LEADER, LOST, STALE or NO_TEXT, the attempt carried no token (the leader's process takes none
- * of those), or an inquiry has found it void. A read, and a write in a session, may be handed on
- * again whatever became of it.
+ * This node is the origin: the link as an owner of deliveries (replica/delivery.h). It encodes
+ * attempts, turns what comes back into events, and carries out the actions. An attempt without a
+ * token is inert, because the target's process only answers it with the token to use.
  */
 #include "base/audit_act.h"
 #include "base/mem.h"
-#include "base/mutation.h"
 #include "base/sometimes.h"
 #include "base/spare.h"
 #include "replica/request/forward.h"
@@ -69,6 +64,26 @@ add_item(struct peer *peer, const struct request *request, struct envelope_forwa
         wire_writer_deinit(&packed);
 }
 
+/* A late result most likely belongs to the first attempt that was left open, so that one stays. */
+static void
+note_attempt(struct request *request, const struct peer *peer, uint64_t id)
+{
+    struct host *host = request->replica->host;
+    struct delivery_event sent = {DELIVERY_ON_SENT, id, .form = DELIVERY_BLIND};
+    list_remove(&request->attempt.link);
+    if (request->delivery.has_open_attempt && request->attempt.id && !request->open_attempt.id) {
+        request->open_attempt = request->attempt;
+        list_push_back(bucket(host, request->attempt.id), &request->open_attempt.link);
+    }
+    request->attempt = (struct request_attempt){{0}, request, id, peer->token, peer->node};
+    list_push_back(bucket(host, id), &request->attempt.link);
+    if (peer->token == 0)
+        sent.form = DELIVERY_INERT;
+    else if (request->stamp.number && !request_repeatable(request))
+        sent.form = request->inquiry.index ? DELIVERY_NUMBERED : DELIVERY_RELAYED;
+    (void)delivery_step(&request->delivery, sent);
+}
+
 bool
 forward_request(struct replica *replica, struct request *request, uint32_t leader)
 {
@@ -89,9 +104,8 @@ forward_request(struct replica *replica, struct request *request, uint32_t leade
         item.left_ns = request->deadline_ns - now_ns;
     else
         return true;
-    const struct skein_trace_context *trace = timing_forward(request, now_ns);
-    item.wants_stages = peer->takes_timing;
-    item.trace = peer->takes_timing ? trace : NULL;
+    item.trace = timing_forward(request, now_ns);
+    item.wants_stages = true; /* releases up to 0.7.0 report them only if asked */
     if (request->kind == REPLICA_WRITE && !request->keeps_stamp)
         request->stamp = order_stamp_of(order_origin_of(replica), order_term(replica));
     if (peer->forwards.count > 0 &&
@@ -101,24 +115,21 @@ forward_request(struct replica *replica, struct request *request, uint32_t leade
         request_finish(replica, request, -SKEIN_EBUSY, NULL, 0);
         return true;
     }
-    if (!request_repeatable(request))
-        inquiry_number(request);
-    /* A number must reach the log, and it proves that all members take stamps. */
-    if (peer->takes_stamps || request->stamp.number)
-        item.stamp = request->stamp;
+    /* Only the stamp's own process can raise its serial. The caller may wait on another shard. */
+    struct order_origin *origin = order_origin_of(replica);
+    if (!request_repeatable(request) && request->stamp.origin == origin->id &&
+        request->stamp.number == 0 && (request->inquiry.index = outcome_index(replica)) != 0)
+        request->stamp.number = order_next_number(origin);
+    item.stamp = request->stamp;
     if (peer->forwards.count == 0)
         envelope_begin_items(&peer->forwards, ENVELOPE_FORWARD, host->forwarding.session,
                              peer->token);
     add_item(peer, request, &item);
     list_remove(&request->link);
     request->state = REQUEST_FORWARDED;
-    request->attempt = item.id;
-    request->target = leader;
-    request->target_token = peer->token;
-    request->is_reply_lost = false;
     request->refused_by = 0;
     list_push_back(&replica->forwarded, &request->link);
-    list_push_back(bucket(host, item.id), &request->attempt_link);
+    note_attempt(request, peer, item.id);
     read_report_send_marks(replica);
     replica->counters.forwarded++;
     audit_act(AUDIT_ACT_FORWARDS, replica, request, 0);
@@ -132,13 +143,39 @@ forward_flush(struct host *host)
         flush_peer(host, peer_at(host, i));
 }
 
-static struct request *
-find(struct host *host, uint64_t attempt, uint32_t from)
+void
+forward_step(struct request *request, struct delivery_event event, struct bytes reply)
 {
-    list_for_each (link, bucket(host, attempt)) {
-        struct request *request = LIST_ENTRY(link, struct request, attempt_link);
-        if (request->attempt == attempt)
-            return request->target == from ? request : NULL;
+    switch (delivery_step(&request->delivery, event)) {
+    case DELIVERY_WAIT:
+        break;
+    case DELIVERY_SEND:
+        request_requeue(request->replica, request);
+        break;
+    case DELIVERY_INQUIRE:
+        inquiry_begin(request);
+        break;
+    case DELIVERY_FINISH:
+        /* A late result may find it anywhere, but it is not this replica that has answered. */
+        request->state = REQUEST_FORWARDED;
+        request_finish(request->replica, request, request->delivery.status, reply.data,
+                       reply.count);
+    }
+}
+
+void
+forward_report(struct request *request, enum delivery_event_type type)
+{
+    forward_step(request, (struct delivery_event){type, request->attempt.id}, (struct bytes){0});
+}
+
+static const struct request_attempt *
+find(struct host *host, uint64_t id, uint32_t from)
+{
+    list_for_each (link, bucket(host, id)) {
+        const struct request_attempt *attempt = LIST_ENTRY(link, struct request_attempt, link);
+        if (attempt->id == id)
+            return attempt->target == from ? attempt : NULL;
     }
     return NULL;
 }
@@ -147,121 +184,50 @@ find(struct host *host, uint64_t attempt, uint32_t from)
 static void
 rest_target(struct request *request)
 {
-    request->refused_by = request->target;
+    request->refused_by = request->attempt.target;
     request->refused_until_ns = skein_deadline_in(request->replica->host->options.tick_ns / 2);
 }
 
 static void
-hand_on_again(struct request *request)
+take_reply(const struct request_attempt *attempt, const struct envelope_reply *reply)
 {
-    sometimes("forward.handed_on_again");
-    relay_refused(request->replica, request->target, skein_now_ns());
-    rest_target(request);
-    request_requeue(request->replica, request);
-}
-
-/* The target of a write that cannot be repeated will not tell its outcome. */
-static void
-lose_reply(struct request *request)
-{
-    request->is_reply_lost = true;
-    if (request->inquiry.state == INQUIRY_POSSIBLE)
-        inquiry_begin(request);
-    else if (request->inquiry.state != INQUIRY_RUNNING)
-        request_finish(request->replica, request, -SKEIN_EUNKNOWN, NULL, 0);
-}
-
-static void
-take_unknown(struct request *request)
-{
-    if (!request_repeatable(request) && !mutation_on(MUTATION_FORWARD_RESENT)) {
-        lose_reply(request);
+    struct request *request = attempt->request;
+    struct replica *replica = request->replica;
+    struct delivery_event event = {DELIVERY_ON_REPLY, reply->id, forward_statuses[reply->outcome]};
+    if (!delivery_takes_reply(&request->delivery, reply->id, event.status))
         return;
-    }
-    request->doubtful |= request->in_session;
-    sometimes_if(request->doubtful, "forward.repeated_in_doubt");
-    hand_on_again(request);
-}
-
-/* Only the origin knows whether the caller still waits, so a relay passes the refusal back. */
-static void
-take_stale(struct request *request, struct bytes term)
-{
-    struct replica *replica = request->replica;
-    if (term.count == 8)
-        order_learn_term(replica, wire_load(term.data, 8));
-    if (request->keeps_stamp)
-        request_finish(replica, request, -SKEIN_ESTALE, NULL, 0);
-    else if (order_can_renew(order_origin_of(replica), request->stamp, order_term(replica)))
-        request_requeue(replica, request);
-    else /* a deposed leader has refused it */
-        hand_on_again(request);
-}
-
-static void
-take_reply(struct request *request, const struct envelope_reply *reply)
-{
-    struct replica *replica = request->replica;
-    skein_assert(request->state == REQUEST_FORWARDED && request->attempt == reply->id);
     memcpy(request->timing.leader_us, reply->stage_us, sizeof(reply->stage_us));
-    switch (reply->outcome) {
-    case ENVELOPE_DONE:
-        if (request->inquiry.state == INQUIRY_POSSIBLE && buggify("outcome.reply_lost"))
-            lose_reply(request);
-        else
-            request_finish(replica, request, 0, reply->reply.data, reply->reply.count);
-        return;
-    case ENVELOPE_NOT_LEADER:
-    case ENVELOPE_LOST:
-        hand_on_again(request);
-        return;
-    case ENVELOPE_UNKNOWN:
-        take_unknown(request);
-        return;
-    case ENVELOPE_BUSY:
-        request_finish(replica, request, -SKEIN_EBUSY, NULL, 0);
-        return;
-    case ENVELOPE_TOO_BIG:
-        request_finish(replica, request, -SKEIN_ETOOBIG, NULL, 0);
-        return;
-    case ENVELOPE_NO_SESSION:
-        request_finish(replica, request, -SKEIN_ESESSION, NULL, 0);
-        return;
-    case ENVELOPE_REPEATED:
-        request_finish(replica, request, -SKEIN_EREPEATED, NULL, 0);
-        return;
-    case ENVELOPE_INVALID:
-        request_finish(replica, request, -SKEIN_EINVALID, NULL, 0);
-        return;
-    case ENVELOPE_MOVED:
-        request_finish(replica, request, -SKEIN_EMOVED, NULL, 0);
-        return;
-    case ENVELOPE_STALE:
-        take_stale(request, reply->reply);
-        return;
-    case ENVELOPE_NO_TEXT:
-        sometimes("forward.text_missing");
-        request->texts_form++;
-        request_requeue(replica, request);
-        return;
-    case ENVELOPE_PIECE:
-        forward_long_on_piece(request, reply->reply);
-        return;
-    case ENVELOPE_SESSION:
-    case ENVELOPE_OUTCOME_END:
+    if (reply->outcome == ENVELOPE_PIECE) {
+        forward_long_on_piece(attempt, reply->reply);
         return;
     }
-}
-
-/* An attempt that a former process of its target got, if any did: that answers no more. */
-static void
-give_up_attempt(struct request *request)
-{
-    sometimes("forward.target_restarted");
-    if (request_repeatable(request))
-        request_repeat(request->replica, request);
-    else
-        lose_reply(request);
+    bool is_target_unfit = event.status == -SKEIN_EUNKNOWN && request_repeatable(request);
+    sometimes_if(is_target_unfit && request->in_session, "forward.repeated_in_doubt");
+    if (reply->outcome == ENVELOPE_STALE && reply->reply.count == 8)
+        order_learn_term(replica, wire_load(reply->reply.data, 8));
+    if (reply->outcome == ENVELOPE_NOT_LEADER || reply->outcome == ENVELOPE_LOST) {
+        event.type = DELIVERY_ON_REDIRECT;
+        is_target_unfit = true;
+    } else if (reply->outcome == ENVELOPE_STALE && !request->keeps_stamp) {
+        /* Only the origin knows whether the caller still waits, so a relay passes this back. If a
+         * new stamp would be the same, it is a deposed leader that has refused it. */
+        event.type = DELIVERY_ON_REDIRECT;
+        is_target_unfit =
+            !order_can_renew(order_origin_of(replica), request->stamp, order_term(replica));
+    } else if (reply->outcome == ENVELOPE_NO_TEXT) {
+        sometimes("forward.text_missing");
+        event.type = DELIVERY_ON_REDIRECT;
+        request->texts_form++;
+    } else if (event.status == 0 && delivery_can_inquire(&request->delivery) &&
+               buggify("outcome.reply_lost")) {
+        event.status = -SKEIN_EUNKNOWN;
+    }
+    if (is_target_unfit) {
+        sometimes("forward.handed_on_again");
+        relay_refused(replica, attempt->target, skein_now_ns());
+        rest_target(request);
+    }
+    forward_step(request, event, event.status == 0 ? reply->reply : (struct bytes){0});
 }
 
 /*
@@ -276,18 +242,18 @@ take_token(struct host *host, struct peer *peer, const struct envelope_reply *re
     bool fits = peer->token == rejected;
     if (fits) {
         peer->token = token;
-        peer->takes_stamps = reply->reply.count > 0 && reply->reply.data[0] & ENVELOPE_TAKES_STAMPS;
         peer->takes_texts = reply->reply.count > 0 && reply->reply.data[0] & ENVELOPE_TAKES_TEXTS;
     }
-    for (uint32_t i = 0; i < REPLICA_FORWARD_BUCKETS; i++)
-        list_for_each_safe (link, &host->forwarding.buckets[i]) {
-            struct request *request = LIST_ENTRY(link, struct request, attempt_link);
-            if (request->target != peer->node || request->target_token == token)
+    for (uint32_t i = 0; i < host->group_count; i++)
+        list_for_each_safe (link, &host->groups[i]->forwarded) {
+            struct request *request = LIST_ENTRY(link, struct request, link);
+            uint64_t sent = request->attempt.token;
+            if (request->attempt.target != peer->node || sent == token)
                 continue;
-            if (request->target_token == 0 && rejected == 0)
-                request_requeue(request->replica, request);
-            else if (request->target_token == rejected || (fits && request->target_token != 0))
-                give_up_attempt(request);
+            if (sent == rejected || (fits && sent != 0)) {
+                sometimes_if(sent != 0, "forward.target_restarted");
+                forward_report(request, DELIVERY_ON_LOST);
+            }
         }
 }
 
@@ -309,32 +275,15 @@ forward_on_reply(struct host *host, uint32_t from, struct bytes message)
                 take_token(host, peer, &reply, items.token);
             continue;
         }
-        struct request *request = find(host, reply.id, from);
-        if (!request)
+        const struct request_attempt *attempt = find(host, reply.id, from);
+        if (!attempt)
             continue;
-        struct replica *replica = request->replica;
-        take_reply(request, &reply);
+        struct replica *replica = attempt->request->replica;
+        take_reply(attempt, &reply);
         driver_note_awaiting(replica);
     }
     if (rc != -SKEIN_ENOTFOUND)
         host->counters.undecodable_dropped++;
-}
-
-static void
-retry_reads(struct replica *replica, uint32_t leader, uint32_t lost)
-{
-    /* A link whose queue is full counts as lost too, and would refuse each new attempt at once. */
-    bool may_be_full = lost && replica->host->link->ops->connected(replica->host->link, lost);
-    list_for_each_safe (link, &replica->forwarded) {
-        struct request *request = LIST_ENTRY(link, struct request, link);
-        bool gone = lost ? request->target == lost : request->target != leader;
-        if (gone && may_be_full)
-            rest_target(request);
-        if (gone && lost && (request->is_inquiry || !request_repeatable(request)))
-            request->is_reply_lost = true;
-        else if (gone && request_repeatable(request))
-            request_repeat(replica, request);
-    }
 }
 
 void
@@ -345,13 +294,27 @@ forward_retry_reads(struct replica *replica, uint32_t leader)
     struct peer *peer = replica->host->group_count == 1 ? host_peer(replica->host, leader) : NULL;
     if (peer)
         forward_forget_token(replica->host, peer);
-    retry_reads(replica, leader, 0);
+    list_for_each_safe (link, &replica->forwarded) {
+        struct request *request = LIST_ENTRY(link, struct request, link);
+        if (request->attempt.target != leader && request_repeatable(request))
+            forward_report(request, DELIVERY_ON_LOST);
+    }
 }
 
 void
 forward_lost(struct replica *replica, uint32_t node)
 {
-    retry_reads(replica, 0, node);
+    /* A link whose queue is full counts as lost too, and would refuse each new attempt at once. */
+    bool may_be_full = replica->host->link->ops->connected(replica->host->link, node);
+    list_for_each_safe (link, &replica->forwarded) {
+        struct request *request = LIST_ENTRY(link, struct request, link);
+        bool goes_at_once = request_repeatable(request) && !request->is_inquiry;
+        if (request->attempt.target != node)
+            continue;
+        if (may_be_full)
+            rest_target(request);
+        forward_report(request, goes_at_once ? DELIVERY_ON_LOST : DELIVERY_ON_BROKEN);
+    }
 }
 
 /*

@@ -2,18 +2,14 @@
 #ifndef REPLICA_FORWARD_H
 #define REPLICA_FORWARD_H
 
-#include <stdbool.h>
-#include <stdint.h>
+#include "replica/delivery.h"
+#include "replica/wire/envelope.h"
 
-#include "base/bytes.h"
-#include "base/list.h"
-
-struct envelope_forward;
-struct envelope_items;
 struct host;
 struct peer;
 struct replica;
 struct request;
+struct request_attempt;
 
 void forward_flush(struct host *host);
 void forward_on_reply(struct host *host, uint32_t from, struct bytes message);
@@ -23,6 +19,11 @@ void forward_flush_replies(struct host *host);
 /* ---- forward.c: this node is the origin ---- */
 /* forward_request - into the message for the leader's node. False: there is no way to it now. */
 bool forward_request(struct replica *replica, struct request *request, uint32_t leader);
+/* forward_step - give @event to the request's delivery, and carry out its action. That may end the
+ * request, with @reply. */
+void forward_step(struct request *request, struct delivery_event event, struct bytes reply);
+/* forward_report - the same for what has become of its last attempt, or of that one's target. */
+void forward_report(struct request *request, enum delivery_event_type type);
 /* forward_retry_reads - reads handed to others than @leader start again. */
 void forward_retry_reads(struct replica *replica, uint32_t leader);
 /* forward_lost - the link to @node broke: reads start again, and writes are reviewed later. */
@@ -40,8 +41,14 @@ void forward_review(struct replica *replica, uint64_t now_ns);
 void forward_tick(struct replica *replica, uint64_t now_ns);
 /* forward_turn - review them between two ticks if the failure detector suspects their target. */
 void forward_turn(struct replica *replica);
+/* inquiry_begin - the inquiry is a request of its own, and @write stays forwarded meanwhile. */
+void inquiry_begin(struct request *write);
+/* inquiry_end - @request is not forwarded any more, if it ever was. */
+void inquiry_end(struct request *request);
 
 /* ---- forward_serve.c: this node leads, or is believed to ---- */
+/* The status that each outcome stands for. */
+extern const int forward_statuses[ENVELOPE_OUTCOME_END];
 void forward_answer(struct host *host, struct request *request, int status, const void *reply,
                     size_t reply_bytes);
 
@@ -50,8 +57,8 @@ void forward_answer(struct host *host, struct request *request, int status, cons
 bool forward_long_begin(struct host *host, const struct request *request, struct bytes reply);
 void forward_long_on_more(struct host *host, uint32_t from, const struct envelope_items *items,
                           const struct envelope_forward *item);
-/* forward_long_on_piece - the last one finishes @request. */
-void forward_long_on_piece(struct request *request, struct bytes piece);
+/* forward_long_on_piece - the last one finishes the request. */
+void forward_long_on_piece(const struct request_attempt *attempt, struct bytes piece);
 /* forward_long_expire - free the replies that were abandoned, or all if the host is ending. */
 void forward_long_expire(struct host *host);
 

@@ -149,38 +149,39 @@ forward_long_on_more(struct host *host, uint32_t from, const struct envelope_ite
 /* ---- on the origin ---- */
 
 static void
-ask_for_more(struct host *host, const struct request *request, uint64_t offset)
+ask_for_more(struct host *host, const struct request_attempt *attempt, uint64_t offset)
 {
     struct wire_writer out = {0};
     uint8_t command[8];
     wire_store(command, offset, sizeof command);
-    envelope_begin_items(&out, ENVELOPE_FORWARD, host->forwarding.session, request->target_token);
-    envelope_add_forward(
-        &out, &(struct envelope_forward){request->replica->group, request->attempt, ENVELOPE_MORE,
-                                         .command = bytes_borrow(command, sizeof command)});
-    (void)!outbox_send_writer(host, request->target, &out);
+    envelope_begin_items(&out, ENVELOPE_FORWARD, host->forwarding.session, attempt->token);
+    envelope_add_forward(&out, &(struct envelope_forward){
+                                   attempt->request->replica->group, attempt->id, ENVELOPE_MORE,
+                                   .command = bytes_borrow(command, sizeof command)});
+    (void)!outbox_send_writer(host, attempt->target, &out);
     wire_writer_deinit(&out);
 }
 
 void
-forward_long_on_piece(struct request *request, struct bytes piece)
+forward_long_on_piece(const struct request_attempt *attempt, struct bytes piece)
 {
-    struct host *host = request->replica->host;
+    struct host *host = attempt->request->replica->host;
     uint64_t session = host->forwarding.session;
     if (piece.count <= PIECE_HEAD_BYTES)
         return;
     uint64_t offset = wire_load(piece.data, 8), count = piece.count - PIECE_HEAD_BYTES;
-    struct long_reply *one = find(host, request->target, session, request->attempt);
+    struct long_reply *one = find(host, attempt->target, session, attempt->id);
     if (!one && offset == 0)
-        one = add(host, request->target, session, request->attempt, wire_load(piece.data + 8, 8));
+        one = add(host, attempt->target, session, attempt->id, wire_load(piece.data + 8, 8));
     if (!one || offset != one->done_bytes || count > one->total_bytes - offset)
         return;
     memcpy(one->buf->data + offset, piece.data + PIECE_HEAD_BYTES, count);
     one->used_ns = skein_now_ns();
     if ((one->done_bytes += count) < one->total_bytes) {
-        ask_for_more(host, request, one->done_bytes);
+        ask_for_more(host, attempt, one->done_bytes);
         return;
     }
-    request_finish(request->replica, request, 0, one->buf->data, one->total_bytes);
+    forward_step(attempt->request, (struct delivery_event){DELIVERY_ON_REPLY, attempt->id},
+                 bytes_borrow(one->buf->data, one->total_bytes));
     drop(one);
 }

@@ -40,31 +40,20 @@ put_reply(struct host *host, struct peer *peer, uint64_t session, uint64_t token
     envelope_add_reply(&peer->replies, reply);
 }
 
+const int forward_statuses[ENVELOPE_OUTCOME_END] = {
+    [ENVELOPE_NOT_LEADER] = -SKEIN_ENOTLEADER, [ENVELOPE_LOST] = -SKEIN_ENOLEADER,
+    [ENVELOPE_UNKNOWN] = -SKEIN_EUNKNOWN,      [ENVELOPE_BUSY] = -SKEIN_EBUSY,
+    [ENVELOPE_TOO_BIG] = -SKEIN_ETOOBIG,       [ENVELOPE_NO_SESSION] = -SKEIN_ESESSION,
+    [ENVELOPE_REPEATED] = -SKEIN_EREPEATED,    [ENVELOPE_INVALID] = -SKEIN_EINVALID,
+    [ENVELOPE_MOVED] = -SKEIN_EMOVED,          [ENVELOPE_STALE] = -SKEIN_ESTALE,
+    [ENVELOPE_NO_TEXT] = -SKEIN_ENOTFOUND};
+
 static enum envelope_outcome
 outcome_of(int status)
 {
-    switch (status) {
-    case 0:
-        return ENVELOPE_DONE;
-    case -SKEIN_ENOTLEADER:
-        return ENVELOPE_NOT_LEADER;
-    case -SKEIN_EBUSY:
-        return ENVELOPE_BUSY;
-    case -SKEIN_EUNKNOWN:
-        return ENVELOPE_UNKNOWN;
-    case -SKEIN_ESESSION:
-        return ENVELOPE_NO_SESSION;
-    case -SKEIN_EREPEATED:
-        return ENVELOPE_REPEATED;
-    case -SKEIN_EINVALID:
-        return ENVELOPE_INVALID;
-    case -SKEIN_EMOVED:
-        return ENVELOPE_MOVED;
-    case -SKEIN_ESTALE:
-        return ENVELOPE_STALE;
-    case -SKEIN_ETOOBIG: /* another node's answer, handed back */
-        return ENVELOPE_TOO_BIG;
-    }
+    for (enum envelope_outcome outcome = ENVELOPE_DONE; outcome < ENVELOPE_NO_TEXT; outcome++)
+        if (forward_statuses[outcome] == status)
+            return outcome;
     return ENVELOPE_LOST;
 }
 
@@ -90,14 +79,14 @@ forward_answer(struct host *host, struct request *request, int status, const voi
     if (status == -SKEIN_ELATCHED || status == -SKEIN_ECLOSED)
         return;
     bool is_long = reply_bytes > REPLICA_MESSAGE_BYTES_MAX - 4096;
-    if (is_long && status == 0 && request->kind == REPLICA_WRITE && peer->takes_pieces &&
+    if (is_long && status == 0 && request->kind == REPLICA_WRITE &&
         forward_long_begin(host, request, item.reply))
         return;
     if (is_long)
         item = (struct envelope_reply){.id = request->origin_id,
                                        .outcome = request->kind == REPLICA_READ ? ENVELOPE_TOO_BIG
                                                                                 : ENVELOPE_UNKNOWN};
-    item.has_stages = request->timing.is_reported;
+    item.has_stages = true;
     for (size_t i = 0; i < ENVELOPE_STAGE_COUNT; i++)
         item.stage_us[i] =
             stages.ns[i] / 1000 < UINT32_MAX ? (uint32_t)(stages.ns[i] / 1000) : UINT32_MAX;
@@ -183,7 +172,6 @@ take_request(struct replica *replica, struct peer *peer, const struct envelope_i
         .origin_token = items->token,
         .origin_id = item->id};
     timing_begin(request, item->trace);
-    request->timing.is_reported = item->wants_stages;
     request_enqueue(replica, request);
     list_push_back(&replica->remotes, &request->remote_link);
     if (item->command.count > host->options.command_bytes_max ||
@@ -193,21 +181,6 @@ take_request(struct replica *replica, struct peer *peer, const struct envelope_i
         request_finish(replica, request, -SKEIN_ENOTLEADER, NULL, 0);
     else
         replica_signal(replica);
-}
-
-static void
-take_packed(struct replica *replica, struct peer *peer, const struct envelope_items *items,
-            struct envelope_forward *item)
-{
-    struct host *host = replica->host;
-    if (texts_unpack(&host->driver->texts, item->command, &item->command)) {
-        take_request(replica, peer, items, item);
-        bytes_unref(&item->command);
-        return;
-    }
-    put_reply(host, peer, items->session, items->token,
-              &(struct envelope_reply){item->id, ENVELOPE_NO_TEXT});
-    driver_signal(host);
 }
 
 void
@@ -242,10 +215,16 @@ forward_on_request(struct host *host, uint32_t from, struct bytes message)
             break;
         if (!first && !mutation_on(MUTATION_DEDUPE_FORGOTTEN))
             continue;
-        if (item.is_packed)
-            take_packed(replica, peer, &items, &item);
-        else
+        if (!item.is_packed) {
             take_request(replica, peer, &items, &item);
+        } else if (texts_unpack(&host->driver->texts, item.command, &item.command)) {
+            take_request(replica, peer, &items, &item);
+            bytes_unref(&item.command);
+        } else {
+            put_reply(host, peer, items.session, items.token,
+                      &(struct envelope_reply){item.id, ENVELOPE_NO_TEXT});
+            driver_signal(host);
+        }
     }
     if (rc != -SKEIN_ENOTFOUND)
         host->counters.undecodable_dropped++;

@@ -1,16 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/*
- * Forwarded requests whose reply is overdue. The wait ends on evidence that the target is deposed
- * or does not answer (docs/design/0095-writes.md). What follows depends on the request:
- *
- *   it carried no token, and so had no effect    it is queued again
- *   it is a read, or a write in a session        it is repeated
- *   this replica has numbered it                 an inquiry begins
- *   another node has numbered it                 that node is told, and makes the inquiry
- *   any other write                              its outcome is unknown, once no reply can come
- */
-#include "base/mutation.h"
+/* Evidence against the targets of forwarded requests whose reply is overdue, and the inquiries that
+ * follow from it (replica/delivery.h). */
+#include "base/mem.h"
 #include "base/sometimes.h"
+#include "replica/audit.h"
+#include "replica/control.h"
 #include "replica/request/follower_reads.h"
 #include "replica/request/forward.h"
 #include "replica/request/relay.h"
@@ -18,16 +12,7 @@
 #include "replica/send/beat.h"
 #include "replica/send/outbox.h"
 #include "replica/state/replica.h"
-#include "skein/error.h"
 #include "skein/shard.h"
-
-/* What is known about the target of one request. */
-struct evidence {
-    bool is_mute;     /* it is down or does not answer, and the request has had its time */
-    bool is_bypassed; /* and there is another route */
-    bool is_deposed;  /* another node leads, and a prompt reply would have come */
-    bool is_overdue;  /* that has been so for an election timeout, or the target is down */
-};
 
 /* Every release answers a wrong token at once. */
 static void
@@ -43,78 +28,40 @@ probe(struct host *host, uint32_t node, uint64_t now_ns)
     wire_writer_deinit(&out);
 }
 
-static struct evidence
+/* @route is where a request would go now, or 0. */
+static enum delivery_event_type
 weigh(const struct request *request, uint32_t route, uint64_t now_ns)
 {
     const struct replica *replica = request->replica;
     const struct replica_options *options = &replica->host->options;
-    const struct peer *target = host_peer(replica->host, request->target);
-    uint32_t leader = replica_raft_node(raft_leader(replica->raft));
+    uint32_t node = request->attempt.target, leader = replica_raft_node(raft_leader(replica->raft));
+    const struct peer *target = host_peer(replica->host, node);
     uint64_t sent_ns = request->timing.sent_ns, led_ns = now_ns - replica->leader_since_ns;
-    uint64_t grace_ns = probe_grace_ns(options, request->command.count, request->suspicion_count);
     bool is_down = target && target->is_down;
-    bool is_mute = is_down || relay_is_mute(replica, request->target, now_ns);
-    struct evidence evidence = {.is_mute = is_mute && now_ns >= sent_ns + grace_ns};
-    evidence.is_bypassed = evidence.is_mute && route != 0 && route != request->target;
-    if (leader == 0 || request->target == leader || relay_asks(replica, request->target))
-        return evidence;
-    evidence.is_deposed =
-        is_mute || (led_ns >= options->tick_ns && now_ns >= sent_ns + options->tick_ns);
-    evidence.is_overdue =
-        is_down || (evidence.is_deposed && led_ns >= options->election_ticks * options->tick_ns);
-    return evidence;
-}
-
-/* A former leader still applies the entries that it has proposed, and answers for them. That takes
- * long if its disk is slow, which may be just why it has handed over. */
-static bool
-may_still_answer(const struct request *request, uint64_t now_ns)
-{
-    const struct peer *target = host_peer(request->replica->host, request->target);
-    return target && !target->is_down && target->token == request->target_token &&
-           relay_is_heard(request->replica, target, now_ns) &&
-           !relay_is_mute(request->replica, request->target, now_ns);
-}
-
-/* Whether a write for which this replica can do no more ends with an unknown outcome. */
-static bool
-is_given_up(const struct request *request, struct evidence evidence, uint64_t now_ns)
-{
-    if (request->inquiry.state == INQUIRY_RUNNING)
-        return false;
-    if (request->stamp.number && request->is_reply_lost)
-        return true;
-    if (request->stamp.number && request->inquiry.state == INQUIRY_IMPOSSIBLE)
-        return evidence.is_mute || evidence.is_deposed;
-    return evidence.is_overdue && !may_still_answer(request, now_ns);
-}
-
-static void
-review(struct request *request, uint32_t route, uint64_t now_ns)
-{
-    struct replica *replica = request->replica;
-    struct evidence evidence = weigh(request, route, now_ns);
-    bool acts = evidence.is_bypassed || evidence.is_deposed || request->is_reply_lost;
-    sometimes_if(evidence.is_deposed, "forward.target_deposed");
-    sometimes_if(evidence.is_bypassed && !evidence.is_deposed, "forward.target_bypassed");
-    if (request->target_token != 0 && !request_repeatable(request) &&
-        request->inquiry.state != INQUIRY_POSSIBLE) {
-        if (is_given_up(request, evidence, now_ns))
-            request_finish(replica, request, -SKEIN_EUNKNOWN, NULL, 0);
-        return;
+    bool is_mute = is_down || relay_is_mute(replica, node, now_ns);
+    bool has_successor = leader != 0 && leader != node && !relay_asks(replica, node);
+    /* Another node leads, and a prompt reply would have come. */
+    if (has_successor &&
+        (is_mute || (led_ns >= options->tick_ns && now_ns >= sent_ns + options->tick_ns))) {
+        bool is_overdue = is_down || led_ns >= options->election_ticks * options->tick_ns;
+        sometimes("forward.target_deposed");
+        /* A former leader still applies the entries that it has proposed, and answers for them.
+         * That takes long if its disk is slow, which may be just why it has handed over. */
+        bool may_answer = !is_mute && target && target->token == request->attempt.token &&
+                          relay_is_heard(replica, target, now_ns);
+        return is_overdue && !may_answer ? DELIVERY_ON_GONE : DELIVERY_ON_SUSPECTED;
     }
-    /* A write without a token would be queued, forwarded and suspected again without end. */
-    if (request->inquiry.state == INQUIRY_POSSIBLE && buggify("outcome.false_suspicion"))
-        acts |= request->target_token != 0 || now_ns > request->timing.sent_ns;
-    if (!acts)
-        return;
-    request->suspicion_count++;
-    if (request->target_token == 0 || mutation_on(MUTATION_FORWARD_RESENT))
-        request_requeue(replica, request);
-    else if (request_repeatable(request))
-        request_repeat(replica, request);
-    else
-        inquiry_begin(request);
+    /* The origin of a relayed write may have a route that this node lacks. */
+    bool has_detour = (route != 0 && route != node) || request->delivery.form == DELIVERY_RELAYED;
+    uint64_t grace_ns =
+        probe_grace_ns(options, request->command.count, request->delivery.suspicion_count);
+    if (is_mute && has_detour && now_ns >= sent_ns + grace_ns) {
+        sometimes("forward.target_bypassed");
+        return DELIVERY_ON_SUSPECTED;
+    }
+    if (delivery_can_inquire(&request->delivery) && buggify("outcome.false_suspicion"))
+        return DELIVERY_ON_SUSPECTED;
+    return DELIVERY_ON_TICK;
 }
 
 void
@@ -125,8 +72,10 @@ forward_review(struct replica *replica, uint64_t now_ns)
     uint32_t route = beat_leader(replica);
     if (route != replica->host->options.node)
         route = relay_target(replica, route, now_ns);
-    list_for_each_safe (link, &replica->forwarded)
-        review(LIST_ENTRY(link, struct request, link), route, now_ns);
+    list_for_each_safe (link, &replica->forwarded) {
+        struct request *request = LIST_ENTRY(link, struct request, link);
+        forward_report(request, weigh(request, route, now_ns));
+    }
 }
 
 void
@@ -135,7 +84,7 @@ forward_turn(struct replica *replica)
     if (list_is_empty(&replica->forwarded))
         return;
     const struct request *oldest = LIST_ENTRY(replica->forwarded.next, struct request, link);
-    const struct peer *target = host_peer(replica->host, oldest->target);
+    const struct peer *target = host_peer(replica->host, oldest->attempt.target);
     if (target && target->is_silent)
         forward_review(replica, skein_now_ns());
 }
@@ -154,7 +103,89 @@ forward_tick(struct replica *replica, uint64_t now_ns)
         const struct request *request = LIST_ENTRY(link, struct request, link);
         if (now_ns < request->timing.sent_ns + host->options.tick_ns)
             break;
-        probe(host, request->target, now_ns);
+        probe(host, request->attempt.target, now_ns);
     }
     forward_review(replica, now_ns);
+}
+
+/* ---- inquiries ---- */
+
+bool
+inquiry_is(struct bytes command)
+{
+    return control_is(command) && wire_load(command.data + 8, 8) == CONTROL_INQUIRY;
+}
+
+struct bytes
+inquiry_body(struct bytes command)
+{
+    return bytes_borrow(command.data + SESSIONS_HEAD_BYTES, command.count - SESSIONS_HEAD_BYTES);
+}
+
+/* A failure may come from a walk over the write's own list, and causes no action. */
+static void
+on_answer(void *arg, int status, struct bytes answer, const struct trace_stages *stages)
+{
+    struct request *write = arg;
+    if (!write)
+        return;
+    struct host *host = write->replica->host;
+    const struct peer *target = host_peer(host, write->attempt.target);
+    struct asked_write asked = {write->stamp, write->command, write->timing.sent_ns,
+                                write->attempt.target,
+                                .unanswered_count = target ? target->probe.unanswered_count : 0};
+    struct delivery_event event = {DELIVERY_ON_ANSWER, write->attempt.id, status};
+    struct bytes reply = {0};
+    write->inquiry.request = NULL;
+    if (status == 0) {
+        asked.leader = replica_raft_node(raft_leader(write->replica->raft));
+        event.outcome = outcome_read(&asked, answer, host->driver->pulse, &host->options);
+    }
+    sometimes_if(event.outcome == OUTCOME_VOID, "forward.void_write_resent");
+    if (event.outcome == OUTCOME_APPLIED) {
+        sometimes("forward.reply_recovered");
+        reply = bytes_borrow(answer.data + 1, answer.count - 1);
+        if (audit_is_on())
+            audit_recover_request(write, reply);
+    }
+    forward_step(write, event, reply);
+}
+
+/* The limit on pending bytes does not apply, because the writes in doubt may have used it up. */
+void
+inquiry_begin(struct request *write)
+{
+    struct replica *replica = write->replica;
+    struct request *request = mem_alloc(sizeof *request);
+    uint8_t body[OUTCOME_INQUIRY_BYTES];
+    skein_assert(write->state == REQUEST_FORWARDED && !write->inquiry.request);
+    outcome_inquire(order_origin_of(replica), write->stamp, write->inquiry.index, body);
+    *request = (struct request){.replica = replica,
+                                .kind = REPLICA_WRITE,
+                                .in_session = true,
+                                .is_control = true,
+                                .is_inquiry = true,
+                                .command = sessions_encode(0, CONTROL_INQUIRY, body, sizeof body),
+                                .deadline_ns = write->deadline_ns,
+                                .on_done = on_answer,
+                                .done_arg = write};
+    write->inquiry.request = request;
+    timing_begin(request, NULL);
+    request_enqueue(replica, request);
+    list_push_back(&replica->remotes, &request->remote_link);
+    replica_signal(replica);
+}
+
+void
+inquiry_end(struct request *request)
+{
+    struct request *inquiry = request->inquiry.request;
+    if (request->inquiry.index == 0)
+        return;
+    if (inquiry) { /* it expires at the next tick */
+        inquiry->done_arg = NULL;
+        inquiry->deadline_ns = 0;
+    }
+    request->stamp.number = request->inquiry.index = 0;
+    request->inquiry.request = NULL;
 }

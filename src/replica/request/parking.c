@@ -178,7 +178,7 @@ txn_arrange_queue(struct replica *replica)
             if (request->wait.blocker == 0)
                 next = move_behind(replica, link, decoded.id.random)->next;
             request->wait.blocker = decoded.id.random;
-        } else if (!request->doubtful && is_held_back(replica, request)) {
+        } else if (!delivery_is_doubtful(&request->delivery) && is_held_back(replica, request)) {
             hold_back(replica, request, &decoded);
         }
     }

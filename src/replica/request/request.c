@@ -27,16 +27,6 @@ cost(const struct request *request)
     return request->command.count + REPLICA_REQUEST_BYTES;
 }
 
-static void
-unlink_request(struct replica *replica, struct request *request)
-{
-    if (request->state == REQUEST_FORWARDED) {
-        list_remove(&request->attempt_link);
-        inquiry_end(request);
-    }
-    list_remove(&request->link);
-}
-
 /* A transaction's locks keep its place, and its protocol allows for late requests. An inquiry
  * changes nothing. */
 static bool
@@ -45,19 +35,23 @@ may_come_late(const struct request *request)
     return request->in_session && (request->is_inquiry || txn_is_request(request->command));
 }
 
-static bool
-is_abandoned(const struct request *request, int status)
+static int
+end_delivery(struct request *request, int status)
 {
-    bool is_open = status == -SKEIN_EUNKNOWN || status == -SKEIN_ECANCELED || request->doubtful;
-    return is_open && request->stamp.origin && !request->keeps_stamp && !may_come_late(request);
+    (void)delivery_step(&request->delivery, (struct delivery_event){DELIVERY_ON_END, 0, status});
+    return request->delivery.status;
 }
 
 static void
 leave(struct replica *replica, struct request *request, int status)
 {
-    if (is_abandoned(request, status))
+    if (delivery_is_abandoned(&request->delivery) && request->stamp.origin &&
+        !request->keeps_stamp && !may_come_late(request))
         order_abandon(order_origin_of(replica), request->stamp);
-    unlink_request(replica, request);
+    inquiry_end(request);
+    list_remove(&request->attempt.link);
+    list_remove(&request->open_attempt.link);
+    list_remove(&request->link);
     audit_act_if(status == -SKEIN_EUNKNOWN && !request->keeps_stamp && !may_come_late(request),
                  AUDIT_ACT_DOUBTS, replica, &request->stamp, order_origin_of(replica)->serial);
     timing_leave(request);
@@ -93,10 +87,7 @@ request_finish(struct replica *replica, struct request *request, int status, con
         status = request->kind == REPLICA_READ ? -SKEIN_EBUSY : -SKEIN_EUNKNOWN;
         reply_bytes = 0;
     }
-    /* That the last attempt was not executed says nothing of the ones before: also when it was
-     * not because the session has expired meanwhile. */
-    if (status < 0 && status != -SKEIN_EREPEATED && request->doubtful)
-        status = -SKEIN_EUNKNOWN;
+    status = end_delivery(request, status);
     if (audit_is_on() && audit_end(request, status, bytes_borrow(reply, reply_bytes))) {
         request_repeat(replica, request);
         return;
@@ -129,6 +120,10 @@ void
 request_enqueue(struct replica *replica, struct request *request)
 {
     skein_assert(request->replica == replica && request->state == REQUEST_QUEUED);
+    if (request->kind == REPLICA_READ || request->is_inquiry)
+        request->delivery.kind = DELIVERY_HARMLESS;
+    else if (request->in_session && !request->is_control)
+        request->delivery.kind = DELIVERY_IN_SESSION;
     list_push_back(&replica->queue, &request->link);
     replica->host->requests.pending_bytes += cost(request);
     if (audit_is_on())
@@ -140,8 +135,9 @@ request_enqueue(struct replica *replica, struct request *request)
 void
 request_requeue(struct replica *replica, struct request *request)
 {
-    skein_assert(request->state != REQUEST_DONE);
-    unlink_request(replica, request);
+    skein_assert(request->state != REQUEST_DONE && request->delivery.state == DELIVERY_IDLE);
+    inquiry_end(request);
+    list_remove(&request->link);
     request->state = REQUEST_QUEUED;
     request->admitted_term = 0;
     request->sequence.state = SEQUENCE_UNKNOWN;
@@ -154,7 +150,7 @@ void
 request_repeat(struct replica *replica, struct request *request)
 {
     skein_assert(request_repeatable(request));
-    request->doubtful = request->in_session;
+    request->delivery = (struct delivery){request->delivery.kind, .has_open_attempt = true};
     request_requeue(replica, request);
 }
 
@@ -194,16 +190,13 @@ request_admit_writes(struct replica *replica)
     }
 }
 
+/* The delivery accounts for the attempts that were forwarded. */
 static int
 latest_status(const struct request *request, int queued_status)
 {
-    /* What was forwarded without a token has no effect (forward.c). */
-    bool handed = request->state == REQUEST_PROPOSED ||
-                  (request->state == REQUEST_FORWARDED && request->target_token != 0);
-    handed = handed || request->doubtful;
     if (request->level == REPLICA_STALE && queued_status == -SKEIN_ENOLEADER)
         return -SKEIN_ESTALE;
-    return request->kind == REPLICA_WRITE && handed ? -SKEIN_EUNKNOWN : queued_status;
+    return request->state == REQUEST_PROPOSED ? -SKEIN_EUNKNOWN : queued_status;
 }
 
 static void
@@ -287,8 +280,8 @@ request_expire(struct replica *replica, uint64_t now_ns)
 static int
 abandon(struct replica *replica, struct request *request, int why)
 {
-    int status =
-        why == -SKEIN_ECANCELED ? -SKEIN_ECANCELED : latest_status(request, -SKEIN_ENOLEADER);
+    int status = end_delivery(
+        request, why == -SKEIN_ECANCELED ? why : latest_status(request, -SKEIN_ENOLEADER));
     if (audit_is_on())
         (void)audit_end(request, status, (struct bytes){0});
     leave(replica, request, status);
@@ -498,7 +491,7 @@ replica_submit_any(struct replica_call *calls, uint32_t count, uint64_t deadline
         if (calls[i].status < 0)
             continue;
         calls[i].status = await(&requests[i], rc, &calls[i].reply);
-        calls[i].is_doubtful |= requests[i].doubtful;
+        calls[i].is_doubtful |= delivery_is_doubtful(&requests[i].delivery);
         /* A cancellation is said once, and is for all of them. */
         if (calls[i].status == -SKEIN_ECANCELED)
             rc = -SKEIN_ECANCELED;

@@ -7,9 +7,9 @@
 
 #include "base/list.h"
 #include "core/group_commit.h"
+#include "replica/delivery.h"
 #include "replica/order.h"
 #include "replica/replica.h"
-#include "replica/request/inquiry.h"
 #include "replica/request/timing.h"
 #include "replica/texts.h"
 #include "replica/txn/participant.h"
@@ -50,6 +50,14 @@ struct request_sequence {
     uint64_t released_index; /* the end of the log at its release */
 };
 
+/* A message in which a request was forwarded, and to which a reply may come. */
+struct request_attempt {
+    struct skein_list link; /* host_forwarding.buckets */
+    struct request *request;
+    uint64_t id, token;
+    uint32_t target;
+};
+
 struct request {
     struct replica *replica;
     struct skein_list link; /* the queue, a proposal, a read batch or the forwarded ones */
@@ -58,7 +66,6 @@ struct request {
     enum replica_level level; /* of a read */
     uint64_t stale_ns;
     bool in_session;     /* a write, its command as sessions_encode makes it */
-    bool doubtful;       /* it was forwarded before, and may have been executed then */
     bool is_control;     /* marked as in_session, but in none (replica/control.h) */
     bool is_inquiry;     /* a control command that changes nothing (replica/outcome.h) */
     bool is_barrier;     /* a read that asks the machine nothing */
@@ -89,16 +96,15 @@ struct request {
     struct skein_list remote_link; /* replica.remotes */
 
     /* where it was handed to */
-    uint64_t attempt;
-    struct skein_list attempt_link; /* host_forwarding.buckets */
-    uint32_t target;
+    struct delivery delivery;
+    struct request_attempt attempt, open_attempt; /* the last, and the first without an answer */
     enum texts_form texts_form;
-    uint64_t target_token;
     uint32_t refused_by; /* said NOT_LEADER ... */
     uint64_t refused_until_ns;
-    bool is_reply_lost;       /* the connection broke, or the target does not know the outcome */
-    uint32_t suspicion_count; /* of the targets that it has not waited for (replica/probe.h) */
-    struct request_inquiry inquiry;
+    struct {
+        uint64_t index;          /* the outcome_index before it, if this replica has numbered it */
+        struct request *request; /* while one runs */
+    } inquiry;
 
     /* the submitter's; with on_done nobody waits, and it is one of replica.remotes */
     replica_done_fn *on_done;
@@ -128,14 +134,17 @@ void request_finish(struct replica *replica, struct request *request, int status
 static inline bool
 request_repeatable(const struct request *request)
 {
-    return request->kind == REPLICA_READ || (request->in_session && !request->is_control) ||
-           request->is_inquiry;
+    return request->delivery.kind != DELIVERY_ONCE;
 }
+/* inquiry_is - whether @command, which is marked as being in a session, is an inquiry. */
+bool inquiry_is(struct bytes command);
+/* inquiry_body - a view of such a command without its head. */
+struct bytes inquiry_body(struct bytes command);
 /* request_enqueue - a new one, of this node or another; it counts as pending until it ends. */
 void request_enqueue(struct replica *replica, struct request *request);
 /* request_requeue - certainly not executed, or repeatable: back to the queue. */
 void request_requeue(struct replica *replica, struct request *request);
-/* request_repeat - of a repeatable one nobody knows whether it was executed: once more. */
+/* request_repeat - a repeatable one that was proposed here may have been executed: once more. */
 void request_repeat(struct replica *replica, struct request *request);
 /* request_finish_all - every request; queued ones with @queued_status, writes in flight are
  * unknown. */

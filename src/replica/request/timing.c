@@ -140,7 +140,7 @@ emit(const struct request *request, int status, const struct trace_stages *stage
         at_ns += stages->ns[stage];
     }
     if (timing->is_forwarded) {
-        skein_span_set_number(&trace->forward, "skein.peer", request->target);
+        skein_span_set_number(&trace->forward, "skein.peer", request->attempt.target);
         trace_end_at(&trace->forward, status, sent_ns, end_ns);
     } else { /* an attempt that was refused, while the request counts as queued */
         trace_end_at(&trace->forward, -SKEIN_ENOTLEADER, timing->begun_ns, sent_ns);

@@ -21,7 +21,6 @@ struct request_timing {
     uint64_t begun_ns, sent_ns, synced_ns, committed_ns;
     uint32_t leader_us[ENVELOPE_STAGE_COUNT]; /* from the reply to a forwarded request */
     bool is_forwarded;
-    bool is_reported;            /* the origin wants the stages with its reply */
     struct request_trace *trace; /* NULL unless it is sampled */
 };
 

@@ -87,8 +87,7 @@ struct peer {
     uint64_t write_rate;          /* and propose/write_limit.h */
     uint64_t load, status_msg_ns; /* balance.h: what it leads, and when it said so */
     uint64_t token;               /* as an origin: what its process gave us; 0: none */
-    bool takes_stamps;            /* the process of that token does (replica/order.h) */
-    bool takes_texts;             /* likewise (replica/texts.h) */
+    bool takes_texts;             /* the process of that token does (replica/texts.h) */
     struct peer_probe probe;      /* whether it answers what is forwarded to it */
     struct wire_writer appends;   /* the cores' appends to it, under construction */
     struct wire_writer signs;     /* and whatever else they say: short, and urgent */

@@ -9,6 +9,7 @@
 #include "base/mutation.h"
 #include "base/sometimes.h"
 #include "replica/audit.h"
+#include "replica/link/pulse.h"
 #include "replica/state/log.h"
 #include "replica/state/replica.h"
 #include "skein/shard.h"
@@ -98,7 +99,8 @@ drop_oldest(struct outcomes *outcomes, struct outcome_queue *queue)
         note_dropped(outcomes, record->origin, record->number);
         at += record_bytes(record->reply_bytes);
     }
-    skein_assert(queue->bytes >= block->capacity_bytes);
+    skein_assert(block->used_bytes <= block->capacity_bytes &&
+                 queue->bytes >= block->capacity_bytes);
     queue->bytes -= block->capacity_bytes;
     mem_free(block);
 }
@@ -175,6 +177,7 @@ add_block(struct replica *replica, struct outcome_queue *queue, size_t bytes)
     *block = (struct block){.capacity_bytes = bytes};
     list_push_back(&queue->blocks, &block->link);
     queue->bytes += bytes;
+    skein_assert(queue->bytes <= QUEUE_BYTES_MAX);
     return block;
 }
 
@@ -189,6 +192,7 @@ append(struct replica *replica, struct outcome_queue *queue, struct order_stamp 
         block = add_block(replica, queue, bytes);
     if (!block)
         return false;
+    skein_assert(block->used_bytes % 8 == 0 && bytes <= block->capacity_bytes - block->used_bytes);
     struct record *record = (void *)(block->data + block->used_bytes);
     *record = (struct record){stamp.origin, stamp.number, replica->applied_index + 1,
                               replica_number(replica), reply_bytes};
@@ -332,14 +336,33 @@ outcomes_answer(struct replica *replica, struct bytes body, struct wire_writer *
         wire_put_raw(out, record->reply, record->reply_bytes);
 }
 
+static bool
+may_be_poison(const struct asked_write *write, const struct pulse *pulse,
+              const struct replica_options *options)
+{
+    const struct replica_machine_ops *ops = options->machine_ops;
+    /* Any peer counts, because the target may have been a relay. */
+    if (pulse_has_heard_crash(pulse, write->sent_ns))
+        return true;
+    /* Only a shard hangs, and the write is one that a leader runs before it logs it. */
+    return write->unanswered_count > probe_patience_ticks(options) &&
+           write->leader != write->target &&
+           pulse_has_kept_answering(pulse, write->target, write->sent_ns) && ops && ops->resolver &&
+           ops->resolver->is_needed(write->command, ops->edition);
+}
+
 enum write_outcome
-outcome_read(struct order_stamp stamp, struct bytes answer)
+outcome_read(const struct asked_write *write, struct bytes answer, const struct pulse *pulse,
+             const struct replica_options *options)
 {
     enum write_outcome outcome = OUTCOME_UNDECIDED;
+    skein_assert(write->stamp.number != 0);
     if (answer.count > 0 && answer.data[0] <= OUTCOME_APPLIED)
         outcome = answer.data[0];
     sometimes_if(outcome == OUTCOME_UNDECIDED, "outcome.undecided");
-    if (audit_is_on() && outcome == OUTCOME_VOID)
-        audit_void(stamp);
-    return outcome;
+    if (outcome != OUTCOME_VOID)
+        return outcome;
+    if (audit_is_on())
+        audit_void(write->stamp);
+    return may_be_poison(write, pulse, options) ? OUTCOME_POISON : OUTCOME_VOID;
 }

@@ -87,11 +87,11 @@ struct envelope_forward {
     uint32_t generation; /* unless it is 0, it follows the kind, which then has bit 5 set */
     uint64_t left_ns;
     struct bytes command;
-    /* Only for a peer whose status message has takes_timing. Each sets a high bit of the kind. */
+    /* Each of these two sets a high bit of the kind. */
     bool wants_stages;
     const struct skein_trace_context *trace; /* 25 bytes after the command; a view, or NULL */
-    /* Unless its origin is 0, it precedes left_ns, and the kind has bit 4 set. Only for a peer that
-     * has named its token with ENVELOPE_TAKES_STAMPS. Its u64 number follows if bit 3 is set. */
+    /* Unless its origin is 0, it precedes left_ns, and the kind has bit 4 set. Its u64 number
+     * follows if bit 3 is set. */
     struct order_stamp stamp;
     /* The command is packed (replica/texts.h), and a u8 7 precedes the kind. Only for a peer that
      * has named its token with ENVELOPE_TAKES_TEXTS. */
@@ -112,13 +112,13 @@ enum envelope_outcome {
     ENVELOPE_REPEATED,   /* -SKEIN_EREPEATED */
     ENVELOPE_INVALID,    /* -SKEIN_EINVALID: of a session, not applied */
     ENVELOPE_MOVED,      /* -SKEIN_EMOVED: not applied */
-    ENVELOPE_PIECE,      /* executed; only for a peer whose status message has takes_pieces */
+    ENVELOPE_PIECE,      /* executed; a piece of its reply (replica/request/forward_long.c) */
     ENVELOPE_STALE,      /* not applied because of its stamp; the reply is a u64 term */
     ENVELOPE_NO_TEXT,    /* not applied, because the command could not be unpacked */
     ENVELOPE_OUTCOME_END
 };
 
-/* Bits of the first byte in the reply of ENVELOPE_SESSION, which is empty up to release 0.5.0. */
+/* Bits of the first byte in the reply of ENVELOPE_SESSION. Only older releases read the first. */
 #define ENVELOPE_TAKES_STAMPS 1u
 #define ENVELOPE_TAKES_TEXTS 2u
 

@@ -3,35 +3,32 @@
 #define PARTITION_ATTEMPT_H
 
 #include "cluster/partition/internal.h"
+#include "core/backoff.h"
 #include "replica/control.h"
-#include "replica/outcome.h"
+#include "replica/delivery.h"
 
-/* What the files of the calling side share. */
-
-enum attempt_form {
-    FORM_PLAIN,
-    FORM_QUESTION, /* it only asks for the term and the index that the write needs */
-    FORM_STAMPED,
-    FORM_NUMBERED
-};
+/* What the files of the calling side share. They own a delivery for each call. */
 
 /* One call while it is being made. */
 struct attempt {
     struct pending_call pending; /* in shard->calls */
     struct partition_call *call;
-    enum { ATTEMPT_NONE, ATTEMPT_LOCAL, ATTEMPT_SENT, ATTEMPT_ANSWERED, ATTEMPT_FINAL } state;
-    uint64_t sent_ns, until_ns;
+    struct delivery delivery;
+    enum delivery_action next; /* for the caller's fiber, which waits on `wake` */
+    struct skein_waitq *wake;
+    bool is_local; /* it is with the replica on this shard */
+    struct backoff backoff;
+    uint64_t retry_ns, sent_ns, until_ns, deadline_ns;
     struct trace_stages *stages; /* the caller's, if it watches them */
-    uint32_t node;               /* in ATTEMPT_NONE, the one whose answer to a probe it waits for */
-    uint32_t count, lane;
+    uint32_t node;               /* before it is sent, the one whose answer to a probe it awaits */
+    uint32_t count, message_count, lane;
     const struct skein_trace_context *trace; /* the caller's, or NULL */
     struct order_stamp stamp;                /* as of its last message */
-    enum attempt_form form;                  /* of that message */
+    bool is_question; /* that message only asks for the term and the index that the write needs */
     enum texts_form texts_form;
-    uint64_t index;            /* the outcome_index before it; 0: no inquiry can help */
-    uint32_t suspicion_count;  /* of the nodes that it has not waited for (replica/probe.h) */
+    uint64_t index;            /* the outcome_index before it, if it has a number */
+    uint64_t asked_id;         /* the attempt that a running inquiry is about, or 0 */
     uint64_t trusted_until_ns; /* its node is not suspected earlier */
-    bool doubtful;             /* an earlier attempt may have been applied */
     bool is_long;              /* the other side has said that it is still working */
     struct {
         struct bytes_buf *buf;
@@ -47,15 +44,18 @@ call_is_inquiry(const struct partition_call *call)
 }
 
 static inline bool
-call_is_repeatable(const struct partition_call *call)
+call_is_repeatable(const struct attempt *attempt)
 {
-    return call->call.kind == REPLICA_READ || call->call.session != 0 || call_is_inquiry(call);
+    return attempt->delivery.kind != DELIVERY_ONCE;
 }
 
 /* ---- call.c ---- */
 
-/* call_answer - end @attempt with @status, and wake its caller. */
-void call_answer(struct attempt *attempt, int status);
+/* call_step - give @event to the delivery, and wake the caller if there is something to do.
+ * **Ownership**: it takes @reply. */
+void call_step(struct attempt *attempt, struct delivery_event event, struct bytes reply);
+/* call_report - the same for an event of the last attempt that brings no reply. */
+void call_report(struct attempt *attempt, enum delivery_event_type type, int status);
 
 /* ---- call_choice.c ---- */
 
@@ -69,13 +69,11 @@ void call_choose(struct partition_shard *shard, struct attempt *attempt, uint64_
 
 /* ---- call_inquiry.c ---- */
 
-/* call_watch - look for evidence against the node of an attempt in ATTEMPT_SENT.
- * **Returns** when to look again, or 0 if the caller is to stop waiting for that node. */
+/* call_watch - look for evidence against the node of a call that waits for its reply, and report
+ * it. **Returns** when to look again, if the call still waits. */
 uint64_t call_watch(struct partition_shard *shard, struct attempt *attempt, uint64_t now_ns);
-/* call_needs_inquiry - whether such an attempt can end only through call_inquire. */
-bool call_needs_inquiry(const struct attempt *attempt);
-/* call_inquire - ask about the attempts that are still in ATTEMPT_SENT, and about those that have
- * ended in doubt. Suspends. **Returns** whether there were any; they may need awaiting again. */
+/* call_inquire - carry out each DELIVERY_INQUIRE. Suspends. **Returns** whether there was one,
+ * after which the calls may need awaiting again. */
 bool call_inquire(struct partition_shard *shard, struct attempt *attempts, uint32_t count,
                   uint64_t deadline_ns);
 

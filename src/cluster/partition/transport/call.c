@@ -1,10 +1,11 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The calling side: sending a call to a partition, waiting for its reply, and trying again. */
+/* The calling side: the mesh as an owner of deliveries (replica/delivery.h). It encodes attempts,
+ * turns what comes back into events, and carries out the actions in the caller's fiber. */
+#include "base/amount.h"
 #include "base/audit_act.h"
 #include "base/sometimes.h"
 #include "cluster/compat/peers.h"
 #include "cluster/partition/transport/attempt.h"
-#include "core/backoff.h"
 #include "replica/audit.h"
 #include "replica/control.h"
 #include "replica/inspect.h"
@@ -28,21 +29,97 @@
 #define WORKING_NS (2 * SECOND_NS)
 #define LOSS_ONE_IN 8u
 #define STACK_CALL_COUNT 8u
+/* A message's id is that of its call, with the number of earlier messages in the bits from here. */
+#define MESSAGE_SHIFT 52u
 
-/* All attempts at a read share one id, so that the reply to a slow one is not wasted. */
 static bool
-takes_late_replies(const struct partition_call *call)
+has_one_attempt(const struct partition_call *call)
 {
-    return call->op == PARTITION_SUBMIT && call->call.kind == REPLICA_READ;
+    return call->home || call->fails_fast;
 }
 
-static void
-unlink_attempt(struct attempt *attempt)
+void
+call_step(struct attempt *attempt, struct delivery_event event, struct bytes reply)
 {
-    pending_end(&attempt->pending);
-    if (attempt->pieces.buf)
+    struct delivery *delivery = &attempt->delivery;
+    enum delivery_action action = delivery_step(delivery, event);
+    if (action == DELIVERY_SEND && has_one_attempt(attempt->call))
+        action =
+            delivery_step(delivery, (struct delivery_event){DELIVERY_ON_END, 0, delivery->status});
+    if (action == DELIVERY_FINISH)
+        bytes_unref(&attempt->call->call.reply);
+    if (action == DELIVERY_FINISH && delivery->status == 0)
+        attempt->call->call.reply = reply;
+    else
+        bytes_unref(&reply);
+    if (action == DELIVERY_WAIT)
+        return;
+    if (action == DELIVERY_SEND) {
+        attempt->count++;
+        attempt->retry_ns = skein_deadline_in(backoff_next(&attempt->backoff));
+    }
+    /* The call keeps its id only while a reply can still count. */
+    if (action == DELIVERY_FINISH || (action == DELIVERY_SEND && !delivery->has_open_attempt)) {
+        pending_end(&attempt->pending);
         mem_free(attempt->pieces.buf);
-    attempt->pieces.buf = NULL;
+        attempt->pieces.buf = NULL;
+    }
+    attempt->next = action;
+    skein_wake_all(attempt->wake);
+}
+
+void
+call_report(struct attempt *attempt, enum delivery_event_type type, int status)
+{
+    call_step(attempt, (struct delivery_event){type, attempt->delivery.attempt, status},
+              (struct bytes){0});
+}
+
+/* @id is 0 for an attempt that takes no message. */
+static void
+note_sent(struct attempt *attempt, uint64_t id, enum delivery_form form)
+{
+    (void)delivery_step(&attempt->delivery,
+                        (struct delivery_event){DELIVERY_ON_SENT, id, .form = form});
+    attempt->next = DELIVERY_WAIT;
+}
+
+/* A leader refuses a write that has waited for a lock through most of its attempt, whereas a full
+ * queue refuses at once. Another attempt needs time for its own refusal to arrive. */
+static bool
+may_wait_again(const struct attempt *attempt)
+{
+    uint64_t now_ns = skein_now_ns();
+    return attempt->call->call.session && now_ns - attempt->sent_ns >= ATTEMPT_NS / 4 &&
+           attempt->until_ns < attempt->deadline_ns && now_ns + ATTEMPT_NS < attempt->deadline_ns;
+}
+
+/* The attempt @id has ended with @status. **Ownership**: it takes @reply. */
+static void
+take_status(const struct partition_shard *shard, struct attempt *attempt, uint64_t id, int status,
+            struct bytes reply)
+{
+    const struct partition_call *call = attempt->call;
+    struct delivery_event event = {DELIVERY_ON_REPLY, id, status};
+    bool is_closed = status == -SKEIN_ECLOSED || status == -SKEIN_ELATCHED;
+    if (status == -SKEIN_ECANCELED) {
+        event.type = DELIVERY_ON_END;
+    } else if (status < 0 && !has_one_attempt(call)) {
+        if (status == -SKEIN_ENOTLEADER || (is_closed && !partition_call_is_fixed(shard, call)))
+            event.status = -SKEIN_ENOLEADER;
+        if (event.status == -SKEIN_ENOLEADER || status == -SKEIN_ESTALE ||
+            (status == -SKEIN_EBUSY && (call_is_inquiry(call) || may_wait_again(attempt))))
+            event.type = DELIVERY_ON_REDIRECT;
+    }
+    call_step(attempt, event, reply);
+}
+
+/* The attempt cannot be sent. */
+static void
+refuse(const struct partition_shard *shard, struct attempt *attempt, int status)
+{
+    note_sent(attempt, 0, DELIVERY_INERT);
+    take_status(shard, attempt, 0, status, (struct bytes){0});
 }
 
 /* ---- the local replica ---- */
@@ -99,27 +176,12 @@ needs_stamp(const struct partition_call *call)
     return call->op == PARTITION_SUBMIT && call->call.kind == REPLICA_WRITE;
 }
 
-static enum attempt_form
-form_of(struct partition_shard *shard, const struct attempt *attempt,
-        const struct partition_hint *hint, uint64_t now_ns)
+/* An inquiry has the number 0. A node without numbers drops that form, and would take any other
+ * for a command of its machine. */
+static bool
+is_numbered(const struct partition_shard *shard, const struct attempt *attempt, uint32_t node)
 {
-    const struct partition_call *call = attempt->call;
-    if (!needs_stamp(call))
-        return FORM_PLAIN;
-    /* This node's own replica numbers a write if it has to forward it. */
-    if (attempt->node == shard->node)
-        return FORM_STAMPED;
-    /* An older node drops this form, and would take any other for a command of its machine. */
-    if (call_is_inquiry(call))
-        return FORM_NUMBERED;
-    if (call->call.session == 0 && !call->node) {
-        uint64_t valid_ns = hint->index ? HINT_NS : OLDER_HINT_NS;
-        if (hint->learned_ns == 0 || now_ns >= hint->learned_ns + valid_ns)
-            return FORM_QUESTION;
-        if (hint->index)
-            return FORM_NUMBERED;
-    }
-    return mesh_peer(shard, attempt->node)->takes_stamps ? FORM_STAMPED : FORM_PLAIN;
+    return call_is_inquiry(attempt->call) ? node != shard->node : attempt->index != 0;
 }
 
 /* Gives a call's @head its form. **Returns** the bytes that it has added after CALL_HEAD_BYTES. */
@@ -128,24 +190,26 @@ put_stamp(struct partition_shard *shard, struct attempt *attempt, uint8_t *head,
 {
     const struct partition_hint *hint = call_hint(shard, attempt->call->partition);
     attempt->stamp = order_stamp_of(origin_of(shard), hint->term);
-    attempt->form = form_of(shard, attempt, hint, now_ns);
-    attempt->index = 0;
-    if (attempt->form == FORM_QUESTION)
+    if (!needs_stamp(attempt->call))
+        return 0;
+    /* This node's own replica numbers a write if it has to forward it. */
+    bool needs_index =
+        !call_is_repeatable(attempt) && attempt->node != shard->node && !attempt->call->node;
+    uint64_t valid_ns = hint->index ? HINT_NS : OLDER_HINT_NS;
+    attempt->is_question =
+        needs_index && (!hint->learned_ns || now_ns >= hint->learned_ns + valid_ns);
+    attempt->index = needs_index && !attempt->is_question ? hint->index : 0;
+    if (attempt->is_question) {
         head[10] = (uint8_t)(PARTITION_GENERATION | (head[10] & CALL_TRACED));
-    if (attempt->form < FORM_STAMPED) {
-        if (needs_stamp(attempt->call))
-            wire_store(head + 17, CALL_OFFERS_STAMP, 8);
+        wire_store(head + 17, CALL_OFFERS_STAMP, 8);
         return 0;
     }
     head[10] |= CALL_STAMPED;
     order_store_stamp(head + CALL_HEAD_BYTES, attempt->stamp);
-    if (attempt->form == FORM_STAMPED)
+    if (!is_numbered(shard, attempt, attempt->node))
         return ORDER_STAMP_BYTES;
-    if (!call_is_inquiry(attempt->call)) {
-        attempt->stamp.number = order_next_number(origin_of(shard));
-        attempt->index = hint->index;
-    }
     head[10] |= CALL_NUMBERED;
+    attempt->stamp.number = attempt->index ? order_next_number(origin_of(shard)) : 0;
     wire_store(head + CALL_HEAD_BYTES + ORDER_STAMP_BYTES, attempt->stamp.number, 8);
     return ORDER_STAMP_BYTES + 8;
 }
@@ -173,8 +237,8 @@ pack(struct partition_shard *shard, const struct attempt *attempt, struct bytes 
     return false;
 }
 
-/* Sends the call to the attempt's node. It does not suspend, and returns as mesh_send. */
-static int
+/* Sends the call to the attempt's node. It does not suspend. */
+static void
 transmit(struct partition_shard *shard, struct attempt *attempt, uint64_t now_ns)
 {
     const struct partition_call *outer = attempt->call;
@@ -183,7 +247,10 @@ transmit(struct partition_shard *shard, struct attempt *attempt, uint64_t now_ns
     size_t head_bytes = CALL_HEAD_BYTES;
     /* The other side gives up a little earlier, so that it can still say "not applied". */
     uint64_t left_ns = attempt->until_ns - now_ns;
-    wire_store(head, attempt->pending.id, 8);
+    if (!pending_is_open(&attempt->pending))
+        pending_add(&shard->calls, &attempt->pending);
+    uint64_t id = attempt->pending.id | (uint64_t)attempt->message_count++ << MESSAGE_SHIFT;
+    wire_store(head, id, 8);
     wire_store(head + 8, shard->index, 2);
     head[10] = (uint8_t)(outer->op | (attempt->trace ? CALL_TRACED : 0));
     head[11] = (uint8_t)call->kind;
@@ -201,9 +268,9 @@ transmit(struct partition_shard *shard, struct attempt *attempt, uint64_t now_ns
         head_bytes += sizeof *attempt->trace;
     }
     struct mesh_head to = {MESH_CALL, shard->node, attempt->lane, outer->partition};
-    struct bytes command = attempt->form == FORM_QUESTION ? (struct bytes){0} : call->command;
+    struct bytes command = attempt->is_question ? (struct bytes){0} : call->command;
     attempt->trusted_until_ns = now_ns + probe_grace_ns(&shard->part_replica_options, command.count,
-                                                        attempt->suspicion_count);
+                                                        attempt->delivery.suspicion_count);
     struct wire_writer packed = {0};
     if (pack(shard, attempt, command, &packed)) {
         to.type = MESH_PACKED_CALL;
@@ -211,33 +278,33 @@ transmit(struct partition_shard *shard, struct attempt *attempt, uint64_t now_ns
     }
     int rc = mesh_send(shard, attempt->node, &to, bytes_borrow(head, head_bytes), command, false);
     wire_writer_deinit(&packed);
-    return rc;
+    if (rc < 0)
+        refuse(shard, attempt, rc == -SKEIN_EAGAIN ? -SKEIN_EBUSY : rc);
+    else if (attempt->is_question)
+        note_sent(attempt, id, DELIVERY_INERT);
+    else
+        note_sent(attempt, id, attempt->index ? DELIVERY_NUMBERED : DELIVERY_BLIND);
 }
 
-/* It leaves the attempt in ATTEMPT_NONE if the chosen node must first answer a probe. */
+/* It sends nothing yet if the chosen node must first answer a probe. */
 static void
 send_call(struct partition_shard *shard, struct attempt *attempt, uint64_t now_ns)
 {
     const struct partition_call *outer = attempt->call;
     call_choose(shard, attempt, now_ns);
     bool is_only_attempt =
-        !call_is_repeatable(outer) || (outer->op == PARTITION_SERVE && !outer->node);
+        !call_is_repeatable(attempt) || (outer->op == PARTITION_SERVE && !outer->node);
     if (attempt->node && is_only_attempt && mesh_reach(shard, attempt->node, now_ns) == MESH_ASKED)
         return;
-    bool is_new = !pending_is_open(&attempt->pending);
-    if (is_new)
-        pending_add(&shard->calls, &attempt->pending);
     attempt->trace = trace_may_be_on() ? skein_trace_current() : NULL;
     attempt->stages = trace_watched_stages();
-    int rc = attempt->node ? transmit(shard, attempt, now_ns) : -SKEIN_ENOLEADER;
-    attempt->call->call.status = rc == -SKEIN_EAGAIN ? -SKEIN_EBUSY : rc;
-    attempt->state = rc < 0 ? ATTEMPT_ANSWERED : ATTEMPT_SENT;
-    if (rc < 0 && is_new)
-        pending_end(&attempt->pending);
-    /* A mute node is chosen only if there is no other, so a repetition would only add to its load.
-     */
-    if (rc == 0 && call_is_repeatable(outer) && attempt->node != shard->node &&
-        mesh_is_mute(shard, attempt->node, now_ns))
+    if (attempt->node)
+        transmit(shard, attempt, now_ns);
+    else
+        refuse(shard, attempt, -SKEIN_ENOLEADER);
+    /* A mute node is chosen only if there is no other, so a repetition would just add load. */
+    if (attempt->next == DELIVERY_WAIT && call_is_repeatable(attempt) &&
+        attempt->node != shard->node && mesh_is_mute(shard, attempt->node, now_ns))
         attempt->trusted_until_ns = SKEIN_NEVER;
 }
 
@@ -254,57 +321,36 @@ static void
 begin(struct partition_shard *shard, struct attempt *attempt, uint64_t now_ns, uint64_t deadline_ns)
 {
     struct partition_call *call = attempt->call;
-    call->call.reply = (struct bytes){0};
     attempt->sent_ns = now_ns;
-    attempt->form = FORM_PLAIN;
-    attempt->index = 0;
+    attempt->deadline_ns = deadline_ns;
     if ((call->call.replica = call->home)) {
         attempt->until_ns = deadline_ns;
-        attempt->state = ATTEMPT_LOCAL;
+        attempt->is_local = true;
         return;
     }
     uint64_t patience_ns = call->op == PARTITION_POLL
                                ? POLL_ATTEMPT_NS
                                : ATTEMPT_NS << (attempt->count < 16 ? attempt->count / 2 : 8);
     patience_ns += call->call.command.count * PROBE_NS_PER_BYTE;
-    bool is_brief = call_is_repeatable(call) && call->op != PARTITION_SERVE;
+    bool is_brief = call_is_repeatable(attempt) && call->op != PARTITION_SERVE;
     attempt->until_ns =
         is_brief && patience_ns < deadline_ns - now_ns ? now_ns + patience_ns : deadline_ns;
     call->call.replica = local_replica(shard, attempt);
     enum mesh_reach reach = MESH_HEARD;
     if (call->call.replica && call->call.level != REPLICA_STALE)
         reach = call_reaches_leader(shard, call->call.replica, now_ns);
-    if (now_ns >= deadline_ns || !may_call(shard, call)) {
-        call->call.status = -SKEIN_ENOLEADER;
-        attempt->state = ATTEMPT_ANSWERED;
-    } else if (reach == MESH_ASKED && !call_is_repeatable(call)) {
+    if (!may_call(shard, call)) {
+        refuse(shard, attempt, -SKEIN_ENOLEADER);
+    } else if (reach == MESH_ASKED && !call_is_repeatable(attempt)) {
         attempt->node = replica_leader(call->call.replica);
     } else if (call->call.replica && reach != MESH_SILENT && !call_is_long(shard, &call->call)) {
-        attempt->state = ATTEMPT_LOCAL;
+        attempt->is_local = true;
         /* The replica follows a change of leader by itself, and would drop a late reply. */
-        if (takes_late_replies(call) && call->call.level < REPLICA_FOLLOWER)
+        if (call->call.kind == REPLICA_READ && call->call.level < REPLICA_FOLLOWER)
             attempt->until_ns = deadline_ns;
     } else {
         send_call(shard, attempt, now_ns);
     }
-}
-
-void
-call_answer(struct attempt *attempt, int status)
-{
-    if (status == 0 || !takes_late_replies(attempt->call))
-        unlink_attempt(attempt);
-    if (attempt->form == FORM_QUESTION && status == -SKEIN_EUNKNOWN)
-        status = -SKEIN_ENOLEADER;
-    attempt->call->call.status = status;
-    attempt->state = ATTEMPT_ANSWERED;
-    pending_wake(&attempt->pending);
-}
-
-static int
-unanswered_status(const struct attempt *attempt)
-{
-    return attempt->call->call.kind == REPLICA_READ ? -SKEIN_ENOLEADER : -SKEIN_EUNKNOWN;
 }
 
 /* What the other side does not account for was spent on the way. */
@@ -323,86 +369,81 @@ note_stages(const struct attempt *attempt, const uint8_t *reported)
         *attempt->stages = stages;
 }
 
+/* **Returns** the call whose message @body names, if a reply with @status to that would count. */
 static struct attempt *
-find_attempt(struct partition_shard *shard, struct bytes body)
+find_attempt(struct partition_shard *shard, const struct mesh_head *head, struct bytes body,
+             int status)
 {
-    struct pending_call *pending = pending_find(&shard->calls, wire_load(body.data, 8));
-    return pending ? BASE_CONTAINER_OF(pending, struct attempt, pending) : NULL;
+    uint64_t id = wire_load(body.data, 8);
+    struct pending_call *pending =
+        pending_find(&shard->calls, id & ((UINT64_C(1) << MESSAGE_SHIFT) - 1));
+    struct attempt *attempt = pending ? BASE_CONTAINER_OF(pending, struct attempt, pending) : NULL;
+    if (!attempt || !delivery_takes_reply(&attempt->delivery, id, status))
+        return NULL;
+    return status == 0 || head->from == attempt->node ? attempt : NULL;
 }
 
-/* A question was answered, or a write was refused for its stamp or for the lack of one. The write
- * goes at once, because the next round begins only when all other calls of this one have ended. */
-static void
-renew_stamp(struct partition_shard *shard, struct attempt *attempt, struct partition_hint *hint,
-            int status, struct bytes body)
-{
-    struct wire_reader in =
-        wire_reader_of(body.data + REPLY_HEAD_BYTES, body.count - REPLY_HEAD_BYTES);
-    uint64_t now_ns = hint->learned_ns = skein_now_ns();
-    /* Release 0.5.0 answers a question with its generation instead. */
-    if (status == -SKEIN_ESTALE) {
-        hint->term = wire_get_u64(&in);
-        hint->index = wire_get_u64(&in);
-        if (attempt->node != shard->node)
-            mesh_peer(shard, attempt->node)->takes_stamps = true;
-    }
-    bool helps = attempt->form < FORM_STAMPED ||
-                 order_can_renew(origin_of(shard), attempt->stamp, hint->term);
-    if (!helps || now_ns >= attempt->until_ns || transmit(shard, attempt, now_ns) < 0)
-        call_answer(attempt, -SKEIN_ENOLEADER);
-}
-
-/* Sends the call again if @status refuses only its form. **Returns** whether it does. */
+/* Whether @status refuses only the form of the message, and the next one will have another. */
 static bool
-resend_in_other_form(struct partition_shard *shard, struct attempt *attempt, int status)
+change_form(struct partition_shard *shard, struct attempt *attempt, struct partition_hint *hint,
+            int status, struct bytes body)
 {
     struct replica_call *call = &attempt->call->call;
     if (status == CALL_NO_TEXT) {
         sometimes("routing.text_missing");
         attempt->texts_form++;
-    } else if (status == -SKEIN_EREFUSED && call->level == REPLICA_LEASE &&
-               shard->part_replica_options.lease_drift_ppm) {
-        /* A node that was started without leases must not fail the reads of the other nodes. */
-        call->level = REPLICA_LINEARIZABLE;
-    } else {
-        return false;
+        return true;
     }
-    uint64_t now_ns = skein_now_ns();
-    if (now_ns >= attempt->until_ns || transmit(shard, attempt, now_ns) < 0)
-        call_answer(attempt, -SKEIN_ENOLEADER);
-    return true;
+    /* A node that was started without leases must not fail the reads of the other nodes. */
+    if (status == -SKEIN_EREFUSED && call->level == REPLICA_LEASE &&
+        shard->part_replica_options.lease_drift_ppm) {
+        call->level = REPLICA_LINEARIZABLE;
+        return true;
+    }
+    if (status != -SKEIN_ESTALE || !needs_stamp(attempt->call))
+        return false;
+    /* A question was answered, or a write was refused for its stamp. */
+    struct wire_reader in =
+        wire_reader_of(body.data + REPLY_HEAD_BYTES, body.count - REPLY_HEAD_BYTES);
+    hint->learned_ns = skein_now_ns();
+    hint->term = wire_get_u64(&in);
+    hint->index = wire_get_u64(&in);
+    return attempt->is_question || order_can_renew(origin_of(shard), attempt->stamp, hint->term);
 }
 
 void
 call_on_reply(struct partition_shard *shard, const struct mesh_head *head, struct bytes body)
 {
-    struct attempt *attempt = body.count < REPLY_HEAD_BYTES ? NULL : find_attempt(shard, body);
     mesh_on_answer(shard, head->from);
-    if (!attempt)
+    if (body.count < REPLY_HEAD_BYTES)
         return;
+    uint64_t id = wire_load(body.data, 8);
     int status = -(int)wire_load(body.data + 8, 2);
-    bool is_awaited = attempt->state == ATTEMPT_SENT && attempt->node == head->from;
-    bool is_late = status == 0 && takes_late_replies(attempt->call) &&
-                   (attempt->state == ATTEMPT_SENT || attempt->state == ATTEMPT_NONE);
-    /* This ends the pieces of an attempt whose reply a later one has replaced. */
-    bool is_replaced = status == -SKEIN_ETOOBIG && attempt->pieces.buf;
-    if ((!is_awaited && !is_late) || is_replaced)
-        return;
-    if (resend_in_other_form(shard, attempt, status))
+    struct attempt *attempt = find_attempt(shard, head, body, status);
+    /* The second ends the pieces of an attempt whose reply a later one has replaced. */
+    if (!attempt || (status == -SKEIN_ETOOBIG && attempt->pieces.buf))
         return;
     uint32_t leader = (uint32_t)wire_load(body.data + 10, 2);
     struct partition_hint *hint = call_set_hint(shard, attempt->call->partition, leader);
     if (status < 0 && head->from == shard->node)
         hint->own_after_ns = skein_deadline_in(SUSPECT_NS);
-    if ((status == -SKEIN_ESTALE && needs_stamp(attempt->call)) ||
-        (status == 0 && attempt->form == FORM_QUESTION)) {
-        renew_stamp(shard, attempt, hint, status, body);
+    bool is_reformed = status < 0 && change_form(shard, attempt, hint, status, body);
+    uint64_t now_ns = is_reformed ? skein_now_ns() : SKEIN_NEVER;
+    if (now_ns < attempt->until_ns) {
+        /* It goes to the same node at once, without the pause that call_step would add. */
+        (void)delivery_step(&attempt->delivery,
+                            (struct delivery_event){DELIVERY_ON_REDIRECT, id, status});
+        transmit(shard, attempt, now_ns);
         return;
     }
-    if (status == 0 && attempt->index && buggify("outcome.reply_lost"))
+    /* Neither a refusal of the form nor the answer to a question is a status for the caller. */
+    if (is_reformed || (status == -SKEIN_ESTALE && needs_stamp(attempt->call)) ||
+        (status == 0 && attempt->is_question))
+        status = -SKEIN_ENOLEADER;
+    if (status == 0 && delivery_can_inquire(&attempt->delivery) && buggify("outcome.reply_lost"))
         status = -SKEIN_EUNKNOWN;
     size_t head_bytes = REPLY_HEAD_BYTES;
-    if (status == 0 && attempt->form == FORM_NUMBERED) {
+    if (status == 0 && is_numbered(shard, attempt, head->from)) {
         head_bytes += 8;
         if (body.count < head_bytes)
             return;
@@ -411,19 +452,19 @@ call_on_reply(struct partition_shard *shard, const struct mesh_head *head, struc
     }
     if (status == 0 && leader != 0 && leader != head->from && head->from != shard->node)
         shard->relay_node = head->from;
-    if (status == 0)
-        attempt->call->call.reply = bytes_slice(body, head_bytes, body.count - head_bytes);
     if (attempt->stages)
         note_stages(attempt, body.data + REPLY_STAGES_AT);
-    call_answer(attempt, compat_reply_status(attempt->call, status));
+    take_status(shard, attempt, id, compat_reply_status(attempt->call, status),
+                bytes_slice(body, head_bytes, body.count - head_bytes));
 }
 
 void
 call_on_working(struct partition_shard *shard, const struct mesh_head *head, struct bytes body)
 {
-    struct attempt *attempt = body.count < 8 ? NULL : find_attempt(shard, body);
+    struct attempt *attempt = body.count < 8 ? NULL : find_attempt(shard, head, body, 0);
     mesh_on_answer(shard, head->from);
-    if (!attempt || attempt->state != ATTEMPT_SENT || !takes_late_replies(attempt->call))
+    if (!attempt || attempt->next != DELIVERY_WAIT || attempt->call->op != PARTITION_SUBMIT ||
+        attempt->call->call.kind != REPLICA_READ)
         return;
     attempt->is_long = true;
     attempt->until_ns = skein_deadline_in(WORKING_NS);
@@ -432,16 +473,16 @@ call_on_working(struct partition_shard *shard, const struct mesh_head *head, str
 void
 call_on_piece(struct partition_shard *shard, const struct mesh_head *head, struct bytes body)
 {
-    struct attempt *attempt = body.count < 32 ? NULL : find_attempt(shard, body);
-    if (!attempt || attempt->state == ATTEMPT_LOCAL || attempt->state == ATTEMPT_FINAL)
+    struct attempt *attempt = body.count < 32 ? NULL : find_attempt(shard, head, body, 0);
+    if (!attempt)
         return;
-    uint64_t tag = wire_load(body.data + 8, 8), at = wire_load(body.data + 16, 8),
-             total = wire_load(body.data + 24, 8), count = body.count - 32;
+    uint64_t id = wire_load(body.data, 8), tag = wire_load(body.data + 8, 8),
+             at = wire_load(body.data + 16, 8), total = wire_load(body.data + 24, 8),
+             count = body.count - 32;
     const struct partition_options *options = &shard->host->options;
     if (at == 0 && options->hooks->has_room && !options->hooks->has_room(options->owner, total)) {
         bool writes = attempt->call->call.kind == REPLICA_WRITE;
-        if (attempt->state == ATTEMPT_SENT)
-            call_answer(attempt, writes ? -SKEIN_EUNKNOWN : -SKEIN_EBUSY);
+        take_status(shard, attempt, id, writes ? -SKEIN_EUNKNOWN : -SKEIN_EBUSY, (struct bytes){0});
         return;
     }
     /* A repeated read can be answered twice, and the later reply then replaces the earlier. */
@@ -459,17 +500,17 @@ call_on_piece(struct partition_shard *shard, const struct mesh_head *head, struc
     call_on_working(shard, head, body);
     if ((attempt->pieces.received_bytes += count) < attempt->pieces.total_bytes)
         return;
-    attempt->call->call.reply = bytes_of(attempt->pieces.buf, attempt->pieces.total_bytes);
+    struct bytes reply = bytes_of(attempt->pieces.buf, attempt->pieces.total_bytes);
     attempt->pieces.buf = NULL;
-    call_answer(attempt, 0);
+    take_status(shard, attempt, id, 0, reply);
 }
 
 static void
 fail_if_sent_to(struct pending_call *pending, void *node)
 {
     struct attempt *attempt = BASE_CONTAINER_OF(pending, struct attempt, pending);
-    if (attempt->node == *(uint32_t *)node && attempt->state == ATTEMPT_SENT)
-        call_answer(attempt, unanswered_status(attempt));
+    if (attempt->node == *(uint32_t *)node && !attempt->is_local)
+        call_report(attempt, DELIVERY_ON_LOST, 0);
 }
 
 void
@@ -479,9 +520,9 @@ call_on_lost(struct partition_shard *shard, uint32_t node)
 }
 
 static void
-wake_call(struct pending_call *call, void *unused)
+wake_call(struct pending_call *pending, void *unused)
 {
-    pending_wake(call);
+    skein_wake_all(BASE_CONTAINER_OF(pending, struct attempt, pending)->wake);
 }
 
 /* Long polls send no probes, so they look at the evidence when another call has found some. */
@@ -494,92 +535,10 @@ suspect(struct partition_shard *shard, uint32_t node)
     peer->suspect_until_ns = skein_deadline_in(SUSPECT_NS);
 }
 
-/* Waits until the attempt has ended or needs an inquiry, or until @look_ns. */
-static void
-await(struct partition_shard *shard, struct attempt *attempt, uint64_t look_ns)
-{
-    int rc = 0;
-    skein_hurry(true);
-    while (attempt->state == ATTEMPT_SENT && rc == 0) {
-        uint64_t now_ns = skein_now_ns(), until_ns = attempt->until_ns;
-        uint64_t wake_ns = now_ns < until_ns ? call_watch(shard, attempt, now_ns) : until_ns;
-        if (wake_ns == 0) {
-            attempt->suspicion_count++;
-            suspect(shard, attempt->node);
-            rc = call_needs_inquiry(attempt) ? 0 : -SKEIN_ETIMEDOUT;
-            break;
-        }
-        wake_ns = look_ns < wake_ns ? look_ns : wake_ns;
-        wake_ns = until_ns < wake_ns ? until_ns : wake_ns;
-        rc = skein_wait(&attempt->pending.answered, wake_ns);
-        if (rc == -SKEIN_ETIMEDOUT && wake_ns < attempt->until_ns)
-            rc = 0;
-        if (wake_ns == look_ns && look_ns != SKEIN_NEVER)
-            break;
-    }
-    skein_hurry(false);
-    if (attempt->state != ATTEMPT_SENT || rc == 0)
-        return;
-    call_answer(attempt, rc == -SKEIN_ECANCELED ? rc : unanswered_status(attempt));
-    if (rc == -SKEIN_ECANCELED || attempt->node == shard->node)
-        return;
-    suspect(shard, attempt->node);
-}
-
-/* A leader refuses a write that has waited for a lock through most of its attempt, whereas a full
- * queue refuses at once. Another attempt needs time for its own refusal to arrive. */
-static bool
-may_wait_again(const struct attempt *attempt, uint64_t deadline_ns)
-{
-    uint64_t now_ns = skein_now_ns();
-    return attempt->call->call.session && now_ns - attempt->sent_ns >= ATTEMPT_NS / 4 &&
-           attempt->until_ns < deadline_ns && now_ns + ATTEMPT_NS < deadline_ns;
-}
-
-/* Whether a copy of a write may still be on its way. A local replica looks after what it has
- * forwarded, and the requests of a transaction may come late. */
-static bool
-is_abandoned(const struct attempt *attempt)
-{
-    const struct replica_call *call = &attempt->call->call;
-    return (attempt->doubtful || call->status == -SKEIN_ECANCELED) && attempt->stamp.origin &&
-           call->kind == REPLICA_WRITE && call->session != TXN_SESSION &&
-           !call_is_inquiry(attempt->call);
-}
-
-/* Decides whether the attempt's status is the call's. */
-static void
-judge(const struct partition_shard *shard, struct attempt *attempt, uint64_t deadline_ns)
-{
-    struct replica_call *call = &attempt->call->call;
-    int status = call->status;
-    /* A late reply to anything but a read would be taken for the reply to the next attempt. */
-    skein_assert(!pending_is_open(&attempt->pending) || takes_late_replies(attempt->call));
-    if (status == 0 || attempt->call->home || attempt->call->fails_fast) {
-        attempt->state = ATTEMPT_FINAL;
-        return;
-    }
-    bool has_others = !partition_call_is_fixed(shard, attempt->call);
-    bool elsewhere = status == -SKEIN_ENOLEADER || status == -SKEIN_ENOTLEADER ||
-                     status == -SKEIN_ESTALE ||
-                     (has_others && (status == -SKEIN_ECLOSED || status == -SKEIN_ELATCHED));
-    bool again = elsewhere || (status == -SKEIN_EUNKNOWN && call_is_repeatable(attempt->call));
-    again |= status == -SKEIN_EBUSY &&
-             (call_is_inquiry(attempt->call) || may_wait_again(attempt, deadline_ns));
-    attempt->doubtful |= status == -SKEIN_EUNKNOWN;
-    call->is_doubtful |= attempt->doubtful;
-    attempt->count++;
-    attempt->state = again && skein_now_ns() < deadline_ns ? ATTEMPT_NONE : ATTEMPT_FINAL;
-    if (elsewhere && status != -SKEIN_ESTALE)
-        call->status = -SKEIN_ENOLEADER;
-    if (attempt->doubtful && status < 0 && status != -SKEIN_EREPEATED && status != -SKEIN_ECANCELED)
-        call->status = -SKEIN_EUNKNOWN;
-}
-
-/* ---- rounds ---- */
+/* ---- the caller's fiber ---- */
 
 static void
-submit_local(struct attempt *attempts, uint32_t count)
+submit_local(const struct partition_shard *shard, struct attempt *attempts, uint32_t count)
 {
     struct replica_call on_stack[STACK_CALL_COUNT];
     struct replica_call *calls =
@@ -587,122 +546,98 @@ submit_local(struct attempt *attempts, uint32_t count)
     uint64_t until_ns = 0;
     uint32_t local_count = 0;
     for (uint32_t i = 0; i < count; i++) {
-        if (attempts[i].state != ATTEMPT_LOCAL)
+        if (!attempts[i].is_local)
             continue;
+        note_sent(&attempts[i], 0, DELIVERY_BLIND);
         calls[local_count++] = attempts[i].call->call;
         until_ns = attempts[i].until_ns > until_ns ? attempts[i].until_ns : until_ns;
     }
     if (local_count > 0)
         replica_submit_any(calls, local_count, until_ns);
     for (uint32_t i = 0, at = 0; i < count && at < local_count; i++) {
-        if (attempts[i].state == ATTEMPT_LOCAL) {
-            attempts[i].call->call.status = calls[at].status;
-            attempts[i].call->call.is_doubtful = calls[at].is_doubtful;
-            attempts[i].call->call.reply = calls[at++].reply;
-            attempts[i].state = ATTEMPT_ANSWERED;
-        }
+        if (!attempts[i].is_local)
+            continue;
+        attempts[i].is_local = false;
+        attempts[i].call->call.is_doubtful = calls[at].is_doubtful;
+        take_status(shard, &attempts[i], 0, calls[at].status, calls[at].reply);
+        at++;
     }
     if (calls != on_stack)
         mem_free(calls);
 }
 
-/* Begins all attempts, after those probes have been answered or given up that any waits for. */
-static void
-begin_all(struct partition_shard *shard, struct attempt *attempts, uint32_t count,
+/* **Returns** 0, or a node that must answer a probe before its call can begin. */
+static uint32_t
+begin_due(struct partition_shard *shard, struct attempt *attempts, uint32_t count, uint64_t now_ns,
           uint64_t deadline_ns)
 {
-    for (int rc = 0;;) {
-        uint64_t now_ns = attempts->call->home ? 0 : skein_now_ns();
-        uint32_t awaited = 0;
-        for (uint32_t i = 0; i < count; i++) {
-            if (attempts[i].state == ATTEMPT_NONE && rc < 0)
-                call_answer(&attempts[i], rc);
-            else if (attempts[i].state == ATTEMPT_NONE)
-                begin(shard, &attempts[i], now_ns, deadline_ns);
-            if (attempts[i].state == ATTEMPT_NONE)
-                awaited = attempts[i].node;
-        }
-        if (awaited == 0)
-            return;
-        /* A replica may close while this fiber waits. */
-        for (uint32_t i = 0; i < count; i++)
-            if (attempts[i].state == ATTEMPT_LOCAL)
-                attempts[i].state = ATTEMPT_NONE;
-        rc = mesh_await_answer(shard, awaited, deadline_ns);
+    uint32_t awaited = 0;
+    for (struct attempt *attempt = attempts; attempt < attempts + count; attempt++) {
+        attempt->is_local = false; /* its replica may have closed during a wait for a probe */
+        if (attempt->next != DELIVERY_SEND || now_ns < attempt->retry_ns || now_ns >= deadline_ns)
+            continue;
+        begin(shard, attempt, now_ns, deadline_ns);
+        if (attempt->next == DELIVERY_SEND && now_ns >= attempt->retry_ns && !attempt->is_local)
+            awaited = attempt->node;
     }
+    return awaited;
 }
 
-/* Such calls begin without suspending, because they need no probe and no local replica. */
-static bool
-are_reads_of_nodes(const struct partition_shard *shard, const struct attempt *attempts,
-                   uint32_t count)
+/* **Returns** when the fiber must look at the call again, or 0 if nothing more can happen. */
+static uint64_t
+look(struct partition_shard *shard, struct attempt *attempt, uint64_t now_ns, uint64_t deadline_ns)
 {
-    for (uint32_t i = 0; i < count; i++) {
-        const struct partition_call *call = attempts[i].call;
-        if (!call->node || call->home || call->call.kind != REPLICA_READ ||
-            (call->op == PARTITION_SUBMIT && call_is_long(shard, &call->call)))
-            return false;
+    uint64_t look_ns = 0;
+    if (attempt->next == DELIVERY_WAIT) {
+        if (now_ns < attempt->until_ns)
+            look_ns = amount_min(call_watch(shard, attempt, now_ns), attempt->until_ns);
+        else
+            call_report(attempt, call_is_repeatable(attempt) ? DELIVERY_ON_LOST : DELIVERY_ON_END,
+                        -SKEIN_ENOLEADER);
+        if (attempt->next != DELIVERY_WAIT && attempt->node != shard->node)
+            suspect(shard, attempt->node);
     }
-    return true;
+    if (attempt->next == DELIVERY_SEND && now_ns < deadline_ns)
+        return amount_min(attempt->retry_ns, deadline_ns);
+    return attempt->next == DELIVERY_WAIT ? look_ns : 0;
 }
 
-/* A node that hangs can take all the time, so the other nodes' calls are repeated meanwhile. */
-static void
-await_nodes(struct partition_shard *shard, struct attempt *attempts, uint32_t count,
-            uint64_t deadline_ns)
+/* Each call is repeated at its own pace, so a node that hangs holds up only its own calls.
+ * **Returns** 0 or -SKEIN_ECANCELED. */
+static int
+run(struct partition_shard *shard, struct attempt *attempts, uint32_t count, uint64_t given_ns)
 {
-    struct backoff backoff = backoff_of(PAUSE_NS_MIN, PAUSE_NS_MAX);
-    for (uint32_t at = 0; at < count;) {
-        if (attempts[at].state == ATTEMPT_SENT)
-            await(shard, &attempts[at], skein_deadline_in(backoff_next(&backoff)));
-        if (attempts[at].state != ATTEMPT_SENT) {
-            at++;
+    uint64_t deadline_ns = given_ns;
+    for (int rc = 0; rc != -SKEIN_ECANCELED;) {
+        /* A call at home ends with its one attempt, and needs no clock. */
+        uint64_t now_ns = attempts->call->home ? 0 : skein_now_ns(), wake_ns = SKEIN_NEVER;
+        uint32_t awaited = begin_due(shard, attempts, count, now_ns, deadline_ns), open_count = 0;
+        if (awaited) {
+            rc = mesh_await_answer(shard, awaited, deadline_ns);
             continue;
         }
-        for (uint32_t i = 0; i < count; i++)
-            if (attempts[i].state == ATTEMPT_ANSWERED)
-                judge(shard, &attempts[i], deadline_ns);
-        begin_all(shard, attempts, count, deadline_ns);
-        at = 0;
-    }
-}
-
-static void
-await_each(struct partition_shard *shard, struct attempt *attempts, uint32_t count,
-           uint64_t *deadline_ns)
-{
-    for (uint32_t i = 0; i < count; i++) {
-        if (attempts[i].state != ATTEMPT_SENT)
-            continue;
-        uint64_t begun_ns = skein_now_ns();
-        await(shard, &attempts[i], SKEIN_NEVER);
+        submit_local(shard, attempts, count);
+        now_ns = attempts->call->home ? 0 : skein_now_ns();
         /* As without partitions, the time that a long read runs does not count. */
-        if (attempts[i].is_long && attempts[i].call->call.status == 0 &&
-            *deadline_ns != SKEIN_NEVER)
-            *deadline_ns += skein_now_ns() - begun_ns;
+        for (struct attempt *attempt = attempts; attempt < attempts + count; attempt++)
+            if (attempt->is_long && attempt->delivery.status == 0 && given_ns != SKEIN_NEVER) {
+                deadline_ns = amount_max(deadline_ns, given_ns + now_ns - attempt->sent_ns);
+                attempt->is_long = false;
+            }
+        for (struct attempt *attempt = attempts; attempt < attempts + count; attempt++) {
+            uint64_t look_ns = look(shard, attempt, now_ns, deadline_ns);
+            open_count += look_ns != 0;
+            wake_ns = look_ns != 0 && look_ns < wake_ns ? look_ns : wake_ns;
+        }
+        if (call_inquire(shard, attempts, count, deadline_ns))
+            continue;
+        if (open_count == 0)
+            return 0;
+        skein_hurry(true);
+        rc = skein_wait(attempts->wake, wake_ns);
+        skein_hurry(false);
     }
-}
-
-/* **Returns** whether a call is to be made again. */
-static bool
-run_round(struct partition_shard *shard, struct attempt *attempts, uint32_t count,
-          uint64_t *deadline_ns)
-{
-    bool again = false;
-    begin_all(shard, attempts, count, *deadline_ns);
-    submit_local(attempts, count);
-    if (count > 1 && are_reads_of_nodes(shard, attempts, count))
-        await_nodes(shard, attempts, count, *deadline_ns);
-    do
-        await_each(shard, attempts, count, deadline_ns);
-    while (call_inquire(shard, attempts, count, *deadline_ns));
-    for (uint32_t i = 0; i < count; i++) {
-        if (attempts[i].state == ATTEMPT_ANSWERED)
-            judge(shard, &attempts[i], *deadline_ns);
-        skein_assert(attempts[i].state == ATTEMPT_NONE || attempts[i].state == ATTEMPT_FINAL);
-        again |= attempts[i].state == ATTEMPT_NONE;
-    }
-    return again;
+    return -SKEIN_ECANCELED;
 }
 
 /* Tells the simulator what the callers have asked for, and what they get (base/audit.h). */
@@ -739,6 +674,23 @@ simulate_lost_reply(struct partition_call *calls, uint32_t count)
         calls[at].call.kind == REPLICA_READ ? -SKEIN_ENOLEADER : -SKEIN_EUNKNOWN;
 }
 
+/* A local replica looks after what it has forwarded, and a transaction's requests may come late. */
+static void
+end_call(const struct partition_shard *shard, struct attempt *attempt, int rc)
+{
+    struct replica_call *call = &attempt->call->call;
+    if (attempt->next != DELIVERY_FINISH)
+        call_report(attempt, DELIVERY_ON_END, rc < 0 ? rc : attempt->delivery.status);
+    call->status = attempt->delivery.status;
+    call->is_doubtful |= delivery_is_doubtful(&attempt->delivery);
+    if (!attempt->stamp.origin || call->session == TXN_SESSION)
+        return;
+    if (delivery_is_abandoned(&attempt->delivery))
+        order_abandon(origin_of(shard), attempt->stamp);
+    audit_act_if(call->status == -SKEIN_EUNKNOWN && attempt->delivery.kind != DELIVERY_HARMLESS,
+                 AUDIT_ACT_DOUBTS, NULL, &attempt->stamp, origin_of(shard)->serial);
+}
+
 void
 partition_call_all(struct partition_shard *shard, struct partition_call *calls, uint32_t count,
                    uint64_t deadline_ns)
@@ -746,25 +698,26 @@ partition_call_all(struct partition_shard *shard, struct partition_call *calls, 
     struct attempt on_stack[STACK_CALL_COUNT];
     struct attempt *attempts =
         count <= STACK_CALL_COUNT ? on_stack : mem_alloc(count * sizeof *attempts);
-    for (uint32_t i = 0; i < count; i++)
-        attempts[i] = (struct attempt){.call = &calls[i]};
+    struct skein_waitq wake;
+    skein_waitq_init(&wake);
+    for (uint32_t i = 0; i < count; i++) {
+        bool inquires = call_is_inquiry(&calls[i]);
+        struct delivery delivery = {DELIVERY_HARMLESS, .status = -SKEIN_ENOLEADER};
+        if (calls[i].call.kind != REPLICA_READ && !inquires)
+            delivery.kind = calls[i].call.session ? DELIVERY_IN_SESSION : DELIVERY_ONCE;
+        attempts[i] = (struct attempt){
+            .call = &calls[i],
+            .delivery = delivery,
+            .next = DELIVERY_SEND,
+            .wake = &wake,
+            .backoff = backoff_of(PAUSE_NS_MIN, inquires ? INQUIRY_PAUSE_NS_MAX : PAUSE_NS_MAX)};
+        calls[i].call.reply = (struct bytes){0};
+    }
     if (audit_is_on())
         audit_calls(calls, count, false);
-    bool inquires = count > 0 && call_is_inquiry(calls);
-    struct backoff backoff =
-        backoff_of(PAUSE_NS_MIN, inquires ? INQUIRY_PAUSE_NS_MAX : PAUSE_NS_MAX);
-    while (count > 0 && run_round(shard, attempts, count, &deadline_ns))
-        if (backoff_sleep(&backoff, deadline_ns) < 0)
-            break;
-    for (uint32_t i = 0; i < count; i++) {
-        unlink_attempt(&attempts[i]);
-        if (is_abandoned(&attempts[i]))
-            order_abandon(origin_of(shard), attempts[i].stamp);
-        audit_act_if(attempts[i].stamp.origin && calls[i].call.status == -SKEIN_EUNKNOWN &&
-                         calls[i].call.kind == REPLICA_WRITE &&
-                         calls[i].call.session != TXN_SESSION && !inquires,
-                     AUDIT_ACT_DOUBTS, NULL, &attempts[i].stamp, origin_of(shard)->serial);
-    }
+    int rc = count > 0 ? run(shard, attempts, count, deadline_ns) : 0;
+    for (uint32_t i = 0; i < count; i++)
+        end_call(shard, &attempts[i], rc);
     if (audit_is_on())
         audit_calls(calls, count, true);
     if (count > 1 && buggify("routing.reply_lost"))

@@ -159,7 +159,7 @@ choose(struct partition_shard *shard, const struct choices *choices, const struc
             return node;
         suspect = suspect ? suspect : node;
     }
-    return suspect || !call_is_repeatable(attempt->call) ? suspect : silent;
+    return suspect || !call_is_repeatable(attempt) ? suspect : silent;
 }
 
 /* Whether a read first tries this node's replica on another shard. That replica needs its link to

@@ -432,7 +432,6 @@ mesh_on_lost(struct partition_shard *shard, uint32_t node)
 {
     /* It may come back at once as another process, which has not had its chance to answer. */
     mesh_peer(shard, node)->asked_ns = 0;
-    mesh_peer(shard, node)->takes_stamps = false;
     mesh_peer(shard, node)->takes_texts = false;
     mesh_peer(shard, node)->calls.unanswered_count = 0;
     skein_wake_all(&shard->mesh.answered);

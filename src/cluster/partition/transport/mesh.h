@@ -81,7 +81,6 @@ struct mesh_peer {
     struct mesh_queue queues[2];
     uint64_t suspect_until_ns; /* it has left a call unanswered */
     uint64_t heard_ns;         /* its last message for this shard; 0: none */
-    bool takes_stamps;         /* it has asked for one on this connection (CALL_STAMPED) */
     bool takes_texts;          /* it has sent MESH_TAKES_TEXTS on this connection */
     /* The first and the last probe since that message, or 0 (mesh_probe.c). */
     uint64_t asked_ns, probed_ns;

@@ -62,7 +62,7 @@ reply(const struct served *served, int status, struct bytes body)
     bool is_write = served->call.call.kind == REPLICA_WRITE;
     if (body.count > MESH_MESSAGE_BYTES_MAX - MESH_HEAD_BYTES - sizeof head) {
         send_pieces(served, to, body);
-        /* Only a caller that has not got them all, or runs version 0.2.0, still waits for this. */
+        /* Only a caller that has not got them all still waits for this. */
         status = is_write ? -SKEIN_EUNKNOWN : -SKEIN_ETOOBIG;
     }
     if (status == -SKEIN_ECANCELED)

@@ -450,6 +450,43 @@ PARTITION_SCENARIO(put_pieces_together, {1, .manual = true}, SKEIN_PARTITION_RAN
     EXPECT(caller.is_done && end_call(&caller, NULL) == -SKEIN_ETOOBIG);
 }
 
+/* The first attempt has timed out and a second is under way, when the first is answered. */
+PARTITION_SCENARIO(take_late_replies, {1, .manual = true}, SKEIN_PARTITION_RANGES)
+{
+    uint32_t holder = move_away(ROOT_COUNT + 1);
+    struct caller caller;
+    cut(1, holder);
+    audit_hook = NULL; /* the judge would rightly say that no replica has made these replies */
+    for (int is_write = 0; is_write < 2; is_write++) {
+        struct partition_call call = call_for(holder, is_write ? REPLICA_WRITE : REPLICA_READ);
+        call.call.session = call.call.sequence = is_write ? 7 : 0;
+        begin_call(&caller, call, 2000);
+        sleep_ms(600);
+        give_status(&caller, holder, -SKEIN_EMOVED, REPLY_HEAD_BYTES);
+        EXPECT(!caller.is_done);
+        give_piece(&caller, 1, 0, 4, "late");
+        EXPECT(caller.is_done && end_call(&caller, "late") == 0);
+        EXPECT(caller.call.call.is_doubtful == is_write); /* the second copy is still out there */
+    }
+}
+
+/* A write that ends in doubt raises its node's serial, even if it gets only one attempt. */
+PARTITION_SCENARIO(abandon_after_one_attempt, {1, .manual = true}, SKEIN_PARTITION_RANGES)
+{
+    uint32_t holder = move_away(ROOT_COUNT + 1);
+    const struct order_origin *origin = partition_api_shard(t.node)->host->options.replica.origin;
+    struct caller caller;
+    cut(1, holder);
+    for (int is_write = 0; is_write < 2; is_write++) {
+        struct partition_call call = call_for(holder, is_write ? REPLICA_WRITE : REPLICA_READ);
+        uint64_t serial = origin->serial;
+        call.fails_fast = true;
+        begin_call(&caller, call, 300);
+        EXPECT_IS(end_call(&caller, NULL), is_write ? -SKEIN_EUNKNOWN : -SKEIN_ENOLEADER);
+        EXPECT_IS(origin->serial, serial + is_write);
+    }
+}
+
 /* A call that makes no sense gets no answer, and one that is not served there an error. */
 PARTITION_SCENARIO(refuse_wrong_calls, {1, .manual = true}, SKEIN_PARTITION_RANGES)
 {

@@ -410,6 +410,36 @@ HOST_SCENARIO(outcomes)
     stop();
 }
 
+/* The first leader's reply comes when the request is already with the second, or back in its queue.
+ * Its result still ends the request, whereas a refusal would speak only of the first attempt. */
+HOST_SCENARIO(late_replies)
+{
+    start(OPTIONS(0));
+    uint64_t session = open_session(2, 600000);
+    int64_t count = 0;
+    for (int is_queued = 0; is_queued < 2; is_queued++) {
+        for (int kind = READ; kind <= SESSION_WRITE; kind++) {
+            EXPECT_IS(read_at(2, SKEIN_READ_LINEARIZABLE, 0, 2 * SECOND_NS), count);
+            paths[1][2].dropped_kinds = 1u << ENVELOPE_FORWARD_REPLY;
+            begin_call(kind, session);
+            paths[2][1].is_down = true;
+            paths[2][3].is_down = is_queued;
+            paths[2][3].dropped_kinds = 1u << ENVELOPE_FORWARD;
+            replicas_lead(3);
+            sleep_ns(SOON);
+            answer(ENVELOPE_BUSY, 0);
+            EXPECT(!calls[kind].is_done);
+            repeat_last(1, 2, ENVELOPE_FORWARD_REPLY);
+            EXPECT_IS(end_call(kind, 2 * MS_NS), count += kind == SESSION_WRITE);
+            cut_off(2, 0);
+            paths[2][1].is_down = paths[2][3].is_down = false;
+            replicas_lead(1);
+            sleep_ns(5 * SECOND_NS); /* any detour ends */
+        }
+    }
+    stop();
+}
+
 HOST_SCENARIO(limits)
 {
     static char command[3 << 20];

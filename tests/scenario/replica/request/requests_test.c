@@ -253,12 +253,12 @@ REPLICA_SCENARIO(pieces_arrive, 2)
         uint64_t before = *asked_count;
         wire_store(piece, rows[i].offset, 8);
         wire_store(piece + 8, rows[i].total_bytes, 8);
-        forward_long_on_piece(request, bytes_borrow(piece, 16 + rows[i].bytes));
+        forward_long_on_piece(&request->attempt, bytes_borrow(piece, 16 + rows[i].bytes));
         EXPECT(*asked_count == before + rows[i].is_taken && !call.is_done);
         sleep_ms(rows[i].is_taken ? 6000 : 0);
     }
     wire_store(piece, 29, 8);
-    forward_long_on_piece(request, bytes_borrow(piece, 16 + 1));
+    forward_long_on_piece(&request->attempt, bytes_borrow(piece, 16 + 1));
     EXPECT(has_replied(&call, 30, 7) && list_is_empty(&origin->host->forwarding.long_replies));
 }
 
@@ -388,10 +388,10 @@ REPLICA_SCENARIO(reply_is_too_long, 2)
     static uint8_t reply[REPLICA_MESSAGE_BYTES_MAX];
     struct replica *leader = start(cluster);
     fixture.passes = notes_answer;
-    host_peer(leader->host, 2)->takes_pieces = false;
     for (uint32_t reads = 0; reads < 2; reads++) {
         struct request request = {leader, .kind = reads ? REPLICA_READ : REPLICA_WRITE, .origin = 2,
                                   .origin_session = 5, .origin_id = 1};
+        (void)mem_fail_at(!reads); /* there is no memory to keep the write's reply */
         forward_answer(leader->host, &request, 0, reply, sizeof reply);
         sleep_ms(1);
         EXPECT(answer.outcome == (reads ? ENVELOPE_TOO_BIG : ENVELOPE_UNKNOWN));

@@ -1,0 +1,104 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#ifndef REPLICA_DELIVERY_H
+#define REPLICA_DELIVERY_H
+
+#include "replica/outcome.h"
+
+/*
+ * The pure state machine that takes one request to its leader (docs/design/0095-writes.md). Its
+ * owner, the link or the mesh, reports events and carries out the action that each step returns.
+ * Each message that carries the request is an *attempt*, with an id of its own.
+ *
+ * 1. A plain write is sent again only if its last attempt is known to have no effect.
+ * 2. A refusal counts only for its own attempt.
+ * 3. A result ends the request, even if it belongs to an earlier attempt.
+ * 4. A write fails with a definite error only if none of its attempts can be applied.
+ */
+
+enum delivery_kind {
+    DELIVERY_ONCE,       /* a write that must not be applied twice */
+    DELIVERY_IN_SESSION, /* a write whose session skips a second copy */
+    DELIVERY_HARMLESS    /* a read or an inquiry */
+};
+
+/* How the outcome of an attempt can be found out without its reply. */
+enum delivery_form {
+    DELIVERY_INERT,    /* it can have no effect */
+    DELIVERY_BLIND,    /* nobody can look it up */
+    DELIVERY_NUMBERED, /* this process can inquire */
+    DELIVERY_RELAYED   /* the process that it came from can inquire */
+};
+
+enum delivery_state {
+    DELIVERY_IDLE,
+    DELIVERY_AWAITING,
+    DELIVERY_INQUIRING, /* here and in the next state, the attempt's reply still counts */
+    DELIVERY_UNDECIDED,
+    DELIVERY_DONE
+};
+
+/* It starts idle, with its kind and a status. After that, only delivery_step changes it. */
+struct delivery {
+    enum delivery_kind kind;
+    enum delivery_state state;
+    enum delivery_form form;  /* of the last attempt */
+    int status;               /* the caller's once it is done, and before that the last refusal */
+    uint64_t attempt;         /* the id of the last one */
+    uint32_t suspicion_count; /* of the targets that it has not waited for (replica/probe.h) */
+    bool has_open_attempt;    /* it no longer waits for an attempt that may be executed */
+    bool is_reply_lost;       /* of the last attempt */
+};
+
+/* An event that names an attempt other than the awaited one is ignored, unless it is a result. */
+enum delivery_event_type {
+    DELIVERY_ON_SENT,      /* only while idle */
+    DELIVERY_ON_REPLY,     /* the status is 0, -SKEIN_EUNKNOWN or a final refusal */
+    DELIVERY_ON_REDIRECT,  /* a refusal that another target, form or time may avoid */
+    DELIVERY_ON_LOST,      /* no reply is to be expected */
+    DELIVERY_ON_BROKEN,    /* the connection broke, which is acted on at the next of these three */
+    DELIVERY_ON_TICK,      /* nothing else is known against the target */
+    DELIVERY_ON_SUSPECTED, /* it is deposed or mute, but may still reply */
+    DELIVERY_ON_GONE,      /* it has been so for too long */
+    DELIVERY_ON_ANSWER,    /* to the inquiry, or with a negative status the inquiry has failed */
+    DELIVERY_ON_END        /* the deadline, or any other end with this status, in any state */
+};
+
+struct delivery_event {
+    enum delivery_event_type type;
+    uint64_t attempt;
+    int status;
+    enum delivery_form form;    /* of DELIVERY_ON_SENT */
+    enum write_outcome outcome; /* of DELIVERY_ON_ANSWER */
+};
+
+enum delivery_action {
+    DELIVERY_WAIT,
+    DELIVERY_SEND,    /* a new attempt, when and where the owner sees fit */
+    DELIVERY_INQUIRE, /* about the last attempt */
+    DELIVERY_FINISH   /* with the status. If that is 0, the reply came with this event. */
+};
+
+/* delivery_step - take one event. After DELIVERY_SEND, the machine is idle. */
+enum delivery_action delivery_step(struct delivery *delivery, struct delivery_event event);
+
+/* delivery_takes_reply - whether a reply with @status to @attempt would count now. */
+bool delivery_takes_reply(const struct delivery *delivery, uint64_t attempt, int status);
+
+/* delivery_is_abandoned - whether a copy of this finished write may still be on its way, so that
+ * its origin must raise the serial (replica/order.h). */
+bool delivery_is_abandoned(const struct delivery *delivery);
+
+/* delivery_is_doubtful - whether an attempt that is no longer awaited may still change the data. */
+static inline bool
+delivery_is_doubtful(const struct delivery *delivery)
+{
+    return delivery->has_open_attempt && delivery->kind != DELIVERY_HARMLESS;
+}
+
+static inline bool
+delivery_can_inquire(const struct delivery *delivery)
+{
+    return delivery->state == DELIVERY_AWAITING && delivery->form == DELIVERY_NUMBERED;
+}
+
+#endif
