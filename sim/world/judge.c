@@ -38,6 +38,7 @@ struct judge_slot {
         struct {
             uint64_t time_ms;
             bool is_committed, is_aborted;
+            uint32_t loss_count; /* the judge's, when the transaction was prepared */
         } outcome;
     };
 };
@@ -159,7 +160,7 @@ group_of(struct sim_judge *judge, const struct audit_replica *replica)
             return group;
         is_successor |= group->number == replica->group && group->milestone_count > 0;
     }
-    judge->may_have_lost |= is_successor;
+    judge->loss_count += is_successor;
     mem_grow(&judge->groups, &judge->group_capacity, judge->group_count,
              sizeof(struct judge_group *));
     struct judge_group *group = judge->groups[judge->group_count++] = mem_zalloc(sizeof(*group));
@@ -231,7 +232,7 @@ on_apply(struct sim_judge *judge, const struct audit_event *event)
     if (replica->index <= last.index && replica->index_term > last.index_term) {
         group->milestone_count = 0;
         group->key = fold(group->key, 0);
-        judge->may_have_lost = true;
+        judge->loss_count++;
         last = (struct milestone){0};
     }
     if (replica->index < last.index || replica->index_term < last.index_term)
@@ -442,7 +443,7 @@ check_void(struct sim_judge *judge, const struct audit_event *event)
     struct judge_slot *slot = get(judge, NUMBERED, event->request.number);
     slot->outcome.is_aborted |= event->kind == AUDIT_VOID;
     slot->outcome.is_committed |= event->kind != AUDIT_VOID;
-    if (slot->outcome.is_committed && slot->outcome.is_aborted && !judge->may_have_lost)
+    if (slot->outcome.is_committed && slot->outcome.is_aborted && judge->loss_count == 0)
         complain(judge, event, "a write was executed, and also declared void");
 }
 
@@ -560,11 +561,14 @@ key_of_record(const struct audit_event *event)
     return fold(fold(event->txn.id, event->txn.partition), event->txn.record);
 }
 
+/* A recovery may lose a part of a transaction that was under way, but of no later one. */
 static void
 check_outcome(struct sim_judge *judge, const struct audit_event *event,
               const struct judge_slot *slot, const char *what)
 {
-    if (slot->outcome.is_committed && slot->outcome.is_aborted && !judge->may_have_lost)
+    const struct judge_slot *prepared = find(judge, OUTCOME, event->txn.id);
+    if (slot->outcome.is_committed && slot->outcome.is_aborted &&
+        (prepared ? prepared->outcome.loss_count : 0) == judge->loss_count)
         complain(judge, event, "a transaction was committed, and also %s", what);
 }
 
@@ -620,7 +624,7 @@ on_damage(struct sim_judge *judge, const struct audit_event *event)
         count += group->heartbeats[i].at_ns >= found->begun.at_ns;
     /* After a recovery, the barrier is that of another Raft cluster. */
     if (count < group->voter_count / 2 && group->voters_since_ns < found->begun.at_ns &&
-        !judge->may_have_lost)
+        judge->loss_count == 0)
         complain(judge, event,
                  "a replica was quarantined although only %u followers among %u voters had heard a "
                  "leader since its damage was found",
@@ -670,7 +674,7 @@ dispatch(struct sim_judge *judge, const struct audit_event *event)
         on_recover(judge, event);
         break;
     case AUDIT_PREPARE:
-        (void)get(judge, OUTCOME, event->txn.id);
+        get(judge, OUTCOME, event->txn.id)->outcome.loss_count = judge->loss_count;
         break;
     case AUDIT_COMMIT:
         on_commit(judge, event);

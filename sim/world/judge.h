@@ -44,7 +44,8 @@ struct sim_judge {
     struct judge_group **groups;
     size_t group_count, group_capacity;
     bool follows_shortcut;
-    bool may_have_lost; /* a Raft group was founded again, as by a recovery that may lose writes */
+    /* How often a Raft group was founded again, as by a recovery that may lose writes. */
+    uint32_t loss_count;
 };
 
 /* sim_judge_start - judge all that runs on this thread, until sim_judge_stop. */

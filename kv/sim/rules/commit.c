@@ -16,7 +16,7 @@ is_judged(const struct rules_act *act)
 {
     struct partition_map *map = act->rules->map;
     uint32_t partition = act->log->partition;
-    if (act->replica->applied_index < act->log->index || act->rules->has_recovered)
+    if (act->replica->applied_index < act->log->index || rules_was_recovered(act, partition))
         return false;
     return !map || (partition_map_find(map, partition) && !partition_map_child(map, partition));
 }
@@ -26,6 +26,17 @@ record_of(const struct rules_act *act)
 {
     const struct txn_request *request = act->subject;
     return txn_record_find(&act->replica->sessions->locks, request->id);
+}
+
+/* The facts of such a participant are incomplete, so only the rules within one log are judged. */
+static bool
+has_recovered_participant(const struct rules_act *act, const struct txn_record *record)
+{
+    const struct bytes list = txn_view(&record->participants);
+    for (size_t i = 0; i < list.count / TXN_PARTICIPANT_BYTES; i++)
+        if (rules_was_recovered(act, txn_participant_at(list, i).partition))
+            return true;
+    return false;
 }
 
 /* Whether each of the record's participants has @fact. */
@@ -99,9 +110,9 @@ void
 commit_on_released(const struct rules_act *act)
 {
     const struct txn *txn = act->subject;
-    for (size_t i = 0; i < txn->part_count && !act->rules->has_recovered; i++) {
+    for (size_t i = 0; i < txn->part_count; i++) {
         const struct txn_part *part = txn->parts[i];
-        if (part->record_number &&
+        if (part->record_number && !rules_was_recovered(act, part->partition) &&
             !rules_get(act, KEY(FACT_RELEASED, hash_of(txn->id), part->partition)))
             rules_broken(act, "a read counts without proof that its locks in partition %u held",
                          part->partition);
@@ -115,9 +126,10 @@ commit_on_decide(const struct rules_act *act)
 {
     const struct txn *txn = act->subject;
     uint64_t id = hash_of(txn->id);
-    for (size_t i = 0; i < txn->part_count && !act->rules->has_recovered; i++) {
+    for (size_t i = 0; i < txn->part_count; i++) {
         const struct txn_part *part = txn->parts[i];
-        if (!rules_get(act, KEY(FACT_PREPARED, id, part->partition, part->record_number)))
+        if (!rules_was_recovered(act, part->partition) &&
+            !rules_get(act, KEY(FACT_PREPARED, id, part->partition, part->record_number)))
             rules_broken(act, "it commits what partition %u has not prepared", part->partition);
     }
     rules_set(act, KEY(FACT_DECIDED, id), true);
@@ -152,7 +164,8 @@ commit_on_commit(const struct rules_act *act)
         rules_broken(act, "it commits another record than the coordinator has seen");
     if (!is_forced && was_frozen(act, request->id))
         rules_broken(act, "it lets a coordinator commit a frozen transaction");
-    if (is_forced && !rules_get(act, KEY(FACT_COMMITTED, id, RULES_ANYWHERE)))
+    if (is_forced && !rules_get(act, KEY(FACT_COMMITTED, id, RULES_ANYWHERE)) &&
+        !has_recovered_participant(act, record_of(act)))
         rules_broken(act, "it is forced to commit what no participant has committed");
     rules_set(act, KEY(FACT_COMMITTED, id, RULES_ANYWHERE), true);
     rules_set(act, KEY(FACT_COMMITTED, id, act->log->partition), true);
@@ -171,7 +184,7 @@ commit_on_abort(const struct rules_act *act)
         rules_broken(act, "it aborts a transaction that it has committed");
     bool may_commit = is_recovery || rules_get(act, KEY(FACT_DECIDED, id));
     if (may_commit && !rules_get(act, KEY(FACT_DOOMED, id)) &&
-        !holds_for_all(act, record, FACT_FROZEN))
+        !holds_for_all(act, record, FACT_FROZEN) && !has_recovered_participant(act, record))
         rules_broken(act, "it aborts a transaction that another participant could still commit");
     rules_set(act, KEY(FACT_DOOMED, id), true);
     if (!is_recovery)
@@ -181,6 +194,7 @@ commit_on_abort(const struct rules_act *act)
 void
 commit_on_forget(const struct rules_act *act)
 {
-    if (is_judged(act) && !holds_for_all(act, act->subject, FACT_COMMITTED))
+    if (is_judged(act) && !holds_for_all(act, act->subject, FACT_COMMITTED) &&
+        !has_recovered_participant(act, act->subject))
         rules_broken(act, "it forgets a commit that another participant has yet to apply");
 }

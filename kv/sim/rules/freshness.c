@@ -57,7 +57,7 @@ freshness_on_retire(const struct rules_act *act)
     const struct partition *partition = act->subject;
     const struct rules_log *log = rules_log_of(act->rules, partition->id);
     uint32_t voter_count = 0, current_count = 0;
-    if (!log || act->rules->has_recovered)
+    if (!log || rules_was_recovered(act, partition->id))
         return;
     for (uint32_t i = 0; i < partition->holder_count; i++) {
         const struct partition_holder *holder = &partition->holders[i];

@@ -53,7 +53,7 @@ check_inquiry(const struct rules_act *act, const struct request *request)
     uint64_t number = wire_get_u64(&in);
     uint64_t index = wire_get_u64(&in);
     uint64_t next_index = rules_get(act, KEY(FACT_SENT_BEFORE, act->log->key, origin, number));
-    if (next_index > 0 && index >= next_index && !act->rules->has_recovered)
+    if (next_index > 0 && index >= next_index && !rules_was_recovered(act, act->log->partition))
         rules_broken(act, "an inquiry skips index %" PRIu64 ", which could hold its write", index);
 }
 
@@ -181,10 +181,11 @@ order_on_bypass(const struct rules_act *act)
 {
     const struct partition_map *map = act->rules->map;
     /* An older node drops the stamps. */
-    if (!map || act->rules->has_recovered || act->rules->cluster->plan.upgrade)
+    if (!map || act->rules->cluster->plan.upgrade)
         return;
     for (const struct partition *one = map->partitions; one < map->partitions + map->count; one++)
-        if (!partition_is_empty(map, one) && !has_seen_serial(act, one->id, act->subject))
+        if (!partition_is_empty(map, one) && !has_seen_serial(act, one->id, act->subject) &&
+            !rules_was_recovered(act, one->id))
             rules_broken(act,
                          "a write goes without a stamp, though partition %u could still "
                          "append an abandoned one",

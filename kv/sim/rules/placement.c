@@ -19,7 +19,7 @@ static void
 check_dropped_holders(const struct rules_act *act, struct partition *was, struct partition *now)
 {
     const struct rules_log *log = rules_log_of(act->rules, now->id);
-    for (uint32_t i = 0; log && !act->rules->has_recovered && i < was->holder_count; i++) {
+    for (uint32_t i = 0; log && !rules_was_recovered(act, now->id) && i < was->holder_count; i++) {
         uint32_t node = was->holders[i].node;
         if (partition_holder(now, node))
             continue;

@@ -129,6 +129,18 @@ rules_log_of(const struct rules *rules, uint32_t partition)
     return NULL;
 }
 
+bool
+rules_was_recovered(const struct rules_act *act, uint32_t partition)
+{
+    const struct rules *rules = act->rules;
+    for (uint64_t at = partition + UINT64_C(1); at > 0;
+         at = rules_get(act, KEY(FACT_PARENT, at - 1)))
+        for (size_t i = 0; i < rules->log_count; i++)
+            if (rules->logs[i].is_successor && rules->logs[i].partition == at - 1)
+                return true;
+    return false;
+}
+
 static struct rules_log *
 get_log(struct rules *rules, const struct replica *replica)
 {
@@ -137,12 +149,12 @@ get_log(struct rules *rules, const struct replica *replica)
         if (rules->logs[i].key == key)
             return &rules->logs[i];
     uint32_t partition = audit_replica_of(replica).group;
-    rules->has_recovered |= rules_log_of(rules, partition) != NULL;
+    bool is_successor = rules_log_of(rules, partition) != NULL;
     struct mem_arena *arena = mem_arena_set_current(NULL);
     mem_grow(&rules->logs, &rules->log_capacity, rules->log_count, sizeof(*rules->logs));
     mem_arena_set_current(arena);
     rules->logs[rules->log_count] =
-        (struct rules_log){key, partition, audit_replica_of(replica).cluster};
+        (struct rules_log){key, partition, audit_replica_of(replica).cluster, is_successor};
     return &rules->logs[rules->log_count++];
 }
 

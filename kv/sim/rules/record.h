@@ -17,6 +17,7 @@ struct rules_log {
     uint64_t key;
     uint32_t partition; /* or the number of a Raft group of the root */
     uint64_t cluster;   /* as in struct audit_replica */
+    bool is_successor;  /* of another log of its partition */
     /* As of the last entry that any replica has applied. */
     uint64_t index;
     uint32_t generation;
@@ -67,9 +68,7 @@ struct rules {
     size_t used_count, slot_count;
     struct rules_log *logs;
     size_t log_count, log_capacity;
-    struct partition_map *map; /* the latest that the root has applied, or NULL */
-    /* A log has had a successor. A recovery applies entries that no judge sees. */
-    bool has_recovered;
+    struct partition_map *map;                 /* the latest that the root has applied, or NULL */
     int64_t clock_ahead_ms[REPLICA_NODES_MAX]; /* the most that each node's has ever been */
     int64_t log_ahead_ms;                      /* the same of any log time */
 };
@@ -94,6 +93,9 @@ uint64_t rules_hash_bytes(uint64_t hash, struct bytes data);
 uint64_t rules_log_key(const struct replica *replica);
 /* rules_log_of - the newest log of @partition, or NULL. */
 const struct rules_log *rules_log_of(const struct rules *rules, uint32_t partition);
+/* rules_was_recovered - whether a log of @partition, or of one that it was split from, has had a
+ * successor. A recovery applies entries that no judge sees, so some rules rest for such a log. */
+bool rules_was_recovered(const struct rules_act *act, uint32_t partition);
 
 struct rules_key {
     enum rules_fact fact;
