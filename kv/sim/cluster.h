@@ -9,6 +9,7 @@
 #include "sim/world/disk.h"
 #include "kv/sim/faults.h"
 #include "kv/sim/link.h"
+#include "kv/sim/spells.h"
 #include "skein/linear.h"
 #include "sim/world/net.h"
 #include "sim/world/world.h"
@@ -129,6 +130,10 @@ struct sim_plan {
     bool splits;            /* a dense run that is only about splits */
     bool dense;             /* a short run with busy clients and many brief faults (dense.c) */
     bool large;             /* slow copies on nearly full nodes (operator/large.c) */
+    bool spells;            /* disks and links are slow for many seconds (spells.h) */
+    bool gentle;            /* there are only spells, so no pop may fail (oracle_excuses.c) */
+    bool stranded;          /* a gentle run ends with a follower that is left behind */
+    uint32_t job_bytes_max; /* of workload_consumers.c; 0: there are no such jobs */
     uint32_t loaded_per_mille;   /* of the paths for high load are always on */
     uint32_t strike_per_mille;   /* of the marks are targets of faults */
     uint32_t strike_after_count; /* of contended transactions, a fault comes; 0: none does */
@@ -294,6 +299,7 @@ struct sim_cluster {
 
     struct sim_event fault_event, aimed_event, sample_event;
     struct sim_staged staged;
+    struct sim_spells spells;
     uint32_t aimed_node;
     struct sim_event strike_event, brief_event;
     struct sim_node *struck_node;
@@ -501,6 +507,8 @@ bool sim_is_midway(const struct sim_node *node, uint32_t group, const struct rep
 bool sim_has_stale_tail(const struct replica *follower, const struct replica *leader);
 
 /* ---- faults.c ---- */
+/* sim_faults_begin_transfer - a planned one. **Returns** the number of the successor, or 0. */
+uint32_t sim_faults_begin_transfer(struct sim_node *leader, uint32_t group);
 /* sim_faults_transfer - @leader hands @group over. False if it cannot. */
 bool sim_faults_transfer(struct sim_node *leader, uint32_t group);
 /* sim_faults_isolate - block the traffic to node @number, from it, or both. */
@@ -593,6 +601,8 @@ void sim_oracle_on_end(struct sim_node *node, int code);
 /* sim_oracle_reply - a command was answered, with @error unless it is empty. */
 void sim_oracle_reply(struct sim_cluster *cluster, struct kv_arg command, uint64_t sent_ns,
                       struct bytes error);
+/* sim_oracle_has_failure - whether a node or a link may have failed in this run so far. */
+bool sim_oracle_has_failure(const struct sim_cluster *cluster);
 /* sim_oracle_history - what the clients saw can be ordered, and was enough. @report: why not;
  * NULL: nowhere. */
 void sim_oracle_history(struct sim_cluster *cluster, FILE *report);

@@ -177,9 +177,8 @@ crash_one(struct sim_cluster *cluster, struct sim_node *leader, struct sim_node 
     sim_node_crash(node, power_loss, sim_faults_restart_ns(cluster));
 }
 
-/* Returns the number of the successor, or 0. */
-static uint32_t
-begin_transfer(struct sim_node *leader, uint32_t group)
+uint32_t
+sim_faults_begin_transfer(struct sim_node *leader, uint32_t group)
 {
     struct raft_status status;
     struct replica *replica = sim_node_group(leader, group);
@@ -198,7 +197,7 @@ begin_transfer(struct sim_node *leader, uint32_t group)
 bool
 sim_faults_transfer(struct sim_node *leader, uint32_t group)
 {
-    bool begun = begin_transfer(leader, group) != 0;
+    bool begun = sim_faults_begin_transfer(leader, group) != 0;
     if (begun && sim_chance(&leader->cluster->world, 500))
         sim_faults_isolate(leader->cluster, leader->host->number, true, false);
     return begun;
@@ -224,7 +223,7 @@ leave_leader_behind(struct sim_node *leader, uint32_t group)
     struct sim_cluster *cluster = leader->cluster;
     struct sim_world *world = &cluster->world;
     uint64_t until_ns = world->now_ns + sim_draw(world, 100 * MS_NS, 500 * MS_NS);
-    uint32_t successor = begin_transfer(leader, group);
+    uint32_t successor = sim_faults_begin_transfer(leader, group);
     int64_t latest_ns = 0;
     if (successor == 0 || successor > cluster->plan.node_count)
         return false;
@@ -532,6 +531,7 @@ sim_faults_start(struct sim_cluster *cluster)
         sim_faults_disk_calm(&cluster->nodes[i]);
     sim_faults_start_midway(cluster);
     sim_dense_start(cluster);
+    sim_spells_start(cluster);
     if (!cluster->plan.faults_none)
         sim_event_at(&cluster->world, &cluster->fault_event, cluster->plan.faults_from_ns);
 }
@@ -540,6 +540,7 @@ void
 sim_faults_stop(struct sim_cluster *cluster)
 {
     cluster->faults_on = false;
+    sim_spells_stop(cluster);
     cluster->links.rare_per_mille = 0;
     cluster->plan.always = (struct sim_rates){0};
     sim_event_cancel(&cluster->world, &cluster->fault_event);

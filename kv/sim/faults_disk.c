@@ -99,6 +99,8 @@ sim_faults_disk_calm(struct sim_node *node)
                                  .read_error_per_mille = always->read_error,
                                  .write_error_per_mille = always->write_error,
                                  .sync_error_per_mille = always->sync_error};
+    sim_disk_faults(node->host->disk)->sync_delay_ns =
+        sim_spells_sync_delay_ns(node->cluster, node->host->number);
     node->host->memory_error_per_mille = always->memory_error;
 }
 

@@ -32,6 +32,7 @@ static const char *const careless[] = {"loaded=50%", "leaks=on|--shuffle", NULL}
 /* LMDB holds writes back while it flushes, and reads ahead on helper threads. These waits can add
  * up to more than oracle_calm.c allows a reply. */
 static const char *const calm[] = {"transactions=on|partitions=on", "--quiesce", NULL};
+static const char *const gentle[] = {"leases=on", "leaks=on|--shuffle|--quiesce|lmdb=50%", NULL};
 
 const struct sim_kind sim_kinds[] = {
     {"dense", 130, 150, "dense=on", one_group},
@@ -72,6 +73,8 @@ const struct sim_kind sim_kinds[] = {
     {"witness", 10, 1500, "--everything witness=on members=off", general},
     {"careless", 25, 2500, "careless=on", careless},
     {"calm", 15, 600, "--seconds 14 calm=on leaks=on", calm},
+    {"gentle", 15, 500, "gentle=on", gentle},
+    {"gentle-partitions", 40, 1500, "--partitions gentle=on", gentle},
     {"growth", 8, 6000, "--partitions --seconds 90 split-bytes=500 fault-gap-ms=20000", NULL},
     {"many-clients", 4, 4000, "--clients 128 --seconds 10", NULL},
     {"large", 10, 4000, "large=on", NULL},

@@ -32,7 +32,7 @@ sim_lib = static_library('skein_sim', draw_page, commands_sources, transcript_so
   'transactions/transactions.c', 'transactions/wide.c',
   'rules/clocks.c', 'rules/commit.c', 'rules/copies.c', 'rules/freshness.c', 'rules/order.c', 'rules/pinned.c',
   'rules/placement.c', 'rules/record.c', 'rules/splits.c', 'transactions/churn.c',
-  'workload_bank.c', 'workload_call.c',
+  'workload_bank.c', 'workload_call.c', 'workload_consumers.c', 'spells.c', 'oracle/oracle_excuses.c',
   'workload_fields.c', 'workload_pubsub.c', 'workload_queue.c', 'workload_expiry.c', 'workload_insist.c', 'workload_probe.c', 'workload_workers.c',
   'workload_tracking.c', 'workload_users.c',
   include_directories: inc, c_args: have_cluster ? ['-DSKEIN_HAVE_CLUSTER'] : [])

@@ -202,6 +202,8 @@ leave_time_for_operator(struct sim_plan *plan)
 static void
 apply_options(struct sim_plan *plan, const struct sim_run_options *options)
 {
+    /* A run that asks for a feature gets it, although a gentle one would go without. */
+    plan->gentle &= !sim_settings_exclude_gentle(&options->settings) && !options->members;
     struct sim_plan set = *plan;
     sim_settings_apply(&options->settings, &set);
     if (set.careless) {
@@ -217,10 +219,13 @@ apply_options(struct sim_plan *plan, const struct sim_run_options *options)
         plan->members = set.members;
         plan->careless = set.careless;
         plan->splits = set.splits;
+        plan->spells = false;
         sim_dense_draw(plan);
         plan->safety_ns = options->seconds ? options->seconds * SECOND_NS : plan->safety_ns;
         plan->node_count = plan->founder_count = options->node_count ? options->node_count : 3;
     }
+    if (set.gentle) /* above 1 MiB, and in one seed of eight above 8 MiB */
+        plan->job_bytes_max = plan->seed % 8 ? 1100 << 10 : 8300 << 10;
     if (set.large)
         sim_large_draw(plan);
     if (set.routers) {
@@ -297,6 +302,7 @@ draw_plan(struct sim_plan *plan, const struct sim_run_options *options, struct p
     plan->upgrade = draw_upgrade(plan);
     plan->balance_load = draw_balance(plan);
     draw_features(plan, options);
+    sim_spells_draw(plan, options->everything);
     apply_options(plan, options);
 }
 
@@ -548,6 +554,7 @@ collect_features(const struct sim_cluster *cluster, struct sim_run_result *resul
                     {"lmdb", plan->lmdb_per_mille > 0},
                     {"transactions", plan->transactions},
                     {"commands", plan->commands},
+                    {"gentle", plan->gentle},
                     {"tcp", plan->link_tcp}};
     size_t at = 0;
     for (size_t i = 0; i < BASE_COUNT_OF(features); i++)

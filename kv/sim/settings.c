@@ -125,6 +125,13 @@ static const struct row rows[] = {
      "all nodes stop in the end, and one that stops must free its memory and files"},
     {"calm", KIND_SWITCH, IN_PLAN(calm), 0, 1, 1,
      "no faults, and therefore no errors, elections or delays"},
+    {"spells", KIND_SWITCH, IN_PLAN(spells), 0, 1, 1, "disks and links are slow for many seconds"},
+    {"gentle", KIND_SWITCH, IN_PLAN(gentle), 0, 1, 1,
+     "no faults, but spells and planned transfers, and therefore no lost job"},
+    {"stranded", KIND_SWITCH, IN_PLAN(stranded), 0, 1, 1,
+     "with gentle: at last a follower loses its link to the leader, or its disk hangs"},
+    {"job-bytes", KIND_NUMBER, IN_PLAN(job_bytes_max), 0, 15 << 20, 1,
+     "of the jobs whose sizes lie around each threshold, at most; 0: there are none"},
     {"balance", KIND_NUMBER, IN_PLAN(balance_load), 0, 1000000, 1,
      "requests a second for which a group's leader moves; 0: never"},
     {"tick-ms", KIND_NUMBER, IN_PLAN(tick_ns), 5, 1000, MS_NS, "a heartbeat"},
@@ -283,6 +290,8 @@ make_calm(struct sim_plan *plan)
     plan->members = plan->keys = plan->upgrade = plan->commands = plan->api = false;
     memset(plan->task_per_mille, 0, sizeof plan->task_per_mille);
     plan->balance_load = 0;
+    plan->spells = plan->gentle = false;
+    plan->job_bytes_max = 0;
     plan->latency_shape = SIM_NET_UNIFORM;
     plan->latency_ns_min = 20000;
     plan->latency_ns_max = 150000;
@@ -302,6 +311,8 @@ sim_settings_apply(const struct sim_settings *settings, struct sim_plan *plan)
     }
     if (plan->calm || plan->large)
         make_calm(plan);
+    if (plan->gentle)
+        sim_spells_make_gentle(plan);
     if (plan->large) {
         plan->upkeep = plan->link_tcp = true;
         plan->calm = plan->partitions = plan->witness = plan->discovery = false;
@@ -337,6 +348,15 @@ sim_settings_apply(const struct sim_settings *settings, struct sim_plan *plan)
     plan->commands |= plan->api;
     if (plan->latency_ns_max < plan->latency_ns_min)
         plan->latency_ns_max = plan->latency_ns_min;
+}
+
+bool
+sim_settings_exclude_gentle(const struct sim_settings *settings)
+{
+    for (uint32_t i = 0; i < settings->count; i++)
+        if (strcmp(name_of(settings->items[i].row), "leaks") != 0)
+            return true;
+    return false;
 }
 
 void

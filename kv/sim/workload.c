@@ -502,6 +502,11 @@ clients_main(void *arg)
         int rc = skein_spawn(&scope, "workers", workload_workers_main, cluster, SKEIN_STACK_SMALL);
         skein_assert(rc == 0);
     }
+    if (cluster->plan.job_bytes_max > 0) {
+        int rc =
+            skein_spawn(&scope, "consumers", workload_consumers_main, cluster, SKEIN_STACK_SMALL);
+        skein_assert(rc == 0);
+    }
     sim_commands_spawn(cluster, &scope);
     sim_transactions_spawn(cluster, &scope);
     skein_scope_join(&scope);

@@ -369,6 +369,7 @@ on_sample(struct sim_event *event)
     cluster->oracle->sample_count++;
     look_at_load(cluster);
     oracle_calm_note_map(cluster);
+    oracle_excuses_look(cluster);
     for (uint32_t i = 0; i < cluster->plan.node_count && cluster->verdict == SIM_PASSED; i++)
         look_at(cluster, &cluster->nodes[i]);
     sim_event_at(&cluster->world, event, cluster->world.now_ns + SAMPLE_NS);

@@ -28,6 +28,7 @@
  *   oracle_words.c         every warning and every end by an error gives its reason
  *   oracle_idle.c          when the clients have gone, a node's running totals return to zero
  *   oracle_answers.c       each answer keeps its promise; this one is asked when it is given
+ *   oracle_excuses.c       UNKNOWN has a cause that the manual lists, and that has occurred
  *   oracle_calm.c          without faults there is no error, election or delay
  *
  * A group is a Raft group of the root or a partition. oracle.c looks at each group of each node
@@ -97,6 +98,8 @@ struct sim_oracle {
     uint64_t sample_count;
     uint64_t disturbed_until_ns; /* by a change of the partition map (oracle_calm.c) */
     uint64_t leaders_digest;     /* of the preferred leaders in that map */
+    /* When all Raft groups last had leaders, and when one had long lacked it (oracle_excuses.c). */
+    uint64_t led_ns, leaderless_ns;
 };
 
 /* One group of a node at this instant. */
@@ -122,6 +125,10 @@ void oracle_answers_start(struct sim_cluster *cluster, struct sim_judge *judge);
 void oracle_state_machine(const struct oracle_view *view);
 void oracle_state(const struct oracle_view *view);
 void oracle_forgery(const struct oracle_view *view);
+void oracle_excuses_look(struct sim_cluster *cluster);
+/* oracle_excuse_unknown - as sim_oracle_reply. */
+void oracle_excuse_unknown(struct sim_cluster *cluster, struct kv_arg command, uint64_t sent_ns,
+                           struct bytes error);
 void oracle_calm_note_map(struct sim_cluster *cluster);
 void oracle_calm(const struct oracle_view *view);
 /* oracle_lacks_clock - in a calm run, whether a voter has not yet told this replica its time. */

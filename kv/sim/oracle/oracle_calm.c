@@ -134,6 +134,7 @@ sim_oracle_reply(struct sim_cluster *cluster, struct kv_arg command, uint64_t se
         sim_violation(cluster, SIM_LIVENESS, "on nodes that have room, %.*s gets the error %.*s",
                       (int)command.count, (const char *)command.data, (int)error.count,
                       (const char *)error.data);
+    oracle_excuse_unknown(cluster, command, sent_ns, error);
     if (!is_watched(cluster, sent_ns))
         return;
     if (error.count > 0)

@@ -1,0 +1,43 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#ifndef SIM_SPELLS_H
+#define SIM_SPELLS_H
+
+#include "base/prng.h"
+#include "sim/world/world.h"
+
+/*
+ * Spells are troubles that last for many timeouts, whereas most faults end within one: slow disks,
+ * slow links, a series of planned transfers, and a follower that is left behind. They have a random
+ * stream of their own, so a run with spells=off is the one that it would be without them.
+ */
+
+struct sim_cluster;
+struct sim_plan;
+
+struct sim_spells {
+    struct prng random;
+    struct sim_event event;
+    enum {
+        SIM_SPELL_NONE,
+        SIM_SPELL_DISKS,
+        SIM_SPELL_LINKS,
+        SIM_SPELL_TRANSFERS,
+        SIM_SPELL_STRANDED
+    } kind;
+    uint64_t end_ns;        /* of the current spell or pause */
+    uint32_t slow_nodes;    /* whose syncs are delayed, a bit each */
+    uint64_t sync_delay_ns; /* by so much */
+    uint64_t window_bytes;  /* of the network between spells */
+    uint32_t stranded_node; /* the follower that has been left behind, or 0 */
+};
+
+/* sim_spells_draw - the plan's spells and the sizes of its jobs, before settings prevail. */
+void sim_spells_draw(struct sim_plan *plan, bool may_be_gentle);
+/* sim_spells_make_gentle - take from @plan all that makes a node or a link fail. */
+void sim_spells_make_gentle(struct sim_plan *plan);
+void sim_spells_start(struct sim_cluster *cluster);
+void sim_spells_stop(struct sim_cluster *cluster);
+/* sim_spells_sync_delay_ns - how much longer each sync of node @number takes now. */
+uint64_t sim_spells_sync_delay_ns(const struct sim_cluster *cluster, uint32_t number);
+
+#endif
