@@ -162,6 +162,9 @@ apply_one(struct replica *replica, struct replica_command *command, bool in_sess
                       bytes_borrow(out->data, out->count));
     if (rc == 1 && in_session)
         sessions_keep(replica->sessions, out->data, out->count);
+    if (rc == 1 && in_session && replica->raft)
+        sessions_hold(replica->sessions, replica->host->options.machine_ops, replica->machine,
+                      bytes_borrow(out->data, out->count));
     if (records) {
         const struct bytes reply = rc == 1 ? bytes_borrow(out->data, out->count) : kept;
         outcomes_record(replica, *stamp, ordinal, rc >= 0 ? &reply : NULL);

@@ -81,6 +81,7 @@ sessions_close(struct sessions *sessions)
     sessions->table->ops->close(sessions->table);
     wire_writer_deinit(&sessions->scratch);
     txn_locks_clear(&sessions->locks);
+    last_replies_close(sessions->last_replies);
     mem_free(sessions);
 }
 
@@ -127,6 +128,7 @@ drop(struct sessions *sessions, uint64_t id)
     sessions->stats.reply_bytes -= sessions_record_reply_bytes(&sessions->record);
     sessions->dropped_data_count += data_reply_count(&sessions->record);
     sessions->stats.count--;
+    last_replies_release(sessions->last_replies, id);
 }
 
 /* The session whose time is over first. */
@@ -285,6 +287,17 @@ find_reply(const struct sessions_record *record, uint64_t sequence, uint32_t pri
     return 0;
 }
 
+/* @rc is what the replicated state says of the write @data. */
+static int
+add_last_reply(struct sessions *sessions, struct bytes data, int rc, struct bytes *out_kept)
+{
+    if (rc != -SKEIN_EREPEATED ||
+        !last_replies_find(sessions->last_replies, wire_load(data.data, 8),
+                           wire_load(data.data + 8, 8), out_kept))
+        return rc;
+    return 0;
+}
+
 /* A write in a session; @out_kept as in sessions_take. */
 static int
 take_write(struct sessions *sessions, uint64_t id, uint64_t sequence, uint64_t time_ms,
@@ -329,7 +342,7 @@ sessions_recall(struct sessions *sessions, const struct replica_machine_ops *ops
         rc = find_reply(&sessions->record, wire_load(data.data + 8, 8),
                         print_of(ops->resolver, ops->head_bytes, body), out_kept);
     bytes_unref(&value);
-    return rc;
+    return add_last_reply(sessions, data, rc, out_kept);
 }
 
 int
@@ -353,7 +366,8 @@ sessions_take(struct sessions *sessions, struct bytes data, uint64_t time_ms,
         return close_one(sessions, id);
     sessions->taken_print =
         sessions->compares ? print_of(sessions->resolver, sessions->head_bytes, body) : 0;
-    return take_write(sessions, id, sequence, time_ms, out_kept);
+    int rc = take_write(sessions, id, sequence, time_ms, out_kept);
+    return add_last_reply(sessions, data, rc, out_kept);
 }
 
 int
@@ -381,6 +395,8 @@ sessions_keep(struct sessions *sessions, const void *reply, size_t count)
         kept.has_reply = true;
         kept.reply = bytes_borrow(reply, count);
     }
+    sessions->has_kept_reply = kept.has_reply;
+    last_replies_release(sessions->last_replies, sessions->taken_id);
     uint32_t data_count =
         data_reply_count(&sessions->record) + (kept.reply.count > STATUS_BYTES_MAX);
     sessions_record_add(&sessions->record, &kept);
@@ -388,6 +404,15 @@ sessions_keep(struct sessions *sessions, const void *reply, size_t count)
     sessions->stats.reply_bytes += sessions_record_reply_bytes(&sessions->record) - before;
     write_back(sessions, sessions->taken_id);
     bytes_unref(&value);
+}
+
+void
+sessions_hold(struct sessions *sessions, const struct replica_machine_ops *ops, void *machine,
+              struct bytes reply)
+{
+    if (!sessions->has_kept_reply)
+        last_replies_add(&sessions->last_replies, ops, machine, sessions->taken_id,
+                         sessions->taken_sequence, reply);
 }
 
 void

@@ -3,6 +3,7 @@
 #define REPLICA_SESSIONS_INTERNAL_H
 
 #include "replica/session/sessions.h"
+#include "replica/session/last_replies.h"
 #include "replica/locks/locks.h"
 #include "table/table.h"
 
@@ -35,6 +36,8 @@ struct sessions {
     /* The command taken last, until its reply is kept. */
     uint64_t taken_id, taken_sequence;
     uint32_t taken_print;
+    bool has_kept_reply;                         /* of that command, after sessions_keep */
+    struct last_replies *last_replies;           /* may be NULL */
     const struct replica_resolver_ops *resolver; /* may be NULL */
     bool compares;                               /* sessions_compare */
     uint32_t head_bytes;
@@ -42,6 +45,11 @@ struct sessions {
     struct wire_writer scratch;
     struct txn_locks locks; /* here, because they are saved and loaded with the sessions */
 };
+
+/* sessions_hold - after sessions_keep: hold @reply in memory if the session has not kept it
+ * (last_replies.h). **Runs on** a shard. */
+void sessions_hold(struct sessions *sessions, const struct replica_machine_ops *ops, void *machine,
+                   struct bytes reply);
 
 /* sessions_save_alone, sessions_load_alone - sessions_save and sessions_load, in memory and without
  * a machine. They do not suspend. */

@@ -1,0 +1,36 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#ifndef REPLICA_LAST_REPLIES_H
+#define REPLICA_LAST_REPLIES_H
+
+#include "base/bytes.h"
+#include "replica/machine.h"
+
+/*
+ * A write in a session is repeated whenever its reply is late, so the repetition must find that
+ * reply, however long it is. The replicated sessions keep only short ones. Every replica therefore
+ * holds each session's last reply in memory if the session has not kept it.
+ *
+ * These replies are no part of the state. They decide only whether a repetition gets its reply or
+ * -SKEIN_EREPEATED. A session's next write releases its reply, so their memory grows with the
+ * number of clients and not with their rate.
+ */
+
+#define LAST_REPLIES_KEPT_NS UINT64_C(60000000000)
+/* Of one replica. The newest reply stays even if it alone is longer. */
+#define LAST_REPLIES_BYTES_MAX ((size_t)128 << 20)
+
+struct last_replies;
+
+/* last_replies_add - @reply is copied, and replaces the session's earlier one. Older replies leave
+ * while @ops says that @machine is short of memory. *@replies may be NULL. **Runs on** a shard. */
+void last_replies_add(struct last_replies **replies, const struct replica_machine_ops *ops,
+                      void *machine, uint64_t session, uint64_t sequence, struct bytes reply);
+
+/* In the following, @replies may be NULL. */
+void last_replies_release(struct last_replies *replies, uint64_t session);
+/* last_replies_find - **Ownership**: bytes_unref @out_reply. */
+bool last_replies_find(struct last_replies *replies, uint64_t session, uint64_t sequence,
+                       struct bytes *out_reply);
+void last_replies_close(struct last_replies *replies);
+
+#endif
