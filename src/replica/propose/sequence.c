@@ -53,27 +53,36 @@ sequence_begin_turn(struct replica *replica)
         move_to_end(&replica->queue, request_at(sequence->held.next));
 }
 
-/* A copy of an attempt that is applied already only fetches its reply. */
+/*
+ * A copy of an attempt that is applied already only fetches its reply, and a write that has lost
+ * its number in a session to another only learns that. Both are answered at once. While commits are
+ * slow, each copy would otherwise time out in the log as the first has.
+ */
 static bool
-is_repetition(struct replica *replica, const struct request *request)
+answer_repetition(struct replica *replica, struct request *request, bool is_attempt)
 {
     struct bytes kept = {0};
-    if (!request->in_session)
+    if (!request->in_session || request->is_control || request->command.count < SESSIONS_HEAD_BYTES)
         return false;
     int rc = sessions_recall(replica->sessions, replica->host->options.machine_ops,
                              request->command, &kept);
+    bool answers = is_attempt ? rc != 1 : rc == -SKEIN_EINVALID;
+    if (answers)
+        request_finish(replica, request, rc, kept.data, kept.count);
     bytes_unref(&kept);
-    return rc != 1;
+    return answers;
 }
 
-static void
+/* **Returns** false if the request has ended. */
+static bool
 classify(struct replica *replica, struct request *request, uint64_t now_ns)
 {
     uint64_t waiter = replica->sequence.sequencer->waiter_of(resolve_body(request));
-    if (waiter == 0 || is_repetition(replica, request))
-        request->sequence = (struct request_sequence){SEQUENCE_FREE, 0, now_ns};
-    else
-        request->sequence = (struct request_sequence){SEQUENCE_HELD, waiter, now_ns};
+    if (answer_repetition(replica, request, waiter != 0))
+        return false;
+    request->sequence =
+        (struct request_sequence){waiter ? SEQUENCE_HELD : SEQUENCE_FREE, waiter, now_ns};
+    return true;
 }
 
 static void
@@ -129,14 +138,14 @@ sequence_writes(struct replica *replica, uint64_t now_ns)
     struct sequencer_round round = {
         .is_settled = true, .now_ns = now_ns, .leader_since_ns = replica->leader_since_ns};
     bool has_undecided = false;
-    list_for_each (link, &replica->queue) {
+    list_for_each_safe (link, &replica->queue) {
         struct request *request = request_at(link);
         if (request->kind != REPLICA_WRITE)
             continue;
         if (!is_in_force)
             request->sequence.state = SEQUENCE_FREE;
-        else if (request->sequence.state == SEQUENCE_UNKNOWN)
-            classify(replica, request, now_ns);
+        else if (request->sequence.state == SEQUENCE_UNKNOWN && !classify(replica, request, now_ns))
+            continue;
         if (request->sequence.state == SEQUENCE_HELD) {
             has_undecided = true;
             request->admitted_term = 0;
