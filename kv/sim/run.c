@@ -653,7 +653,8 @@ run_cluster(const struct sim_run_options *options, struct sim_run_result *out_re
     sim_faults_start(&cluster);
     run_safety(&cluster);
     sim_dense_calm_down(&cluster.plan);
-    if (cluster.verdict == SIM_PASSED && (cluster.admin || cluster.plan.calm))
+    if (cluster.verdict == SIM_PASSED &&
+        (cluster.admin || cluster.plan.calm || cluster.plan.gentle))
         run_calm(&cluster);
     else if (cluster.verdict == SIM_PASSED)
         run_liveness(&cluster);
