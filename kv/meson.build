@@ -39,7 +39,7 @@ kv_folders = {
   'rdb': ['crc64', 'import', 'input', 'module', 'packed', 'read_file', 'read_value', 'stream_read',
     'stream_write', 'write'],
   'server': ['access', 'acl_cache', 'acl_log', 'barrier', 'blocking', 'blocking_order', 'capacity',
-    'census', 'combine', 'command_stats', 'fanout', 'functions', 'notify', 'pubsub',
+    'census', 'combine', 'command_stats', 'fanout', 'functions', 'lag', 'notify', 'pubsub',
     'pubsub_remote', 'server', 'server_metrics', 'server_workers', 'slowlog', 'submit', 'tracking',
     'users', 'wait', 'wait_serve', 'write_target'],
   'server/conn': ['block_session', 'conn', 'conn_access', 'conn_block', 'conn_buffer', 'conn_crash',

@@ -18,6 +18,7 @@
 #include "kv/server/blocking.h"
 #include "kv/server/conn.h"
 #include "kv/server/fanout.h"
+#include "kv/server/lag.h"
 #include "kv/server/pubsub_remote.h"
 #include "kv/server/shortage.h"
 #include "net/addr.h"
@@ -268,6 +269,8 @@ int
 kv_server_accept(struct kv_server *server, char out_why[512])
 {
     int rc = skein_spawn(&server->scope, "reaper", reaper_main, server, SKEIN_STACK_SMALL);
+    if (rc == 0 && server->group_count > 0 && !server->options.is_witness)
+        rc = skein_spawn(&server->scope, "lag", kv_lag_main, server, SKEIN_STACK_SMALL);
     if (rc == 0 && !server->options.access.tls_only)
         rc = skein_spawn(&server->scope, "listener", listener_main, server, SKEIN_STACK_SMALL);
     if (rc == 0 && server->access.tls)

@@ -21,6 +21,8 @@
  * fiber is cancelled. */
 bool kv_wait_for_turn(struct kv_server *server, struct kv_slots slots,
                       const struct keyspace_waiter *wanted, struct bytes batch);
+/* kv_conn_give_turn - if @conn is blocked, it attempts its command again (conn/conn_block.c). */
+void kv_conn_give_turn(struct kv_conn *conn);
 /* kv_wait_serve - the replica's side (wait_serve.c). @in is past the first byte. It waits
  * for the turn until @deadline_ns, the client's timeout or the fiber's cancellation. */
 int kv_wait_serve(struct replica *replica, struct wire_reader *in, struct wire_writer *reply,

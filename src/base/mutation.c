@@ -34,6 +34,7 @@ static const char *const names[MUTATION_COUNT] = {
     [MUTATION_FORWARD_RESENT] = "forward-resent",
     [MUTATION_ABANDONED_OVERTAKES] = "abandoned-overtakes",
     [MUTATION_WAITERS_RACE] = "waiters-race",
+    [MUTATION_APPLIED_POP_WITHDRAWN] = "applied-pop-withdrawn",
     [MUTATION_TEXT_MISTAKEN] = "text-mistaken",
     [MUTATION_OUTCOME_UNFENCED] = "outcome-unfenced",
     [MUTATION_OUTCOME_MISSED_IS_VOID] = "outcome-missed-is-void",

@@ -89,7 +89,8 @@ enum mutation {
     MUTATION_SHIP_UPLOAD_UNCHECKED, /* the cursor moves past a piece whose upload has failed */
     MUTATION_SHIP_EXPIRES_NEEDED,   /* the backup that leads to the oldest kept time is removed */
 
-    MUTATION_WAITERS_RACE,  /* a leader logs the attempts of blocked clients as they arrive */
+    MUTATION_WAITERS_RACE, /* a leader logs the attempts of blocked clients as they arrive */
+    MUTATION_APPLIED_POP_WITHDRAWN, /* a pop that has been applied counts as withdrawn */
     MUTATION_TEXT_MISTAKEN, /* a node that lacks a script's text runs another in its place */
 
     MUTATION_RESTART_BREAKS_PROMISE, /* a restarted voter forgets the promise behind a lease */

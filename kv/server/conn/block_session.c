@@ -2,7 +2,10 @@
 #include "kv/server/conn/block_session.h"
 
 #include "base/mem.h"
+#include "base/mutation.h"
 #include "base/units.h"
+#include "kv/server/lag.h"
+#include "replica/session/last_replies.h"
 #include "skein/error.h"
 #include "skein/timer.h"
 
@@ -39,6 +42,15 @@ kv_block_session_return(struct kv_blocked *blocked, const struct kv_block_sessio
     blocked->sessions[blocked->session_count++] = *session;
 }
 
+/* Replicas hold a long reply no longer than this, and the session outlives it. */
+bool
+kv_block_may_learn_outcome(struct kv_server *server, uint16_t slot, uint64_t begun_ns)
+{
+    return !server->stopping && skein_now_ns() < begun_ns + LAST_REPLIES_KEPT_NS &&
+           skein_sleep(skein_deadline_in(RETRY_NS)) == 0 &&
+           (kv_leader_is_known(server, slot) || kv_leader_answers(server, slot));
+}
+
 /* A call that had to send its write twice reports a refusal as unknown. A new call reports it. */
 static int
 submit_until_certain(struct kv_server *server, struct kv_slots slots, struct replica_call *call,
@@ -73,6 +85,10 @@ kv_block_session_settle(struct kv_server *server, struct kv_slots slots,
     skein_shield(false);
     bytes_unref(&rival.reply);
     if (rc < 0)
-        return -SKEIN_EUNKNOWN;
+        return rc == -SKEIN_EREPEATED ? rc : -SKEIN_EUNKNOWN;
+    if (was_applied && mutation_on(MUTATION_APPLIED_POP_WITHDRAWN)) {
+        bytes_unref(&attempt->reply);
+        return -SKEIN_ECANCELED;
+    }
     return was_applied ? 0 : -SKEIN_ECANCELED;
 }

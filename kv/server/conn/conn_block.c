@@ -25,7 +25,8 @@
  * 6. What an attempt has popped is sent, even after the end of the client's input, because a client
  *    that has closed only its sending side looks like one that has left.
  * 7. The leader may hold the attempt of a client that has waited (kv/server/blocking_order.c). If
- * the client leaves or is unblocked meanwhile, the attempt is retracted.
+ *    the client leaves or is unblocked meanwhile, the attempt is retracted.
+ * 8. An attempt that may have popped outlasts the command timeout while its partition has a leader.
  *
  * For a new blocking command:
  * - Set `blocks` in its row. A new enum kv_blocks needs a case in wanted_by, and count_available in
@@ -277,12 +278,24 @@ submit_retractably(struct kv_block *block, struct replica_call *call, uint64_t d
     block->retraction = NULL;
     if (rc == -SKEIN_ECANCELED && block->has_input_ended)
         return withdraw(block, call, deadline_ns);
-    /* A split has separated the keys, so the attempt could not be repeated. */
-    if (rc == -SKEIN_EUNKNOWN && is_wide(block) && skein_now_ns() < deadline_ns) {
-        rc = withdraw(block, call, deadline_ns);
-        return rc == -SKEIN_ECANCELED && !has_stopped_waiting(block) ? -SKEIN_EMOVED : rc;
-    }
     return rc == -SKEIN_EINVALID && retraction.has_begun ? -SKEIN_ECANCELED : rc;
+}
+
+/* Invariant 8. An earlier copy of @call may be applied, so a refusal of this one decides nothing.
+ */
+static int
+ask_again(struct kv_block *block, struct replica_call *call, uint64_t deadline_ns)
+{
+    /* If a split has separated the keys, the attempt cannot be repeated. */
+    if (block->has_input_ended || block->ending || is_wide(block)) {
+        int rc = withdraw(block, call, deadline_ns);
+        bool goes_on = is_wide(block) && !has_stopped_waiting(block);
+        return rc == -SKEIN_ECANCELED && goes_on ? -SKEIN_EMOVED : rc;
+    }
+    int rc = submit_retractably(block, call, deadline_ns);
+    if (rc == -SKEIN_ESESSION) /* nothing remembers the outcome */
+        return -SKEIN_EREPEATED;
+    return rc == 0 || rc == -SKEIN_EREPEATED || rc == -SKEIN_ECANCELED ? rc : -SKEIN_EUNKNOWN;
 }
 
 /* In a session, an attempt is repeated at the next leader and gets its reply from there. Without
@@ -309,6 +322,10 @@ submit_once(struct kv_block *block, struct bytes *out_reply)
                                 .command = block->batch};
     server->clients.waiting_count++;
     rc = submit_retractably(block, &call, deadline_ns);
+    if (rc == -SKEIN_EUNKNOWN && is_wide(block) && skein_now_ns() < deadline_ns)
+        rc = ask_again(block, &call, deadline_ns);
+    while (rc == -SKEIN_EUNKNOWN && kv_block_may_learn_outcome(server, block->slots.first, now_ns))
+        rc = ask_again(block, &call, skein_deadline_in(server->options.command_timeout_ns));
     server->clients.waiting_count--;
     *out_reply = call.reply;
     kv_server_metrics_batch(server, true, skein_coarse_now_ns() - now_ns);
@@ -729,6 +746,13 @@ void
 kv_conn_refuse_blocked(struct kv_conn *conn)
 {
     end_wait(conn->block, "-NOPERM the rules of this user changed while it waited\r\n");
+}
+
+void
+kv_conn_give_turn(struct kv_conn *conn)
+{
+    if (kv_conn_is_blocked(conn))
+        give_turn(conn->block);
 }
 
 void

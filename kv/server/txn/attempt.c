@@ -594,7 +594,7 @@ kv_attempt_finish(struct kv_attempt *attempt)
             return KV_TXN_RESTART;
     if (commits && attempt->txn->asks_order && (rc = kv_attempt_check_views(attempt)) != 0)
         return rc;
-    rc = commits ? txn_commit(attempt->txn) : txn_release(attempt->txn);
+    rc = commits ? kv_attempt_commit(attempt) : txn_release(attempt->txn);
     for (uint32_t i = 0; i < attempt->used_count; i++) {
         struct kv_sub_batch *sub = attempt->used[i];
         bool has_replies = rc == 0 && commits && sub->txn->has_replies;

@@ -107,6 +107,8 @@ void kv_attempt_note_message(struct kv_attempt *attempt, const struct kv_sub_bat
 /* kv_attempt_note_reply - that command has ended, and its reply begins at byte @reply_at. */
 void kv_attempt_note_reply(struct kv_attempt *attempt, size_t reply_at);
 
+/* kv_attempt_commit - txn_commit, with more time if a request is a blocking command. */
+int kv_attempt_commit(struct kv_attempt *attempt) SKEIN_MUST_CHECK;
 /* kv_attempt_should_join - whether a key of a lone request has become contended meanwhile. */
 bool kv_attempt_should_join(const struct kv_attempt *attempt);
 

@@ -15,6 +15,7 @@
  */
 #include "kv/server/txn/request.h"
 
+#include "base/amount.h"
 #include "base/mem.h"
 #include "base/sometimes.h"
 #include "kv/compat/features.h"
@@ -31,6 +32,7 @@
 /* For the list of a batch's keys and the array of one command's arguments. */
 #define BATCH_COPY_COUNT 4u
 #define RETURN_NS_MAX UINT64_C(3000000)
+#define POP_COMMIT_NS UINT64_C(30000000000)
 #define UNTIMED_NS UINT64_C(1000000000)
 
 struct kv_txn_group {
@@ -191,6 +193,31 @@ limits_of(const struct kv_txn_request *request)
     int rc = kv_batch_open(&reader, request->call->command);
     skein_assert(rc == 0);
     return reader.limits;
+}
+
+static bool
+is_of_blocked_client(const struct kv_txn_request *request)
+{
+    struct kv_batch_reader reader;
+    struct kv_arg name;
+    uint32_t argc;
+    return kv_batch_open(&reader, request->call->command) == 0 &&
+           kv_batch_skim(&reader, &name, 1, &argc) == 0 && name.count == 1 &&
+           name.data[0] == KV_INTERNAL_WAITER;
+}
+
+/* Slow locks may have left little time, and a pop whose commit is not awaited loses its element. */
+int
+kv_attempt_commit(struct kv_attempt *attempt)
+{
+    struct txn *txn = attempt->txn;
+    uint64_t deadline_ns = txn->deadline_ns;
+    for (uint32_t i = 0; i < attempt->request_count; i++)
+        if (is_of_blocked_client(attempt->requests[i]))
+            txn->deadline_ns = amount_max(deadline_ns, skein_deadline_in(POP_COMMIT_NS));
+    int rc = txn_commit(txn);
+    txn->deadline_ns = deadline_ns;
+    return rc;
 }
 
 static bool

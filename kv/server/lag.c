@@ -1,0 +1,154 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "kv/server/lag.h"
+
+#include "base/units.h"
+#include "cluster/partition/node.h"
+#include "kv/server/conn.h"
+#include "kv/server/submit.h"
+#include "kv/server/wait.h"
+#include "replica/control.h"
+#include "skein/shard.h"
+
+#define LOOK_NS (500 * MS_NS)
+/* A replica that shows no sign of trouble gets a barrier this often, so that an idle one can rest.
+ */
+#define ROUTINE_NS (8 * SECOND_NS)
+#define BARRIER_NS SECOND_NS
+#define ANSWER_NS SECOND_NS
+/* Each turn costs a log entry, so the pause grows with the number of blocked clients. */
+#define TURN_NS (200 * MS_NS)
+#define TURN_NS_PER_CLIENT (MS_NS / 4)
+/* A replica that catches up sooner delivers all messages. The manual promises 30 s in all. */
+#define SUBSCRIBERS_NS (15 * SECOND_NS)
+
+struct watch {
+    struct kv_server *server;
+    uint32_t group;
+    uint64_t routine_ns;
+    uint64_t behind_since_ns; /* 0: it has passed a barrier since it was last left behind */
+    bool is_barrier_open;
+    struct skein_waitq barrier_ended;
+};
+
+static bool
+can_read(struct kv_server *server, uint16_t slot, enum replica_level level)
+{
+    struct wire_writer batch = {0};
+    kv_batch_begin(&batch, &server->options.limits);
+    struct kv_call probe = {{slot, slot},
+                            {.kind = REPLICA_READ,
+                             .level = level,
+                             .stale_ns = level == REPLICA_STALE ? UINT64_MAX : 0,
+                             .command = bytes_copy(batch.data, batch.count)},
+                            .needs_leader = true};
+    wire_writer_deinit(&batch);
+    kv_submit_all(server, &probe, 1, skein_deadline_in(ANSWER_NS));
+    bytes_unref(&probe.call.command);
+    bytes_unref(&probe.call.reply);
+    return probe.call.status == 0;
+}
+
+bool
+kv_leader_answers(struct kv_server *server, uint16_t slot)
+{
+    return can_read(server, slot, REPLICA_LINEARIZABLE);
+}
+
+/* A read of any age is answered at once, and a reply from another shard or node names the leader.
+ */
+bool
+kv_leader_is_known(struct kv_server *server, uint16_t slot)
+{
+    const struct kv_part *part = kv_layout_owner(server->layout, slot);
+    if (part->replica)
+        return control_figures(part->replica).leader != 0;
+    return can_read(server, slot, REPLICA_STALE) &&
+           !partition_lacks_leader(server->partitions, kv_layout_owner(server->layout, slot)->id);
+}
+
+static bool
+has_dependent_clients(const struct kv_server *server)
+{
+    return server->layout->epoch == 0 && !server->stopping &&
+           server->blocked.count + server->pubsub.client_count > 0;
+}
+
+static void
+barrier_main(void *arg)
+{
+    struct watch *watch = arg;
+    if (control_catch_up(kv_server_group(watch->server, watch->group), SKEIN_NEVER) == 0)
+        watch->behind_since_ns = 0;
+    watch->is_barrier_open = false;
+    skein_wake_all(&watch->barrier_ended);
+}
+
+static void
+serve_clients(struct watch *watch)
+{
+    struct kv_server *server = watch->server;
+    uint64_t now_ns = skein_now_ns();
+    list_for_each (link, &server->clients.open)
+        kv_conn_give_turn(LIST_ENTRY(link, struct kv_conn, link));
+    if (watch->behind_since_ns == 0)
+        watch->behind_since_ns = now_ns;
+    if (now_ns - watch->behind_since_ns >= SUBSCRIBERS_NS) {
+        kv_pubsub_report_gap(server);
+        watch->behind_since_ns = now_ns;
+    }
+}
+
+/* Without a leader an attempt would only keep its client past the timeout, so nothing is done. */
+static void
+check(struct watch *watch)
+{
+    struct kv_server *server = watch->server;
+    uint16_t slot = server->layout->parts[watch->group].slots.first;
+    struct skein_scope scope;
+    skein_scope_init(&scope);
+    watch->is_barrier_open = true;
+    if (skein_spawn(&scope, "lag barrier", barrier_main, watch, SKEIN_STACK_SMALL) < 0)
+        return;
+    uint64_t pause_ns = BARRIER_NS;
+    while (watch->is_barrier_open &&
+           skein_wait(&watch->barrier_ended, skein_deadline_in(pause_ns)) == -SKEIN_ETIMEDOUT &&
+           has_dependent_clients(server) && kv_leader_answers(server, slot) &&
+           watch->is_barrier_open) {
+        serve_clients(watch);
+        pause_ns = TURN_NS + server->blocked.count * TURN_NS_PER_CLIENT;
+    }
+    skein_scope_cancel(&scope);
+    skein_scope_join(&scope);
+    watch->routine_ns = skein_deadline_in(ROUTINE_NS);
+}
+
+static bool
+needs_check(const struct watch *watch)
+{
+    struct replica_status status;
+    replica_status(kv_server_group(watch->server, watch->group), &status);
+    if (status.leader_node == status.node)
+        return false;
+    return status.leader_node == 0 || status.raft.applied < status.raft.last_index ||
+           watch->behind_since_ns != 0 || skein_now_ns() >= watch->routine_ns;
+}
+
+void
+kv_lag_main(void *arg)
+{
+    struct kv_server *server = arg;
+    struct watch *watches = mem_alloc(server->group_count * sizeof(*watches));
+    for (uint32_t i = 0; i < server->group_count; i++) {
+        watches[i] = (struct watch){server, i};
+        skein_waitq_init(&watches[i].barrier_ended);
+    }
+    while (server->layout->epoch == 0 && skein_sleep(skein_deadline_in(LOOK_NS)) == 0) {
+        for (uint32_t i = 0; i < server->group_count && !skein_cancelled(); i++) {
+            if (!has_dependent_clients(server))
+                watches[i].behind_since_ns = 0;
+            else if (needs_check(&watches[i]))
+                check(&watches[i]);
+        }
+    }
+    mem_free(watches);
+}
