@@ -282,6 +282,8 @@ etcd_call_check(const struct etcd_call *call)
         return ETCD_DEADLINE;
     if (skein_cancelled())
         return ETCD_CANCELED;
+    if (call->awaits_changes && call->server->is_left_behind)
+        return ETCD_LEFT_BEHIND;
     return call->requires_leader && call->server->is_leaderless ? ETCD_NO_LEADER : ETCD_OK;
 }
 

@@ -50,6 +50,7 @@ struct etcd_call {
     const char *token;            /* the metadata `token` or `authorization`, or NULL */
     const char *certificate_name; /* the common name of a verified client certificate, or NULL */
     bool requires_leader;         /* the metadata `hasleader` is "true" */
+    bool awaits_changes;          /* of this node's own state, as a watch does */
 
     struct etcd_user user;
     const void *message;    /* the decoded request, unless the client streams */

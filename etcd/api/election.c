@@ -201,6 +201,7 @@ static enum etcd_error
 await_turn(struct etcd_call *call, struct contest *contest)
 {
     struct etcd_store *store;
+    call->awaits_changes = true;
     enum etcd_error error = etcd_call_check(call);
     while (!error && !(error = etcd_server_store(call->server, ETCD_LINEARIZABLE, &store))) {
         struct etcd_change own, predecessor = find_predecessor(store, contest);
@@ -352,6 +353,7 @@ observe(struct etcd_call *call, struct waiter *waiter)
     const struct etcd_interest *interest = waiter->subscriber.interest;
     struct etcd_position sent = {0};
     struct etcd_store *store;
+    call->awaits_changes = true;
     enum etcd_error error = etcd_call_as_reader(call, ETCD_LINEARIZABLE, interest->keys, &store);
     if (error)
         return error;

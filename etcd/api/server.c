@@ -29,6 +29,8 @@ etcd_server_start(struct etcd_server *server, struct skein_node *node,
     if (rc == 0)
         rc =
             skein_spawn(&server->scope, "etcd-ticker", etcd_ticker_main, server, SKEIN_STACK_LARGE);
+    if (rc == 0)
+        rc = skein_spawn(&server->scope, "etcd-lag", etcd_lag_main, server, SKEIN_STACK_LARGE);
     if (rc < 0)
         etcd_server_stop(server);
     return rc;

@@ -28,6 +28,7 @@ struct etcd_server {
     const struct etcd_meta *meta; /* for reports; zeros until the store was first read */
     int64_t answered_revision;    /* the newest in a reply to this node's writes */
     bool is_leaderless;           /* for so long that streams with `hasleader` end */
+    bool is_left_behind;          /* so calls that wait for its own state end (lag.c) */
     bool is_ready, is_stopping;
     bool is_leaving; /* its removal is planned, so it is not offered to clients */
     struct etcd_memory memory;
@@ -81,5 +82,7 @@ void etcd_members_publish(struct etcd_server *server);
 
 /* etcd_ticker_main - the fiber of ticker.c, which runs until it is cancelled. */
 void etcd_ticker_main(void *server);
+/* etcd_lag_main - likewise, the fiber of lag.c. */
+void etcd_lag_main(void *server);
 
 #endif

@@ -492,6 +492,7 @@ etcd_handle_watch(struct etcd_call *call, void *message)
 {
     struct stream stream = {.call = call, .server = call->server, .notified_ns = skein_now_ns()};
     enum etcd_error error = ETCD_OK;
+    call->awaits_changes = true;
     TAILQ_INIT(&stream.ready);
     etcd_inbox_open(&stream.inbox, call);
     while (!error && !(error = handle_requests(&stream)) &&

@@ -13,6 +13,8 @@ test('etcd/nodes', find_program('nodes_test.py'), args: [skein_etcd_exe, skein_e
   suite: 'program', timeout: 180)
 test('etcd/operations', find_program('operations_test.py'), args: [skein_etcd_exe, skein_exe],
   suite: ['program', 'long', 'sanitized'], timeout: 300)
+test('etcd/cut', find_program('cut_test.py'), args: skein_etcd_exe,
+  suite: ['program', 'full', 'unsanitized'], timeout: 300)
 test('etcd/memory', find_program('memory_test.py'), args: skein_etcd_exe,
   suite: ['program', 'full', 'unsanitized'], timeout: 300)
 test('etcd/state', executable('etcd_state_test', 'state_test.c', dependencies: etcd),

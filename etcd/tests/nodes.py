@@ -57,8 +57,8 @@ class Stream:
 class Client:
     """client.Put(key=b"k") makes that call; with later=True it returns a future."""
 
-    def __init__(self, port, credentials=None, **metadata):
-        target = f"127.0.0.1:{port}"
+    def __init__(self, port, credentials=None, host="127.0.0.1", **metadata):
+        target = f"{host}:{port}"
         options = [("grpc.max_receive_message_length", -1), ("grpc.enable_http_proxy", 0),
                    ("grpc.use_local_subchannel_pool", 1), ("grpc.initial_reconnect_backoff_ms", 100),
                    ("grpc.max_reconnect_backoff_ms", 100)]

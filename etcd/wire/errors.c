@@ -76,6 +76,8 @@ static const struct {
                             "skein-etcd: other calls use this node's memory; try again"},
     [ETCD_WITNESS] = {SKEIN_RPC_UNAVAILABLE,
                       "skein-etcd: this node is a witness and holds no data; use another node"},
+    [ETCD_LEFT_BEHIND] = {SKEIN_RPC_UNAVAILABLE,
+                          "skein-etcd: the cluster commits without this node; use another node"},
     [ETCD_STORAGE] = {SKEIN_RPC_UNAVAILABLE,
                       "skein-etcd: this node's storage has failed; see its log"},
     [ETCD_IMPORTING] = {SKEIN_RPC_UNAVAILABLE, "skein-etcd: an import has not finished"},

@@ -63,6 +63,7 @@ enum etcd_error {
     ETCD_TOO_COSTLY,
     ETCD_MEMORY_IN_USE,
     ETCD_WITNESS,
+    ETCD_LEFT_BEHIND,
     ETCD_ERROR_COUNT
 };
 
