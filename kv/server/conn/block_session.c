@@ -10,6 +10,8 @@
 #include "skein/timer.h"
 
 #define RETRY_NS (20 * MS_NS)
+/* A repetition can fail at once, as when this node has no memory for the reply yet. */
+#define DOUBT_PAUSE_NS (100 * MS_NS)
 /* A session that was idle for longer is abandoned, so that none expires while it is in use. */
 #define SESSION_IDLE_NS (30000 * MS_NS)
 #define SPARE_SESSIONS_MAX 1024u
@@ -47,7 +49,7 @@ bool
 kv_block_may_learn_outcome(struct kv_server *server, uint16_t slot, uint64_t begun_ns)
 {
     return !server->stopping && skein_now_ns() < begun_ns + LAST_REPLIES_KEPT_NS &&
-           skein_sleep(skein_deadline_in(RETRY_NS)) == 0 &&
+           skein_sleep(skein_deadline_in(DOUBT_PAUSE_NS)) == 0 &&
            (kv_leader_is_known(server, slot) || kv_leader_answers(server, slot));
 }
 
