@@ -5,11 +5,12 @@
 #include "base/mutation.h"
 #include "base/units.h"
 #include "kv/server/lag.h"
-#include "replica/session/last_replies.h"
 #include "skein/error.h"
 #include "skein/timer.h"
 
 #define RETRY_NS (20 * MS_NS)
+/* Replicas hold a long reply for so long, and the session outlives it. */
+#define DOUBT_NS (60 * SECOND_NS)
 /* A repetition can fail at once, as when this node has no memory for the reply yet. */
 #define DOUBT_PAUSE_NS (100 * MS_NS)
 /* A session that was idle for longer is abandoned, so that none expires while it is in use. */
@@ -44,11 +45,10 @@ kv_block_session_return(struct kv_blocked *blocked, const struct kv_block_sessio
     blocked->sessions[blocked->session_count++] = *session;
 }
 
-/* Replicas hold a long reply no longer than this, and the session outlives it. */
 bool
 kv_block_may_learn_outcome(struct kv_server *server, uint16_t slot, uint64_t begun_ns)
 {
-    return !server->stopping && skein_now_ns() < begun_ns + LAST_REPLIES_KEPT_NS &&
+    return !server->stopping && skein_now_ns() < begun_ns + DOUBT_NS &&
            skein_sleep(skein_deadline_in(DOUBT_PAUSE_NS)) == 0 &&
            (kv_leader_is_known(server, slot) || kv_leader_answers(server, slot));
 }

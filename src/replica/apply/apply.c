@@ -162,7 +162,8 @@ apply_one(struct replica *replica, struct replica_command *command, bool in_sess
                       bytes_borrow(out->data, out->count));
     if (rc == 1 && in_session)
         sessions_keep(replica->sessions, out->data, out->count);
-    if (rc == 1 && in_session && replica->raft)
+    /* Only the store has blocked clients, and it needs their replies at any length. */
+    if (rc == 1 && in_session && replica->sequence.sequencer)
         sessions_hold(replica->sessions, replica->host->options.machine_ops, replica->machine,
                       bytes_borrow(out->data, out->count));
     if (records) {

@@ -7,8 +7,8 @@
 
 /*
  * A write in a session is repeated whenever its reply is late, so the repetition must find that
- * reply, however long it is. The replicated sessions keep only short ones. Every replica therefore
- * holds each session's last reply in memory if the session has not kept it.
+ * reply, however long it is. The replicated sessions keep only short ones. A replica of the store
+ * therefore holds each session's last reply in memory if the session has not kept it.
  *
  * These replies are no part of the state. They decide only whether a repetition gets its reply or
  * -SKEIN_EREPEATED. A session's next write releases its reply, so their memory grows with the
