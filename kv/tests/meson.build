@@ -24,6 +24,9 @@ foreach t : [
     ['redis_operators', 'redis_operators.py', [], ['long', 'sanitized']],
     ['redis_eviction', 'redis_eviction.py', ['allkeys-lru', 'allkeys-random'], ['long']],
     ['redis_eviction_all', 'redis_eviction.py', [], ['soak']],
+    ['redis_kept_jobs_short', 'redis_kept_jobs.py', ['6', '1'], ['long', 'unsanitized']],
+    ['redis_kept_jobs', 'redis_kept_jobs.py', ['100', '20'], ['full', 'unsanitized']],
+    ['redis_kept_jobs_partitions', 'redis_kept_jobs.py', ['100', '20', '--partitions', '4'], ['full', 'unsanitized']],
     ['redis_queue_drill', 'redis_queue_drill.py', ['20'], ['soak']],
     ['redis_queue_drill_lmdb', 'redis_queue_drill.py', ['20', '--store', 'lmdb'], ['soak']],
   ]
