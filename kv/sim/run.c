@@ -226,6 +226,8 @@ apply_options(struct sim_plan *plan, const struct sim_run_options *options)
     }
     if (set.gentle) /* above 1 MiB, and in one seed of eight above 8 MiB */
         plan->job_bytes_max = plan->seed % 8 ? 1100 << 10 : 8300 << 10;
+    if (set.gentle && plan->seed % 2) /* no commit is then slower than the timeout */
+        plan->command_timeout_ns = 20 * SECOND_NS;
     if (set.large)
         sim_large_draw(plan);
     if (set.routers) {
