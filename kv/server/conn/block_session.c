@@ -2,11 +2,17 @@
 #include "kv/server/conn/block_session.h"
 
 #include "base/mem.h"
+#include "base/mutation.h"
 #include "base/units.h"
+#include "kv/server/lag.h"
 #include "skein/error.h"
 #include "skein/timer.h"
 
 #define RETRY_NS (20 * MS_NS)
+/* Replicas hold a long reply for so long, and the session outlives it. */
+#define DOUBT_NS (60 * SECOND_NS)
+/* A repetition can fail at once, as when this node has no memory for the reply yet. */
+#define DOUBT_PAUSE_NS (100 * MS_NS)
 /* A session that was idle for longer is abandoned, so that none expires while it is in use. */
 #define SESSION_IDLE_NS (30000 * MS_NS)
 #define SPARE_SESSIONS_MAX 1024u
@@ -37,6 +43,14 @@ kv_block_session_return(struct kv_blocked *blocked, const struct kv_block_sessio
     mem_grow(&blocked->sessions, &blocked->session_capacity, blocked->session_count,
              sizeof(*session));
     blocked->sessions[blocked->session_count++] = *session;
+}
+
+bool
+kv_block_may_learn_outcome(struct kv_server *server, uint16_t slot, uint64_t begun_ns)
+{
+    return !server->stopping && skein_now_ns() < begun_ns + DOUBT_NS &&
+           skein_sleep(skein_deadline_in(DOUBT_PAUSE_NS)) == 0 &&
+           (kv_leader_is_known(server, slot) || kv_leader_answers(server, slot));
 }
 
 /* A call that had to send its write twice reports a refusal as unknown. A new call reports it. */
@@ -73,6 +87,10 @@ kv_block_session_settle(struct kv_server *server, struct kv_slots slots,
     skein_shield(false);
     bytes_unref(&rival.reply);
     if (rc < 0)
-        return -SKEIN_EUNKNOWN;
+        return rc == -SKEIN_EREPEATED ? rc : -SKEIN_EUNKNOWN;
+    if (was_applied && mutation_on(MUTATION_APPLIED_POP_WITHDRAWN)) {
+        bytes_unref(&attempt->reply);
+        return -SKEIN_ECANCELED;
+    }
     return was_applied ? 0 : -SKEIN_ECANCELED;
 }

@@ -163,6 +163,10 @@ apply_one(struct replica *replica, struct replica_command *command, bool in_sess
                       bytes_borrow(out->data, out->count));
     if (rc == 1 && in_session)
         sessions_keep(replica->sessions, out->data, out->count);
+    /* Only the store has blocked clients, and it needs their replies at any length. */
+    if (rc == 1 && in_session && replica->sequence.sequencer)
+        sessions_hold(replica->sessions, replica->host->options.machine_ops, replica->machine,
+                      bytes_borrow(out->data, out->count));
     if (records) {
         const struct bytes reply = rc == 1 ? bytes_borrow(out->data, out->count) : kept;
         /* A write without a reply is recorded too, or an inquiry would have it sent again. */
