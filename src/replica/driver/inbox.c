@@ -101,7 +101,6 @@ inbox_on_lost(void *owner, uint32_t node)
     peer->lost = true;
     peer->busy_until_ns = 0;
     peer->pauses = false;
-    peer->takes_timing = peer->takes_pieces = false;
     peer->shares_timing = false;
     peer->edition = (struct replica_edition){0}; /* who comes back may be of another build */
     for (uint32_t g = 0; g < host->group_count; g++)

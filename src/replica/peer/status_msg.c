@@ -128,7 +128,6 @@ status_msg_on_message(struct host *host, uint32_t from, struct bytes message)
     peer->declines = status_msg.declines;
     peer->complains = status_msg.complains;
     peer->shares_timing = shares_timing(&host->options, &status_msg);
-    peer->takes_timing = peer->takes_pieces = true;
     bool news = !edition_covers(peer->edition, status_msg.edition);
     peer->edition = status_msg.edition;
     if (news)

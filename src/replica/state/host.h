@@ -63,8 +63,6 @@ struct peer {
     bool silent;             /* not heard for an election timeout: the groups it led were woken */
     uint64_t sent_ns;        /* the last message to it */
     int64_t clock_offset_ms; /* replica/state/trusted_time.h; 0: it has reported none */
-    bool takes_timing;       /* it has sent a status message on this connection */
-    bool takes_pieces;       /* likewise */
     bool shares_timing;      /* that message had this node's tick and election ticks */
     bool has_status_msg;     /* status_msg.h */
     /* twin.h: of this node number the process heard of last, the one before it, and whom its last

@@ -250,7 +250,7 @@ REPLICA_SCENARIO(busy_follower, 2)
     test_cut(cluster, follower);
     sleep_ms(FIXTURE_TICK_MS);
     EXPECT(known->busy_until_ns == 0 && known->edition.log == 0);
-    EXPECT(!known->takes_timing && !known->takes_pieces && !known->lost);
+    EXPECT(!known->lost);
 }
 
 /* ---- two clusters of one name ---- */
