@@ -96,12 +96,14 @@ run_handler(struct skein_rpc_call *call)
     if (rc == 1)
         rc = rpc_read_end(call, true);
     if (rc == 0)
-        rc = CALLBACK(call->route->handler(call, call->message, call->route->arg));
+        rc = call->route->handler(call, call->message, call->route->arg);
     if (rc == SKEIN_RPC_OK && !method->server_streams && call->sent_count == 0)
         rc = skein_rpc_fail(call, SKEIN_RPC_INTERNAL, "the handler returned OK without a response");
     return rc;
 }
 
+/* Nothing here needs cleanup, so an interceptor may catch what a handler throws. The exception is
+ * stopped only where it would leave the whole chain. */
 int
 skein_rpc_next(struct skein_rpc_call *call)
 {
@@ -112,7 +114,7 @@ skein_rpc_next(struct skein_rpc_call *call)
                   "it was called outside an interceptor of a server, or twice; call it once there");
     size_t at = call->next_interceptor++;
     int rc = at < server->interceptor_count
-                 ? CALLBACK(server->interceptors[at].run(call, server->interceptors[at].arg))
+                 ? server->interceptors[at].run(call, server->interceptors[at].arg)
                  : run_handler(call);
     /* A failure of the call itself counts, whatever the handler made of it. */
     if (call->code != RPC_UNDECIDED)
@@ -151,13 +153,13 @@ run(struct skein_rpc_call *call)
         return skein_rpc_fail(call, SKEIN_RPC_UNIMPLEMENTED, "no such method: %.200s",
                               skein_http_path(call->x));
     if (!timeout)
-        return skein_rpc_next(call);
+        return CALLBACK(skein_rpc_next(call));
     if (!rpc_timeout_parse(timeout, &timeout_ns))
         return skein_rpc_fail(call, SKEIN_RPC_INTERNAL, "grpc-timeout is malformed");
     struct skein_deadline deadline;
     call->deadline_ns = skein_deadline_in(timeout_ns);
     skein_deadline_push(&deadline, call->deadline_ns);
-    int code = skein_rpc_next(call);
+    int code = CALLBACK(skein_rpc_next(call));
     skein_deadline_pop(&deadline);
     call->deadline_ns = SKEIN_NEVER; /* the status is sent even if it is late */
     return code;

@@ -30,6 +30,7 @@ const skein::method<Value, Value> typed_bytes{"/test.Values/Bytes"};
 const skein_rpc_method bytes{typed_bytes.path, &skein_rpc_bytes_codec, {}, {}, false, false, false};
 const skein::method<Value, Value> fan_out{"/test.Values/FanOut"};
 const skein::method<Value, Value> rejected{"/test.Values/Rejected"};
+const skein::method<Value, Value> unguarded{"/test.Values/Unguarded"};
 const skein::request_value<std::string> user, trail;
 
 int failure_count;
@@ -150,6 +151,9 @@ void add_handlers(skein::router &router, skein::rpc_server &services)
         rejection_note("sqlstate=23505"); // as the database client does
         throw skein::call_error(-SKEIN_EEXIST);
     });
+    // Only the interceptor catches this one.
+    auto throw_seven = [](skein_rpc_call *, void *, void *) -> int { throw 7; };
+    EXPECT(skein_rpc_server_add(services.get(), &unguarded, throw_seven, nullptr) == 0);
     router.use("/", [](skein_http_exchange *x) {
         EXPECT(!user.get(x));
         user.set(x, "ada");
@@ -209,6 +213,7 @@ void call_methods(const std::string &address)
     };
     EXPECT(status_of(denied, {}) == SKEIN_RPC_INTERNAL);
     EXPECT(status_of(fan_out, {}) == SKEIN_RPC_INTERNAL);
+    EXPECT(status_of(unguarded, {}) == SKEIN_RPC_INTERNAL);
     EXPECT(status_of(rejected, {}) == SKEIN_RPC_ALREADY_EXISTS);
     EXPECT(log_text.find("route=\"/test.Values/Rejected\" sqlstate=23505") != std::string::npos);
     EXPECT(status_of(typed_bytes, {}) == SKEIN_RPC_INTERNAL);
