@@ -148,6 +148,8 @@ sessions_are_not_shared(void)
         "/* SELECT */ SET work_mem = '77kB'",
         "COPY t TO '/dev/null'",
         "SELECT pg_catalog.set_config('work_mem', '77kB', false)",
+        "SELECT \"pg_catalog\".\"set_config\"('work_mem', '77kB', false)",
+        "-- a line may end like this\rSET work_mem = '77kB' /*\nSELECT */",
         "SELECT pg_advisory_lock(1)",
         "SELECT 1 INTO TEMP own",
         "DO 'BEGIN END'"};

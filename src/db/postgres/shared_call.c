@@ -103,11 +103,18 @@ choose(struct call *call, struct shared_conn **out_conn)
 static bool
 is_shareable(struct skein_db *db, const char *sql)
 {
-    return db_text_begins(db, sql, "SELECT INSERT UPDATE DELETE MERGE WITH VALUES TABLE") &&
-           !db_text_has(db, sql,
-                        "SET_CONFIG PG_SETTINGS TEMP TEMPORARY PG_TEMP PG_ADVISORY_LOCK "
-                        "PG_ADVISORY_LOCK_SHARED PG_TRY_ADVISORY_LOCK PG_TRY_ADVISORY_LOCK_SHARED "
-                        "PG_ADVISORY_UNLOCK PG_ADVISORY_UNLOCK_SHARED PG_ADVISORY_UNLOCK_ALL");
+    static const char names[] =
+        "SET_CONFIG PG_SETTINGS PG_TEMP PG_ADVISORY_LOCK PG_ADVISORY_LOCK_SHARED "
+        "PG_TRY_ADVISORY_LOCK PG_TRY_ADVISORY_LOCK_SHARED PG_ADVISORY_UNLOCK "
+        "PG_ADVISORY_UNLOCK_SHARED PG_ADVISORY_UNLOCK_ALL";
+    if (!db_text_begins(db, sql, "SELECT INSERT UPDATE DELETE MERGE WITH VALUES TABLE") ||
+        db_text_has(db, sql, "TEMP TEMPORARY") || db_text_has(db, sql, names))
+        return false;
+    /* Programs that generate SQL put every name in quotes. */
+    for (const char *at = db_text_skip(db, sql); *at; at = db_text_next(db, at))
+        if (*at == '"' && db_text_begins(db, at + 1, names))
+            return false;
+    return true;
 }
 
 /* ---- preparing ---- */

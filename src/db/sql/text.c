@@ -54,7 +54,7 @@ comment_bytes(enum skein_db_kind kind, const char *text)
     bool mysql = kind == SKEIN_DB_MYSQL;
     if ((mysql && text[0] == '#') ||
         (text[0] == '-' && text[1] == '-' && (!mysql || (unsigned char)text[2] <= ' ')))
-        return strcspn(text, "\n");
+        return strcspn(text, kind == SKEIN_DB_POSTGRES ? "\r\n" : "\n");
     if (text[0] != '/' || text[1] != '*')
         return 0;
     /* MySQL executes what is in a comment that begins with an exclamation mark. */
