@@ -25,6 +25,18 @@ public:
     std::string_view column() const { return skein_db_error_column(&details_); }
     const skein_db_error &details() const { return details_; }
 
+    // A server quotes the values that it rejects, or even their whole row. These classes of
+    // SQLSTATE are those of a bad value, a constraint, and the refusal of a trigger or a procedure.
+    void write_for_log(char *out_text, size_t bytes) const noexcept override
+    {
+        std::string_view kind = sqlstate().substr(0, 2);
+        if (kind != "22" && kind != "23" && kind != "P0" && kind != "45")
+            return call_error::write_for_log(out_text, bytes);
+        std::snprintf(out_text, bytes,
+                      "rejected values: sqlstate=%s table=%s column=%s constraint=%s",
+                      details_.state, table().data(), column().data(), constraint().data());
+    }
+
 private:
     skein_db_error details_;
 };

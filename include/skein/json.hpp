@@ -59,6 +59,15 @@ namespace detail {
 inline const char *key_text(const char *key) { return key; }
 inline const char *key_text(const std::string &key) { return key.c_str(); }
 
+// The double with the same shortest digits, so that 19.99f is not written as 19.989999771118164.
+inline double widen(float value)
+{
+    char text[32];
+    double wide = value;
+    std::from_chars(text, std::to_chars(text, text + sizeof(text), value).ptr, wide);
+    return wide;
+}
+
 inline void write_pairs(skein_json *) {}
 template <class Key, class T, class... Rest>
 void write_pairs(skein_json *out, const Key &key, const T &value, const Rest &...rest)
@@ -96,6 +105,8 @@ template <class T> void write_json(skein_json *out, const char *key, const T &va
         skein_json_int(out, key, value);
     } else if constexpr (std::is_integral_v<T>) {
         skein_json_uint(out, key, value);
+    } else if constexpr (std::is_same_v<T, float>) {
+        skein_json_real(out, key, detail::widen(value));
     } else if constexpr (std::is_floating_point_v<T>) {
         skein_json_real(out, key, static_cast<double>(value));
     } else if constexpr (detail::is_text<T>) {

@@ -36,6 +36,23 @@ template <class T> T read_parameter(const char *name, const char *text)
     }
 }
 
+// A service stores what it is sent, and later writes it within its own arrays and objects. If a
+// body could be as deep as a reply, one request could make every list with its row fail.
+inline constexpr int body_depth_max = SKEIN_JSON_DEPTH_MAX / 2;
+
+inline bool is_deeper(json_t *tree, int depth)
+{
+    if (depth == 0)
+        return json_is_array(tree) || json_is_object(tree);
+    for (size_t i = 0; i < json_array_size(tree); i++)
+        if (is_deeper(json_array_get(tree, i), depth - 1))
+            return true;
+    for (void *at = json_object_iter(tree); at; at = json_object_iter_next(tree, at))
+        if (is_deeper(json_object_iter_value(at), depth - 1))
+            return true;
+    return false;
+}
+
 } // namespace detail
 
 // Reads the request's JSON body. Another content type gives 415.
@@ -50,6 +67,9 @@ template <class T> T body(skein_http_exchange *x)
         throw http_error(415, "the body must have the type application/json");
     if (rc < 0)
         throw call_error(rc);
+    if (detail::is_deeper(tree.get(), detail::body_depth_max))
+        throw http_error(400, "the body is nested more than " +
+                                  std::to_string(detail::body_depth_max) + " levels deep");
     try {
         T value{};
         detail::read_json(tree.get(), nullptr, value);

@@ -164,7 +164,9 @@ template <class F> int guard(const char *place, F &&fn) noexcept
     try {
         return detail::code_of(fn);
     } catch (const call_error &error) {
-        detail::log_exception(place, error.what());
+        char text[500];
+        error.write_for_log(text, sizeof(text));
+        detail::log_exception(place, text);
         return error.code();
     } catch (const std::exception &error) {
         detail::log_exception(place, error.what());

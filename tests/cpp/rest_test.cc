@@ -92,6 +92,7 @@ void json_keeps_types()
     for (const char *text :
          {R"({"prices":null,"extra":[1,{}]})", R"({"size":null,"prices":{"a":0.1},"extra":null})"})
         EXPECT(skein::to_json(skein::from_json<patch>(text)) == text);
+    EXPECT(skein::to_json(std::vector<float>{19.99f, -1e-30f, NAN}) == "[19.99,-1e-30,null]");
     const char *absent = nullptr;
     EXPECT(skein::to_json(skein::object("a", skein::object(), "b", absent, "c",
                                         std::vector<bool>{true}, "d", UINT64_MAX, "e", "text")) ==
@@ -237,6 +238,9 @@ void add_routes(skein::router &router, skein::database &db)
         return skein::query<bool>(x, "send") ? skein_http_end_json(x, 200, &out)
                                              : skein_http_reply_problem(x, 403, "no");
     });
+    router.route("POST", "/wrap", [](auto *x) {
+        return skein::reply(x, 200, skein::object("all", std::vector{skein::body<patch>(x)}));
+    });
     router.route("GET", "/stoi", [](auto *) { return std::stoi("x"); });
     router.route("GET", "/other", [](auto *) { throw std::runtime_error("a secret"); });
     router.route("GET", "/misplaced",
@@ -279,10 +283,15 @@ void handlers_answer_for_exceptions(skein::database &db)
     EXPECT(has(log_text, "constraint=\"brief\"") && !has(log_text, "secret"));
     EXPECT(has(fetch(site + "/title/secret?how=elsewhere"), "409 ") &&
            has(log_text, "constraint=\"brief\""));
+    EXPECT(has(log_text, "uncaught exception") && !has(log_text, "secret"));
     EXPECT(fetch(site + "/title/secret?how=recover") == "200 true" && log_text.empty());
 
     EXPECT(fetch(site + "/by-hand?send=true").size() == 200006);
     EXPECT(fetch(site + "/by-hand?send=0") == R"(403 {"error":"no"})");
+    for (size_t depth : {63, 64, 127}) {
+        std::string sent = "{\"extra\":" + std::string(depth, '[') + std::string(depth, ']') + "}";
+        EXPECT(has(fetch(site + "/wrap", sent.c_str()), depth < 64 ? "200 " : "than 64 levels"));
+    }
     EXPECT(fetch(site + "/stoi") == R"(418 {"error":"tea"})");
     EXPECT(fetch(site + "/other") == R"(500 {"error":"Internal Server Error"})" &&
            has(log_text, "a secret"));

@@ -4,6 +4,7 @@
 
 // The exceptions that have a meaning to Skein. Include skein/skein.hpp instead of this file.
 
+#include <cstdio>
 #include <stdexcept>
 #include <string>
 #include <utility>
@@ -19,6 +20,12 @@ public:
     explicit call_error(int rc) : call_error(rc, skein_error_text(rc)) {}
     call_error(int rc, const std::string &text) : std::runtime_error(text), code_(rc) {}
     int code() const { return code_; }
+
+    // Writes what the log says if nobody catches it.
+    virtual void write_for_log(char *out_text, size_t bytes) const noexcept
+    {
+        std::snprintf(out_text, bytes, "%s", what());
+    }
 
 private:
     int code_;
