@@ -636,6 +636,9 @@ run(struct partition_shard *shard, struct attempt *attempts, uint32_t count, uin
         skein_hurry(true);
         rc = skein_wait(attempts->wake, wake_ns);
         skein_hurry(false);
+        /* After the fiber's own deadline, every further wait would end at once. */
+        if (rc == -SKEIN_ETIMEDOUT && skein_now_ns() >= skein_deadline_ns())
+            return 0;
     }
     return -SKEIN_ECANCELED;
 }
