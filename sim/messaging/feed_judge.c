@@ -114,7 +114,7 @@ reception_judge(struct reception *reception, const struct skein_msg *message)
     /* A publisher that dials anew while its old connection is still open counts as a second one,
      * with or without a proxy, and two publishers have no order. */
     uint32_t last = reception->topics[topic].last;
-    bool may_be_overtaken = id <= last && feed.log[id].dial_count != feed.dial_counts[publisher];
+    bool may_be_overtaken = feed.log[id].dial_count != feed.dial_counts[publisher];
     if (last == 0)
         judge_first(reception, id, topic);
     else if (feed.log[id].dial_count == feed.log[last].dial_count && !may_be_overtaken)
