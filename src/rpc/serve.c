@@ -79,7 +79,8 @@ fail_with(struct skein_rpc_call *call, int rc)
     if (call->text)
         return code;
     /* The cause may name tables and hosts, so only the log has it. */
-    if (failure && (code == SKEIN_RPC_INTERNAL || code == SKEIN_RPC_UNAVAILABLE))
+    bool says_more = failure && strcmp(failure->cause, skein_error_text(rc)) != 0;
+    if (says_more && (code == SKEIN_RPC_INTERNAL || code == SKEIN_RPC_UNAVAILABLE))
         return skein_rpc_fail(call, code,
                               "a call that the server made has failed; its log has the cause");
     return skein_rpc_fail(call, code, "%s", skein_error_text(rc));

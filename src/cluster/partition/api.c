@@ -482,7 +482,7 @@ partition_api_request(struct skein_partitions *node, const struct skein_partitio
         bytes_unref(&call.reply);
     *out_reply = call.reply;
     bytes_unref(&call.command);
-    return rc;
+    return api_note_outage(rc);
 }
 
 ssize_t
@@ -542,7 +542,7 @@ skein_partitions_read_all(struct skein_partitions *node, const void *command, si
     int rc = partition_route_all(partition_host_shard(node->host), &call, visit_reply,
                                  &(struct visitor){visit, arg}, deadline_ns);
     bytes_unref(&call.command);
-    return rc;
+    return api_note_outage(rc);
 }
 
 static void

@@ -57,11 +57,27 @@ redis_span_begin(struct skein_span *span, struct skein_redis_arg command)
     skein_span_set_text(span, "db.system.name", "redis");
 }
 
+/* An error reply judges the command or its data, unless it says that the server is out of order or
+ * refuses the program's own login. */
+static bool
+is_answer(int rc, const struct skein_redis_reply *reply)
+{
+    static const char *const outages[] = {"MISCONF", "NOAUTH", "NOPERM", "NOREPLICAS",
+                                          "NOSPACE", "NOTYET", "OOM",    "READONLY"};
+    if (rc != -SKEIN_EREFUSED || reply->type != SKEIN_REDIS_ERROR || redis_is_transient(reply))
+        return false;
+    for (size_t i = 0; i < BASE_COUNT_OF(outages); i++)
+        if (redis_is_error(reply, outages[i]))
+            return false;
+    return true;
+}
+
 int
 redis_deliver(int rc, struct skein_redis_reply *reply, struct skein_redis_reply *out_reply)
 {
     if (rc < 0)
-        failure_record(rc, 0, "Redis: %s", reply->data ? reply->data : skein_error_text(rc));
+        failure_record(rc, is_answer(rc, reply) ? FAILURE_ANSWER : 0, "Redis: %s",
+                       reply->data ? reply->data : skein_error_text(rc));
     if (out_reply)
         *out_reply = *reply;
     else

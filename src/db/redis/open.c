@@ -148,7 +148,13 @@ skein_redis_open(struct skein_redis **out_redis, const char *url,
     if (out_why)
         snprintf(out_why, 256, "%s", rc < 0 ? reply.data : "");
     failure_resume(paused);
-    redis_deliver(rc, &reply, NULL);
+    /* The code alone would also stand for a server whose certificate is bad. */
+    bool is_wrong_login =
+        rc == -SKEIN_EIDENTITY && (strstr(reply.data, "WRONGPASS") || strstr(reply.data, "NOAUTH"));
+    if (rc < 0)
+        failure_record(rc, is_wrong_login ? FAILURE_ANSWER : 0, "Redis: %s",
+                       reply.data ? reply.data : skein_error_text(rc));
+    skein_redis_reply_deinit(&reply);
     if (rc < 0)
         skein_redis_close(redis);
     else

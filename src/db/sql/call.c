@@ -58,6 +58,18 @@ rejects_values(const struct skein_db *db, const struct skein_db_error *error)
     return error->server_code == MYSQL_CHECK_VIOLATED;
 }
 
+/* Whether the server has refused a login, or a procedure has found no row. A missing password and
+ * a refusal by PgBouncer have no such state, and share their code with a bad certificate. */
+static bool
+is_answer(const struct skein_db_error *error)
+{
+    if (error->code == -SKEIN_EIDENTITY &&
+        (strstr(error->text, "no password") || strstr(error->text, "authentication failed")))
+        return true;
+    return strncmp(error->state, "28", 2) == 0 || strncmp(error->state, "02", 2) == 0 ||
+           strcmp(error->state, "P0002") == 0;
+}
+
 /* Tells the request on whose behalf the call ran whose fault db->error is. */
 static void
 record_failure(const struct skein_db *db)
@@ -73,8 +85,8 @@ record_failure(const struct skein_db *db)
     }
     bool may_have_acted = db->partial || (db->busy && db->exposed);
     unsigned flags = may_have_acted ? FAILURE_MAY_HAVE_ACTED : 0;
-    /* The server has refused a login. A pool, whose login is the program's own, records it anew. */
-    if (strncmp(db->error.state, "28", 2) == 0)
+    /* A pool, whose login is the program's own, records a refused one anew. */
+    if (is_answer(&db->error))
         flags |= FAILURE_ANSWER;
     failure_record(rc, flags, "database: %s", db->error.text);
 }

@@ -170,7 +170,11 @@ skein_db_open_why(struct skein_db **out_db, const char *url, const struct skein_
 {
     struct skein_db_error error;
     int rc = skein_db_open(out_db, url, options, &error, deadline_ns);
-    return WHY_EXPLAIN(out_why, rc < 0 ? why_fail(rc, "%s", error.text) : rc, "database");
+    /* skein_db_open has recorded the failure, and knows whether it is an answer. */
+    struct failures *paused = failure_pause();
+    rc = WHY_EXPLAIN(out_why, rc < 0 ? why_fail(rc, "%s", error.text) : rc, "database");
+    failure_resume(paused);
+    return rc;
 }
 
 void

@@ -84,7 +84,8 @@ hop_finish(const struct hop *hop, int rc)
     failure_resume(hop->paused);
     unsigned flags = hop->may_have_acted ? FAILURE_MAY_HAVE_ACTED : 0;
     if (rc == -SKEIN_EINVALID)
-        return failure_record(rc, flags, "an outgoing request: %s", hop->request.out_why);
+        return failure_record(rc, flags | FAILURE_ANSWER, "an outgoing request: %s",
+                              hop->request.out_why);
     return failure_record(rc, flags | FAILURE_UPSTREAM, "%.16s to %.100s: %s", hop->request.method,
                           hop->url.authority, hop->request.out_why);
 }

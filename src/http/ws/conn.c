@@ -188,7 +188,11 @@ skein_ws_recv(struct skein_ws *ws, struct skein_ws_message *out_message, uint64_
         return rc;
     if (!ws->is_client)
         return failure_forget(rc);
-    return failure_of(rc, FAILURE_UPSTREAM | FAILURE_MAY_HAVE_ACTED, "receiving from a WebSocket");
+    /* The codes from 3000 on are the applications' own, such as 4401 for a wrong token. */
+    bool is_answer = ws->close_code == SKEIN_WS_NORMAL || ws->close_code == SKEIN_WS_POLICY ||
+                     ws->close_code >= 3000;
+    unsigned flags = FAILURE_UPSTREAM | FAILURE_MAY_HAVE_ACTED | (is_answer ? FAILURE_ANSWER : 0);
+    return failure_of(rc, flags, "receiving from a WebSocket");
 }
 
 /* Closing a socket with unread bytes resets it, and the peer may then miss our close frame. */

@@ -260,10 +260,12 @@ skein_ws_connect(struct skein_http_client *client, const struct skein_http_reque
         snprintf(request->out_why, SKEIN_WHY_BYTES,
                  "the answer, with status %d, is not the WebSocket handshake that was asked for",
                  skein_http_status(x));
+    int status = skein_http_status(x);
+    unsigned answer = status == 401 || status == 403 || status == 404 ? FAILURE_ANSWER : 0;
     if (rc < 0)
-        failure_record(rc, FAILURE_UPSTREAM | FAILURE_MAY_HAVE_ACTED,
+        failure_record(rc, FAILURE_UPSTREAM | FAILURE_MAY_HAVE_ACTED | answer,
                        "%s has answered a WebSocket handshake wrongly, with status %d",
-                       skein_http_authority(x), skein_http_status(x));
+                       skein_http_authority(x), status);
     skein_http_close(x);
     return rc;
 }

@@ -317,6 +317,12 @@ lookup(struct skein_dns *dns, const char *name, enum skein_dns_family family, bo
     return rc == -SKEIN_ENOTFOUND && failed && !known ? -SKEIN_EAGAIN : rc;
 }
 
+static int
+fail_to_look_up(int rc, const char *call)
+{
+    return failure_of(rc, FAILURE_UPSTREAM | (rc == -SKEIN_ENOTFOUND ? FAILURE_ANSWER : 0), call);
+}
+
 int
 skein_dns_lookup(struct skein_dns *dns, const char *name, enum skein_dns_family family,
                  struct skein_dns_addresses *out_addresses, uint64_t deadline_ns)
@@ -326,7 +332,7 @@ skein_dns_lookup(struct skein_dns *dns, const char *name, enum skein_dns_family 
     struct failures *paused = failure_pause();
     int rc = lookup(dns, name, family, false, out_addresses, deadline_ns);
     failure_resume(paused);
-    return failure_of(rc, FAILURE_UPSTREAM, "DNS lookup");
+    return fail_to_look_up(rc, "DNS lookup");
 }
 
 const char *
@@ -452,7 +458,7 @@ skein_dns_service(struct skein_dns *dns, const char *name, struct skein_dns_serv
         order_services(out_services);
     }
     mem_free(answer);
-    return failure_of(rc, FAILURE_UPSTREAM, "DNS lookup of a service");
+    return fail_to_look_up(rc, "DNS lookup of a service");
 }
 
 /* ---- names of addresses ---- */
@@ -495,5 +501,5 @@ skein_dns_reverse(struct skein_dns *dns, const struct skein_addr *addr,
     if (rc == 0)
         memcpy(out_name, answer->records[0].name, SKEIN_DNS_NAME_BYTES);
     mem_free(answer);
-    return failure_of(rc, FAILURE_UPSTREAM, "reverse DNS lookup");
+    return fail_to_look_up(rc, "reverse DNS lookup");
 }

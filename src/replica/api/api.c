@@ -284,6 +284,15 @@ give_reply(struct bytes *answer, void *reply, size_t capacity)
     return (ssize_t)count;
 }
 
+int
+api_note_outage(int rc)
+{
+    bool is_outage = rc == -SKEIN_ENOLEADER || rc == -SKEIN_ENOTLEADER || rc == -SKEIN_ESTALE ||
+                     rc == -SKEIN_ETIMEDOUT || rc == -SKEIN_EUNKNOWN || rc == -SKEIN_EBUSY ||
+                     rc == -SKEIN_ECLOSED || rc == -SKEIN_ELATCHED || rc == -SKEIN_EREMOVED;
+    return is_outage ? failure_record(rc, 0, "%s", skein_error_text(rc)) : rc;
+}
+
 static ssize_t
 submit(struct skein_replica *replica, enum replica_kind kind, const void *command, size_t count,
        void *reply, size_t capacity, uint64_t deadline_ns)
@@ -292,7 +301,7 @@ submit(struct skein_replica *replica, enum replica_kind kind, const void *comman
     struct bytes answer = {0};
     int rc = replica_submit(replica->replica, kind, data, deadline_ns, &answer);
     bytes_unref(&data);
-    return rc < 0 ? rc : give_reply(&answer, reply, capacity);
+    return rc < 0 ? api_note_outage(rc) : give_reply(&answer, reply, capacity);
 }
 
 _Static_assert((int)SKEIN_READ_STALE == (int)REPLICA_STALE &&
@@ -325,7 +334,7 @@ skein_replica_read_at(struct skein_replica *replica, enum skein_read_level level
     bytes_unref(&data);
     if (rc == -SKEIN_EREFUSED)
         failure_of(rc, 0, "a read at a level that the replica does not offer");
-    return rc < 0 ? rc : give_reply(&answer, reply, capacity);
+    return rc < 0 ? api_note_outage(rc) : give_reply(&answer, reply, capacity);
 }
 
 int
@@ -374,7 +383,7 @@ skein_session_write(struct skein_replica *replica, uint64_t session, uint64_t se
     struct bytes answer = {0};
     int rc = replica_submit_once(replica->replica, session, sequence, bytes_borrow(command, count),
                                  deadline_ns, &answer);
-    return rc < 0 ? rc : give_reply(&answer, reply, capacity);
+    return rc < 0 ? api_note_outage(rc) : give_reply(&answer, reply, capacity);
 }
 
 ssize_t
@@ -415,7 +424,7 @@ skein_replica_propose(struct skein_replica *replica, const struct skein_proposal
     bytes_unref(&data);
     if (rc == -SKEIN_EFORMAT)
         failure_record(rc, 0, "a member runs a version without metadata for proposals");
-    return rc < 0 ? rc : give_reply(&answer, reply, capacity);
+    return rc < 0 ? api_note_outage(rc) : give_reply(&answer, reply, capacity);
 }
 
 ssize_t

@@ -103,4 +103,8 @@ struct api_call {
  * another shard, suspends. */
 int64_t api_remote(struct api_call *call);
 
+/* api_note_outage - if @rc says that the cluster cannot serve, record that for the caller's request
+ * (core/failure.h). These codes give the same status with and without a record. Returns @rc. */
+int api_note_outage(int rc);
+
 #endif
