@@ -97,7 +97,9 @@ msg_balance_send(struct msg_peer *peer, struct msg_outgoing *out, uint64_t deadl
     uint64_t due_ns = deadline_ns;
     if (due_ns == 0)
         due_ns = msg_after(skein_coarse_now_ns(), socket->options.timeout_ns);
-    peer->worker.due_ns = msg_max(peer->worker.due_ns, due_ns);
+    /* The distant deadline of an answered request must not delay writing off later ones. */
+    bool is_first = outstanding_count(peer) == 0;
+    peer->worker.due_ns = is_first ? due_ns : msg_max(peer->worker.due_ns, due_ns);
     bool travels = socket->settings.send_deadlines && peer->control.reports_work &&
                    deadline_ns != 0 && deadline_ns != SKEIN_NEVER;
     out->deadline_ns = travels ? deadline_ns : 0;

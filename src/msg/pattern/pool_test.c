@@ -111,6 +111,9 @@ an_unanswered_request_frees_its_place(void)
     struct skein_msg_socket *rep =
         msg_test_dial(SKEIN_MSG_REP, NULL, msg_test_listen(client, TCP, NULL), 0);
     MUST_BE(skein_msg_wait_peers(client, 1, msg_test_soon()), 0);
+    send_until(client, "answered", SKEIN_NEVER);
+    msg_test_echo(rep);
+    msg_test_expect_text(client, "answered");
     send_until(client, "ignored", skein_deadline_in(50 * MS_NS));
     msg_test_send(client, "next");
     msg_test_expect_text(rep, "ignored");
