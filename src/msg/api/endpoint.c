@@ -3,6 +3,7 @@
 #include <errno.h>
 #include <stdio.h>
 
+#include "base/callback.h"
 #include "base/mem.h"
 #include "base/usage.h"
 #include "core/backoff.h"
@@ -23,7 +24,7 @@ report_failure(struct msg_endpoint *endpoint, const char *from, int error, const
     struct skein_msg_event event = {
         .kind = SKEIN_MSG_FAILED, .endpoint = endpoint->number, .error = error, .text = text};
     if (socket->options.on_event)
-        socket->options.on_event(socket->options.arg, &event);
+        CALLBACK(socket->options.on_event(socket->options.arg, &event));
 }
 
 void
