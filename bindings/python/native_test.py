@@ -8,6 +8,7 @@ import functools
 import gc
 import inspect
 import os
+import selectors
 import subprocess
 import sys
 import time
@@ -158,7 +159,9 @@ class BackgroundTest(Fixture):
         alive = [weakref.ref(callback) for callback in callbacks]
         socket = Socket("pull", on_event=callbacks.pop(), authorize=callbacks.pop())
         tls = [skein.Tls(self_signed_name="x", admit=callbacks.pop()) for _ in range(3)]
-        socket.fileno()
+        poller = skein.Poller()
+        poller.register(socket)
+        poller.poll(0)
         socket.listen("quic://127.0.0.1:0", tls=tls.pop())
         url = socket.listen("tls://127.0.0.1:0", tls=tls.pop())
         self.assertRaises(skein.Error, socket.listen, "tls://127.0.0.1:x", tls=tls.pop())
@@ -174,6 +177,18 @@ class BackgroundTest(Fixture):
             self.assertRaises(skein.Closed, call)
         self.assertRaises(skein.Closed, socket.listen, ANY)
         self.assertIsNone(socket.close().stats)
+
+    def test_an_event_loop_notices_that_a_socket_was_closed(self):
+        socket = Socket("pull")
+        descriptor = socket.fileno()
+        with selectors.DefaultSelector() as selector:
+            selector.register(descriptor, selectors.EVENT_READ)
+            self.assertEqual((socket.fileno(), selector.select(0)), (descriptor, []))
+            socket.close()
+            self.assertEqual(len(selector.select(0)), 1)
+        del socket
+        gc.collect()
+        self.assertRaises(OSError, os.fstat, descriptor)
 
 
 if __name__ == "__main__":

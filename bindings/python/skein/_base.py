@@ -149,8 +149,8 @@ class _Endpoint:
 
 
 class _Resources:
-    """The C socket and what it points to. Closing leaves only the handle, which other threads may
-    still be using, and which is freed with the Python socket."""
+    """The C socket and what it points to. Closing leaves only the handle and the descriptor of
+    fileno(), which other threads may still be using. Both are freed with the Python socket."""
 
     def __init__(self, label: str) -> None:
         self.handle = ctypes.c_void_p()
@@ -159,6 +159,7 @@ class _Resources:
         self.pid = os.getpid()
         self.endpoints: list[_Endpoint] = []
         self.event_tickets: list[int] = []  # at most one
+        self.descriptors: list[int] = []  # the first is that of fileno()
 
     def shut_down(self, timeout: float | None, warn: bool) -> CloseReport:
         c = _abi.skein_msg_close_report()
@@ -215,6 +216,8 @@ class _Resources:
             self.shut_down(None, True)
         finally:
             lib.skein_msgt_close(self.handle)
+            while self.descriptors and self.pid == os.getpid():  # a child may have closed them
+                os.close(self.descriptors.pop())
             if self.pid == os.getpid():
                 self.end_events()
 
@@ -534,7 +537,15 @@ class BaseSocket:
 
     def fileno(self) -> int:
         """A descriptor that is readable for as long as recv would not wait. Only poll it."""
-        return self._check(lib.skein_msgt_fd(self._handle, POLLIN))
+        own = self._check(lib.skein_msgt_fd(self._handle, POLLIN))
+        given = self._resources.descriptors
+        # A duplicate outlives close(). epoll forgets a closed descriptor without waking anybody.
+        if not given:
+            try:
+                given.append(os.dup(own))
+            finally:  # another thread may have closed the socket, and its descriptor
+                self._check(lib.skein_msgt_fd(self._handle, POLLIN))
+        return given[0]
 
     def stats(self) -> Stats:
         """Read the counters."""
