@@ -314,6 +314,28 @@ nobody_there(struct check *check)
     CHECK(check, skein_close(route.out) == 0);
 }
 
+/* The same with a backlog, where one call may both pass bytes and raise the signal. */
+static void
+nobody_there_for_much(struct check *check)
+{
+    struct route route;
+    struct skein_scope sender;
+    open_route(&route, check, "127.0.0.1:0");
+    CHECK(check, skein_close(route.server) == 0);
+    CHECK(check, skein_net_set(route.in, SKEIN_SOCKET_RECV_BUFFER_BYTES, 1 << 20) == 0);
+    CHECK(check, skein_net_set(route.out, SKEIN_SOCKET_SEND_BUFFER_BYTES, 32768) == 0);
+    skein_scope_init(&sender);
+    CHECK(check, skein_spawn(&sender, "flood", flood, &route, SKEIN_STACK_LARGE) == 0);
+    CHECK(check, skein_sleep(shortly()) == 0);
+    splice_all(&route);
+    CHECK(check, route.result == -EPIPE || route.result == -ECONNRESET);
+    skein_scope_cancel(&sender);
+    skein_scope_join(&sender);
+    CHECK(check, skein_close(route.client) == 0);
+    CHECK(check, skein_close(route.in) == 0);
+    CHECK(check, skein_close(route.out) == 0);
+}
+
 void
 backend_suite_splices_that_end(struct backend_suite_run *run)
 {
@@ -321,4 +343,5 @@ backend_suite_splices_that_end(struct backend_suite_run *run)
         stuck(&run->check, i % 2 == 1);
     nothing_comes(&run->check);
     nobody_there(&run->check);
+    nobody_there_for_much(&run->check);
 }

@@ -11,7 +11,9 @@ quiet_begin(struct quiet *quiet)
     sigemptyset(&pipe_signal);
     sigaddset(&pipe_signal, SIGPIPE);
     pthread_sigmask(SIG_BLOCK, &pipe_signal, &quiet->before);
-    quiet->pending = sigpending(&pending) == 0 && sigismember(&pending, SIGPIPE);
+    /* A signal that was not blocked has been delivered, so there is no need to ask. */
+    quiet->pending = sigismember(&quiet->before, SIGPIPE) && sigpending(&pending) == 0 &&
+                     sigismember(&pending, SIGPIPE);
 }
 
 void
@@ -24,6 +26,7 @@ quiet_end(const struct quiet *quiet, bool raised)
     /* The signal is pending for this thread, so the wait returns at once. */
     if (raised && !quiet->pending && sigpending(&pending) == 0 && sigismember(&pending, SIGPIPE))
         sigwait(&pipe_signal, &number);
-    pthread_sigmask(SIG_SETMASK, &quiet->before, NULL);
+    if (!sigismember(&quiet->before, SIGPIPE))
+        pthread_sigmask(SIG_SETMASK, &quiet->before, NULL);
     errno = failure;
 }

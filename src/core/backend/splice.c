@@ -104,7 +104,8 @@ drain(int handle, const struct backend_passage *passage)
         return -errno;
     quiet_begin(&quiet);
     ssize_t n = move(passage->ends[0], handle, passage->held_bytes);
-    quiet_end(&quiet, n == -EPIPE);
+    /* The kernel sends in steps. If a later one fails, it raises SIGPIPE and returns a count. */
+    quiet_end(&quiet, n == -EPIPE || (n >= 0 && (size_t)n < passage->held_bytes));
     if (!(mode & O_NONBLOCK))
         (void)fcntl(handle, F_SETFL, mode);
     return n;
