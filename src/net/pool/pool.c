@@ -236,9 +236,6 @@ try_target(struct search *search, struct pool_target *target, const struct skein
         (*out_conn)->pick = *pick;
         (*out_conn)->pass = pass;
         (*out_conn)->is_reported = false;
-        /* A connector logs in, so the server has answered. */
-        if (search->pool->connector)
-            end_trial(*out_conn);
     } else {
         bool late = now_ns >= search->deadline_ns;
         bool ours = rc == -SKEIN_ECANCELED || rc == -EMFILE || rc == -ENFILE || late;
