@@ -327,6 +327,48 @@ write_of_a_departed_client_is_delivered(void)
     stop();
 }
 
+#define H2_PREFACE "PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\4\0\0\0\0\0"
+/* The frames of "POST /slow" on the stream @id, with three bytes of its body. */
+#define H2_POST(id, data_flags)                     \
+    "\0\0\14\1\4\0\0\0" id "\x83\x86\4\5/slow\1\1z" \
+    "\0\0\3\0" data_flags "\0\0\0" id "xyz"
+
+/* Of four requests, the last is incomplete. The connection closes at once, or a while later. */
+static void
+writes_outlive_an_http2_connection(void)
+{
+    static const char frames[] =
+        H2_PREFACE H2_POST("\1", "\1") H2_POST("\3", "\1") H2_POST("\5", "\1") H2_POST("\7", "\0");
+    struct skein_http_client_options client = backend_options(1);
+    client.protocol = SKEIN_HTTP_1;
+    client.pool.conn_count_max = 1;
+    start_proxy(client, NULL, 0);
+    for (unsigned i = 0; i < 2; i++) {
+        struct skein_http_exchange *holder = GET("/stream");
+        struct skein_stream *stream = rig_connect("");
+        EXPECT(skein_stream_write(stream, frames, sizeof(frames) - 1, soon()) == 0);
+        if (i == 1)
+            pause_for(SECOND_NS);
+        EXPECT(skein_stream_shutdown(stream, soon()) == 0);
+        pause_for(10 * SECOND_NS);
+        skein_stream_close(stream);
+        skein_http_close(holder);
+        pause_for(10 * SECOND_NS);
+        EXPECT(backends[0].written_bytes == (i + 1) * 9 && backends[0].held_count == 0);
+    }
+    /* The server's stop does not wait for a delivery. */
+    struct skein_http_exchange *holder = GET("/stream");
+    struct skein_stream *stream = rig_connect("");
+    EXPECT(skein_stream_write(stream, frames, sizeof(frames) - 1, soon()) == 0);
+    pause_for(SECOND_NS);
+    skein_stream_close(stream);
+    pause_for(SECOND_NS);
+    uint64_t until_ns = skein_deadline_in(SECOND_NS);
+    stop();
+    EXPECT(skein_now_ns() < until_ns);
+    skein_http_close(holder);
+}
+
 static const char *
 ask_half_closed(void)
 {
@@ -548,6 +590,7 @@ main(int argc, char **argv)
         CASE(frozen_backend_is_left_out, IN_SIMULATOR | ONLY_H1),
         CASE(backend_learns_that_the_client_left, IN_SIMULATOR),
         CASE(write_of_a_departed_client_is_delivered, IN_SIMULATOR | ONLY_H1),
+        CASE(writes_outlive_an_http2_connection, IN_SIMULATOR | ONLY_H2),
         CASE(half_closed_client_has_left, IN_SIMULATOR | ONLY_H1),
         CASE(half_closed_client_is_served_if_asked, IN_SIMULATOR | ONLY_H1),
         CASE(long_requests_leave_room_in_the_proxy, IN_SIMULATOR),

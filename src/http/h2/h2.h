@@ -8,6 +8,7 @@
 
 struct h2_session;
 struct http_conn;
+struct skein_timer;
 
 extern const bool h2_available;
 
@@ -31,6 +32,9 @@ enum h2_client_state {
 
 /* h2_serve - serve @conn until it ends. @data is input that was read from it already. */
 void h2_serve(struct http_conn *conn, const char *data, size_t count);
+/* h2_defer_cancel - if the connection closes while @x is a complete request that may write, fire
+ * @timer and let the handler go on. NULL ends this, and cancels a handler that was spared. */
+void h2_defer_cancel(struct skein_http_exchange *x, struct skein_timer *timer);
 
 /* h2_client_open - a client's session on @stream, which it owns. It has one reference. Fibers
  * in @changed are woken when its state changes or it has room for another stream. */

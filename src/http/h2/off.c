@@ -59,3 +59,9 @@ h2_client_release(struct h2_session *session)
 {
     skein_unreachable();
 }
+
+void
+h2_defer_cancel(struct skein_http_exchange *x, struct skein_timer *timer)
+{
+    skein_unreachable();
+}

@@ -17,6 +17,7 @@
 #define QUEUED_FRAME_COUNT_MAX 10000
 /* What a client assumes until the server's SETTINGS arrive (RFC 9113, section 6.5.2). */
 #define ASSUMED_STREAM_COUNT 100
+#define LAST_TURN_COUNT 20
 
 const bool h2_available = true;
 
@@ -306,6 +307,27 @@ read_until_end(struct h2_session *session)
     mem_free(input);
 }
 
+static bool
+has_undeferred_write(struct h2_session *session)
+{
+    list_for_each (link, &session->streams) {
+        const struct h2_stream *stream = LIST_ENTRY(link, struct h2_stream, link);
+        if (!stream->close_timer && h2_stream_is_write(stream))
+            return true;
+    }
+    return false;
+}
+
+/* A write that came with the connection's end gets a moment to reach h2_defer_cancel. Short sleeps
+ * give its handler several turns, however busy the shard is. */
+static void
+await_last_writes(struct h2_session *session)
+{
+    for (int i = 0; i < LAST_TURN_COUNT && has_undeferred_write(session); i++)
+        if (skein_sleep(skein_deadline_in(MS_NS)) < 0)
+            return;
+}
+
 static void
 close_streams(struct h2_session *session)
 {
@@ -313,7 +335,7 @@ close_streams(struct h2_session *session)
     if (failure != -SKEIN_EPROTO && failure != -SKEIN_EIDENTITY && failure != -SKEIN_ENOMEM)
         failure = -ECONNRESET;
     list_for_each_safe (link, &session->streams)
-        h2_stream_closed(LIST_ENTRY(link, struct h2_stream, link), failure);
+        h2_stream_orphaned(LIST_ENTRY(link, struct h2_stream, link), failure);
 }
 
 static void
@@ -329,6 +351,7 @@ run(struct h2_session *session, const char *data, size_t count)
     read_until_end(session);
     skein_scope_cancel(&writer);
     skein_scope_join(&writer);
+    await_last_writes(session);
     close_streams(session);
     if (session->failure == -SKEIN_ECLOSED)
         http_linger(session->stream, session->front != NULL);

@@ -116,7 +116,8 @@ struct h2_stream {
     struct h2_window window;
     struct http_buffer in, out;
     struct skein_waitq readable, writable;
-    struct skein_abort reset; /* cancels the handler */
+    struct skein_abort reset;        /* cancels the handler */
+    struct skein_timer *close_timer; /* h2_defer_cancel */
     _Alignas(16) char memory[1280];
 };
 
@@ -173,5 +174,9 @@ void h2_stream_start(struct h2_stream *stream);
 void h2_stream_reset(struct h2_stream *stream, uint32_t code, int failure);
 /* h2_stream_closed - nghttp2 has forgotten the stream; this may free it. */
 void h2_stream_closed(struct h2_stream *stream, int failure);
+/* h2_stream_is_write - whether a handler has a complete request that may write, to answer yet. */
+bool h2_stream_is_write(const struct h2_stream *stream);
+/* h2_stream_orphaned - h2_stream_closed, because the connection has ended. */
+void h2_stream_orphaned(struct h2_stream *stream, int failure);
 
 #endif

@@ -82,6 +82,40 @@ h2_stream_closed(struct h2_stream *stream, int failure)
     free_if_unused(stream);
 }
 
+/* A gRPC call does not count, because its protocol ends it with its connection. */
+bool
+h2_stream_is_write(const struct h2_stream *stream)
+{
+    const struct skein_http_exchange *x = &stream->x;
+    if (!x->front || !stream->held || !stream->in_ended || stream->out_ended || stream->failure)
+        return false;
+    const char *type = skein_http_header(x, "content-type");
+    return !http_list_find("GET,HEAD,OPTIONS,TRACE", x->method) &&
+           !(type && http_skip_prefix(type, "application/grpc"));
+}
+
+void
+h2_stream_orphaned(struct h2_stream *stream, int failure)
+{
+    if (!stream->close_timer || !h2_stream_is_write(stream)) {
+        h2_stream_closed(stream, failure);
+        return;
+    }
+    stream->open = false;
+    stream->session->found = NULL;
+    fail(stream, failure);
+    skein_timer_arm(stream->close_timer, skein_now_ns());
+}
+
+void
+h2_defer_cancel(struct skein_http_exchange *x, struct skein_timer *timer)
+{
+    struct h2_stream *stream = stream_of(x);
+    if (stream->close_timer && !timer && !stream->open && !stream->out_sent)
+        skein_abort_request(&stream->reset);
+    stream->close_timer = timer;
+}
+
 static void
 release(struct h2_stream *stream)
 {

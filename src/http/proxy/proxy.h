@@ -49,7 +49,7 @@ void proxy_copy_trailers(struct skein_http_exchange *to, const struct skein_http
 
 /* ---- watch.c ---- */
 
-/* Ends the request at the backend when an HTTP/1 client has left. HTTP/2 cancels the handler. */
+/* Ends the request at the backend when its client has left. */
 struct proxy_watch {
     struct skein_http_exchange *x;
     struct http_tap *tap;

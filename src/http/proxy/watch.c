@@ -1,9 +1,11 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
  * Noticing that an HTTP/1 client has left, which takes a fiber that reads from it. Most requests
- * end before that fiber is due, and pay only for a timer.
+ * end before that fiber is due, and pay only for a timer. HTTP/2 cancels the handler by itself, so
+ * there the watch only delays that for a write.
  */
 #include "http/h1/h1.h"
+#include "http/h2/h2.h"
 #include "http/proxy/proxy.h"
 
 #define WATCH_AFTER_NS (100 * MS_NS)
@@ -33,15 +35,22 @@ await_delivery(const struct http_tap *tap)
     return 0;
 }
 
+/* Returns whether the client has left. On HTTP/2 the watch only runs once it has. */
+static bool
+await_departure(struct skein_http_exchange *x)
+{
+    if (x->version == 20)
+        return true;
+    bool has_own_watch = h1_of(x)->conn->reading.fiber != NULL;
+    return !has_own_watch && skein_http_wait_gone(x, SKEIN_NEVER) == 0;
+}
+
 static void
 watch_main(void *arg)
 {
     struct proxy_watch *watch = arg;
     bool may_write = !http_list_find("GET,HEAD,OPTIONS,TRACE", watch->x->method);
-    if (h1_of(watch->x)->conn->reading.fiber) /* the handler has a watch of its own */
-        return;
-    if (skein_http_wait_gone(watch->x, SKEIN_NEVER) < 0 ||
-        (may_write && await_delivery(watch->tap) < 0))
+    if (!await_departure(watch->x) || (may_write && await_delivery(watch->tap) < 0))
         return;
     watch->has_left = true;
     proxy_abandon(watch->tap);
@@ -63,6 +72,8 @@ proxy_watch_init(struct proxy_watch *watch, struct skein_http_exchange *x, struc
     watch->has_left = false;
     skein_timer_init(&watch->timer, on_timer, watch);
     skein_scope_init(&watch->fiber);
+    if (x->version == 20)
+        h2_defer_cancel(x, &watch->timer);
 }
 
 void
@@ -75,6 +86,8 @@ proxy_watch_start(struct proxy_watch *watch)
 void
 proxy_watch_stop(struct proxy_watch *watch)
 {
+    if (watch->x->version == 20)
+        h2_defer_cancel(watch->x, NULL);
     skein_timer_cancel(&watch->timer);
     skein_scope_cancel(&watch->fiber);
     skein_scope_join(&watch->fiber);
