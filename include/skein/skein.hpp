@@ -297,9 +297,9 @@ template <class F>
     return static_cast<int>(skein_call(shard, start, &fn, deadline_ns));
 }
 
-// skein_work: runs fn(), which may block, on a helper thread, and returns its result. An exception
-// is thrown again in the calling fiber.
-template <class F> int work(F fn)
+namespace detail {
+
+template <class F, class Submit> int work(F &fn, Submit submit)
 {
     struct job {
         F &fn;
@@ -317,10 +317,27 @@ template <class F> int work(F fn)
         }
         return 0;
     };
-    int result = static_cast<int>(skein_work(start, &pending));
+    int result = static_cast<int>(submit(start, &pending));
     if (pending.thrown)
         std::rethrow_exception(pending.thrown);
     return result;
+}
+
+} // namespace detail
+
+// skein_work: runs fn(), which may block, on a helper thread, and returns its result. An exception
+// is thrown again in the calling fiber.
+template <class F> int work(F fn)
+{
+    return detail::work(fn, skein_work);
+}
+
+// skein_work_until: fn() does not start once the fiber is cancelled or the deadline has passed.
+template <class F> int work(F fn, uint64_t deadline_ns)
+{
+    return detail::work(fn, [deadline_ns](int64_t (*start)(void *), void *arg) {
+        return skein_work_until(start, arg, deadline_ns);
+    });
 }
 
 // ---- RPC with Google's protobuf ----
@@ -651,7 +668,8 @@ private:
 //
 // The constructor may take a skein_scope * before `args`. The fibers that it spawns there end
 // before the State of any shard is destroyed. Spawn them last, when nothing can wait or throw.
-template <class State, class... Args> int http_main(skein_http_main_options options, Args &&...args)
+template <class State, class... Args>
+int http_main(skein_http_main_options options, skein_http_main_extras extras, Args &&...args)
 {
     auto create = [&]([[maybe_unused]] skein_scope *background) {
         if constexpr (std::is_constructible_v<State, Args &...>)
@@ -680,7 +698,14 @@ template <class State, class... Args> int http_main(skein_http_main_options opti
         return rc;
     };
     options.stop = [](void *slot, void *) { delete *static_cast<State **>(slot); };
-    return skein_http_main_with(&options);
+    return skein_http_main_with_extras(&options, &extras);
+}
+
+// The same without extras.
+template <class State, class... Args> int http_main(skein_http_main_options options, Args &&...args)
+{
+    const skein_http_main_extras extras = SKEIN_HTTP_MAIN_EXTRAS_INIT;
+    return http_main<State>(options, extras, args...);
 }
 
 // The current shard's State under http_main<State>, once its constructor has returned.

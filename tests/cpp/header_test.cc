@@ -86,6 +86,8 @@ void fibers_report_failures()
     EXPECT(skein::on_shard(0, [] { return 5; }) == 5);
     EXPECT(skein::on_shard(0, [] { throw 7; }) == -ENOTRECOVERABLE);
     EXPECT(skein::work([] { return 5; }) == 5);
+    EXPECT(skein::work([] { return 5; }, SKEIN_NEVER) == 5);
+    EXPECT(skein::work([] { return 5; }, skein_now_ns()) == -SKEIN_ETIMEDOUT);
     EXPECT(throws([] { skein::work([] { std::stoi("x"); }); }));
 }
 
@@ -269,8 +271,10 @@ void a_failed_start_destroys_the_states()
     skein::router router;
     skein_http_main_options options = SKEIN_HTTP_MAIN_OPTIONS_INIT;
     options.server = router.options("127.0.0.1:0");
-    options.shard_count = 2;
-    EXPECT(skein::http_main<state>(options, close_count) == 1 && close_count == 2);
+    skein_http_main_extras extras = SKEIN_HTTP_MAIN_EXTRAS_INIT;
+    extras.runtime.shard_count = 2;
+    extras.runtime.pin = false;
+    EXPECT(skein::http_main<state>(options, extras, close_count) == 1 && close_count == 2);
     EXPECT(logged("start", "std::runtime_error", "no database"));
 }
 
