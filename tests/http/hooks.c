@@ -9,6 +9,7 @@
 #include "skein/http_form.h"
 #include "skein/http_main.h"
 #include "skein/http_middleware.h"
+#include "skein/rpc.h"
 
 enum fault { NONE, EXPLAINED, SILENT, HANG, DUPLICATE, PREFIX };
 
@@ -171,7 +172,13 @@ main(int argc, char **argv)
     log.proxies.trusted = "127.0.0.1";
     log.trace_id = true;
     const struct skein_http_route_row admin_routes[] = {{"GET", "/gather", gather}, {NULL}};
+#ifdef HAVE_RPC
+    struct skein_rpc_server *rpc = skein_rpc_server_open(NULL);
+#endif
     const struct skein_http_route_row routes[] = {
+#ifdef HAVE_RPC
+        {"POST", "/grpc.health.v1.Health/Check", skein_rpc_dispatch, rpc},
+#endif
         {SKEIN_HTTP_USE, "/logged", skein_http_access_log_with, &log},
         {SKEIN_HTTP_USE, settings.fault == PREFIX ? "/a/*" : "/a", skein_http_basic_auth, &auth},
         {"GET", "/a/board", skein_http_serve_dashboard},
@@ -191,6 +198,9 @@ main(int argc, char **argv)
     settings.main.arg = &settings;
     settings.extras.admin_routes = admin_routes;
     int status = skein_http_main_with_extras(&settings.main, &settings.extras);
+#ifdef HAVE_RPC
+    skein_rpc_server_close(rpc);
+#endif
     skein_log_set_sink(NULL);
     skein_config_close(config);
     return status;

@@ -19,6 +19,7 @@ from harness import PATIENCE, Sandbox, basic, run, run_cases, until
 from harness.web import request
 
 PROGRAM = os.path.abspath(sys.argv[1])
+GRPC_CHECK = "/grpc.health.v1.Health/Check"
 
 
 def command(box, *flags):
@@ -178,6 +179,37 @@ def all_ports_agree_on_readiness(box):
     assert readiness() == [503] * 3 and ask_port(box, 1, "/healthz").status == 200
 
 
+def grpc_is_serving(box):
+    def frame(kind, flags, stream, data):
+        return len(data).to_bytes(3, "big") + bytes([kind, flags]) + stream.to_bytes(4, "big") + data
+
+    fields = (b":method", b"POST", b":scheme", b"http", b":authority", b"a", b":path", GRPC_CHECK.encode(),
+              b"content-type", b"application/grpc", b"te", b"trailers")
+    head = b"".join(bytes([0] * (1 - i % 2) + [len(text)]) + text for i, text in enumerate(fields))
+    with socket.create_connection(("127.0.0.1", box.base), PATIENCE) as connection, connection.makefile("rb") as reader:
+        connection.sendall(b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n" + frame(4, 0, 0, b"") + frame(1, 4, 1, head)
+                           + frame(0, 1, 1, bytes(5)))
+        while True:
+            header = reader.read(9)
+            data = reader.read(int.from_bytes(header[:3], "big"))
+            if header[3] == 0:
+                return {b"\x08\x01": True, b"\x08\x02": False}[data[5:]]
+
+
+def grpc_health_follows_readiness(box):
+    process = start(box, "--stop-delay-ms=1h")
+    if ask(box, GRPC_CHECK, "POST").status == 404:  # a build without HTTP/2
+        return
+    assert grpc_is_serving(box)
+    ask(box, "/set/cold")
+    until(lambda: not grpc_is_serving(box), "it is not serving")
+    ask(box, "/set/well")
+    until(lambda: grpc_is_serving(box), "it is serving")
+    process.terminate()
+    box.logged("app", "main stopping")
+    assert not grpc_is_serving(box)
+
+
 def the_second_port_outlasts_a_full_first_one(box):
     with socket.create_server(("127.0.0.1", box.base + 1)):
         assert "cannot listen" in run(*command(box, "--admin-listen", f"127.0.0.1:{box.base + 1}"), status=1).stderr
@@ -208,5 +240,5 @@ def the_access_log_has_the_client_and_the_trace(box):
 
 run_cases([help_and_bad_options, failed_starts, a_signal_ends_a_start_that_hangs, probes_cover_all_shards,
            uploads_are_whole_or_absent, a_request_in_flight_ends_before_the_hooks, the_drain_has_a_limit,
-           it_serves_but_is_not_ready_during_the_delay, all_ports_agree_on_readiness,
+           it_serves_but_is_not_ready_during_the_delay, all_ports_agree_on_readiness, grpc_health_follows_readiness,
            the_second_port_outlasts_a_full_first_one, the_access_log_has_the_client_and_the_trace], sys.argv[2:], Sandbox)

@@ -21,8 +21,9 @@ if have_http2
 endif
 
 test('http/main', find_program('main_test.py'),
-  args: executable('http_hooks', 'hooks.c', dependencies: [telemetry, config]), suite: 'program',
-  timeout: 300)
+  args: executable('http_hooks', 'hooks.c', c_args: have_http2 ? ['-DHAVE_RPC'] : [],
+    dependencies: [telemetry, config, have_http2 ? rpc : []]),
+  suite: 'program', timeout: 300)
 foreach kind, row : {'sqlite': ['sqlite', []], 'postgres': ['postgres', ['long']],
     'browser': ['sqlite', ['soak']]}
   if jansson.found() and row[0] in db_drivers
