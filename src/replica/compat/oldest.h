@@ -17,9 +17,8 @@
     "this program"
 
 /* Why a node stops. Its argument is the peer's number. */
-#define OLDEST_PEER_FAILURE                                                                  \
-    "node %u runs a release of Skein before " OLDEST_PEER_RELEASE                            \
-    ", and this program cannot run beside it; " OLDEST_PEER_REMEDY ". The previous program " \
-    "can still start on this node"
+#define OLDEST_PEER_FAILURE                                       \
+    "node %u runs a release of Skein before " OLDEST_PEER_RELEASE \
+    ", and this program cannot run beside it; " OLDEST_PEER_REMEDY
 
 #endif

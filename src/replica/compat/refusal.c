@@ -22,7 +22,9 @@ is_outnumbered(struct host *host)
 {
     const struct replica *replica = host->groups[0];
     uint32_t voter_count = 0, refused_count = 0;
-    if (replica->edition.log >= OLDEST_PEER_LOG_EDITION)
+    /* A partition's failure ends the process, so one forgotten data node would stop every member
+     * with which it shares a partition of two replicas. */
+    if (host->options.is_partition || replica->edition.log >= OLDEST_PEER_LOG_EDITION)
         return false;
     for (uint32_t i = 0; i < replica->config.count; i++) {
         const struct peer *peer = host_peer(host, replica_raft_node(id_at(&replica->config, i)));
