@@ -61,6 +61,7 @@ http_hooks_health(void)
 enum http_phase
 http_hooks_phase(void)
 {
+    const struct part *this_part = *part_slot();
     return this_part ? atomic_load(this_part->launch.phase) : HTTP_SERVING;
 }
 
