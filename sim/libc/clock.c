@@ -2,6 +2,8 @@
 /* The C library's clocks and sleeps. */
 #include <errno.h>
 #include <poll.h>
+#include <pthread.h>
+#include <semaphore.h>
 #include <sys/select.h>
 #include <sys/time.h>
 #include <time.h>
@@ -204,11 +206,119 @@ HOOK(int, select, int count, fd_set *reads, fd_set *writes, fd_set *errors, stru
     return real_select(count, reads, writes, errors, time);
 }
 
-const struct sim_hook sim_clock_hooks[] = {
-    HOOK_ROW(clock_gettime, USERS), HOOK_ROW(timespec_get, USERS),
-    HOOK_ROW(gettimeofday, USERS),  HOOK_ROW(time, USERS),
-    HOOK_ROW(clock, USERS),         HOOK_ROW(clock_nanosleep, USERS),
-    HOOK_ROW(nanosleep, USERS),     HOOK_ROW(thrd_sleep, USERS),
-    HOOK_ROW(usleep, USERS),        HOOK_ROW(sleep, USERS),
-    HOOK_ROW(pause, USERS),         HOOK_ROW(poll, USERS),
-    HOOK_ROW(select, USERS),        {NULL}};
+static int
+sleep_up_to(struct sim_process *process, const struct timespec *time)
+{
+    if (!time)
+        return sleep_for(process, SKEIN_SIM_TIME_NS_MAX);
+    return to_result(sleep_on(process, CLOCK_MONOTONIC, 0, time, NULL));
+}
+
+HOOK(int, ppoll, struct pollfd *fds, nfds_t count, const struct timespec *time,
+     const sigset_t *mask)
+{
+    struct sim_process *process = count == 0 ? SLEEPING("ppoll") : NULL;
+    if (process)
+        return sleep_up_to(process, time);
+    if (count > 0)
+        WAITING("ppoll");
+    return real_ppoll(fds, count, time, mask);
+}
+
+HOOK(int, pselect, int count, fd_set *reads, fd_set *writes, fd_set *errors,
+     const struct timespec *time, const sigset_t *mask)
+{
+    bool is_sleep = count == 0 || (!reads && !writes && !errors);
+    struct sim_process *process = is_sleep ? SLEEPING("pselect") : NULL;
+    if (process)
+        return sleep_up_to(process, time);
+    if (!is_sleep)
+        WAITING("pselect");
+    return real_pselect(count, reads, writes, errors, time, mask);
+}
+
+/* ---- waits for another thread ---- */
+
+/* Without real threads, nothing can end such a wait before its deadline, so it is a sleep. */
+static struct sim_process *
+lone_process(void)
+{
+    struct sim_process *process = sim_process_current();
+    return process && !(process->allowed & SKEIN_SIM_ALLOW_THREADS) ? process : NULL;
+}
+
+/* An early return is a spurious wakeup, which callers expect. */
+static int
+wait_on_condition(struct sim_process *process, pthread_mutex_t *mutex, clockid_t clock,
+                  const struct timespec *deadline)
+{
+    pthread_mutex_unlock(mutex);
+    int error = sleep_on(process, clock, TIMER_ABSTIME, deadline, NULL);
+    pthread_mutex_lock(mutex);
+    return error == EINTR ? 0 : error ? error : ETIMEDOUT;
+}
+
+HOOK(int, pthread_cond_clockwait, pthread_cond_t *condition, pthread_mutex_t *mutex,
+     clockid_t clock, const struct timespec *deadline)
+{
+    struct sim_process *process = lone_process();
+    return process ? wait_on_condition(process, mutex, clock, deadline)
+                   : real_pthread_cond_clockwait(condition, mutex, clock, deadline);
+}
+
+/* No function tells which clock a condition has, but the two clocks are decades apart. */
+HOOK(int, pthread_cond_timedwait, pthread_cond_t *condition, pthread_mutex_t *mutex,
+     const struct timespec *deadline)
+{
+    struct sim_process *process = lone_process();
+    if (!process)
+        return real_pthread_cond_timedwait(condition, mutex, deadline);
+    uint64_t middle_ns = sim_host_wall_ns(process->host) / 2 + sim_host_mono_ns(process->host) / 2;
+    bool is_wall = deadline->tv_sec > to_timespec(middle_ns).tv_sec;
+    return wait_on_condition(process, mutex, is_wall ? CLOCK_REALTIME : CLOCK_MONOTONIC, deadline);
+}
+
+static int
+wait_on_semaphore(struct sim_process *process, sem_t *semaphore, clockid_t clock,
+                  const struct timespec *deadline)
+{
+    if (sem_trywait(semaphore) == 0)
+        return 0;
+    int error = sleep_on(process, clock, TIMER_ABSTIME, deadline, NULL);
+    return to_result(error ? error : ETIMEDOUT);
+}
+
+HOOK(int, sem_clockwait, sem_t *semaphore, clockid_t clock, const struct timespec *deadline)
+{
+    struct sim_process *process = lone_process();
+    return process ? wait_on_semaphore(process, semaphore, clock, deadline)
+                   : real_sem_clockwait(semaphore, clock, deadline);
+}
+
+HOOK(int, sem_timedwait, sem_t *semaphore, const struct timespec *deadline)
+{
+    struct sim_process *process = lone_process();
+    return process ? wait_on_semaphore(process, semaphore, CLOCK_REALTIME, deadline)
+                   : real_sem_timedwait(semaphore, deadline);
+}
+
+const struct sim_hook sim_clock_hooks[] = {HOOK_ROW(clock_gettime, USERS),
+                                           HOOK_ROW(timespec_get, USERS),
+                                           HOOK_ROW(gettimeofday, USERS),
+                                           HOOK_ROW(time, USERS),
+                                           HOOK_ROW(clock, USERS),
+                                           HOOK_ROW(clock_nanosleep, USERS),
+                                           HOOK_ROW(nanosleep, USERS),
+                                           HOOK_ROW(thrd_sleep, USERS),
+                                           HOOK_ROW(usleep, USERS),
+                                           HOOK_ROW(sleep, USERS),
+                                           HOOK_ROW(pause, USERS),
+                                           HOOK_ROW(poll, USERS),
+                                           HOOK_ROW(select, USERS),
+                                           HOOK_ROW(ppoll, USERS),
+                                           HOOK_ROW(pselect, USERS),
+                                           HOOK_ROW(pthread_cond_clockwait, COPIES),
+                                           HOOK_ROW(pthread_cond_timedwait, COPIES),
+                                           HOOK_ROW(sem_clockwait, COPIES),
+                                           HOOK_ROW(sem_timedwait, COPIES),
+                                           {NULL}};

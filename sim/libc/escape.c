@@ -3,6 +3,8 @@
 #include <errno.h>
 #include <fcntl.h>
 #include <netdb.h>
+#include <pthread.h>
+#include <semaphore.h>
 #include <string.h>
 #include <sys/random.h>
 #include <sys/syscall.h>
@@ -15,6 +17,7 @@
 #define THREADS "starts a real thread", "use skein_spawn or skein_work", SKEIN_SIM_ALLOW_THREADS
 #define TIMERS "sets a real timer", "use skein/timer.h", SKEIN_SIM_ALLOW_THREADS
 #define PROGRAMS "starts a real process", "give it a machine", SKEIN_SIM_ALLOW_PROGRAMS
+#define STUCK "would block all shards", "use skein/sync.h", SKEIN_SIM_ALLOW_THREADS
 #define BLOCKING(instead) "waits for a real signal", "use " instead, 0
 
 /* Each takes at most six integers or pointers, which the calling conventions pass alike. */
@@ -66,6 +69,9 @@ is_file(word fd)
     X(mkstemp, true, FILES("skein_file_store")) \
     X(mkstemp64, true, FILES("skein_file_store")) \
     X(mkstemps, true, FILES("skein_file_store")) \
+    X(mkstemps64, true, FILES("skein_file_store")) \
+    X(mkostemps, true, FILES("skein_file_store")) \
+    X(mkostemps64, true, FILES("skein_file_store")) \
     X(mkostemp, true, FILES("skein_file_store")) \
     X(mkostemp64, true, FILES("skein_file_store")) \
     X(mkdtemp, true, FILES("skein_file_mkdir")) \
@@ -86,6 +92,10 @@ is_file(word fd)
     X(symlinkat, true, FILES("skein_file_store")) \
     X(chmod, true, FILES("the mode of skein_file_open")) \
     X(fchmodat, true, FILES("the mode of skein_file_open")) \
+    X(chown, true, FILES("the mode of skein_file_open")) \
+    X(utime, true, FILES("skein_file_store")) \
+    X(utimes, true, FILES("skein_file_store")) \
+    X(utimensat, true, FILES("skein_file_store")) \
     X(truncate, true, FILES("skein_file_truncate")) \
     X(truncate64, true, FILES("skein_file_truncate")) \
     X(chdir, true, "changes the folder of all machines", "use whole paths", SKEIN_SIM_ALLOW_FILES) \
@@ -117,6 +127,9 @@ is_file(word fd)
       SOCKETS("skein_dns_lookup")) \
     X(gethostbyname, true, SOCKETS("skein_dns_lookup")) \
     X(gethostbyname_r, true, SOCKETS("skein_dns_lookup")) \
+    X(gethostbyname2, true, SOCKETS("skein_dns_lookup")) \
+    X(gethostbyaddr, true, SOCKETS("skein_dns_lookup")) \
+    X(pthread_cond_wait, true, STUCK) \
     X(thrd_create, true, THREADS) \
     X(timer_create, true, TIMERS) \
     X(timerfd_create, true, TIMERS) \
@@ -131,6 +144,7 @@ is_file(word fd)
     X(popen, true, PROGRAMS) \
     X(posix_spawn, true, PROGRAMS) \
     X(posix_spawnp, true, PROGRAMS) \
+    X(execvpe, true, PROGRAMS) \
     X(execv, true, PROGRAMS) \
     X(execve, true, PROGRAMS) \
     X(execvp, true, PROGRAMS)
@@ -157,6 +171,22 @@ is_file(word fd)
 ESCAPES(DEFINE)
 PROGRAM_ESCAPES(DEFINE)
 DEFINE(pthread_create, true, THREADS)
+
+/* Whoever could end one of these waits runs on the same thread, so the run would hang. */
+#define DEFINE_WAIT(name, type, attempt)         \
+    HOOK(int, name, type *object)                \
+    {                                            \
+        if (!stand_in)                           \
+            return real_##name(object);          \
+        if (attempt(object) == 0)                \
+            return 0;                            \
+        sim_call_escape(SIM_CALL(#name, STUCK)); \
+        return real_##name(object);              \
+    }
+DEFINE_WAIT(pthread_mutex_lock, pthread_mutex_t, pthread_mutex_trylock)
+DEFINE_WAIT(pthread_rwlock_rdlock, pthread_rwlock_t, pthread_rwlock_tryrdlock)
+DEFINE_WAIT(pthread_rwlock_wrlock, pthread_rwlock_t, pthread_rwlock_trywrlock)
+DEFINE_WAIT(sem_wait, sem_t, sem_trywait)
 
 #define DRAWING(name) \
     sim_call_simulate(SIM_CALL(name " of /dev/urandom", "draws real entropy", "use skein_entropy"))
@@ -222,6 +252,10 @@ const struct sim_hook sim_escape_hooks[] = {
     /* A function that returns twice cannot be wrapped, so an allowed vfork becomes a fork. */
     {"vfork", (void *)hook_fork, (void **)&real_fork, SIM_HOOK_COPIES},
     HOOK_ROW(pthread_create, SKEIN),
+    HOOK_ROW(pthread_mutex_lock, COPIES),
+    HOOK_ROW(pthread_rwlock_rdlock, COPIES),
+    HOOK_ROW(pthread_rwlock_wrlock, COPIES),
+    HOOK_ROW(sem_wait, COPIES),
     HOOK_ROW(open, USERS),
     HOOK_ROW(open64, USERS),
     HOOK_ROW(__open_2, USERS),

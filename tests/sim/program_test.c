@@ -255,6 +255,7 @@ watch_time(void)
         CHECK(time(NULL) - begun == 3);
         wait_ms(10);
     }
+    EXPECT("web", "sleeps", "waits", "4 s, 0 others");
     EXPECT("web", "sleeps", "spin", "0 s, 0 others");
     ask("web", "entropy", "");
 }
@@ -288,6 +289,7 @@ an_escape_fails_unless_it_is_allowed(void **state)
         const char *call, *remedy;
         uint32_t allowed;
     } rows[] = {{"fopen", "skein_file_open", SKEIN_SIM_ALLOW_FILES},
+                {"mkostemps64", "skein_file_store", SKEIN_SIM_ALLOW_FILES},
                 {"fsync", "skein_file_sync", SKEIN_SIM_ALLOW_FILES},
                 {"socket", "skein_socket_connect", SKEIN_SIM_ALLOW_SOCKETS},
                 {"pthread_create", "skein_spawn", SKEIN_SIM_ALLOW_THREADS}};
@@ -305,6 +307,8 @@ an_escape_fails_unless_it_is_allowed(void **state)
     call = "read";
     setup.allowed = 0;
     assert_string_equal(run(try_call), "");
+    call = "lock";
+    assert_has(run(try_call), "web called pthread_mutex_lock in ");
 }
 
 static uint64_t

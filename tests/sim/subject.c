@@ -4,7 +4,9 @@
 #include <err.h>
 #include <fcntl.h>
 #include <inttypes.h>
+#include <poll.h>
 #include <pthread.h>
+#include <semaphore.h>
 #include <signal.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -96,6 +98,28 @@ nap(void *arg)
     return sleep(3);
 }
 
+/* Each of these takes a second. */
+static void
+wait_in_vain(void)
+{
+    static pthread_mutex_t mutex = PTHREAD_MUTEX_INITIALIZER;
+    static pthread_cond_t condition = PTHREAD_COND_INITIALIZER;
+    struct timespec until;
+    sem_t semaphore;
+    sem_init(&semaphore, 0, 0);
+    clock_gettime(CLOCK_REALTIME, &until);
+    until.tv_sec++;
+    sem_timedwait(&semaphore, &until);
+    until.tv_sec++;
+    pthread_mutex_lock(&mutex);
+    pthread_cond_timedwait(&condition, &mutex, &until);
+    clock_gettime(CLOCK_MONOTONIC, &until);
+    until.tv_sec++;
+    pthread_cond_clockwait(&condition, &mutex, CLOCK_MONOTONIC, &until);
+    pthread_mutex_unlock(&mutex);
+    ppoll(NULL, 0, &(struct timespec){1}, NULL);
+}
+
 static void
 sleeps(const char *arg, char *out)
 {
@@ -103,6 +127,8 @@ sleeps(const char *arg, char *out)
     time_t begun = time(NULL);
     if (strcmp(arg, "helper") == 0)
         (void)!skein_work(nap, NULL);
+    else if (strcmp(arg, "waits") == 0)
+        wait_in_vain();
     else if (strcmp(arg, "spin") == 0)
         for (clock_t until = clock() + CLOCKS_PER_SEC / 100; clock() < until;)
             continue;
@@ -131,6 +157,13 @@ idle(void *arg)
     return NULL;
 }
 
+static int64_t
+take_lock(void *arg)
+{
+    static pthread_mutex_t mutex = PTHREAD_MUTEX_INITIALIZER;
+    return pthread_mutex_lock(&mutex);
+}
+
 static void
 escape(const char *arg, char *out)
 {
@@ -143,6 +176,10 @@ escape(const char *arg, char *out)
         fsync(skein_file_open("file", SKEIN_FILE_RDWR | SKEIN_FILE_CREATE, 0600));
     else if (strcmp(arg, "fopen") == 0)
         SAY("%p", (void *)fopen("/nonexistent/file", "a"));
+    else if (strcmp(arg, "mkostemps64") == 0)
+        SAY("%d", mkostemps64((char[]){"/nonexistent/XXXXXX"}, 0, 0));
+    else if (strcmp(arg, "lock") == 0 && take_lock(NULL) == 0)
+        (void)!skein_work(take_lock, NULL);
     else if (strcmp(arg, "read") == 0)
         fclose(fopen("/proc/self/stat", "r"));
     SAY("done");
