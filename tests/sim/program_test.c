@@ -414,6 +414,22 @@ sqlite_is_as_durable_as_it_is_told_to_be(void **state)
     pragma = NULL;
 }
 
+/* A commit whose sync has failed can be read after a crash, although it is not on the disk. */
+static void
+sqlite_survives_a_failed_sync_and_a_crash(void **state)
+{
+    if (!HAS_SQLITE)
+        skip();
+    const char *faults = "disk-error=80,crash=40,power-loss=20,fault-gap-ms=200";
+    setup.machines[0] = "web: DATABASE=sqlite:test.db ./subject1.so";
+    options.faults = SKEIN_SIM_CRASH | SKEIN_SIM_POWER_LOSS | SKEIN_SIM_DISK_ERROR;
+    options.faults_ns = 10 * SECOND_NS;
+    assert_int_equal(skein_sim_set(&options, faults, result.why), 0);
+    for (options.seed = 1; options.seed <= 60; options.seed++)
+        if (run(insert_rows)[0])
+            fail_msg("seed %d: %s", (int)options.seed, result.why);
+}
+
 /* ---- node_main, and the runner ---- */
 
 static int
@@ -554,6 +570,7 @@ main(int argc, char **argv)
         TEST(an_escape_fails_unless_it_is_allowed),
         TEST(directed_faults_last_until_they_are_undone),
         TEST(sqlite_is_as_durable_as_it_is_told_to_be),
+        TEST(sqlite_survives_a_failed_sync_and_a_crash),
         TEST(a_node_main_runs_beside_a_program),
         TEST(a_released_simulation_only_gets_warnings),
         TEST(a_program_must_replay),

@@ -436,6 +436,28 @@ make_uri(const char *path)
     return sqlite3_str_finish(uri);
 }
 
+/* After a failed sync and a crash, the log has a commit that is only in the page cache, and that no
+ * later sync covers. A power loss would cut the log there, with all later commits. So the log is
+ * copied to the database before a connection writes, and the next commit then starts a new one. */
+static int64_t
+settle_log(void *arg)
+{
+    struct sqlite *lite = arg;
+    int status =
+        sqlite3_wal_checkpoint_v2(lite->conn, "main", SQLITE_CHECKPOINT_PASSIVE, NULL, NULL);
+    return status == SQLITE_FULL ? SQLITE_OK : status; /* a full disk must not prevent reading */
+}
+
+static int
+open_log(struct sqlite *lite)
+{
+    int rc = script(&lite->base, "PRAGMA journal_mode = WAL");
+    if (rc < 0)
+        return rc;
+    int status = run(lite, settle_log);
+    return status == SQLITE_OK ? lite->base.interruption : fail(lite, status);
+}
+
 static int
 open_connection(struct skein_db *db)
 {
@@ -462,7 +484,7 @@ open_connection(struct skein_db *db)
                     "PRAGMA foreign_keys = ON; PRAGMA synchronous = FULL; PRAGMA fullfsync = ON");
     }
     if (rc == 0 && !sqlite3_db_readonly(lite->conn, "main"))
-        rc = script(db, "PRAGMA journal_mode = WAL");
+        rc = open_log(lite);
     if (rc == -SKEIN_EREFUSED) {
         struct skein_db_error cause = db->error;
         snprintf(db->error.text, sizeof(db->error.text), "%.300s: %.200s", path, cause.text);
