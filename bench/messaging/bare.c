@@ -11,8 +11,9 @@
 
 static char buffer[256 << 10];
 
+/* Returns a connection, or a listener. */
 static int
-open_socket(const struct peer *peer, bool listens)
+open_endpoint(const struct peer *peer, bool listens)
 {
     struct sockaddr_in address = {.sin_family = AF_INET,
                                   .sin_port = htons((uint16_t)atoi(strrchr(peer->url, ':') + 1)),
@@ -24,9 +25,17 @@ open_socket(const struct peer *peer, bool listens)
         return fd;
     }
     setsockopt(fd, SOL_SOCKET, SO_REUSEADDR, &one, sizeof(one));
-    peer_require(bind(fd, (struct sockaddr *)&address, sizeof(address)) == 0 && listen(fd, 1) == 0);
+    peer_require(bind(fd, (struct sockaddr *)&address, sizeof(address)) == 0 &&
+                 listen(fd, PEER_FEED_SUBSCRIBERS) == 0);
     peer_ready();
-    return accept(fd, NULL, NULL);
+    return fd;
+}
+
+static int
+open_socket(const struct peer *peer, bool listens)
+{
+    int fd = open_endpoint(peer, listens);
+    return listens ? accept(fd, NULL, NULL) : fd;
 }
 
 static size_t
@@ -111,7 +120,41 @@ pull(const struct peer *peer)
     peer_report(peer->count);
 }
 
+static void
+feed_pub(const struct peer *peer)
+{
+    int fd = open_socket(peer, true);
+    peer_start();
+    for (size_t i = 0; i < peer->count; i++) {
+        peer_feed_pace(i);
+        send_one(peer, &fd);
+    }
+    peer_wait_for_kill();
+}
+
+/* The publisher starts when the proxy connects, so the proxy waits for its subscribers first. */
+static void
+feed_proxy(const struct peer *peer)
+{
+    struct peer front, back;
+    peer_feed_sides(peer, &front, &back);
+    int listener = open_endpoint(&back, true), subscribers[PEER_FEED_SUBSCRIBERS];
+    for (size_t i = 0; i < PEER_FEED_SUBSCRIBERS; i++)
+        peer_require((subscribers[i] = accept(listener, NULL, NULL)) >= 0);
+    int fd = open_socket(&front, false);
+    for (size_t n; (n = receive_some(peer, fd)) > 0;)
+        for (size_t i = 0; i < PEER_FEED_SUBSCRIBERS; i++)
+            peer_require(send(subscribers[i], buffer, n, 0) == (ssize_t)n);
+}
+
+static void
+feed_sub(const struct peer *peer)
+{
+    receive_bytes(peer, open_socket(peer, false), peer->count * peer->size);
+}
+
 const struct peer_mode peer_modes[] = {
-    {"rep", rep},  {"req", req},  {"push", push}, {"pull", pull},
-    {"pub", push}, {"sub", pull}, {NULL, NULL},
+    {"rep", rep},           {"req", req},  {"push", push},         {"pull", pull},
+    {"pub", push},          {"sub", pull}, {"feed-pub", feed_pub}, {"feed-proxy", feed_proxy},
+    {"feed-sub", feed_sub}, {NULL, NULL},
 };

@@ -242,9 +242,11 @@ def feed(session: Session) -> None:
     """A publisher sends 20,000 messages of 64 bytes a second, evenly spaced, through a proxy to ten
     subscribers. All twelve are processes, and the subscribers have a core of their own. The figures
     are the CPU time for one publication, in microseconds. The profile `THROUGHPUT` lets the proxy
-    delay a publication by up to 0.5 ms, for which libzmq has no option."""
+    delay a publication by up to 0.5 ms, for which libzmq has no option. The bare sockets only move
+    the bytes, with one thread in each process."""
     titles = {"threads": "Skein's threads", "skein": "the same with subscribers in fibers",
-              "gathering": "threads, and a proxy with `THROUGHPUT`", "libzmq": "libzmq"}
+              "gathering": "threads, and a proxy with `THROUGHPUT`", "libzmq": "libzmq",
+              "bare": "bare sockets"}
     runs = session.turns(list(titles), lambda system: measure_feed(session, system))
     parts = "publisher", "proxy", "subscribers"
     rows = session.table("", *parts, "all, to libzmq")
