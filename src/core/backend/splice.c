@@ -14,9 +14,6 @@
 
 /* Of one op: others want to run, too. The kernel refuses counts above 2 GiB. */
 #define TAKEN_BYTES_MAX ((uint64_t)1 << 20)
-/* Half the CPU a byte of the 64 KiB that a pipe has by itself; 1 MiB gains little more, and a user
- * who has many such pipes gets no others. */
-#define PIPE_BYTES (256 << 10)
 
 static int
 take_pipe(struct splice_pipes *pipes, int out_ends[2])
@@ -29,7 +26,7 @@ take_pipe(struct splice_pipes *pipes, int out_ends[2])
     }
     if (pipe2(out_ends, O_CLOEXEC | O_NONBLOCK) < 0)
         return -errno;
-    (void)fcntl(out_ends[1], F_SETPIPE_SZ, PIPE_BYTES);
+    (void)fcntl(out_ends[1], F_SETPIPE_SZ, SPLICE_HELD_BYTES_MAX);
     if (fcntl(out_ends[1], F_GETPIPE_SZ) >= SPLICE_COPY_BYTES)
         return 0;
     close(out_ends[0]);
@@ -84,50 +81,77 @@ copy(struct splice_pipes *pipes, const struct backend_op *op)
     return given;
 }
 
-/* Whether so much is there that a splice pays. It would wait on a socket in blocking mode that has
- * nothing. */
-static bool
-has_much(const struct backend_op *op)
+/* How much a splice may take, or 0 if so little is there that it does not pay. It would wait on a
+ * socket in blocking mode that has nothing. */
+static size_t
+bytes_to_splice(const struct backend_op *op)
 {
     int available = 0;
-    return op->bytes >= SPLICE_COPY_BYTES && ioctl(op->source, FIONREAD, &available) == 0 &&
-           available >= SPLICE_COPY_BYTES;
+    if (op->bytes < SPLICE_COPY_BYTES || ioctl(op->source, FIONREAD, &available) < 0 ||
+        available < SPLICE_COPY_BYTES)
+        return 0;
+    uint64_t wanted = op->bytes < TAKEN_BYTES_MAX ? op->bytes : TAKEN_BYTES_MAX;
+    return wanted < (uint64_t)available ? (size_t)wanted : (size_t)available;
 }
 
-/* The socket's own mode decides whether the call waits for room, so it is changed for the call. */
+/* Fills the empty pipe with a part of the *@left_bytes that the source is known to have. */
+static ssize_t
+fill(const struct backend_op *op, size_t *left_bytes)
+{
+    skein_assert(op->passage->held_bytes == 0 && *left_bytes > 0);
+    ssize_t n = move(op->source, op->passage->ends[1],
+                     *left_bytes < SPLICE_HELD_BYTES_MAX ? *left_bytes : SPLICE_HELD_BYTES_MAX);
+    if (n > 0) {
+        op->passage->held_bytes = (size_t)n;
+        *left_bytes -= (size_t)n;
+    }
+    return n;
+}
+
+/* Passes on what is held, and then up to @left_bytes more while @op->handle takes everything. */
 static int64_t
-drain(int handle, const struct backend_passage *passage)
+drain_and_refill(const struct backend_op *op, size_t left_bytes)
+{
+    struct backend_passage *passage = op->passage;
+    int64_t given = 0;
+    do {
+        ssize_t n = move(passage->ends[0], op->handle, passage->held_bytes);
+        if (n < 0)
+            return n == -EAGAIN && given > 0 ? given : n;
+        given += n;
+        passage->held_bytes -= (size_t)n;
+    } while (passage->held_bytes == 0 && left_bytes > 0 && fill(op, &left_bytes) > 0);
+    return given;
+}
+
+/* The socket's own mode decides whether a call waits for room, so it is changed meanwhile. That and
+ * the signal mask take five calls, which several fillings of the pipe share. */
+static int64_t
+drain(const struct backend_op *op, size_t left_bytes)
 {
     struct quiet quiet;
-    int mode = fcntl(handle, F_GETFL);
-    if (mode < 0 || (!(mode & O_NONBLOCK) && fcntl(handle, F_SETFL, mode | O_NONBLOCK) < 0))
+    int mode = fcntl(op->handle, F_GETFL);
+    if (mode < 0 || (!(mode & O_NONBLOCK) && fcntl(op->handle, F_SETFL, mode | O_NONBLOCK) < 0))
         return -errno;
     quiet_begin(&quiet);
-    ssize_t n = move(passage->ends[0], handle, passage->held_bytes);
+    int64_t n = drain_and_refill(op, left_bytes);
     /* The kernel sends in steps. If a later one fails, it raises SIGPIPE and returns a count. */
-    quiet_end(&quiet, n == -EPIPE || (n >= 0 && (size_t)n < passage->held_bytes));
+    quiet_end(&quiet, n == -EPIPE || (n >= 0 && op->passage->held_bytes > 0));
     if (!(mode & O_NONBLOCK))
-        (void)fcntl(handle, F_SETFL, mode);
+        (void)fcntl(op->handle, F_SETFL, mode);
     return n;
 }
 
 static int64_t
 carry_on(struct splice_pipes *pipes, const struct backend_op *op)
 {
-    struct backend_passage *passage = op->passage;
-    if (passage->held_bytes == 0 && !has_much(op))
+    if (op->passage->held_bytes > 0)
+        return drain(op, 0);
+    size_t left_bytes = bytes_to_splice(op);
+    ssize_t n = left_bytes > 0 ? fill(op, &left_bytes) : 0;
+    if (n == 0 || n == -EINVAL) /* there is little, or the socket cannot */
         return copy(pipes, op);
-    if (passage->held_bytes == 0) {
-        uint64_t wanted = op->bytes < TAKEN_BYTES_MAX ? op->bytes : TAKEN_BYTES_MAX;
-        ssize_t n = move(op->source, passage->ends[1], (size_t)wanted);
-        if (n <= 0) /* the socket cannot */
-            return n == 0 || n == -EINVAL ? copy(pipes, op) : n;
-        passage->held_bytes = (size_t)n;
-    }
-    int64_t n = drain(op->handle, passage);
-    if (n > 0)
-        passage->held_bytes -= (size_t)n;
-    return n;
+    return n < 0 ? n : drain(op, left_bytes);
 }
 
 int64_t

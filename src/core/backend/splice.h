@@ -23,6 +23,9 @@
 #define SPLICE_NO_READ_AHEAD 1u
 
 #define SPLICE_IDLE_MAX 8
+/* The size of a pipe. It takes half the CPU a byte of the 64 KiB that a pipe has by itself; 1 MiB
+ * gains little more, and a user who has many such pipes gets no others. */
+#define SPLICE_HELD_BYTES_MAX (256 << 10)
 /* Up to here a copy costs less. */
 #define SPLICE_COPY_BYTES (32 << 10)
 

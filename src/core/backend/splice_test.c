@@ -100,6 +100,35 @@ says_what_to_wait_for(void **state)
     teardown(&f);
 }
 
+/* The backlog is as long as the sockets allow, which is usually several times a pipe's size. */
+static void
+a_backlog_passes_in_order_and_up_to_the_count(void **state)
+{
+    static unsigned char data[3 << 20], arrived[sizeof(data)];
+    const size_t wanted = sizeof(data) - 1000;
+    struct fixture f;
+    size_t sent = 0, given = 0, read_count = 0;
+    setup(&f);
+    (void)setsockopt(f.source[0], SOL_SOCKET, SO_RCVBUF, &(int){1 << 20}, sizeof(int));
+    for (size_t i = 0; i < sizeof(data); i++)
+        data[i] = (unsigned char)(i % 251);
+    while (read_count < wanted) {
+        ssize_t put = send(f.source[1], data + sent, sizeof(data) - sent, MSG_DONTWAIT);
+        sent += put > 0 ? (size_t)put : 0;
+        f.op.bytes = wanted - given;
+        int64_t n = given < wanted ? splice_now(&f.pipes, &f.op) : -EAGAIN;
+        assert_true(n > 0 || n == -EAGAIN);
+        given += n > 0 ? (size_t)n : 0;
+        assert_true(given + f.passage.held_bytes <= wanted);
+        assert_true(f.passage.held_bytes <= SPLICE_HELD_BYTES_MAX);
+        ssize_t got = recv(f.target[1], arrived + read_count, wanted - read_count, MSG_DONTWAIT);
+        read_count += got > 0 ? (size_t)got : 0;
+    }
+    assert_int_equal(given, wanted);
+    assert_memory_equal(arrived, data, wanted);
+    teardown(&f);
+}
+
 static void
 urgent_data_is_not_the_end(void **state)
 {
@@ -142,6 +171,7 @@ main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(says_what_to_wait_for),
+        cmocka_unit_test(a_backlog_passes_in_order_and_up_to_the_count),
         cmocka_unit_test(urgent_data_is_not_the_end),
         cmocka_unit_test(a_far_end_that_is_gone),
     };

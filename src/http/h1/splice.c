@@ -2,6 +2,7 @@
 /* Passing a long body from one plain socket to another, without copying it through the process. */
 #include <errno.h>
 
+#include "core/backend/splice.h"
 #include "core/io/splice.h"
 #include "http/blame.h"
 #include "http/h1/h1.h"
@@ -10,7 +11,7 @@
 /* Below this, a copy costs less than the connection loses by doing without read-ahead. */
 #define BODY_BYTES_MIN 65536
 /* This many units of the write timeout fill a pipe. */
-#define PIECE_COUNT 4
+#define PIECE_COUNT (SPLICE_HELD_BYTES_MAX / HTTP_PIECE_BYTES)
 
 static bool
 is_plain_socket(struct skein_http_exchange *x)
@@ -38,13 +39,13 @@ ssize_t
 h1_splice(struct skein_http_exchange *to, struct skein_http_exchange *from, uint64_t deadline_ns)
 {
     struct h1_exchange *source = h1_of(from), *sink = h1_of(to);
-    struct splice_call call = {
-        .to = socket_stream_plain_handle(sink->conn->stream),
-        .from = socket_stream_plain_handle(source->conn->stream),
-        .count = http_min(source->chunks.left, PIECE_COUNT * HTTP_PIECE_BYTES),
-        .receive_deadline_ns = deadline_ns,
-        .is_shared = true,
-        .send_ns = http_min(to->out.piece_ns, SKEIN_NEVER / PIECE_COUNT) * PIECE_COUNT};
+    struct splice_call call = {.to = socket_stream_plain_handle(sink->conn->stream),
+                               .from = socket_stream_plain_handle(source->conn->stream),
+                               .count = (size_t)http_min(source->chunks.left, SIZE_MAX),
+                               .receive_deadline_ns = deadline_ns,
+                               .is_shared = true,
+                               .send_ns = http_min(to->out.piece_ns, SKEIN_NEVER / PIECE_COUNT) *
+                                          PIECE_COUNT};
     skein_assert(call.to >= 0 && call.from >= 0 && call.count > 0);
     ssize_t n = http_io_splice(&source->conn->reading, &sink->conn->writing, &call);
     if (n > 0) {
