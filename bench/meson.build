@@ -50,6 +50,7 @@ if have_msg
   endforeach
 endif
 executable('bench_http_bare', 'http_bare.c', build_by_default: false)
+executable('bench_proxy_bare', 'proxy_bare.c', build_by_default: false)
 executable('bench_gossip', 'gossip.c', dependencies: [gossip_net, gossip, cc.find_library('m')],
   build_by_default: false)
 if have_redis

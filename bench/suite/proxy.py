@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-"""The example reverse proxy beside nginx and HAProxy."""
+"""The example reverse proxy beside nginx, HAProxy and a bare loop."""
 
 import math
 import os
@@ -58,6 +58,8 @@ def nginx(folder: Path, port: int, body: str) -> list[object]:
 def command_of(session: Session, system: str, folder: Path, port: int, backend: int, size: int) -> list[object]:
     if system == "Skein":
         return [session.program("examples/http_proxy"), f"127.0.0.1:{port}", f"127.0.0.1:{backend}"]
+    if system == "bare loop":
+        return [session.program("bench/bench_proxy_bare"), port, backend, *["splice"] * (size > 65536)]
     if system == "nginx":
         return nginx(folder, port, NGINX_PROXY.format(port=port, backend=backend))
     config = folder / "haproxy.cfg"
@@ -83,7 +85,8 @@ def proxy(session: Session) -> None:
     headers. `wrk` and the backend, an nginx that serves a file, share the other core and limit the
     rate, so the CPU time says more. It is the proxy's, with the kernel. nginx does not buffer
     responses, and HAProxy splices the long ones, as Skein does. There are 64 connections for the
-    short responses, and 16 for the long ones."""
+    short responses, and 16 for the long ones. The bare loop passes bytes between two sockets
+    without parsing them, and also splices the long responses."""
     if not shutil.which("haproxy"):
         raise Skipped("HAProxy is not installed")
     rows = session.table("response", "proxy", "requests per second", "CPU us", "Skein's, to it")
@@ -92,7 +95,7 @@ def proxy(session: Session) -> None:
         with serving(nginx(folder, backend, BACKEND.format(port=backend, folder=folder)), backend, core=1):
             for case, size, connection_count in CASES:
                 (folder / str(size)).write_bytes(os.urandom(size))
-                runs = session.turns(["Skein", *PEERS],
+                runs = session.turns(["Skein", *PEERS, "bare loop"],
                                      lambda system: measure(session, system, folder, backend, size, connection_count))
                 ours = runs["Skein"]
                 for system, own in runs.items():
