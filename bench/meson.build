@@ -56,6 +56,7 @@ if 'postgres' in db_drivers
     dependencies: db_clients['postgres'],
     build_by_default: false)
 endif
+executable('bench_proxy_bare', 'proxy_bare.c', build_by_default: false)
 executable('bench_gossip', 'gossip.c', dependencies: [gossip_net, gossip, cc.find_library('m')],
   build_by_default: false)
 if have_redis
