@@ -145,7 +145,8 @@ struct skein_http_files_options {
 /*
  * skein_http_serve_files - a handler for static files, with ETags, conditional requests and byte
  * ranges. The file's name is what the route's wildcard matched, or else the whole path. Names that
- * begin with a dot are hidden, except ".well-known". Directories are not listed.
+ * begin with a dot are hidden, except ".well-known". Directories are not listed. A client that
+ * accepts gzip gets NAME.gz instead, if that is not older than NAME and has the same contents.
  */
 int skein_http_serve_files(struct skein_http_exchange *x, void *files_options);
 

@@ -457,6 +457,40 @@ precompressed_files(const char *root)
     expect_script("br, gzip", NULL, "a.js");
 }
 
+static void
+expect_copy(const char *root, const char *copy, size_t bytes, bool is_sent)
+{
+    static time_t second = 2000;
+    char path[512];
+    snprintf(path, sizeof(path), "%s/a.js.gz", root);
+    REQUIRE(skein_file_store(path, copy, bytes, 0600) == 0);
+    const struct timespec time = {second++, 0};
+    REQUIRE(utimensat(AT_FDCWD, path, (struct timespec[]){time, time}, 0) == 0);
+    for (int i = 0; i < 2; i++) { /* the second answer comes from the remembered verdict */
+        struct skein_http_exchange *x = GET("/s/a.js", HEADERS("Accept-Encoding", "br, gzip"));
+        EXPECT_TEXT(skein_http_header(x, "content-encoding"), is_sent ? "gzip" : NULL);
+        FINISH(x, 200, is_sent ? NULL : "a.js");
+    }
+}
+
+/* These are the gzip forms of "a.js", which the file contains, of "b.js" and of "a.j". */
+static void
+verified_copies(const char *root)
+{
+    static const char same[] = "\x1f\x8b\x08\x00\x00\x00\x00\x00\x02\x03\x4b\xd4\xcb\x2a"
+                               "\x06\x00\x3b\x87\x13\xc6\x04\x00\x00\x00";
+    static const char other[] = "\x1f\x8b\x08\x00\x00\x00\x00\x00\x02\x03\x4b\xd2\xcb\x2a"
+                                "\x06\x00\xd5\x28\xa6\xd4\x04\x00\x00\x00";
+    static const char shorter[] = "\x1f\x8b\x08\x00\x00\x00\x00\x00\x02\x03\x4b\xd4\xcb\x02"
+                                  "\x00\x6f\xf9\x34\x10\x03\x00\x00\x00";
+    expect_copy(root, same, sizeof(same) - 1, true);
+    expect_copy(root, other, sizeof(other) - 1, false);
+    expect_copy(root, shorter, sizeof(shorter) - 1, false);
+    expect_copy(root, same, sizeof(same) - 2, false);
+    expect_copy(root, same, sizeof(same), false);
+    expect_copy(root, same, sizeof(same) - 1, true);
+}
+
 static int
 send_chosen(struct skein_http_exchange *x, void *root)
 {
@@ -519,6 +553,7 @@ files(void)
     EXPECT(skein_http_set_media_type(rig.router, ".glb", "model/gltf-binary") == 0);
     rig_start();
     precompressed_files(root);
+    verified_copies(root);
     chosen_files(root);
     ranges_and_conditions();
     same_size_and_time(root);

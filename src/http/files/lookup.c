@@ -74,7 +74,7 @@ redirect_to_directory(struct skein_http_exchange *x)
 
 static int
 serve(struct skein_http_exchange *x, const struct skein_http_files_options *options,
-      bool precompressed)
+      enum http_copies copies)
 {
     if (!x->is_head && strcmp(x->method, "GET") != 0) {
         skein_http_set_header(x, "Allow", "GET, HEAD");
@@ -89,15 +89,14 @@ serve(struct skein_http_exchange *x, const struct skein_http_files_options *opti
     const char *path = join(x, options->root, name, index);
     if (!path)
         return -SKEIN_ENOMEM;
-    const struct skein_http_send_file_options how = {.cache_control = options->cache_control,
-                                                     .precompressed = precompressed};
+    const struct skein_http_send_file_options how = {.cache_control = options->cache_control};
     struct skein_stat stat;
     int rc = skein_file_stat(path, &stat);
     if (rc == 0 && stat.is_directory)
         return directory ? skein_http_reply_error(x, 404) : redirect_to_directory(x);
     if (rc == 0) {
         skein_http_set_status(x, 200);
-        rc = http_file_send(x, path, &stat, &how);
+        rc = http_file_send(x, path, &stat, &how, copies);
     }
     if (is_missing(rc))
         return reply_not_found(x, options->root);
@@ -108,14 +107,14 @@ int
 skein_http_serve_files(struct skein_http_exchange *x, void *files_options)
 {
     OBJECT_CHECK(x);
-    return serve(x, files_options, false);
+    return serve(x, files_options, HTTP_COPIES_VERIFIED);
 }
 
 int
 skein_http_serve_precompressed(struct skein_http_exchange *x, void *files_options)
 {
     OBJECT_CHECK(x);
-    return serve(x, files_options, true);
+    return serve(x, files_options, HTTP_COPIES_TRUSTED);
 }
 
 int
@@ -135,8 +134,9 @@ skein_http_send_file(struct skein_http_exchange *x, const char *path,
         return -SKEIN_ENOMEM;
     struct skein_stat stat;
     int rc = skein_file_stat(path, &stat);
+    enum http_copies copies = options->precompressed ? HTTP_COPIES_TRUSTED : HTTP_COPIES_NONE;
     if (rc == 0)
-        rc = stat.is_directory ? -EISDIR : http_file_send(x, path, &stat, options);
+        rc = stat.is_directory ? -EISDIR : http_file_send(x, path, &stat, options, copies);
     if (rc == 0 || x->out.head_sent)
         return rc;
     if (!is_missing(rc) && rc != -EISDIR)

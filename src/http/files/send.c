@@ -10,6 +10,7 @@
 #include "base/crc32c.h"
 #include "base/utf8.h"
 #include "http/exchange.h"
+#include "http/files/copy.h"
 #include "http/server/media_type.h"
 #include "skein/http_client.h"
 
@@ -186,9 +187,12 @@ is_current(const struct skein_stat *copy, const struct skein_stat *source)
 }
 
 static int
-open_copy(struct skein_http_exchange *x, const struct file *file, const char *suffix)
+open_copy(struct skein_http_exchange *x, const struct file *file, const char *suffix,
+          enum http_copies copies)
 {
-    struct skein_stat stat;
+    struct skein_stat stat, again;
+    if (copies == HTTP_COPIES_VERIFIED && strcmp(suffix, ".gz") != 0)
+        return -ENOENT;
     char *path = skein_http_alloc(x, strlen(file->path) + strlen(suffix) + 1);
     if (!path)
         return -SKEIN_ENOMEM;
@@ -196,12 +200,21 @@ open_copy(struct skein_http_exchange *x, const struct file *file, const char *su
     if (skein_file_stat(path, &stat) < 0 || stat.is_directory || stat.size_bytes == 0 ||
         !is_current(&stat, &file->stat))
         return -ENOENT;
-    return skein_file_open(path, SKEIN_FILE_RDONLY, 0);
+    int handle = skein_file_open(path, SKEIN_FILE_RDONLY, 0);
+    if (handle < 0 || copies == HTTP_COPIES_TRUSTED)
+        return handle;
+    /* The verdict is kept under the size and the time, so those must be of the open file. */
+    if (skein_file_stat(path, &again) == 0 && again.modified_ns == stat.modified_ns &&
+        again.size_bytes == stat.size_bytes &&
+        http_copy_is_exact(x, file->path, &file->stat, handle, &stat))
+        return handle;
+    skein_close(handle);
+    return -ENOENT;
 }
 
 /* Returns the handle of the precompressed copy that the client prefers, or an error. */
 static int
-open_precompressed(struct skein_http_exchange *x, struct file *file)
+open_precompressed(struct skein_http_exchange *x, struct file *file, enum http_copies copies)
 {
     static const struct {
         const char *encoding, *suffix;
@@ -215,7 +228,7 @@ open_precompressed(struct skein_http_exchange *x, struct file *file)
         size_t kind = (first + i) % BASE_COUNT_OF(kinds);
         if (http_list_weight(accepted, kinds[kind].encoding) == 0)
             continue;
-        int handle = open_copy(x, file, kinds[kind].suffix);
+        int handle = open_copy(x, file, kinds[kind].suffix, copies);
         if (handle >= 0) {
             file->encoding = kinds[kind].encoding;
             return handle;
@@ -237,16 +250,16 @@ vary_by_encoding(struct skein_http_exchange *x)
 
 int
 http_file_send(struct skein_http_exchange *x, const char *path, const struct skein_stat *stat,
-               const struct skein_http_send_file_options *options)
+               const struct skein_http_send_file_options *options, enum http_copies copies)
 {
     skein_assert(!stat->is_directory);
     struct file file = {.path = path, .stat = *stat};
-    int handle = options->precompressed ? open_precompressed(x, &file) : -ENOENT;
+    int handle = copies != HTTP_COPIES_NONE ? open_precompressed(x, &file, copies) : -ENOENT;
     if (handle < 0)
         handle = skein_file_open(path, SKEIN_FILE_RDONLY, 0);
     if (handle < 0)
         return handle;
-    if (options->precompressed)
+    if (copies != HTTP_COPIES_NONE)
         vary_by_encoding(x);
     /* The name may have been given to another file in between. */
     int rc = skein_file_size(handle, &file.stat.size_bytes);

@@ -5,9 +5,18 @@
 #include "skein/file.h"
 #include "skein/http_middleware.h"
 
-/* http_file_send - answer with the file at @path, which @stat describes. `root` of @options is not
- * used. If the file cannot be opened, it returns that error and leaves the response untouched. */
+/* Which compressed copies may be sent in place of a file. */
+enum http_copies {
+    HTTP_COPIES_NONE,
+    HTTP_COPIES_VERIFIED, /* NAME.gz, if it has the same contents */
+    HTTP_COPIES_TRUSTED   /* NAME.br and NAME.gz, whatever they contain */
+};
+
+/* http_file_send - answer with the file at @path, which @stat describes. `root` and `precompressed`
+ * of @options are not used. If the file cannot be opened, it returns that error and leaves the
+ * response untouched. */
 int http_file_send(struct skein_http_exchange *x, const char *path, const struct skein_stat *stat,
-                   const struct skein_http_send_file_options *options) SKEIN_MUST_CHECK;
+                   const struct skein_http_send_file_options *options,
+                   enum http_copies copies) SKEIN_MUST_CHECK;
 
 #endif

@@ -24,6 +24,15 @@ struct http_proxy_client {
 };
 
 /* One shard's part of a server. */
+#define HTTP_CHECKED_COPY_COUNT 256u
+
+/* Whether NAME.gz has the contents of NAME, for as long as neither changes (http/files/copy.h). */
+struct http_checked_copy {
+    uint64_t source_ns, source_bytes, copy_ns, copy_bytes;
+    uint32_t path_checksum;
+    bool is_exact;
+};
+
 struct http_front {
     struct skein_http_server *server;
     const struct skein_http_server_options *options;
@@ -45,6 +54,7 @@ struct http_front {
     struct http_proxy_client *proxy_clients;
     struct http_front_stats stats;
     struct http_route_stats *route_stats; /* of the metrics middleware */
+    struct http_checked_copy checked_copies[HTTP_CHECKED_COPY_COUNT];
 };
 
 struct http_conn {

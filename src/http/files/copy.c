@@ -1,0 +1,104 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Verifying that NAME.gz is a compressed copy of NAME. In a directory of uploads it may be another
+ * user's file, and the checksum in its trailer is easy to forge, so every byte is compared. */
+#include "http/files/copy.h"
+
+#include <string.h>
+
+#include "base/crc32c.h"
+#include "compress/flate.h"
+#include "http/exchange.h"
+#include "http/front/front.h"
+
+#define PIECE_BYTES ((size_t)32 << 10)
+/* A larger copy would save nothing, and could take any time to read. */
+#define GROWTH_BYTES_MAX 1024u
+
+struct pieces {
+    uint8_t packed[PIECE_BYTES], unpacked[PIECE_BYTES], expected[PIECE_BYTES];
+};
+
+/* Returns 1 if the contents are equal, 0 if they differ, or an error. */
+static int
+compare(struct flate *flate, struct pieces *pieces, int source, int copy,
+        const struct http_checked_copy *sizes)
+{
+    uint64_t source_at = 0, copy_at = 0;
+    for (int step = 0; step != FLATE_END;) {
+        if (flate->in_bytes == 0) {
+            ssize_t n = skein_file_pread(copy, pieces->packed, PIECE_BYTES, copy_at);
+            if (n < 0)
+                return (int)n;
+            flate->in = pieces->packed;
+            flate->in_bytes = (size_t)n;
+            copy_at += (uint64_t)n;
+        }
+        size_t offered_bytes = flate->in_bytes;
+        flate->out = pieces->unpacked;
+        flate->out_bytes = PIECE_BYTES;
+        step = flate_step(flate, FLATE_MORE);
+        if (step < 0)
+            return step == -SKEIN_ECORRUPT ? 0 : step;
+        size_t bytes = PIECE_BYTES - flate->out_bytes;
+        if (step != FLATE_END && bytes == 0 && flate->in_bytes == offered_bytes)
+            return 0; /* the copy is truncated */
+        ssize_t n = bytes > 0 ? skein_file_pread(source, pieces->expected, bytes, source_at) : 0;
+        if (n < 0)
+            return (int)n;
+        if ((size_t)n != bytes || memcmp(pieces->unpacked, pieces->expected, bytes) != 0)
+            return 0;
+        source_at += bytes;
+    }
+    /* Some clients would also decode whatever follows the end. */
+    return source_at == sizes->source_bytes && copy_at - flate->in_bytes == sizes->copy_bytes;
+}
+
+static int
+verify(struct skein_http_exchange *x, const char *path, int copy,
+       const struct http_checked_copy *sizes)
+{
+    struct flate flate = {0};
+    struct pieces *pieces = skein_http_alloc(x, sizeof(*pieces));
+    if (!pieces)
+        return -SKEIN_ENOMEM;
+    int source = skein_file_open(path, SKEIN_FILE_RDONLY, 0);
+    if (source < 0)
+        return source;
+    int rc = flate_decoder_init(&flate, FLATE_GZIP);
+    if (rc == 0) {
+        rc = compare(&flate, pieces, source, copy, sizes);
+        flate_deinit(&flate);
+    }
+    skein_close(source);
+    return rc;
+}
+
+static bool
+is_same_pair(const struct http_checked_copy *a, const struct http_checked_copy *b)
+{
+    return a->path_checksum == b->path_checksum && a->source_ns == b->source_ns &&
+           a->source_bytes == b->source_bytes && a->copy_ns == b->copy_ns &&
+           a->copy_bytes == b->copy_bytes;
+}
+
+bool
+http_copy_is_exact(struct skein_http_exchange *x, const char *path, const struct skein_stat *source,
+                   int handle, const struct skein_stat *copy)
+{
+    struct http_checked_copy pair = {.source_ns = source->modified_ns,
+                                     .source_bytes = source->size_bytes,
+                                     .copy_ns = copy->modified_ns,
+                                     .copy_bytes = copy->size_bytes,
+                                     .path_checksum = crc32c(0, path, strlen(path))};
+    if (!x->front || pair.copy_bytes > pair.source_bytes + GROWTH_BYTES_MAX)
+        return false;
+    struct http_checked_copy *known =
+        &x->front->checked_copies[pair.path_checksum % HTTP_CHECKED_COPY_COUNT];
+    if (is_same_pair(known, &pair))
+        return known->is_exact;
+    int rc = verify(x, path, handle, &pair);
+    pair.is_exact = rc == 1;
+    if (rc >= 0)
+        *known = pair;
+    return pair.is_exact;
+}
