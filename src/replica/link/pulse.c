@@ -6,6 +6,7 @@
 #include "base/mem.h"
 #include "base/units.h"
 #include "core/io/echo.h"
+#include "replica/peer_table.h"
 #include "skein/call.h"
 #include "skein/group.h"
 #include "skein/shard.h"
@@ -198,6 +199,30 @@ pulse_heard_ns(const struct pulse *pulse, uint32_t node)
 {
     const struct pulse_peer *peer = find(pulse, node);
     return peer ? atomic_load(&peer->heard_ns) : 0;
+}
+
+struct peer_table *
+link_peer_table(const struct replica_link *link)
+{
+    return (struct peer_table *)link_pulse(link);
+}
+
+uint64_t
+peer_table_round_trip_ns(const struct peer_table *table, uint32_t node)
+{
+    const struct pulse_peer *peer = find((const struct pulse *)table, node);
+    return peer ? atomic_load(&peer->round_trip_ns) : 0;
+}
+
+uint64_t
+peer_table_round_trip_max_ns(const struct peer_table *table)
+{
+    const struct pulse *pulse = (const struct pulse *)table;
+    uint64_t max_ns = 0;
+    for (uint32_t i = 0; pulse && i < PULSE_BUCKETS; i++)
+        for (struct pulse_peer *peer = atomic_load(&pulse->buckets[i]); peer; peer = peer->next)
+            max_ns = amount_max(max_ns, atomic_load(&peer->round_trip_ns));
+    return max_ns;
 }
 
 /* ---- verdicts ---- */

@@ -24,6 +24,7 @@ struct pulse_peer {
     atomic_bool is_connected;
     _Atomic uint64_t verdict_ns; /* when an unanswered ping will make it silent */
     _Atomic uint64_t heard_ns, unreliable_until_ns;
+    _Atomic uint64_t round_trip_ns;
     _Atomic uint64_t answered_ns, outage_ns; /* the last of each */
     atomic_int handle; /* of the connection; -1 without one, or while it carries an alarm */
 

@@ -39,6 +39,8 @@ static void
 publish_meter(struct pulse_peer *peer)
 {
     atomic_store(&peer->unreliable_until_ns, pulse_meter_unreliable_until_ns(&peer->meter));
+    atomic_store(&peer->round_trip_ns,
+                 amount_min(peer->meter.round_trip_ns[0], peer->meter.round_trip_ns[1]));
     atomic_store(&peer->outage_ns, peer->meter.outage_ns);
 }
 

@@ -4,6 +4,7 @@
 #include "base/units.h"
 #include "obs/log.h"
 #include "replica/link/pulse.h"
+#include "replica/peer_table.h"
 #include "replica/membership/indexes.h"
 #include "replica/peer/status_msg.h"
 #include "replica/state/replica.h"
@@ -37,6 +38,12 @@ replica_peer_declines(const struct replica *replica, uint32_t node)
     /* A peer that has just come back has yet to hear the complaints. But if this node is the
      * unreliable one, all its peers look so to it. */
     return pulse_is_unreliable(pulse, node) && skein_now_ns() >= pulse_declines_until_ns(pulse);
+}
+
+struct peer_table *
+replica_peer_table(const struct replica *replica)
+{
+    return (struct peer_table *)replica->host->driver->pulse;
 }
 
 struct pulse *
