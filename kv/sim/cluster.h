@@ -7,6 +7,7 @@
 #include "kv/node.h"
 #include "replica/link_frame.h"
 #include "sim/world/disk.h"
+#include "kv/sim/distances.h"
 #include "kv/sim/faults.h"
 #include "kv/sim/link.h"
 #include "kv/sim/spells.h"
@@ -133,7 +134,11 @@ struct sim_plan {
     bool spells;            /* disks and links are slow for many seconds (spells.h) */
     bool gentle;            /* there are only spells, so no pop may fail (oracle_excuses.c) */
     bool stranded;          /* a gentle run ends with a follower that is left behind */
-    uint32_t job_bytes_max; /* of workload_consumers.c; 0: there are no such jobs */
+    bool distant;           /* the nodes are far apart (distances.h) */
+    bool firewall;          /* it drops the protocol that their link does not use */
+    bool quic;              /* that link is QUIC, between nodes that have addresses */
+    uint64_t round_trip_ns_max;  /* between two distant nodes; 0 on a LAN */
+    uint32_t job_bytes_max;      /* of workload_consumers.c; 0: there are no such jobs */
     uint32_t loaded_per_mille;   /* of the paths for high load are always on */
     uint32_t strike_per_mille;   /* of the marks are targets of faults */
     uint32_t strike_after_count; /* of contended transactions, a fault comes; 0: none does */
@@ -300,6 +305,7 @@ struct sim_cluster {
     struct sim_event fault_event, aimed_event, sample_event;
     struct sim_staged staged;
     struct sim_spells spells;
+    struct sim_distances distances;
     uint32_t aimed_node;
     struct sim_event strike_event, brief_event;
     struct sim_node *struck_node;

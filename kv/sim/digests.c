@@ -37,7 +37,7 @@ quarantine_for_a_while(struct sim_node *node, struct replica *replica)
         return;
     sim_trace_text(&node->cluster->world.trace, node->host->number, "fault", "quarantine");
     quarantine_begin(replica, QUARANTINE_DIVERGED, "the simulator says so");
-    uint64_t until_ns = skein_deadline_in(QUARANTINE_NS_MAX);
+    uint64_t until_ns = skein_deadline_in(sim_stretch_ns(plan, QUARANTINE_NS_MAX));
     while (replica_quarantine(replica, NULL) != QUARANTINE_NONE) {
         if (skein_sleep(skein_deadline_in(100 * MS_NS)) < 0)
             return;
@@ -81,7 +81,9 @@ sim_digests_run(struct sim_node *node, struct replica *root, const struct skein_
             continue;
         }
         if (replica_leads(replica))
-            (void)!digest_begin(replica, BYTES_PER_SECOND, skein_deadline_in(SECOND_NS), &index);
+            (void)!digest_begin(replica, BYTES_PER_SECOND,
+                                skein_deadline_in(sim_stretch_ns(&node->cluster->plan, SECOND_NS)),
+                                &index);
         if (skein_random() % QUARANTINE_ONE_IN == 0 && !skein_cancelled())
             quarantine_for_a_while(node, replica);
     }

@@ -7,6 +7,7 @@
 #include "replica/white_box.h"
 #include "kv/sim/transcript/transcript.h"
 
+#define ANSWER_NS (4 * SECOND_NS)
 #define INSPECTION_NS (300 * SECOND_NS)
 
 extern const char sim_inspection_text[];
@@ -45,16 +46,17 @@ sim_inspect(struct sim_cluster *cluster, FILE *output)
     skein_assert(member); /* they have converged */
     size_t bytes = strlen(sim_inspection_text) + 32;
     char *text = mem_alloc(bytes);
-    /* In place of the first line, which is a comment. */
-    snprintf(text, bytes, "let member %u%s", member->host->number,
-             strchr(sim_inspection_text, '\n'));
+    /* In place of the first two lines, which are a comment. */
+    snprintf(text, bytes, "let member %u\nwithin %u%s", member->host->number,
+             (unsigned)(sim_stretch_ns(&cluster->plan, ANSWER_NS) / MS_NS),
+             strchr(strchr(sim_inspection_text, '\n') + 1, '\n'));
     struct transcript transcript = {
         .name = "kv/sim/inspection.txt", .text = text, .world = world, .output = output};
     struct sim_host *host = sim_host_add(world, NULL);
     host->main_fn = inspector_main;
     host->main_arg = &transcript;
     sim_host_start(host);
-    for (uint64_t end_ns = world->now_ns + INSPECTION_NS;
+    for (uint64_t end_ns = world->now_ns + sim_stretch_ns(&cluster->plan, INSPECTION_NS);
          host->state == SIM_HOST_UP && cluster->verdict == SIM_PASSED && world->now_ns < end_ns &&
          sim_world_run(world, world->now_ns + 20 * MS_NS);)
         continue;

@@ -133,8 +133,8 @@ rotate(struct sim_cluster *cluster, const struct roster *members)
     }
     uint32_t number = members->peers[sim_draw(&cluster->world, 0, members->count - 1)].node;
     struct sim_node *node = &cluster->nodes[number - 1];
-    if (!cluster->faults_on || sim_operator_is_busy(cluster) || !all_know(node, members) ||
-        sim_routers_is_only_relay(node))
+    if (!cluster->faults_on || cluster->plan.calm || sim_operator_is_busy(cluster) ||
+        !all_know(node, members) || sim_routers_is_only_relay(node))
         return;
     node->rotates = true;
     sim_trace_text(&cluster->world.trace, number, "keys", "to be rotated");
@@ -153,7 +153,8 @@ on_look(struct sim_event *event)
     if (leader && cluster->world.now_ns >= cluster->keys.next_rotation_ns) {
         const struct roster members = *members_roster(leader);
         cluster->keys.next_rotation_ns =
-            cluster->world.now_ns + sim_draw(&cluster->world, 0, 2 * SECOND_NS);
+            cluster->world.now_ns +
+            sim_draw(&cluster->world, 0, sim_stretch_ns(&cluster->plan, 2 * SECOND_NS));
         rotate(cluster, &members);
     }
     sim_event_at(&cluster->world, event, cluster->world.now_ns + LOOK_NS);
@@ -204,7 +205,7 @@ sim_keys_on_link(const struct sim_node *node, struct link_tcp_options *link)
         return;
     link->key = &node->secret;
     link->previous_key = replica_key_is_set(&node->previous_key) ? &node->previous_secret : NULL;
-    link->over_tcp = true;
+    link->over_tcp = !node->cluster->plan.quic;
 }
 
 bool

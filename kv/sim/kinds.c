@@ -73,6 +73,8 @@ const struct sim_kind sim_kinds[] = {
     {"witness", 10, 1500, "--everything witness=on members=off", general},
     {"careless", 25, 2500, "careless=on", careless},
     {"calm", 15, 600, "--seconds 14 calm=on leaks=on", calm},
+    {"distant", 20, 600, "--everything distant=on", general},
+    {"distant-calm", 25, 500, "--seconds 14 distant=on calm=on", calm},
     {"gentle", 15, 500, "gentle=on", gentle},
     {"gentle-partitions", 40, 1500, "--partitions gentle=on", gentle},
     {"growth", 8, 6000, "--partitions --seconds 90 split-bytes=500 fault-gap-ms=20000", NULL},

@@ -157,7 +157,7 @@ ask(struct sim_cluster *cluster, const struct sim_node *node, char out[128])
     const struct replica_change *change = &cluster->members->change;
     char words[REPLICA_NODES_MAX][SIM_PEER_TEXT_BYTES];
     const char *argv[2 + REPLICA_NODES_MAX] = {"SKEIN", verbs[change->kind]};
-    uint64_t deadline_ns = skein_deadline_in(ANSWER_NS);
+    uint64_t deadline_ns = skein_deadline_in(sim_stretch_ns(&cluster->plan, ANSWER_NS));
     struct skein_addr to = sim_host_addr(node->host->number, SIM_CLIENT_PORT);
     struct kv_client *client;
     struct kv_reply reply = {0};
@@ -224,7 +224,8 @@ take_turn(struct sim_cluster *cluster)
     struct sim_node *leader = leader_of(cluster);
     if (members->active && members->leader)
         look_at_change(cluster);
-    if (members->active && now_ns - members->wanted_ns > PATIENCE_NS)
+    if (members->active &&
+        now_ns - members->wanted_ns > sim_stretch_ns(&cluster->plan, PATIENCE_NS))
         end_change(cluster, "left alone");
     if (leader && members->active && !members->leader)
         begin_change(cluster, leader);

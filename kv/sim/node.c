@@ -284,7 +284,7 @@ take_digests(void *arg)
 static bool
 is_managed(const struct sim_plan *plan)
 {
-    return plan->api || plan->history ||
+    return plan->api || plan->history || (plan->distant && plan->calm) ||
            (sim_plan_has_operator(plan) && plan->link_tcp && plan->seed % 3 == 0);
 }
 
@@ -297,8 +297,8 @@ spawn_fibers(struct process *process, struct skein_scope *scope)
         rc = skein_spawn(scope, "reconciler", run_reconciler, process, SKEIN_STACK_LARGE);
     if (rc == 0 && kv_node_partitions(process->kv) && !sim_node_is_witness(node))
         rc = skein_spawn(scope, "probe", probe_readiness, process, SKEIN_STACK_LARGE);
-    if (rc == 0 && process->admin && kv_node_partitions(process->kv) &&
-        kv_node_replica(process->kv))
+    if (rc == 0 && process->admin && kv_node_replica(process->kv) &&
+        (kv_node_partitions(process->kv) || node->cluster->plan.calm))
         rc = skein_spawn(scope, "health", probe_health, process, SKEIN_STACK_LARGE);
     if (rc == 0 && node->cluster->plan.large)
         rc = skein_spawn(scope, "detector", probe_detector, process, SKEIN_STACK_SMALL);

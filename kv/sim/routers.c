@@ -122,6 +122,13 @@ sim_routers_on_link(const struct sim_node *node, struct link_tcp_options *link)
     link->over_tcp = false;
 }
 
+uint32_t
+sim_routers_relay_host(const struct sim_cluster *cluster)
+{
+    const struct sim_host *relay = cluster->routers ? cluster->routers->relay_host : NULL;
+    return relay ? relay->number : 0;
+}
+
 bool
 sim_routers_is_only_relay(const struct sim_node *node)
 {

@@ -15,6 +15,8 @@ void sim_routers_open(struct sim_cluster *cluster);
 void sim_routers_close(struct sim_cluster *cluster);
 /* sim_routers_on_link - give the relays to a link, before it is opened. */
 void sim_routers_on_link(const struct sim_node *node, struct link_tcp_options *link);
+/* sim_routers_relay_host - the number of the separate relay, or 0. */
+uint32_t sim_routers_relay_host(const struct sim_cluster *cluster);
 /* sim_routers_is_only_relay - whether the others may be unable to meet without @node and its key.
  */
 bool sim_routers_is_only_relay(const struct sim_node *node);

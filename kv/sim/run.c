@@ -305,7 +305,9 @@ draw_plan(struct sim_plan *plan, const struct sim_run_options *options, struct p
     plan->balance_load = draw_balance(plan);
     draw_features(plan, options);
     sim_spells_draw(plan, options->everything);
+    sim_distances_draw(plan, options);
     apply_options(plan, options);
+    sim_distances_fit(plan);
 }
 
 /* From a stream of their own: with one group the run is the one that it was before there could be
@@ -379,6 +381,7 @@ open_cluster(struct sim_cluster *cluster, const struct sim_run_options *options)
     sim_workload_start(cluster);
     sim_operator_start(cluster);
     sim_oracle_start(cluster);
+    sim_distances_start(cluster);
 }
 
 static void
@@ -455,7 +458,7 @@ run_calm(struct sim_cluster *cluster)
     sim_faults_stop(cluster);
     sim_faults_heal_all(cluster);
     sim_workload_mark(cluster);
-    run_healed(cluster, SIM_PROGRESS_NS + recovery_ns, true);
+    run_healed(cluster, sim_stretch_ns(&cluster->plan, SIM_PROGRESS_NS) + recovery_ns, true);
     sim_oracle_all_wrote(cluster, cluster->healed_ns);
     run_healed(cluster, cluster->plan.liveness_ns + recovery_ns, true);
 }
@@ -476,11 +479,12 @@ run_liveness(struct sim_cluster *cluster)
         sim_faults_heal_all(cluster);
     else
         majority = sim_faults_heal_majority(cluster);
-    for (uint64_t end_ns = SETTLE_NS; end_ns <= cluster->plan.liveness_ns; end_ns += SETTLE_NS) {
+    uint64_t settle_ns = sim_stretch_ns(&cluster->plan, SETTLE_NS);
+    for (uint64_t end_ns = settle_ns; end_ns <= cluster->plan.liveness_ns; end_ns += settle_ns) {
         sim_workload_mark(cluster);
         run_healed(cluster, end_ns, may_end_early);
         sim_oracle_progress(cluster, majority);
-        if (end_ns >= SIM_PROGRESS_NS)
+        if (end_ns >= sim_stretch_ns(&cluster->plan, SIM_PROGRESS_NS))
             sim_oracle_all_wrote(cluster, end_ns);
         if (cluster->healed_ns < end_ns)
             return;
@@ -491,8 +495,10 @@ static void
 run_convergence(struct sim_cluster *cluster)
 {
     /* A longer run has written more keys, and each is read once more. */
-    uint64_t longer_ns = cluster->plan.liveness_ns - PHASE_SECONDS * SECOND_NS;
-    uint64_t until_ns = cluster->world.now_ns + CONVERGE_NS + longer_ns / 4;
+    uint64_t longer_ns =
+        cluster->plan.liveness_ns - sim_stretch_ns(&cluster->plan, PHASE_SECONDS * SECOND_NS);
+    uint64_t until_ns =
+        cluster->world.now_ns + sim_stretch_ns(&cluster->plan, CONVERGE_NS) + longer_ns / 4;
     sim_faults_heal_all(cluster);
     sim_members_stop(cluster);
     sim_workload_stop(cluster);
@@ -557,6 +563,9 @@ collect_features(const struct sim_cluster *cluster, struct sim_run_result *resul
                     {"transactions", plan->transactions},
                     {"commands", plan->commands},
                     {"gentle", plan->gentle},
+                    {"calm", plan->calm},
+                    {"distant", plan->distant},
+                    {"quic", plan->quic},
                     {"tcp", plan->link_tcp}};
     size_t at = 0;
     for (size_t i = 0; i < BASE_COUNT_OF(features); i++)
@@ -626,7 +635,7 @@ collect(struct sim_cluster *cluster, struct sim_run_result *result)
 static void
 run_shutdown(struct sim_cluster *cluster)
 {
-    uint64_t until_ns = cluster->world.now_ns + SHUTDOWN_NS;
+    uint64_t until_ns = cluster->world.now_ns + sim_stretch_ns(&cluster->plan, SHUTDOWN_NS);
     uint32_t running = 1;
     while (running && cluster->verdict == SIM_PASSED && cluster->world.now_ns < until_ns) {
         running = 0;
@@ -683,6 +692,7 @@ run_cluster(const struct sim_run_options *options, struct sim_run_result *out_re
     if (options->history)
         skein_linear_write(cluster.history, options->history);
     sim_sites_stop();
+    sim_distances_stop(&cluster);
     sim_upgrade_close(&cluster);
     sim_keys_close(&cluster);
     sim_routers_close(&cluster);

@@ -72,6 +72,14 @@ static const struct row rows[] = {
      "of a message, the most (shapes with tails go beyond)"},
     {"latency-shape", KIND_SHAPE, IN_PLAN(latency_shape), 0, SIM_NET_SHAPE_COUNT - 1, 1,
      "uniform, fixed, exponential, heavy or two-peaks"},
+    {"distant", KIND_SWITCH, IN_PLAN(distant), 0, 1, 1,
+     "each pair of nodes has its own round trip, and the election timeout suits the longest"},
+    {"round-trip-ms", KIND_NUMBER, IN_PLAN(round_trip_ns_max), 1, 1000, MS_NS,
+     "with distant: between two nodes, at most"},
+    {"firewall", KIND_SWITCH, IN_PLAN(firewall), 0, 1, 1,
+     "with distant: the protocol that the link does not use is dropped"},
+    {"quic", KIND_SWITCH, IN_PLAN(quic), 0, 1, 1,
+     "nodes talk QUIC; keys goes with it; ends discovery"},
     {"piece-bytes", KIND_NUMBER, IN_PLAN(piece_bytes_max), 1, 65536, 1,
      "of a stream that arrive at once, at most"},
     {"tcp", KIND_SWITCH, IN_PLAN(link_tcp), 0, 1, 1,
@@ -327,14 +335,14 @@ sim_settings_apply(const struct sim_settings *settings, struct sim_plan *plan)
     }
     /* Careless operators and the final inspection of the API name the nodes by their addresses. */
     char libraries[SKEIN_QUIC_LIBRARIES_BYTES];
-    if (plan->routers && (plan->careless || plan->api || !sim_discovery_is_built() ||
-                          !skein_quic_libraries(libraries)[0]))
-        plan->routers = false;
-    plan->keys |= plan->routers;
-    plan->discovery &= !plan->routers;
+    bool has_quic = sim_discovery_is_built() && skein_quic_libraries(libraries)[0];
+    plan->routers &= has_quic && !plan->careless && !plan->api;
+    plan->quic &= has_quic;
+    plan->keys |= plan->routers || plan->quic;
+    plan->discovery &= !plan->routers && !plan->quic;
     /* Partitions and gossip share the real link's port, and only connections have versions. */
-    bool needs_tcp =
-        plan->partitions || plan->discovery || plan->careless || plan->history || plan->routers;
+    bool needs_tcp = plan->partitions || plan->discovery || plan->careless || plan->history ||
+                     plan->routers || plan->quic || (plan->distant && plan->calm);
     plan->discovery &= sim_discovery_is_built();
     if (plan->discovery) {
         plan->replaces = plan->members && !plan->partitions;
@@ -348,6 +356,15 @@ sim_settings_apply(const struct sim_settings *settings, struct sim_plan *plan)
     plan->commands |= plan->api;
     if (plan->latency_ns_max < plan->latency_ns_min)
         plan->latency_ns_max = plan->latency_ns_min;
+}
+
+bool
+sim_settings_have(const struct sim_settings *settings, const char *name)
+{
+    for (uint32_t i = 0; i < settings->count; i++)
+        if (strcmp(name_of(settings->items[i].row), name) == 0)
+            return true;
+    return false;
 }
 
 bool

@@ -45,6 +45,8 @@ int sim_settings_list(struct sim_settings *settings, const char *list,
 int sim_settings_read(struct sim_settings *settings, FILE *file,
                       char out_why[SIM_SETTINGS_WHY_BYTES]) SKEIN_MUST_CHECK;
 void sim_settings_apply(const struct sim_settings *settings, struct sim_plan *plan);
+/* sim_settings_have - whether the setting @name is given, with any value. */
+bool sim_settings_have(const struct sim_settings *settings, const char *name);
 /* sim_settings_exclude_gentle - whether they set anything but `leaks`. */
 bool sim_settings_exclude_gentle(const struct sim_settings *settings);
 /* sim_settings_print - as sim_settings_list takes them. */

@@ -110,7 +110,8 @@ ask(struct consumer *self, const char *const *words)
     if (!self->helper)
         return false;
     send_words(self, self->helper, words);
-    if (kv_client_receive(self->helper, &self->reply, skein_deadline_in(PATIENCE_NS)) < 0)
+    if (kv_client_receive(self->helper, &self->reply,
+                          skein_deadline_in(sim_stretch_ns(&self->cluster->plan, PATIENCE_NS))) < 0)
         workload_close(&self->helper);
     else if (self->reply.type == KV_REPLY_ERROR)
         sim_oracle_reply(self->cluster, arg_of(self, words[0]), sent_ns, self->reply.text);
@@ -134,7 +135,7 @@ receive_main(void *arg)
 static void
 begin_taking(struct consumer *self, struct skein_scope *scope, bool closes_sending_side)
 {
-    uint64_t deadline_ns = skein_deadline_in(PATIENCE_NS);
+    uint64_t deadline_ns = skein_deadline_in(sim_stretch_ns(&self->cluster->plan, PATIENCE_NS));
     self->sent_ns = self->cluster->world.now_ns;
     send_words(self, self->taker, self->form->take);
     if (closes_sending_side && kv_client_flush(self->taker, deadline_ns) == 0)
@@ -151,7 +152,7 @@ could_serve(struct consumer *self)
     return ask(self, WORKLOAD_WORDS("PERSIST", "D")) &&
            (!self->form->spans || ask(self, WORKLOAD_WORDS("PERSIST", "F"))) &&
            ask(self, WORKLOAD_WORDS(self->form->count, "K")) && self->reply.integer == 1 &&
-           skein_now_ns() - begun_ns < LOOK_NS;
+           skein_now_ns() - begun_ns < sim_stretch_ns(&self->cluster->plan, LOOK_NS);
 }
 
 /* Rule 2. */
@@ -160,11 +161,13 @@ await_reply(struct consumer *self)
 {
     uint64_t since_ns = skein_now_ns();
     while (!self->has_ended && self->helper && !self->cluster->workload_stopping) {
-        if (skein_wait(&self->ended, skein_deadline_in(LOOK_NS)) != -SKEIN_ETIMEDOUT)
+        if (skein_wait(&self->ended, skein_deadline_in(sim_stretch_ns(
+                                         &self->cluster->plan, LOOK_NS))) != -SKEIN_ETIMEDOUT)
             return;
         if (!could_serve(self))
             since_ns = skein_now_ns();
-        else if (!self->has_ended && skein_now_ns() - since_ns >= SLEEP_NS_MAX)
+        else if (!self->has_ended &&
+                 skein_now_ns() - since_ns >= sim_stretch_ns(&self->cluster->plan, SLEEP_NS_MAX))
             sim_violation(self->cluster, SIM_LIVENESS,
                           "%s sleeps on node %u, although that node shows its job in %s",
                           self->form->take[0], self->node, self->key);
@@ -263,7 +266,10 @@ run_round(struct consumer *self)
     struct skein_addr addr = sim_group_addr(cluster, self->node, 0);
     /* If the helper outlives the taker's connecting, they have reached the same process. */
     self->helper = transactions_connect(cluster, self->node);
-    int handle = self->helper ? skein_socket_connect(&addr, skein_deadline_in(LOOK_NS)) : -1;
+    int handle = self->helper
+                     ? skein_socket_connect(
+                           &addr, skein_deadline_in(sim_stretch_ns(&self->cluster->plan, LOOK_NS)))
+                     : -1;
     if (handle >= 0) {
         self->taker_stream = skein_stream_from_socket(handle);
         self->taker = kv_client_open(self->taker_stream);

@@ -19,7 +19,7 @@ epoch_of(struct sim_cluster *cluster)
     if (cluster->epoch_began_ns == 0)
         cluster->epoch_began_ns = now_ns;
     if (cluster->epoch < SIM_EPOCHS_MAX &&
-        (now_ns - cluster->epoch_began_ns > WORKLOAD_EPOCH_NS ||
+        (now_ns - cluster->epoch_began_ns > sim_stretch_ns(&cluster->plan, WORKLOAD_EPOCH_NS) ||
          cluster->unknown_count > cluster->epoch_unknown_count + WORKLOAD_EPOCH_UNKNOWN_MAX)) {
         cluster->epoch++;
         cluster->epoch_began_ns = now_ns;

@@ -49,7 +49,8 @@ struct watcher {
 static bool
 ask(struct watcher *self, const char *const *words)
 {
-    return workload_ask(self->connection, &self->reply, PATIENCE_NS, words) &&
+    return workload_ask(self->connection, &self->reply,
+                        sim_stretch_ns(&self->cluster->plan, PATIENCE_NS), words) &&
            self->reply.type != KV_REPLY_ERROR;
 }
 #define ASK(...) ask(self, WORKLOAD_WORDS(__VA_ARGS__))

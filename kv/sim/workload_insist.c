@@ -140,13 +140,14 @@ send_copies(struct insister *self, uint32_t sequence, uint32_t count, int64_t le
         if (!*connection)
             continue;
         send_write(self, *connection, sequence, &self->writes[sequence - 1]);
-        if (kv_client_flush(*connection, skein_deadline_in(PATIENCE_NS)) < 0)
+        if (kv_client_flush(*connection, skein_deadline_in(sim_stretch_ns(&self->cluster->plan,
+                                                                          PATIENCE_NS))) < 0)
             workload_close(connection);
         /* The next copy finds this one at any of its steps. */
         if (i + 1 < count && transactions_below(2))
             (void)!skein_sleep(skein_deadline_in(skein_random() % (10 * MS_NS)));
     }
-    uint64_t deadline_ns = skein_deadline_in(PATIENCE_NS);
+    uint64_t deadline_ns = skein_deadline_in(sim_stretch_ns(&self->cluster->plan, PATIENCE_NS));
     for (uint32_t i = 0; i < count; i++) {
         kv_reply_deinit(&self->reply);
         self->reply = (struct kv_reply){0};
@@ -185,7 +186,8 @@ misuse(struct insister *self, uint32_t sequence)
     send_write(self, *connection, sequence, &other);
     kv_reply_deinit(&self->reply);
     self->reply = (struct kv_reply){0};
-    if (kv_client_receive(*connection, &self->reply, skein_deadline_in(PATIENCE_NS)) < 0)
+    if (kv_client_receive(*connection, &self->reply,
+                          skein_deadline_in(sim_stretch_ns(&self->cluster->plan, PATIENCE_NS))) < 0)
         workload_close(connection);
     else
         expect(self, sequence, self->reply.type == KV_REPLY_ERROR, "has let another command pass");
@@ -198,7 +200,8 @@ open_session(struct insister *self)
     self->session[0] = '\0';
     self->write_count = 0;
     self->is_closed = false;
-    if (workload_ask(connection_at(self, 0), &self->reply, PATIENCE_NS,
+    if (workload_ask(connection_at(self, 0), &self->reply,
+                     sim_stretch_ns(&self->cluster->plan, PATIENCE_NS),
                      WORKLOAD_WORDS("SKEIN", "SESSION", "OPEN", ttl_ms)) &&
         self->reply.type == KV_REPLY_BULK)
         snprintf(self->session, sizeof(self->session), "%.*s", (int)self->reply.text.count,
@@ -213,7 +216,8 @@ take_turn(struct insister *self)
         open_session(self);
     } else if (count == WRITE_COUNT_MAX && !self->is_closed) {
         self->is_closed = true;
-        (void)workload_ask(connection_at(self, 0), &self->reply, PATIENCE_NS,
+        (void)workload_ask(connection_at(self, 0), &self->reply,
+                           sim_stretch_ns(&self->cluster->plan, PATIENCE_NS),
                            WORKLOAD_WORDS("SKEIN", "SESSION", "CLOSE", self->session));
     } else if (!self->is_closed && (count == 0 || dice < 8)) {
         write_anew(self);

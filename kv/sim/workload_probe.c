@@ -72,7 +72,8 @@ line_to(struct prober *self, uint32_t node)
 static bool
 ask(struct prober *self, struct line *line, const char *const *words)
 {
-    return workload_ask(&line->connection, &self->reply, PATIENCE_NS, words) &&
+    return workload_ask(&line->connection, &self->reply,
+                        sim_stretch_ns(&self->cluster->plan, PATIENCE_NS), words) &&
            self->reply.type != KV_REPLY_ERROR;
 }
 #define ASK(...) ask(self, line, WORKLOAD_WORDS(__VA_ARGS__))
@@ -89,7 +90,8 @@ read_in_pipeline(struct prober *self, struct line *line)
     kv_reply_deinit(&self->reply);
     self->reply = (struct kv_reply){0};
     if (line->connection &&
-        kv_client_receive(line->connection, &self->reply, skein_deadline_in(PATIENCE_NS)) < 0)
+        kv_client_receive(line->connection, &self->reply,
+                          skein_deadline_in(sim_stretch_ns(&self->cluster->plan, PATIENCE_NS))) < 0)
         workload_close(&line->connection);
     return line->connection && self->reply.type != KV_REPLY_ERROR;
 }

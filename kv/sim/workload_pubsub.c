@@ -132,9 +132,10 @@ ask(struct subscriber *subscriber, const struct kv_arg *argv, uint32_t argc)
     kv_client_send(subscriber->connection, argv, argc);
     while (is_open && is_message) {
         struct kv_reply reply = {0};
-        is_open =
-            kv_client_receive(subscriber->connection, &reply, skein_deadline_in(ANSWER_NS)) == 0 &&
-            reply.type != KV_REPLY_ERROR;
+        is_open = kv_client_receive(subscriber->connection, &reply,
+                                    skein_deadline_in(sim_stretch_ns(&subscriber->cluster->plan,
+                                                                     ANSWER_NS))) == 0 &&
+                  reply.type != KV_REPLY_ERROR;
         is_message =
             is_open && reply.element_count >= 3 && reply.elements[2].type != KV_REPLY_INTEGER;
         if (is_message)
@@ -210,7 +211,9 @@ listen_until_closed(struct subscriber *subscriber)
             continue;
         if (has_all(subscriber) || !is_reliable(cluster))
             return;
-        until_ns = until_ns == SKEIN_NEVER ? skein_deadline_in(DRAIN_NS) : until_ns;
+        until_ns = until_ns == SKEIN_NEVER
+                       ? skein_deadline_in(sim_stretch_ns(&cluster->plan, DRAIN_NS))
+                       : until_ns;
         if (skein_now_ns() > until_ns) {
             sim_violation(cluster, SIM_SAFETY,
                           "a subscriber of node %u was left waiting in silence", subscriber->node);

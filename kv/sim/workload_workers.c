@@ -56,7 +56,8 @@ send_words(struct workers *self, struct kv_client **connection, const char *cons
     if (!*connection)
         return;
     kv_client_send(*connection, argv, argc);
-    if (kv_client_flush(*connection, skein_deadline_in(PATIENCE_NS)) < 0)
+    if (kv_client_flush(*connection,
+                        skein_deadline_in(sim_stretch_ns(&self->cluster->plan, PATIENCE_NS))) < 0)
         workload_close(connection);
 }
 
@@ -82,7 +83,8 @@ hand_out_jobs(struct workers *self)
 {
     struct sim_cluster *cluster = self->cluster;
     const struct form *form = &forms[transactions_below(BASE_COUNT_OF(forms))];
-    bool is_judged = oracle_is_calm(cluster);
+    /* A worker at a distant node may take its place after one that came later. */
+    bool is_judged = oracle_is_calm(cluster) && !cluster->plan.distant;
     /* A witness serves no worker, and neither does a data node that is not attached. */
     bool serves_all =
         !cluster->plan.witness && cluster->plan.node_count == cluster->plan.founder_count;
@@ -94,7 +96,7 @@ hand_out_jobs(struct workers *self)
             return;
     }
     send_words(self, &self->producer, form->push);
-    uint64_t deadline_ns = skein_deadline_in(PATIENCE_NS);
+    uint64_t deadline_ns = skein_deadline_in(sim_stretch_ns(&self->cluster->plan, PATIENCE_NS));
     (void)receive_number(self, &self->producer, deadline_ns);
     for (uint32_t i = 0; i < WORKER_COUNT; i++) {
         unsigned long job = receive_number(self, &self->connections[i], deadline_ns);
@@ -121,7 +123,8 @@ call_script(struct workers *self, struct kv_client **connection)
     snprintf(text, sizeof text, "redis.call('DEL', KEYS[1], KEYS[2]) return '%u' --%*s", script,
              (int)TEXT_BYTES_MIN, "");
     send_words(self, connection, WORKLOAD_WORDS("EVAL", text, "2", "K", "D"));
-    unsigned long answered = receive_number(self, connection, skein_deadline_in(PATIENCE_NS));
+    unsigned long answered = receive_number(
+        self, connection, skein_deadline_in(sim_stretch_ns(&self->cluster->plan, PATIENCE_NS)));
     if (answered != 0 && answered != script)
         sim_violation(self->cluster, SIM_SAFETY, "a call of script %u has run script %lu", script,
                       answered);

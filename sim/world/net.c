@@ -109,6 +109,16 @@ sim_net_blocked(const struct sim_net *net, uint32_t from, uint32_t to)
     return net->blocked[from][to] || (net->has_rules && net->rules[from][to].is_cut);
 }
 
+bool
+net_drops(const struct sim_net *net, uint32_t from, uint32_t to, bool is_tcp)
+{
+    if (sim_net_blocked(net, from, to))
+        return true;
+    if (!net->has_rules)
+        return false;
+    return is_tcp ? net->rules[from][to].drops_tcp : net->rules[from][to].drops_udp;
+}
+
 /* Heads before the first tail: half of the time 0, a quarter 1 ... */
 static uint64_t
 draw_heads(struct sim_net *net)
@@ -371,13 +381,16 @@ try_connect(struct sim_net *net, struct sim_op *sop)
         sim_op_finish(sop, -EHOSTUNREACH, CALL_NS);
         return;
     }
-    if (sim_net_blocked(net, client->number, server->number) ||
-        sim_net_blocked(net, server->number, client->number) ||
+    if (net_drops(net, client->number, server->number, true) ||
+        net_drops(net, server->number, client->number, true) ||
         nat_blocks_tcp(net, client->number, server->number, op->addr.port)) {
         connect_again(sop, SECOND_NS);
         return;
     }
     uint64_t back_ns = sim_net_latency_ns(net, server->number, client->number);
+    /* The first packet was sent before its destination was known, so its distance counts here. */
+    if (net->has_rules)
+        back_ns += net->rules[client->number][server->number].delay_ns;
     struct sim_listener *listener = listener_draw(net, server, op);
     if (!listener || (!op->unix_addr && op->addr.port == net->refused_ports[server->number])) {
         note_refusal(net, op);

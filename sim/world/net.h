@@ -54,6 +54,7 @@ void sim_net_block(struct sim_net *net, uint32_t from, uint32_t to, bool blocked
 /* What a test has done to a link in one direction. sim_net_heal does not undo it. */
 struct sim_net_rule {
     bool is_cut;
+    bool drops_tcp, drops_udp; /* as a firewall does, without telling the sender */
     uint64_t delay_ns;
 };
 /* sim_net_rule - both hosts are below SIM_HOST_MAX. */

@@ -219,7 +219,7 @@ on_arrival(struct sim_event *event)
     struct skein_endpoint name = packet->to;
     name.addr = packet->destination;
     struct sim_datagram *socket = find_ranked(net, packet->to_host, &name, packet->rank);
-    bool lost = from != to && (sim_net_blocked(net, from, to) ||
+    bool lost = from != to && (net_drops(net, from, to, false) ||
                                sim_chance(net->world, net->options.loss_per_mille));
     sim_trace_event(&net->world->trace, from, "net.datagram", to, packet->bytes, lost);
     if (!lost && !socket) {

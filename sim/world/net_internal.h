@@ -126,6 +126,8 @@ void conn_free(struct sim_conn *conn);
 /* net.c: the host an address means to @self; NULL: nobody's. */
 struct sim_host *net_host_of(struct sim_net *net, struct sim_host *self,
                              const struct skein_addr *addr);
+/* net_drops - whether a packet of this protocol is lost on its way, by a block or by a rule. */
+bool net_drops(const struct sim_net *net, uint32_t from, uint32_t to, bool is_tcp);
 bool net_port_taken(struct sim_net *net, const struct sim_host *host, uint16_t port);
 uint16_t net_pick_port(struct sim_net *net, struct sim_host *host);
 

@@ -231,7 +231,7 @@ stalled(struct sim_end *from)
     struct sim_end *to = from->peer;
     struct sim_net *net = from->conn->net;
     uint32_t a = from->host->number, b = to->host->number;
-    bool no_way = sim_net_blocked(net, a, b) || sim_net_blocked(net, b, a);
+    bool no_way = net_drops(net, a, b, true) || net_drops(net, b, a, true);
     if (to->gone && to->host->state == SIM_HOST_UP && !no_way) {
         break_end(from); /* the other side knows nothing of this connection */
         return true;

@@ -25,7 +25,8 @@ fetch(const struct sim_plan *plan, struct kv_client *client, struct wire_writer 
     operator_send(client, client_is_old ? "SKEIN SNAPSHOT" : "SKEIN SNAPSHOT PIECES");
     while (goes_on) {
         struct kv_reply reply = {0};
-        if (kv_client_receive(client, &reply, skein_deadline_in(PIECE_NS)) < 0)
+        if (kv_client_receive(client, &reply, skein_deadline_in(sim_stretch_ns(plan, PIECE_NS))) <
+            0)
             return false;
         bool announces = operator_begins(reply.text, BACKUP_ANNOUNCEMENT);
         if (reply.type == KV_REPLY_BULK && reply.text.count > 0)
@@ -107,7 +108,7 @@ read_restored(struct sim_operator *admin, uint32_t group_count, const struct sim
     struct kv_client *client = NULL;
     for (uint32_t i = 0; i < 5 && !client; i++)
         client = operator_connect(admin, admin->host->number);
-    rc = client && operator_read_ledger(client, out_values) &&
+    rc = client && operator_read_ledger(admin, client, out_values) &&
                  workload_bank_check_backup(admin->cluster, client, banks)
              ? 0
              : -SKEIN_ETIMEDOUT;

@@ -93,7 +93,7 @@ void
 careless_check_change(struct sim_operator *admin, const struct replica_change *change,
                       const struct roster *before, const char *reply)
 {
-    uint64_t until_ns = skein_deadline_in(FOLLOW_NS);
+    uint64_t until_ns = skein_deadline_in(sim_stretch_ns(&admin->cluster->plan, FOLLOW_NS));
     const struct replica *replica;
     if (strncmp(reply, "STARTED ", 8) != 0)
         return;
@@ -142,7 +142,8 @@ careless_check_order(struct sim_operator *admin, uint32_t epoch, const char *ord
     bool is_complete = admin->cluster->plan.faults_none;
     for (uint32_t i = 0; i < admin->cluster->plan.node_count; i++)
         is_complete &=
-            admin->cluster->world.now_ns > admin->careless->nodes[i].touched_ns + FOLLOW_NS;
+            admin->cluster->world.now_ns >
+            admin->careless->nodes[i].touched_ns + sim_stretch_ns(&admin->cluster->plan, FOLLOW_NS);
     uint32_t now_epoch = map ? map->epoch : 0;
     if (now_epoch > epoch + 1 || (now_epoch <= epoch && !is_complete))
         return;
@@ -161,7 +162,9 @@ static bool
 is_stopped(const struct sim_operator *admin, uint32_t node)
 {
     uint64_t stopped_ns = admin->careless->nodes[node - 1].stopped_ns;
-    return stopped_ns && admin->cluster->world.now_ns > stopped_ns + KNOWN_NS &&
+    return stopped_ns &&
+           admin->cluster->world.now_ns >
+               stopped_ns + sim_stretch_ns(&admin->cluster->plan, KNOWN_NS) &&
            admin->cluster->nodes[node - 1].held_down;
 }
 
@@ -239,17 +242,18 @@ operator_careless_probe_main(void *arg)
     while (cluster->plan.faults_none && !admin->stopping) {
         uint64_t begun_ns = cluster->world.now_ns;
         struct kv_client *client = operator_connect(admin, 0);
-        if (client && operator_read_ledger(client, values)) {
+        if (client && operator_read_ledger(admin, client, values)) {
             admin->careless->served_ns = begun_ns;
             admin->careless->excused_ns = 0;
         }
         if (client)
             kv_client_close(client);
-        if (cluster->world.now_ns >
-            admin->careless->served_ns + admin->careless->excused_ns + OUTAGE_NS_MAX)
-            sim_violation(cluster, SIM_LIVENESS,
-                          "without any fault, the operators have stopped the cluster for %u s",
-                          (unsigned)(OUTAGE_NS_MAX / SECOND_NS));
+        if (cluster->world.now_ns > admin->careless->served_ns + admin->careless->excused_ns +
+                                        sim_stretch_ns(&admin->cluster->plan, OUTAGE_NS_MAX))
+            sim_violation(
+                cluster, SIM_LIVENESS,
+                "without any fault, the operators have stopped the cluster for %u s",
+                (unsigned)(sim_stretch_ns(&admin->cluster->plan, OUTAGE_NS_MAX) / SECOND_NS));
         operator_nap(10 * LOOK_NS);
     }
     admin->careless->served_ns = UINT64_MAX;
@@ -290,10 +294,11 @@ check_copies(struct sim_operator *admin)
     careless->voter_mask = mask;
     careless->replica_count = map->policy.replica_count;
     if (!dropped || !was_enough || count >= careless->replica_count ||
-        now_ns < careless->policy_ns + STEADY_NS)
+        now_ns < careless->policy_ns + sim_stretch_ns(&admin->cluster->plan, STEADY_NS))
         return;
     uint32_t node = (uint32_t)__builtin_ctz(dropped);
-    if (now_ns > careless->nodes[node - 1].touched_ns + STEADY_NS &&
+    if (now_ns > careless->nodes[node - 1].touched_ns +
+                     sim_stretch_ns(&admin->cluster->plan, STEADY_NS) &&
         !admin->cluster->nodes[node - 1].is_misnamed)
         sim_violation(admin->cluster, SIM_SAFETY,
                       "node %u was taken away, and only %u nodes are left for %u replicas", node,

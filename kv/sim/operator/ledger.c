@@ -31,14 +31,17 @@ number_of(const struct kv_reply *reply)
 }
 
 bool
-operator_read_ledger(struct kv_client *client, uint64_t out_values[ORACLE_LEDGER_KEYS])
+operator_read_ledger(const struct sim_operator *admin, struct kv_client *client,
+                     uint64_t out_values[ORACLE_LEDGER_KEYS])
 {
     char line[16 * ORACLE_LEDGER_KEYS] = "MGET";
     struct kv_reply reply = {0};
     for (uint32_t key = 0; key < ORACLE_LEDGER_KEYS; key++)
         snprintf(line + strlen(line), sizeof line - strlen(line), " " PREFIX "%u", key);
     operator_send(client, line);
-    bool answered = kv_client_receive(client, &reply, skein_deadline_in(REPLY_NS)) == 0 &&
+    bool answered = kv_client_receive(
+                        client, &reply,
+                        skein_deadline_in(sim_stretch_ns(&admin->cluster->plan, REPLY_NS))) == 0 &&
                     reply.element_count == ORACLE_LEDGER_KEYS;
     for (uint32_t key = 0; answered && key < ORACLE_LEDGER_KEYS; key++)
         out_values[key] = number_of(&reply.elements[key]);
@@ -51,7 +54,7 @@ read_all(struct sim_operator *admin, struct kv_client *client)
 {
     const struct oracle_ledger before = admin->ledger;
     uint64_t values[ORACLE_LEDGER_KEYS];
-    bool answered = operator_read_ledger(client, values);
+    bool answered = operator_read_ledger(admin, client, values);
     for (uint32_t key = 0; answered && key < ORACLE_LEDGER_KEYS; key++)
         oracle_ledger_reply(admin->cluster, &admin->ledger, key, before.acknowledged[key],
                             values[key]);
@@ -65,7 +68,9 @@ list_keys(struct sim_operator *admin, struct kv_client *client)
     uint32_t seen[ORACLE_LEDGER_KEYS] = {0};
     struct kv_reply reply = {0};
     operator_send(client, "KEYS " PREFIX "*");
-    bool answered = kv_client_receive(client, &reply, skein_deadline_in(REPLY_NS)) == 0 &&
+    bool answered = kv_client_receive(
+                        client, &reply,
+                        skein_deadline_in(sim_stretch_ns(&admin->cluster->plan, REPLY_NS))) == 0 &&
                     reply.type == KV_REPLY_ARRAY;
     for (size_t i = 0; answered && i < reply.element_count; i++)
         seen[number_of(&reply.elements[i]) % ORACLE_LEDGER_KEYS]++;
@@ -83,7 +88,7 @@ pipeline(struct sim_operator *admin, struct kv_client *client)
 {
     struct oracle_ledger *ledger = &admin->ledger;
     uint32_t depth = 1 + (uint32_t)(skein_random() % PIPELINE_MAX), keys[PIPELINE_MAX];
-    uint64_t deadline_ns = skein_deadline_in(REPLY_NS);
+    uint64_t deadline_ns = skein_deadline_in(sim_stretch_ns(&admin->cluster->plan, REPLY_NS));
     bool writes[PIPELINE_MAX], served = true;
     char line[32];
     struct oracle_increments *increments = &admin->increments;

@@ -126,7 +126,7 @@ operator_ask(struct sim_operator *admin, char out[OPERATOR_REPLY_BYTES], const c
     struct sim_cluster *cluster = admin->cluster;
     const struct sim_node *node = sim_leader_of(cluster, 0);
     bool is_long = strstr(format, "RECOVER") || strstr(format, "RESERVE");
-    uint64_t patience_ns = is_long ? LONG_ANSWER_NS : ANSWER_NS;
+    uint64_t patience_ns = sim_stretch_ns(&cluster->plan, is_long ? LONG_ANSWER_NS : ANSWER_NS);
     struct kv_reply reply = {0};
     va_list args;
     va_start(args, format);
@@ -223,7 +223,8 @@ sim_operator_recovers(const struct sim_cluster *cluster)
 uint64_t
 sim_operator_needs_ns(const struct sim_cluster *cluster)
 {
-    return cluster->admin ? cluster->admin->lost_count * RECOVERY_NS : 0;
+    return cluster->admin ? cluster->admin->lost_count * sim_stretch_ns(&cluster->plan, RECOVERY_NS)
+                          : 0;
 }
 
 void

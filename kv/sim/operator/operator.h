@@ -114,7 +114,8 @@ void operator_shipping_close(struct shipping *shipping);
 
 /* ledger.c */
 /* operator_read_ledger - all counters at once. False if there is no answer. */
-bool operator_read_ledger(struct kv_client *client, uint64_t out_values[ORACLE_LEDGER_KEYS]);
+bool operator_read_ledger(const struct sim_operator *admin, struct kv_client *client,
+                          uint64_t out_values[ORACLE_LEDGER_KEYS]);
 /* operator_ledger_slot - the hash slot of counter @key. */
 uint32_t operator_ledger_slot(uint32_t key);
 

@@ -27,6 +27,7 @@
 struct resp_source {
     struct history_source base;
     struct kv_client *client;
+    uint64_t patience_ns;
     bool is_broken;
 };
 
@@ -56,8 +57,9 @@ ask(struct history_source *base, const struct history_request *request, struct w
     snprintf(out_why, 512, "the node does not answer");
     if (!source->is_broken)
         operator_send(source->client, line);
-    source->is_broken = source->is_broken ||
-                        kv_client_receive(source->client, &reply, skein_deadline_in(REPLY_NS)) < 0;
+    source->is_broken =
+        source->is_broken ||
+        kv_client_receive(source->client, &reply, skein_deadline_in(source->patience_ns)) < 0;
     if (source->is_broken)
         return -SKEIN_ETIMEDOUT;
     int rc = reply.type == KV_REPLY_BULK ? 0 : -SKEIN_EREFUSED;
@@ -72,7 +74,8 @@ ask(struct history_source *base, const struct history_request *request, struct w
 int
 operator_export_history(struct sim_operator *admin, struct history_export *export)
 {
-    struct resp_source source = {{ask}, operator_connect(admin, 0)};
+    struct resp_source source = {
+        {ask}, operator_connect(admin, 0), sim_stretch_ns(&admin->cluster->plan, REPLY_NS)};
     char why[512] = "";
     if (!source.client)
         return -SKEIN_ETIMEDOUT;
@@ -112,10 +115,10 @@ ask_without_bases(struct history_source *base, const struct history_request *req
 }
 
 static int
-export_streamed(struct history_source *source, char why[512])
+export_streamed(struct resp_source *source, char why[512])
 {
-    struct baseless_source baseless = {{ask_without_bases}, source};
-    struct history_export export = {&baseless.base, PIECE_PATH, .patience_ns = REPLY_NS};
+    struct baseless_source baseless = {{ask_without_bases}, &source->base};
+    struct history_export export = {&baseless.base, PIECE_PATH, .patience_ns = source->patience_ns};
     int rc = history_export(&export, why);
     history_cursor_deinit(&export.cursor);
     return rc;
@@ -126,11 +129,12 @@ static bool
 fetch(struct sim_operator *admin, const struct moment *moment, struct history_fetched *out_fetched,
       char why[512])
 {
-    struct resp_source source = {{ask}, operator_connect(admin, 0)};
+    struct resp_source source = {
+        {ask}, operator_connect(admin, 0), sim_stretch_ns(&admin->cluster->plan, REPLY_NS)};
     if (!source.client)
         return false;
     int rc = moment->kind == MOMENT_LATEST && admin->cluster->faults_on
-                 ? export_streamed(&source.base, why)
+                 ? export_streamed(&source, why)
                  : history_fetch_moment(&source.base, moment, false, PIECE_PATH, out_fetched, why);
     kv_client_close(source.client);
     return rc == 0;
@@ -252,7 +256,7 @@ operator_undo(struct sim_operator *admin)
 void
 operator_undo_after_faults(struct sim_operator *admin)
 {
-    uint64_t deadline_ns = skein_deadline_in(HEALED_NS);
+    uint64_t deadline_ns = skein_deadline_in(sim_stretch_ns(&admin->cluster->plan, HEALED_NS));
     char why[512], reply[OPERATOR_REPLY_BYTES];
     bool is_held = false;
     while (!undo(admin, NULL, (struct moment){MOMENT_LATEST}, why)) {
@@ -263,11 +267,11 @@ operator_undo_after_faults(struct sim_operator *admin)
         if (!is_held && strstr(why, "history hold")) {
             operator_ask(admin, reply, "SKEIN API hold-history");
             is_held = true;
-            deadline_ns = skein_deadline_in(HEALED_NS);
+            deadline_ns = skein_deadline_in(sim_stretch_ns(&admin->cluster->plan, HEALED_NS));
         }
         /* A partition that still awaits its recovery has no present. */
         if (admin->recovers)
-            deadline_ns = skein_deadline_in(HEALED_NS);
+            deadline_ns = skein_deadline_in(sim_stretch_ns(&admin->cluster->plan, HEALED_NS));
         if (skein_now_ns() > deadline_ns) {
             sim_violation(admin->cluster, SIM_LIVENESS, "the present cannot be restored: %s", why);
             return;

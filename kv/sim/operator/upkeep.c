@@ -186,7 +186,7 @@ detach(struct sim_operator *admin)
 {
     struct sim_node *node = draw_node(admin);
     uint32_t number = node->host->number;
-    uint64_t end_ns = skein_deadline_in(DRAIN_NS);
+    uint64_t end_ns = skein_deadline_in(sim_stretch_ns(&admin->cluster->plan, DRAIN_NS));
     char reply[OPERATOR_REPLY_BYTES];
     if (!sim_node_is_data_node(node) || node->spare || !is_listed(admin, number))
         return false;

@@ -372,7 +372,8 @@ on_sample(struct sim_event *event)
     oracle_excuses_look(cluster);
     for (uint32_t i = 0; i < cluster->plan.node_count && cluster->verdict == SIM_PASSED; i++)
         look_at(cluster, &cluster->nodes[i]);
-    sim_event_at(&cluster->world, event, cluster->world.now_ns + SAMPLE_NS);
+    sim_event_at(&cluster->world, event,
+                 cluster->world.now_ns + sim_stretch_ns(&cluster->plan, SAMPLE_NS));
 }
 
 void

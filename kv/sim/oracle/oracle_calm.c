@@ -2,7 +2,8 @@
 /*
  * Under faults a timeout or an election hides a lost wake-up or a dropped message. With calm=on
  * there are none, so nothing excuses an error, a warning, an election or a wait for the next tick.
- * While the operator changes the partition map, only errors and long waits count.
+ * While the operator changes the partition map, only errors and long waits count. Between distant
+ * nodes a reply may take any time within the command's timeout.
  */
 #include "kv/sim/oracle/oracle.h"
 
@@ -10,7 +11,7 @@
 
 #include "cluster/partition/map/map.h"
 
-#define FORMED_NS (SIM_TIME_START + 4 * SECOND_NS)
+#define FORMED_NS (4 * SECOND_NS)
 #define SETTLED_NS (2 * SECOND_NS)
 /* Shorter than any tick. */
 #define REPLY_NS (15 * MS_NS)
@@ -40,14 +41,17 @@ oracle_calm_note_map(struct sim_cluster *cluster)
     uint64_t leaders_digest = digest_preferred_leaders(map);
     if (!map || !partition_map_is_settled(map) || sim_operator_may_change_map(cluster) ||
         leaders_digest != oracle->leaders_digest)
-        oracle->disturbed_until_ns = cluster->world.now_ns + SETTLED_NS;
+        oracle->disturbed_until_ns =
+            cluster->world.now_ns + sim_stretch_ns(&cluster->plan, SETTLED_NS);
     oracle->leaders_digest = leaders_digest;
 }
 
 static bool
 is_watched(const struct sim_cluster *cluster, uint64_t since_ns)
 {
-    return cluster->plan.calm && since_ns > FORMED_NS && !cluster->workload_stopping;
+    return cluster->plan.calm &&
+           since_ns > SIM_TIME_START + sim_stretch_ns(&cluster->plan, FORMED_NS) &&
+           !cluster->workload_stopping;
 }
 
 bool
@@ -96,7 +100,8 @@ oracle_calm(const struct oracle_view *view)
 {
     /* A new leader holds its writes until it knows the time, so that must not take long. */
     if (is_watched(view->cluster, view->reign.clocks_known_ns) && oracle_lacks_clock(view) &&
-        view->cluster->world.now_ns - view->reign.clocks_known_ns > DISTURBED_REPLY_NS)
+        view->cluster->world.now_ns - view->reign.clocks_known_ns >
+            sim_stretch_ns(&view->cluster->plan, DISTURBED_REPLY_NS))
         oracle_violation(view, "without any fault, node %u leads without knowing a voter's clock",
                          view->number);
     if (oracle_is_calm(view->cluster) && view->status.role != RAFT_LEADER &&
@@ -141,7 +146,7 @@ sim_oracle_reply(struct sim_cluster *cluster, struct kv_arg command, uint64_t se
         sim_violation(cluster, SIM_LIVENESS, "without any fault, %.*s gets the error %.*s",
                       (int)command.count, (const char *)command.data, (int)error.count,
                       (const char *)error.data);
-    else if (took_ns > took_ns_max && !may_wait(command))
+    else if (took_ns > took_ns_max && !may_wait(command) && !cluster->plan.distant)
         sim_violation(cluster, SIM_LIVENESS, "without any fault, %.*s takes %" PRIu64 " ms",
                       (int)command.count, (const char *)command.data, (uint64_t)(took_ns / MS_NS));
 }

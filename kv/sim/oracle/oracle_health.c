@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* A cluster that calls itself healthy survives the loss of any one voter. */
+/* A cluster that calls itself healthy survives the loss of any one voter, and a cluster in which
+ * nothing has gone wrong calls itself healthy. */
 #include <string.h>
 
 #include "cluster/admin/health/health.h"
@@ -59,12 +60,24 @@ find_weakness(struct sim_node *judge)
     return found;
 }
 
+static void
+expect_ok(struct sim_node *node, const struct health *health)
+{
+    const json_t *worst = json_array_get(health->problems, 0);
+    if (health->figures.worst != HEALTH_NOTICE)
+        sim_violation(node->cluster, SIM_LIVENESS,
+                      "without any fault, node %u calls the cluster %s: %s", node->host->number,
+                      health_verdict(health), json_string_value(json_object_get(worst, "message")));
+}
+
 /* Judging takes time, so only a weakness that lasts throughout counts. A notice may say that the
  * judge had to rely on reports, which are some seconds old. */
 void
 sim_oracle_health(struct sim_node *node, struct skein_admin *admin)
 {
-    while (skein_sleep(skein_deadline_in(skein_random() % PAUSE_NS_MAX)) == 0) {
+    uint64_t pause_ns_max = sim_stretch_ns(&node->cluster->plan, PAUSE_NS_MAX);
+    while (skein_sleep(skein_deadline_in(skein_random() % pause_ns_max)) == 0) {
+        bool was_calm = oracle_is_calm(node->cluster);
         const struct weakness before = find_weakness(node);
         struct health *health = health_open(admin);
         const struct weakness after = find_weakness(node);
@@ -72,6 +85,8 @@ sim_oracle_health(struct sim_node *node, struct skein_admin *admin)
         for (uint32_t i = 0; i < health->members.count; i++)
             voter_count += (health->members.items[i].roles & RAFT_VOTER) != 0;
         bool is_healthy = health->figures.problem_count == 0 && voter_count > 1;
+        if (was_calm && oracle_is_calm(node->cluster) && !skein_cancelled())
+            expect_ok(node, health);
         health_close(health);
         if (is_healthy && before.voter_count && memcmp(&before, &after, sizeof before) == 0)
             sim_violation(node->cluster, SIM_SAFETY,

@@ -30,6 +30,8 @@ sim_oracle_history(struct sim_cluster *cluster, FILE *report)
     /* Each partition has outages of its own, so only the calm phase counts then. */
     if (sim_plan_has_operator(&cluster->plan))
         least = SIM_CALM_OPS * cluster->plan.client_count / 2;
+    /* Each operation of a distant client takes several round trips. */
+    least = least * SECOND_NS / (SECOND_NS + 100 * cluster->plan.round_trip_ns_max);
     if (cluster->plan.transactions) /* they take turns from this history */
         least /= 2;
     if (checked < least)

@@ -229,7 +229,7 @@ sim_oracle_idle(struct sim_cluster *cluster)
         cluster->fault_counts[SIM_FAULT_MEMORY] > 0 || cluster->plan.always.memory_error > 0;
     for (const struct sim_node *node = cluster->nodes;
          node < cluster->nodes + cluster->plan.node_count; node++) {
-        uint64_t end_ns = cluster->world.now_ns + ORACLE_IDLE_NS;
+        uint64_t end_ns = cluster->world.now_ns + sim_stretch_ns(&cluster->plan, ORACLE_IDLE_NS);
         while (cluster->verdict == SIM_PASSED && sim_node_up(node) && node->kv &&
                !oracle_is_idle(node->kv, has_lacked_memory, why)) {
             if (cluster->world.now_ns >= end_ns ||

@@ -1,0 +1,218 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "kv/sim/distances.h"
+
+#include <inttypes.h>
+
+#include "base/amount.h"
+#include "kv/sim/cluster.h"
+#include "kv/sim/routers.h"
+#include "kv/sim/run.h"
+
+#define DISTANCES_SEED UINT64_C(0x64697374616e6365)
+#define DISTANT_ONE_IN 4
+#define ROUND_TRIP_NS_MIN (MS_NS / 10)
+/* The manual's advice (docs/store/by-hand.md), and the defaults that it begins with. */
+#define ROUND_TRIPS_PER_ELECTION 5u
+#define ELECTIONS_PER_COMMAND 5u
+#define DEFAULT_TICK_NS (50 * MS_NS)
+#define DEFAULT_ELECTION_NS (500 * MS_NS)
+#define DEFAULT_COMMAND_TIMEOUT_NS (5 * SECOND_NS)
+/* A hiccup lasts this fraction of the election timeout at most, as under a CPU quota. */
+#define HICCUP_DIVISOR 10u
+
+uint64_t
+sim_stretch_ns(const struct sim_plan *plan, uint64_t lan_ns)
+{
+    return lan_ns * (1 + plan->round_trip_ns_max / (100 * MS_NS));
+}
+
+/* ---- the plan ---- */
+
+/* These runs are about something else, or bring their own timing. */
+static bool
+stays_on_lan(const struct sim_plan *plan, const struct sim_run_options *options)
+{
+    static const char *const names[] = {"tick-ms", "election-ticks", "latency-min-us",
+                                        "latency-max-us"};
+    struct sim_plan set = *plan;
+    set.gentle &= !sim_settings_exclude_gentle(&options->settings) && !options->members;
+    sim_settings_apply(&options->settings, &set);
+    for (size_t i = 0; i < BASE_COUNT_OF(names); i++)
+        if (sim_settings_have(&options->settings, names[i]))
+            return true;
+    return set.dense || set.large || set.gentle || set.calm || options->faults_off != 0;
+}
+
+void
+sim_distances_draw(struct sim_plan *plan, const struct sim_run_options *options)
+{
+    static const uint64_t limits_ms[] = {1, 10, 100, 300, 500, 700};
+    struct prng random;
+    prng_init(&random, plan->seed ^ DISTANCES_SEED);
+    bool is_drawn = prng_chance(&random, 1, DISTANT_ONE_IN) && !stays_on_lan(plan, options);
+    uint64_t at = 1 + prng_below(&random, BASE_COUNT_OF(limits_ms) - 1);
+    uint64_t round_trip_ns = prng_range(&random, limits_ms[at - 1], limits_ms[at]) * MS_NS;
+    bool is_calm = prng_chance(&random, 1, 3), has_quic = prng_chance(&random, 1, 3);
+    bool has_firewall = prng_chance(&random, 2, 3);
+    if (!is_drawn && !sim_settings_have(&options->settings, "distant"))
+        return;
+    plan->distant = true;
+    plan->round_trip_ns_max = round_trip_ns;
+    plan->firewall = has_firewall;
+    /* A run that asks for a feature gets it, although a calm one would go without. */
+    plan->calm = is_calm && options->everything && !options->members &&
+                 !sim_settings_exclude_gentle(&options->settings);
+    struct sim_plan set = *plan;
+    sim_settings_apply(&options->settings, &set);
+    /* Encryption is expensive, so a run with faults gets QUIC only in place of TLS. */
+    plan->quic =
+        has_quic && set.distant && !set.discovery && (set.calm || (set.keys && set.link_tcp));
+}
+
+static void
+advise_election_timeout(struct sim_plan *plan)
+{
+    uint64_t advised_ns = ROUND_TRIPS_PER_ELECTION * plan->round_trip_ns_max;
+    if (plan->calm)
+        advised_ns = amount_max(advised_ns, DEFAULT_ELECTION_NS);
+    if (plan->tick_ns * plan->election_ticks >= advised_ns)
+        return;
+    /* Either flag may be raised. Many short ticks cost the run their heartbeats. */
+    if (plan->seed % 4 == 0) {
+        plan->tick_ns = DEFAULT_TICK_NS;
+        plan->election_ticks = (uint32_t)amount_max(5, (advised_ns - 1) / plan->tick_ns + 1);
+    } else {
+        plan->election_ticks = 10;
+        plan->tick_ns = ((advised_ns - 1) / plan->election_ticks / MS_NS + 1) * MS_NS;
+    }
+}
+
+void
+sim_distances_fit(struct sim_plan *plan)
+{
+    if (!plan->distant) {
+        plan->round_trip_ns_max = 0;
+        return;
+    }
+    advise_election_timeout(plan);
+    uint64_t command_ns = ELECTIONS_PER_COMMAND * plan->tick_ns * plan->election_ticks;
+    if (plan->calm) {
+        plan->command_timeout_ns = amount_max(command_ns, DEFAULT_COMMAND_TIMEOUT_NS);
+        plan->client_timeout_ns = 2 * plan->command_timeout_ns;
+        plan->replica_count = 3; /* fewer are not healthy */
+    } else {
+        plan->command_timeout_ns = amount_max(plan->command_timeout_ns, command_ns);
+        plan->client_timeout_ns = amount_max(plan->client_timeout_ns, command_ns);
+    }
+    /* Faults come as often for each election timeout as on a LAN, but the run has fewer of them. */
+    plan->safety_ns = (plan->safety_ns + sim_stretch_ns(plan, plan->safety_ns)) / 2;
+    plan->liveness_ns = sim_stretch_ns(plan, plan->liveness_ns);
+    plan->faults_from_ns =
+        SIM_TIME_START + sim_stretch_ns(plan, plan->faults_from_ns - SIM_TIME_START);
+    plan->fault_gap_ns_max = sim_stretch_ns(plan, plan->fault_gap_ns_max);
+    plan->layout_gap_ns_max = sim_stretch_ns(plan, plan->layout_gap_ns_max);
+    plan->scrub_period_ns = sim_stretch_ns(plan, plan->scrub_period_ns);
+    plan->checkpoint_interval_ns = sim_stretch_ns(plan, plan->checkpoint_interval_ns);
+}
+
+/* ---- the network ---- */
+
+static void
+set_round_trip(struct sim_cluster *cluster, uint32_t a, uint32_t b, uint64_t round_trip_ns)
+{
+    /* A relayed path consists of two of these. */
+    uint64_t way_ns = round_trip_ns / (cluster->plan.routers ? 4 : 2);
+    sim_net_rule(cluster->world.net, a, b)->delay_ns = way_ns;
+    sim_net_rule(cluster->world.net, b, a)->delay_ns = way_ns;
+    sim_trace_text(&cluster->world.trace, a, "distance", "%" PRIu64 " us to %u and back",
+                   2 * way_ns / 1000, b);
+}
+
+/* All nodes are far apart, or they stand at two sites, or the pairs have any order of magnitude. */
+static void
+place_nodes(struct sim_cluster *cluster)
+{
+    struct prng *random = &cluster->distances.random;
+    uint64_t longest_ns = cluster->plan.round_trip_ns_max;
+    uint64_t shape = prng_below(random, 3), sites = prng_next(random);
+    uint32_t relay = sim_routers_relay_host(cluster);
+    for (uint32_t a = 1; a <= cluster->plan.node_count; a++) {
+        for (uint32_t b = a + 1; b <= cluster->plan.node_count; b++) {
+            uint64_t round_trip_ns = prng_range(random, longest_ns / 4 * 3, longest_ns);
+            if (shape == 1 && (sites >> a & 1) == (sites >> b & 1))
+                round_trip_ns = 0;
+            else if (shape == 2 && prng_chance(random, 2, 3))
+                round_trip_ns >>= prng_below(random, 10);
+            set_round_trip(cluster, a, b, amount_max(round_trip_ns, ROUND_TRIP_NS_MIN));
+        }
+        if (relay)
+            set_round_trip(cluster, a, relay, prng_range(random, ROUND_TRIP_NS_MIN, longest_ns));
+    }
+}
+
+/* Partitions and the operator's tasks need TCP beside any link, and gossip needs UDP. */
+static void
+on_firewall(struct sim_event *event)
+{
+    struct sim_cluster *cluster = event->owner;
+    const struct sim_plan *plan = &cluster->plan;
+    bool is_quic = plan->quic || plan->routers;
+    bool drops_tcp = is_quic && !sim_plan_has_operator(plan);
+    bool drops_udp = !is_quic && !plan->discovery;
+    for (uint32_t a = 1; a <= plan->node_count; a++) {
+        for (uint32_t b = 1; b <= plan->node_count; b++) {
+            sim_net_rule(cluster->world.net, a, b)->drops_tcp = drops_tcp && a != b;
+            sim_net_rule(cluster->world.net, a, b)->drops_udp = drops_udp && a != b;
+        }
+    }
+    sim_trace_text(&cluster->world.trace, 0, "firewall", "drops %s",
+                   drops_tcp   ? "TCP"
+                   : drops_udp ? "UDP"
+                               : "nothing");
+}
+
+/* No real machine is always punctual, and only a late heartbeat sets the detector to work. */
+static void
+on_hiccup(struct sim_event *event)
+{
+    struct sim_cluster *cluster = event->owner;
+    struct prng *random = &cluster->distances.random;
+    uint64_t election_ns = cluster->plan.tick_ns * cluster->plan.election_ticks;
+    uint64_t pause_ns = prng_range(random, 1, election_ns / HICCUP_DIVISOR);
+    struct sim_node *leader = sim_leader_of(cluster, 0);
+    if (!cluster->faults_on)
+        return;
+    if (leader)
+        sim_host_pause(leader->host, pause_ns);
+    sim_event_at(&cluster->world, event,
+                 cluster->world.now_ns + prng_range(random, election_ns, 4 * election_ns));
+}
+
+void
+sim_distances_start(struct sim_cluster *cluster)
+{
+    struct sim_distances *distances = &cluster->distances;
+    const struct sim_plan *plan = &cluster->plan;
+    *distances = (struct sim_distances){.firewall_event = {.fire = on_firewall, .owner = cluster},
+                                        .hiccup_event = {.fire = on_hiccup, .owner = cluster}};
+    prng_init(&distances->random, ~(plan->seed ^ DISTANCES_SEED));
+    if (!plan->distant)
+        return;
+    place_nodes(cluster);
+    /* A firewall is there from the start, or somebody changes it under open connections. */
+    uint64_t firewall_ns = prng_below(&distances->random, plan->safety_ns / 2);
+    if (plan->firewall)
+        sim_event_at(&cluster->world, &distances->firewall_event,
+                     SIM_TIME_START + (prng_chance(&distances->random, 1, 4) ? 0 : firewall_ns));
+    if (!plan->calm)
+        return;
+    sim_net_options(cluster->world.net)->loss_per_mille = 0;
+    sim_event_at(&cluster->world, &distances->hiccup_event, SIM_TIME_START + SECOND_NS);
+}
+
+void
+sim_distances_stop(struct sim_cluster *cluster)
+{
+    sim_event_cancel(&cluster->world, &cluster->distances.firewall_event);
+    sim_event_cancel(&cluster->world, &cluster->distances.hiccup_event);
+}

@@ -1,0 +1,38 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#ifndef SIM_DISTANCES_H
+#define SIM_DISTANCES_H
+
+#include "base/prng.h"
+#include "sim/world/world.h"
+
+/*
+ * The distances between the nodes. Some seeds leave the LAN: each pair of nodes then has a round
+ * trip of its own, the nodes are configured as the manual advises for the longest one, and a
+ * firewall may drop the protocol that their link does not use. Clients stay beside their nodes.
+ *
+ * None of this is a fault, so oracle_calm.c judges a distant run without faults like any other.
+ * The draws have a random stream of their own, so a seed that stays on the LAN is not affected.
+ */
+
+struct sim_cluster;
+struct sim_plan;
+struct sim_run_options;
+
+struct sim_distances {
+    struct prng random;
+    struct sim_event firewall_event, hiccup_event;
+};
+
+/* sim_distances_draw - the plan's longest round trip and what goes with it, before settings. */
+void sim_distances_draw(struct sim_plan *plan, const struct sim_run_options *options);
+/* sim_distances_fit - give the otherwise final @plan the timeouts that suit its distances. */
+void sim_distances_fit(struct sim_plan *plan);
+/* sim_distances_start - once all hosts exist. */
+void sim_distances_start(struct sim_cluster *cluster);
+void sim_distances_stop(struct sim_cluster *cluster);
+
+/* sim_stretch_ns - the time that clients, operators and judges allow in this run for what takes
+ * @lan_ns on a LAN. It is deliberately not derived from the product's timeouts. */
+uint64_t sim_stretch_ns(const struct sim_plan *plan, uint64_t lan_ns);
+
+#endif
