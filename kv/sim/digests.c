@@ -30,8 +30,7 @@ static void
 quarantine_for_a_while(struct sim_node *node, struct replica *replica)
 {
     const struct sim_plan *plan = &node->cluster->plan;
-    /* Nodes of the former build send no copy. */
-    if (plan->calm || plan->faults_none || plan->upgrade || !replica_is_intact(replica) ||
+    if (plan->calm || plan->faults_none || !replica_is_intact(replica) ||
         !quarantine_can_repair(replica, -SKEIN_ECORRUPT) ||
         is_any_quarantined(node->cluster, replica->group))
         return;

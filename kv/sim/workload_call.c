@@ -106,7 +106,7 @@ check_error(struct workload_call *call, const struct kv_reply *reply)
                     workload_error_kind(reply->text) & (WORKLOAD_OUTAGE | WORKLOAD_SIDE_EFFECT);
     if (is_known || !sim_transactions_are_on(client->cluster))
         return;
-    /* A founder that has been down from the start holds the edition back, as an older one does. */
+    /* A founder that has been down from the start holds the edition back. */
     if (client->cluster->transactions->are_due || !is_error(reply, "CROSSSLOT"))
         sim_violation(client->cluster, SIM_SAFETY, "client %u got the error %.*s", client->number,
                       (int)reply->text.count, (const char *)reply->text.data);

@@ -287,10 +287,9 @@ workload_expiry_main(void *arg)
     struct sim_cluster *cluster = arg;
     struct watcher self = {.cluster = cluster};
     uint64_t gap_ns_max = GAP_NS_MAX >> (sim_plan_has_operator(&cluster->plan) ? 2 : 0);
-    /* Older releases make no such promise. */
-    for (uint32_t number = 0; !cluster->plan.upgrade && cluster->faults_on &&
-                              skein_sleep(skein_deadline_in(transactions_pause_ns(
-                                  cluster, skein_random() % gap_ns_max))) == 0;
+    for (uint32_t number = 0;
+         cluster->faults_on && skein_sleep(skein_deadline_in(transactions_pause_ns(
+                                   cluster, skein_random() % gap_ns_max))) == 0;
          number++)
         if (!sim_transactions_are_on(cluster) || cluster->transactions->are_due)
             take_turn(&self, number);

@@ -161,10 +161,8 @@ send_copies(struct insister *self, uint32_t sequence, uint32_t count, int64_t le
 static void
 write_anew(struct insister *self)
 {
-    struct sim_cluster *cluster = self->cluster;
-    bool is_plain = cluster->plan.upgrade && !sim_transactions_are_on(cluster);
     struct write *write = &self->writes[self->write_count++];
-    *write = (struct write){is_plain ? INCR : (enum kind)transactions_below(KIND_COUNT)};
+    *write = (struct write){(enum kind)transactions_below(KIND_COUNT)};
     write->keys[0] = transactions_below(KEY_COUNT);
     write->keys[1] = (write->keys[0] + 1 + transactions_below(KEY_COUNT - 1)) % KEY_COUNT;
     self->sent_counts[write->keys[0]] += write->kind < MSETNX;
@@ -178,7 +176,7 @@ misuse(struct insister *self, uint32_t sequence)
 {
     struct write other = self->writes[sequence - 1];
     struct kv_client **connection = connection_at(self, 0);
-    if (!*connection || !other.is_answered || other.kind >= MSETNX || self->cluster->plan.upgrade ||
+    if (!*connection || !other.is_answered || other.kind >= MSETNX ||
         !self->cluster->transactions->are_due)
         return;
     other.kind = other.kind == ROAMING ? FICKLE : ROAMING;

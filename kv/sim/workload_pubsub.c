@@ -78,20 +78,13 @@ text_of(const struct kv_reply *reply, char out[TEXT_BYTES])
              reply->text.count ? (const char *)reply->text.data : "");
 }
 
-/* In an earlier edition a script fails at PUBLISH, and a partition's messages may be lost. */
-static bool
-is_reliable(const struct sim_cluster *cluster)
-{
-    return !cluster->plan.upgrade;
-}
-
 static void
 take_value(struct subscriber *subscriber, unsigned number, uint64_t value)
 {
     struct heard *channel = &subscriber->channels[number];
     bool skips = channel->last ? value > channel->last + 1 : value > channel->first_max;
     bool lacks_event = subscriber->has_events && channel->event_count != 1;
-    if (is_reliable(subscriber->cluster) && (value <= channel->last || skips || lacks_event))
+    if (value <= channel->last || skips || lacks_event)
         sim_violation(subscriber->cluster, SIM_SAFETY,
                       "a subscriber of node %u got message %" PRIu64 " of channel %u after %" PRIu64
                       ", with %" PRIu64 " events between them",
@@ -116,8 +109,7 @@ take_message(struct subscriber *subscriber, const struct kv_reply *message)
         channel->event_count++;
     } else {
         bool expires = strcmp(text, "expired") == 0;
-        if (expires && channel->has_expired && subscriber->has_events &&
-            is_reliable(subscriber->cluster))
+        if (expires && channel->has_expired && subscriber->has_events)
             sim_violation(subscriber->cluster, SIM_SAFETY, "node %u reported twice that %s expired",
                           subscriber->node, key);
         channel->has_expired = expires;
@@ -208,7 +200,7 @@ listen_until_closed(struct subscriber *subscriber)
             return;
         if (!cluster->workload_stopping)
             continue;
-        if (has_all(subscriber) || !is_reliable(cluster))
+        if (has_all(subscriber))
             return;
         until_ns = until_ns == SKEIN_NEVER ? skein_deadline_in(DRAIN_NS) : until_ns;
         if (skein_now_ns() > until_ns) {

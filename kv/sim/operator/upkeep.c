@@ -87,7 +87,7 @@ start_alone(struct sim_operator *admin)
 {
     const struct sim_plan *plan = &admin->cluster->plan;
     struct sim_node *node = draw_node(admin);
-    return plan->link_tcp && !plan->discovery && !plan->upgrade && !sim_node_is_data_node(node) &&
+    return plan->link_tcp && !plan->discovery && !sim_node_is_data_node(node) &&
            !sim_node_is_witness(node) && empty(admin, node, wipe_and_isolate);
 }
 

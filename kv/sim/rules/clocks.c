@@ -35,9 +35,9 @@ clocks_on_time(const struct rules_act *act)
                      act->replica->log_time_ms - act->number);
     if (ahead_ms <= rules->log_ahead_ms)
         return;
-    /* A new log has only its leader's clock, and the oldest release reports none. */
-    if (act->replica->log_time_ms > 0 && !rules->cluster->plan.upgrade &&
-        ahead_ms > rules->log_ahead_ms + 1 && !majority_has_reached(act, ahead_ms))
+    /* A new log has only its leader's clock. */
+    if (act->replica->log_time_ms > 0 && ahead_ms > rules->log_ahead_ms + 1 &&
+        !majority_has_reached(act, ahead_ms))
         rules_broken(act,
                      "log time is %" PRId64 " ms ahead, as no majority's clocks have ever been",
                      ahead_ms);

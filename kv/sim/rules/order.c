@@ -180,8 +180,7 @@ void
 order_on_bypass(const struct rules_act *act)
 {
     const struct partition_map *map = act->rules->map;
-    /* An older node drops the stamps. */
-    if (!map || act->rules->cluster->plan.upgrade)
+    if (!map)
         return;
     for (const struct partition *one = map->partitions; one < map->partitions + map->count; one++)
         if (!partition_is_empty(map, one) && !has_seen_serial(act, one->id, act->subject) &&

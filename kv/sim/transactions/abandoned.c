@@ -92,9 +92,6 @@ writer_main(void *arg)
 {
     struct writer *writer = arg;
     for (uint32_t round = 0; pause_while_faulty(writer); round++) {
-        /* The rule does not hold beside older nodes. */
-        if (writer->cluster->plan.upgrade && !sim_transactions_are_on(writer->cluster))
-            continue;
         for (uint32_t i = 0; i < KEY_COUNT; i++)
             snprintf(writer->keys[i], sizeof(writer->keys[i]), "abandoned:%u:%u:%u", i,
                      writer->node, round);

@@ -91,8 +91,7 @@ deadlines_turn(struct workload_call *call)
 {
     const struct sim_cluster *cluster = call->client->cluster;
     char ms[16];
-    /* Older releases make no such promise. */
-    if (cluster->plan.upgrade || !cluster->transactions->are_due)
+    if (!cluster->transactions->are_due)
         return;
     uint64_t eviction_count =
         call->client->level == REPLICA_STALE ? 0 : cluster->transactions->eviction_count;

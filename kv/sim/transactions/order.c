@@ -298,9 +298,7 @@ order_main(void *arg)
     struct sim_cluster *cluster = arg;
     struct order_pipeline pipeline;
     uint32_t number = 0;
-    /* Older releases make no promise about pushes. */
-    while (!cluster->plan.upgrade &&
-           skein_sleep(skein_deadline_in(skein_random() % GAP_NS_MAX)) == 0 && cluster->faults_on) {
+    while (skein_sleep(skein_deadline_in(skein_random() % GAP_NS_MAX)) == 0 && cluster->faults_on) {
         for (uint32_t left = 1 + transactions_below(BURST_COUNT_MAX);
              left > 0 && cluster->faults_on && sim_transactions_are_on(cluster); left--) {
             draw_pipeline(&pipeline, &number);

@@ -327,12 +327,10 @@ check_unit(struct pipeline *pipeline)
 
 /* ---- messages ---- */
 
-/* Before edition 3, messages do not go through the log, and so have no order. */
 static void
 subscribe(struct pipeline *pipeline)
 {
-    if (pipeline->cluster->plan.upgrade ||
-        !(pipeline->subscriber = transactions_connect(pipeline->cluster, 0)))
+    if (!(pipeline->subscriber = transactions_connect(pipeline->cluster, 0)))
         return;
     (void)TRANSACTIONS_ASK(pipeline->subscriber, "SUBSCRIBE", pipeline->channel);
 }
@@ -413,9 +411,7 @@ pipelines_main(void *arg)
         pipeline->count = 2 + transactions_below((is_deep ? LENGTH_MAX : USUAL_LENGTH_MAX) - 1);
         if (!is_deep && transactions_below(4) == 0)
             pipeline->padding_bytes = PADDING_BYTES;
-        /* Older nodes lack some of its commands. */
-        if ((cluster->plan.upgrade && !sim_transactions_are_on(cluster)) ||
-            !(pipeline->client = transactions_connect(cluster, 0)))
+        if (!(pipeline->client = transactions_connect(cluster, 0)))
             continue;
         run_pipeline(pipeline);
         kv_reply_deinit(&pipeline->reply);

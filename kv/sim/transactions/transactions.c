@@ -118,13 +118,13 @@ sim_transactions_answered_count(const struct sim_cluster *cluster)
 }
 
 static bool
-is_upgraded(const struct sim_cluster *cluster)
+has_edition_everywhere(const struct sim_cluster *cluster)
 {
     for (const struct sim_node *node = cluster->nodes;
          node < cluster->nodes + cluster->plan.node_count; node++) {
         struct sim_replica replicas[SIM_NODE_GROUPS_MAX];
         uint32_t count = sim_node_replicas(node, replicas);
-        if (node->older || (count == 0 && !node->spare && !sim_node_is_data_node(node)))
+        if (count == 0 && !node->spare && !sim_node_is_data_node(node))
             return false;
         for (uint32_t i = 0; i < count; i++)
             if (replicas[i].replica->edition.machine < KV_EDITION_TXN)
@@ -148,11 +148,9 @@ sim_edition_is_held_back(const struct sim_cluster *cluster)
 bool
 sim_transactions_are_on(const struct sim_cluster *cluster)
 {
-    if (cluster->plan.transactions && !cluster->transactions->are_on)
-        cluster->transactions->are_on = !cluster->plan.upgrade || is_upgraded(cluster);
-    if (cluster->transactions->are_on && !cluster->transactions->are_due)
-        cluster->transactions->are_due = is_upgraded(cluster);
-    return cluster->transactions->are_on;
+    if (cluster->plan.transactions && !cluster->transactions->are_due)
+        cluster->transactions->are_due = has_edition_everywhere(cluster);
+    return cluster->plan.transactions;
 }
 
 void
@@ -164,7 +162,7 @@ sim_transactions_spawn(struct sim_cluster *cluster, struct skein_scope *scope)
     int rc = skein_spawn(scope, "pipelines", pipelines_main, cluster, SKEIN_STACK_SMALL);
     if (rc == 0)
         rc = skein_spawn(scope, "abandoned", abandoned_main, cluster, SKEIN_STACK_SMALL);
-    if (rc == 0 && plan->dense && !plan->upgrade && (plan->splits || plan->seed % 3 == 0))
+    if (rc == 0 && plan->dense && (plan->splits || plan->seed % 3 == 0))
         rc = skein_spawn(scope, "churn", churn_main, cluster, SKEIN_STACK_SMALL);
     skein_assert(rc == 0);
     if (!plan->transactions || (!plan->partitions && !(plan->upkeep && plan->group_count > 1)))

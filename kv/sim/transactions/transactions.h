@@ -62,8 +62,7 @@ struct sim_transactions {
     struct wide wide;
     struct order order; /* only in the first key space */
     bool has_tokens;
-    bool are_on;  /* of the first key space, for all */
-    bool are_due; /* and every node has been seen with their edition; only in the first too */
+    bool are_due; /* every node has been seen with their edition; of the first key space, for all */
     uint32_t flusher_count; /* clients between transactions_await_flush and its end */
     uint64_t answered_count;
     uint64_t eviction_count; /* of the keys of deadlines.c, by any replica; only in the first */
@@ -80,7 +79,7 @@ bool sim_transactions_are_over(struct sim_cluster *cluster, bool reports);
 uint64_t sim_transactions_answered_count(const struct sim_cluster *cluster);
 /* sim_edition_is_held_back - no running replica has the edition of transactions yet. */
 bool sim_edition_is_held_back(const struct sim_cluster *cluster);
-/* sim_transactions_are_on - the plan has them, and every node has been seen with their edition. */
+/* sim_transactions_are_on - whether the plan has them. It also brings are_due up to date. */
 bool sim_transactions_are_on(const struct sim_cluster *cluster);
 
 /* sim_transactions_spawn - start the fibers below on the clients' machine. */

@@ -157,8 +157,8 @@ request_repeat(struct replica *replica, struct request *request)
 static bool
 is_in_order(struct replica *replica, const struct request *request, uint64_t term)
 {
-    if (!request->stamp.origin)
-        return true;
+    if (!request->stamp.origin) /* it has been relayed for a refused release */
+        return false;
     bool is_latest = order_take_serial(replica, request->stamp);
     if (may_come_late(request) || mutation_on(MUTATION_ABANDONED_OVERTAKES))
         return true;

@@ -200,7 +200,6 @@ put_stamp(struct partition_shard *shard, struct attempt *attempt, uint8_t *head,
         needs_index && (!hint->learned_ns || now_ns >= hint->learned_ns + valid_ns);
     attempt->index = needs_index && !attempt->is_question ? hint->index : 0;
     if (attempt->is_question) {
-        head[10] = (uint8_t)(PARTITION_GENERATION | (head[10] & CALL_TRACED));
         wire_store(head + 17, CALL_OFFERS_STAMP, 8);
         return 0;
     }
@@ -436,9 +435,8 @@ call_on_reply(struct partition_shard *shard, const struct mesh_head *head, struc
         transmit(shard, attempt, now_ns);
         return;
     }
-    /* Neither a refusal of the form nor the answer to a question is a status for the caller. */
-    if (is_reformed || (status == -SKEIN_ESTALE && needs_stamp(attempt->call)) ||
-        (status == 0 && attempt->is_question))
+    /* A refusal of the form, which also answers a question, is no status for the caller. */
+    if (is_reformed || (status == -SKEIN_ESTALE && needs_stamp(attempt->call)))
         status = -SKEIN_ENOLEADER;
     if (status == 0 && delivery_can_inquire(&attempt->delivery) && buggify("outcome.reply_lost"))
         status = -SKEIN_EUNKNOWN;

@@ -22,8 +22,7 @@ struct served {
     uint64_t id, deadline_ns;
     struct partition_call call;
     struct order_stamp stamp;
-    bool offers_stamp, is_numbered;
-    bool is_traced;
+    bool is_numbered, is_traced;
     struct skein_trace_context trace;
     struct trace_stages stages;
 };
@@ -249,10 +248,7 @@ decode(struct bytes body, struct served *served)
     call->kind = kind;
     call->level = level;
     call->command = bytes_slice(body, body.count - wire_left(&in), wire_left(&in));
-    if (kind == REPLICA_WRITE) {
-        call->stamp = &served->stamp;
-        served->offers_stamp = !served->stamp.origin && call->stale_ns == CALL_OFFERS_STAMP;
-    }
+    call->stamp = kind == REPLICA_WRITE ? &served->stamp : NULL;
     return true;
 }
 
@@ -325,7 +321,9 @@ serve_on_call(struct partition_shard *shard, const struct mesh_head *head, struc
     int rc = served->scope ? 0 : -SKEIN_ENOTLEADER;
     if (rc == 0 && head->type == MESH_PACKED_CALL)
         rc = unpack(served);
-    if (rc == 0 && served->offers_stamp)
+    /* Without a stamp, a write is a question for the term, or comes from a refused release. */
+    if (rc == 0 && call->kind == REPLICA_WRITE && !served->stamp.origin &&
+        (served->call.op == PARTITION_SUBMIT || call->stale_ns == CALL_OFFERS_STAMP))
         rc = -SKEIN_ESTALE;
     if (rc == 0 && served->call.op == PARTITION_SUBMIT && head->partition < PARTITION_ASK &&
         !served->is_traced && !call_is_long(shard, call))

@@ -518,6 +518,25 @@ PARTITION_SCENARIO(refuse_wrong_calls, {1, .manual = true}, SKEIN_PARTITION_RANG
     increment_all();
 }
 
+/* A node of a release before 0.6.0 can still reach the mesh, and sends its writes like this. */
+PARTITION_SCENARIO(refuse_unstamped_writes, {1, .manual = true}, SKEIN_PARTITION_RANGES)
+{
+    uint32_t holder = move_away(ROOT_COUNT + 1);
+    struct partition_shard *shard = partition_api_shard(t.node);
+    struct partition_call call = call_for(holder, REPLICA_WRITE);
+    const struct mesh_head to = {MESH_CALL, shard->node, owner_of(1)->lane, call.partition};
+    uint8_t head[CALL_HEAD_BYTES] = {[7] = 1, [10] = PARTITION_SUBMIT, [11] = REPLICA_WRITE};
+    wire_store(head + 13, call.call.generation, 4);
+    wire_store(head + 41, SECOND_NS, 8);
+    increment_all();
+    EXPECT_IS(
+        mesh_send(shard, holder, &to, bytes_borrow(head, sizeof head), call.call.command, false),
+        0);
+    sleep_ms(200);
+    EXPECT_IS(read_counter(1), t.counts[1]);
+    drop_call(&call);
+}
+
 static uint64_t served_ms;
 
 static int

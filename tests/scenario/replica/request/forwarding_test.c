@@ -617,7 +617,7 @@ HOST_SCENARIO(crowds)
     EXPECT_IN(paths[1][2].bytes_max, 300 << 10, ENVELOPE_FORWARD_BYTES_MAX);
     EXPECT_IS(read_at(3, SKEIN_READ_FOLLOWER, 0, 100 * MS_NS), 501);
 
-    /* An id is taken once, and one that lies far back counts as taken. */
+    /* An id is taken once, and one that lies far back counts as taken. A write needs a stamp. */
     struct envelope_items items;
     const struct wire_writer *last = &paths[2][1].last[ENVELOPE_FORWARD];
     EXPECT_IS(envelope_open_items(&items, bytes_borrow(last->data, last->count)), 0);
@@ -625,19 +625,21 @@ HOST_SCENARIO(crowds)
     EXPECT(envelope_next_forward(&items, &item) == 0 && item.left_ns == SKEIN_NEVER);
     static const struct {
         uint64_t id;
-        bool is_new;
-    } rows[] = {{WINDOW_IDS, true},         {2, false},
-                {WINDOW_IDS + 1, true},     {WINDOW_IDS + 9, true},
-                {WINDOW_IDS + 2, true},     {WINDOW_IDS + 2, false},
-                {WINDOW_IDS, false},        {4 * WINDOW_IDS + 1, true},
-                {3 * WINDOW_IDS + 2, true}, {3 * WINDOW_IDS + 1, false},
-                {2 * WINDOW_IDS + 5, false}};
+        bool is_new, lacks_stamp;
+    } rows[] = {{WINDOW_IDS, true},          {2, false},
+                {WINDOW_IDS + 1, true},      {WINDOW_IDS + 9, true},
+                {WINDOW_IDS + 2, true},      {WINDOW_IDS + 2, false},
+                {WINDOW_IDS, false},         {4 * WINDOW_IDS + 1, true},
+                {3 * WINDOW_IDS + 2, true},  {3 * WINDOW_IDS + 1, false},
+                {2 * WINDOW_IDS + 5, false}, {5 * WINDOW_IDS, .lacks_stamp = true}};
     int64_t count = 501;
     for (size_t i = 0; i < BASE_COUNT_OF(rows); i++) {
         struct wire_writer out = {0};
+        struct envelope_forward write = {.id = rows[i].id, .left_ns = SECOND_NS};
+        if (!rows[i].lacks_stamp)
+            write.stamp = (struct order_stamp){1, 0, order_term(replicas[1]->replica)};
         envelope_begin_items(&out, ENVELOPE_FORWARD, items.session, items.token);
-        envelope_add_forward(&out,
-                             &(struct envelope_forward){.id = rows[i].id, .left_ns = SECOND_NS});
+        envelope_add_forward(&out, &write);
         inject(2, 1, out.data, out.count);
         wire_writer_deinit(&out);
         sleep_ns(SOON);
