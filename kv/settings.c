@@ -498,7 +498,7 @@ kv_settings_options(const struct kv_settings *settings, struct kv_node_options *
     out_options->partitions = node->partitions;
     out_options->listen = node->listen;
     out_options->advertise = node->advertise;
-    out_options->command_timeout_ns = node->command_timeout_ns;
+    out_options->command_timeout_ns = node_command_timeout_ns(node);
     out_options->shutdown_timeout_ns = node->shutdown_timeout_ns;
     out_options->allow_plaintext = node->allow_plaintext;
     out_options->route_keys = true;
@@ -523,6 +523,7 @@ kv_settings_note_derived(const struct kv_settings *settings, uint64_t process_by
         {"keep-log-bytes", replica.keep_log_bytes},
         {"catchup-log-bytes", replica.catchup_log_bytes},
         {"pending-bytes-max", replica.pending_bytes_max},
+        {"command-timeout-ms", node_command_timeout_ns(&settings->node) / MS_NS},
         {"node", replica.node}, /* a ticket or discovery decides these two */
         {"groups", replica.group_count},
     };

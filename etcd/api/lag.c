@@ -9,8 +9,9 @@
 #include "skein/log.h"
 
 #define PAUSE_NS (2000 * MS_NS)
-#define BARRIER_NS (5000 * MS_NS)
-#define ANSWER_NS (2000 * MS_NS)
+/* In peer timeouts: a barrier outlasts an election, and a query has time for its detour. */
+#define BARRIER_TIMEOUTS 5u
+#define ANSWER_TIMEOUTS 2u
 /* A leader may have been elected just after the first barrier has failed. */
 #define FAILURES_MIN 2u
 
@@ -20,7 +21,7 @@ leader_answers(struct etcd_server *server)
 {
     const struct skein_partition_request request = {.key = "", .command = ""};
     struct skein_bytes reply = {0};
-    int rc = skein_node_request(server->node, &request, &reply, skein_deadline_in(ANSWER_NS));
+    int rc = skein_node_request(server->node, &request, &reply, skein_deadline_in(ANSWER_TIMEOUTS * skein_node_peer_timeout_ns(server->node)));
     skein_bytes_unref(&reply);
     return rc == 0;
 }
@@ -30,7 +31,7 @@ is_behind(struct etcd_server *server)
 {
     void *machine;
     return server->is_ready &&
-           skein_node_local(server->node, true, &machine, skein_deadline_in(BARRIER_NS)) < 0 &&
+           skein_node_local(server->node, true, &machine, skein_deadline_in(BARRIER_TIMEOUTS * skein_node_peer_timeout_ns(server->node))) < 0 &&
            leader_answers(server);
 }
 

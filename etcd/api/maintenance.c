@@ -4,7 +4,7 @@
 #include "etcd/proto/maintenance.pb-c.h"
 #include "etcd/state/history.h"
 
-#define TRANSFER_NS (5000 * MS_NS)
+#define TRANSFER_TIMEOUTS 5u
 #define TRANSFER_CHECK_NS (10 * MS_NS)
 
 static bool
@@ -167,7 +167,7 @@ etcd_handle_move_leader(struct etcd_call *call, void *message)
         (request->targetid != status.node &&
          skein_members_transfer(replica, (uint32_t)request->targetid, why) < 0))
         return ETCD_BAD_TRANSFEREE;
-    uint64_t deadline_ns = skein_deadline_in(TRANSFER_NS);
+    uint64_t deadline_ns = skein_deadline_in(TRANSFER_TIMEOUTS * skein_node_peer_timeout_ns(call->server->node));
     while (status.leader_node != request->targetid) {
         if (skein_now_ns() >= deadline_ns)
             return ETCD_TIMED_OUT;

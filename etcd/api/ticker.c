@@ -14,7 +14,7 @@
 #define CLOCK_STEP_MS_MIN 200
 /* History is freed between one and two of these after its compaction. */
 #define SETTLE_NS (2000 * MS_NS)
-#define LEADERLESS_NS (3000 * MS_NS)
+#define LEADERLESS_TIMEOUTS 3u
 /* The index is freed between one and two of these after its last use. */
 #define INDEX_IDLE_NS (10000 * MS_NS)
 #define SWEEP_COUNT_MIN 2000
@@ -159,7 +159,7 @@ etcd_ticker_main(void *server)
         skein_node_status(ticker.server->node, &status);
         if (status.leader_node != 0)
             ticker.led_ns = skein_now_ns();
-        ticker.server->is_leaderless = skein_now_ns() - ticker.led_ns >= LEADERLESS_NS;
+        ticker.server->is_leaderless = skein_now_ns() - ticker.led_ns >= LEADERLESS_TIMEOUTS * skein_node_peer_timeout_ns(ticker.server->node);
         count_leaders(ticker.server, status.term);
         free_caches(&ticker);
         is_busy = step(&ticker, status.leads);

@@ -195,6 +195,13 @@ uint64_t skein_node_exchange_room(struct skein_node *node, uint64_t room_bytes);
  */
 struct skein_replica *skein_node_replica(struct skein_node *node);
 
+/*
+ * skein_node_peer_timeout_ns - get how long to wait for a read or a write that involves other
+ * nodes, before suspecting a fault. It is one second on a LAN, and grows with the election timeout
+ * and the measured round trips. An election may take three times as long. It runs on any shard.
+ */
+uint64_t skein_node_peer_timeout_ns(struct skein_node *node);
+
 /* skein_node_data_dir - get the directory of --data. The node owns the string. */
 const char *skein_node_data_dir(struct skein_node *node);
 

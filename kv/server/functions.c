@@ -5,6 +5,7 @@
 
 #include "base/mem.h"
 #include "base/units.h"
+#include "cluster/partition/timeouts.h"
 #include "kv/compat/features.h"
 #include "kv/server/command_stats.h"
 #include "obs/log.h"
@@ -136,7 +137,7 @@ kv_functions_replenish(struct partition_shard *shard, struct replica *replica,
     /* A lost partition among those that are asked takes the whole time, so a short try is first. */
     dump_any(shard, limits, SOURCE_COUNT_MAX, skein_deadline_in(SECOND_NS / 10), &dump);
     if (dump.status < 0)
-        dump_any(shard, limits, SOURCE_COUNT_MAX, skein_deadline_in(SECOND_NS), &dump);
+        dump_any(shard, limits, SOURCE_COUNT_MAX, timeouts_deadline(partition_timeouts(shard), TIMEOUT_ANSWER), &dump);
     int rc = dump.status < 0 ? dump_spare(shard, replica, limits, deadline_ns, &dump) : 0;
     if (rc == 0 && payload_of(&dump).count > EMPTY_PAYLOAD_BYTES) {
         /* Nothing is flushed, because the replica may have the last copy of a library. */
@@ -163,7 +164,7 @@ bool
 kv_functions_save_spare(struct partition_shard *shard, const struct kv_limits *limits)
 {
     struct partition_map *map = partition_shard_map(shard);
-    uint64_t deadline_ns = skein_deadline_in(SECOND_NS);
+    uint64_t deadline_ns = timeouts_deadline(partition_timeouts(shard), TIMEOUT_ANSWER);
     struct replica_call dump;
     /* While the root owns keys, it gets every change as a partition does. */
     if (!partition_is_empty(map, partition_map_find(map, 0)))

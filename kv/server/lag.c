@@ -5,6 +5,7 @@
 #include "cluster/partition/node.h"
 #include "kv/server/conn.h"
 #include "kv/server/submit.h"
+#include "kv/server/timeouts.h"
 #include "kv/server/wait.h"
 #include "replica/control.h"
 #include "skein/shard.h"
@@ -13,8 +14,6 @@
 /* A replica that shows no sign of trouble gets a barrier this often, so that an idle one can rest.
  */
 #define ROUTINE_NS (8 * SECOND_NS)
-#define BARRIER_NS SECOND_NS
-#define ANSWER_NS SECOND_NS
 /* Each turn costs a log entry, so the pause grows with the number of blocked clients. */
 #define TURN_NS (200 * MS_NS)
 #define TURN_NS_PER_CLIENT (MS_NS / 4)
@@ -42,7 +41,7 @@ can_read(struct kv_server *server, uint16_t slot, enum replica_level level)
                              .command = bytes_copy(batch.data, batch.count)},
                             .needs_leader = true};
     wire_writer_deinit(&batch);
-    kv_submit_all(server, &probe, 1, skein_deadline_in(ANSWER_NS));
+    kv_submit_all(server, &probe, 1, timeouts_deadline(kv_server_timeouts(server), TIMEOUT_ANSWER));
     bytes_unref(&probe.call.command);
     bytes_unref(&probe.call.reply);
     return probe.call.status == 0;
@@ -109,7 +108,7 @@ check(struct watch *watch)
     watch->is_barrier_open = true;
     if (skein_spawn(&scope, "lag barrier", barrier_main, watch, SKEIN_STACK_SMALL) < 0)
         return;
-    uint64_t pause_ns = BARRIER_NS;
+    uint64_t pause_ns = timeouts_ns(kv_server_timeouts(server), TIMEOUT_ANSWER);
     while (watch->is_barrier_open &&
            skein_wait(&watch->barrier_ended, skein_deadline_in(pause_ns)) == -SKEIN_ETIMEDOUT &&
            has_dependent_clients(server) && kv_leader_answers(server, slot) &&

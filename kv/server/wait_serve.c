@@ -5,6 +5,7 @@
 #include "kv/server/wait.h"
 #include "replica/control.h"
 #include "replica/fence.h"
+#include "replica/timeouts.h"
 #include "skein/shard.h"
 
 static struct kv_arg
@@ -84,7 +85,7 @@ static int
 serve(struct replica *replica, const struct keyspace_waiter *wanted, uint32_t generation,
       struct bytes batch, struct wire_writer *reply, uint64_t until_ns)
 {
-    uint64_t read_ns = skein_deadline_in(KV_WAIT_NS);
+    uint64_t read_ns = timeouts_deadline(replica_timeouts(replica), TIMEOUT_ANSWER);
     read_ns = read_ns < until_ns ? read_ns : until_ns;
     if (may_lag(replica, wanted) && control_catch_up(replica, read_ns) == -SKEIN_ECANCELED)
         return -SKEIN_ECANCELED;

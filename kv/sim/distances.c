@@ -82,7 +82,7 @@ advise_election_timeout(struct sim_plan *plan)
         plan->tick_ns = DEFAULT_TICK_NS;
         plan->election_ticks = (uint32_t)amount_max(5, (advised_ns - 1) / plan->tick_ns + 1);
     } else {
-        plan->election_ticks = 10;
+        plan->election_ticks = plan->seed % 4 == 1 ? 3 : 10;
         plan->tick_ns = ((advised_ns - 1) / plan->election_ticks / MS_NS + 1) * MS_NS;
     }
 }

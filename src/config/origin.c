@@ -60,6 +60,13 @@ config_note_in_force(struct skein_config *config, const char *name, uint64_t val
         snprintf(slot->in_force, sizeof(slot->in_force), "%" PRIu64, value);
 }
 
+bool
+config_is_default(const struct skein_config *config, const char *name)
+{
+    size_t index = config_find(config, name);
+    return index != SIZE_MAX && config_choice(&config->slots[index]).source == SKEIN_CONFIG_DEFAULT;
+}
+
 /* "1G" and "1024M" agree. */
 static bool
 agrees_with_cluster(const struct skein_config *config, size_t index, const char *text)

@@ -22,6 +22,9 @@ uint64_t config_number(const struct skein_config *config, const char *name);
 void config_note_in_force(struct skein_config *config, const char *name, uint64_t value,
                           enum skein_config_source source);
 
+/* config_is_default - whether nobody has set the option, whatever value is noted as in force. */
+bool config_is_default(const struct skein_config *config, const char *name);
+
 /* config_check_change - **Returns** as skein_config_set would, and changes nothing. */
 int config_check_change(struct skein_config *config, struct skein_setting change,
                         char out_why[512]) SKEIN_MUST_CHECK;

@@ -5,8 +5,10 @@
 #include <string.h>
 
 #include "cluster/discovery/source.h"
+#include "config/origin.h"
 #include "net/addr.h"
 #include "node/settings.h"
+#include "replica/timeouts.h"
 
 static const char *
 object_to_discovery(const struct node_settings *settings)
@@ -270,4 +272,13 @@ node_settings_complain(struct skein_config *config, void *settings)
     for (size_t i = 0; i < BASE_COUNT_OF(checks); i++)
         if (checks[i](settings, why) < 0)
             skein_config_complain(config, "%s", why);
+}
+
+uint64_t
+node_command_timeout_ns(const struct node_settings *settings)
+{
+    const struct replica_options *replica = &settings->replica;
+    if (!settings->config || !config_is_default(settings->config, "command-timeout-ms"))
+        return settings->command_timeout_ns;
+    return timeout_for(TIMEOUT_COMMAND, replica->election_ticks * replica->tick_ns, 0);
 }

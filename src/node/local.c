@@ -5,6 +5,7 @@
 
 #include "base/amount.h"
 #include "cluster/partition/node.h"
+#include "cluster/partition/timeouts.h"
 #include "disk/account.h"
 #include "net/addr.h"
 #include "node/service.h"
@@ -136,6 +137,15 @@ skein_node_replica(struct skein_node *node)
 {
     OBJECT_CHECK(node);
     return partition_api_root(node->machine.partitions);
+}
+
+uint64_t
+skein_node_peer_timeout_ns(struct skein_node *node)
+{
+    OBJECT_CHECK(node);
+    struct partition_host *host = node->replicas.partitions;
+    return timeouts_ns(node_timeouts(node->replicas.root, host ? partition_host_shard(host) : NULL),
+                       TIMEOUT_ANSWER);
 }
 
 const char *

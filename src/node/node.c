@@ -285,7 +285,7 @@ open_admin(struct node *node, char out_why[512])
     options.trust_network = node_trusts_network(settings);
     options.loopback_peers_only = !settings->allow_plaintext;
     options.backup_dir = settings->admin.backup_dir;
-    options.timeout_ns = settings->command_timeout_ns;
+    options.timeout_ns = node_command_timeout_ns(settings);
     options.config = settings->config;
     int rc = node->service->manage(node, &options, out_why);
     if (rc == 0 && node->admin && node->files[0])

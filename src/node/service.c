@@ -187,7 +187,7 @@ open_service(struct node *node, char out_why[512])
     replica->machine_config = user->machine.adapter;
     user->machine.adapter->upgrade.edition_allowed = 1;
     user->shard = skein_shard_current();
-    user->timeout_ns = node->settings->command_timeout_ns;
+    user->timeout_ns = node_command_timeout_ns(node->settings);
     node->replicas = &user->replicas;
     node_cluster_init(&user->cluster);
     if ((rc = open_replicas(user, out_why)) < 0 || (rc = start_port(user, out_why)) < 0) {
@@ -218,7 +218,7 @@ save_partitions(void *arg, struct backup_sink *sink, char out_why[512])
         return -SKEIN_EREFUSED;
     }
     return node_backup_send(&user->replicas.access, user->options.machine->name,
-                            user->node.settings->command_timeout_ns, sink, out_why);
+                            node_command_timeout_ns(user->node.settings), sink, out_why);
 }
 
 int
@@ -263,7 +263,7 @@ update(struct node *node)
 {
     struct skein_node *user = user_of(node);
     const struct skein_node_options *options = &user->options;
-    user->timeout_ns = node->settings->command_timeout_ns;
+    user->timeout_ns = node_command_timeout_ns(node->settings);
     if (user->replicas.root)
         replica_update(user->replicas.root, &node->settings->replica);
     option_copy_live(options->options, options->option_count, 0, options->settings,

@@ -81,6 +81,9 @@ void node_settings_complain(struct skein_config *config, void *settings);
  * **Returns** 0; -SKEIN_EINVALID with the first problem in @out_why. */
 int node_settings_check(struct node_settings *settings, char out_why[256]) SKEIN_MUST_CHECK;
 
+/* node_command_timeout_ns - --command-timeout-ms, whose default follows the election timeout. */
+uint64_t node_command_timeout_ns(const struct node_settings *settings);
+
 /* node_trusts_network - whether a port without authentication may face the network. */
 static inline bool
 node_trusts_network(const struct node_settings *settings)

@@ -4,26 +4,42 @@
 #include "base/amount.h"
 #include "base/assert.h"
 #include "base/units.h"
+#include "skein/shard.h"
 
 /* Schedulers and CPU quotas delay a healthy process for as long, whatever the election timeout. */
 #define OUTAGE_NS_MIN (500 * MS_NS)
 /* A peer needs time for its disk and its other work, however near it is. */
 #define UNIT_NS_MIN SECOND_NS
+/* The manual advises an election timeout of at least this many round trips. */
+#define ROUND_TRIPS_PER_ELECTION 5u
+/* Opening a connection with TLS takes three, and a barrier at a follower up to four more. */
+#define ROUND_TRIPS_PER_UNIT 8u
 
-uint64_t
-timeout_advised_election_ns(uint64_t round_trip_ns)
+static uint64_t
+near_unit_ns(uint64_t election_ns)
 {
-    return TIMEOUT_ROUND_TRIPS_PER_ELECTION * round_trip_ns;
+    return amount_max(election_ns, UNIT_NS_MIN);
+}
+
+static uint64_t
+unit_ns(uint64_t election_ns, uint64_t round_trip_ns)
+{
+    /* Without a measurement, assume the longest round trip that the election timeout suits. */
+    if (round_trip_ns == 0)
+        round_trip_ns = election_ns / ROUND_TRIPS_PER_ELECTION;
+    return amount_max(near_unit_ns(election_ns), ROUND_TRIPS_PER_UNIT * round_trip_ns);
 }
 
 uint64_t
 timeout_for(enum timeout kind, uint64_t election_ns, uint64_t round_trip_ns)
 {
+    static const uint8_t quarters[] = {
+        [TIMEOUT_EXCHANGE] = 1, [TIMEOUT_BARRIER] = 2,   [TIMEOUT_ROUND] = 3,
+        [TIMEOUT_ANSWER] = 4,   [TIMEOUT_COMMIT] = 8,    [TIMEOUT_FAILOVER] = 12,
+        [TIMEOUT_OPERATION] = 20, [TIMEOUT_ABANDON] = 40};
     uint64_t outage_ns = amount_max(election_ns, OUTAGE_NS_MIN);
-    uint64_t unit_ns = amount_max(election_ns, UNIT_NS_MIN);
     /* No leader could be elected over a longer round trip, so such a sample includes a stall. */
-    round_trip_ns = amount_min(round_trip_ns, unit_ns);
-    unit_ns = amount_max(unit_ns, timeout_advised_election_ns(round_trip_ns));
+    round_trip_ns = amount_min(round_trip_ns, near_unit_ns(election_ns));
 
     switch (kind) {
     case TIMEOUT_PING:
@@ -32,19 +48,23 @@ timeout_for(enum timeout kind, uint64_t election_ns, uint64_t round_trip_ns)
         return amount_max(outage_ns / 5, 4 * round_trip_ns);
     case TIMEOUT_OUTAGE:
         return outage_ns;
-    case TIMEOUT_EXCHANGE:
-        return unit_ns / 2;
-    case TIMEOUT_ANSWER:
-        return unit_ns;
-    case TIMEOUT_COMMIT:
-        return 2 * unit_ns;
-    case TIMEOUT_FAILOVER:
-        return 3 * unit_ns;
-    case TIMEOUT_OPERATION:
-        return 5 * unit_ns;
-    case TIMEOUT_ABANDON:
-        break;
+    case TIMEOUT_COMMAND:
+        return 5 * near_unit_ns(election_ns);
+    default:
+        skein_assert(kind < sizeof quarters && quarters[kind] > 0);
+        return unit_ns(election_ns, round_trip_ns) / 4 * quarters[kind];
     }
-    skein_assert(kind == TIMEOUT_ABANDON);
-    return 10 * unit_ns;
+}
+
+uint64_t
+timeouts_deadline(struct timeouts timeouts, enum timeout kind)
+{
+    return skein_deadline_in(timeouts_ns(timeouts, kind));
+}
+
+/* Raft draws each timeout from one to two election timeouts, so within that factor they overlap. */
+bool
+timeouts_differ_much(uint64_t election_ns, uint64_t other_election_ns)
+{
+    return election_ns >= 2 * other_election_ns || other_election_ns >= 2 * election_ns;
 }

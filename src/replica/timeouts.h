@@ -2,14 +2,15 @@
 #ifndef REPLICA_TIMEOUTS_H
 #define REPLICA_TIMEOUTS_H
 
+#include <stdbool.h>
 #include <stdint.h>
 
 /*
  * How long a node waits for another node (docs/design/0098-silence.md). Code that waits names the
  * kind of its wait, and has no duration of its own.
  *
- * All kinds from TIMEOUT_EXCHANGE on are multiples of one unit, which is the longest of a second,
- * the election timeout, and five round trips. They therefore keep their order at every distance: a
+ * The kinds from TIMEOUT_EXCHANGE to TIMEOUT_ABANDON are multiples of one unit, which is the longest of a second,
+ * the election timeout, and eight round trips. They therefore keep their order at every distance: a
  * caller that waits with a later kind outlasts a callee that waits with an earlier one. The
  * election timeout counts even if the measured round trip is short, because the peer may in turn be
  * waiting for a distant node.
@@ -18,8 +19,7 @@
  * leases are not derived here, because all nodes must agree on those.
  */
 
-/* The manual advises an election timeout of at least this many round trips. */
-#define TIMEOUT_ROUND_TRIPS_PER_ELECTION 5u
+struct replica;
 
 enum timeout {
     /* The failure detector's kinds, which take the round trip to the one peer in question. */
@@ -27,19 +27,43 @@ enum timeout {
     TIMEOUT_SILENCE, /* a peer that leaves pings unanswered for this long is silent */
     TIMEOUT_OUTAGE,  /* a longer delay is an outage, even on a busy machine */
 
-    TIMEOUT_EXCHANGE,  /* 1/2: a request and its reply, on a connection that is open */
-    TIMEOUT_ANSWER,    /* 1: also connecting first, or a round of the peer with its majority */
+    TIMEOUT_EXCHANGE,  /* 1/4: a request and its reply, on a connection that is open */
+    TIMEOUT_BARRIER,   /* 1/2: also a round of the peer with its majority, as for a read barrier */
+    TIMEOUT_ROUND,     /* 3/4: such a round at several leaders, some of which may have moved */
+    TIMEOUT_ANSWER,    /* 1: any one question, for which a connection may have to be opened */
     TIMEOUT_COMMIT,    /* 2: finding the leader, connecting to it, and committing an entry */
     TIMEOUT_FAILOVER,  /* 3: also an election. A report that is repeated each second has lapsed. */
     TIMEOUT_OPERATION, /* 5: several such steps, as in a change of members */
     TIMEOUT_ABANDON,   /* 10: the other side has given up, so what it began can be dropped */
+
+    /* The default of --command-timeout-ms. Clients rely on it, so no measurement changes it. */
+    TIMEOUT_COMMAND,
 };
 
 /* timeout_for - the length of a wait of this @kind. @round_trip_ns is the measured round trip to
  * the peer, or the longest to any peer if several may be involved. It is 0 if it is unknown. */
 uint64_t timeout_for(enum timeout kind, uint64_t election_ns, uint64_t round_trip_ns);
 
-/* timeout_advised_election_ns - the shortest election timeout that suits @round_trip_ns. */
-uint64_t timeout_advised_election_ns(uint64_t round_trip_ns);
+/* What a node's timeouts follow at this moment. All zeros give those of a LAN. */
+struct timeouts {
+    uint64_t election_ns;
+    uint64_t round_trip_ns; /* the longest to any peer, or 0 */
+};
+
+/* replica_timeouts - those of the replica's node. It runs on any shard. */
+struct timeouts replica_timeouts(const struct replica *replica);
+
+static inline uint64_t
+timeouts_ns(struct timeouts timeouts, enum timeout kind)
+{
+    return timeout_for(kind, timeouts.election_ns, timeouts.round_trip_ns);
+}
+
+/* timeouts_deadline - the end of a wait of this @kind that begins now. */
+uint64_t timeouts_deadline(struct timeouts timeouts, enum timeout kind);
+
+/* timeouts_differ_much - whether two nodes' election timeouts are so far apart that one node takes
+ * the other's normal delays for failures. */
+bool timeouts_differ_much(uint64_t election_ns, uint64_t other_election_ns);
 
 #endif

@@ -14,11 +14,11 @@
 #include "kv/server/fanout.h"
 #include "kv/server/server.h"
 #include "kv/server/submit.h"
+#include "kv/server/timeouts.h"
 #include "resp/resp.h"
 #include "skein/shard.h"
 #include "skein/timer.h"
 
-#define ASK_NS UINT64_C(1000000000)
 /* A cluster that has just formed or been upgraded raises its edition within this time. */
 #define RAISED_NS UINT64_C(2500000000)
 #define PAUSE_NS_MIN UINT64_C(10000000)
@@ -54,7 +54,7 @@ static bool
 lacks_txn(struct kv_server *server)
 {
     if (!server->layout->epoch && server->group_count && !server->edition.lacks_txn &&
-        kv_server_catch_up(server, ASK_NS) == 0)
+        kv_server_catch_up(server, timeouts_ns(kv_server_timeouts(server), TIMEOUT_ANSWER)) == 0)
         server->edition.lacks_txn |= lowest_of_groups(server, UINT32_MAX) < KV_EDITION_TXN_TIME;
     return server->edition.lacks_txn && kv_server_edition(server) < KV_EDITION_TXN_TIME;
 }
@@ -129,7 +129,7 @@ ask_survivors(struct kv_server *server, struct kv_call *calls, uint32_t count, u
         calls[i].call.level = REPLICA_STALE;
         calls[i].call.stale_ns = UINT64_MAX;
     }
-    kv_submit_all(server, calls, count, skein_deadline_in(ASK_NS));
+    kv_submit_all(server, calls, count, timeouts_deadline(kv_server_timeouts(server), TIMEOUT_ANSWER));
     for (uint32_t i = 0; i < count; i++) {
         uint32_t one = edition_in(&calls[i].call);
         lowest = one < lowest ? one : lowest;
@@ -153,7 +153,7 @@ ask_partitions(struct kv_server *server)
             .slots = server->layout->parts[i].slots,
             .call = {.kind = REPLICA_READ, .command = bytes_copy(out.data, out.count)}};
     wire_writer_deinit(&out);
-    kv_submit_all(server, calls, count, skein_deadline_in(ASK_NS));
+    kv_submit_all(server, calls, count, timeouts_deadline(kv_server_timeouts(server), TIMEOUT_ANSWER));
     server->edition.lacks_txn = false;
     for (uint32_t i = 0; i < count; i++) {
         if (calls[i].call.status < 0) {

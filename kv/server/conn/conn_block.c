@@ -50,6 +50,7 @@
 #include "kv/server/conn/migrate.h"
 #include "kv/server/conn/moves.h"
 #include "kv/server/submit.h"
+#include "kv/server/timeouts.h"
 #include "kv/server/wait.h"
 #include "skein/error.h"
 #include "skein/timer.h"
@@ -57,7 +58,6 @@
 /* A first attempt usually ends sooner, and then no read is started. */
 #define WATCH_AFTER_NS (100 * MS_NS)
 #define RETRY_NS (20 * MS_NS)
-#define CANCEL_NS (500 * MS_NS)
 #define SESSION_TTL_MS 120000
 #define ID_TEXT_BYTES 44
 
@@ -251,7 +251,7 @@ retract_main(void *arg)
                                  .session = block->retraction->attempt->session,
                                  .sequence = block->retraction->attempt->sequence,
                                  .command = make_batch(block, block->wanted.id, NULL, 0)};
-    (void)kv_submit(block->conn->server, block->slots, &leave, skein_deadline_in(CANCEL_NS));
+    (void)kv_submit(block->conn->server, block->slots, &leave, timeouts_deadline(kv_server_timeouts(block->conn->server), TIMEOUT_BARRIER));
     bytes_unref(&leave.command);
     bytes_unref(&leave.reply);
 }
@@ -550,7 +550,7 @@ leave_queues(struct kv_block *block)
         calls[i] =
             (struct kv_call){askings[i].slots, {.kind = REPLICA_WRITE, .command = block->batch}};
     skein_shield(true);
-    kv_submit_all(block->conn->server, calls, count, skein_deadline_in(CANCEL_NS));
+    kv_submit_all(block->conn->server, calls, count, timeouts_deadline(kv_server_timeouts(block->conn->server), TIMEOUT_BARRIER));
     skein_shield(false);
     for (uint32_t i = 0; i < count; i++)
         bytes_unref(&calls[i].call.reply);

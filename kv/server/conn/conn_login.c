@@ -8,10 +8,8 @@
 #include "kv/server/conn/migrate.h"
 #include "kv/server/conn/watch.h"
 #include "kv/server/guard.h"
+#include "kv/server/timeouts.h"
 #include "skein/shard.h"
-
-/* How long a login waits for this node to learn of a change that another has acknowledged. */
-#define LEARN_NS UINT64_C(500000000)
 
 static struct kv_arg
 arg_of(const char *text)
@@ -43,7 +41,7 @@ kv_access_learn(struct kv_server *server)
 {
     struct kv_acl_cache *cache = server->options.acl_cache;
     if (cache)
-        (void)cache->sync(cache, skein_deadline_in(LEARN_NS));
+        (void)cache->sync(cache, timeouts_deadline(kv_server_timeouts(server), TIMEOUT_BARRIER));
     kv_access_follow(server, false);
 }
 

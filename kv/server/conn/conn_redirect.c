@@ -5,9 +5,8 @@
 
 #include "cluster/partition/node.h"
 #include "kv/server/local.h"
+#include "kv/server/timeouts.h"
 #include "skein/shard.h"
-
-#define PROBE_NS UINT64_C(250000000)
 
 static struct partition *
 partition_of(const struct kv_server *server, const struct kv_part *part)
@@ -61,7 +60,7 @@ static bool
 refresh_leader(struct kv_server *server, uint32_t id)
 {
     struct partition_call probe = {PARTITION_GENERATION, id, 0, {.kind = REPLICA_READ}};
-    partition_call_all(server->partitions, &probe, 1, skein_deadline_in(PROBE_NS));
+    partition_call_all(server->partitions, &probe, 1, timeouts_deadline(kv_server_timeouts(server), TIMEOUT_EXCHANGE));
     bytes_unref(&probe.call.reply);
     return probe.call.status == 0;
 }

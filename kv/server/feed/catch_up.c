@@ -5,6 +5,7 @@
 #include "base/audit_act.h"
 #include "base/sometimes.h"
 #include "kv/server/feed/internal.h"
+#include "kv/server/timeouts.h"
 
 /* The failure detector can be wrong, so a partition that it calls down gets this long to answer. */
 #define GRACE_NS (100 * MS_NS)
@@ -83,9 +84,9 @@ deadline_of(const struct wait *wait, const struct feed_stream *stream, uint64_t 
     if (2 * census.live_voter_count <= census.voter_count)
         return since_ns + GRACE_NS;
     if (stream->route.has_failed || feed_stream_awaits_parent(stream))
-        return since_ns + FEED_BARRIER_NS;
+        return since_ns + timeouts_ns(kv_server_timeouts(wait->follower->server), TIMEOUT_ANSWER);
     /* It is only slow, as with a backlog, so each client gets the whole time. */
-    return wait->begun_ns + FEED_BARRIER_NS;
+    return wait->begun_ns + timeouts_ns(kv_server_timeouts(wait->follower->server), TIMEOUT_ANSWER);
 }
 
 static bool
@@ -173,7 +174,7 @@ await_fixed(struct wait *wait)
     struct feed_tickets *tickets = &wait->follower->fixed;
     feed_tickets_want(wait->follower, tickets, wait->ticket);
     while (tickets->served < wait->ticket && !wait->follower->is_ending &&
-           skein_wait(&tickets->changed, wait->begun_ns + FEED_BARRIER_NS) == 0)
+           skein_wait(&tickets->changed, wait->begun_ns + timeouts_ns(kv_server_timeouts(wait->follower->server), TIMEOUT_ANSWER)) == 0)
         continue;
     wait->has_missed = tickets->served < wait->ticket;
 }

@@ -5,6 +5,7 @@
 #include "base/amount.h"
 #include "base/sometimes.h"
 #include "kv/server/feed/internal.h"
+#include "kv/server/timeouts.h"
 #include "replica/control.h"
 #include "replica/fence.h"
 
@@ -140,7 +141,7 @@ check_caches(struct kv_follower *follower)
 {
     struct kv_server *server = follower->server;
     uint64_t ticket = ++follower->ticket, now_ns = skein_now_ns();
-    bool may_flush = now_ns >= follower->flushed_ns + FEED_BARRIER_NS;
+    bool may_flush = now_ns >= follower->flushed_ns + timeouts_ns(kv_server_timeouts(follower->server), TIMEOUT_ANSWER);
     bool is_overdue = false, is_new_outage = false;
     if (server->layout->parts->replica)
         feed_tickets_want(follower, &follower->fixed, ticket);
@@ -149,7 +150,7 @@ check_caches(struct kv_follower *follower)
         if (!stream || !feed_is_wanted(stream))
             continue;
         feed_tickets_want(follower, &stream->tickets, ticket);
-        if (may_flush && now_ns >= stream->tickets.since_ns + FEED_BARRIER_NS) {
+        if (may_flush && now_ns >= stream->tickets.since_ns + timeouts_ns(kv_server_timeouts(follower->server), TIMEOUT_ANSWER)) {
             is_overdue = true;
             is_new_outage |= !stream->tickets.has_flushed;
             stream->tickets.has_flushed = true;
@@ -178,7 +179,7 @@ catch_up_fixed(struct kv_follower *follower)
 {
     struct kv_server *server = follower->server;
     uint64_t ticket = follower->ticket;
-    if (server->layout->parts->replica && kv_server_catch_up(server, FEED_BARRIER_NS) < 0 &&
+    if (server->layout->parts->replica && kv_server_catch_up(server, timeouts_ns(kv_server_timeouts(follower->server), TIMEOUT_ANSWER)) < 0 &&
         !skein_cancelled())
         kv_tracking_invalidate(server, NULL, 0);
     kv_tracking_release_flush(server, FLUSH_HOLD_NS);

@@ -23,7 +23,6 @@
  *   child of a split waits for its parent.
  */
 
-#define FEED_BARRIER_NS SECOND_NS
 #define FEED_RETRY_NS (10 * MS_NS)
 #define FEED_UNKNOWN UINT32_MAX /* as the generation of a position, which no record follows */
 

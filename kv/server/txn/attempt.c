@@ -25,6 +25,7 @@
 #include "kv/machine/scripting.h"
 #include "kv/machine/tap.h"
 #include "kv/server/submit.h"
+#include "kv/server/timeouts.h"
 #include "resp/resp_reply.h"
 #include "skein/shard.h"
 
@@ -778,7 +779,7 @@ await_map(struct txn_coordinator *coordinator, uint64_t deadline_ns)
 void
 kv_txn_init(struct kv_server *server)
 {
-    server->txn.coordinator = (struct txn_coordinator){call_all, await_map};
+    server->txn.coordinator = (struct txn_coordinator){call_all, await_map, kv_txn_timeouts};
     skein_waitq_init(&server->txn.serving.ended);
 }
 

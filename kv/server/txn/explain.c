@@ -4,11 +4,11 @@
 #include "base/mem.h"
 #include "kv/compat/features.h"
 #include "kv/server/submit.h"
+#include "kv/server/timeouts.h"
 #include "kv/server/txn/attempt.h"
 #include "skein/shard.h"
 #include "skein/timer.h"
 
-#define ASK_NS UINT64_C(200000000)
 #define ASKED_KEYS_MAX 64u
 /* Enough for the keys of the longest batch of a pipeline. */
 #define ROUNDS_MAX 256u
@@ -54,7 +54,7 @@ ask_round(struct kv_conn *conn, const struct replica_call *call, struct wire_rea
     struct kv_call *calls = mem_alloc(ASKED_KEYS_MAX * sizeof(*calls));
     for (; count < ASKED_KEYS_MAX && kv_txn_next_key(in, &names[count]); count++)
         calls[count] = ask_about(server, names[count]);
-    kv_submit_all(server, calls, count, skein_deadline_in(ASK_NS));
+    kv_submit_all(server, calls, count, timeouts_deadline(kv_server_timeouts(server), TIMEOUT_EXCHANGE));
     for (uint32_t i = count; i-- > 0;) {
         have_answered &= calls[i].call.status == 0;
         if (is_blocked(calls[i].call.reply, call->kind == REPLICA_WRITE))

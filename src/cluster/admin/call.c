@@ -7,13 +7,12 @@
 
 #include "cluster/admin/internal.h"
 #include "cluster/partition/node.h"
+#include "cluster/partition/timeouts.h"
 #include "replica/membership/member_change.h"
 #include "skein/file.h"
 #include "replica/snapshot/backup.h"
 
 #define PIECE_BYTES ((size_t)256 << 10)
-/* How long an unknown token or key waits for this node to learn of it. */
-#define LEARN_NS (500 * MS_NS)
 
 struct admin_subject
 admin_subject_of(const struct skein_admin *admin)
@@ -319,7 +318,7 @@ admin_authorize(struct admin_call *call)
     } else if ((may_be_new || privileged) && !has_nobody_to_ask(call)) {
         bool must_confirm =
             allowed && !call->is_stale && !(call->operation->flags & ADMIN_WITHOUT_LEADER);
-        uint64_t deadline_ns = must_confirm ? call->deadline_ns : skein_deadline_in(LEARN_NS);
+        uint64_t deadline_ns = must_confirm ? call->deadline_ns : timeouts_deadline(node_timeouts(call->admin->replica, call->admin->partitions), TIMEOUT_BARRIER);
         int caught_up = root_access_sync(admin->root, deadline_ns);
         if (caught_up == 0) {
             rc = identify(admin, caller);

@@ -3,10 +3,10 @@
 
 #include <stdio.h>
 
+#include "cluster/partition/timeouts.h"
 #include "replica/link/link_relay.h"
 #include "replica/reconfig/steer.h"
 
-#define PROBE_NS (2 * SECOND_NS)
 /* A node that has just started has yet to register. */
 #define REGISTER_SECONDS 3
 
@@ -184,6 +184,7 @@ admin_has_relays(const struct admin_call *call)
 struct probe {
     struct replica_link *link;
     struct replica_peer peer;
+    struct timeouts timeouts;
 };
 
 /* Nodes with addresses have a QUIC connection only if both are members. */
@@ -192,14 +193,14 @@ connect_main(void *arg)
 {
     struct probe *probe = arg;
     struct skein_stream *stream;
-    if (link_relay_dial(probe->link, &probe->peer, &stream, skein_deadline_in(PROBE_NS)) == 0)
+    if (link_relay_dial(probe->link, &probe->peer, &stream, timeouts_deadline(probe->timeouts, TIMEOUT_COMMIT)) == 0)
         skein_stream_close(stream);
 }
 
 static bool
 shows_relays(const struct admin_call *call, const struct replica_peer *peer)
 {
-    struct probe probe = {link_of(call->subject.replica, call->subject.partitions), *peer};
+    struct probe probe = {link_of(call->subject.replica, call->subject.partitions), *peer, node_timeouts(call->subject.replica, call->subject.partitions)};
     struct skein_scope scope;
     if (peer->node == call->subject.node)
         return admin_has_relays(call);

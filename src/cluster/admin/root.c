@@ -6,6 +6,7 @@
 #include "base/units.h"
 #include "cluster/member_list.h"
 #include "cluster/partition/node.h"
+#include "cluster/partition/timeouts.h"
 #include "replica/inspect.h"
 #include "skein/shard.h"
 #include "table/view.h"
@@ -13,7 +14,6 @@
 /* A member looks at its registry this often, for a data node as for its own clients. */
 #define LOOK_NS (SECOND_NS / 4)
 #define HOLD_LOOK_COUNT 4
-#define POLL_NS (2 * SECOND_NS)
 #define NO_VERSION UINT64_MAX
 
 void
@@ -153,7 +153,7 @@ follow_main(void *arg)
 {
     struct root_access *root = arg;
     while (!skein_cancelled())
-        if (fetch(root, root->is_current, skein_deadline_in(POLL_NS)) < 0)
+        if (fetch(root, root->is_current, timeouts_deadline(node_timeouts(root->replica, root->partitions), TIMEOUT_COMMIT)) < 0)
             (void)!skein_sleep(skein_deadline_in(LOOK_NS));
 }
 

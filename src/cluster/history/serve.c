@@ -10,21 +10,23 @@
 
 #include "base/audit_act.h"
 #include "cluster/history/keeper_internal.h"
+#include "cluster/partition/timeouts.h"
 #include "cluster/partition/transport/ask.h"
 #include "replica/control.h"
 #include "replica/inspect.h"
 #include "skein/file.h"
 
-#define BARRIER_NS (1500 * MS_NS)
 #define FLUSH_NS (1500 * MS_NS)
 #define BASES_NS (500 * MS_NS)
-#define CALL_NS (5000 * MS_NS)
-#define LIST_NS (1500 * MS_NS)
 #define ERASE_NS (30000 * MS_NS)
-/* For a node that seems to be down, which must not slow every round of a shipper. */
-#define SILENT_CALL_NS (300 * MS_NS)
 #define LEND_NS (60000 * MS_NS)
 #define VISITOR_COUNT 64u
+
+static struct timeouts
+timeouts_of(const struct history_keeper *keeper)
+{
+    return node_timeouts(keeper->root, keeper->host ? partition_host_shard(keeper->host) : NULL);
+}
 
 /* ---- each replica of the node ---- */
 
@@ -84,7 +86,7 @@ visitor_main(void *arg)
 static void
 visit_all(struct history_keeper *keeper, enum history_action action, struct history_survey *survey)
 {
-    struct round round = {keeper, action, skein_deadline_in(BARRIER_NS), .survey = survey};
+    struct round round = {keeper, action, timeouts_deadline(timeouts_of(keeper), TIMEOUT_COMMIT), .survey = survey};
     struct skein_scope scope;
     round.partitions = keeper_partitions(keeper, &round.count);
     skein_scope_init(&scope);
@@ -276,17 +278,17 @@ is_silent(const struct call *call)
     const struct replica *root = call->keeper->root;
     return !partition_node_is_up(shard, call->node) ||
            (root && !partition_shard_map(shard) &&
-            control_silence_ns(root, call->node) > 2 * LIST_NS);
+            control_silence_ns(root, call->node) > timeouts_ns(timeouts_of(call->keeper), TIMEOUT_FAILOVER));
 }
 
 static uint64_t
 patience_ns(const struct call *call)
 {
     if (is_silent(call))
-        return SILENT_CALL_NS;
+        return timeouts_ns(timeouts_of(call->keeper), TIMEOUT_EXCHANGE);
     if (call->request->action == HISTORY_LIST)
-        return LIST_NS;
-    return call->request->action == HISTORY_ERASE ? ERASE_NS : CALL_NS;
+        return timeouts_ns(timeouts_of(call->keeper), TIMEOUT_COMMIT);
+    return call->request->action == HISTORY_ERASE ? ERASE_NS : timeouts_ns(timeouts_of(call->keeper), TIMEOUT_OPERATION);
 }
 
 static void
@@ -332,11 +334,11 @@ caller_main(void *arg)
 static void
 await_calls(const struct call *calls, size_t count)
 {
-    uint64_t earliest_ns = skein_deadline_in(SILENT_CALL_NS);
+    uint64_t earliest_ns = timeouts_deadline(timeouts_of(calls->keeper), TIMEOUT_EXCHANGE);
     for (const struct call *call = calls; call < calls + count; call++)
         while (call->is_running && !skein_cancelled() &&
                (skein_now_ns() < earliest_ns || !call->keeper->host || !is_silent(call)))
-            (void)!skein_wait(call->ended, skein_deadline_in(SILENT_CALL_NS));
+            (void)!skein_wait(call->ended, timeouts_deadline(timeouts_of(calls->keeper), TIMEOUT_EXCHANGE));
 }
 
 /* Unlike in ask_all, each node has its own fiber and deadline, so a long action does not wait for a

@@ -16,6 +16,7 @@
 #include <stdio.h>
 
 #include "cluster/partition/internal.h"
+#include "cluster/partition/timeouts.h"
 #include "disk/smallfile.h"
 #include "obs/log.h"
 #include "replica/link/link_relay.h"
@@ -25,9 +26,6 @@
 
 #define FILE_NAME "removed"
 #define FILE_VERSION 1
-/* Partitions serve without the root, so a node cannot wait for it indefinitely. */
-#define CONFIRM_NS (3 * SECOND_NS)
-#define ASK_NS SECOND_NS
 #define PAUSE_NS (20 * MS_NS)
 
 static const char magic[8] = {'S', 'K', 'E', 'I', 'N', 'O', 'U', 'T'};
@@ -107,11 +105,11 @@ admission_on_foreign(struct partition_shard *shard, uint32_t node)
     char why[512];
     if (shard->index != 0 || host->options.root || !is_member(shard, node))
         return;
-    if (!admission->foreign_since_ns || now_ns - admission->foreign_ns > CONFIRM_NS)
+    if (!admission->foreign_since_ns || now_ns - admission->foreign_ns > timeouts_ns(partition_timeouts(shard), TIMEOUT_FAILOVER))
         admission->foreign_since_ns = now_ns;
     admission->foreign_ns = now_ns;
     /* Another cluster may merely have the address of a lost member, while the root lives on. */
-    if (now_ns - admission->foreign_since_ns < CONFIRM_NS)
+    if (now_ns - admission->foreign_since_ns < timeouts_ns(partition_timeouts(shard), TIMEOUT_FAILOVER))
         return;
     snprintf(why, sizeof why,
              "node %u leads another cluster now, as after a restore, and the members of this data "
@@ -270,7 +268,7 @@ admission_main(void *arg)
     struct partition_host *host = arg;
     struct partition_shard *shard = host->shards[0];
     struct node_admission *admission = &host->admission;
-    uint64_t until_ns = skein_deadline_in(CONFIRM_NS);
+    uint64_t until_ns = timeouts_deadline(partition_timeouts(shard), TIMEOUT_FAILOVER);
     uint32_t refusal_count = 0;
     if (!host->options.root)
         link_relay_watch_twin(host->options.link, end_as_twin, host);
@@ -295,13 +293,13 @@ admission_main(void *arg)
         for (uint32_t i = 0; i < shard->map->node_count; i++)
             if (partition_node_at(shard->map, i)->flags & PARTITION_NODE_ROOT)
                 (void)mesh_connected(shard, shard->map->nodes[i].peer.node);
-        if (partition_read_map(shard, skein_deadline_in(ASK_NS), &map) == 0) {
+        if (partition_read_map(shard, timeouts_deadline(partition_timeouts(shard), TIMEOUT_ANSWER), &map) == 0) {
             partition_map_unref(map);
             confirm(host, refusal_count);
         } else if (atomic_load(&admission->state) == PARTITION_UNCONFIRMED &&
                    skein_now_ns() >= until_ns && !admission->yields &&
                    (!admission->foreign_ns ||
-                    skein_now_ns() - admission->foreign_ns > CONFIRM_NS)) {
+                    skein_now_ns() - admission->foreign_ns > timeouts_ns(partition_timeouts(shard), TIMEOUT_FAILOVER))) {
             obs_log(OBS_WARN, "partition",
                     "the root Raft group does not answer; using the saved partition map",
                     "node=%u epoch=%u", shard->node, shard->map->epoch);

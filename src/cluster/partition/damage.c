@@ -9,11 +9,11 @@
 
 #include "base/mutation.h"
 #include "cluster/partition/internal.h"
+#include "cluster/partition/timeouts.h"
 #include "disk/wal/wal_shared.h"
 #include "obs/log.h"
 #include "skein/file.h"
 
-#define BARRIER_NS (2 * SECOND_NS)
 #define RETRY_NS (100 * MS_NS)
 
 static bool
@@ -22,7 +22,7 @@ passes_barrier(struct partition_shard *shard, uint32_t id)
     struct partition_call call = {PARTITION_GENERATION, id, .call.kind = REPLICA_READ};
     if (mutation_on(MUTATION_QUARANTINE_UNPROVEN))
         return true;
-    int rc = call_one(shard, &call, skein_deadline_in(BARRIER_NS));
+    int rc = call_one(shard, &call, timeouts_deadline(partition_timeouts(shard), TIMEOUT_COMMIT));
     bytes_unref(&call.call.reply);
     return rc == 0;
 }

@@ -13,12 +13,12 @@
 
 #include "base/mem.h"
 #include "cluster/partition/internal.h"
+#include "cluster/partition/timeouts.h"
 #include "disk/crash_log.h"
 #include "replica/reconfig/steer.h"
 #include "skein/error.h"
 #include "skein/shard.h"
 
-#define ASK_NS (2 * SECOND_NS)
 /* Of one replica's list. An entry may hold a hundred thousand writes. */
 #define WRITES_BYTES_MAX ((size_t)16 << 10)
 #define WRITES_CUT "... and more, which the node logs when it recovers the partition\n"
@@ -147,7 +147,7 @@ halted_of_cluster(struct partition_shard *shard, enum ask_service service, uint3
         node_list_add_cluster(&nodes, shard->host->options.root, shard->map,
                               PARTITION_NODE_NO_DATA);
     struct ask_replies replies =
-        ask_all(shard, &nodes, service, bytes_borrow(body, sizeof body), skein_deadline_in(ASK_NS));
+        ask_all(shard, &nodes, service, bytes_borrow(body, sizeof body), timeouts_deadline(partition_timeouts(shard), TIMEOUT_COMMIT));
     *out = (struct halted_replicas){0};
     for (uint32_t i = 0; i < replies.count; i++)
         if (replies.list[i].status == 0)

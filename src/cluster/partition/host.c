@@ -7,11 +7,13 @@
 #include "cluster/compat/peers.h"
 #include "cluster/partition/internal.h"
 #include "cluster/partition/owner.h"
+#include "cluster/partition/timeouts.h"
 #include "disk/explain.h"
 #include "disk/wal/wal_shared.h"
 #include "obs/log.h"
 #include "obs/metric.h"
 #include "replica/link/pulse.h"
+#include "replica/peer_table.h"
 #include "skein/file.h"
 
 /* A partition's own generation may be what lags, so a caller does not wait for a map for long. */
@@ -107,6 +109,14 @@ const struct partition_options *
 partition_shard_options(const struct partition_shard *shard)
 {
     return &shard->host->options;
+}
+
+struct timeouts
+partition_timeouts(const struct partition_shard *shard)
+{
+    const struct partition_options *options = &shard->host->options;
+    return (struct timeouts){options->replica.election_ticks * options->replica.tick_ns,
+                             peer_table_round_trip_max_ns(link_peer_table(options->link))};
 }
 
 uint64_t

@@ -18,13 +18,11 @@
  *   reply:   u64 process | u64 uptime in ns | u8 is ready
  */
 #include "cluster/partition/internal.h"
+#include "cluster/partition/timeouts.h"
 #include "cluster/partition/transport/ask.h"
 #include "replica/control.h"
 #include "replica/link/link_relay.h"
 #include "replica/reconfig/steer.h"
-
-/* As long as a report waits for its read barriers, which run meanwhile. */
-#define TRY_NS (500 * MS_NS)
 
 /* ---- presence ---- */
 
@@ -47,7 +45,7 @@ local_presence_ask(struct partition_shard *shard, uint32_t node, bool asks_readi
 {
     const uint8_t body = asks_readiness;
     struct ask_reply reply =
-        ask_one(shard, node, ASK_PRESENCE, bytes_borrow(&body, 1), skein_deadline_in(TRY_NS));
+        ask_one(shard, node, ASK_PRESENCE, bytes_borrow(&body, 1), timeouts_deadline(partition_timeouts(shard), TIMEOUT_BARRIER));
     struct wire_reader in = wire_reader_of(reply.body.data, reply.body.count);
     out_presence->process = wire_get_u64(&in);
     out_presence->uptime_ns = wire_get_u64(&in);
@@ -108,7 +106,7 @@ local_links_try(struct partition_shard *shard, struct wire_writer *out_cuts)
             put_cut(out_cuts, node, false);
     }
     struct ask_replies replies = ask_all(
-        shard, &nodes, ASK_PRESENCE, bytes_borrow(&asks_readiness, 1), skein_deadline_in(TRY_NS));
+        shard, &nodes, ASK_PRESENCE, bytes_borrow(&asks_readiness, 1), timeouts_deadline(partition_timeouts(shard), TIMEOUT_BARRIER));
     /* An error from the node proves the link just as well. */
     for (uint32_t i = 0; i < replies.count; i++)
         if (replies.list[i].status == -SKEIN_ENOLEADER)

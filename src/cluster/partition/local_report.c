@@ -13,17 +13,16 @@
 
 #include "base/audit_act.h"
 #include "cluster/partition/internal.h"
+#include "cluster/partition/timeouts.h"
 #include "cluster/partition/transport/ask.h"
 #include "replica/control.h"
 #include "replica/inspect.h"
 #include "replica/peer/sickness.h"
 #include "replica/reconfig/steer.h"
+#include "replica/timeouts.h"
 
-#define BARRIER_NS (500 * MS_NS)
 /* A probe does not wait for a slow barrier. The next probe sees its result. */
 #define READY_WAIT_NS (100 * MS_NS)
-/* A replica knows no leader for a moment while leadership is transferred. */
-#define TRANSFER_NS (200 * MS_NS)
 /* A distant copy may need long for a barrier. Barriers wake idle partitions, so a node with many
  * copies runs them less often. */
 #define COPY_BARRIER_NS (30000 * MS_NS)
@@ -143,7 +142,7 @@ begin_barrier(const struct visit *visit, const struct subject *subject)
     if (!replica_is_intact(subject->replica) || is_proven(visit, subject) ||
         !expects_leader(visit, subject))
         return false;
-    spawn_barrier(subject, BARRIER_NS);
+    spawn_barrier(subject, timeouts_ns(replica_timeouts(subject->replica), TIMEOUT_BARRIER));
     return true;
 }
 
@@ -332,11 +331,11 @@ local_report_serve(const struct ask_request *request, struct wire_writer *reply)
     struct wire_reader in = wire_reader_of(request->body.data, request->body.count);
     struct replica_reports found = {0};
     struct link_trial trial = {.shard = host->shards[0]};
-    struct visit visit = {host,   wire_get_u32(&in), skein_now_ns(), skein_deadline_in(BARRIER_NS),
+    struct visit visit = {host,   wire_get_u32(&in), skein_now_ns(), timeouts_deadline(partition_timeouts(host->shards[0]), TIMEOUT_BARRIER),
                           &found, describe,          audit_moment()};
     if (in.failed)
         return -SKEIN_EPROTO;
-    visit.leaderless_until_ns = skein_deadline_in(TRANSFER_NS);
+    visit.leaderless_until_ns = timeouts_deadline(partition_timeouts(host->shards[0]), TIMEOUT_EXCHANGE);
     uint8_t extras = wire_get_u8(&in);
     bool asks_links = extras >= EXTRAS_LINKS;
     if (asks_links)

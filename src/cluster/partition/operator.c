@@ -9,14 +9,10 @@
 #include "cluster/partition/map/drain.h"
 #include "cluster/partition/planner/plan.h"
 #include "cluster/partition/redundancy.h"
+#include "cluster/partition/timeouts.h"
 #include "replica/control.h"
 #include "replica/reconfig/steer.h"
 
-/* A recovery first waits this long for the partition to answer, and for its nodes' reports. */
-#define RECOVER_NS (5 * SECOND_NS)
-/* An operator should hear soon that a member is down or too old, whatever the nodes' timeout. */
-#define ORDER_NS (5 * SECOND_NS)
-#define MEMBERS_NS (3 * SECOND_NS)
 #define MEMBERS_POLL_NS (SECOND_NS / 50)
 #define NO_MAP "the cluster is not partitioned; skein cluster rebalance partitions it"
 
@@ -33,8 +29,8 @@ static void
 await_members(struct partition_shard *shard, uint64_t deadline_ns)
 {
     const struct replica *root = shard->host->options.root;
-    if (deadline_ns > skein_deadline_in(MEMBERS_NS))
-        deadline_ns = skein_deadline_in(MEMBERS_NS);
+    if (deadline_ns > timeouts_deadline(partition_timeouts(shard), TIMEOUT_FAILOVER))
+        deadline_ns = timeouts_deadline(partition_timeouts(shard), TIMEOUT_FAILOVER);
     while (root && shard->map && controller_lags(shard->map, root))
         if (skein_now_ns() >= deadline_ns || skein_sleep(skein_deadline_in(MEMBERS_POLL_NS)) < 0)
             return;
@@ -66,15 +62,15 @@ partition_order(struct partition_shard *shard, const struct partition_order *ord
     if (!shard)
         return refuse(out_why, "this node runs without partitions");
     await_members(shard, deadline_ns);
-    if (deadline_ns > skein_deadline_in(ORDER_NS))
-        deadline_ns = skein_deadline_in(ORDER_NS);
+    if (deadline_ns > timeouts_deadline(partition_timeouts(shard), TIMEOUT_OPERATION))
+        deadline_ns = timeouts_deadline(partition_timeouts(shard), TIMEOUT_OPERATION);
     int rc = order->kind == PARTITION_ORDER_REBALANCE
                  ? 0
                  : check_map(shard, order, deadline_ns, out_why);
     if (rc < 0)
         return rc;
     if (order->kind == PARTITION_ORDER_RECOVER)
-        deadline_ns += RECOVER_NS;
+        deadline_ns += timeouts_ns(partition_timeouts(shard), TIMEOUT_OPERATION);
     return partition_change(shard, order, deadline_ns, out_why);
 }
 

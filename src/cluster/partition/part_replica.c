@@ -14,6 +14,7 @@
 #include "base/sometimes.h"
 #include "cluster/partition/internal.h"
 #include "cluster/partition/split_seed.h"
+#include "cluster/partition/timeouts.h"
 #include "core/backoff.h"
 #include "core/housekeeping.h"
 #include "disk/explain.h"
@@ -28,7 +29,6 @@
 #define TURN_NS_MIN (2 * MS_NS)
 #define TURN_NS (20 * MS_NS)
 #define IDLE_TURN_NS (250 * MS_NS)
-#define CLOSE_NS SECOND_NS
 #define REOPEN_AFTER_NS (2 * SECOND_NS)
 #define RECOVER_RETRY_NS (2 * SECOND_NS)
 #define ROOM_RETRY_NS (500 * MS_NS)
@@ -245,7 +245,7 @@ stop_replica(struct part_replica *part_replica)
 {
     const struct partition_options *options = &part_replica->shard->host->options;
     struct replica *replica = part_replica->replica;
-    uint64_t deadline_ns = skein_deadline_in(CLOSE_NS);
+    uint64_t deadline_ns = timeouts_deadline(partition_timeouts(part_replica->shard), TIMEOUT_ANSWER);
     if (!replica)
         return;
     part_replica->replica = NULL;
@@ -263,7 +263,7 @@ stop_replica(struct part_replica *part_replica)
         options->hooks->close(options->owner, part_replica->id, replica);
     if (!part_replica->is_home)
         replica_stop(replica, part_replica->shard->stopping ? part_replica->shard->stop_deadline_ns
-                                                            : skein_deadline_in(CLOSE_NS));
+                                                            : timeouts_deadline(partition_timeouts(part_replica->shard), TIMEOUT_ANSWER));
     skein_shield(false);
 }
 

@@ -5,10 +5,10 @@
  */
 #include "base/amount.h"
 #include "cluster/partition/internal.h"
+#include "cluster/partition/timeouts.h"
 #include "replica/control.h"
 #include "replica/inspect.h"
 
-#define BARRIER_NS (250 * MS_NS)
 /* A rebalancing that splits a partition again begins to do so within this time. */
 #define NEXT_SPLIT_NS (2 * SECOND_NS)
 
@@ -63,7 +63,7 @@ part_replica_follow_pruning(struct part_replica *part_replica)
         return;
     /* The map shows only that the leader has dropped the keys. */
     if (pruned->generation != generation && pruned->peak_bytes >= PARTITION_SMALL_BYTES &&
-        (!replica_leader(replica) || control_catch_up(replica, skein_deadline_in(BARRIER_NS)) < 0))
+        (!replica_leader(replica) || control_catch_up(replica, timeouts_deadline(partition_timeouts(part_replica->shard), TIMEOUT_BARRIER)) < 0))
         return;
     pruned->generation = generation;
     if (pruned->peak_bytes == 0)

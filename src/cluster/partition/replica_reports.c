@@ -4,15 +4,10 @@
 
 #include "cluster/failure/detector.h"
 #include "cluster/partition/internal.h"
+#include "cluster/partition/timeouts.h"
 #include "cluster/partition/transport/ask.h"
 #include "replica/control.h"
 #include "replica/reconfig/steer.h"
-
-#define ASK_NS (900 * MS_NS)
-/* A node may have to read logs, and a recovery must not overlook a node that is merely slow. */
-#define ASK_ONE_NS (2500 * MS_NS)
-/* Longer than the pause between two attempts to connect. */
-#define DIAL_NS (600 * MS_NS)
 
 void
 replica_reports_deinit(struct replica_reports *replica_reports)
@@ -79,7 +74,7 @@ static void
 await_connections(const struct inquiry *inquiry)
 {
     const struct partition_map *map = inquiry->map;
-    uint64_t until_ns = skein_deadline_in(DIAL_NS);
+    uint64_t until_ns = timeouts_deadline(partition_timeouts(inquiry->shard), TIMEOUT_ROUND);
     bool is_missing;
     do {
         is_missing = false;
@@ -140,7 +135,7 @@ ask(struct inquiry *inquiry, bool asks_all)
     const struct node_list nodes = choose_nodes(inquiry, asks_all);
     inquiry->replies =
         ask_all(inquiry->shard, &nodes, ASK_REPLICAS, bytes_borrow(out.data, out.count),
-                skein_deadline_in(is_patient ? ASK_ONE_NS : ASK_NS));
+                skein_deadline_in(is_patient ? timeouts_ns(partition_timeouts(inquiry->shard), TIMEOUT_FAILOVER) : timeouts_ns(partition_timeouts(inquiry->shard), TIMEOUT_ANSWER)));
     for (uint32_t i = 0; i < inquiry->replies.count; i++) {
         struct ask_reply *reply = &inquiry->replies.list[i];
         if (reply->status == 0 &&

@@ -22,15 +22,14 @@
 #include "cluster/partition/operator.h"
 #include "cluster/partition/planner/plan.h"
 #include "cluster/partition/redundancy.h"
+#include "cluster/partition/timeouts.h"
 #include "obs/log.h"
 #include "replica/control.h"
 #include "replica/reconfig/steer.h"
+#include "replica/timeouts.h"
 
-#define STEP_NS (2 * SECOND_NS)
 #define ATTEMPT_COUNT_MAX 3
 #define LOOK_NS (400 * MS_NS)
-/* A member notices a reservation up to this long after it was made. */
-#define NOTICE_NS (2 * SECOND_NS)
 
 static int
 refuse(char out_why[512], const char *why)
@@ -97,7 +96,7 @@ partition_can_stop(struct partition_shard *shard, uint32_t node, char out_why[51
 static int
 withdraw(struct replica *root, uint32_t node, uint64_t id)
 {
-    uint64_t deadline_ns = skein_deadline_in(STEP_NS);
+    uint64_t deadline_ns = timeouts_deadline(replica_timeouts(root), TIMEOUT_COMMIT);
     for (;;) {
         int rc = control_catch_up(root, deadline_ns);
         if (rc < 0 || !control_registry(root))
@@ -147,7 +146,7 @@ store(struct replica *root, const struct reservations *before, const struct rese
     if (after.count == RESERVATION_COUNT_MAX)
         return refuse(out_why, "too many stops are reserved; end some with release-stop");
     after.list[after.count++] = *wanted;
-    uint64_t deadline_ns = skein_deadline_in(STEP_NS);
+    uint64_t deadline_ns = timeouts_deadline(replica_timeouts(root), TIMEOUT_COMMIT);
     int rc = reservations_swap(root, before, &after, deadline_ns);
     /* An older member fails this at once. Otherwise the first use has waited in vain for the log's
      * edition to rise, and a plain yes would let two operators take the same spare. */
@@ -163,7 +162,7 @@ static int
 confirm(struct partition_shard *shard, const struct reservation *wanted, char out_why[512])
 {
     struct replica_context context;
-    int rc = partition_update(shard, edit_nothing, NULL, skein_deadline_in(STEP_NS));
+    int rc = partition_update(shard, edit_nothing, NULL, timeouts_deadline(partition_timeouts(shard), TIMEOUT_COMMIT));
     if (rc < 0)
         return explain_no_leader(shard, out_why);
     rc = judge(shard, wanted->node, &context, out_why);
@@ -257,7 +256,7 @@ is_back(struct partition_shard *shard, const struct reservation *one, uint64_t a
         return false;
     /* A node that did not answer when it was reserved may only have been cut off. */
     return one->process ? presence.process != one->process
-                        : presence.uptime_ns < age_ns + NOTICE_NS;
+                        : presence.uptime_ns < age_ns + timeouts_ns(partition_timeouts(shard), TIMEOUT_COMMIT);
 }
 
 static bool

@@ -19,14 +19,13 @@
 #include "base/sometimes.h"
 #include "base/spare.h"
 #include "cluster/partition/split_seed.h"
+#include "cluster/partition/timeouts.h"
 #include "core/backoff.h"
 #include "obs/log.h"
 #include "replica/control.h"
 #include "replica/inspect.h"
 
 #define PAUSE_NS (10 * MS_NS)
-/* Before the fence nobody waits for a batch of rows, and an abort would waste the seeds. */
-#define PATIENT_NS (10 * SECOND_NS)
 /* The parent is fenced only when so little remains to be fed that the pause is short. */
 #define CAUGHT_UP_BYTES ((size_t)1 << 20)
 
@@ -155,7 +154,7 @@ send_batches(struct split *split)
              .command = bytes_borrow(child->batch.data, child->batch.count)}};
     }
     partition_call_all(split->shard, calls, split->child_count,
-                       skein_deadline_in(is_patient ? PATIENT_NS : SPLIT_STEP_NS));
+                       skein_deadline_in(is_patient ? timeouts_ns(partition_timeouts(split->shard), TIMEOUT_ABANDON) : timeouts_ns(partition_timeouts(split->shard), TIMEOUT_FAILOVER)));
     for (uint32_t i = 0; i < split->child_count; i++) {
         struct replica_call *call = &calls[i].call;
         struct wire_reader in = wire_reader_of(call->reply.data, call->reply.count);
@@ -298,7 +297,7 @@ edit_abort(struct partition_map *map, void *arg)
 static int
 claim(struct split *split)
 {
-    int rc = partition_update(split->shard, edit_begin, split, skein_deadline_in(SPLIT_STEP_NS));
+    int rc = partition_update(split->shard, edit_begin, split, timeouts_deadline(partition_timeouts(split->shard), TIMEOUT_FAILOVER));
     if (rc == -SKEIN_EEXIST) {
         sometimes("split.source_restarted");
         return split_give_up(split, rc, "its source has restarted");
@@ -306,14 +305,14 @@ claim(struct split *split)
     /* This changes nothing, but it brings the parent's log to the edition that knows fences. */
     return rc < 0 ? rc
                   : fence_raise(split->replica, split->fence_generation - 1,
-                                skein_deadline_in(SPLIT_STEP_NS));
+                                timeouts_deadline(partition_timeouts(split->shard), TIMEOUT_FAILOVER));
 }
 
 /* A split that the planner has aborted keeps watching the parent until its last batch times out. */
 static int
 open_seeding(struct split *split)
 {
-    uint64_t until_ns = skein_deadline_in(PATIENT_NS);
+    uint64_t until_ns = timeouts_deadline(partition_timeouts(split->shard), TIMEOUT_ABANDON);
     int rc;
     while ((rc = seeding_open(&split->seeding, split->parent, split->map)) == -SKEIN_EBUSY &&
            skein_now_ns() < until_ns && skein_sleep(skein_deadline_in(PAUSE_NS)) == 0 &&
@@ -328,7 +327,7 @@ write_first_states(struct split *split)
     if (!split->shard->host->options.replica.machine_ops->divide)
         return split_copy_begin(split);
     /* The claim may have raised the edition just now. */
-    int rc = control_catch_up(split->replica, skein_deadline_in(SPLIT_STEP_NS));
+    int rc = control_catch_up(split->replica, timeouts_deadline(partition_timeouts(split->shard), TIMEOUT_FAILOVER));
     if (rc == 0 && !divide_is_offered(split->replica)) {
         if (split->child_count == 1)
             return split_copy_begin(split);
@@ -348,7 +347,7 @@ copy(struct split *split)
     buggify_pause("split.after_copy");
     if (rc < 0 || !split->shard->host->options.replica.machine_ops->divide)
         return rc;
-    return partition_update(split->shard, edit_seeded, split, skein_deadline_in(PATIENT_NS));
+    return partition_update(split->shard, edit_seeded, split, timeouts_deadline(partition_timeouts(split->shard), TIMEOUT_ABANDON));
 }
 
 /* A crash from here on leaves a child that runs again after the restart. No map routes a request to
@@ -366,7 +365,7 @@ catch_up(struct split *split)
 {
     int rc = feed_until(split, have_caught_up);
     /* Catch up with the parent's leader now, because any lag would lengthen the pause. */
-    if (rc == 0 && (rc = control_catch_up(split->replica, skein_deadline_in(SPLIT_STEP_NS))) == 0)
+    if (rc == 0 && (rc = control_catch_up(split->replica, timeouts_deadline(partition_timeouts(split->shard), TIMEOUT_FAILOVER))) == 0)
         rc = feed(split);
     return rc < 0 ? rc : feed_until(split, have_caught_up);
 }
@@ -378,7 +377,7 @@ static int
 fence(struct split *split)
 {
     skein_assert(have_caught_up(split));
-    split->fenced_until_ns = skein_deadline_in(SPLIT_STEP_NS);
+    split->fenced_until_ns = timeouts_deadline(partition_timeouts(split->shard), TIMEOUT_FAILOVER);
     return fence_raise(split->replica, split->fence_generation, split->fenced_until_ns);
 }
 
@@ -402,7 +401,7 @@ commit(struct split *split)
 {
     split_copy_end(split);
     buggify_pause("split.before_commit");
-    return partition_update(split->shard, edit_commit, split, skein_deadline_in(SPLIT_STEP_NS));
+    return partition_update(split->shard, edit_commit, split, timeouts_deadline(partition_timeouts(split->shard), TIMEOUT_FAILOVER));
 }
 
 static const struct {
@@ -456,7 +455,7 @@ abort_split(struct split *split)
     if (is_pending(shard->map, split->id))
         outlook_note_abort(shard->host, split->id, split->why);
     while (is_pending(shard->map, split->id) &&
-           partition_update(shard, edit_abort, &split->id, skein_deadline_in(SPLIT_STEP_NS)) < 0 &&
+           partition_update(shard, edit_abort, &split->id, timeouts_deadline(partition_timeouts(split->shard), TIMEOUT_FAILOVER)) < 0 &&
            skein_sleep(skein_deadline_in(PAUSE_NS)) == 0)
         continue;
     for (uint32_t i = 0;
@@ -520,7 +519,7 @@ split_tend_copy(struct part_replica *part_replica)
     else
         return;
     outlook_note_abort(shard->host, shard->map->split.child.id, why);
-    if (partition_update(shard, edit_abort, &part_replica->id, skein_deadline_in(SPLIT_STEP_NS)) >=
+    if (partition_update(shard, edit_abort, &part_replica->id, timeouts_deadline(partition_timeouts(shard), TIMEOUT_FAILOVER)) >=
             0 &&
         !partition_map_find(shard->map, part_replica->id))
         obs_log(OBS_WARN, "partition", "split aborted",

@@ -6,8 +6,6 @@
 
 /* What split.c and split_copy.c share: a split, on its source. */
 
-#define SPLIT_STEP_NS (3 * SECOND_NS)
-
 enum split_state {
     SPLIT_CLAIMING,    /* the map records that this process does the work */
     SPLIT_COPYING,     /* each child gets its first state, as a Raft cluster of one member */

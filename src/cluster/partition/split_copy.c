@@ -10,6 +10,7 @@
 
 #include "base/mutation.h"
 #include "cluster/partition/split.h"
+#include "cluster/partition/timeouts.h"
 #include "replica/control.h"
 #include "replica/inspect.h"
 #include "replica/snapshot/backup.h"
@@ -69,7 +70,7 @@ await_checkpoint(struct split *split, struct replica_backup_file *out_file)
     int rc;
     progress_phase(&split->copy.task, "waiting for a checkpoint", 0);
     do
-        rc = replica_backup_since(replica, before.applied_index, skein_deadline_in(SPLIT_STEP_NS),
+        rc = replica_backup_since(replica, before.applied_index, timeouts_deadline(partition_timeouts(split->shard), TIMEOUT_FAILOVER),
                                   out_file);
     while (rc == -SKEIN_ETIMEDOUT && split_goes_on(split) && !progress_has_stalled(&watch) &&
            control_figures(replica).checkpoint_failure_count <=

@@ -23,6 +23,7 @@
 
 #include "base/hash_slot.h"
 #include "base/sometimes.h"
+#include "cluster/partition/timeouts.h"
 #include "disk/explain.h"
 #include "replica/control.h"
 #include "replica/driver/offline.h"
@@ -31,11 +32,8 @@
 #include "replica/membership/identity.h"
 #include "skein/group.h"
 
-#define STEP_NS (3 * SECOND_NS)
 #define POLL_NS (200 * MS_NS)
 #define PAUSE_NS (2 * MS_NS)
-/* A holder that has not answered for so long gets snapshots instead. */
-#define SILENCE_NS (10 * SECOND_NS)
 #define PATH_BYTES 4096u
 
 _Static_assert(PARTITION_SPLIT_CHILDREN_MAX <= DIVIDE_PARTS_MAX, "each child has a part");
@@ -373,7 +371,7 @@ ask(struct seeding *seeding, uint32_t node, bool is_marked)
         node,
         {.kind = REPLICA_READ, .command = bytes_borrow(out.data, out.count)}};
     struct bytes *reply = &call.call.reply;
-    int rc = call_one(seeding->parent->shard, &call, skein_deadline_in(SECOND_NS));
+    int rc = call_one(seeding->parent->shard, &call, timeouts_deadline(partition_timeouts(seeding->parent->shard), TIMEOUT_ANSWER));
     if (rc == 0)
         rc = reply->count > 0 ? reply->data[0] : -SKEIN_EPROTO;
     if (rc == SEEDING_FAILED)
@@ -389,7 +387,7 @@ ask(struct seeding *seeding, uint32_t node, bool is_marked)
 static int
 await_holder(struct seeding *seeding, uint32_t node, bool is_marked)
 {
-    for (uint64_t heard_ns = skein_now_ns(); skein_now_ns() < heard_ns + SILENCE_NS;) {
+    for (uint64_t heard_ns = skein_now_ns(); skein_now_ns() < heard_ns + timeouts_ns(partition_timeouts(seeding->parent->shard), TIMEOUT_ABANDON);) {
         if (!goes_on(seeding))
             return -SKEIN_ECANCELED;
         int state = ask(seeding, node, is_marked);
@@ -419,7 +417,7 @@ await_holders(struct seeding *seeding, bool is_marked)
 static int
 await_flush(struct seeding *seeding)
 {
-    uint64_t until_ns = skein_deadline_in(SILENCE_NS);
+    uint64_t until_ns = timeouts_deadline(partition_timeouts(seeding->parent->shard), TIMEOUT_ABANDON);
     while (goes_on(seeding) && !divide_flush(seeding->divide) && skein_now_ns() < until_ns)
         (void)!skein_sleep(skein_deadline_in(PAUSE_NS));
     return goes_on(seeding) ? 0 : -SKEIN_ECANCELED;
@@ -437,10 +435,10 @@ seeding_run(struct seeding *seeding, char out_why[512])
     if (rc == 0)
         rc = await_holders(seeding, false);
     if (rc == 0)
-        rc = divide_mark(seeding->divide, skein_deadline_in(STEP_NS));
+        rc = divide_mark(seeding->divide, timeouts_deadline(partition_timeouts(seeding->parent->shard), TIMEOUT_FAILOVER));
     /* A source that has left the parent's members would wait for the marker for ever. */
     if (rc == 0)
-        rc = control_catch_up(seeding->replica, skein_deadline_in(SILENCE_NS));
+        rc = control_catch_up(seeding->replica, timeouts_deadline(partition_timeouts(seeding->parent->shard), TIMEOUT_ABANDON));
     if (rc == 0)
         rc = write_seeds(seeding);
     if (rc == 0)

@@ -9,10 +9,9 @@
 #include "cluster/partition/verify_call.h"
 
 #include "cluster/partition/internal.h"
+#include "cluster/partition/timeouts.h"
 #include "cluster/partition/transport/ask.h"
-
-#define BEGIN_NS (2 * SECOND_NS)
-#define CALL_NS (BEGIN_NS + SECOND_NS)
+#include "replica/timeouts.h"
 
 /* ---- asking ---- */
 
@@ -49,7 +48,7 @@ verify_call(struct partition_shard *shard, const struct verify_request *request,
     for (uint32_t i = 0; i < count; i++)
         node_list_add(&asked, nodes[i]);
     struct ask_replies replies = ask_all(
-        shard, &asked, ASK_DIGEST, bytes_borrow(out.data, out.count), skein_deadline_in(CALL_NS));
+        shard, &asked, ASK_DIGEST, bytes_borrow(out.data, out.count), timeouts_deadline(partition_timeouts(shard), TIMEOUT_FAILOVER));
     for (uint32_t i = 0; i < count; i++)
         out_replies[i] = decode_reply(ask_replies_find(&replies, nodes[i])->body);
     ask_replies_deinit(&replies);
@@ -88,7 +87,7 @@ run_job(void *arg, struct replica *replica)
     struct job *job = arg;
     const struct verify_request *request = &job->request;
     if (request->action == VERIFY_BEGIN) {
-        job->reply.is_answered = digest_begin(replica, request->number, skein_deadline_in(BEGIN_NS),
+        job->reply.is_answered = digest_begin(replica, request->number, timeouts_deadline(replica_timeouts(replica), TIMEOUT_COMMIT),
                                               &job->reply.index) == 0;
         return;
     }
@@ -96,7 +95,7 @@ run_job(void *arg, struct replica *replica)
         job->reply.index = request->index;
         job->reply.is_answered =
             digest_begin_range(replica, request->number, request->range,
-                               skein_deadline_in(BEGIN_NS), &job->reply.index) == 0;
+                               timeouts_deadline(replica_timeouts(replica), TIMEOUT_COMMIT), &job->reply.index) == 0;
         return;
     }
     if (request->action == VERIFY_REPLACE)

@@ -18,6 +18,7 @@
 #include "replica/txn/participant.h"
 #include "replica/wire/entry.h"
 #include "replica/state/replica.h"
+#include "replica/timeouts.h"
 #include "skein/error.h"
 #include "skein/shard.h"
 
@@ -25,8 +26,6 @@
 #define LOOK_NS UINT64_C(1000000000)
 /* Long enough for two status messages of every member that is up. */
 #define AWAIT_NS UINT64_C(2500000000)
-/* A lock may be stuck behind a partition that is down, so new transactions wait only in turns. */
-#define DRAIN_NS UINT64_C(1000000000)
 #define DRAIN_REST_NS UINT64_C(5000000000)
 
 int
@@ -223,7 +222,7 @@ edition_tick(struct replica *replica, uint64_t now_ns)
     if (would_divide_transaction(replica, next)) {
         uint64_t *until_ns = &replica->edition_drain_until_ns;
         if (*until_ns == 0 || now_ns >= *until_ns + DRAIN_REST_NS)
-            *until_ns = now_ns + DRAIN_NS;
+            *until_ns = now_ns + timeouts_ns(replica_timeouts(replica), TIMEOUT_ANSWER);
         replica->next_edition_ns = 0;
         return;
     }

@@ -8,6 +8,7 @@
 #include "replica/control.h"
 #include "replica/fence.h"
 #include "replica/state/replica.h"
+#include "replica/timeouts.h"
 #include "replica/txn/participant.h"
 #include "skein/error.h"
 #include "skein/shard.h"
@@ -15,7 +16,6 @@
 /* Commands in one round, of all Raft groups together. */
 #define ROUND_COMMANDS_MAX 256u
 #define DORMANT_CHECK_MS 5000u
-#define COMMAND_TIMEOUT_NS (5000 * MS_NS)
 /* Clients wait behind a round. On a cold table its work takes far longer than its commit. */
 #define ROUND_WORK_NS (25 * MS_NS)
 
@@ -214,5 +214,5 @@ log_timer_run_machine(void *arg)
     log_timer_run(&(struct log_timer){.ops = replica->host->options.machine_ops->timer,
                                       .replica = replica,
                                       .group_count = replica->host->group_count,
-                                      .command_timeout_ns = COMMAND_TIMEOUT_NS});
+                                      .command_timeout_ns = timeouts_ns(replica_timeouts(replica), TIMEOUT_COMMAND)});
 }

@@ -1,9 +1,12 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "replica/peer/status_msg.h"
 
+#include <inttypes.h>
 #include <stdio.h>
 #include <string.h>
 
+#include "base/units.h"
+#include "obs/log.h"
 #include "replica/compat/edition_raise.h"
 #include "replica/compat/refusal.h"
 #include "replica/link/pulse.h"
@@ -17,12 +20,14 @@
 #include "replica/state/reach.h"
 #include "replica/state/replica.h"
 #include "replica/peer/twin.h"
+#include "replica/timeouts.h"
 #include "skein/error.h"
 #include "skein/shard.h"
 
 #define STATUS_MSG_NS UINT64_C(1000000000)
 /* Without a status message for this long, a node is reported as down. */
 #define SILENT_NS (5 * STATUS_MSG_NS)
+#define TIMING_WARNING_GAP_NS (3600 * SECOND_NS)
 /* Election timeouts: of leading before it is yielded, and between two tries. */
 #define SETTLED_TIMEOUTS 2u
 #define YIELD_TIMEOUTS 10u
@@ -97,6 +102,23 @@ shares_timing(const struct replica_options *options, const struct envelope_statu
                                         status_msg->election_ticks == options->election_ticks);
 }
 
+/* A follower with a much shorter timeout deposes a healthy leader, and one with a much longer timeout
+ * delays a failover. */
+static void
+compare_timing(struct host *host, uint32_t from, const struct envelope_status_msg *status_msg)
+{
+    uint64_t own_ns = host->options.election_ticks * host->options.tick_ns;
+    uint64_t leaders_ns = status_msg->election_ticks * status_msg->tick_ns;
+    if (leaders_ns == 0 || !timeouts_differ_much(own_ns, leaders_ns) ||
+        replica_leader(host->groups[0]) != from || skein_now_ns() < host->driver->timing_warning_ns)
+        return;
+    host->driver->timing_warning_ns = skein_deadline_in(TIMING_WARNING_GAP_NS);
+    obs_log(OBS_WARN, "replica", "the election timeout differs much from the leader's",
+            "own_ms=%" PRIu64 " leader=%u leader_ms=%" PRIu64
+            " fix=\"give all nodes the same --tick-ms and --election-ticks\"",
+            own_ns / MS_NS, from, leaders_ns / MS_NS);
+}
+
 void
 status_msg_on_message(struct host *host, uint32_t from, struct bytes message)
 {
@@ -128,6 +150,7 @@ status_msg_on_message(struct host *host, uint32_t from, struct bytes message)
     peer->declines = status_msg.declines;
     peer->complains = status_msg.complains;
     peer->shares_timing = shares_timing(&host->options, &status_msg);
+    compare_timing(host, from, &status_msg);
     bool news = !edition_covers(peer->edition, status_msg.edition);
     peer->edition = status_msg.edition;
     if (news)

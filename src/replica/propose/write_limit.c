@@ -9,11 +9,11 @@
 #include "replica/request/request.h"
 #include "replica/state/log.h"
 #include "replica/state/replica.h"
+#include "replica/timeouts.h"
 #include "replica/wire/entry.h"
 #include "skein/shard.h"
 
 #define PAUSE_NS_MAX UINT64_C(2000000000)
-#define COMMIT_NS UINT64_C(1000000000)
 #define STEP_BYTES (UINT64_C(128) << 10)
 #define LOG_GAP_NS UINT64_C(10000000000)
 
@@ -87,7 +87,7 @@ survey_queue(const struct replica *replica, uint64_t *until_ns)
         if (request->kind != REPLICA_WRITE)
             continue;
         bytes += request->command.count + ENTRY_COMMAND_HEADER_BYTES;
-        *until_ns = amount_min(*until_ns, amount_less(request->deadline_ns, COMMIT_NS));
+        *until_ns = amount_min(*until_ns, amount_less(request->deadline_ns, timeouts_ns(replica_timeouts(replica), TIMEOUT_ANSWER)));
     }
     return bytes;
 }

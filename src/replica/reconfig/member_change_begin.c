@@ -18,11 +18,9 @@
 #include "replica/reconfig/roles.h"
 #include "replica/state/log.h"
 #include "replica/state/replica.h"
+#include "replica/timeouts.h"
 #include "skein/error.h"
 #include "skein/shard.h"
-
-/* A new request may replace a change that has made no progress for this long. */
-#define CHANGE_STUCK_NS (5 * SECOND_NS)
 
 struct wanted {
     const struct replica *replica;
@@ -347,7 +345,7 @@ may_begin(const struct replica *replica, char out_why[512])
         return -SKEIN_ENOTLEADER;
     }
     if (replica->change.status.state == REPLICA_CHANGE_RUNNING &&
-        skein_now_ns() < replica->change.moved_ns + CHANGE_STUCK_NS) {
+        skein_now_ns() < replica->change.moved_ns + timeouts_ns(replica_timeouts(replica), TIMEOUT_OPERATION)) {
         snprintf(out_why, 512, "another change of members is in progress (%.200s)",
                  replica->change.status.note);
         return -SKEIN_EBUSY;

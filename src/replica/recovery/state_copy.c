@@ -17,14 +17,12 @@
 #include "replica/request/request.h"
 #include "replica/send/outbox.h"
 #include "replica/snapshot/transfer.h"
+#include "replica/timeouts.h"
 #include "skein/error.h"
 #include "skein/shard.h"
 
 #define ANNOUNCE_NS SECOND_NS
 #define VIEW_NS (5 * SECOND_NS)
-/* A source that has not begun to send by then may be unable to, and the next one is asked. It
- * finishes the checkpoint that it is writing, and sends that when its turn comes again. */
-#define SOURCE_NS (5 * SECOND_NS)
 /* In election timeouts. It is longer than a voter of the lowest priority waits. */
 #define CAMPAIGN_DELAY (2 * REPLICA_RANK_MAX + 4)
 
@@ -132,7 +130,7 @@ choose_source(struct replica *replica, uint64_t now_ns)
     if (quarantine->cause == QUARANTINE_NONE || has_copy(replica))
         return 0;
     /* A second sender would end the transfer in progress, as it should if that one is stuck. */
-    if (receive->transfer && now_ns - receive->progress_ns < SOURCE_NS)
+    if (receive->transfer && now_ns - receive->progress_ns < timeouts_ns(replica_timeouts(replica), TIMEOUT_OPERATION))
         return receive->from;
     if (quarantine->source && (now_ns < quarantine->source_until_ns || receive->busy))
         return quarantine->source;
@@ -141,7 +139,7 @@ choose_source(struct replica *replica, uint64_t now_ns)
     int leader = members_find(replica, replica_raft_node(raft_leader(replica->raft)));
     if (quarantine->source == 0 && leader >= 0 && is_source(replica, (uint32_t)leader))
         place = leader;
-    quarantine->source_until_ns = now_ns + SOURCE_NS;
+    quarantine->source_until_ns = now_ns + timeouts_ns(replica_timeouts(replica), TIMEOUT_OPERATION);
     return place < 0 ? 0 : node_at(replica, (uint32_t)place);
 }
 

@@ -13,12 +13,12 @@
 #include "base/sometimes.h"
 #include "replica/snapshot/backup.h"
 #include "replica/state/replica.h"
+#include "replica/timeouts.h"
 #include "replica/txn/txn_snapshot.h"
 #include "skein/error.h"
 #include "skein/shard.h"
 
 #define ATTEMPT_COUNT 4u
-#define LOCK_NS UINT64_C(10000000000)
 
 struct groups {
     struct txn_coordinator coordinator;
@@ -104,6 +104,12 @@ call_all(struct txn_coordinator *coordinator, struct txn_call *calls, uint32_t c
     mem_free(own);
 }
 
+static struct timeouts
+timeouts(struct txn_coordinator *coordinator)
+{
+    return replica_timeouts(BASE_CONTAINER_OF(coordinator, struct groups, coordinator)->replicas[0]);
+}
+
 static int
 capture(void *arg, uint64_t patience_ns)
 {
@@ -134,7 +140,7 @@ take_at_once(struct groups *groups, uint32_t attempt)
         rc = replica_backup_claim(groups->replicas[claimed_count], groups->deadline_ns);
         claimed_count += rc == 0;
     }
-    uint64_t until_ns = skein_deadline_in(LOCK_NS);
+    uint64_t until_ns = timeouts_deadline(replica_timeouts(groups->replicas[0]), TIMEOUT_ABANDON);
     if (rc == 0)
         rc = txn_hold_snapshot(&groups->coordinator, &snapshot,
                                until_ns < groups->deadline_ns ? until_ns : groups->deadline_ns);
@@ -166,7 +172,7 @@ run(int (*take)(struct groups *groups), struct replica *const *replicas, uint32_
     uint64_t deadline_ns, struct replica_backup_file *out_files)
 {
     struct groups *groups = mem_alloc(sizeof *groups);
-    *groups = (struct groups){{.call_all = call_all}, replicas, count, deadline_ns, out_files};
+    *groups = (struct groups){{.call_all = call_all, .timeouts = timeouts}, replicas, count, deadline_ns, out_files};
     int rc = take(groups);
     /* The cluster may have been partitioned meanwhile. */
     if (rc == 0)

@@ -7,8 +7,10 @@
 #include "replica/control.h"
 #include "replica/fence.h"
 #include "replica/membership/indexes.h"
+#include "replica/peer_table.h"
 #include "replica/session/fence_record.h"
 #include "replica/session/sessions_internal.h"
+#include "replica/timeouts.h"
 #include "skein/shard.h"
 
 /* Of entries that go into the log while others wait to be applied. */
@@ -212,4 +214,12 @@ replica_peer_loading(const struct replica *replica, uint32_t node,
                                               .elapsed_ns = figures->elapsed_s * SECOND_NS,
                                               .left_s = figures->left_s};
     return true;
+}
+
+struct timeouts
+replica_timeouts(const struct replica *replica)
+{
+    const struct replica_options *options = &replica->host->options;
+    return (struct timeouts){options->election_ticks * options->tick_ns,
+                             peer_table_round_trip_max_ns(replica_peer_table(replica))};
 }

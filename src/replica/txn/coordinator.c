@@ -28,8 +28,6 @@
 #include "skein/error.h"
 #include "skein/shard.h"
 
-/* How long a round may take while locks are held. Participants wait twice as long. */
-#define ROUND_MS 750u
 #define BYTES_PER_MS 4096u /* a round gets 1 ms more for so many bytes of commands */
 #define DOUBLINGS_MAX 6u
 #define WHOLE_AFTER_CONFLICTS 6u
@@ -79,12 +77,19 @@ struct round {
     bool is_read;               /* the queries go as plain reads */
 };
 
+/* How long a round may take at first while locks are held. Participants wait twice as long. */
+static uint32_t
+first_round_ms(const struct txn *txn)
+{
+    return txn_timeout_ms(txn->coordinator, TIMEOUT_ROUND);
+}
+
 /* Attempts can fail in quick succession. Doubling the time beyond the deadline would gain nothing,
  * and would keep the keys locked for minutes if this node then crashed. */
 static uint32_t
 round_ms(const struct txn *txn)
 {
-    uint32_t ms = txn->patience_ms ? txn->patience_ms / 2 + 1 : ROUND_MS;
+    uint32_t ms = txn->patience_ms ? txn->patience_ms / 2 + 1 : first_round_ms(txn);
     ms += (uint32_t)(txn->command_bytes / BYTES_PER_MS);
     for (uint32_t i = 0; i < txn->timeout_count && i < DOUBLINGS_MAX; i++) {
         ms *= 2;
@@ -99,7 +104,7 @@ round_ms(const struct txn *txn)
 static uint32_t
 asked_patience_ms(const struct txn *txn)
 {
-    return 2 * (txn->renews_locks && !txn->has_lost_locks ? ROUND_MS : round_ms(txn));
+    return 2 * (txn->renews_locks && !txn->has_lost_locks ? first_round_ms(txn) : round_ms(txn));
 }
 
 static void
@@ -242,7 +247,7 @@ judge_failure(struct txn *txn, struct txn_part *part)
     if (part->status != -SKEIN_ENOLEADER && part->status != -SKEIN_EUNKNOWN)
         return part->status;
     /* The attempt has used its time up in many rounds, so this partition is not to blame. */
-    if (txn->round_count > MANY_ROUNDS && txn->round_begun_ns + ROUND_MS * MS_NS > txn->deadline_ns)
+    if (txn->round_count > MANY_ROUNDS && txn->round_begun_ns + first_round_ms(txn) * MS_NS > txn->deadline_ns)
         return -SKEIN_ETIMEDOUT;
     sometimes("txn.participant_silent");
     part->is_silent = true;
@@ -359,7 +364,7 @@ lock_in_parallel(struct txn *txn, struct bytes participants)
     if (!can_spare_round(txn, 0, txn->part_count))
         return -SKEIN_ENOMEM;
     /* A final LOCK of the usual length ends well within the patience. */
-    if (participants.count == 0 || round_ms(txn) > ROUND_MS)
+    if (participants.count == 0 || round_ms(txn) > first_round_ms(txn))
         txn_start_renewal(txn);
     call_chosen(txn, &round, 0, txn->part_count, round_deadline_ns(txn));
     for_each_part (part, txn) {
@@ -499,7 +504,7 @@ void
 txn_allow(struct txn *txn, uint64_t took_ns)
 {
     uint64_t patience_ms = 4 * (took_ns / MS_NS);
-    if (took_ns < ROUND_MS * MS_NS / 2 || txn->deadline_ns >= SKEIN_NEVER - took_ns)
+    if (took_ns < first_round_ms(txn) * MS_NS / 2 || txn->deadline_ns >= SKEIN_NEVER - took_ns)
         return;
     txn->deadline_ns += took_ns;
     if (patience_ms > txn->patience_ms && patience_ms <= UINT32_MAX >> DOUBLINGS_MAX)
@@ -512,7 +517,7 @@ txn_extend(struct txn *txn, uint64_t ns)
     uint64_t deadline_ns = skein_deadline_in(ns), patience_ms = ns / MS_NS;
     if (deadline_ns > txn->deadline_ns)
         txn->deadline_ns = deadline_ns;
-    if (patience_ms / 2 > ROUND_MS && patience_ms > txn->patience_ms &&
+    if (patience_ms / 2 > first_round_ms(txn) && patience_ms > txn->patience_ms &&
         patience_ms <= UINT32_MAX >> DOUBLINGS_MAX)
         txn->patience_ms = (uint32_t)patience_ms;
 }
@@ -564,7 +569,7 @@ abort_all(struct txn *txn)
         part->is_chosen = part->may_hold;
     skein_shield(true);
     call_chosen(txn, &(struct round){{TXN_ABORT}}, 0, txn->part_count,
-                skein_deadline_in(ROUND_MS * MS_NS));
+                skein_deadline_in(first_round_ms(txn) * MS_NS));
     skein_shield(false);
     for_each_part (part, txn) {
         were_held &= !part->may_hold || (part->status == 0 && part->reply.verdict == TXN_HELD);
@@ -623,7 +628,7 @@ txn_commit(struct txn *txn)
     audit_act(AUDIT_ACT_DECIDES, NULL, txn, 0);
     struct wire_writer participants = {0};
     uint64_t deadline_ns =
-        skein_deadline_in((ROUND_MS + txn->command_bytes / BYTES_PER_MS) * MS_NS);
+        skein_deadline_in((first_round_ms(txn) + txn->command_bytes / BYTES_PER_MS) * MS_NS);
     bool are_frozen = true, are_committed = true;
     deadline_ns = deadline_ns > txn->deadline_ns ? deadline_ns : txn->deadline_ns;
     choose_all(txn, true, &participants);

@@ -5,6 +5,7 @@
 #include "base/prng.h"
 #include "replica/replica.h"
 #include "replica/locks/protocol.h"
+#include "replica/timeouts.h"
 #include "skein/fiber.h"
 
 /*
@@ -43,6 +44,8 @@ struct txn_coordinator {
                      uint64_t deadline_ns);
     /* await_map - wait briefly for a newer partition map. Returns as partition_await_map. */
     int (*await_map)(struct txn_coordinator *coordinator, uint64_t deadline_ns);
+    /* timeouts - those of its node. NULL gives those of a LAN. */
+    struct timeouts (*timeouts)(struct txn_coordinator *coordinator);
     struct txn_stats stats;
 
     /* The rest is private. */
@@ -56,6 +59,8 @@ struct txn_coordinator {
     uint64_t hot_until_ns[TXN_HOT_COUNT]; /* by the hash of a lock that has met a conflict */
 };
 
+/* txn_timeout_ms - the length of a wait of this @kind. */
+uint32_t txn_timeout_ms(struct txn_coordinator *coordinator, enum timeout kind);
 void txn_coordinator_deinit(struct txn_coordinator *coordinator);
 
 /* txn_is_silent - whether @partition has not answered this coordinator's last call. */

@@ -12,9 +12,6 @@
 #include "skein/error.h"
 #include "skein/shard.h"
 
-/* The pause between renewals, and the time that each may take. */
-#define RENEWAL_NS UINT64_C(400000000)
-
 static size_t
 find_silent(const struct txn_coordinator *coordinator, uint32_t partition)
 {
@@ -63,6 +60,22 @@ txn_part_is_late(const struct txn_part *part)
     return part->is_silent && part->may_hold;
 }
 
+uint32_t
+txn_timeout_ms(struct txn_coordinator *coordinator, enum timeout kind)
+{
+    struct timeouts timeouts = {0};
+    if (coordinator->timeouts)
+        timeouts = coordinator->timeouts(coordinator);
+    return (uint32_t)(timeouts_ns(timeouts, kind) / MS_NS);
+}
+
+/* The pause between renewals, and the time that each may take. Participants wait for two rounds. */
+static uint64_t
+renewal_deadline(const struct txn *txn)
+{
+    return skein_deadline_in(txn_timeout_ms(txn->coordinator, TIMEOUT_BARRIER) * MS_NS);
+}
+
 static void
 renew(struct txn *txn)
 {
@@ -78,7 +91,7 @@ renew(struct txn *txn)
                                                 .command = command}};
     sometimes("txn.locks_renewed");
     if (count > 0)
-        txn->coordinator->call_all(txn->coordinator, calls, count, skein_deadline_in(RENEWAL_NS));
+        txn->coordinator->call_all(txn->coordinator, calls, count, renewal_deadline(txn));
     for (uint32_t i = 0; i < count; i++)
         if (calls[i].call.status == 0)
             bytes_unref(&calls[i].call.reply);
@@ -89,7 +102,7 @@ renew(struct txn *txn)
 static void
 renewal_main(void *arg)
 {
-    while (skein_sleep(skein_deadline_in(RENEWAL_NS)) == 0 && !buggify("txn.renewals_lost"))
+    while (skein_sleep(renewal_deadline(arg)) == 0 && !buggify("txn.renewals_lost"))
         renew(arg);
 }
 

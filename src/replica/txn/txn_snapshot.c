@@ -8,13 +8,12 @@
 #include "base/units.h"
 #include "skein/error.h"
 
-#define CAPTURE_MS 400u
 #define DOUBLINGS_MAX 4u
 
 static uint32_t
-capture_ms(const struct txn_snapshot *snapshot)
+capture_ms(struct txn_coordinator *coordinator, const struct txn_snapshot *snapshot)
 {
-    return CAPTURE_MS << (snapshot->attempt < DOUBLINGS_MAX ? snapshot->attempt : DOUBLINGS_MAX);
+    return txn_timeout_ms(coordinator, TIMEOUT_BARRIER) << (snapshot->attempt < DOUBLINGS_MAX ? snapshot->attempt : DOUBLINGS_MAX);
 }
 
 struct hold {
@@ -56,7 +55,7 @@ lock_and_capture(struct txn *txn, void *arg)
     if (rc < 0)
         return rc == -SKEIN_EMOVED ? -SKEIN_ESTALE : rc;
     buggify_pause("txn.backup_before_capture");
-    rc = snapshot->capture(snapshot->arg, capture_ms(snapshot) * MS_NS);
+    rc = snapshot->capture(snapshot->arg, capture_ms(txn->coordinator, snapshot) * MS_NS);
     /* Recovery may have taken a lock away meanwhile, and let writes in before the capture. */
     if (rc == 0 && txn_release(txn) < 0 && !mutation_on(MUTATION_BACKUP_WITHOUT_LOCKS)) {
         sometimes("txn.backup_lost_locks");
@@ -85,7 +84,7 @@ txn_hold_snapshot(struct txn_coordinator *coordinator, const struct txn_snapshot
     struct hold hold = {snapshot, mem_zalloc(snapshot->count * sizeof *hold.is_older)};
     const struct txn fresh = {.coordinator = coordinator,
                               .deadline_ns = deadline_ns,
-                              .patience_ms = 3 * capture_ms(snapshot)};
+                              .patience_ms = 3 * capture_ms(coordinator, snapshot)};
     struct txn txn;
     uint32_t older_count;
     int rc;

@@ -12,6 +12,7 @@
 
 #include "base/units.h"
 #include "cluster/admin/internal.h"
+#include "cluster/partition/timeouts.h"
 #include "core/backoff.h"
 #include "core/housekeeping.h"
 #include "obs/log.h"
@@ -20,7 +21,6 @@
 #include "skein/version.h"
 
 #define LOOK_NS (500 * MS_NS)
-#define WRITE_NS (5 * SECOND_NS)
 /* The progress of a pass is saved this often. */
 #define SAVE_NS (5 * SECOND_NS)
 #define MARK_NS (5 * SECOND_NS)
@@ -68,7 +68,7 @@ save(struct verifier *verifier)
     const struct registry_update update = {
         REGISTRY_PUT, bytes_borrow(VERIFY_RECORD_NAME, strlen(VERIFY_RECORD_NAME)),
         bytes_borrow(value.data, value.count)};
-    int rc = control_update(verifier->admin->replica, &update, skein_deadline_in(WRITE_NS));
+    int rc = control_update(verifier->admin->replica, &update, timeouts_deadline(node_timeouts(verifier->admin->replica, verifier->admin->partitions), TIMEOUT_OPERATION));
     wire_writer_deinit(&value);
     verifier->saved_ns = skein_now_ns();
     if (rc < 0)

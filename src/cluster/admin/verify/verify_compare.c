@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* One digest of one Raft group: who has replicas, what they answer, and who differs. */
 #include "cluster/admin/internal.h"
+#include "cluster/partition/timeouts.h"
 #include "core/backoff.h"
 #include "replica/edition.h"
 #include "replica/membership/witness.h"
@@ -8,8 +9,6 @@
 
 #define POLL_NS_MIN (2 * MS_NS)
 #define POLL_NS_MAX (500 * MS_NS)
-/* A replica that has not shown for so long that it is taking the digest is skipped. */
-#define PATIENCE_NS (10 * SECOND_NS)
 #define BLOCKED_NS (30 * SECOND_NS)
 
 /* ---- the replicas ---- */
@@ -151,7 +150,7 @@ begin(struct skein_admin *admin, const struct verify_replicas *replicas)
 static uint64_t
 patience_ns(const struct skein_admin *admin)
 {
-    return digest_may_block(admin->replica) ? BLOCKED_NS : PATIENCE_NS;
+    return digest_may_block(admin->replica) ? BLOCKED_NS : timeouts_ns(node_timeouts(admin->replica, admin->partitions), TIMEOUT_ABANDON);
 }
 
 static bool
@@ -242,7 +241,7 @@ verify_compare(struct skein_admin *admin, const struct verify_replicas *replicas
     for (uint32_t range = 1; reopen_partial(results, replicas->count, range); range++) {
         const struct verify_request next = {VERIFY_BEGIN_RANGE, .index = index, .range = range};
         /* An election must not cost hours of work. */
-        uint64_t until_ns = skein_deadline_in(PATIENCE_NS);
+        uint64_t until_ns = timeouts_deadline(node_timeouts(admin->replica, admin->partitions), TIMEOUT_ABANDON);
         while (!goes_on(arg) || ask_any(admin, replicas, next) == 0)
             if (!goes_on(arg) || skein_now_ns() >= until_ns ||
                 skein_sleep(skein_deadline_in(POLL_NS_MAX)) < 0)

@@ -15,6 +15,7 @@
 #include "replica/fence.h"
 #include "replica/snapshot/backup.h"
 #include "replica/snapshot/state_stream.h"
+#include "replica/timeouts.h"
 #include "skein/shard.h"
 
 /* The limit on concurrent transfers from one replica. */
@@ -23,8 +24,6 @@
 #define WINDOW_BYTES_MAX (15 * TRANSFER_PIECE_BYTES)
 /* A READ that finds nothing new is answered after this long, which shows that the node is up. */
 #define READ_WAIT_NS UINT64_C(500000000)
-/* The reader asks without pause, so after this much silence it is gone. */
-#define ABANDONED_NS UINT64_C(10000000000)
 
 void
 transfer_sources_init(struct transfer_sources *sources, const struct transfer_source_ops *ops)
@@ -39,7 +38,7 @@ transfer_sources_init(struct transfer_sources *sources, const struct transfer_so
 static int
 await_reader(struct transfer_source *source)
 {
-    uint64_t until_ns = source->asked_ns + ABANDONED_NS;
+    uint64_t until_ns = source->asked_ns + timeouts_ns(replica_timeouts(source->replica), TIMEOUT_ABANDON);
     if (source->closed || skein_now_ns() >= until_ns)
         return -SKEIN_ETIMEDOUT;
     if (source->pin)

@@ -9,11 +9,10 @@
 #include "cluster/partition/map/drain.h"
 #include "cluster/partition/operator.h"
 #include "cluster/partition/planner/plan.h"
+#include "cluster/partition/timeouts.h"
 #include "replica/control.h"
 #include "replica/membership/roster.h"
-
-/* A partition that answers within this time needs no recovery. */
-#define PROBE_NS (2 * SECOND_NS)
+#include "replica/timeouts.h"
 
 struct edit {
     struct partition_host *host;
@@ -131,7 +130,7 @@ read_reservations(void *arg)
     struct replica *root = edit->host->options.root;
     if (!root || control_is_witness(root))
         return 0;
-    edit->read_status = control_catch_up(root, skein_deadline_in(PROBE_NS));
+    edit->read_status = control_catch_up(root, timeouts_deadline(replica_timeouts(root), TIMEOUT_COMMIT));
     edit->reservations = reservations_read(root);
     return 0;
 }
@@ -348,7 +347,7 @@ probe(struct partition_shard *shard, struct edit *edit, uint64_t deadline_ns)
         return rc;
     bool exists = partition_map_find(map, call.partition) != NULL;
     partition_map_unref(map);
-    uint64_t until_ns = skein_deadline_in(PROBE_NS);
+    uint64_t until_ns = timeouts_deadline(partition_timeouts(shard), TIMEOUT_COMMIT);
     if (!exists)
         return 0;
     if ((rc = call_one(shard, &call, until_ns < deadline_ns ? until_ns : deadline_ns)) < 0)

@@ -6,11 +6,9 @@
 
 #include "cluster/partition/internal.h"
 #include "cluster/partition/map/leaders.h"
+#include "cluster/partition/timeouts.h"
 #include "replica/inspect.h"
 
-#define ROOT_NS SECOND_NS
-/* Long enough for a second attempt when the first replica is silent. */
-#define LEADERS_NS (750 * MS_NS)
 #define PAUSE_NS (10 * MS_NS)
 
 static void
@@ -125,7 +123,7 @@ ask_leaders(struct partition_shard *shard, struct partition_map *map, partition_
             calls[count++] = (struct partition_call){.op = PARTITION_GENERATION,
                                                      .partition = map_status->partitions[i].id,
                                                      .call.kind = REPLICA_READ};
-    uint64_t until_ns = skein_deadline_in(LEADERS_NS);
+    uint64_t until_ns = timeouts_deadline(partition_timeouts(shard), TIMEOUT_ROUND);
     partition_call_all(shard, calls, count, until_ns);
     for (uint32_t i = 0, at = 0; at < count; i++) {
         struct partition_summary *summary = &map_status->partitions[i];
@@ -251,7 +249,7 @@ read_map_status(struct partition_shard *shard, unsigned flags, uint32_t partitio
     struct partition_map *map = NULL;
     *out = (struct partition_map_status){.node = shard ? shard->node : 0, .current = !shard};
     if (shard && (flags & PARTITION_ASK_ROOT)) {
-        int rc = partition_read_map(shard, skein_deadline_in(ROOT_NS), &map);
+        int rc = partition_read_map(shard, timeouts_deadline(partition_timeouts(shard), TIMEOUT_ANSWER), &map);
         out->current = rc == 0 || rc == -SKEIN_ENOTFOUND;
         map = rc == 0 ? map : NULL;
     }

@@ -11,6 +11,7 @@
 #include "cluster/partition/internal.h"
 #include "cluster/partition/map/drain.h"
 #include "cluster/partition/planner/plan.h"
+#include "cluster/partition/timeouts.h"
 #include "obs/log.h"
 #include "replica/compat/oldest.h"
 #include "replica/control.h"
@@ -21,10 +22,8 @@
 #define CALM_NS (10 * SECOND_NS)
 /* A node needs this long to free what the last step has left, and to report that. */
 #define FREE_NS (2500 * MS_NS)
-#define TRANSFER_NS (5 * SECOND_NS)
 /* An operator who moves to another region has this long between promoting and demoting. */
 #define SPARE_COPIES_NS (300 * SECOND_NS)
-#define STORE_NS (2 * SECOND_NS)
 
 struct controller {
     struct partition_reports reports;
@@ -301,7 +300,7 @@ load_of(struct partition_host *host, const struct partition_map *map, const uint
             load.room_bytes = sighting->room_bytes;
     }
     load.divides_small = map->rebalancing && buggify("split.in_place_when_small");
-    load.holds_leaders = now_ns - controller->calm_since_ns < TRANSFER_NS;
+    load.holds_leaders = now_ns - controller->calm_since_ns < timeouts_ns(partition_timeouts(host->shards[0]), TIMEOUT_OPERATION);
     load.holds_splits = partition_backoff_holds(&controller->backoff, map, now_ns);
     return load;
 }
@@ -461,7 +460,7 @@ controller_turn(struct partition_host *host)
                                 : host->options.creates_map ? controller_first_map(host)
                                                             : NULL;
     if (map && (!exists || decide(host, map)))
-        (void)directory_store(host->shards[0], map, skein_deadline_in(STORE_NS));
+        (void)directory_store(host->shards[0], map, timeouts_deadline(partition_timeouts(host->shards[0]), TIMEOUT_COMMIT));
     partition_map_unref(map);
     bytes_unref(&stored);
 }

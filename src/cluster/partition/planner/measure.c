@@ -8,6 +8,7 @@
  */
 #include "base/amount.h"
 #include "cluster/partition/internal.h"
+#include "cluster/partition/timeouts.h"
 #include "cluster/partition/transport/ask.h"
 #include "core/process/headroom.h"
 #include "disk/account.h"
@@ -16,7 +17,6 @@
 
 /* The root keeps a measure for five seconds (load.c), and a poll leaves every second. */
 #define DORMANT_REPORT_NS (2500 * MS_NS)
-#define ASK_NS (750 * MS_NS)
 /* A table on disk may have much garbage, or many changes that are not written yet. */
 #define PERCENT_MAX 300u
 #define PERCENT_ON_DISK_MIN 100u
@@ -166,7 +166,7 @@ ask_nodes(void *arg)
         if (partition_node_is_up(shard, node_list_at(&all, i)))
             node_list_add(&up, node_list_at(&all, i));
     struct ask_replies replies =
-        ask_all(shard, &up, ASK_ROOM, (struct bytes){0}, skein_deadline_in(ASK_NS));
+        ask_all(shard, &up, ASK_ROOM, (struct bytes){0}, timeouts_deadline(partition_timeouts(shard), TIMEOUT_ROUND));
     for (uint32_t i = 0; i < replies.count; i++) {
         const struct ask_reply *reply = &replies.list[i];
         struct wire_reader in = wire_reader_of(reply->body.data, reply->body.count);

@@ -5,6 +5,7 @@
 #include "base/audit_act.h"
 #include "base/sometimes.h"
 #include "cluster/compat/peers.h"
+#include "cluster/partition/timeouts.h"
 #include "cluster/partition/transport/attempt.h"
 #include "replica/audit.h"
 #include "replica/control.h"
@@ -13,9 +14,6 @@
 #include "replica/reconfig/steer.h"
 #include "skein/timer.h"
 
-/* A call that is safe to repeat goes elsewhere after this long, which doubles each time. */
-#define ATTEMPT_NS (500 * MS_NS)
-#define POLL_ATTEMPT_NS (1500 * MS_NS)
 #define PAUSE_NS_MIN (2 * MS_NS)
 #define PAUSE_NS_MAX (50 * MS_NS)
 /* An inquiry has kept its client waiting already, and an election is likely to end soon. */
@@ -90,8 +88,8 @@ static bool
 may_wait_again(const struct attempt *attempt)
 {
     uint64_t now_ns = skein_now_ns();
-    return attempt->call->call.session && now_ns - attempt->sent_ns >= ATTEMPT_NS / 4 &&
-           attempt->until_ns < attempt->deadline_ns && now_ns + ATTEMPT_NS < attempt->deadline_ns;
+    return attempt->call->call.session && now_ns - attempt->sent_ns >= attempt->patience_ns / 4 &&
+           attempt->until_ns < attempt->deadline_ns && now_ns + attempt->patience_ns < attempt->deadline_ns;
 }
 
 /* The attempt @id has ended with @status. **Ownership**: it takes @reply. */
@@ -327,9 +325,12 @@ begin(struct partition_shard *shard, struct attempt *attempt, uint64_t now_ns, u
         attempt->is_local = true;
         return;
     }
+    /* A call that is safe to repeat goes elsewhere after this long, which doubles each time. The
+     * root holds a poll for up to a second. */
+    attempt->patience_ns = timeouts_ns(partition_timeouts(shard), TIMEOUT_BARRIER);
     uint64_t patience_ns = call->op == PARTITION_POLL
-                               ? POLL_ATTEMPT_NS
-                               : ATTEMPT_NS << (attempt->count < 16 ? attempt->count / 2 : 8);
+                               ? SECOND_NS + attempt->patience_ns
+                               : attempt->patience_ns << (attempt->count < 16 ? attempt->count / 2 : 8);
     patience_ns += call->call.command.count * PROBE_NS_PER_BYTE;
     bool is_brief = call_is_repeatable(attempt) && call->op != PARTITION_SERVE;
     attempt->until_ns =

@@ -26,7 +26,6 @@
 #define MESH_HEAD_BYTES 9u
 #define MESH_MESSAGE_BYTES_MAX (REPLICA_MESSAGE_BYTES_MAX + 4096u)
 #define MESH_VERSION 1
-#define MESH_HANDSHAKE_NS UINT64_C(5000000000)
 #define MESH_BUCKETS 64u
 
 /* What a hello asks for (mesh_dial.c). */

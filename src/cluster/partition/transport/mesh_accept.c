@@ -3,6 +3,7 @@
 #include <string.h>
 
 #include "cluster/partition/internal.h"
+#include "cluster/partition/timeouts.h"
 #include "net/stream/borrowed.h"
 #include "obs/log.h"
 #include "skein/file.h"
@@ -91,7 +92,7 @@ static int
 shake_hands(struct inbound *in, struct skein_stream **stream)
 {
     struct mesh *mesh = &in->shard->mesh;
-    uint64_t deadline_ns = skein_deadline_in(MESH_HANDSHAKE_NS);
+    uint64_t deadline_ns = timeouts_deadline(partition_timeouts(shard), TIMEOUT_OPERATION);
     struct skein_identity identity;
     bool seeks_twin = in->node == in->shard->node;
     if (seeks_twin && (!in->shard->map || in->map_id != in->shard->map->id))

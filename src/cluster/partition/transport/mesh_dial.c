@@ -16,6 +16,7 @@
 #include <string.h>
 
 #include "cluster/partition/internal.h"
+#include "cluster/partition/timeouts.h"
 #include "core/backoff.h"
 #include "net/addr.h"
 #include "net/stream/borrowed.h"
@@ -32,10 +33,8 @@
 
 #define BACKOFF_NS_MIN (20 * MS_NS)
 #define BACKOFF_NS_MAX (500 * MS_NS)
-#define CONNECT_NS SECOND_NS
 /* A node that nothing has asked for in this time is no longer dialled. */
 #define UNWANTED_NS (5 * SECOND_NS)
-#define SILENCE_NS (10 * SECOND_NS)
 #define PLACE_BYTES 18u
 #define PIECE_BYTES ((size_t)1 << 20)
 
@@ -202,7 +201,7 @@ greet(struct mesh_queue *queue, const struct replica_peer *peer, enum mesh_greet
     int rc = link_resolve(&queue->shard->mesh.dns, peer, &addresses, deadline_ns);
     if (rc == 0)
         rc = skein_dial_any(addresses.list, addresses.count, NULL, NULL,
-                            skein_deadline_in(CONNECT_NS));
+                            timeouts_deadline(partition_timeouts(queue->shard), TIMEOUT_ANSWER));
     if (rc < 0)
         return rc;
     queue->stream = skein_stream_from_socket(rc);
@@ -215,7 +214,7 @@ bool
 mesh_finds_twin(struct partition_shard *shard, const struct replica_peer *place, uint64_t map_id)
 {
     struct mesh_queue queue = {.shard = shard, .target = shard->node};
-    int rc = greet(&queue, place, MESH_PLAINTEXT, map_id, skein_deadline_in(2 * CONNECT_NS));
+    int rc = greet(&queue, place, MESH_PLAINTEXT, map_id, timeouts_deadline(partition_timeouts(shard), TIMEOUT_COMMIT));
     skein_stream_close(queue.stream);
     return rc == 0;
 }
@@ -226,7 +225,7 @@ ask_for_successor(struct partition_shard *shard, const struct replica_peer *peer
 {
     struct mesh_queue queue = {.shard = shard, .target = peer->node};
     struct key_history history = {0};
-    uint64_t deadline_ns = skein_deadline_in(2 * CONNECT_NS);
+    uint64_t deadline_ns = timeouts_deadline(partition_timeouts(shard), TIMEOUT_COMMIT);
     bool is_endorsed =
         greet(&queue, peer, MESH_KEY_HISTORY, 0, deadline_ns) == 0 &&
         skein_stream_read_all(queue.stream, &history, offsetof(struct key_history, list),
@@ -267,7 +266,7 @@ dial_link(void *arg)
 {
     struct link_dial *dial = arg;
     return link_relay_dial(dial->link, dial->peer, &dial->stream,
-                           skein_deadline_in(MESH_HANDSHAKE_NS / 2));
+                           timeouts_deadline(partition_timeouts(queue->shard), TIMEOUT_FAILOVER));
 }
 
 /* A handshake needs a larger stack than a call between shards has. */
@@ -310,7 +309,7 @@ open_stream(struct mesh_queue *queue, uint32_t failure_count)
     const struct replica_peer peer = choose_place(shard, *listed, failure_count);
     bool keyed = mesh_is_keyed(shard, &peer);
     uint32_t epoch = epoch_of(shard);
-    uint64_t deadline_ns = skein_deadline_in(MESH_HANDSHAKE_NS);
+    uint64_t deadline_ns = timeouts_deadline(partition_timeouts(queue->shard), TIMEOUT_OPERATION);
     if (goes_by_link(shard, listed, failure_count))
         return open_link_stream(queue, &peer, deadline_ns);
     int rc = greet(queue, &peer, keyed ? MESH_KEYED : MESH_PLAINTEXT,
@@ -359,7 +358,7 @@ write_frames(struct mesh_queue *queue)
             rc = skein_stream_write(queue->stream, frames.data + at,
                                     frames.count - at < PIECE_BYTES ? frames.count - at
                                                                     : PIECE_BYTES,
-                                    skein_deadline_in(SILENCE_NS));
+                                    timeouts_deadline(partition_timeouts(queue->shard), TIMEOUT_ABANDON));
         skein_assert(queue->writing_bytes == frames.count);
         frames.count = queue->writing_bytes = 0;
         if (frames.capacity > PIECE_BYTES)

@@ -3,6 +3,7 @@
 
 #include "base/mem.h"
 #include "cluster/partition/internal.h"
+#include "cluster/partition/timeouts.h"
 #include "skein/error.h"
 #include "skein/shard.h"
 
@@ -83,11 +84,17 @@ await_map(struct txn_coordinator *coordinator, uint64_t deadline_ns)
     return shard ? partition_await_map(shard, map ? map->epoch : 0, deadline_ns) : -SKEIN_ENOLEADER;
 }
 
+static struct timeouts
+timeouts(struct txn_coordinator *coordinator)
+{
+    return node_timeouts(router_of(coordinator)->root, router_of(coordinator)->shard);
+}
+
 void
 partition_router_init(struct partition_router *router, struct partition_shard *shard,
                       struct replica *root)
 {
-    *router = (struct partition_router){{call_all, await_map}, shard, root};
+    *router = (struct partition_router){{call_all, await_map, timeouts}, shard, root};
 }
 
 struct txn_coordinator *

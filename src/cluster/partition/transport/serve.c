@@ -2,6 +2,7 @@
 /* The answering side of a call. Each has a fiber, except the plain commands for a replica. */
 #include "cluster/partition/internal.h"
 #include "cluster/partition/split_seed.h"
+#include "cluster/partition/timeouts.h"
 #include "cluster/partition/transport/ask.h"
 #include "replica/control.h"
 #include "replica/inspect.h"
@@ -10,7 +11,6 @@
 
 #define WORKING_NS (200 * MS_NS)
 #define PIECE_BYTES ((size_t)4 << 20)
-#define STALLED_NS (5 * SECOND_NS)
 
 struct served {
     struct partition_shard *shard;
@@ -32,7 +32,7 @@ static void
 send_pieces(const struct served *served, struct mesh_head to, struct bytes body)
 {
     uint8_t head[32];
-    uint64_t until_ns = skein_deadline_in(STALLED_NS);
+    uint64_t until_ns = timeouts_deadline(partition_timeouts(served->shard), TIMEOUT_OPERATION);
     to.type = MESH_PIECE;
     wire_store(head, served->id, 8);
     wire_store(head + 8, skein_random(), 8);
@@ -43,7 +43,7 @@ send_pieces(const struct served *served, struct mesh_head to, struct bytes body)
         if (mesh_send(served->shard, served->from, &to, bytes_borrow(head, sizeof head),
                       bytes_borrow(body.data + at, count), false) == 0) {
             at += count;
-            until_ns = skein_deadline_in(STALLED_NS);
+            until_ns = timeouts_deadline(partition_timeouts(served->shard), TIMEOUT_OPERATION);
         }
         if (skein_sleep(skein_deadline_in(MS_NS)) < 0)
             return;

@@ -1,0 +1,22 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#ifndef PARTITION_TIMEOUTS_H
+#define PARTITION_TIMEOUTS_H
+
+#include "replica/timeouts.h"
+
+struct partition_shard;
+
+/* partition_timeouts - those of the shard's node, which need not have any replica. */
+struct timeouts partition_timeouts(const struct partition_shard *shard);
+
+/* node_timeouts - for a layer whose node may have no @root, or no @partitions. Either may be NULL.
+ */
+static inline struct timeouts
+node_timeouts(const struct replica *root, const struct partition_shard *partitions)
+{
+    if (partitions)
+        return partition_timeouts(partitions);
+    return root ? replica_timeouts(root) : (struct timeouts){0};
+}
+
+#endif
