@@ -21,7 +21,9 @@ leader_answers(struct etcd_server *server)
 {
     const struct skein_partition_request request = {.key = "", .command = ""};
     struct skein_bytes reply = {0};
-    int rc = skein_node_request(server->node, &request, &reply, skein_deadline_in(ANSWER_TIMEOUTS * skein_node_peer_timeout_ns(server->node)));
+    int rc = skein_node_request(
+        server->node, &request, &reply,
+        skein_deadline_in(ANSWER_TIMEOUTS * skein_node_peer_timeout_ns(server->node)));
     skein_bytes_unref(&reply);
     return rc == 0;
 }
@@ -31,7 +33,9 @@ is_behind(struct etcd_server *server)
 {
     void *machine;
     return server->is_ready &&
-           skein_node_local(server->node, true, &machine, skein_deadline_in(BARRIER_TIMEOUTS * skein_node_peer_timeout_ns(server->node))) < 0 &&
+           skein_node_local(server->node, true, &machine,
+                            skein_deadline_in(BARRIER_TIMEOUTS *
+                                              skein_node_peer_timeout_ns(server->node))) < 0 &&
            leader_answers(server);
 }
 

@@ -167,7 +167,8 @@ etcd_handle_move_leader(struct etcd_call *call, void *message)
         (request->targetid != status.node &&
          skein_members_transfer(replica, (uint32_t)request->targetid, why) < 0))
         return ETCD_BAD_TRANSFEREE;
-    uint64_t deadline_ns = skein_deadline_in(TRANSFER_TIMEOUTS * skein_node_peer_timeout_ns(call->server->node));
+    uint64_t deadline_ns =
+        skein_deadline_in(TRANSFER_TIMEOUTS * skein_node_peer_timeout_ns(call->server->node));
     while (status.leader_node != request->targetid) {
         if (skein_now_ns() >= deadline_ns)
             return ETCD_TIMED_OUT;

@@ -159,7 +159,9 @@ etcd_ticker_main(void *server)
         skein_node_status(ticker.server->node, &status);
         if (status.leader_node != 0)
             ticker.led_ns = skein_now_ns();
-        ticker.server->is_leaderless = skein_now_ns() - ticker.led_ns >= LEADERLESS_TIMEOUTS * skein_node_peer_timeout_ns(ticker.server->node);
+        ticker.server->is_leaderless =
+            skein_now_ns() - ticker.led_ns >=
+            LEADERLESS_TIMEOUTS * skein_node_peer_timeout_ns(ticker.server->node);
         count_leaders(ticker.server, status.term);
         free_caches(&ticker);
         is_busy = step(&ticker, status.leads);

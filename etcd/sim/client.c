@@ -153,8 +153,9 @@ ask(struct exchange *x, const char *path, const void *message,
     const Etcdserverpb__ResponseHeader *header;
     x->method =
         (struct skein_rpc_method){.path = path, .codec = &client_codec, .response_type = type};
-    x->call = skein_rpc_open(x->clients->channels[x->node], &x->method,
-                             skein_deadline_in((uint64_t)client_draw(20, 1000) * MS_NS));
+    x->call = skein_rpc_open(
+        x->clients->channels[x->node], &x->method,
+        skein_deadline_in((uint64_t)client_draw(20, 1000) * MS_NS * x->clients->stretch));
     if (skein_rpc_request(x->call, message, &response) < 0) {
         x->request->outcome = outcome_of_error(x);
         return NULL;

@@ -16,6 +16,7 @@ struct clients {
     struct skein_sim *sim;
     struct record *record;
     uint32_t node_count;
+    uint32_t stretch; /* distant nodes get so many times as long to answer */
     struct skein_rpc_channel *channels[SKEIN_SIM_NODES_MAX];
     int64_t seen;                         /* the newest revision that any of them knows */
     int64_t written[SKEIN_SIM_NODES_MAX]; /* the newest that each node has answered a write with */
@@ -62,6 +63,7 @@ void watcher_run_random(void *clients);
 /* ---- workload.c ---- */
 
 /* workload_run - run all clients until the faults have ended and the cluster is at rest. */
-int workload_run(struct skein_sim *sim, uint32_t node_count, struct record *record);
+int workload_run(struct skein_sim *sim, uint32_t node_count, uint32_t stretch,
+                 struct record *record);
 
 #endif

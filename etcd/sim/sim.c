@@ -6,30 +6,64 @@
 #include "etcd/sim/client.h"
 #include "skein/file.h"
 
+#define TICK_MS 40u
+#define ELECTION_TICKS 10u
+
 struct run {
     struct skein_sim_options options;
     struct record *record;
 };
 
+/* The longest round trip between two nodes. One seed in six leaves the LAN. */
+static uint64_t
+round_trip_ms(uint64_t seed)
+{
+    static const uint64_t distant_ms[] = {150, 700, 10, 400};
+    return seed % 6 == 5 ? distant_ms[seed / 6 % ETCD_COUNT_OF(distant_ms)] : 0;
+}
+
+/* The election timeout must be five round trips, so everything is so many times slower. */
+static uint32_t
+stretch_of(uint64_t seed)
+{
+    return 1 + (uint32_t)(round_trip_ms(seed) * 5 / (ELECTION_TICKS * TICK_MS));
+}
+
+static void
+place_nodes(struct skein_sim *sim, const struct skein_sim_options *options)
+{
+    uint64_t way_ns = round_trip_ms(options->seed) * MS_NS / 2;
+    for (uint32_t a = 1; way_ns > 0 && a <= options->node_count; a++) {
+        for (uint32_t b = a + 1; b <= options->node_count; b++) {
+            uint64_t delay_ns = way_ns >> (client_one_in(2) ? 0 : client_draw(1, 10));
+            skein_sim_slow(sim, a, b, delay_ns);
+            skein_sim_slow(sim, b, a, delay_ns);
+        }
+    }
+}
+
 struct skein_sim_options
 etcd_sim_options(uint64_t seed)
 {
+    uint64_t gap_ms = (seed % 3 + 1) * 700 * stretch_of(seed);
     return (struct skein_sim_options){.seed = seed,
                                       .node_count = seed % 7 == 0 ? 5 : 3,
                                       .faults = SKEIN_SIM_FAULTS_ALL,
-                                      .faults_ns = 10000 * MS_NS,
-                                      .fault_gap_ns_max = (seed % 3 + 1) * 700 * MS_NS};
+                                      .faults_ns = 5000 * MS_NS * (1 + stretch_of(seed)),
+                                      .fault_gap_ns_max = gap_ms * MS_NS};
 }
 
 /* Small limits make checkpoints, snapshots and progress reports frequent. */
 static void
 write_flags(const struct skein_sim_options *options, uint32_t number, struct model_text *out)
 {
+    uint32_t stretch = stretch_of(options->seed);
     model_say(out,
-              "--preset testing --tick-ms 40 --allow-plaintext --data etcd --listen 0.0.0.0:%d "
-              "--command-timeout-ms 800 --watch-progress-ms 400 --checkpoint-entries 60 "
+              "--preset testing --tick-ms %u --election-ticks %u --allow-plaintext --data etcd "
+              "--listen 0.0.0.0:%d "
+              "--command-timeout-ms %u --watch-progress-ms 400 --checkpoint-entries 60 "
               "--keep-log-bytes 0 --segment-bytes 256K",
-              CLIENT_PORT);
+              TICK_MS * stretch, ELECTION_TICKS, CLIENT_PORT, 800 * stretch);
     if (options->seed % 2 == 0)
         model_say(out, " --store lmdb --store-buffer-bytes 64K");
     if (options->seed % 5 == 0)
@@ -80,7 +114,8 @@ workload_main(struct skein_sim *sim, void *arg)
     for (uint32_t number = 1; number <= count; number++)
         if (number != victim_of(&run->options))
             skein_sim_protect_disk(sim, number);
-    return workload_run(sim, count, run->record);
+    place_nodes(sim, &run->options);
+    return workload_run(sim, count, stretch_of(run->options.seed), run->record);
 }
 
 int
@@ -92,6 +127,6 @@ etcd_sim_run(const struct skein_sim_options *options, struct record *record,
     run.options.workload_main = workload_main;
     run.options.arg = &run;
     if (options->time_ns_max == 0)
-        run.options.time_ns_max = options->faults_ns + 90000 * MS_NS;
+        run.options.time_ns_max = options->faults_ns + 90000 * MS_NS * stretch_of(options->seed);
     return skein_sim_run(&run.options, out_result);
 }

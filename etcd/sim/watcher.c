@@ -180,7 +180,7 @@ connect_once(struct stream *stream)
     void *response;
     uint64_t life_ns = (uint64_t)client_draw(100, stream->is_history ? 1500 : 5000) * MS_NS;
     stream->call = skein_rpc_open(clients->channels[skein_random() % clients->node_count], &method,
-                                  skein_deadline_in(life_ns));
+                                  skein_deadline_in(life_ns * clients->stretch));
     for (int64_t id = 1; id <= stream->watch_count; id++)
         create(stream, id);
     if (client_one_in(2))

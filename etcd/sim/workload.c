@@ -254,9 +254,10 @@ spawn(struct skein_scope *scope, int count, void (*function)(void *), struct cli
 }
 
 int
-workload_run(struct skein_sim *sim, uint32_t node_count, struct record *record)
+workload_run(struct skein_sim *sim, uint32_t node_count, uint32_t stretch, struct record *record)
 {
-    struct clients clients = {.sim = sim, .record = record, .node_count = node_count, .seen = 1};
+    struct clients clients = {
+        .sim = sim, .record = record, .node_count = node_count, .stretch = stretch, .seen = 1};
     struct skein_scope writers, watchers;
     record->last_revision = 1;
     for (uint32_t i = 0; i < node_count; i++) {

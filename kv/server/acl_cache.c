@@ -152,7 +152,8 @@ follow(void *arg)
     uint64_t saved_version = 0, ticks = 0;
     do {
         if (root->copy.registry && !root->is_current)
-            (void)catch_up(&cache->base, timeouts_deadline(kv_server_timeouts(cache->server), TIMEOUT_ANSWER));
+            (void)catch_up(&cache->base,
+                           timeouts_deadline(kv_server_timeouts(cache->server), TIMEOUT_ANSWER));
         cache->base.is_settled |= root->is_current;
         /* A token expires without a change, and its subscriber sends no command. */
         kv_access_follow(cache->server, ++ticks % (SECOND_NS / LOOK_NS) == 0);

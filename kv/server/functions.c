@@ -137,7 +137,8 @@ kv_functions_replenish(struct partition_shard *shard, struct replica *replica,
     /* A lost partition among those that are asked takes the whole time, so a short try is first. */
     dump_any(shard, limits, SOURCE_COUNT_MAX, skein_deadline_in(SECOND_NS / 10), &dump);
     if (dump.status < 0)
-        dump_any(shard, limits, SOURCE_COUNT_MAX, timeouts_deadline(partition_timeouts(shard), TIMEOUT_ANSWER), &dump);
+        dump_any(shard, limits, SOURCE_COUNT_MAX,
+                 timeouts_deadline(partition_timeouts(shard), TIMEOUT_ANSWER), &dump);
     int rc = dump.status < 0 ? dump_spare(shard, replica, limits, deadline_ns, &dump) : 0;
     if (rc == 0 && payload_of(&dump).count > EMPTY_PAYLOAD_BYTES) {
         /* Nothing is flushed, because the replica may have the last copy of a library. */

@@ -42,7 +42,9 @@ ask(struct kv_server *server, const struct kv_part *part, struct partition_call 
         wire_reader_of(call->call.command.data + 1, call->call.command.count - 1);
     struct wire_writer reply = {0};
     if (!part->replica) {
-        partition_call_all(server->partitions, call, 1, timeouts_deadline(kv_server_timeouts(server), TIMEOUT_ANSWER) + KV_WAIT_NS);
+        partition_call_all(server->partitions, call, 1,
+                           timeouts_deadline(kv_server_timeouts(server), TIMEOUT_ANSWER) +
+                               KV_WAIT_NS);
         return;
     }
     call->call.status = kv_wait_serve(part->replica, &in, &reply, SKEIN_NEVER);

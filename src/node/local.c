@@ -143,7 +143,7 @@ uint64_t
 skein_node_peer_timeout_ns(struct skein_node *node)
 {
     OBJECT_CHECK(node);
-    struct partition_host *host = node->replicas.partitions;
+    struct partition_host *host = node->replicas.host;
     return timeouts_ns(node_timeouts(node->replicas.root, host ? partition_host_shard(host) : NULL),
                        TIMEOUT_ANSWER);
 }

@@ -240,8 +240,8 @@ static const struct skein_option common_rows[] = {
      skein_option_switch, FIELD(allow_tls12)},
     {"command-timeout-ms", "MS", "5000",
      "How long a command waits for a leader and for its outcome. The default grows to five "
-     "election timeouts if those are longer.", skein_option_number,
-     FIELD(command_timeout_ns), 1, 3600000, MS_NS, .live = true},
+     "election timeouts if those are longer.",
+     skein_option_number, FIELD(command_timeout_ns), 1, 3600000, MS_NS, .live = true},
     {"shutdown-timeout-ms", "MS", "5000",
      "How long a graceful shutdown waits for commands in flight and for a new leader.",
      skein_option_number, FIELD(shutdown_timeout_ns), 1, 3600000, MS_NS, .live = true},

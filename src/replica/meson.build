@@ -57,7 +57,7 @@ replica = declare_dependency(link_with: replica_lib, include_directories: inc,
   dependencies: [quic, tls, config, net, store, disk, core, obs, raft, base, lz4])
 
 if build_tests
-  foreach t : ['apply/fatal', 'control/exhaustion', 'history/packing', 'locks/locks', 'wire/envelope', 'wire/formats', 'wire/texts', 'request/group_commit', 'membership/bootstrap', 'link/link_tcp', 'link/pulse', 'state/log_clock', 'request/read_round', 'request/relay', 'request/timing', 'membership/roster', 'reconfig/roles', 'session/registry', 'session/sessions', 'send/deferred_append', 'state/throttle', 'state/trusted_time', 'peer/twin']
+  foreach t : ['apply/fatal', 'control/exhaustion', 'history/packing', 'locks/locks', 'wire/envelope', 'wire/formats', 'wire/texts', 'request/group_commit', 'membership/bootstrap', 'link/link_tcp', 'link/pulse', 'state/log_clock', 'request/read_round', 'request/relay', 'request/timing', 'membership/roster', 'reconfig/roles', 'session/registry', 'session/sessions', 'send/deferred_append', 'state/throttle', 'state/trusted_time', 'timeouts', 'peer/twin']
     test('replica/' + fs.name(t),
       executable('replica_' + fs.name(t) + '_test', t + '_test.c', dependencies: [replica, cmocka]),
       suite: 'unit', protocol: 'exitcode')

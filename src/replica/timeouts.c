@@ -34,8 +34,8 @@ uint64_t
 timeout_for(enum timeout kind, uint64_t election_ns, uint64_t round_trip_ns)
 {
     static const uint8_t quarters[] = {
-        [TIMEOUT_EXCHANGE] = 1, [TIMEOUT_BARRIER] = 2,   [TIMEOUT_ROUND] = 3,
-        [TIMEOUT_ANSWER] = 4,   [TIMEOUT_COMMIT] = 8,    [TIMEOUT_FAILOVER] = 12,
+        [TIMEOUT_EXCHANGE] = 1,   [TIMEOUT_BARRIER] = 2, [TIMEOUT_ROUND] = 3,
+        [TIMEOUT_ANSWER] = 4,     [TIMEOUT_COMMIT] = 8,  [TIMEOUT_FAILOVER] = 12,
         [TIMEOUT_OPERATION] = 20, [TIMEOUT_ABANDON] = 40};
     uint64_t outage_ns = amount_max(election_ns, OUTAGE_NS_MIN);
     /* No leader could be elected over a longer round trip, so such a sample includes a stall. */

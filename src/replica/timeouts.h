@@ -9,11 +9,11 @@
  * How long a node waits for another node (docs/design/0098-silence.md). Code that waits names the
  * kind of its wait, and has no duration of its own.
  *
- * The kinds from TIMEOUT_EXCHANGE to TIMEOUT_ABANDON are multiples of one unit, which is the longest of a second,
- * the election timeout, and eight round trips. They therefore keep their order at every distance: a
- * caller that waits with a later kind outlasts a callee that waits with an earlier one. The
- * election timeout counts even if the measured round trip is short, because the peer may in turn be
- * waiting for a distant node.
+ * The kinds from TIMEOUT_EXCHANGE to TIMEOUT_ABANDON are multiples of one unit, which is the
+ * longest of a second, the election timeout, and eight round trips. They therefore keep their order
+ * at every distance: a caller that waits with a later kind outlasts a callee that waits with an
+ * earlier one. The election timeout counts even if the measured round trip is short, because the
+ * peer may in turn be waiting for a distant node.
  *
  * A timeout decides when something happens, and never whether it is safe. Raft's own timer and the
  * leases are not derived here, because all nodes must agree on those.

@@ -129,7 +129,8 @@ ask_survivors(struct kv_server *server, struct kv_call *calls, uint32_t count, u
         calls[i].call.level = REPLICA_STALE;
         calls[i].call.stale_ns = UINT64_MAX;
     }
-    kv_submit_all(server, calls, count, timeouts_deadline(kv_server_timeouts(server), TIMEOUT_ANSWER));
+    kv_submit_all(server, calls, count,
+                  timeouts_deadline(kv_server_timeouts(server), TIMEOUT_ANSWER));
     for (uint32_t i = 0; i < count; i++) {
         uint32_t one = edition_in(&calls[i].call);
         lowest = one < lowest ? one : lowest;
@@ -153,7 +154,8 @@ ask_partitions(struct kv_server *server)
             .slots = server->layout->parts[i].slots,
             .call = {.kind = REPLICA_READ, .command = bytes_copy(out.data, out.count)}};
     wire_writer_deinit(&out);
-    kv_submit_all(server, calls, count, timeouts_deadline(kv_server_timeouts(server), TIMEOUT_ANSWER));
+    kv_submit_all(server, calls, count,
+                  timeouts_deadline(kv_server_timeouts(server), TIMEOUT_ANSWER));
     server->edition.lacks_txn = false;
     for (uint32_t i = 0; i < count; i++) {
         if (calls[i].call.status < 0) {

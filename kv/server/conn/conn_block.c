@@ -251,7 +251,8 @@ retract_main(void *arg)
                                  .session = block->retraction->attempt->session,
                                  .sequence = block->retraction->attempt->sequence,
                                  .command = make_batch(block, block->wanted.id, NULL, 0)};
-    (void)kv_submit(block->conn->server, block->slots, &leave, timeouts_deadline(kv_server_timeouts(block->conn->server), TIMEOUT_BARRIER));
+    (void)kv_submit(block->conn->server, block->slots, &leave,
+                    timeouts_deadline(kv_server_timeouts(block->conn->server), TIMEOUT_BARRIER));
     bytes_unref(&leave.command);
     bytes_unref(&leave.reply);
 }
@@ -550,7 +551,8 @@ leave_queues(struct kv_block *block)
         calls[i] =
             (struct kv_call){askings[i].slots, {.kind = REPLICA_WRITE, .command = block->batch}};
     skein_shield(true);
-    kv_submit_all(block->conn->server, calls, count, timeouts_deadline(kv_server_timeouts(block->conn->server), TIMEOUT_BARRIER));
+    kv_submit_all(block->conn->server, calls, count,
+                  timeouts_deadline(kv_server_timeouts(block->conn->server), TIMEOUT_BARRIER));
     skein_shield(false);
     for (uint32_t i = 0; i < count; i++)
         bytes_unref(&calls[i].call.reply);

@@ -60,7 +60,8 @@ static bool
 refresh_leader(struct kv_server *server, uint32_t id)
 {
     struct partition_call probe = {PARTITION_GENERATION, id, 0, {.kind = REPLICA_READ}};
-    partition_call_all(server->partitions, &probe, 1, timeouts_deadline(kv_server_timeouts(server), TIMEOUT_EXCHANGE));
+    partition_call_all(server->partitions, &probe, 1,
+                       timeouts_deadline(kv_server_timeouts(server), TIMEOUT_EXCHANGE));
     bytes_unref(&probe.call.reply);
     return probe.call.status == 0;
 }

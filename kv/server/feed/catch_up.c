@@ -174,7 +174,9 @@ await_fixed(struct wait *wait)
     struct feed_tickets *tickets = &wait->follower->fixed;
     feed_tickets_want(wait->follower, tickets, wait->ticket);
     while (tickets->served < wait->ticket && !wait->follower->is_ending &&
-           skein_wait(&tickets->changed, wait->begun_ns + timeouts_ns(kv_server_timeouts(wait->follower->server), TIMEOUT_ANSWER)) == 0)
+           skein_wait(&tickets->changed,
+                      wait->begun_ns + timeouts_ns(kv_server_timeouts(wait->follower->server),
+                                                   TIMEOUT_ANSWER)) == 0)
         continue;
     wait->has_missed = tickets->served < wait->ticket;
 }

@@ -118,8 +118,12 @@ make_call(const struct feed_fetch *fetch, struct partition_call *call, struct li
 {
     const struct kv_server *server = fetch->follower->server;
     uint64_t begun_ns = skein_now_ns();
-    partition_call_all(server->partitions, call, 1,
-                       begun_ns + (fetch->is_barrier ? timeouts_ns(kv_server_timeouts(fetch->follower->server), TIMEOUT_ANSWER) : KV_FEED_WAIT_NS + timeouts_ns(kv_server_timeouts(fetch->follower->server), TIMEOUT_ROUND)));
+    partition_call_all(
+        server->partitions, call, 1,
+        begun_ns + (fetch->is_barrier
+                        ? timeouts_ns(kv_server_timeouts(fetch->follower->server), TIMEOUT_ANSWER)
+                        : KV_FEED_WAIT_NS + timeouts_ns(kv_server_timeouts(fetch->follower->server),
+                                                        TIMEOUT_ROUND)));
     if (fetch->is_barrier)
         return;
     /* Only a full reply shows the link's time, because the replica may have held any other. */
@@ -210,7 +214,8 @@ search_replicas(struct feed_fetch *fetch)
         partition_map_ref(partition_shard_map(fetch->follower->server->partitions));
     struct partition *partition = partition_map_find(map, stream->id);
     const struct kv_feed_position begin = stream->position;
-    uint64_t until_ns = timeouts_deadline(kv_server_timeouts(fetch->follower->server), TIMEOUT_FAILOVER);
+    uint64_t until_ns =
+        timeouts_deadline(kv_server_timeouts(fetch->follower->server), TIMEOUT_FAILOVER);
     bool has_hope = true, has_found = false;
     while (has_hope && !has_found && skein_now_ns() < until_ns &&
            skein_sleep(skein_deadline_in(FEED_RETRY_NS)) == 0) {

@@ -141,7 +141,9 @@ check_caches(struct kv_follower *follower)
 {
     struct kv_server *server = follower->server;
     uint64_t ticket = ++follower->ticket, now_ns = skein_now_ns();
-    bool may_flush = now_ns >= follower->flushed_ns + timeouts_ns(kv_server_timeouts(follower->server), TIMEOUT_ANSWER);
+    bool may_flush =
+        now_ns >=
+        follower->flushed_ns + timeouts_ns(kv_server_timeouts(follower->server), TIMEOUT_ANSWER);
     bool is_overdue = false, is_new_outage = false;
     if (server->layout->parts->replica)
         feed_tickets_want(follower, &follower->fixed, ticket);
@@ -150,7 +152,9 @@ check_caches(struct kv_follower *follower)
         if (!stream || !feed_is_wanted(stream))
             continue;
         feed_tickets_want(follower, &stream->tickets, ticket);
-        if (may_flush && now_ns >= stream->tickets.since_ns + timeouts_ns(kv_server_timeouts(follower->server), TIMEOUT_ANSWER)) {
+        if (may_flush &&
+            now_ns >= stream->tickets.since_ns +
+                          timeouts_ns(kv_server_timeouts(follower->server), TIMEOUT_ANSWER)) {
             is_overdue = true;
             is_new_outage |= !stream->tickets.has_flushed;
             stream->tickets.has_flushed = true;
@@ -179,7 +183,9 @@ catch_up_fixed(struct kv_follower *follower)
 {
     struct kv_server *server = follower->server;
     uint64_t ticket = follower->ticket;
-    if (server->layout->parts->replica && kv_server_catch_up(server, timeouts_ns(kv_server_timeouts(follower->server), TIMEOUT_ANSWER)) < 0 &&
+    if (server->layout->parts->replica &&
+        kv_server_catch_up(server,
+                           timeouts_ns(kv_server_timeouts(follower->server), TIMEOUT_ANSWER)) < 0 &&
         !skein_cancelled())
         kv_tracking_invalidate(server, NULL, 0);
     kv_tracking_release_flush(server, FLUSH_HOLD_NS);

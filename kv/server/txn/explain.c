@@ -54,7 +54,8 @@ ask_round(struct kv_conn *conn, const struct replica_call *call, struct wire_rea
     struct kv_call *calls = mem_alloc(ASKED_KEYS_MAX * sizeof(*calls));
     for (; count < ASKED_KEYS_MAX && kv_txn_next_key(in, &names[count]); count++)
         calls[count] = ask_about(server, names[count]);
-    kv_submit_all(server, calls, count, timeouts_deadline(kv_server_timeouts(server), TIMEOUT_EXCHANGE));
+    kv_submit_all(server, calls, count,
+                  timeouts_deadline(kv_server_timeouts(server), TIMEOUT_EXCHANGE));
     for (uint32_t i = count; i-- > 0;) {
         have_answered &= calls[i].call.status == 0;
         if (is_blocked(calls[i].call.reply, call->kind == REPLICA_WRITE))

@@ -318,7 +318,11 @@ admin_authorize(struct admin_call *call)
     } else if ((may_be_new || privileged) && !has_nobody_to_ask(call)) {
         bool must_confirm =
             allowed && !call->is_stale && !(call->operation->flags & ADMIN_WITHOUT_LEADER);
-        uint64_t deadline_ns = must_confirm ? call->deadline_ns : timeouts_deadline(node_timeouts(call->admin->replica, call->admin->partitions), TIMEOUT_BARRIER);
+        uint64_t deadline_ns =
+            must_confirm
+                ? call->deadline_ns
+                : timeouts_deadline(node_timeouts(call->admin->replica, call->admin->partitions),
+                                    TIMEOUT_BARRIER);
         int caught_up = root_access_sync(admin->root, deadline_ns);
         if (caught_up == 0) {
             rc = identify(admin, caller);

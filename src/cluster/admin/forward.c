@@ -74,7 +74,8 @@ admin_send_news(struct skein_admin *admin)
     admin->peers.news = json_array();
     /* As between members, what cannot be delivered now is dropped. */
     (void)ask(admin->partitions, REPLICA_WRITE, json_pack("{s:o}", "news", news),
-              timeouts_deadline(node_timeouts(admin->replica, admin->partitions), TIMEOUT_ANSWER), &reply);
+              timeouts_deadline(node_timeouts(admin->replica, admin->partitions), TIMEOUT_ANSWER),
+              &reply);
     json_decref(reply);
 }
 
@@ -88,7 +89,8 @@ admin_follow_root(struct admin_call *call, admin_send_fn *send, void *arg)
     if (!json_object_get(call->args, "last"))
         json_object_set_new(call->args, "last", json_integer(0));
     while (rc == 0 && admin_goes_on(call)) {
-        call->deadline_ns = timeouts_deadline(node_timeouts(admin->replica, admin->partitions), TIMEOUT_ANSWER);
+        call->deadline_ns =
+            timeouts_deadline(node_timeouts(admin->replica, admin->partitions), TIMEOUT_ANSWER);
         forward(call);
         json_t *events = json_object_get(call->json, "events");
         if (events)

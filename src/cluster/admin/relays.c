@@ -193,14 +193,16 @@ connect_main(void *arg)
 {
     struct probe *probe = arg;
     struct skein_stream *stream;
-    if (link_relay_dial(probe->link, &probe->peer, &stream, timeouts_deadline(probe->timeouts, TIMEOUT_COMMIT)) == 0)
+    if (link_relay_dial(probe->link, &probe->peer, &stream,
+                        timeouts_deadline(probe->timeouts, TIMEOUT_COMMIT)) == 0)
         skein_stream_close(stream);
 }
 
 static bool
 shows_relays(const struct admin_call *call, const struct replica_peer *peer)
 {
-    struct probe probe = {link_of(call->subject.replica, call->subject.partitions), *peer, node_timeouts(call->subject.replica, call->subject.partitions)};
+    struct probe probe = {link_of(call->subject.replica, call->subject.partitions), *peer,
+                          node_timeouts(call->subject.replica, call->subject.partitions)};
     struct skein_scope scope;
     if (peer->node == call->subject.node)
         return admin_has_relays(call);

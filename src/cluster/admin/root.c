@@ -153,7 +153,9 @@ follow_main(void *arg)
 {
     struct root_access *root = arg;
     while (!skein_cancelled())
-        if (fetch(root, root->is_current, timeouts_deadline(node_timeouts(root->replica, root->partitions), TIMEOUT_COMMIT)) < 0)
+        if (fetch(root, root->is_current,
+                  timeouts_deadline(node_timeouts(root->replica, root->partitions),
+                                    TIMEOUT_COMMIT)) < 0)
             (void)!skein_sleep(skein_deadline_in(LOOK_NS));
 }
 

@@ -86,7 +86,8 @@ visitor_main(void *arg)
 static void
 visit_all(struct history_keeper *keeper, enum history_action action, struct history_survey *survey)
 {
-    struct round round = {keeper, action, timeouts_deadline(timeouts_of(keeper), TIMEOUT_COMMIT), .survey = survey};
+    struct round round = {keeper, action, timeouts_deadline(timeouts_of(keeper), TIMEOUT_COMMIT),
+                          .survey = survey};
     struct skein_scope scope;
     round.partitions = keeper_partitions(keeper, &round.count);
     skein_scope_init(&scope);
@@ -278,7 +279,8 @@ is_silent(const struct call *call)
     const struct replica *root = call->keeper->root;
     return !partition_node_is_up(shard, call->node) ||
            (root && !partition_shard_map(shard) &&
-            control_silence_ns(root, call->node) > timeouts_ns(timeouts_of(call->keeper), TIMEOUT_FAILOVER));
+            control_silence_ns(root, call->node) >
+                timeouts_ns(timeouts_of(call->keeper), TIMEOUT_FAILOVER));
 }
 
 static uint64_t
@@ -288,7 +290,9 @@ patience_ns(const struct call *call)
         return timeouts_ns(timeouts_of(call->keeper), TIMEOUT_EXCHANGE);
     if (call->request->action == HISTORY_LIST)
         return timeouts_ns(timeouts_of(call->keeper), TIMEOUT_COMMIT);
-    return call->request->action == HISTORY_ERASE ? ERASE_NS : timeouts_ns(timeouts_of(call->keeper), TIMEOUT_OPERATION);
+    return call->request->action == HISTORY_ERASE
+               ? ERASE_NS
+               : timeouts_ns(timeouts_of(call->keeper), TIMEOUT_OPERATION);
 }
 
 static void
@@ -338,7 +342,8 @@ await_calls(const struct call *calls, size_t count)
     for (const struct call *call = calls; call < calls + count; call++)
         while (call->is_running && !skein_cancelled() &&
                (skein_now_ns() < earliest_ns || !call->keeper->host || !is_silent(call)))
-            (void)!skein_wait(call->ended, timeouts_deadline(timeouts_of(calls->keeper), TIMEOUT_EXCHANGE));
+            (void)!skein_wait(call->ended,
+                              timeouts_deadline(timeouts_of(calls->keeper), TIMEOUT_EXCHANGE));
 }
 
 /* Unlike in ask_all, each node has its own fiber and deadline, so a long action does not wait for a

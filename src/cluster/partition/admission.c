@@ -105,11 +105,13 @@ admission_on_foreign(struct partition_shard *shard, uint32_t node)
     char why[512];
     if (shard->index != 0 || host->options.root || !is_member(shard, node))
         return;
-    if (!admission->foreign_since_ns || now_ns - admission->foreign_ns > timeouts_ns(partition_timeouts(shard), TIMEOUT_FAILOVER))
+    if (!admission->foreign_since_ns ||
+        now_ns - admission->foreign_ns > timeouts_ns(partition_timeouts(shard), TIMEOUT_FAILOVER))
         admission->foreign_since_ns = now_ns;
     admission->foreign_ns = now_ns;
     /* Another cluster may merely have the address of a lost member, while the root lives on. */
-    if (now_ns - admission->foreign_since_ns < timeouts_ns(partition_timeouts(shard), TIMEOUT_FAILOVER))
+    if (now_ns - admission->foreign_since_ns <
+        timeouts_ns(partition_timeouts(shard), TIMEOUT_FAILOVER))
         return;
     snprintf(why, sizeof why,
              "node %u leads another cluster now, as after a restore, and the members of this data "
@@ -293,13 +295,15 @@ admission_main(void *arg)
         for (uint32_t i = 0; i < shard->map->node_count; i++)
             if (partition_node_at(shard->map, i)->flags & PARTITION_NODE_ROOT)
                 (void)mesh_connected(shard, shard->map->nodes[i].peer.node);
-        if (partition_read_map(shard, timeouts_deadline(partition_timeouts(shard), TIMEOUT_ANSWER), &map) == 0) {
+        if (partition_read_map(shard, timeouts_deadline(partition_timeouts(shard), TIMEOUT_ANSWER),
+                               &map) == 0) {
             partition_map_unref(map);
             confirm(host, refusal_count);
         } else if (atomic_load(&admission->state) == PARTITION_UNCONFIRMED &&
                    skein_now_ns() >= until_ns && !admission->yields &&
                    (!admission->foreign_ns ||
-                    skein_now_ns() - admission->foreign_ns > timeouts_ns(partition_timeouts(shard), TIMEOUT_FAILOVER))) {
+                    skein_now_ns() - admission->foreign_ns >
+                        timeouts_ns(partition_timeouts(shard), TIMEOUT_FAILOVER))) {
             obs_log(OBS_WARN, "partition",
                     "the root Raft group does not answer; using the saved partition map",
                     "node=%u epoch=%u", shard->node, shard->map->epoch);

@@ -147,7 +147,8 @@ halted_of_cluster(struct partition_shard *shard, enum ask_service service, uint3
         node_list_add_cluster(&nodes, shard->host->options.root, shard->map,
                               PARTITION_NODE_NO_DATA);
     struct ask_replies replies =
-        ask_all(shard, &nodes, service, bytes_borrow(body, sizeof body), timeouts_deadline(partition_timeouts(shard), TIMEOUT_COMMIT));
+        ask_all(shard, &nodes, service, bytes_borrow(body, sizeof body),
+                timeouts_deadline(partition_timeouts(shard), TIMEOUT_COMMIT));
     *out = (struct halted_replicas){0};
     for (uint32_t i = 0; i < replies.count; i++)
         if (replies.list[i].status == 0)

@@ -44,8 +44,8 @@ local_presence_ask(struct partition_shard *shard, uint32_t node, bool asks_readi
                    struct presence *out_presence)
 {
     const uint8_t body = asks_readiness;
-    struct ask_reply reply =
-        ask_one(shard, node, ASK_PRESENCE, bytes_borrow(&body, 1), timeouts_deadline(partition_timeouts(shard), TIMEOUT_BARRIER));
+    struct ask_reply reply = ask_one(shard, node, ASK_PRESENCE, bytes_borrow(&body, 1),
+                                     timeouts_deadline(partition_timeouts(shard), TIMEOUT_BARRIER));
     struct wire_reader in = wire_reader_of(reply.body.data, reply.body.count);
     out_presence->process = wire_get_u64(&in);
     out_presence->uptime_ns = wire_get_u64(&in);
@@ -105,8 +105,9 @@ local_links_try(struct partition_shard *shard, struct wire_writer *out_cuts)
         else
             put_cut(out_cuts, node, false);
     }
-    struct ask_replies replies = ask_all(
-        shard, &nodes, ASK_PRESENCE, bytes_borrow(&asks_readiness, 1), timeouts_deadline(partition_timeouts(shard), TIMEOUT_BARRIER));
+    struct ask_replies replies =
+        ask_all(shard, &nodes, ASK_PRESENCE, bytes_borrow(&asks_readiness, 1),
+                timeouts_deadline(partition_timeouts(shard), TIMEOUT_BARRIER));
     /* An error from the node proves the link just as well. */
     for (uint32_t i = 0; i < replies.count; i++)
         if (replies.list[i].status == -SKEIN_ENOLEADER)

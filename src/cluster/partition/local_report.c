@@ -331,11 +331,15 @@ local_report_serve(const struct ask_request *request, struct wire_writer *reply)
     struct wire_reader in = wire_reader_of(request->body.data, request->body.count);
     struct replica_reports found = {0};
     struct link_trial trial = {.shard = host->shards[0]};
-    struct visit visit = {host,   wire_get_u32(&in), skein_now_ns(), timeouts_deadline(partition_timeouts(host->shards[0]), TIMEOUT_BARRIER),
-                          &found, describe,          audit_moment()};
+    struct visit visit = {
+        host,           wire_get_u32(&in),
+        skein_now_ns(), timeouts_deadline(partition_timeouts(host->shards[0]), TIMEOUT_BARRIER),
+        &found,         describe,
+        audit_moment()};
     if (in.failed)
         return -SKEIN_EPROTO;
-    visit.leaderless_until_ns = timeouts_deadline(partition_timeouts(host->shards[0]), TIMEOUT_EXCHANGE);
+    visit.leaderless_until_ns =
+        timeouts_deadline(partition_timeouts(host->shards[0]), TIMEOUT_EXCHANGE);
     uint8_t extras = wire_get_u8(&in);
     bool asks_links = extras >= EXTRAS_LINKS;
     if (asks_links)

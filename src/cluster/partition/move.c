@@ -136,7 +136,9 @@ move_members(struct part_replica *part_replica, struct partition *known)
     struct partition_map *map;
     skein_assert(known->moving && !part_replica->is_home);
     const struct replica_goal known_goal = goal_of(part_replica, known);
-    uint64_t term = replica_leading_term(replica), deadline_ns = timeouts_deadline(partition_timeouts(part_replica->shard), TIMEOUT_COMMIT);
+    uint64_t term = replica_leading_term(replica),
+             deadline_ns =
+                 timeouts_deadline(partition_timeouts(part_replica->shard), TIMEOUT_COMMIT);
     /* An outdated map would undo a move that an earlier leader has finished. */
     if (!term || replica_goal_state(replica, &known_goal) == REPLICA_GOAL_PENDING ||
         partition_read_map(part_replica->shard, deadline_ns, &map) < 0)
@@ -199,8 +201,9 @@ move_step(struct part_replica *part_replica, const struct partition_map *map,
     const struct partition_holder *self = partition_holder(partition, part_replica->shard->node);
     skein_assert(self && partition->moving && !partition_is_child(map, partition));
     if (has_nowhere_to_go(part_replica, map, partition)) {
-        (void)!partition_update(part_replica->shard, edit_taken_back, part_replica,
-                                timeouts_deadline(partition_timeouts(part_replica->shard), TIMEOUT_COMMIT));
+        (void)!partition_update(
+            part_replica->shard, edit_taken_back, part_replica,
+            timeouts_deadline(partition_timeouts(part_replica->shard), TIMEOUT_COMMIT));
         return;
     }
     struct replica_change_status change;

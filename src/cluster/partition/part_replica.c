@@ -245,7 +245,8 @@ stop_replica(struct part_replica *part_replica)
 {
     const struct partition_options *options = &part_replica->shard->host->options;
     struct replica *replica = part_replica->replica;
-    uint64_t deadline_ns = timeouts_deadline(partition_timeouts(part_replica->shard), TIMEOUT_ANSWER);
+    uint64_t deadline_ns =
+        timeouts_deadline(partition_timeouts(part_replica->shard), TIMEOUT_ANSWER);
     if (!replica)
         return;
     part_replica->replica = NULL;
@@ -262,8 +263,10 @@ stop_replica(struct part_replica *part_replica)
     if (!part_replica->is_home && options->hooks->close)
         options->hooks->close(options->owner, part_replica->id, replica);
     if (!part_replica->is_home)
-        replica_stop(replica, part_replica->shard->stopping ? part_replica->shard->stop_deadline_ns
-                                                            : timeouts_deadline(partition_timeouts(part_replica->shard), TIMEOUT_ANSWER));
+        replica_stop(replica, part_replica->shard->stopping
+                                  ? part_replica->shard->stop_deadline_ns
+                                  : timeouts_deadline(partition_timeouts(part_replica->shard),
+                                                      TIMEOUT_ANSWER));
     skein_shield(false);
 }
 

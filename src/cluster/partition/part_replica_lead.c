@@ -32,7 +32,8 @@ prune(struct part_replica *part_replica, const struct partition_map *map,
 {
     const struct partition_options *options = &part_replica->shard->host->options;
     struct skein_partition_range keep = partition_range(map, partition);
-    uint64_t deadline_ns = timeouts_deadline(partition_timeouts(part_replica->shard), TIMEOUT_COMMIT);
+    uint64_t deadline_ns =
+        timeouts_deadline(partition_timeouts(part_replica->shard), TIMEOUT_COMMIT);
     if (part_replica->prune_generation != partition->generation)
         part_replica->prune_cursor.count = 0;
     part_replica->prune_generation = partition->generation;
@@ -62,7 +63,8 @@ part_replica_transfer(struct part_replica *part_replica, uint32_t node)
             (members[i].state != RAFT_REPLICATE && !sleeps_probed) ||
             members[i].match + CAUGHT_UP_ENTRIES < applied_index)
             continue;
-        part_replica->transfer_after_ns = timeouts_deadline(partition_timeouts(part_replica->shard), TIMEOUT_FAILOVER);
+        part_replica->transfer_after_ns =
+            timeouts_deadline(partition_timeouts(part_replica->shard), TIMEOUT_FAILOVER);
         return replica_transfer(replica, node, why) == 0;
     }
     return false;
@@ -79,9 +81,13 @@ raise_generation(struct part_replica *part_replica, const struct partition *part
     struct replica *replica = part_replica->replica;
     sometimes_if(partition->recovering, "partition.generation_raised_by_recovery");
     if (partition->recovering && options->hooks->replenish &&
-        options->hooks->replenish(options->owner, replica, timeouts_deadline(partition_timeouts(part_replica->shard), TIMEOUT_COMMIT)) < 0)
+        options->hooks->replenish(
+            options->owner, replica,
+            timeouts_deadline(partition_timeouts(part_replica->shard), TIMEOUT_COMMIT)) < 0)
         return false;
-    return fence_raise_past_locks(replica, partition->generation, timeouts_deadline(partition_timeouts(part_replica->shard), TIMEOUT_COMMIT)) == 0;
+    return fence_raise_past_locks(
+               replica, partition->generation,
+               timeouts_deadline(partition_timeouts(part_replica->shard), TIMEOUT_COMMIT)) == 0;
 }
 
 bool
@@ -90,7 +96,8 @@ part_replica_lead(struct part_replica *part_replica)
     struct replica *replica = part_replica->replica;
     if (!replica_leads(replica)) {
         /* Delay transfers after an election: the preferred leader has probably just failed. */
-        part_replica->transfer_after_ns = timeouts_deadline(partition_timeouts(part_replica->shard), TIMEOUT_ANSWER);
+        part_replica->transfer_after_ns =
+            timeouts_deadline(partition_timeouts(part_replica->shard), TIMEOUT_ANSWER);
         return false;
     }
     struct partition_map *map = partition_map_ref(part_replica->shard->map);

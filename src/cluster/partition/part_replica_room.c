@@ -63,7 +63,9 @@ part_replica_follow_pruning(struct part_replica *part_replica)
         return;
     /* The map shows only that the leader has dropped the keys. */
     if (pruned->generation != generation && pruned->peak_bytes >= PARTITION_SMALL_BYTES &&
-        (!replica_leader(replica) || control_catch_up(replica, timeouts_deadline(partition_timeouts(part_replica->shard), TIMEOUT_BARRIER)) < 0))
+        (!replica_leader(replica) ||
+         control_catch_up(replica, timeouts_deadline(partition_timeouts(part_replica->shard),
+                                                     TIMEOUT_BARRIER)) < 0))
         return;
     pruned->generation = generation;
     if (pruned->peak_bytes == 0)

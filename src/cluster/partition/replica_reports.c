@@ -135,7 +135,9 @@ ask(struct inquiry *inquiry, bool asks_all)
     const struct node_list nodes = choose_nodes(inquiry, asks_all);
     inquiry->replies =
         ask_all(inquiry->shard, &nodes, ASK_REPLICAS, bytes_borrow(out.data, out.count),
-                skein_deadline_in(is_patient ? timeouts_ns(partition_timeouts(inquiry->shard), TIMEOUT_FAILOVER) : timeouts_ns(partition_timeouts(inquiry->shard), TIMEOUT_ANSWER)));
+                skein_deadline_in(
+                    is_patient ? timeouts_ns(partition_timeouts(inquiry->shard), TIMEOUT_FAILOVER)
+                               : timeouts_ns(partition_timeouts(inquiry->shard), TIMEOUT_ANSWER)));
     for (uint32_t i = 0; i < inquiry->replies.count; i++) {
         struct ask_reply *reply = &inquiry->replies.list[i];
         if (reply->status == 0 &&

@@ -162,7 +162,8 @@ static int
 confirm(struct partition_shard *shard, const struct reservation *wanted, char out_why[512])
 {
     struct replica_context context;
-    int rc = partition_update(shard, edit_nothing, NULL, timeouts_deadline(partition_timeouts(shard), TIMEOUT_COMMIT));
+    int rc = partition_update(shard, edit_nothing, NULL,
+                              timeouts_deadline(partition_timeouts(shard), TIMEOUT_COMMIT));
     if (rc < 0)
         return explain_no_leader(shard, out_why);
     rc = judge(shard, wanted->node, &context, out_why);
@@ -256,7 +257,8 @@ is_back(struct partition_shard *shard, const struct reservation *one, uint64_t a
         return false;
     /* A node that did not answer when it was reserved may only have been cut off. */
     return one->process ? presence.process != one->process
-                        : presence.uptime_ns < age_ns + timeouts_ns(partition_timeouts(shard), TIMEOUT_COMMIT);
+                        : presence.uptime_ns <
+                              age_ns + timeouts_ns(partition_timeouts(shard), TIMEOUT_COMMIT);
 }
 
 static bool

@@ -153,8 +153,11 @@ send_batches(struct split *split)
             {.kind = REPLICA_WRITE,
              .command = bytes_borrow(child->batch.data, child->batch.count)}};
     }
-    partition_call_all(split->shard, calls, split->child_count,
-                       skein_deadline_in(is_patient ? timeouts_ns(partition_timeouts(split->shard), TIMEOUT_ABANDON) : timeouts_ns(partition_timeouts(split->shard), TIMEOUT_FAILOVER)));
+    partition_call_all(
+        split->shard, calls, split->child_count,
+        skein_deadline_in(is_patient
+                              ? timeouts_ns(partition_timeouts(split->shard), TIMEOUT_ABANDON)
+                              : timeouts_ns(partition_timeouts(split->shard), TIMEOUT_FAILOVER)));
     for (uint32_t i = 0; i < split->child_count; i++) {
         struct replica_call *call = &calls[i].call;
         struct wire_reader in = wire_reader_of(call->reply.data, call->reply.count);
@@ -297,15 +300,18 @@ edit_abort(struct partition_map *map, void *arg)
 static int
 claim(struct split *split)
 {
-    int rc = partition_update(split->shard, edit_begin, split, timeouts_deadline(partition_timeouts(split->shard), TIMEOUT_FAILOVER));
+    int rc =
+        partition_update(split->shard, edit_begin, split,
+                         timeouts_deadline(partition_timeouts(split->shard), TIMEOUT_FAILOVER));
     if (rc == -SKEIN_EEXIST) {
         sometimes("split.source_restarted");
         return split_give_up(split, rc, "its source has restarted");
     }
     /* This changes nothing, but it brings the parent's log to the edition that knows fences. */
-    return rc < 0 ? rc
-                  : fence_raise(split->replica, split->fence_generation - 1,
-                                timeouts_deadline(partition_timeouts(split->shard), TIMEOUT_FAILOVER));
+    return rc < 0
+               ? rc
+               : fence_raise(split->replica, split->fence_generation - 1,
+                             timeouts_deadline(partition_timeouts(split->shard), TIMEOUT_FAILOVER));
 }
 
 /* A split that the planner has aborted keeps watching the parent until its last batch times out. */
@@ -327,7 +333,8 @@ write_first_states(struct split *split)
     if (!split->shard->host->options.replica.machine_ops->divide)
         return split_copy_begin(split);
     /* The claim may have raised the edition just now. */
-    int rc = control_catch_up(split->replica, timeouts_deadline(partition_timeouts(split->shard), TIMEOUT_FAILOVER));
+    int rc = control_catch_up(
+        split->replica, timeouts_deadline(partition_timeouts(split->shard), TIMEOUT_FAILOVER));
     if (rc == 0 && !divide_is_offered(split->replica)) {
         if (split->child_count == 1)
             return split_copy_begin(split);
@@ -347,7 +354,8 @@ copy(struct split *split)
     buggify_pause("split.after_copy");
     if (rc < 0 || !split->shard->host->options.replica.machine_ops->divide)
         return rc;
-    return partition_update(split->shard, edit_seeded, split, timeouts_deadline(partition_timeouts(split->shard), TIMEOUT_ABANDON));
+    return partition_update(split->shard, edit_seeded, split,
+                            timeouts_deadline(partition_timeouts(split->shard), TIMEOUT_ABANDON));
 }
 
 /* A crash from here on leaves a child that runs again after the restart. No map routes a request to
@@ -365,7 +373,9 @@ catch_up(struct split *split)
 {
     int rc = feed_until(split, have_caught_up);
     /* Catch up with the parent's leader now, because any lag would lengthen the pause. */
-    if (rc == 0 && (rc = control_catch_up(split->replica, timeouts_deadline(partition_timeouts(split->shard), TIMEOUT_FAILOVER))) == 0)
+    if (rc == 0 &&
+        (rc = control_catch_up(split->replica, timeouts_deadline(partition_timeouts(split->shard),
+                                                                 TIMEOUT_FAILOVER))) == 0)
         rc = feed(split);
     return rc < 0 ? rc : feed_until(split, have_caught_up);
 }
@@ -401,7 +411,8 @@ commit(struct split *split)
 {
     split_copy_end(split);
     buggify_pause("split.before_commit");
-    return partition_update(split->shard, edit_commit, split, timeouts_deadline(partition_timeouts(split->shard), TIMEOUT_FAILOVER));
+    return partition_update(split->shard, edit_commit, split,
+                            timeouts_deadline(partition_timeouts(split->shard), TIMEOUT_FAILOVER));
 }
 
 static const struct {
@@ -455,7 +466,9 @@ abort_split(struct split *split)
     if (is_pending(shard->map, split->id))
         outlook_note_abort(shard->host, split->id, split->why);
     while (is_pending(shard->map, split->id) &&
-           partition_update(shard, edit_abort, &split->id, timeouts_deadline(partition_timeouts(split->shard), TIMEOUT_FAILOVER)) < 0 &&
+           partition_update(shard, edit_abort, &split->id,
+                            timeouts_deadline(partition_timeouts(split->shard), TIMEOUT_FAILOVER)) <
+               0 &&
            skein_sleep(skein_deadline_in(PAUSE_NS)) == 0)
         continue;
     for (uint32_t i = 0;
@@ -519,8 +532,8 @@ split_tend_copy(struct part_replica *part_replica)
     else
         return;
     outlook_note_abort(shard->host, shard->map->split.child.id, why);
-    if (partition_update(shard, edit_abort, &part_replica->id, timeouts_deadline(partition_timeouts(shard), TIMEOUT_FAILOVER)) >=
-            0 &&
+    if (partition_update(shard, edit_abort, &part_replica->id,
+                         timeouts_deadline(partition_timeouts(shard), TIMEOUT_FAILOVER)) >= 0 &&
         !partition_map_find(shard->map, part_replica->id))
         obs_log(OBS_WARN, "partition", "split aborted",
                 "node=%u child=%u why=\"%s\" "

@@ -70,8 +70,9 @@ await_checkpoint(struct split *split, struct replica_backup_file *out_file)
     int rc;
     progress_phase(&split->copy.task, "waiting for a checkpoint", 0);
     do
-        rc = replica_backup_since(replica, before.applied_index, timeouts_deadline(partition_timeouts(split->shard), TIMEOUT_FAILOVER),
-                                  out_file);
+        rc = replica_backup_since(
+            replica, before.applied_index,
+            timeouts_deadline(partition_timeouts(split->shard), TIMEOUT_FAILOVER), out_file);
     while (rc == -SKEIN_ETIMEDOUT && split_goes_on(split) && !progress_has_stalled(&watch) &&
            control_figures(replica).checkpoint_failure_count <=
                before.checkpoint_failure_count + PROGRESS_RESTART_COUNT_MAX);

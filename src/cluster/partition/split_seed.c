@@ -371,7 +371,9 @@ ask(struct seeding *seeding, uint32_t node, bool is_marked)
         node,
         {.kind = REPLICA_READ, .command = bytes_borrow(out.data, out.count)}};
     struct bytes *reply = &call.call.reply;
-    int rc = call_one(seeding->parent->shard, &call, timeouts_deadline(partition_timeouts(seeding->parent->shard), TIMEOUT_ANSWER));
+    int rc =
+        call_one(seeding->parent->shard, &call,
+                 timeouts_deadline(partition_timeouts(seeding->parent->shard), TIMEOUT_ANSWER));
     if (rc == 0)
         rc = reply->count > 0 ? reply->data[0] : -SKEIN_EPROTO;
     if (rc == SEEDING_FAILED)
@@ -387,7 +389,9 @@ ask(struct seeding *seeding, uint32_t node, bool is_marked)
 static int
 await_holder(struct seeding *seeding, uint32_t node, bool is_marked)
 {
-    for (uint64_t heard_ns = skein_now_ns(); skein_now_ns() < heard_ns + timeouts_ns(partition_timeouts(seeding->parent->shard), TIMEOUT_ABANDON);) {
+    for (uint64_t heard_ns = skein_now_ns();
+         skein_now_ns() <
+         heard_ns + timeouts_ns(partition_timeouts(seeding->parent->shard), TIMEOUT_ABANDON);) {
         if (!goes_on(seeding))
             return -SKEIN_ECANCELED;
         int state = ask(seeding, node, is_marked);
@@ -417,7 +421,8 @@ await_holders(struct seeding *seeding, bool is_marked)
 static int
 await_flush(struct seeding *seeding)
 {
-    uint64_t until_ns = timeouts_deadline(partition_timeouts(seeding->parent->shard), TIMEOUT_ABANDON);
+    uint64_t until_ns =
+        timeouts_deadline(partition_timeouts(seeding->parent->shard), TIMEOUT_ABANDON);
     while (goes_on(seeding) && !divide_flush(seeding->divide) && skein_now_ns() < until_ns)
         (void)!skein_sleep(skein_deadline_in(PAUSE_NS));
     return goes_on(seeding) ? 0 : -SKEIN_ECANCELED;
@@ -435,10 +440,14 @@ seeding_run(struct seeding *seeding, char out_why[512])
     if (rc == 0)
         rc = await_holders(seeding, false);
     if (rc == 0)
-        rc = divide_mark(seeding->divide, timeouts_deadline(partition_timeouts(seeding->parent->shard), TIMEOUT_FAILOVER));
+        rc = divide_mark(
+            seeding->divide,
+            timeouts_deadline(partition_timeouts(seeding->parent->shard), TIMEOUT_FAILOVER));
     /* A source that has left the parent's members would wait for the marker for ever. */
     if (rc == 0)
-        rc = control_catch_up(seeding->replica, timeouts_deadline(partition_timeouts(seeding->parent->shard), TIMEOUT_ABANDON));
+        rc = control_catch_up(
+            seeding->replica,
+            timeouts_deadline(partition_timeouts(seeding->parent->shard), TIMEOUT_ABANDON));
     if (rc == 0)
         rc = write_seeds(seeding);
     if (rc == 0)

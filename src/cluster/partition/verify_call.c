@@ -47,8 +47,9 @@ verify_call(struct partition_shard *shard, const struct verify_request *request,
     }
     for (uint32_t i = 0; i < count; i++)
         node_list_add(&asked, nodes[i]);
-    struct ask_replies replies = ask_all(
-        shard, &asked, ASK_DIGEST, bytes_borrow(out.data, out.count), timeouts_deadline(partition_timeouts(shard), TIMEOUT_FAILOVER));
+    struct ask_replies replies =
+        ask_all(shard, &asked, ASK_DIGEST, bytes_borrow(out.data, out.count),
+                timeouts_deadline(partition_timeouts(shard), TIMEOUT_FAILOVER));
     for (uint32_t i = 0; i < count; i++)
         out_replies[i] = decode_reply(ask_replies_find(&replies, nodes[i])->body);
     ask_replies_deinit(&replies);
@@ -87,15 +88,18 @@ run_job(void *arg, struct replica *replica)
     struct job *job = arg;
     const struct verify_request *request = &job->request;
     if (request->action == VERIFY_BEGIN) {
-        job->reply.is_answered = digest_begin(replica, request->number, timeouts_deadline(replica_timeouts(replica), TIMEOUT_COMMIT),
-                                              &job->reply.index) == 0;
+        job->reply.is_answered =
+            digest_begin(replica, request->number,
+                         timeouts_deadline(replica_timeouts(replica), TIMEOUT_COMMIT),
+                         &job->reply.index) == 0;
         return;
     }
     if (request->action == VERIFY_BEGIN_RANGE) {
         job->reply.index = request->index;
         job->reply.is_answered =
             digest_begin_range(replica, request->number, request->range,
-                               timeouts_deadline(replica_timeouts(replica), TIMEOUT_COMMIT), &job->reply.index) == 0;
+                               timeouts_deadline(replica_timeouts(replica), TIMEOUT_COMMIT),
+                               &job->reply.index) == 0;
         return;
     }
     if (request->action == VERIFY_REPLACE)

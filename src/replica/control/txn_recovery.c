@@ -114,7 +114,8 @@ tell_self(struct job *job, enum txn_op op)
     struct tally tally = {.is_complete = true};
     struct replica_call call = call_of(job, op, 0);
     call.replica = job->recovery->replica;
-    replica_submit_any(&call, 1, timeouts_deadline(replica_timeouts(job->recovery->replica), TIMEOUT_ANSWER));
+    replica_submit_any(&call, 1,
+                       timeouts_deadline(replica_timeouts(job->recovery->replica), TIMEOUT_ANSWER));
     count_answer(job, op, &call, &tally);
     return tally;
 }
@@ -140,7 +141,9 @@ tell_all(struct job *job, enum txn_op op)
         *lost = last;
         calls[sent_count].call.status = -SKEIN_ENOLEADER;
     }
-    coordinator->call_all(coordinator, calls, sent_count, timeouts_deadline(replica_timeouts(job->recovery->replica), TIMEOUT_ANSWER));
+    coordinator->call_all(
+        coordinator, calls, sent_count,
+        timeouts_deadline(replica_timeouts(job->recovery->replica), TIMEOUT_ANSWER));
     for (uint32_t i = 0; i < count; i++)
         count_answer(job, op, &calls[i].call, &tally);
     mem_free(calls);
@@ -264,7 +267,10 @@ job_main(void *arg)
     /* A record that is left gets another job, and at once if it holds locks. */
     record = txn_record_find(&recovery->replica->sessions->locks, job->id);
     if (record)
-        record->due_ns = skein_deadline_in(record->state == TXN_STATE_COMMITTED ? timeouts_ns(replica_timeouts(job->recovery->replica), TIMEOUT_ANSWER) : 0);
+        record->due_ns = skein_deadline_in(
+            record->state == TXN_STATE_COMMITTED
+                ? timeouts_ns(replica_timeouts(job->recovery->replica), TIMEOUT_ANSWER)
+                : 0);
     skein_assert(recovery->running_count > 0);
     recovery->running_count--;
     wire_writer_deinit(&job->participants);

@@ -214,5 +214,6 @@ log_timer_run_machine(void *arg)
     log_timer_run(&(struct log_timer){.ops = replica->host->options.machine_ops->timer,
                                       .replica = replica,
                                       .group_count = replica->host->group_count,
-                                      .command_timeout_ns = timeouts_ns(replica_timeouts(replica), TIMEOUT_COMMAND)});
+                                      .command_timeout_ns =
+                                          timeouts_ns(replica_timeouts(replica), TIMEOUT_COMMAND)});
 }

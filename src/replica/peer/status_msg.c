@@ -102,8 +102,8 @@ shares_timing(const struct replica_options *options, const struct envelope_statu
                                         status_msg->election_ticks == options->election_ticks);
 }
 
-/* A follower with a much shorter timeout deposes a healthy leader, and one with a much longer timeout
- * delays a failover. */
+/* A follower with a much shorter timeout deposes a healthy leader, and one with a much longer
+ * timeout delays a failover. */
 static void
 compare_timing(struct host *host, uint32_t from, const struct envelope_status_msg *status_msg)
 {

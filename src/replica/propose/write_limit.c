@@ -87,7 +87,9 @@ survey_queue(const struct replica *replica, uint64_t *until_ns)
         if (request->kind != REPLICA_WRITE)
             continue;
         bytes += request->command.count + ENTRY_COMMAND_HEADER_BYTES;
-        *until_ns = amount_min(*until_ns, amount_less(request->deadline_ns, timeouts_ns(replica_timeouts(replica), TIMEOUT_ANSWER)));
+        *until_ns = amount_min(*until_ns,
+                               amount_less(request->deadline_ns,
+                                           timeouts_ns(replica_timeouts(replica), TIMEOUT_ANSWER)));
     }
     return bytes;
 }

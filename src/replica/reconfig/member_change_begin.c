@@ -345,7 +345,8 @@ may_begin(const struct replica *replica, char out_why[512])
         return -SKEIN_ENOTLEADER;
     }
     if (replica->change.status.state == REPLICA_CHANGE_RUNNING &&
-        skein_now_ns() < replica->change.moved_ns + timeouts_ns(replica_timeouts(replica), TIMEOUT_OPERATION)) {
+        skein_now_ns() <
+            replica->change.moved_ns + timeouts_ns(replica_timeouts(replica), TIMEOUT_OPERATION)) {
         snprintf(out_why, 512, "another change of members is in progress (%.200s)",
                  replica->change.status.note);
         return -SKEIN_EBUSY;

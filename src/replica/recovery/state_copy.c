@@ -130,7 +130,8 @@ choose_source(struct replica *replica, uint64_t now_ns)
     if (quarantine->cause == QUARANTINE_NONE || has_copy(replica))
         return 0;
     /* A second sender would end the transfer in progress, as it should if that one is stuck. */
-    if (receive->transfer && now_ns - receive->progress_ns < timeouts_ns(replica_timeouts(replica), TIMEOUT_OPERATION))
+    if (receive->transfer &&
+        now_ns - receive->progress_ns < timeouts_ns(replica_timeouts(replica), TIMEOUT_OPERATION))
         return receive->from;
     if (quarantine->source && (now_ns < quarantine->source_until_ns || receive->busy))
         return quarantine->source;
@@ -139,7 +140,8 @@ choose_source(struct replica *replica, uint64_t now_ns)
     int leader = members_find(replica, replica_raft_node(raft_leader(replica->raft)));
     if (quarantine->source == 0 && leader >= 0 && is_source(replica, (uint32_t)leader))
         place = leader;
-    quarantine->source_until_ns = now_ns + timeouts_ns(replica_timeouts(replica), TIMEOUT_OPERATION);
+    quarantine->source_until_ns =
+        now_ns + timeouts_ns(replica_timeouts(replica), TIMEOUT_OPERATION);
     return place < 0 ? 0 : node_at(replica, (uint32_t)place);
 }
 

@@ -107,7 +107,8 @@ call_all(struct txn_coordinator *coordinator, struct txn_call *calls, uint32_t c
 static struct timeouts
 timeouts(struct txn_coordinator *coordinator)
 {
-    return replica_timeouts(BASE_CONTAINER_OF(coordinator, struct groups, coordinator)->replicas[0]);
+    return replica_timeouts(
+        BASE_CONTAINER_OF(coordinator, struct groups, coordinator)->replicas[0]);
 }
 
 static int
@@ -172,7 +173,8 @@ run(int (*take)(struct groups *groups), struct replica *const *replicas, uint32_
     uint64_t deadline_ns, struct replica_backup_file *out_files)
 {
     struct groups *groups = mem_alloc(sizeof *groups);
-    *groups = (struct groups){{.call_all = call_all, .timeouts = timeouts}, replicas, count, deadline_ns, out_files};
+    *groups = (struct groups){
+        {.call_all = call_all, .timeouts = timeouts}, replicas, count, deadline_ns, out_files};
     int rc = take(groups);
     /* The cluster may have been partitioned meanwhile. */
     if (rc == 0)

@@ -247,7 +247,8 @@ judge_failure(struct txn *txn, struct txn_part *part)
     if (part->status != -SKEIN_ENOLEADER && part->status != -SKEIN_EUNKNOWN)
         return part->status;
     /* The attempt has used its time up in many rounds, so this partition is not to blame. */
-    if (txn->round_count > MANY_ROUNDS && txn->round_begun_ns + first_round_ms(txn) * MS_NS > txn->deadline_ns)
+    if (txn->round_count > MANY_ROUNDS &&
+        txn->round_begun_ns + first_round_ms(txn) * MS_NS > txn->deadline_ns)
         return -SKEIN_ETIMEDOUT;
     sometimes("txn.participant_silent");
     part->is_silent = true;

@@ -7,6 +7,7 @@
  */
 #include "base/mem.h"
 #include "base/sometimes.h"
+#include "base/units.h"
 #include "replica/session/sessions.h"
 #include "replica/txn/parts.h"
 #include "skein/error.h"

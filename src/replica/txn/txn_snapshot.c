@@ -13,7 +13,8 @@
 static uint32_t
 capture_ms(struct txn_coordinator *coordinator, const struct txn_snapshot *snapshot)
 {
-    return txn_timeout_ms(coordinator, TIMEOUT_BARRIER) << (snapshot->attempt < DOUBLINGS_MAX ? snapshot->attempt : DOUBLINGS_MAX);
+    return txn_timeout_ms(coordinator, TIMEOUT_BARRIER)
+           << (snapshot->attempt < DOUBLINGS_MAX ? snapshot->attempt : DOUBLINGS_MAX);
 }
 
 struct hold {

@@ -33,7 +33,9 @@ admin_list_members(struct admin_call *call)
     const struct admin_subject *subject = &call->subject;
     uint32_t leader = control_figures(subject->replica).leader;
     if (!call->is_forwarded && leader) {
-        admin_ask(call, leader, "list-members", call->args, timeouts_deadline(node_timeouts(call->subject.replica, call->subject.partitions), TIMEOUT_BARRIER));
+        admin_ask(call, leader, "list-members", call->args,
+                  timeouts_deadline(node_timeouts(call->subject.replica, call->subject.partitions),
+                                    TIMEOUT_BARRIER));
         if (call->status < 400)
             return;
     }
@@ -110,7 +112,10 @@ begin_change(struct admin_call *call)
     if (rc == 0) {
         admin_reply(call, describe_change(call->subject.replica));
         /* A backup may follow at once. If this fails, the watching fiber repeats it. */
-        (void)roles_keep(call->subject.replica, true, timeouts_deadline(node_timeouts(call->subject.replica, call->subject.partitions), TIMEOUT_BARRIER));
+        (void)roles_keep(
+            call->subject.replica, true,
+            timeouts_deadline(node_timeouts(call->subject.replica, call->subject.partitions),
+                              TIMEOUT_BARRIER));
     } else if (rc == -SKEIN_EBUSY || rc == -SKEIN_EREFUSED)
         admin_fail(call, 409, rc == -SKEIN_EBUSY ? "change_running" : "needs_force", "%s", why);
     else
@@ -127,7 +132,9 @@ was_lost(struct admin_call *call, uint32_t leader, uint64_t until_ns)
     while (strcmp(admin_text(change, "state"), "running") == 0 && !deposed &&
            skein_now_ns() < until_ns && skein_sleep(skein_deadline_in(POLL_NS)) == 0) {
         deposed = control_figures(call->admin->replica).leader != leader;
-        admin_ask(call, leader, "list-members", none, timeouts_deadline(node_timeouts(call->subject.replica, call->subject.partitions), TIMEOUT_BARRIER));
+        admin_ask(call, leader, "list-members", none,
+                  timeouts_deadline(node_timeouts(call->subject.replica, call->subject.partitions),
+                                    TIMEOUT_BARRIER));
         json_t *now = json_object_get(call->json, "change");
         if (strcmp(admin_text(now, "id"), admin_text(change, "id")) != 0)
             continue;
@@ -156,7 +163,11 @@ change_members(struct admin_call *call, const char *action, json_t *nodes)
                                         "", "note", "the membership is as requested"));
         else if (again && call->status == 503)
             admin_fail_with(call, -SKEIN_EUNKNOWN, "");
-        uint64_t until_ns = is_quick ? call->deadline_ns : timeouts_deadline(node_timeouts(call->subject.replica, call->subject.partitions), TIMEOUT_ANSWER);
+        uint64_t until_ns =
+            is_quick
+                ? call->deadline_ns
+                : timeouts_deadline(node_timeouts(call->subject.replica, call->subject.partitions),
+                                    TIMEOUT_ANSWER);
         if (call->status >= 400 || !was_lost(call, leader, until_ns) ||
             skein_now_ns() >= call->deadline_ns)
             break;

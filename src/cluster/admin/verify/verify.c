@@ -68,7 +68,10 @@ save(struct verifier *verifier)
     const struct registry_update update = {
         REGISTRY_PUT, bytes_borrow(VERIFY_RECORD_NAME, strlen(VERIFY_RECORD_NAME)),
         bytes_borrow(value.data, value.count)};
-    int rc = control_update(verifier->admin->replica, &update, timeouts_deadline(node_timeouts(verifier->admin->replica, verifier->admin->partitions), TIMEOUT_OPERATION));
+    int rc = control_update(
+        verifier->admin->replica, &update,
+        timeouts_deadline(node_timeouts(verifier->admin->replica, verifier->admin->partitions),
+                          TIMEOUT_OPERATION));
     wire_writer_deinit(&value);
     verifier->saved_ns = skein_now_ns();
     if (rc < 0)

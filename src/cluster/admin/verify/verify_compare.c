@@ -150,7 +150,9 @@ begin(struct skein_admin *admin, const struct verify_replicas *replicas)
 static uint64_t
 patience_ns(const struct skein_admin *admin)
 {
-    return digest_may_block(admin->replica) ? BLOCKED_NS : timeouts_ns(node_timeouts(admin->replica, admin->partitions), TIMEOUT_ABANDON);
+    return digest_may_block(admin->replica)
+               ? BLOCKED_NS
+               : timeouts_ns(node_timeouts(admin->replica, admin->partitions), TIMEOUT_ABANDON);
 }
 
 static bool
@@ -241,7 +243,8 @@ verify_compare(struct skein_admin *admin, const struct verify_replicas *replicas
     for (uint32_t range = 1; reopen_partial(results, replicas->count, range); range++) {
         const struct verify_request next = {VERIFY_BEGIN_RANGE, .index = index, .range = range};
         /* An election must not cost hours of work. */
-        uint64_t until_ns = timeouts_deadline(node_timeouts(admin->replica, admin->partitions), TIMEOUT_ABANDON);
+        uint64_t until_ns =
+            timeouts_deadline(node_timeouts(admin->replica, admin->partitions), TIMEOUT_ABANDON);
         while (!goes_on(arg) || ask_any(admin, replicas, next) == 0)
             if (!goes_on(arg) || skein_now_ns() >= until_ns ||
                 skein_sleep(skein_deadline_in(POLL_NS_MAX)) < 0)

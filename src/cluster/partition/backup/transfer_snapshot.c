@@ -79,9 +79,12 @@ static void
 keeper_main(void *arg)
 {
     struct transfer_snapshot *snapshot = arg;
-    while (skein_sleep(timeouts_deadline(partition_timeouts(snapshot->fetch->shard), TIMEOUT_COMMIT)) == 0) {
-        (void)tell(snapshot, TRANSFER_KEEP, snapshot->next, snapshot->count, timeouts_ns(partition_timeouts(snapshot->fetch->shard), TIMEOUT_COMMIT), false);
-        (void)tell(snapshot, TRANSFER_CLOSE, 0, snapshot->next, timeouts_ns(partition_timeouts(snapshot->fetch->shard), TIMEOUT_BARRIER), false);
+    while (skein_sleep(timeouts_deadline(partition_timeouts(snapshot->fetch->shard),
+                                         TIMEOUT_COMMIT)) == 0) {
+        (void)tell(snapshot, TRANSFER_KEEP, snapshot->next, snapshot->count,
+                   timeouts_ns(partition_timeouts(snapshot->fetch->shard), TIMEOUT_COMMIT), false);
+        (void)tell(snapshot, TRANSFER_CLOSE, 0, snapshot->next,
+                   timeouts_ns(partition_timeouts(snapshot->fetch->shard), TIMEOUT_BARRIER), false);
     }
 }
 
@@ -95,7 +98,8 @@ transfer_snapshot_close(struct transfer_fetch *fetch)
     skein_scope_cancel(&snapshot->scope);
     skein_scope_join(&snapshot->scope);
     skein_shield(false);
-    (void)tell(snapshot, TRANSFER_CLOSE, 0, snapshot->count, timeouts_ns(partition_timeouts(fetch->shard), TIMEOUT_BARRIER), false);
+    (void)tell(snapshot, TRANSFER_CLOSE, 0, snapshot->count,
+               timeouts_ns(partition_timeouts(fetch->shard), TIMEOUT_BARRIER), false);
     mem_free(snapshot->sources);
     mem_free(snapshot);
     fetch->snapshot = NULL;
@@ -192,15 +196,20 @@ prepare_all(struct transfer_snapshot *snapshot, uint32_t wait_count)
     }
     int rc = prepare_copies(snapshot, 0, fetch->timeout_ns);
     if (rc == 0 && fetch->has_spares)
-        (void)prepare_copies(snapshot, 1, timeouts_ns(partition_timeouts(snapshot->fetch->shard), TIMEOUT_BARRIER));
+        (void)prepare_copies(
+            snapshot, 1, timeouts_ns(partition_timeouts(snapshot->fetch->shard), TIMEOUT_BARRIER));
     if (rc == 0)
         rc = skein_spawn(&snapshot->scope, "backup-keeper", keeper_main, snapshot,
                          SKEIN_STACK_LARGE);
     /* A source may have to wait for a checkpoint that is being written, or for another backup. That
      * backup may be waiting for this one elsewhere, so both give way after a random time. */
-    uint64_t until_ns = skein_deadline_in((timeouts_ns(partition_timeouts(snapshot->fetch->shard), TIMEOUT_COMMIT) + skein_random() % timeouts_ns(partition_timeouts(snapshot->fetch->shard), TIMEOUT_COMMIT)) << wait_count);
+    uint64_t until_ns = skein_deadline_in(
+        (timeouts_ns(partition_timeouts(snapshot->fetch->shard), TIMEOUT_COMMIT) +
+         skein_random() % timeouts_ns(partition_timeouts(snapshot->fetch->shard), TIMEOUT_COMMIT))
+        << wait_count);
     while (rc == 0 && !fetch->has_spares &&
-           tell(snapshot, TRANSFER_KEEP, 0, snapshot->count, timeouts_ns(partition_timeouts(snapshot->fetch->shard), TIMEOUT_COMMIT), false) > 0)
+           tell(snapshot, TRANSFER_KEEP, 0, snapshot->count,
+                timeouts_ns(partition_timeouts(snapshot->fetch->shard), TIMEOUT_COMMIT), false) > 0)
         rc = skein_now_ns() < until_ns ? transfer_tick(fetch) : -EINPROGRESS;
     return rc == 0 && !has_all_partitions(snapshot) ? -SKEIN_ENOLEADER : rc;
 }
@@ -291,11 +300,16 @@ transfer_snapshot_fetch_next(struct transfer_fetch *fetch, uint32_t slot, uint32
     for (uint32_t turn = 0; turn < COPY_COUNT && rc < 0; turn++) {
         uint32_t i = (first + turn) % COPY_COUNT;
         const struct transfer_part part = copies[i]; /* the keeper may forget it meanwhile */
-        bool has_spare = copies[1 - i].node && fetch->timeout_ns > timeouts_ns(partition_timeouts(fetch->shard), TIMEOUT_FAILOVER);
+        bool has_spare =
+            copies[1 - i].node &&
+            fetch->timeout_ns > timeouts_ns(partition_timeouts(fetch->shard), TIMEOUT_FAILOVER);
         if (!part.node)
             continue;
         sometimes_if(i == 1, "backup.spare_source_used");
-        rc = transfer_read_all(fetch, &part, has_spare ? timeouts_ns(partition_timeouts(fetch->shard), TIMEOUT_FAILOVER) : fetch->timeout_ns);
+        rc = transfer_read_all(fetch, &part,
+                               has_spare
+                                   ? timeouts_ns(partition_timeouts(fetch->shard), TIMEOUT_FAILOVER)
+                                   : fetch->timeout_ns);
         snapshot->silent_node = rc < 0 ? part.node : snapshot->silent_node;
         copies[i].node = 0;
         if (fetch->why[0] || skein_cancelled())

@@ -169,7 +169,8 @@ take_reply(struct partition_host *host, const struct partition_map *base, struct
         return false;
     if (leads) {
         host->silent_count = count;
-        host->silent_until_ns = timeouts_deadline(partition_timeouts(host->shards[0]), TIMEOUT_FAILOVER);
+        host->silent_until_ns =
+            timeouts_deadline(partition_timeouts(host->shards[0]), TIMEOUT_FAILOVER);
         admission_on_root(host);
         struct wire_reader list = wire_reader_of(silent, 2 * (size_t)count);
         for (uint32_t i = 0; i < count; i++)
@@ -218,7 +219,9 @@ poll_once(struct partition_host *host)
         0,
         {.kind = REPLICA_READ, .command = bytes_borrow(out.data, out.count)}};
     struct bytes *reply = &call.call.reply;
-    if (call_one(shard, &call, timeouts_deadline(partition_timeouts(host->shards[0]), TIMEOUT_FAILOVER)) < 0 || !take_reply(host, base, *reply))
+    if (call_one(shard, &call,
+                 timeouts_deadline(partition_timeouts(host->shards[0]), TIMEOUT_FAILOVER)) < 0 ||
+        !take_reply(host, base, *reply))
         (void)!skein_sleep(skein_deadline_in(RETRY_NS));
     else if (!host->owner_recorded)
         record_owner(host);

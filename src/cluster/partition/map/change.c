@@ -130,7 +130,8 @@ read_reservations(void *arg)
     struct replica *root = edit->host->options.root;
     if (!root || control_is_witness(root))
         return 0;
-    edit->read_status = control_catch_up(root, timeouts_deadline(replica_timeouts(root), TIMEOUT_COMMIT));
+    edit->read_status =
+        control_catch_up(root, timeouts_deadline(replica_timeouts(root), TIMEOUT_COMMIT));
     edit->reservations = reservations_read(root);
     return 0;
 }

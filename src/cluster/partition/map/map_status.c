@@ -249,7 +249,8 @@ read_map_status(struct partition_shard *shard, unsigned flags, uint32_t partitio
     struct partition_map *map = NULL;
     *out = (struct partition_map_status){.node = shard ? shard->node : 0, .current = !shard};
     if (shard && (flags & PARTITION_ASK_ROOT)) {
-        int rc = partition_read_map(shard, timeouts_deadline(partition_timeouts(shard), TIMEOUT_ANSWER), &map);
+        int rc = partition_read_map(
+            shard, timeouts_deadline(partition_timeouts(shard), TIMEOUT_ANSWER), &map);
         out->current = rc == 0 || rc == -SKEIN_ENOTFOUND;
         map = rc == 0 ? map : NULL;
     }

@@ -300,7 +300,8 @@ load_of(struct partition_host *host, const struct partition_map *map, const uint
             load.room_bytes = sighting->room_bytes;
     }
     load.divides_small = map->rebalancing && buggify("split.in_place_when_small");
-    load.holds_leaders = now_ns - controller->calm_since_ns < timeouts_ns(partition_timeouts(host->shards[0]), TIMEOUT_OPERATION);
+    load.holds_leaders = now_ns - controller->calm_since_ns <
+                         timeouts_ns(partition_timeouts(host->shards[0]), TIMEOUT_OPERATION);
     load.holds_splits = partition_backoff_holds(&controller->backoff, map, now_ns);
     return load;
 }
@@ -460,7 +461,9 @@ controller_turn(struct partition_host *host)
                                 : host->options.creates_map ? controller_first_map(host)
                                                             : NULL;
     if (map && (!exists || decide(host, map)))
-        (void)directory_store(host->shards[0], map, timeouts_deadline(partition_timeouts(host->shards[0]), TIMEOUT_COMMIT));
+        (void)directory_store(
+            host->shards[0], map,
+            timeouts_deadline(partition_timeouts(host->shards[0]), TIMEOUT_COMMIT));
     partition_map_unref(map);
     bytes_unref(&stored);
 }

@@ -166,7 +166,8 @@ ask_nodes(void *arg)
         if (partition_node_is_up(shard, node_list_at(&all, i)))
             node_list_add(&up, node_list_at(&all, i));
     struct ask_replies replies =
-        ask_all(shard, &up, ASK_ROOM, (struct bytes){0}, timeouts_deadline(partition_timeouts(shard), TIMEOUT_ROUND));
+        ask_all(shard, &up, ASK_ROOM, (struct bytes){0},
+                timeouts_deadline(partition_timeouts(shard), TIMEOUT_ROUND));
     for (uint32_t i = 0; i < replies.count; i++) {
         const struct ask_reply *reply = &replies.list[i];
         struct wire_reader in = wire_reader_of(reply->body.data, reply->body.count);

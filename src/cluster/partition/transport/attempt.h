@@ -19,7 +19,7 @@ struct attempt {
     bool is_local; /* it is with the replica on this shard */
     struct backoff backoff;
     uint64_t retry_ns, sent_ns, until_ns, deadline_ns;
-    uint64_t patience_ns; /* of a first attempt that is safe to repeat */
+    uint64_t patience_ns;        /* of a first attempt that is safe to repeat */
     struct trace_stages *stages; /* the caller's, if it watches them */
     uint32_t node;               /* before it is sent, the one whose answer to a probe it awaits */
     uint32_t count, message_count, lane;

@@ -89,7 +89,8 @@ may_wait_again(const struct attempt *attempt)
 {
     uint64_t now_ns = skein_now_ns();
     return attempt->call->call.session && now_ns - attempt->sent_ns >= attempt->patience_ns / 4 &&
-           attempt->until_ns < attempt->deadline_ns && now_ns + attempt->patience_ns < attempt->deadline_ns;
+           attempt->until_ns < attempt->deadline_ns &&
+           now_ns + attempt->patience_ns < attempt->deadline_ns;
 }
 
 /* The attempt @id has ended with @status. **Ownership**: it takes @reply. */
@@ -330,7 +331,8 @@ begin(struct partition_shard *shard, struct attempt *attempt, uint64_t now_ns, u
     attempt->patience_ns = timeouts_ns(partition_timeouts(shard), TIMEOUT_BARRIER);
     uint64_t patience_ns = call->op == PARTITION_POLL
                                ? SECOND_NS + attempt->patience_ns
-                               : attempt->patience_ns << (attempt->count < 16 ? attempt->count / 2 : 8);
+                               : attempt->patience_ns
+                                     << (attempt->count < 16 ? attempt->count / 2 : 8);
     patience_ns += call->call.command.count * PROBE_NS_PER_BYTE;
     bool is_brief = call_is_repeatable(attempt) && call->op != PARTITION_SERVE;
     attempt->until_ns =

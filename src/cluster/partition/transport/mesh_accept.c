@@ -92,7 +92,7 @@ static int
 shake_hands(struct inbound *in, struct skein_stream **stream)
 {
     struct mesh *mesh = &in->shard->mesh;
-    uint64_t deadline_ns = timeouts_deadline(partition_timeouts(shard), TIMEOUT_OPERATION);
+    uint64_t deadline_ns = timeouts_deadline(partition_timeouts(in->shard), TIMEOUT_OPERATION);
     struct skein_identity identity;
     bool seeks_twin = in->node == in->shard->node;
     if (seeks_twin && (!in->shard->map || in->map_id != in->shard->map->id))

@@ -214,7 +214,8 @@ bool
 mesh_finds_twin(struct partition_shard *shard, const struct replica_peer *place, uint64_t map_id)
 {
     struct mesh_queue queue = {.shard = shard, .target = shard->node};
-    int rc = greet(&queue, place, MESH_PLAINTEXT, map_id, timeouts_deadline(partition_timeouts(shard), TIMEOUT_COMMIT));
+    int rc = greet(&queue, place, MESH_PLAINTEXT, map_id,
+                   timeouts_deadline(partition_timeouts(shard), TIMEOUT_COMMIT));
     skein_stream_close(queue.stream);
     return rc == 0;
 }
@@ -258,6 +259,7 @@ goes_by_link(struct partition_shard *shard, const struct replica_peer *peer, uin
 struct link_dial {
     struct replica_link *link;
     const struct replica_peer *peer;
+    struct timeouts timeouts;
     struct skein_stream *stream;
 };
 
@@ -266,7 +268,7 @@ dial_link(void *arg)
 {
     struct link_dial *dial = arg;
     return link_relay_dial(dial->link, dial->peer, &dial->stream,
-                           timeouts_deadline(partition_timeouts(queue->shard), TIMEOUT_FAILOVER));
+                           timeouts_deadline(dial->timeouts, TIMEOUT_FAILOVER));
 }
 
 /* A handshake needs a larger stack than a call between shards has. */
@@ -285,7 +287,7 @@ static int
 open_link_stream(struct mesh_queue *queue, const struct replica_peer *peer, uint64_t deadline_ns)
 {
     struct partition_shard *shard = queue->shard;
-    struct link_dial dial = {shard->host->options.link, peer};
+    struct link_dial dial = {shard->host->options.link, peer, partition_timeouts(queue->shard)};
     uint8_t answer;
     int rc = shard->index == 0 ? dial_link(&dial)
                                : (int)skein_call(0, dial_link_in_task, &dial, SKEIN_NEVER);
@@ -355,10 +357,10 @@ write_frames(struct mesh_queue *queue)
         queue->writing_bytes = frames.count;
         queue->shard->mesh.sent_bytes += frames.count;
         for (size_t at = 0; at < frames.count && rc == 0; at += PIECE_BYTES)
-            rc = skein_stream_write(queue->stream, frames.data + at,
-                                    frames.count - at < PIECE_BYTES ? frames.count - at
-                                                                    : PIECE_BYTES,
-                                    timeouts_deadline(partition_timeouts(queue->shard), TIMEOUT_ABANDON));
+            rc = skein_stream_write(
+                queue->stream, frames.data + at,
+                frames.count - at < PIECE_BYTES ? frames.count - at : PIECE_BYTES,
+                timeouts_deadline(partition_timeouts(queue->shard), TIMEOUT_ABANDON));
         skein_assert(queue->writing_bytes == frames.count);
         frames.count = queue->writing_bytes = 0;
         if (frames.capacity > PIECE_BYTES)
