@@ -17,6 +17,10 @@
 #define DEFAULT_TICK_NS (50 * MS_NS)
 #define DEFAULT_ELECTION_NS (500 * MS_NS)
 #define DEFAULT_COMMAND_TIMEOUT_NS (5 * SECOND_NS)
+#define FORMING_NS (3 * SECOND_NS)
+/* Transactions across partitions take turns on the workload's few keys. Each holds its locks for
+ * several round trips, so as the manual says, a client must allow for those ahead of it. */
+#define CONTENTION_FACTOR 4u
 /* A hiccup lasts this fraction of the election timeout at most, as under a CPU quota. */
 #define HICCUP_DIVISOR 10u
 
@@ -98,17 +102,19 @@ sim_distances_fit(struct sim_plan *plan)
     uint64_t command_ns = ELECTIONS_PER_COMMAND * plan->tick_ns * plan->election_ticks;
     if (plan->calm) {
         plan->command_timeout_ns = amount_max(command_ns, DEFAULT_COMMAND_TIMEOUT_NS);
+        if (sim_plan_has_operator(plan))
+            plan->command_timeout_ns *= CONTENTION_FACTOR;
         plan->client_timeout_ns = 2 * plan->command_timeout_ns;
         plan->replica_count = 3; /* fewer are not healthy */
     } else {
         plan->command_timeout_ns = amount_max(plan->command_timeout_ns, command_ns);
         plan->client_timeout_ns = amount_max(plan->client_timeout_ns, command_ns);
     }
-    /* Faults come as often for each election timeout as on a LAN, but the run has fewer of them. */
-    plan->safety_ns = (plan->safety_ns + sim_stretch_ns(plan, plan->safety_ns)) / 2;
+    /* A simulated second costs the same at any distance, so the run only gets more time to form its
+     * cluster, and has fewer faults. */
+    plan->safety_ns += sim_stretch_ns(plan, FORMING_NS) - FORMING_NS;
+    plan->faults_from_ns += (sim_stretch_ns(plan, FORMING_NS) - FORMING_NS) / 3;
     plan->liveness_ns = sim_stretch_ns(plan, plan->liveness_ns);
-    plan->faults_from_ns =
-        SIM_TIME_START + sim_stretch_ns(plan, plan->faults_from_ns - SIM_TIME_START);
     plan->fault_gap_ns_max = sim_stretch_ns(plan, plan->fault_gap_ns_max);
     plan->layout_gap_ns_max = sim_stretch_ns(plan, plan->layout_gap_ns_max);
     plan->scrub_period_ns = sim_stretch_ns(plan, plan->scrub_period_ns);

@@ -408,8 +408,10 @@ run_safety(struct sim_cluster *cluster)
 static bool
 have_clients_recovered(const struct sim_cluster *cluster)
 {
-    return !sim_workload_stuck_client(cluster, SIM_CALM_OPS) &&
-           !sim_workload_unwritten_client(cluster) && !sim_operator_is_busy(cluster);
+    /* A distant client completes fewer operations in the same time. */
+    uint64_t count = SIM_CALM_OPS * SECOND_NS / sim_stretch_ns(&cluster->plan, SECOND_NS);
+    return !sim_workload_stuck_client(cluster, count) && !sim_workload_unwritten_client(cluster) &&
+           !sim_operator_is_busy(cluster);
 }
 
 static void
@@ -467,7 +469,8 @@ run_calm(struct sim_cluster *cluster)
 static void
 run_liveness(struct sim_cluster *cluster)
 {
-    bool may_end_early = cluster->plan.seed % LONG_LIVENESS_EVERY != 0 || cluster->plan.dense;
+    bool may_end_early = cluster->plan.seed % LONG_LIVENESS_EVERY != 0 || cluster->plan.dense ||
+                         cluster->plan.distant;
     uint32_t majority = UINT32_MAX;
     sim_faults_stop(cluster);
     /* The majority is unknown while the members change, a bootstrap needs all founders, and nodes
