@@ -3,10 +3,10 @@
 
 #include "cluster/partition/node.h"
 #include "cluster/partition/node_list.h"
+#include "cluster/partition/transport/ask.h"
 #include "kv/server/server.h"
 #include "replica/control.h"
-#include "replica/link/pulse.h"
-#include "replica/peer/sickness.h"
+#include "replica/peer_table.h"
 
 _Static_assert(KV_FANOUT_TAG == CONTROL_SIDE_SERVICE, "the root passes these frames to the server");
 
@@ -52,12 +52,22 @@ send_frame(struct kv_server *server, uint32_t node, struct bytes frame)
     return true;
 }
 
-static struct pulse *
-pulse_of(const struct kv_server *server)
+static bool
+path_to(struct kv_server *server, uint32_t node, struct peer_path *out_path)
 {
-    if (server->layout->epoch)
-        return link_pulse(partition_shard_options(server->partitions)->link);
-    return server->options.replica ? replica_pulse(server->options.replica) : NULL;
+    struct replica *root = server->options.replica;
+    if (!server->layout->epoch)
+        return root && replica_peer_path(root, node, out_path);
+    *out_path = partition_peer_path(server->partitions, node);
+    return true;
 }
 
-const struct kv_fanout_link kv_fanout_link = {list_nodes, send_frame, pulse_of};
+static struct peer_table *
+table_of(const struct kv_server *server)
+{
+    if (server->layout->epoch)
+        return link_peer_table(partition_shard_options(server->partitions)->link);
+    return server->options.replica ? replica_peer_table(server->options.replica) : NULL;
+}
+
+const struct kv_fanout_link kv_fanout_link = {list_nodes, send_frame, path_to, table_of};

@@ -9,24 +9,18 @@
  */
 #include "kv/server/fanout.h"
 
-#include "base/amount.h"
-#include "core/pending.h"
+#include "cluster/partition/transport/ask.h"
 #include "kv/server/census.h"
 #include "kv/server/server.h"
-#include "replica/link/pulse.h"
 #include "skein/shard.h"
 
 #define PIECE_BYTES ((size_t)60 << 10)
-/* After a timeout, calls do not wait for that node until it speaks or this time has passed. By then
- * the failure detector reports a dead node, so it delays clients only once. */
-#define SILENT_NS UINT64_C(5000000000)
 /* Further requests are dropped, and their senders time out. */
 #define SERVING_COUNT_MAX 1024u
 #define SERVING_BYTES_MAX (8 * KV_FANOUT_BYTES_MAX)
 
 struct peer {
     uint32_t node;
-    uint64_t silent_until_ns;
     uint64_t partial_call_id;
     struct wire_writer partial; /* the message that is arriving */
 };
@@ -40,14 +34,6 @@ struct kv_fanout {
     struct kv_census *census;
 };
 
-struct call {
-    struct pending_call pending;
-    uint32_t *awaited; /* the nodes that have yet to answer */
-    uint32_t awaited_count;
-    kv_fanout_take_fn *take;
-    void *arg;
-};
-
 struct message {
     struct kv_server *server;
     uint32_t node; /* the other end */
@@ -56,17 +42,23 @@ struct message {
     struct bytes body;
 };
 
+struct call {
+    struct message request;
+    kv_fanout_take_fn *take;
+    void *arg;
+};
+
 bool
 kv_fanout_is_on(const struct kv_server *server)
 {
     return server->options.redis_mode == KV_REDIS_STANDALONE && server->options.fanout_link;
 }
 
-struct pulse *
-kv_fanout_pulse(const struct kv_server *server)
+struct peer_table *
+kv_fanout_peer_table(const struct kv_server *server)
 {
     const struct kv_fanout_link *link = server->options.fanout_link;
-    return link && link->pulse ? link->pulse(server) : NULL;
+    return link && link->peer_table ? link->peer_table(server) : NULL;
 }
 
 static struct kv_fanout *
@@ -141,50 +133,20 @@ send_message(const struct message *message)
 
 /* ---- asking ---- */
 
-/* Returns a node that was asked but is not waited for, or 0. */
-static uint32_t
-send_to_all(struct call *call, struct message request)
+static bool
+send_request(void *arg, uint32_t node, uint64_t id)
 {
-    struct kv_server *server = request.server;
-    struct wire_writer nodes = {0};
-    uint32_t silent_node = 0;
-    server->options.fanout_link->list_nodes(server, &nodes);
-    call->awaited = mem_alloc(nodes.count);
-    for (size_t at = 0; at < nodes.count; at += sizeof(uint32_t)) {
-        request.node = (uint32_t)wire_load(nodes.data + at, sizeof(uint32_t));
-        if (!send_message(&request))
-            continue;
-        if (skein_now_ns() < peer_of(server->fanout, request.node)->silent_until_ns)
-            silent_node = request.node;
-        else
-            call->awaited[call->awaited_count++] = request.node;
-    }
-    wire_writer_deinit(&nodes);
-    return silent_node;
+    struct message request = ((const struct call *)arg)->request;
+    request.node = node;
+    request.call_id = id;
+    return send_message(&request);
 }
 
-/* As pending_await, but it also ends when @pulse, which may be NULL, finds all the remaining nodes
- * silent. */
-static int
-await_answers(struct call *call, struct pulse *pulse)
+static bool
+path_to(void *arg, uint32_t node, struct peer_path *out_path)
 {
-    uint64_t sent_ns = skein_now_ns(), deadline_ns = sent_ns + KV_FANOUT_TIMEOUT_NS;
-    int rc = 0;
-    while (rc == 0) {
-        uint64_t until_ns = deadline_ns;
-        bool has_hope = false;
-        for (uint32_t i = 0; i < call->awaited_count; i++) {
-            until_ns = amount_min(until_ns, pulse_await(pulse, call->awaited[i], sent_ns));
-            has_hope |= !pulse_is_silent(pulse, call->awaited[i]);
-        }
-        if (!has_hope)
-            break;
-        rc = skein_wait(&call->pending.answered, until_ns);
-        if (rc == -SKEIN_ETIMEDOUT && until_ns < deadline_ns)
-            rc = 0;
-    }
-    pending_end(&call->pending);
-    return rc;
+    struct kv_server *server = ((const struct call *)arg)->request.server;
+    return server->options.fanout_link->path_to(server, node, out_path);
 }
 
 uint32_t
@@ -196,40 +158,39 @@ kv_fanout_ask(struct kv_server *server, enum kv_fanout_kind kind, struct bytes r
     bool asks = is_for_all_modes ? server->options.fanout_link != NULL : kv_fanout_is_on(server);
     if (!asks || server->stopping)
         return 0;
-    struct kv_fanout *fanout = fanout_of(server);
-    struct call call = {.take = take, .arg = arg};
-    pending_add(&fanout->calls, &call.pending);
-    uint32_t missing_node =
-        send_to_all(&call, (struct message){server, 0, kind, call.pending.id, request});
+    struct call call = {{server, .kind = kind, .body = request}, take, arg};
+    struct wire_writer listed = {0};
+    server->options.fanout_link->list_nodes(server, &listed);
     /* A false suspicion only lets one node count a subscriber late, but it would make the other
      * requests fail. */
-    bool only_counts = kind == KV_FANOUT_SUBSCRIPTIONS || kind == KV_FANOUT_REFRESH;
-    int rc = await_answers(&call, only_counts ? kv_fanout_pulse(server) : NULL);
-    for (uint32_t i = 0; i < call.awaited_count; i++) {
-        missing_node = call.awaited[i];
-        if (rc == -SKEIN_ETIMEDOUT)
-            peer_of(fanout, missing_node)->silent_until_ns = skein_deadline_in(SILENT_NS);
-    }
-    mem_free(call.awaited);
+    struct ask_once question = {.nodes = mem_alloc(listed.count),
+                                .patience = TIMEOUT_COMMIT,
+                                .is_hasty =
+                                    kind == KV_FANOUT_SUBSCRIPTIONS || kind == KV_FANOUT_REFRESH,
+                                .arg = &call,
+                                .send = send_request,
+                                .path_to = path_to};
+    for (size_t at = 0; at < listed.count; at += sizeof(uint32_t))
+        question.nodes[question.count++] = (uint32_t)wire_load(listed.data + at, sizeof(uint32_t));
+    wire_writer_deinit(&listed);
+    uint32_t missing_node = ask_once(&fanout_of(server)->calls, &question, SKEIN_NEVER);
+    mem_free(question.nodes);
     return missing_node;
 }
 
 static void
 on_answer(const struct message *answer)
 {
-    struct pending_call *pending = pending_find(&answer->server->fanout->calls, answer->call_id);
-    if (!pending)
-        return;
-    struct call *call = BASE_CONTAINER_OF(pending, struct call, pending);
-    for (uint32_t i = 0; i < call->awaited_count; i++) {
-        if (call->awaited[i] != answer->node)
-            continue;
-        call->awaited[i] = call->awaited[--call->awaited_count];
-        if (call->take)
-            call->take(call->arg, answer->body);
-        pending_wake(pending);
-        return;
-    }
+    struct kv_server *server = answer->server;
+    struct peer_path path;
+    /* A late answer also shows that the node is worth waiting for again. */
+    if (server->options.fanout_link &&
+        server->options.fanout_link->path_to(server, answer->node, &path))
+        peer_path_on_answer(&path, false, skein_now_ns());
+    const struct call *call =
+        ask_once_on_answer(&server->fanout->calls, answer->call_id, answer->node);
+    if (call && call->take)
+        call->take(call->arg, answer->body);
 }
 
 /* ---- answering ---- */
@@ -293,7 +254,6 @@ kv_fanout_on_frame(void *server, uint32_t from, struct bytes frame)
         offset + wire_left(&in) > total_bytes)
         return;
     struct peer *peer = peer_of(fanout_of(server), from);
-    peer->silent_until_ns = 0;
     if (offset == 0) {
         peer->partial.count = 0;
         peer->partial_call_id = message.call_id;

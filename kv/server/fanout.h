@@ -17,10 +17,10 @@
 
 #define KV_FANOUT_TAG 0xff                    /* the first byte of every frame */
 #define KV_FANOUT_BYTES_MAX ((size_t)8 << 20) /* of a request or an answer */
-#define KV_FANOUT_TIMEOUT_NS UINT64_C(2000000000)
 
 struct kv_server;
-struct pulse;
+struct peer_path;
+struct peer_table;
 
 /* These values are sent to peers. */
 enum kv_fanout_kind {
@@ -40,11 +40,13 @@ struct kv_fanout_link {
     void (*list_nodes)(struct kv_server *server, struct wire_writer *out);
     /* Frames arrive in order or not at all. False: there is no connection to @node. */
     bool (*send)(struct kv_server *server, uint32_t node, struct bytes frame);
-    struct pulse *(*pulse)(const struct kv_server *server); /* may be NULL */
+    /* The path that frames take. False: there is none. */
+    bool (*path_to)(struct kv_server *server, uint32_t node, struct peer_path *out_path);
+    struct peer_table *(*peer_table)(const struct kv_server *server); /* may be NULL */
 };
 
-/* kv_fanout_pulse - the node's fast failure detector (replica/link/pulse.h), or NULL. */
-struct pulse *kv_fanout_pulse(const struct kv_server *server);
+/* kv_fanout_peer_table - the node's table of peers (replica/peer_table.h), or NULL. */
+struct peer_table *kv_fanout_peer_table(const struct kv_server *server);
 
 /* kv_fanout_is_on - whether this server speaks for the whole cluster. */
 bool kv_fanout_is_on(const struct kv_server *server);

@@ -6,6 +6,8 @@
 #include "kv/server/fanout.h"
 #include "kv/server/pubsub_remote.h"
 #include "kv/server/server.h"
+#include "replica/options.h"
+#include "replica/peer_path.h"
 #include "tests/support/clock_cases.h"
 
 #define TEXT(literal) bytes_borrow(literal, sizeof(literal) - 1)
@@ -19,7 +21,10 @@
 #define APPLIED TEXT(HEAD("\0", "\1", "\0") "\0")
 #define NEEDS_FULL TEXT(HEAD("\0", "\1", "\0") "\1")
 
+#define PATIENCE_NS (2 * SECOND_NS)
+
 static struct kv_server server;
+static struct path_evidence evidence;
 static struct wire_writer sent;
 
 static void
@@ -32,6 +37,19 @@ static bool
 send_frame(struct kv_server *own, uint32_t node, struct bytes frame)
 {
     wire_put_raw(&sent, frame.data, frame.count);
+    return true;
+}
+
+static void
+drop_probe(void *owner, uint32_t node)
+{
+}
+
+static bool
+path_to(struct kv_server *own, uint32_t node, struct peer_path *out_path)
+{
+    static const struct replica_options options = {.tick_ns = 50 * MS_NS, .election_ticks = 10};
+    *out_path = (struct peer_path){&evidence, NULL, &options, node, .send_probe = drop_probe};
     return true;
 }
 
@@ -83,7 +101,14 @@ a_silent_node_delays_one_call(void)
     uint64_t begun_ns = skein_now_ns();
     for (int i = 0; i < 3; i++)
         EXPECT(kv_fanout_ask(&server, KV_FANOUT_REFRESH, TEXT(""), NULL, NULL) == 2);
-    EXPECT((skein_now_ns() - begun_ns) / KV_FANOUT_TIMEOUT_NS == 1);
+    EXPECT((skein_now_ns() - begun_ns) / PATIENCE_NS == 1);
+    /* However long it stays so, a later call waits only for a few probes. */
+    for (int i = 0; i < 5; i++) {
+        EXPECT(skein_sleep(skein_deadline_in(7 * SECOND_NS)) == 0);
+        begun_ns = skein_now_ns();
+        EXPECT(kv_fanout_ask(&server, KV_FANOUT_CENSUS, TEXT(""), NULL, NULL) == 2);
+        EXPECT(skein_now_ns() - begun_ns < PATIENCE_NS / 10);
+    }
 }
 
 static void
@@ -118,14 +143,15 @@ a_call_takes_only_its_own_answer(void)
     uint64_t begun_ns = skein_now_ns();
     EXPECT(skein_spawn(&server.scope, "peer", peer_main, NULL, SKEIN_STACK_SMALL) == 0);
     EXPECT(kv_fanout_ask(&server, KV_FANOUT_REFRESH, TEXT(""), take_letter, letters) == 0);
-    EXPECT(strcmp(letters, "c") == 0 && skein_now_ns() - begun_ns < KV_FANOUT_TIMEOUT_NS);
+    EXPECT(strcmp(letters, "c") == 0 && skein_now_ns() - begun_ns < PATIENCE_NS);
     EXPECT(sent.count == sizeof(HEAD("\5", "\0", "\0")) - 1);
 }
 
 static void
 with_server(clock_case_fn *body)
 {
-    static const struct kv_fanout_link link = {list_nodes, send_frame};
+    static const struct kv_fanout_link link = {list_nodes, send_frame, path_to};
+    evidence = (struct path_evidence){0};
     server = (struct kv_server){
         .options = {.node = 1, .redis_mode = KV_REDIS_STANDALONE, .fanout_link = &link},
         .layout = kv_layout_of_groups(1),

@@ -17,13 +17,12 @@
 #include "kv/command/glob.h"
 #include "kv/server/fanout.h"
 #include "kv/server/server.h"
+#include "replica/peer_table.h"
 #include "skein/shard.h"
 #include "skein/timer.h"
 #include "table/table.h"
 
 #define HEARTBEAT_NS UINT64_C(1000000000)
-/* Longer than a heartbeat that first waits for a dead node. */
-#define EXPIRY_NS (3 * HEARTBEAT_NS + KV_FANOUT_TIMEOUT_NS)
 /* Further topics of a node are not counted by the others. */
 #define RECORDS_BYTES_MAX (KV_FANOUT_BYTES_MAX - 2 * KV_PUBSUB_NAME_BYTES_MAX)
 #define RECORD_FRAME_BYTES 9u
@@ -151,7 +150,7 @@ copy_for(struct kv_pubsub_remote *remote, uint32_t node, uint64_t sequence, bool
 }
 
 static enum outcome
-apply_update(struct kv_pubsub_remote *remote, uint32_t node, struct bytes update)
+apply_update(struct kv_pubsub_remote *remote, uint32_t node, struct bytes update, uint64_t life_ns)
 {
     struct wire_reader in = wire_reader_of(update.data, update.count);
     uint64_t sequence = wire_get_u64(&in);
@@ -166,14 +165,23 @@ apply_update(struct kv_pubsub_remote *remote, uint32_t node, struct bytes update
         }
     }
     copy->sequence = sequence;
-    copy->expiry_ns = skein_deadline_in(EXPIRY_NS);
+    copy->expiry_ns = skein_deadline_in(life_ns);
     return APPLIED;
+}
+
+/* A copy outlasts a heartbeat that first waits for a dead node. */
+static uint64_t
+life_ns_of(const struct kv_server *server)
+{
+    return 3 * HEARTBEAT_NS + peer_table_timeout_ns(kv_fanout_peer_table(server),
+                                                    server->options.node, TIMEOUT_COMMIT);
 }
 
 struct mirroring {
     struct kv_server *worker;
     uint32_t node;
     struct bytes update;
+    uint64_t life_ns;
     enum outcome outcome;
 };
 
@@ -181,7 +189,8 @@ static int64_t
 apply_on_worker(void *arg)
 {
     struct mirroring *mirroring = arg;
-    if (apply_update(remote_of(mirroring->worker), mirroring->node, mirroring->update) != APPLIED)
+    if (apply_update(remote_of(mirroring->worker), mirroring->node, mirroring->update,
+                     mirroring->life_ns) != APPLIED)
         mirroring->outcome = NEEDS_FULL;
     return 0;
 }
@@ -191,7 +200,8 @@ apply_on_worker(void *arg)
 static enum outcome
 mirror_to_workers(struct kv_server *server, uint32_t node, struct bytes update)
 {
-    struct mirroring mirroring = {.node = node, .update = update, .outcome = APPLIED};
+    struct mirroring mirroring = {
+        .node = node, .update = update, .life_ns = life_ns_of(server), .outcome = APPLIED};
     for (uint32_t i = 0; server->layout->epoch && i < server->workers.count; i++) {
         mirroring.worker = server->workers.servers[i];
         partition_on_shard(i + 1, apply_on_worker, &mirroring);
@@ -205,7 +215,7 @@ kv_pubsub_serve_update(struct kv_server *server, uint32_t from, struct bytes upd
 {
     if (!kv_fanout_is_on(server))
         return;
-    enum outcome outcome = apply_update(remote_of(server), from, update);
+    enum outcome outcome = apply_update(remote_of(server), from, update, life_ns_of(server));
     if (outcome == APPLIED)
         outcome = mirror_to_workers(server, from, update);
     wire_put_u8(out_answer, (uint8_t)outcome);

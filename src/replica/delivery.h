@@ -44,7 +44,7 @@ struct delivery {
     enum delivery_form form;  /* of the last attempt */
     int status;               /* the caller's once it is done, and before that the last refusal */
     uint64_t attempt;         /* the id of the last one */
-    uint32_t suspicion_count; /* of the targets that it has not waited for (replica/probe.h) */
+    uint32_t suspicion_count; /* of the targets that it has not waited for (replica/peer_path.h) */
     bool has_open_attempt;    /* it no longer waits for an attempt that may be executed */
     bool is_reply_lost;       /* of the last attempt */
 };

@@ -24,7 +24,7 @@
  * OUTCOME_APPLIED. */
 enum write_outcome { OUTCOME_UNDECIDED, OUTCOME_VOID, OUTCOME_APPLIED, OUTCOME_POISON };
 
-struct pulse;
+struct peer_table;
 struct replica_options;
 
 /* What the origin knows of a write that it has asked about. */
@@ -48,6 +48,7 @@ void outcome_inquire(struct order_origin *origin, struct order_stamp stamp, uint
 /* outcome_read - what @answer says of @write. A void write that may have crashed or hung its leader
  * is OUTCOME_POISON, because it would do the same to the next one. */
 enum write_outcome outcome_read(const struct asked_write *write, struct bytes answer,
-                                const struct pulse *pulse, const struct replica_options *options);
+                                const struct peer_table *table,
+                                const struct replica_options *options);
 
 #endif

@@ -2,26 +2,123 @@
 #ifndef REPLICA_PEER_TABLE_H
 #define REPLICA_PEER_TABLE_H
 
+#include <stdbool.h>
 #include <stdint.h>
 
+#include "replica/timeouts.h"
+
 /*
- * What a node knows about whether its peers answer (docs/design/0098-silence.md).
+ * What a node knows about whether its peers answer (docs/design/0098-silence.md). Every path to a
+ * peer reports its evidence here: the link, each shard's connections for partitions, and the pings,
+ * which a thread of the peer answers even while its shards are busy. A peer that completes no round
+ * trip on any of them, although it is pinged, is *silent*.
+ *
+ *     while (!has_reply && !peer_table_is_silent(table, node))
+ *         rc = skein_wait(&replied, peer_table_await(table, node, sent_ns));
+ *
+ * Whether one particular path answers is a second fact (replica/peer_path.h), because a shard can
+ * hang alone. The evidence may be false, so it decides when something happens, but never whether it
+ * is safe.
  *
  * These functions run on any shard, do not suspend, and accept a NULL @table and any @node.
  */
 
+struct driver;
 struct peer_table;
 struct replica;
 struct replica_link;
+struct skein_addr;
+struct skein_public_key;
 
 /* link_peer_table - the table of a node's link, which owns it; NULL if it has none. */
 struct peer_table *link_peer_table(const struct replica_link *link);
 /* replica_peer_table - the table of the replica's node, or NULL. */
 struct peer_table *replica_peer_table(const struct replica *replica);
+/* replica_driver_use_peer_table - for the replicas of a shared driver, whose links have none. */
+void replica_driver_use_peer_table(struct driver *driver, struct peer_table *table);
 
+/* ---- evidence ---- */
+
+/* peer_table_on_connected - @node has accepted a connection, which is a completed round trip.
+ * @addr is where it can be pinged, or NULL. @key is the key that it has proved, or NULL. */
+void peer_table_on_connected(struct peer_table *table, uint32_t node, const struct skein_addr *addr,
+                             const struct skein_public_key *key);
+/* peer_table_on_heard - a message of @node has arrived. That ends no silence, because @node may be
+ * unable to hear this node. */
+void peer_table_on_heard(struct peer_table *table, uint32_t node, uint64_t now_ns);
+/* peer_table_on_answer - @node has answered a message of this node, which ends its silence. */
+void peer_table_on_answer(struct peer_table *table, uint32_t node, uint64_t now_ns);
+/* peer_table_on_round_trip - an answer that needed no work has taken @round_trip_ns. */
+void peer_table_on_round_trip(struct peer_table *table, uint32_t node, uint64_t round_trip_ns);
+
+/* peer_table_heard_ns - roughly when the last message of @node arrived, or 0. */
+uint64_t peer_table_heard_ns(const struct peer_table *table, uint32_t node);
 /* peer_table_round_trip_ns - the measured round trip to @node, or 0 if it is unknown. */
 uint64_t peer_table_round_trip_ns(const struct peer_table *table, uint32_t node);
-/* peer_table_round_trip_max_ns - the longest of these to any peer, or 0. */
+/* peer_table_round_trip_max_ns - the longest of these to any peer that has not left, or 0. */
 uint64_t peer_table_round_trip_max_ns(const struct peer_table *table);
+/* peer_table_timeout_ns - the length of a wait of this @kind for @node. */
+uint64_t peer_table_timeout_ns(const struct peer_table *table, uint32_t node, enum timeout kind);
+
+/* ---- gathering evidence ---- */
+
+/* peer_table_ping - ping @node until it answers. Frequent calls share their pings. */
+void peer_table_ping(struct peer_table *table, uint32_t node);
+/* peer_table_verdict_ns - when to check peer_table_is_silent again; SKEIN_NEVER if no verdict is
+ * pending. */
+uint64_t peer_table_verdict_ns(const struct peer_table *table, uint32_t node);
+/* peer_table_await - both of these, for a caller that has waited for @node since @since_ns. A short
+ * wait causes no ping, a long one causes few, and none is sent while other answers arrive.
+ * **Returns** when to call it again, which is in the future and may be SKEIN_NEVER. */
+uint64_t peer_table_await(struct peer_table *table, uint32_t node, uint64_t since_ns);
+/* peer_table_watch - as peer_table_await, for a wait that is meant to be long. All such waits for
+ * one node together cause at most two pings in each election timeout. */
+uint64_t peer_table_watch(struct peer_table *table, uint32_t node, uint64_t since_ns);
+/* peer_table_doubt_ns - from when the other paths to @node should be probed, because a ping is
+ * overdue and only its own connection may be at fault; SKEIN_NEVER if no verdict is pending. */
+uint64_t peer_table_doubt_ns(const struct peer_table *table, uint32_t node);
+/* peer_table_needs_round_trip - whether a probe should measure it, because no pings do. */
+bool peer_table_needs_round_trip(const struct peer_table *table, uint32_t node, uint64_t now_ns);
+
+/* ---- may a request go there? ---- */
+
+bool peer_table_is_silent(const struct peer_table *table, uint32_t node);
+/* peer_table_silent_since_ns - when the pings of a silent @node began; otherwise SKEIN_NEVER. */
+uint64_t peer_table_silent_since_ns(const struct peer_table *table, uint32_t node);
+/* peer_table_is_unreliable - whether @node, or the way to it, keeps failing, even if it answers
+ * now. A detour is then faster. */
+bool peer_table_is_unreliable(const struct peer_table *table, uint32_t node);
+
+/* ---- should it lead? ---- */
+
+bool peer_table_may_lead(const struct peer_table *table, uint32_t node);
+/* peer_table_decline - record for all shards that this node is too unreliable to lead. */
+void peer_table_decline(struct peer_table *table, uint64_t until_ns);
+uint64_t peer_table_declines_until_ns(const struct peer_table *table);
+/* peer_table_has_just_declined - whether that is so recent that its cause probably persists. */
+bool peer_table_has_just_declined(const struct peer_table *table);
+
+/* ---- is it gone? ---- */
+
+/* replica_lapse_ns - for how long a message or a report of @node shows that it is up. */
+uint64_t replica_lapse_ns(const struct replica *replica, uint32_t node);
+/* peer_table_is_gone - whether nothing has come from @node, on any path, for @gone_ns. A node that
+ * was never connected is gone, so the caller must also have listened for that long. */
+bool peer_table_is_gone(const struct peer_table *table, uint32_t node, uint64_t gone_ns);
+
+/* ---- has a write ended it? (replica/outcome.h) ---- */
+
+/* peer_table_announce_crash - tell the peers that a write which is in no log may be ending this
+ * process. It may run in a signal handler. */
+void peer_table_announce_crash(struct peer_table *table);
+/* peer_table_has_heard_crash - whether any peer has announced that since @since_ns. */
+bool peer_table_has_heard_crash(const struct peer_table *table, uint64_t since_ns);
+/* peer_table_could_miss_crash - whether @node has a key, but has never opened the authenticated
+ * connection on which it would announce a crash. */
+bool peer_table_could_miss_crash(const struct peer_table *table, uint32_t node);
+/* peer_table_has_kept_answering - whether @node has answered well after @since_ns, with no outage
+ * of its pings. */
+bool peer_table_has_kept_answering(const struct peer_table *table, uint32_t node,
+                                   uint64_t since_ns);
 
 #endif

@@ -12,7 +12,7 @@
 #include "kv/command/service.h"
 #include "kv/server/fanout.h"
 #include "kv/server/feed/internal.h"
-#include "replica/link/pulse.h"
+#include "replica/peer_table.h"
 
 #define POLL_NS (KV_FEED_WAIT_NS + 700 * MS_NS)
 #define SEARCH_NS (3000 * MS_NS)
@@ -410,12 +410,12 @@ leave_former_leader(struct feed_stream *stream)
 {
     struct kv_follower *follower = stream->follower;
     struct partition_shard *partitions = follower->server->partitions;
-    struct pulse *pulse = kv_fanout_pulse(follower->server);
+    struct peer_table *table = kv_fanout_peer_table(follower->server);
     uint32_t leader = partition_leader(
         partitions, partition_map_find(partition_shard_map(partitions), stream->id));
-    if (leader == stream->route.source->node && !pulse_is_silent(pulse, leader)) {
-        follower->tend_ns =
-            amount_min(follower->tend_ns, pulse_await(pulse, leader, stream->tickets.since_ns));
+    if (leader == stream->route.source->node && !peer_table_is_silent(table, leader)) {
+        follower->tend_ns = amount_min(follower->tend_ns,
+                                       peer_table_await(table, leader, stream->tickets.since_ns));
         return;
     }
     stream->route.source = NULL;

@@ -10,12 +10,10 @@
  *   {"answer": ID, "status": N, "result": {}}
  */
 #include "cluster/admin/internal.h"
-#include "cluster/partition/node.h"
+#include "cluster/partition/transport/ask.h"
 #include "replica/membership/member_change.h"
 
 #define INBOX_COUNT_MAX 1024
-/* How long the answer of a leader that was replaced may still be on its way. */
-#define DEPOSED_NS SECOND_NS
 #define PAUSE_NS (50 * MS_NS)
 
 struct message {
@@ -25,9 +23,10 @@ struct message {
 };
 
 struct ask {
-    struct pending_call pending;
+    struct skein_admin *admin;
     uint32_t node;
-    json_t *answer;
+    const char *operation;
+    json_t *args, *answer;
 };
 
 static bool
@@ -96,7 +95,8 @@ admin_report_of(const struct skein_admin *admin, uint32_t node, bool fresh)
         if (admin->peers.reports[i].node != node)
             continue;
         const struct admin_report *report = &admin->peers.reports[i];
-        bool is_old = skein_now_ns() - report->received_ns > DETECTOR_SILENT_NS;
+        bool is_old =
+            skein_now_ns() - report->received_ns > detector_silent_ns(admin->replica, node);
         return fresh && is_old ? NULL : report->value;
     }
     return NULL;
@@ -131,33 +131,43 @@ admin_leads_any(const struct admin_subject *subject, uint32_t node)
     return false;
 }
 
-/* A leader answers at once. So if it has been replaced and stays silent, its answer is lost. */
-static void
-await_answer(struct skein_admin *admin, struct ask *ask, uint64_t deadline_ns)
+static bool
+send_call(void *arg, uint32_t node, uint64_t id)
 {
-    const struct admin_subject subject = admin_subject_of(admin);
-    while (pending_is_open(&ask->pending) && admin_leads_any(&subject, ask->node) &&
-           skein_deadline_in(PAUSE_NS) < deadline_ns &&
-           skein_wait(&ask->pending.answered, skein_deadline_in(PAUSE_NS)) != -SKEIN_ECANCELED)
-        continue;
-    uint64_t until_ns = skein_deadline_in(DEPOSED_NS);
-    (void)pending_await(&ask->pending, until_ns < deadline_ns ? until_ns : deadline_ns);
+    const struct ask *ask = arg;
+    return send_to(ask->admin, node,
+                   json_pack("{s:I,s:s,s:O}", "ask", (json_int_t)id, "operation", ask->operation,
+                             "args", ask->args));
+}
+
+static bool
+path_to(void *arg, uint32_t node, struct peer_path *out_path)
+{
+    return replica_peer_path(((const struct ask *)arg)->admin->replica, node, out_path);
+}
+
+/* Raft judges a node while it leads. Once it has been replaced, its answer is late or lost. */
+static uint64_t
+excuse_leader(void *arg)
+{
+    const struct ask *ask = arg;
+    const struct admin_subject subject = admin_subject_of(ask->admin);
+    return admin_leads_any(&subject, ask->node) ? skein_deadline_in(PAUSE_NS) : 0;
 }
 
 /* Sends the call once, and waits for its answer. **Returns** false if it could not be sent. */
 static bool
-ask_peer(struct skein_admin *admin, struct ask *ask, const char *operation, json_t *args,
-         uint64_t deadline_ns)
+ask_peer(struct ask *ask, uint64_t deadline_ns)
 {
-    pending_add(&admin->peers.asks, &ask->pending);
-    json_t *message = json_pack("{s:I,s:s,s:O}", "ask", (json_int_t)ask->pending.id, "operation",
-                                operation, "args", args);
-    if (!send_to(admin, ask->node, message)) {
-        pending_end(&ask->pending);
-        return false;
-    }
-    await_answer(admin, ask, deadline_ns);
-    return true;
+    uint32_t node = ask->node;
+    struct ask_once question = {.nodes = &node,
+                                .count = 1,
+                                .patience = TIMEOUT_ANSWER,
+                                .arg = ask,
+                                .send = send_call,
+                                .path_to = path_to,
+                                .excuse = excuse_leader};
+    return ask_once(&ask->admin->peers.asks, &question, deadline_ns) != 0 || ask->answer;
 }
 
 void
@@ -165,10 +175,10 @@ admin_ask(struct admin_call *call, uint32_t node, const char *operation, json_t 
           uint64_t deadline_ns)
 {
     struct skein_admin *admin = call->admin;
-    struct ask ask = {.node = node};
+    struct ask ask = {admin, node, operation, args};
     if (node == admin->node) {
         ask.answer = answer(admin, operation, args);
-    } else if (!ask_peer(admin, &ask, operation, args, deadline_ns)) {
+    } else if (!ask_peer(&ask, deadline_ns)) {
         admin_fail(call, 503, "not_leader",
                    "node %u leads, but is unreachable or runs an older version", node);
         return;
@@ -239,15 +249,10 @@ admin_relay(struct skein_admin *admin, uint32_t node, json_t *message)
 static void
 take_answer(struct skein_admin *admin, uint32_t from, json_t *message)
 {
-    struct pending_call *pending =
-        pending_find(&admin->peers.asks, (uint64_t)admin_integer_or(message, "answer", -1));
-    if (!pending)
-        return;
-    struct ask *ask = BASE_CONTAINER_OF(pending, struct ask, pending);
-    if (ask->node != from)
-        return;
-    ask->answer = json_incref(message);
-    pending_end(pending);
+    uint64_t id = (uint64_t)admin_integer_or(message, "answer", -1);
+    struct ask *ask = ask_once_on_answer(&admin->peers.asks, id, from);
+    if (ask)
+        ask->answer = json_incref(message);
 }
 
 static void

@@ -22,7 +22,7 @@
 #include "replica/apply/shortfall.h"
 #include "replica/membership/member_change.h"
 #include "replica/peer/claim.h"
-#include "replica/link/pulse.h"
+#include "replica/peer_table.h"
 #include "replica/peer/sickness.h"
 #include "skein/call.h"
 #include "skein/file.h"
@@ -300,7 +300,7 @@ silent_members(struct skein_admin *admin)
     member_list_read(admin->replica, &members);
     for (uint32_t i = 0; i < members.count; i++) {
         const uint32_t node = member_list_at(&members, i)->node;
-        if (control_silence_ns(admin->replica, node) > DETECTOR_SILENT_NS)
+        if (!detector_hears(admin->replica, node))
             json_array_append_new(silent, json_integer(node));
     }
     return silent;
@@ -398,13 +398,13 @@ add_sync_speed(json_t *report, const struct skein_admin *admin)
 static void
 add_unreliability(json_t *report, const struct skein_admin *admin)
 {
-    const struct pulse *pulse = NULL;
+    const struct peer_table *table = NULL;
     if (admin->replica)
-        pulse = replica_pulse(admin->replica);
+        table = replica_peer_table(admin->replica);
     else if (admin->partitions)
-        pulse = link_pulse(partition_shard_options(admin->partitions)->link);
-    uint64_t until_ns = pulse_declines_until_ns(pulse), now_ns = skein_now_ns();
-    if (pulse_has_just_declined(pulse))
+        table = link_peer_table(partition_shard_options(admin->partitions)->link);
+    uint64_t until_ns = peer_table_declines_until_ns(table), now_ns = skein_now_ns();
+    if (peer_table_has_just_declined(table))
         json_object_set_new(report, "is_unreliable", json_true());
     if (now_ns < until_ns)
         json_object_set_new(report, "unreliable_seconds",

@@ -149,8 +149,7 @@ watch_members(struct skein_admin *admin, struct admin_watch *watch)
         struct watched_member *member = &now.items[i];
         *member = (struct watched_member){
             listed->node, !(replica_assignment(admin->replica, listed->node).roles & RAFT_LEARNER)};
-        member->unhealthy =
-            before && control_silence_ns(admin->replica, member->node) > DETECTOR_SILENT_NS;
+        member->unhealthy = before && !detector_hears(admin->replica, member->node);
         if (watch->caught_up && !before)
             emit_member(admin, "member.added", member, "was added");
         else if (watch->caught_up && member->votes != before->votes)

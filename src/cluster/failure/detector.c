@@ -1,8 +1,30 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "cluster/failure/detector.h"
 
+#include "base/amount.h"
 #include "replica/control.h"
+#include "replica/peer_table.h"
 #include "skein/shard.h"
+
+uint64_t
+detector_silent_ns(const struct replica *root, uint32_t node)
+{
+    return root ? replica_lapse_ns(root, node) : DETECTOR_SILENT_NS;
+}
+
+bool
+detector_hears(const struct replica *root, uint32_t node)
+{
+    return control_silence_ns(root, node) <= detector_silent_ns(root, node);
+}
+
+static uint64_t
+gone_ns_of(const struct detector *detector)
+{
+    if (detector->replace_after_ns)
+        return detector->replace_after_ns;
+    return detector->policy_ns ? detector->policy_ns : DETECTOR_GONE_NS_DEFAULT;
+}
 
 struct sighting *
 detector_sighting(struct detector *detector, uint64_t term, uint32_t node)
@@ -28,15 +50,14 @@ enum detector_verdict
 detector_verdict(const struct detector *detector, const struct sighting *sighting,
                  uint64_t link_silence_ns, bool must_poll, uint64_t now_ns)
 {
-    uint64_t gone_ns = detector->replace_after_ns ? detector->replace_after_ns
-                       : detector->policy_ns      ? detector->policy_ns
-                                                  : DETECTOR_GONE_NS_DEFAULT;
+    uint64_t gone_ns = gone_ns_of(detector);
+    uint64_t silent_ns = amount_max(sighting->silent_ns, DETECTOR_SILENT_NS);
     uint64_t last_ns = sighting->polled_ns ? sighting->polled_ns : sighting->since_ns;
     skein_assert(now_ns >= last_ns);
-    bool is_linked = link_silence_ns < DETECTOR_SILENT_NS;
+    bool is_linked = link_silence_ns < silent_ns;
     if (is_linked && !must_poll)
         return DETECTOR_UP;
-    if (now_ns - last_ns < DETECTOR_SILENT_NS)
+    if (now_ns - last_ns < silent_ns)
         return sighting->polled_ns ? DETECTOR_UP : DETECTOR_UNKNOWN;
     return !is_linked && link_silence_ns >= gone_ns && now_ns - last_ns >= gone_ns
                ? DETECTOR_GONE
@@ -46,11 +67,15 @@ detector_verdict(const struct detector *detector, const struct sighting *sightin
 enum detector_verdict
 detector_judge(struct detector *detector, const struct replica *root, uint32_t node, bool must_poll)
 {
-    const struct sighting *sighting = detector_sighting(detector, control_figures(root).term, node);
+    struct sighting *sighting = detector_sighting(detector, control_figures(root).term, node);
+    sighting->silent_ns = detector_silent_ns(root, node);
     enum detector_verdict verdict = detector_verdict(
         detector, sighting, control_silence_ns(root, node), must_poll, skein_now_ns());
-    /* A replacement would take longer to fill than this node takes to finish. */
-    if (verdict == DETECTOR_GONE && replica_peer_loading(root, node, NULL))
+    if (verdict != DETECTOR_GONE)
+        return verdict;
+    /* A replacement would take longer to fill than a node takes to finish loading. */
+    if (replica_peer_loading(root, node, NULL) ||
+        !peer_table_is_gone(replica_peer_table(root), node, gone_ns_of(detector)))
         return DETECTOR_SILENT;
-    return verdict;
+    return DETECTOR_GONE;
 }

@@ -5,15 +5,15 @@
 #include "skein/partition.h"
 
 /*
- * The failure detector of the root's leader (docs/design/0048-one-node.md). It alone decides that a
- * node is gone, after which the partitions replace its replicas and automatic recovery replaces it
- * as a member. A sign of life is any message on the root's link, or a poll for the partition map.
+ * How the root's leader reads its table of peers (docs/design/0098-silence.md). It alone decides
+ * that a node is gone, after which the partitions replace its replicas and automatic recovery
+ * replaces it as a member. A node is up while it speaks on the root's link or polls for the map.
  *
  * Nothing is stored or sent, so a new leader starts counting again. Zeroed memory is a detector.
  * Everything runs on shard 0, and does not suspend.
  */
 
-/* Members send a status message and nodes poll every second, so this silence is not chance. */
+/* The least value of detector_silent_ns. */
 #define DETECTOR_SILENT_NS UINT64_C(3000000000)
 #define DETECTOR_GONE_NS_DEFAULT UINT64_C(300000000000)
 
@@ -28,6 +28,7 @@ enum detector_verdict {
 struct sighting {
     uint32_t node;
     uint64_t since_ns, polled_ns; /* 0: it has not polled */
+    uint64_t silent_ns;           /* detector_silent_ns at the last verdict */
     /* The partitions' controller keeps these here. */
     uint64_t room_bytes;
     uint8_t rank;    /* from its --priority; 0 if it has not said */
@@ -45,6 +46,11 @@ struct detector {
 };
 
 struct replica;
+
+/* detector_silent_ns - the silence after which @node is down. @root may be NULL. */
+uint64_t detector_silent_ns(const struct replica *root, uint32_t node);
+/* detector_hears - whether @node has spoken on the link of @root within that time. */
+bool detector_hears(const struct replica *root, uint32_t node);
 
 /* detector_sighting - valid until the next call. If it is new, the count of silence begins. */
 struct sighting *detector_sighting(struct detector *detector, uint64_t term, uint32_t node);

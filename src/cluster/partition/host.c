@@ -11,7 +11,7 @@
 #include "disk/wal/wal_shared.h"
 #include "obs/log.h"
 #include "obs/metric.h"
-#include "replica/link/pulse.h"
+#include "replica/peer_table.h"
 #include "skein/file.h"
 
 /* A partition's own generation may be what lags, so a caller does not wait for a map for long. */
@@ -260,7 +260,8 @@ open_shard(void *arg)
             partition_map_create(0, host->options.scheme, replica_group_count(host->options.root));
     shard->part_replica_options = host->options.replica;
     shard->part_replica_options.driver = replica_driver_open();
-    replica_driver_use_pulse(shard->part_replica_options.driver, link_pulse(host->options.link));
+    replica_driver_use_peer_table(shard->part_replica_options.driver,
+                                  link_peer_table(host->options.link));
     part_replicas_update(shard, &host->options.replica);
     host->shards[shard->index] = shard;
     int rc = mesh_init(shard);

@@ -448,7 +448,7 @@ int split_serve_replay(struct replica *replica, struct bytes request, struct wir
 int call_one(struct partition_shard *shard, struct partition_call *call, uint64_t deadline_ns);
 /* call_reaches_leader - whether @replica of this shard gets answers from its leader. If that is in
  * doubt, the replica wakes, so that it does not go on trusting a leader that is gone. */
-enum mesh_reach call_reaches_leader(struct partition_shard *shard, struct replica *replica,
+enum peer_reach call_reaches_leader(struct partition_shard *shard, struct replica *replica,
                                     uint64_t now_ns);
 bool call_is_long(const struct partition_shard *shard, const struct replica_call *call);
 void call_on_reply(struct partition_shard *shard, const struct mesh_head *head, struct bytes body);

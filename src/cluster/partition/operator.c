@@ -123,13 +123,13 @@ partition_cannot_dial(struct partition_shard *shard, uint32_t node)
 {
     const struct mesh_queue *queue = &mesh_peer(shard, node)->queues[0];
     /* A node that has stopped counts as down by then, and so is never called undialable. */
-    if (!queue->has_failed ||
-        skein_now_ns() - queue->failing_since_ns < DETECTOR_SILENT_NS + SECOND_NS)
+    if (!queue->has_failed || skein_now_ns() - queue->failing_since_ns <
+                                  detector_silent_ns(shard->host->options.root, node) + SECOND_NS)
         return false;
     /* Only further attempts can show that the trouble is over. */
     const struct replica *root = shard->host->options.root;
     bool is_heard = shard->map && partition_node_is_up(shard, node);
-    is_heard |= root && control_silence_ns(root, node) <= DETECTOR_SILENT_NS;
+    is_heard |= root && detector_hears(root, node);
     bool was_dialling = queue->running;
     return is_heard && !mesh_connected(shard, node) && was_dialling;
 }

@@ -70,7 +70,7 @@ is_worth_asking(const struct inquiry *inquiry, uint32_t node)
         return true;
     if (options->root && roster_find(replica_roster(options->root), node))
         return options->link->ops->connected(options->link, node) &&
-               control_silence_ns(options->root, node) <= DETECTOR_SILENT_NS;
+               detector_hears(options->root, node);
     return partition_node_is_up(inquiry->shard, node);
 }
 

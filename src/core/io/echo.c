@@ -20,6 +20,7 @@
 #include "base/amount.h"
 #include "base/mem.h"
 #include "base/units.h"
+#include "base/wire.h"
 #include "core/backend.h"
 #include "core/backend/descriptor.h"
 #include "core/backend/thread.h"
@@ -28,15 +29,22 @@
 #include "skein/shard.h"
 
 #define SOCKET_COUNT_MAX 512u
-/* A peer that sends this much at once is not pinging, and is disconnected. */
+/* An unauthenticated peer that sends this much at once is not pinging, and is disconnected. */
 #define FLOOD_BYTES 256
+#define ANSWERS_BYTES (FLOOD_BYTES + ECHO_SEALED_BYTES)
 #define ALARM_BYTE 0xff
 
-/* A message to the thread. It is shorter than PIPE_BUF, so it is written whole or not at all. */
-struct handover {
+/* The answering side of one connection. */
+struct responder {
     uint32_t key;
-    int fd; /* -1 only wakes the thread */
+    int handle; /* -1 in a handover that only drops the socket of the key */
+    struct echo_seal seal;
+    uint64_t answered_count;
+    struct echo_record arriving; /* a part of the next record */
+    bool has_alarmed;
 };
+/* The thread gets responders through a pipe, which writes so few bytes whole or not at all. */
+_Static_assert(sizeof(struct responder) <= 512, "the least PIPE_BUF");
 
 struct echo {
     struct skein_scope fibers;
@@ -47,9 +55,80 @@ struct echo {
     int pipe[2];
     /* These belong to the thread. The first entry is the pipe. */
     struct pollfd polled[1 + SOCKET_COUNT_MAX];
-    uint32_t keys[1 + SOCKET_COUNT_MAX];
+    struct responder responders[1 + SOCKET_COUNT_MAX];
     uint32_t count;
 };
+
+/* ---- records ---- */
+
+size_t
+echo_record_bytes(const struct echo_seal *seal)
+{
+    return seal->mac ? ECHO_SEALED_BYTES : 1;
+}
+
+struct echo_record
+echo_record(const struct echo_seal *seal, enum echo_kind kind, uint64_t number)
+{
+    struct echo_record record = {.count = echo_record_bytes(seal)};
+    uint8_t text[9] = {(uint8_t)kind}, mac[ECHO_MAC_BYTES];
+    if (!seal->mac) {
+        record.bytes[0] = kind == ECHO_ALARM ? ALARM_BYTE : 0;
+        return record;
+    }
+    wire_store(text + 1, number, 8);
+    seal->mac(seal->secret, sizeof seal->secret, text, sizeof text, mac);
+    memcpy(record.bytes, mac, record.count);
+    return record;
+}
+
+bool
+echo_record_equal(const struct echo_record *a, const struct echo_record *b)
+{
+    volatile uint8_t difference = 0;
+    skein_assert(a->count == b->count);
+    for (size_t i = 0; i < a->count; i++)
+        difference |= a->bytes[i] ^ b->bytes[i];
+    return difference == 0;
+}
+
+static bool
+has_arrived(const struct responder *responder, enum echo_kind kind, uint64_t number)
+{
+    const struct echo_record expected = echo_record(&responder->seal, kind, number);
+    return echo_record_equal(&responder->arriving, &expected);
+}
+
+/* **Returns** the length of the answers to @data, or -1 if the connection is to end. */
+static ssize_t
+respond(struct responder *responder, const uint8_t *data, size_t count,
+        uint8_t out_answers[ANSWERS_BYTES])
+{
+    struct echo_record *arriving = &responder->arriving;
+    size_t length = 0;
+    skein_assert(count <= FLOOD_BYTES);
+    if (count == 0 || (count == FLOOD_BYTES && !responder->seal.mac))
+        return -1;
+    for (size_t i = 0; i < count; i++) {
+        arriving->bytes[arriving->count++] = data[i];
+        if (arriving->count < echo_record_bytes(&responder->seal))
+            continue;
+        if (has_arrived(responder, ECHO_PING, responder->answered_count)) {
+            const struct echo_record answer =
+                echo_record(&responder->seal, ECHO_ANSWER, responder->answered_count++);
+            memcpy(out_answers + length, answer.bytes, answer.count);
+            length += answer.count;
+        } else if (!responder->has_alarmed && has_arrived(responder, ECHO_ALARM, 0)) {
+            responder->has_alarmed = true;
+        } else {
+            return -1;
+        }
+        arriving->count = 0;
+    }
+    return (ssize_t)length;
+}
+
+/* ---- the thread ---- */
 
 static void
 drop(struct echo *echo, uint32_t at)
@@ -58,7 +137,7 @@ drop(struct echo *echo, uint32_t at)
     close(echo->polled[at].fd);
     echo->count--;
     echo->polled[at] = echo->polled[echo->count];
-    echo->keys[at] = echo->keys[echo->count];
+    echo->responders[at] = echo->responders[echo->count];
 }
 
 static bool
@@ -70,17 +149,19 @@ send_now(int fd, const void *data, ssize_t count)
 static void
 take_handovers(struct echo *echo)
 {
-    struct handover given;
-    while (read(echo->pipe[0], &given, sizeof given) == sizeof given && given.fd >= 0) {
+    struct responder given;
+    while (read(echo->pipe[0], &given, sizeof given) == sizeof given) {
         for (uint32_t at = echo->count - 1; at > 0; at--)
-            if (echo->keys[at] == given.key)
+            if (echo->responders[at].key == given.key)
                 drop(echo, at);
-        if (echo->count > SOCKET_COUNT_MAX || !send_now(given.fd, "", 1)) {
-            close(given.fd);
+        if (given.handle < 0)
+            continue;
+        if (echo->count > SOCKET_COUNT_MAX || !send_now(given.handle, "", 1)) {
+            close(given.handle);
             continue;
         }
-        echo->keys[echo->count] = given.key;
-        echo->polled[echo->count++] = (struct pollfd){.fd = given.fd, .events = POLLIN};
+        echo->responders[echo->count] = given;
+        echo->polled[echo->count++] = (struct pollfd){.fd = given.handle, .events = POLLIN};
     }
 }
 
@@ -95,15 +176,17 @@ thread_now_ns(void)
 
 /* **Returns** whether the socket stays open. */
 static bool
-answer(struct echo *echo, int fd)
+answer(struct echo *echo, struct responder *responder)
 {
-    uint8_t data[FLOOD_BYTES];
-    ssize_t n = recv(fd, data, sizeof data, MSG_DONTWAIT);
+    uint8_t data[FLOOD_BYTES], answers[ANSWERS_BYTES];
+    bool had_alarmed = responder->has_alarmed;
+    ssize_t n = recv(responder->handle, data, sizeof data, MSG_DONTWAIT);
     if (n < 0)
         return errno == EAGAIN || errno == EINTR;
-    if (memchr(data, ALARM_BYTE, (size_t)n))
+    n = respond(responder, data, (size_t)n, answers);
+    if (responder->has_alarmed && !had_alarmed)
         atomic_store(&echo->alarm_ns, thread_now_ns());
-    return n > 0 && n < FLOOD_BYTES && send_now(fd, data, n);
+    return n == 0 || (n > 0 && send_now(responder->handle, answers, n));
 }
 
 static void *
@@ -117,7 +200,7 @@ thread_main(void *arg)
         if (rc < 0)
             break;
         for (uint32_t at = echo->count - 1; at > 0; at--)
-            if (echo->polled[at].revents && !answer(echo, echo->polled[at].fd))
+            if (echo->polled[at].revents && !answer(echo, &echo->responders[at]))
                 drop(echo, at);
         if (echo->polled[0].revents)
             take_handovers(echo);
@@ -149,13 +232,30 @@ start_thread(struct echo *echo)
 static void
 fiber_main(void *arg)
 {
-    int handle = (int)(intptr_t)arg;
-    uint8_t data[FLOOD_BYTES] = {0};
+    struct responder *responder = arg;
+    uint8_t data[FLOOD_BYTES], answers[ANSWERS_BYTES] = {0};
     ssize_t n = 1;
-    while (n > 0 && n < FLOOD_BYTES && skein_socket_send(handle, data, (size_t)n, SKEIN_NEVER) == 0)
-        n = skein_socket_recv(handle, data, sizeof data, SKEIN_NEVER);
-    skein_close(handle);
+    while (n >= 0 && skein_socket_send(responder->handle, answers, (size_t)n, SKEIN_NEVER) == 0) {
+        n = skein_socket_recv(responder->handle, data, sizeof data, SKEIN_NEVER);
+        n = n < 0 ? n : respond(responder, data, (size_t)n, answers);
+    }
+    skein_close(responder->handle);
+    mem_free(responder);
 }
+
+static bool
+start_fiber(struct echo *echo, const struct responder *given)
+{
+    struct responder *responder = mem_alloc(sizeof *responder);
+    *responder = *given;
+    if (skein_spawn_at(SKEIN_PRIORITY_CRITICAL, &echo->fibers, "echo", fiber_main, responder,
+                       given->seal.mac ? SKEIN_STACK_LARGE : SKEIN_STACK_SMALL) == 0)
+        return true;
+    mem_free(responder);
+    return false;
+}
+
+/* ---- the owner ---- */
 
 struct echo *
 echo_open(void)
@@ -166,14 +266,13 @@ echo_open(void)
 }
 
 void
-echo_adopt(struct echo *echo, uint32_t key, int handle)
+echo_adopt(struct echo *echo, uint32_t key, int handle, const struct echo_seal *seal)
 {
-    const struct handover given = {key, handle};
+    const struct responder given = {key, handle, *seal};
     uint8_t early;
     bool is_adopted;
     if (skein_shard_backend()->ops->virtual_time)
-        is_adopted = skein_spawn_at(SKEIN_PRIORITY_CRITICAL, &echo->fibers, "echo", fiber_main,
-                                    (void *)(intptr_t)handle, SKEIN_STACK_SMALL) == 0;
+        is_adopted = start_fiber(echo, &given);
     else
         is_adopted = skein_socket_release(handle, &early, 1) == 0 && start_thread(echo) &&
                      write(echo->pipe[1], &given, sizeof given) == sizeof given;
@@ -182,17 +281,26 @@ echo_adopt(struct echo *echo, uint32_t key, int handle)
 }
 
 void
+echo_drop(struct echo *echo, uint32_t key)
+{
+    const struct responder given = {key, -1};
+    if (echo->has_thread)
+        (void)!write(echo->pipe[1], &given, sizeof given);
+}
+
+void
 echo_close(struct echo *echo)
 {
-    struct handover given = {.fd = -1};
+    struct responder given;
     skein_scope_cancel(&echo->fibers);
     skein_scope_join(&echo->fibers);
     if (echo->has_thread) {
         atomic_store(&echo->is_closing, true);
-        (void)!write(echo->pipe[1], &given, sizeof given); /* a full pipe wakes it too */
+        echo_drop(echo, 0); /* to wake it, as a full pipe does too */
         pthread_join(echo->thread, NULL);
-        while (read(echo->pipe[0], &given, sizeof given) == sizeof given && given.fd >= 0)
-            close(given.fd);
+        while (read(echo->pipe[0], &given, sizeof given) == sizeof given)
+            if (given.handle >= 0)
+                close(given.handle);
         close(echo->pipe[0]);
         close(echo->pipe[1]);
     }
@@ -200,10 +308,10 @@ echo_close(struct echo *echo)
 }
 
 void
-echo_send_alarm(int handle)
+echo_send_alarm(int handle, const struct echo_record *alarm)
 {
     if (!skein_shard_backend()->ops->virtual_time)
-        (void)send_now(handle, &(uint8_t){ALARM_BYTE}, 1);
+        (void)send_now(handle, alarm->bytes, (ssize_t)alarm->count);
 }
 
 uint64_t

@@ -6,7 +6,7 @@
 #include "disk/crash_log.h"
 #include "replica/apply/fatal.h"
 #include "replica/control.h"
-#include "replica/link/pulse.h"
+#include "replica/peer_table.h"
 #include "replica/request/request.h"
 #include "replica/state/log.h"
 #include "replica/txn/participant.h"
@@ -88,7 +88,7 @@ describe(const void *subject, struct crash_record *record)
     const struct request *request = running->request;
     bool is_crash = record->wall_ms != 0; /* others ask only for the command's place */
     if (is_crash && !running->entry && (!request || request->kind == REPLICA_WRITE))
-        pulse_announce_crash(host->driver->pulse);
+        peer_table_announce_crash(host->driver->peer_table);
     if (running->entry) {
         note_entry(running, record);
     } else if (request) {

@@ -3,7 +3,7 @@
 
 #include "base/mem.h"
 #include "replica/apply/fatal.h"
-#include "replica/link/pulse.h"
+#include "replica/peer_table.h"
 #include "replica/state/replica.h"
 #include "skein/group.h"
 #include "skein/shard.h"
@@ -25,9 +25,9 @@ replica_driver_open(void)
 }
 
 void
-replica_driver_use_pulse(struct driver *driver, struct pulse *pulse)
+replica_driver_use_peer_table(struct driver *driver, struct peer_table *table)
 {
-    driver->pulse = pulse;
+    driver->peer_table = table;
 }
 
 void

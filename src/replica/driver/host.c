@@ -4,7 +4,7 @@
 #include "disk/crash_log.h"
 #include "replica/driver/host.h"
 #include "replica/driver/inbox.h"
-#include "replica/link/pulse.h"
+#include "replica/peer_table.h"
 #include "replica/membership/indexes.h"
 #include "replica/peer/foreign_cluster.h"
 #include "replica/log_timer.h"
@@ -110,7 +110,7 @@ host_create(const struct replica_options *options)
     skein_scope_init(&host->wal_scope);
     host->driver = options->driver ? options->driver : replica_driver_open();
     if (!options->driver)
-        replica_driver_use_pulse(host->driver, link_pulse(options->link));
+        replica_driver_use_peer_table(host->driver, link_peer_table(options->link));
     driver_init_host(host);
     skein_waitq_init(&host->requests.idle_wake);
     throttle_init(&host->snapshot_throttle, options->snapshot_bytes_per_second, skein_now_ns());

@@ -14,6 +14,7 @@
 #include "replica/peer/silence.h"
 #include "replica/peer/status_msg.h"
 #include "replica/peer/former.h"
+#include "replica/peer_table.h"
 #include "replica/reconfig/hint.h"
 #include "replica/reconfig/keys.h"
 #include "replica/reconfig/removal.h"
@@ -34,6 +35,7 @@
 #include "replica/reconfig/pending_change.h"
 #include "replica/recovery/state_copy.h"
 #include "skein/error.h"
+#include "skein/timer.h"
 
 #include <string.h>
 
@@ -69,6 +71,8 @@ inbox_on_message(void *owner, uint32_t from, struct bytes message)
         return;
     if (peer)
         peer->is_down = false;
+    if (peer && !host->options.driver) /* the mesh reports the messages of partitions */
+        peer_table_on_heard(host->driver->peer_table, from, skein_coarse_now_ns());
     if (message.data[0] == ENVELOPE_BEAT) {
         busy_on_beat(host, from, message);
         pause_on_beat(host, from, message);

@@ -197,7 +197,7 @@ report_lost(struct host *host)
         if (!peer->lost)
             continue;
         forward_forget_token(host, peer);
-        peer->probe.unanswered_count = 0;
+        peer_path_forget(&peer->path);
         peer->lost = false;
         for (uint32_t g = 0; g < host->group_count; g++)
             report_lost_to(host->groups[g], peer);
@@ -283,7 +283,7 @@ dormant_deadline_ns(void)
 /* While all groups sleep the ticks are only for the beats; whoever wakes a group wakes the driver,
  * and the tick that is overdue then comes at once. */
 static uint64_t
-next_deadline_ns(const struct host *host)
+next_deadline_ns(struct host *host)
 {
     const struct host_schedule *schedule = &host->schedule;
     uint64_t due_ns = schedule->next_tick_ns, appends_ns = outbox_due_ns(host);

@@ -281,6 +281,13 @@ link_secure_connect(struct link_secure *secure, const struct skein_public_key *k
     return skein_tls_connect(secure->tls, stream, &peer, NULL, deadline_ns);
 }
 
+int
+link_secure_accept_tls(struct link_secure *secure, struct skein_stream **stream,
+                       uint64_t deadline_ns)
+{
+    return skein_tls_accept(secure->tls, stream, NULL, deadline_ns);
+}
+
 /* A stream whose first bytes have been read already, and are delivered again. */
 struct peeked {
     struct skein_stream base;
@@ -346,5 +353,5 @@ link_secure_accept(struct link_secure *secure, struct skein_stream **stream, uin
     /* A TLS record begins 22, 3. A plaintext hello begins with its length, which is below 256. */
     if (rc < 0 || peeked->head[0] != 22 || peeked->head[1] != 3)
         return rc;
-    return skein_tls_accept(secure->tls, stream, NULL, deadline_ns);
+    return link_secure_accept_tls(secure, stream, deadline_ns);
 }

@@ -48,6 +48,9 @@ void link_secure_prioritize(struct skein_stream *stream, enum link_channel chann
 /* link_secure_connect - as skein_tls_connect, to @key. */
 int link_secure_connect(struct link_secure *secure, const struct skein_public_key *key,
                         struct skein_stream **stream, uint64_t deadline_ns) SKEIN_MUST_CHECK;
+/* link_secure_accept_tls - as skein_tls_accept. The caller judges the peer's key. */
+int link_secure_accept_tls(struct link_secure *secure, struct skein_stream **stream,
+                           uint64_t deadline_ns) SKEIN_MUST_CHECK;
 /* link_secure_accept - replace *@stream by a TLS stream if the peer begins a handshake, and
  * otherwise by one that yields the peer's bytes. The caller closes *@stream, also after an error.
  */

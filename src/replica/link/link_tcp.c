@@ -7,7 +7,7 @@
 #include "base/mem.h"
 #include "net/addr.h"
 #include "net/listen.h"
-#include "replica/link/pulse_internal.h"
+#include "replica/link/peer_entry.h"
 #include "replica/membership/indexes.h"
 #include "replica/membership/roster.h"
 #include "replica/wire/envelope.h"
@@ -397,7 +397,7 @@ tcp_stop(struct replica_link *link)
         free_outbound(LIST_ENTRY(tcp->outbounds.next, struct link_tcp_outbound, link));
     if (tcp->listens && !tcp->lacks_tcp_port)
         skein_close(tcp->acceptor.listener);
-    pulse_close(tcp->pulse);
+    peer_table_close(tcp->peer_table);
     skein_quic_relay_close(tcp->relaying.server);
     link_secure_close(tcp->secure);
     skein_dns_close(tcp->dns);
@@ -426,11 +426,11 @@ link_tcp_of(const struct replica_link *link)
     return link && link->ops == &tcp_ops ? of_link((struct replica_link *)(uintptr_t)link) : NULL;
 }
 
-struct pulse *
-link_pulse(const struct replica_link *link)
+struct peer_table *
+link_peer_table(const struct replica_link *link)
 {
     const struct link_tcp *tcp = link_tcp_of(link);
-    return tcp ? tcp->pulse : NULL;
+    return tcp ? tcp->peer_table : NULL;
 }
 
 void
@@ -494,8 +494,6 @@ link_tcp_open(struct replica_link **out_link, const struct link_tcp_options *opt
         snprintf(tcp->self.host, sizeof tcp->self.host, "%s", options->listen_host);
     if (options->key && options->relays && options->relays->count > 0)
         take_relays(tcp, options);
-    else if (options->election_ns != 0)
-        tcp->pulse = pulse_open(tcp->node, tcp->cluster_name, options->election_ns);
     tcp->base.listen_port = tcp->self.addr.port;
     tcp->loopback_only = options->loopback_only;
     tcp->locate = options->locate;
@@ -504,6 +502,10 @@ link_tcp_open(struct replica_link **out_link, const struct link_tcp_options *opt
         tcp->secure = link_secure_open(options);
         tcp->base.keys = link_secure_keys(tcp->secure);
     }
+    /* Relayed traffic can take another path than pings would. */
+    if (options->election_ns != 0)
+        tcp->peer_table = peer_table_open(tcp->node, tcp->cluster_name, options->election_ns,
+                                          tcp->secure, tcp->relaying.relays.count == 0);
     /* Plaintext on loopback is for development, where a quick first start is worth more. */
     if (options->awaits_members && (options->key || !net_addr_is_loopback(&tcp->self.addr)))
         tcp->base.await_members_ns = options->key ? LINK_TCP_REDIAL_KEYED_NS : LINK_TCP_REDIAL_NS;

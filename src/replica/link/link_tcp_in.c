@@ -11,7 +11,7 @@
 #include "skein/file.h"
 #include "skein/socket.h"
 #include "obs/log.h"
-#include "replica/link/pulse_internal.h"
+#include "replica/link/peer_entry.h"
 #include "skein/error.h"
 
 void
@@ -123,8 +123,9 @@ give_to_guest(struct link_tcp_conn *conn, struct bytes payload)
         in->is_socket ? !replica_key_is_set(&conn->key) : link_relays(&conn->tcp->base) != NULL;
     if (!may_be_guest || payload.count < 8 || wire_load(payload.data, 8) != LINK_GUEST_MAGIC)
         return false;
-    if (in->is_socket && payload.count > 8 && payload.data[8] == PULSE_PROTOCOL) {
-        pulse_accept(conn->tcp->pulse, socket_stream_take(in->innermost), payload);
+    if (in->is_socket && payload.count > 8 &&
+        (payload.data[8] == PING_PLAINTEXT || payload.data[8] == PING_KEYED)) {
+        ping_accept(conn->tcp->peer_table, socket_stream_take(in->innermost), payload);
         return true;
     }
     /* The port opens before the other protocol starts, and closes after it, so this is no warning.

@@ -116,7 +116,7 @@ struct link_tcp {
     struct skein_dns *dns;      /* opened when the first host name is resolved */
     const struct replica_link_handler *handler;
     struct link_guest *guest;
-    struct pulse *pulse; /* may be NULL */
+    struct peer_table *peer_table; /* may be NULL */
     struct link_relaying relaying;
     bool lacks_tcp_port; /* the node has no address, so only QUIC reaches it */
     struct skein_scope scope;

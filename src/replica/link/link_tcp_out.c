@@ -12,7 +12,7 @@
 #include "net/addr.h"
 #include "skein/fiber.h"
 #include "obs/log.h"
-#include "replica/link/pulse.h"
+#include "replica/peer_table.h"
 #include "replica/outage.h"
 #include "skein/error.h"
 
@@ -224,7 +224,8 @@ serve(struct link_tcp_outbound *out, struct skein_stream *stream,
         obs_log(OBS_INFO, "link", "connected", "node=%u to=%u over=%s", out->tcp->node,
                 out->peer.node, transport_name(out));
     if (rc == 0 && out->channel <= LINK_CONTROL)
-        pulse_meet(out->tcp->pulse, out->peer.node, &out->dialled_addr);
+        peer_table_on_connected(out->tcp->peer_table, out->peer.node, &out->dialled_addr,
+                                &dialled.conn.key);
     while (rc == 0 && !dialled.done)
         rc = skein_wait(&dialled.over, SKEIN_NEVER);
     skein_scope_cancel(&scope);

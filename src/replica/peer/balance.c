@@ -7,6 +7,7 @@
 #include "replica/membership/indexes.h"
 #include "replica/peer/status_msg.h"
 #include "replica/state/log.h"
+#include "replica/state/reach.h"
 #include "replica/state/replica.h"
 #include "skein/error.h"
 
@@ -16,7 +17,6 @@
  * nor takes. */
 #define KNOWN_MS 2500u
 /* The load in a status message is ignored after this long. */
-#define FRESH_NS (3000 * MS_NS)
 
 struct move {
     struct replica *replica;
@@ -80,10 +80,10 @@ balance_told(const struct host *host)
 }
 
 static bool
-has_load(const struct peer *peer, uint64_t now_ns)
+has_load(const struct host *host, const struct peer *peer, uint64_t now_ns)
 {
     return !peer->gone && peer->has_status_msg && peer->load != BALANCE_UNKNOWN &&
-           now_ns - peer->status_msg_ns < FRESH_NS;
+           reach_has_fresh_status(host, peer, now_ns);
 }
 
 /* One node gives at a time: that with most, of several the one with the lowest number. */
@@ -92,7 +92,7 @@ has_most(const struct host *host, uint64_t now_ns)
 {
     for (uint32_t i = 0; i < host->peer_count; i++) {
         const struct peer *peer = peer_at(host, i);
-        if (has_load(peer, now_ns) &&
+        if (has_load(host, peer, now_ns) &&
             (peer->load > host->balance.load ||
              (peer->load == host->balance.load && peer->node < host->options.node)))
             return false;
@@ -148,7 +148,7 @@ balance_turn(struct host *host, uint64_t now_ns)
     for (uint32_t i = 0; i < host->peer_count; i++) {
         const struct peer *peer = peer_at(host, i);
         /* Three quarters of this node's load are near enough. */
-        if (has_load(peer, now_ns) && peer->rank == host->options.election_rank &&
+        if (has_load(host, peer, now_ns) && peer->rank == host->options.election_rank &&
             peer->load < host->balance.load - host->balance.load / 4)
             look_for(host, peer, now_ns, &best);
     }

@@ -3,17 +3,17 @@
 
 #include "base/units.h"
 #include "obs/log.h"
-#include "replica/link/pulse.h"
 #include "replica/peer_table.h"
 #include "replica/membership/indexes.h"
 #include "replica/peer/status_msg.h"
+#include "replica/state/reach.h"
 #include "replica/state/replica.h"
 #include "skein/error.h"
 #include "skein/shard.h"
 
 /* A status message can also be due early. */
 #define TURN_NS UINT64_C(900000000)
-#define FRESH_NS UINT64_C(3000000000)
+#define AFTER_WORK_NS UINT64_C(3000000000)
 /* When all disks recover together, one node is the last to notice. */
 #define CONFIRM_TURNS 3u
 /* A node declines for this long after it was last sick. Leading may itself be what makes it so,
@@ -32,24 +32,14 @@ bool
 replica_peer_declines(const struct replica *replica, uint32_t node)
 {
     const struct peer *peer = host_peer(replica->host, node);
-    const struct pulse *pulse = replica->host->driver->pulse;
-    if ((peer && peer->declines) || pulse_is_silent(pulse, node))
-        return true;
-    /* A peer that has just come back has yet to hear the complaints. But if this node is the
-     * unreliable one, all its peers look so to it. */
-    return pulse_is_unreliable(pulse, node) && skein_now_ns() >= pulse_declines_until_ns(pulse);
+    /* A peer that has just come back has yet to hear the complaints, so the table counts too. */
+    return (peer && peer->declines) || !peer_table_may_lead(replica_peer_table(replica), node);
 }
 
 struct peer_table *
 replica_peer_table(const struct replica *replica)
 {
-    return (struct peer_table *)replica->host->driver->pulse;
-}
-
-struct pulse *
-replica_pulse(const struct replica *replica)
-{
-    return replica->host->driver->pulse;
+    return replica->host->driver->peer_table;
 }
 
 bool
@@ -57,13 +47,13 @@ sickness_declines(const struct host *host)
 {
     uint64_t now_ns = skein_now_ns();
     return now_ns < host->sickness.declines_until_ns ||
-           now_ns < pulse_declines_until_ns(host->driver->pulse);
+           now_ns < peer_table_declines_until_ns(host->driver->peer_table);
 }
 
 static bool
-is_much_faster(const struct peer *peer, uint32_t own_us, uint64_t now_ns)
+is_much_faster(const struct host *host, const struct peer *peer, uint32_t own_us, uint64_t now_ns)
 {
-    return !peer->gone && now_ns < peer->status_msg_ns + FRESH_NS &&
+    return !peer->gone && reach_has_fresh_status(host, peer, now_ns) &&
            sync_is_much_faster(peer->sync_us, own_us);
 }
 
@@ -74,7 +64,7 @@ is_outpaced(const struct host *host, struct sync_speed own, uint64_t now_ns)
         const struct peer *peer = peer_at(host, i);
         int at = members_find(host->groups[0], peer->node);
         if (at >= 0 && host->groups[0]->config.roles[at] == RAFT_VOTER &&
-            is_much_faster(peer, own.median_us, now_ns))
+            is_much_faster(host, peer, own.median_us, now_ns))
             return true;
     }
     return false;
@@ -86,7 +76,7 @@ static bool
 confirms_slow_disk(struct host *host, uint64_t now_ns)
 {
     /* Long work on the shard delays the news of a sync, and would move with the leadership. */
-    bool is_busy = host->busy.worked_ns && now_ns < host->busy.worked_ns + FRESH_NS;
+    bool is_busy = host->busy.worked_ns && now_ns < host->busy.worked_ns + AFTER_WORK_NS;
     if (is_busy || !is_outpaced(host, replica_sync_speed(host->groups[0]), now_ns)) {
         host->sickness.turn_count = 0;
         return false;
@@ -102,7 +92,7 @@ is_found_unreliable(const struct host *host, uint64_t now_ns)
     uint32_t count = 0;
     for (uint32_t i = 0; i < host->peer_count; i++) {
         const struct peer *peer = peer_at(host, i);
-        if (peer->gone || !peer->complains || now_ns >= peer->status_msg_ns + FRESH_NS)
+        if (peer->gone || !peer->complains || !reach_has_fresh_status(host, peer, now_ns))
             continue;
         int at = members_find(host->groups[0], peer->node);
         count += at >= 0 && (config->roles[at] & RAFT_VOTER);
@@ -123,15 +113,15 @@ decline(struct host_sickness *sickness, uint64_t now_ns)
 void
 sickness_on_complaint(struct host *host, uint64_t now_ns)
 {
-    if (!host->driver->pulse || !is_found_unreliable(host, now_ns))
+    if (!host->driver->peer_table || !is_found_unreliable(host, now_ns))
         return;
     decline(&host->sickness, now_ns);
-    if (now_ns >= pulse_declines_until_ns(host->driver->pulse))
+    if (now_ns >= peer_table_declines_until_ns(host->driver->peer_table))
         obs_log(OBS_WARN, "link", "peers find this node unreliable, so it declines to lead",
                 "node=%u seconds=%u why=\"it keeps hanging, is short of CPU, or loses packets\"",
                 host->options.node,
                 (unsigned)((host->sickness.declines_until_ns - now_ns) / SECOND_NS));
-    pulse_decline(host->driver->pulse, host->sickness.declines_until_ns);
+    peer_table_decline(host->driver->peer_table, host->sickness.declines_until_ns);
 }
 
 /* To the healthy voter of the highest priority. Each Raft group begins its search at another peer.
@@ -145,7 +135,7 @@ hand_over(struct replica *replica, bool needs_faster_disk, uint64_t now_ns)
     uint32_t group = host->options.is_partition ? host->options.partition : replica->group;
     for (uint32_t i = 0; i < host->peer_count; i++) {
         const struct peer *peer = peer_at(host, (group + i) % host->peer_count);
-        if (peer->gone || (needs_faster_disk && !is_much_faster(peer, own_us, now_ns)))
+        if (peer->gone || (needs_faster_disk && !is_much_faster(host, peer, own_us, now_ns)))
             continue;
         if ((!best || peer->rank < best->rank) && status_msg_heir(replica, peer->node) != RAFT_NONE)
             best = peer;
@@ -170,7 +160,7 @@ hand_over(struct replica *replica, bool needs_faster_disk, uint64_t now_ns)
 static bool
 yields_as_unreliable(const struct host *host, uint64_t now_ns)
 {
-    return now_ns < pulse_declines_until_ns(host->driver->pulse) &&
+    return now_ns < peer_table_declines_until_ns(host->driver->peer_table) &&
            now_ns >= host->sickness.handed_over_ns + CONFIRM_TURNS * TURN_NS &&
            (host->options.is_partition || is_found_unreliable(host, now_ns));
 }

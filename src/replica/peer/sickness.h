@@ -7,7 +7,7 @@
 /*
  * A sick leader delays every request, while a sick follower delays none. A node is sick if its
  * syncs are persistently much slower than a peer's, or if a majority finds it unreliable
- * (replica/link/pulse.h). It then *declines* to lead (docs/design/0024-leaders.md): it transfers
+ * (replica/peer_table.h). It then *declines* to lead (docs/design/0024-leaders.md): it transfers
  * its leadership, and is passed over when leaders move for priority or balance. It can still be
  * elected, so availability is unchanged.
  */
@@ -19,8 +19,6 @@ struct replica;
 struct sync_speed replica_sync_speed(const struct replica *replica);
 /* replica_peer_declines - whether @node has asked not to be given leadership, or is about to. */
 bool replica_peer_declines(const struct replica *replica, uint32_t node);
-/* replica_pulse - the failure detector of the replica's node, or NULL. */
-struct pulse *replica_pulse(const struct replica *replica);
 
 /* sickness_declines - whether this host declines, for any cause. */
 bool sickness_declines(const struct host *host);

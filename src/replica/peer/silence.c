@@ -6,10 +6,12 @@
 #include "base/mutation.h"
 #include "base/sometimes.h"
 #include "base/units.h"
-#include "replica/link/pulse.h"
+#include "replica/peer_table.h"
 #include "replica/membership/indexes.h"
 #include "replica/request/follower_reads.h"
+#include "replica/request/forward.h"
 #include "replica/request/request.h"
+#include "replica/state/reach.h"
 #include "skein/shard.h"
 
 /* The longest gap between a leader's messages fades by this fraction with each message. */
@@ -75,7 +77,8 @@ misses_leader(const struct host *host, struct peer *peer, uint64_t now_ns)
     struct peer_silence *silence = &peer->silence;
     if (silence->overdue_ns == 0 || now_ns < silence->overdue_ns)
         return false;
-    uint64_t due_ns = pulse_heard_ns(host->driver->pulse, peer->node) + patience_ns(host, silence);
+    uint64_t due_ns =
+        peer_table_heard_ns(host->driver->peer_table, peer->node) + patience_ns(host, silence);
     bool waits_on = now_ns < due_ns && now_ns < silence->led_ns + 2 * host->options.tick_ns;
     silence->overdue_ns = waits_on ? due_ns : 0;
     return now_ns >= due_ns;
@@ -86,12 +89,12 @@ misses_leader(const struct host *host, struct peer *peer, uint64_t now_ns)
 void
 silence_on_pre_vote(struct replica *replica)
 {
-    struct pulse *pulse = replica->host->driver->pulse;
+    struct peer_table *table = replica->host->driver->peer_table;
     const struct peer *leader = leader_of(replica);
     if (!leader)
         return;
-    pulse_ask(pulse, leader->node);
-    if (pulse_is_silent(pulse, leader->node))
+    peer_table_ping(table, leader->node);
+    if (peer_table_is_silent(table, leader->node))
         depose(replica, leader);
 }
 
@@ -99,23 +102,23 @@ void
 silence_tick_group(struct replica *replica, uint64_t now_ns)
 {
     const struct host *host = replica->host;
-    struct pulse *pulse = host->driver->pulse;
-    if (!pulse)
+    struct peer_table *table = host->driver->peer_table;
+    if (!table)
         return;
     if (!list_is_empty(&replica->forwarded)) {
         const struct request *oldest = LIST_ENTRY(replica->forwarded.next, struct request, link);
-        (void)pulse_await(pulse, oldest->attempt.target, oldest->timing.sent_ns);
+        (void)peer_table_await(table, oldest->attempt.target, oldest->timing.sent_ns);
     }
     const struct peer *leader = leader_of(replica);
     uint64_t asked_ns = follower_reads_asked_ns(replica);
     if (leader && asked_ns != 0)
-        (void)pulse_await(pulse, leader->node, asked_ns);
+        (void)peer_table_await(table, leader->node, asked_ns);
     if (!leader || raft_asleep(replica->raft) ||
         now_ns < replica->leader_heard_ns + heartbeat_patience_ns(host))
         return;
-    if (now_ns >= pulse_heard_ns(pulse, leader->node) + host->options.tick_ns / 2)
-        pulse_ask(pulse, leader->node);
-    if (pulse_is_silent(pulse, leader->node))
+    if (now_ns >= peer_table_heard_ns(table, leader->node) + host->options.tick_ns / 2)
+        peer_table_ping(table, leader->node);
+    if (peer_table_is_silent(table, leader->node))
         depose(replica, leader);
 }
 
@@ -132,46 +135,66 @@ on_silent(struct host *host, const struct peer *peer)
     }
 }
 
-/* Members send a status message each second, which lets a sick one be found before it leads. */
+/* Members keep sending status messages, which lets a sick one be found before it leads. */
 static bool
 misses_status(struct host *host, struct peer *peer, uint64_t now_ns)
 {
     uint64_t last_ns = amount_max(peer->heard_ns, peer->silence.missed_ns);
-    if (host->options.driver || now_ns < last_ns + SECOND_NS + 2 * host->options.tick_ns)
+    if (host->options.driver ||
+        now_ns < last_ns + reach_status_gap_ns(host, peer) + 2 * host->options.tick_ns)
         return false;
     peer->silence.missed_ns = now_ns;
     return host->link->ops->connected(host->link, peer->node);
 }
 
+/* The link may work while the pings' connection does not, as with QUIC when TCP is blocked. The
+ * partitions' hosts are too many to find that out, and the mesh does it for them. */
+static bool
+checks_pings(const struct host *host, const struct peer *peer)
+{
+    return !host->options.driver && peer->has_status_msg && host->link_started &&
+           host->link->ops->connected(host->link, peer->node);
+}
+
 void
 silence_turn(struct host *host, uint64_t now_ns)
 {
-    struct pulse *pulse = host->driver->pulse;
-    for (uint32_t i = 0; pulse && i < host->peer_count; i++) {
+    struct peer_table *table = host->driver->peer_table;
+    for (uint32_t i = 0; table && i < host->peer_count; i++) {
         struct peer *peer = peer_at(host, i);
         if (peer->gone)
             continue;
         if (misses_leader(host, peer, now_ns) || misses_status(host, peer, now_ns))
-            pulse_ask(pulse, peer->node);
-        bool was_silent = peer->is_silent;
-        peer->is_silent = pulse_is_silent(pulse, peer->node);
-        if (peer->is_silent && !was_silent)
+            peer_table_ping(table, peer->node);
+        bool was_noticed = peer->silence.is_noticed;
+        peer->silence.is_noticed = peer_table_is_silent(table, peer->node);
+        if (peer->silence.is_noticed && !was_noticed)
             on_silent(host, peer);
+        if (checks_pings(host, peer)) {
+            const struct peer_path path = forward_path(host, peer);
+            peer_path_check(&path, now_ns);
+        }
     }
 }
 
 uint64_t
-silence_due_ns(const struct host *host)
+silence_due_ns(struct host *host)
 {
-    const struct pulse *pulse = host->driver->pulse;
+    const struct peer_table *table = host->driver->peer_table;
     uint64_t due_ns = SKEIN_NEVER;
-    for (uint32_t i = 0; pulse && !host->schedule.is_dormant && i < host->peer_count; i++) {
-        const struct peer *peer = peer_at(host, i);
+    for (uint32_t i = 0; table && !host->schedule.is_dormant && i < host->peer_count; i++) {
+        struct peer *peer = peer_at(host, i);
         if (peer->gone)
             continue;
         if (peer->silence.overdue_ns != 0)
             due_ns = amount_min(due_ns, peer->silence.overdue_ns);
-        due_ns = amount_min(due_ns, pulse_verdict_ns(pulse, peer->node));
+        uint64_t verdict_ns = peer_table_verdict_ns(table, peer->node);
+        due_ns = amount_min(due_ns, verdict_ns);
+        if (verdict_ns != SKEIN_NEVER && checks_pings(host, peer)) {
+            const struct peer_path path = forward_path(host, peer);
+            due_ns =
+                amount_min(due_ns, amount_max(peer_path_check_ns(&path), skein_deadline_in(MS_NS)));
+        }
     }
     return due_ns;
 }

@@ -5,8 +5,8 @@
 #include "replica/state/replica.h"
 
 /*
- * A host's use of the node's failure detector (replica/link/pulse.h). It has a peer pinged when a
- * message is overdue, keeps `is_silent` of each peer, and starts elections.
+ * A host's use of the node's table of peers (replica/peer_table.h). It has a peer pinged when a
+ * message is overdue, tries the link if a ping is overdue too, and starts elections.
  */
 
 /* silence_on_leader - @peer has sent an append or a heartbeat as the leader of @replica. */
@@ -18,6 +18,6 @@ void silence_tick_group(struct replica *replica, uint64_t now_ns);
 /* silence_turn - in each round, after its messages. */
 void silence_turn(struct host *host, uint64_t now_ns);
 /* silence_due_ns - when the host needs its next round for this, or SKEIN_NEVER. */
-uint64_t silence_due_ns(const struct host *host);
+uint64_t silence_due_ns(struct host *host);
 
 #endif

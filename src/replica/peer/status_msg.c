@@ -6,7 +6,7 @@
 
 #include "replica/compat/edition_raise.h"
 #include "replica/compat/refusal.h"
-#include "replica/link/pulse.h"
+#include "replica/peer_table.h"
 #include "replica/membership/indexes.h"
 #include "replica/membership/peers.h"
 #include "replica/peer/balance.h"
@@ -20,9 +20,6 @@
 #include "skein/error.h"
 #include "skein/shard.h"
 
-#define STATUS_MSG_NS UINT64_C(1000000000)
-/* Without a status message for this long, a node is reported as down. */
-#define SILENT_NS (5 * STATUS_MSG_NS)
 /* Election timeouts: of leading before it is yielded, and between two tries. */
 #define SETTLED_TIMEOUTS 2u
 #define YIELD_TIMEOUTS 10u
@@ -45,7 +42,7 @@ tell(struct host *host, const struct peer *peer)
     status_msg.write_rate = host->room.own_rate;
     status_msg.sync_us = replica_sync_speed(host->groups[0]).median_us;
     status_msg.declines = sickness_declines(host);
-    status_msg.complains = pulse_is_unreliable(host->driver->pulse, peer->node);
+    status_msg.complains = peer_table_is_unreliable(host->driver->peer_table, peer->node);
     status_msg.tick_ns = host->options.tick_ns;
     status_msg.election_ticks = host->options.election_ticks;
     status_msg.reach = reach_describe(host);
@@ -201,7 +198,7 @@ replica_report_shortage(struct replica *replica, uint8_t shortage)
 static bool
 is_live_voter(const struct host *host, const struct peer *peer, uint64_t now_ns)
 {
-    if (peer->gone || now_ns - peer->status_msg_ns >= SILENT_NS)
+    if (peer->gone || !reach_has_fresh_status(host, peer, now_ns))
         return false;
     int at = members_find(host->groups[0], peer->node);
     return at >= 0 && !(host->groups[0]->config.roles[at] & RAFT_LEARNER);
@@ -277,7 +274,7 @@ replica_nodes(struct replica *replica, struct replica_node out_nodes[REPLICA_NOD
             .node = peer->node,
             .client = peer->client_addr,
             .is_witness = witness_is(replica->config.ids[members_find(replica, peer->node)]),
-            .is_up = now_ns - peer->status_msg_ns < SILENT_NS};
+            .is_up = reach_has_fresh_status(host, peer, now_ns)};
     }
     return count;
 }

@@ -268,11 +268,14 @@ forward_on_reply(struct host *host, uint32_t from, struct bytes message)
         host->counters.undecodable_dropped++;
     if (rc < 0 || !peer || items.session != host->forwarding.session)
         return;
-    probe_on_answer(&peer->probe, &host->options, peer->heard_ns);
+    const struct peer_path path = forward_path(host, peer);
+    peer_path_on_answer(&path, false, peer->heard_ns);
     while ((rc = envelope_next_reply(&items, &reply)) == 0) {
         if (reply.outcome == ENVELOPE_SESSION) {
             if (reply.id != FORWARD_PROBE_TOKEN)
                 take_token(host, peer, &reply, items.token);
+            else
+                peer_path_on_answer(&path, true, peer->heard_ns);
             continue;
         }
         const struct request_attempt *attempt = find(host, reply.id, from);

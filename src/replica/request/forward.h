@@ -35,6 +35,8 @@ void forward_forget_token(struct host *host, struct peer *peer);
 /* ---- forward_watch.c: a reply is overdue ---- */
 /* No process has this token, because all tokens are odd. */
 #define FORWARD_PROBE_TOKEN 2u
+/* forward_path - the path on which @host forwards to @peer. */
+struct peer_path forward_path(struct host *host, struct peer *peer);
 /* forward_review - stop waiting for the targets that are deposed, or do not answer. */
 void forward_review(struct replica *replica, uint64_t now_ns);
 /* forward_tick - probe the targets of overdue requests, and review those. */

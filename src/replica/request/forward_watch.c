@@ -16,16 +16,46 @@
 
 /* Every release answers a wrong token at once. */
 static void
-probe(struct host *host, uint32_t node, uint64_t now_ns)
+send_probe(void *owner, uint32_t node)
 {
-    struct peer *peer = host_peer(host, node);
+    struct host *host = owner;
     struct wire_writer out = {0};
-    if (!peer || now_ns < peer->busy_until_ns ||
-        !probe_take_turn(&peer->probe, &host->options, now_ns))
-        return;
     envelope_begin_items(&out, ENVELOPE_FORWARD, host->forwarding.session, FORWARD_PROBE_TOKEN);
     (void)outbox_send_ahead(host, node, &out);
     wire_writer_deinit(&out);
+}
+
+struct peer_path
+forward_path(struct host *host, struct peer *peer)
+{
+    return (struct peer_path){.evidence = &peer->path,
+                              .table = host->driver->peer_table,
+                              .options = &host->options,
+                              .node = peer->node,
+                              .heard_ns = peer->heard_ns,
+                              .send_probe = send_probe,
+                              .owner = host};
+}
+
+bool
+replica_peer_path(struct replica *replica, uint32_t node, struct peer_path *out_path)
+{
+    struct host *host = replica->host;
+    struct peer *peer = host_peer(host, node);
+    if (!peer || host->failure || host->ending)
+        return false;
+    *out_path = forward_path(host, peer);
+    return true;
+}
+
+static void
+probe(struct host *host, uint32_t node, uint64_t now_ns)
+{
+    struct peer *peer = host_peer(host, node);
+    if (!peer || now_ns < peer->busy_until_ns)
+        return;
+    const struct peer_path path = forward_path(host, peer);
+    peer_path_probe(&path, now_ns);
 }
 
 /* @route is where a request would go now, or 0. */
@@ -54,7 +84,7 @@ weigh(const struct request *request, uint32_t route, uint64_t now_ns)
     /* The origin of a relayed write may have a route that this node lacks. */
     bool has_detour = (route != 0 && route != node) || request->delivery.form == DELIVERY_RELAYED;
     uint64_t grace_ns =
-        probe_grace_ns(options, request->command.count, request->delivery.suspicion_count);
+        peer_path_grace_ns(options, request->command.count, request->delivery.suspicion_count);
     if (is_mute && has_detour && now_ns >= sent_ns + grace_ns) {
         sometimes("forward.target_bypassed");
         return DELIVERY_ON_SUSPECTED;
@@ -85,7 +115,7 @@ forward_turn(struct replica *replica)
         return;
     const struct request *oldest = LIST_ENTRY(replica->forwarded.next, struct request, link);
     const struct peer *target = host_peer(replica->host, oldest->attempt.target);
-    if (target && target->is_silent)
+    if (target && target->silence.is_noticed)
         forward_review(replica, skein_now_ns());
 }
 
@@ -133,13 +163,13 @@ on_answer(void *arg, int status, struct bytes answer, const struct trace_stages 
     const struct peer *target = host_peer(host, write->attempt.target);
     struct asked_write asked = {write->stamp, write->command, write->timing.sent_ns,
                                 write->attempt.target,
-                                .unanswered_count = target ? target->probe.unanswered_count : 0};
+                                .unanswered_count = target ? target->path.unanswered_count : 0};
     struct delivery_event event = {DELIVERY_ON_ANSWER, write->attempt.id, status};
     struct bytes reply = {0};
     write->inquiry.request = NULL;
     if (status == 0) {
         asked.leader = replica_raft_node(raft_leader(write->replica->raft));
-        event.outcome = outcome_read(&asked, answer, host->driver->pulse, &host->options);
+        event.outcome = outcome_read(&asked, answer, host->driver->peer_table, &host->options);
     }
     sometimes_if(event.outcome == OUTCOME_VOID, "forward.void_write_resent");
     if (event.outcome == OUTCOME_APPLIED) {

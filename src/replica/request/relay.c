@@ -1,13 +1,13 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "replica/request/relay.h"
 
-#include "replica/link/pulse.h"
+#include "replica/peer_table.h"
 #include "replica/membership/indexes.h"
 #include "replica/request/forward.h"
+#include "replica/state/reach.h"
 #include "replica/state/replica.h"
 #include "skein/shard.h"
 
-#define STATUS_NS UINT64_C(1000000000) /* peer/status_msg.c */
 /* A link that has just failed is likely to fail again. */
 #define AVOIDED_TIMEOUTS 4u
 
@@ -27,17 +27,19 @@ has_way(const struct replica *replica, uint32_t node)
 bool
 relay_is_heard(const struct replica *replica, const struct peer *peer, uint64_t now_ns)
 {
-    return now_ns - peer->heard_ns < timeout_ns(replica) + STATUS_NS &&
+    return now_ns - peer->heard_ns <
+               timeout_ns(replica) + reach_status_gap_ns(replica->host, peer) &&
            has_way(replica, peer->node);
 }
 
 bool
 relay_is_mute(const struct replica *replica, uint32_t node, uint64_t now_ns)
 {
-    const struct peer *peer = host_peer(replica->host, node);
+    struct peer *peer = host_peer(replica->host, node);
     if (!peer || now_ns < peer->busy_until_ns)
         return false;
-    return peer->is_silent || probe_is_mute(&peer->probe, &replica->host->options, now_ns);
+    const struct peer_path path = forward_path(replica->host, peer);
+    return peer_path_is_silent(&path, now_ns);
 }
 
 /* Whether a wrong choice costs only time, because the outcome of a write can be found out. */
@@ -51,7 +53,7 @@ may_guess(const struct replica *replica)
 static bool
 is_unreliable(const struct replica *replica, uint32_t node)
 {
-    return may_guess(replica) && pulse_is_unreliable(replica->host->driver->pulse, node);
+    return may_guess(replica) && peer_table_is_unreliable(replica->host->driver->peer_table, node);
 }
 
 static bool
@@ -69,8 +71,9 @@ is_there(const struct replica *replica, const struct peer *peer, uint64_t now_ns
     if (may_guess(replica))
         return relay_is_heard(replica, peer, now_ns);
     /* A follower says nothing but its status to another, and commands must not wait for that. */
-    uint64_t patience_ns = timeout_ns(replica) + (relay_asks(replica, peer->node) ? STATUS_NS : 0);
-    return now_ns - peer->heard_ns < patience_ns && has_way(replica, peer->node);
+    if (relay_asks(replica, peer->node))
+        return relay_is_heard(replica, peer, now_ns);
+    return now_ns - peer->heard_ns < timeout_ns(replica) && has_way(replica, peer->node);
 }
 
 /* The first one behind the last that is there. */

@@ -27,7 +27,7 @@ struct replica;
 uint32_t relay_target(struct replica *replica, uint32_t leader, uint64_t now_ns);
 /* relay_is_heard - whether @peer is connected, and as audible as a follower must be. */
 bool relay_is_heard(const struct replica *replica, const struct peer *peer, uint64_t now_ns);
-/* relay_is_mute - whether @node is known not to answer (replica/probe.h). */
+/* relay_is_mute - whether @node is known not to answer (replica/peer_path.h). */
 bool relay_is_mute(const struct replica *replica, uint32_t node, uint64_t now_ns);
 /* relay_asks - @node is asked in the place of the leader that this one knows and has no way to. */
 bool relay_asks(const struct replica *replica, uint32_t node);

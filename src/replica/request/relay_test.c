@@ -22,7 +22,9 @@ is_connected(struct replica_link *link, uint32_t node)
 
 static const struct replica_link_ops ops = {.connected = is_connected};
 static struct replica_link link = {&ops};
-static struct host host = {.options = {.tick_ns = TIMEOUT_NS / 10, .election_ticks = 10},
+static struct driver driver;
+static struct host host = {.driver = &driver,
+                           .options = {.tick_ns = TIMEOUT_NS / 10, .election_ticks = 10},
                            .link = &link,
                            .peers = {{.node = 5}, {.node = 3}, {.node = LEADER}, {.node = 4}},
                            .peer_count = 4};

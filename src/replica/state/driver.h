@@ -34,7 +34,7 @@ struct driver {
     struct skein_list due;  /* signalled hosts */
     struct skein_list held; /* groups with a write that did not fit into the log's queue */
     struct wave wave;
-    struct pulse *pulse; /* the node's failure detector; may be NULL */
+    struct peer_table *peer_table; /* of the node; may be NULL */
     struct outcomes outcomes;
     struct texts texts; /* of the commands that it forwards, or that are forwarded to it */
     struct partner partners[PARTNER_COUNT]; /* by the hash */

@@ -7,7 +7,7 @@
 #include "replica/membership/bootstrap.h"
 #include "replica/membership/identity.h"
 #include "replica/membership/roster.h"
-#include "replica/probe.h"
+#include "replica/peer_path.h"
 #include "replica/replica.h"
 #include "replica/state/driver.h"
 #include "replica/state/fatal.h"
@@ -59,7 +59,6 @@ struct peer {
     bool pauses;             /* and that work can be interrupted (replica/send/pause.h) */
     bool lost;
     bool is_down;            /* the link has reported that, and no message has arrived since */
-    bool is_silent;          /* it answers no ping (replica/link/pulse.h) */
     bool silent;             /* not heard for an election timeout: the groups it led were woken */
     uint64_t sent_ns;        /* the last message to it */
     int64_t clock_offset_ms; /* replica/state/trusted_time.h; 0: it has reported none */
@@ -85,7 +84,7 @@ struct peer {
     uint64_t load, status_msg_ns; /* balance.h: what it leads, and when it said so */
     uint64_t token;               /* as an origin: what its process gave us; 0: none */
     bool takes_texts;             /* the process of that token does (replica/texts.h) */
-    struct peer_probe probe;      /* whether it answers what is forwarded to it */
+    struct path_evidence path;    /* whether it answers what is forwarded to it */
     struct wire_writer appends;   /* the cores' appends to it, under construction */
     struct wire_writer signs;     /* and whatever else they say: short, and urgent */
     struct wire_writer forwards;  /* a FORWARD under construction */

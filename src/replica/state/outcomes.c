@@ -9,7 +9,7 @@
 #include "base/mutation.h"
 #include "base/sometimes.h"
 #include "replica/audit.h"
-#include "replica/link/pulse.h"
+#include "replica/peer_table.h"
 #include "replica/state/log.h"
 #include "replica/state/replica.h"
 #include "skein/shard.h"
@@ -337,22 +337,24 @@ outcomes_answer(struct replica *replica, struct bytes body, struct wire_writer *
 }
 
 static bool
-may_be_poison(const struct asked_write *write, const struct pulse *pulse,
+may_be_poison(const struct asked_write *write, const struct peer_table *table,
               const struct replica_options *options)
 {
     const struct replica_machine_ops *ops = options->machine_ops;
     /* Any peer counts, because the target may have been a relay. */
-    if (pulse_has_heard_crash(pulse, write->sent_ns))
+    if (peer_table_has_heard_crash(table, write->sent_ns))
         return true;
-    /* Only a shard hangs, and the write is one that a leader runs before it logs it. */
-    return write->unanswered_count > probe_patience_ticks(options) &&
-           write->leader != write->target &&
-           pulse_has_kept_answering(pulse, write->target, write->sent_ns) && ops && ops->resolver &&
+    /* Otherwise only a write that a leader runs before it logs it can have been at fault. */
+    if (write->leader == write->target || !ops || !ops->resolver)
+        return false;
+    bool has_hung_shard = write->unanswered_count > peer_path_patience_ticks(options) &&
+                          peer_table_has_kept_answering(table, write->target, write->sent_ns);
+    return (has_hung_shard || peer_table_could_miss_crash(table, write->target)) &&
            ops->resolver->is_needed(write->command, ops->edition);
 }
 
 enum write_outcome
-outcome_read(const struct asked_write *write, struct bytes answer, const struct pulse *pulse,
+outcome_read(const struct asked_write *write, struct bytes answer, const struct peer_table *table,
              const struct replica_options *options)
 {
     enum write_outcome outcome = OUTCOME_UNDECIDED;
@@ -364,5 +366,5 @@ outcome_read(const struct asked_write *write, struct bytes answer, const struct 
         return outcome;
     if (audit_is_on())
         audit_void(write->stamp);
-    return may_be_poison(write, pulse, options) ? OUTCOME_POISON : OUTCOME_VOID;
+    return may_be_poison(write, table, options) ? OUTCOME_POISON : OUTCOME_VOID;
 }

@@ -95,6 +95,7 @@ struct peer_silence {
     uint64_t led_ns, gap_ns; /* its last message as a leader, and the longest recent gap */
     uint64_t overdue_ns;     /* when it is pinged unless another arrives; 0: none is expected */
     uint64_t missed_ns;      /* when its status message was last found overdue */
+    bool is_noticed;         /* it is silent, and this host has acted on that */
 };
 
 /* ---- peer/former.h ---- */

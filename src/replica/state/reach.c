@@ -5,11 +5,47 @@
 
 #include "replica/link/link_relay.h"
 #include "replica/membership/indexes.h"
+#include "replica/peer_table.h"
 #include "replica/state/replica.h"
 #include "skein/shard.h"
 
-/* Nodes send a status message every second, so this silence is not chance. */
-#define SILENT_NS UINT64_C(3000000000)
+uint64_t
+reach_status_gap_ns(const struct host *host, const struct peer *peer)
+{
+    return STATUS_MSG_NS;
+}
+
+static uint64_t
+lapse_ns(const struct host *host, const struct peer *peer)
+{
+    uint64_t election_ns = host->options.election_ticks * host->options.tick_ns;
+    uint64_t round_trip_ns = peer_table_round_trip_ns(host->driver->peer_table, peer->node);
+    return reach_status_gap_ns(host, peer) +
+           timeout_for(TIMEOUT_COMMIT, election_ns, round_trip_ns);
+}
+
+uint64_t
+replica_lapse_ns(const struct replica *replica, uint32_t node)
+{
+    struct host *host = replica->host;
+    const struct peer *peer = host_peer(host, node);
+    if (peer)
+        return lapse_ns(host, peer);
+    return timeout_for(TIMEOUT_FAILOVER, host->options.election_ticks * host->options.tick_ns,
+                       peer_table_round_trip_ns(host->driver->peer_table, node));
+}
+
+static bool
+is_recent(const struct host *host, const struct peer *peer, uint64_t time_ns, uint64_t now_ns)
+{
+    return time_ns != 0 && now_ns <= time_ns + lapse_ns(host, peer);
+}
+
+bool
+reach_has_fresh_status(const struct host *host, const struct peer *peer, uint64_t now_ns)
+{
+    return is_recent(host, peer, peer->status_msg_ns, now_ns);
+}
 
 bool
 reach_hears(struct host *host, uint32_t node)
@@ -17,7 +53,7 @@ reach_hears(struct host *host, uint32_t node)
     const struct peer *peer = host_peer(host, node);
     if (node == host->options.node)
         return true;
-    return peer && !peer->gone && peer->heard_ns && skein_now_ns() - peer->heard_ns <= SILENT_NS &&
+    return peer && !peer->gone && is_recent(host, peer, peer->heard_ns, skein_now_ns()) &&
            host->link->ops->connected(host->link, node);
 }
 
@@ -66,7 +102,7 @@ misses(struct host *host, uint32_t listener, uint32_t node)
 {
     const struct peer *peer = host_peer(host, listener);
     if (listener == host->options.node || !peer || !peer->reach.is_told ||
-        skein_now_ns() - peer->status_msg_ns > SILENT_NS)
+        !reach_has_fresh_status(host, peer, skein_now_ns()))
         return false;
     return !reports_hearing(peer, node);
 }
@@ -106,7 +142,7 @@ reach_has_other_disk(struct host *host, uint64_t id)
         return false;
     if (peer->applicant && peer->applied_ns > peer->status_msg_ns)
         return peer->applicant != id;
-    return peer->process && skein_now_ns() - peer->status_msg_ns <= SILENT_NS &&
+    return peer->process && reach_has_fresh_status(host, peer, skein_now_ns()) &&
            peer->process >> 32 != (uint32_t)id;
 }
 

@@ -13,6 +13,14 @@
 struct host;
 struct peer;
 
+#define STATUS_MSG_NS UINT64_C(1000000000)
+
+/* reach_status_gap_ns - the longest pause between two status messages of a healthy @peer. Every
+ * rule for an overdue message or a stale report begins with it. */
+uint64_t reach_status_gap_ns(const struct host *host, const struct peer *peer);
+/* reach_has_fresh_status - whether what @peer has reported of itself still counts. */
+bool reach_has_fresh_status(const struct host *host, const struct peer *peer, uint64_t now_ns);
+
 /* reach_hears - whether this node is connected to @node, and has heard it lately. */
 bool reach_hears(struct host *host, uint32_t node);
 /* reach_describe - for this node's status message. A partition tells nothing. */

@@ -121,8 +121,7 @@ list_nodes(struct health *health)
     for (uint32_t i = 0; i < health->members.count; i++) {
         uint32_t number = member_list_at(&health->members, i)->node;
         bool is_loading = replica_peer_loading(root, number, NULL);
-        add_node(health, number, true,
-                 !is_loading && control_silence_ns(root, number) <= DETECTOR_SILENT_NS);
+        add_node(health, number, true, !is_loading && detector_hears(root, number));
         health->nodes[i].is_loading = is_loading;
     }
     for (uint32_t i = 0; i < health->map.node_count; i++) {

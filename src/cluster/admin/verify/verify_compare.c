@@ -65,7 +65,7 @@ verify_node_is_up(const struct skein_admin *admin, uint32_t node)
     if (node == admin->node)
         return true;
     if (roster_find(replica_roster(admin->replica), node))
-        return control_silence_ns(admin->replica, node) <= DETECTOR_SILENT_NS;
+        return detector_hears(admin->replica, node);
     return partition_node_is_up(admin->partitions, node);
 }
 

@@ -139,8 +139,7 @@ partition_node_is_up(const struct partition_shard *shard, uint32_t node)
     const struct mesh_peer *peer = mesh_peer(host->shards[0], node);
     if (!mesh_connected(host->shards[0], node))
         return !is_silent && !peer->queues[0].has_failed;
-    return peer->suspect_until_ns <= skein_now_ns() &&
-           mesh_reach(host->shards[0], node, skein_now_ns()) != MESH_SILENT;
+    return mesh_reach(host->shards[0], node, skein_now_ns()) != PEER_SILENT;
 }
 
 static void

@@ -4,6 +4,9 @@
 
 #include "cluster/partition/node.h"
 #include "cluster/partition/node_list.h"
+#include "core/pending.h"
+#include "replica/peer_path.h"
+#include "replica/timeouts.h"
 
 /*
  * Requests to nodes rather than to partitions. They need no leader and no map, and reach members,
@@ -11,6 +14,8 @@
  * its deadline passes, so every service must be idempotent. CONTRIBUTING.md says how to add one.
  *
  * On the wire it is a read of the pseudo-partition PARTITION_ASK: u8 service | body.
+ *
+ * A question that must not be repeated uses ask_once, and brings its own encoding.
  */
 
 /* The values are sent between nodes. The file named gives the formats of the body and the reply. */
@@ -53,6 +58,40 @@ void ask_replies_deinit(struct ask_replies *replies);
 /* ask_one - **Ownership**: bytes_unref of the reply's body. */
 struct ask_reply ask_one(struct partition_shard *shard, uint32_t node, enum ask_service service,
                          struct bytes body, uint64_t deadline_ns);
+
+/* ---- asking at most once ---- */
+
+/* The caller encodes the question and decodes the answers, because released nodes expect those
+ * bytes and some questions travel on the root's link. No callback suspends. */
+struct ask_once {
+    uint32_t *nodes; /* borrowed, and reordered */
+    uint32_t count;
+    /* A node is given up once it has answered neither this question nor a probe for so long. */
+    enum timeout patience;
+    bool is_hasty; /* a silent node is given up at once, because a false verdict costs little */
+
+    void *arg;
+    /* False: there is no connection, so the node is left out. */
+    bool (*send)(void *arg, uint32_t node, uint64_t id);
+    /* The path that `send` takes. False: there is none any more. */
+    bool (*path_to)(void *arg, uint32_t node, struct peer_path *out_path);
+    /* A time in the future, until which the nodes are waited for whatever the evidence; or 0. It
+     * may be NULL. */
+    uint64_t (*excuse)(void *arg);
+
+    struct pending_call pending; /* private */
+};
+
+/* ask_once - send @question to its nodes, and wait until each has answered or is given up. A node
+ * that has stopped answering delays the first questions, and no later ones. Suspends.
+ * **Returns** 0, or a node that got the question and has not answered. */
+uint32_t ask_once(struct pending_table *calls, struct ask_once *question, uint64_t deadline_ns);
+/* ask_once_on_answer - **Returns** the `arg` of the question @id if that still awaits the answer of
+ * @from, and otherwise NULL. */
+void *ask_once_on_answer(struct pending_table *calls, uint64_t id, uint32_t from);
+
+/* partition_peer_path - the path of this shard's calls and notes to @node. */
+struct peer_path partition_peer_path(struct partition_shard *shard, uint32_t node);
 
 /* ---- answering ---- */
 

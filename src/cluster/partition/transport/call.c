@@ -24,7 +24,8 @@
 #define HINT_NS (30 * SECOND_NS)
 /* A hint without an index is renewed sooner, because the partition's edition may rise. */
 #define OLDER_HINT_NS SECOND_NS
-#define SUSPECT_NS SECOND_NS
+/* After this node's own replica has refused a read, it is not tried first for so long. */
+#define OWN_PAUSE_NS SECOND_NS
 /* After a notice that a long read is still running (serve.c). */
 #define WORKING_NS (2 * SECOND_NS)
 #define LOSS_ONE_IN 8u
@@ -124,14 +125,14 @@ refuse(const struct partition_shard *shard, struct attempt *attempt, int status)
 
 /* ---- the local replica ---- */
 
-enum mesh_reach
+enum peer_reach
 call_reaches_leader(struct partition_shard *shard, struct replica *replica, uint64_t now_ns)
 {
     uint32_t leader = replica_leader(replica);
-    enum mesh_reach reach = MESH_SILENT;
+    enum peer_reach reach = PEER_SILENT;
     if (leader != 0 && mesh_connected(shard, leader))
         reach = mesh_reach(shard, leader, now_ns);
-    if (reach != MESH_HEARD)
+    if (reach != PEER_ANSWERS)
         replica_watch_leader(replica);
     return reach;
 }
@@ -268,8 +269,9 @@ transmit(struct partition_shard *shard, struct attempt *attempt, uint64_t now_ns
     }
     struct mesh_head to = {MESH_CALL, shard->node, attempt->lane, outer->partition};
     struct bytes command = attempt->is_question ? (struct bytes){0} : call->command;
-    attempt->trusted_until_ns = now_ns + probe_grace_ns(&shard->part_replica_options, command.count,
-                                                        attempt->delivery.suspicion_count);
+    attempt->trusted_until_ns =
+        now_ns + peer_path_grace_ns(&shard->part_replica_options, command.count,
+                                    attempt->delivery.suspicion_count);
     struct wire_writer packed = {0};
     if (pack(shard, attempt, command, &packed)) {
         to.type = MESH_PACKED_CALL;
@@ -293,7 +295,7 @@ send_call(struct partition_shard *shard, struct attempt *attempt, uint64_t now_n
     call_choose(shard, attempt, now_ns);
     bool is_only_attempt =
         !call_is_repeatable(attempt) || (outer->op == PARTITION_SERVE && !outer->node);
-    if (attempt->node && is_only_attempt && mesh_reach(shard, attempt->node, now_ns) == MESH_ASKED)
+    if (attempt->node && is_only_attempt && mesh_reach(shard, attempt->node, now_ns) == PEER_ASKED)
         return;
     attempt->trace = trace_may_be_on() ? skein_trace_current() : NULL;
     attempt->stages = trace_watched_stages();
@@ -330,19 +332,19 @@ begin(struct partition_shard *shard, struct attempt *attempt, uint64_t now_ns, u
     uint64_t patience_ns = call->op == PARTITION_POLL
                                ? POLL_ATTEMPT_NS
                                : ATTEMPT_NS << (attempt->count < 16 ? attempt->count / 2 : 8);
-    patience_ns += call->call.command.count * PROBE_NS_PER_BYTE;
+    patience_ns += call->call.command.count * PEER_PATH_NS_PER_BYTE;
     bool is_brief = call_is_repeatable(attempt) && call->op != PARTITION_SERVE;
     attempt->until_ns =
         is_brief && patience_ns < deadline_ns - now_ns ? now_ns + patience_ns : deadline_ns;
     call->call.replica = local_replica(shard, attempt);
-    enum mesh_reach reach = MESH_HEARD;
+    enum peer_reach reach = PEER_ANSWERS;
     if (call->call.replica && call->call.level != REPLICA_STALE)
         reach = call_reaches_leader(shard, call->call.replica, now_ns);
     if (!may_call(shard, call)) {
         refuse(shard, attempt, -SKEIN_ENOLEADER);
-    } else if (reach == MESH_ASKED && !call_is_repeatable(attempt)) {
+    } else if (reach == PEER_ASKED && !call_is_repeatable(attempt)) {
         attempt->node = replica_leader(call->call.replica);
-    } else if (call->call.replica && reach != MESH_SILENT && !call_is_long(shard, &call->call)) {
+    } else if (call->call.replica && reach != PEER_SILENT && !call_is_long(shard, &call->call)) {
         attempt->is_local = true;
         /* The replica follows a change of leader by itself, and would drop a late reply. */
         if (call->call.kind == REPLICA_READ && call->call.level < REPLICA_FOLLOWER)
@@ -413,10 +415,10 @@ change_form(struct partition_shard *shard, struct attempt *attempt, struct parti
 void
 call_on_reply(struct partition_shard *shard, const struct mesh_head *head, struct bytes body)
 {
-    mesh_on_answer(shard, head->from);
     if (body.count < REPLY_HEAD_BYTES)
         return;
     uint64_t id = wire_load(body.data, 8);
+    mesh_on_answer(shard, head->from, id == 0);
     int status = -(int)wire_load(body.data + 8, 2);
     struct attempt *attempt = find_attempt(shard, head, body, status);
     /* The second ends the pieces of an attempt whose reply a later one has replaced. */
@@ -425,7 +427,7 @@ call_on_reply(struct partition_shard *shard, const struct mesh_head *head, struc
     uint32_t leader = (uint32_t)wire_load(body.data + 10, 2);
     struct partition_hint *hint = call_set_hint(shard, attempt->call->partition, leader);
     if (status < 0 && head->from == shard->node)
-        hint->own_after_ns = skein_deadline_in(SUSPECT_NS);
+        hint->own_after_ns = skein_deadline_in(OWN_PAUSE_NS);
     bool is_reformed = status < 0 && change_form(shard, attempt, hint, status, body);
     uint64_t now_ns = is_reformed ? skein_now_ns() : SKEIN_NEVER;
     if (now_ns < attempt->until_ns) {
@@ -460,7 +462,7 @@ void
 call_on_working(struct partition_shard *shard, const struct mesh_head *head, struct bytes body)
 {
     struct attempt *attempt = body.count < 8 ? NULL : find_attempt(shard, head, body, 0);
-    mesh_on_answer(shard, head->from);
+    mesh_on_answer(shard, head->from, false);
     if (!attempt || attempt->next != DELIVERY_WAIT || attempt->call->op != PARTITION_SUBMIT ||
         attempt->call->call.kind != REPLICA_READ)
         return;
@@ -515,22 +517,6 @@ void
 call_on_lost(struct partition_shard *shard, uint32_t node)
 {
     pending_visit(&shard->calls, fail_if_sent_to, &node);
-}
-
-static void
-wake_call(struct pending_call *pending, void *unused)
-{
-    skein_wake_all(BASE_CONTAINER_OF(pending, struct attempt, pending)->wake);
-}
-
-/* Long polls send no probes, so they look at the evidence when another call has found some. */
-static void
-suspect(struct partition_shard *shard, uint32_t node)
-{
-    struct mesh_peer *peer = mesh_peer(shard, node);
-    if (peer->suspect_until_ns <= skein_now_ns())
-        pending_visit(&shard->calls, wake_call, NULL);
-    peer->suspect_until_ns = skein_deadline_in(SUSPECT_NS);
 }
 
 /* ---- the caller's fiber ---- */
@@ -592,8 +578,6 @@ look(struct partition_shard *shard, struct attempt *attempt, uint64_t now_ns, ui
         else
             call_report(attempt, call_is_repeatable(attempt) ? DELIVERY_ON_LOST : DELIVERY_ON_END,
                         -SKEIN_ENOLEADER);
-        if (attempt->next != DELIVERY_WAIT && attempt->node != shard->node)
-            suspect(shard, attempt->node);
     }
     if (attempt->next == DELIVERY_SEND && now_ns < deadline_ns)
         return amount_min(attempt->retry_ns, deadline_ns);

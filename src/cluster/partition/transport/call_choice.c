@@ -2,7 +2,7 @@
 /* What a shard has learned about the partitions' leaders, and which node gets a call. */
 #include "cluster/partition/transport/attempt.h"
 #include "replica/inspect.h"
-#include "replica/link/pulse.h"
+#include "replica/peer_table.h"
 #include "replica/reconfig/steer.h"
 
 const struct partition_hint *
@@ -125,10 +125,9 @@ list_choices(struct partition_shard *shard, const struct partition_call *call,
 }
 
 static bool
-is_avoided(struct partition_shard *shard, uint32_t node, uint64_t now_ns)
+is_avoided(struct partition_shard *shard, uint32_t node)
 {
-    return mesh_peer(shard, node)->suspect_until_ns > now_ns ||
-           pulse_is_unreliable(link_pulse(shard->host->options.link), node);
+    return peer_table_is_unreliable(link_peer_table(shard->host->options.link), node);
 }
 
 /* A write is not sent to a silent node, because it could not simply be repeated. Behind a firewall
@@ -147,14 +146,13 @@ choose(struct partition_shard *shard, const struct choices *choices, const struc
             is_cut |= i == 0;
             continue;
         }
-        if (mesh_reach(shard, node, now_ns) == MESH_SILENT) {
+        if (mesh_reach(shard, node, now_ns) == PEER_SILENT) {
             is_cut |= i == 0;
             silent = silent ? silent : node;
             continue;
         }
         /* This node's own replica has no better way to the best choice. */
-        bool is_suspect =
-            node == shard->node ? is_cut && first == 0 : is_avoided(shard, node, now_ns);
+        bool is_suspect = node == shard->node ? is_cut && first == 0 : is_avoided(shard, node);
         if (!is_suspect)
             return node;
         suspect = suspect ? suspect : node;

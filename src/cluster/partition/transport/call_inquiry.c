@@ -8,7 +8,7 @@
 #include "base/sometimes.h"
 #include "cluster/partition/transport/attempt.h"
 #include "replica/audit.h"
-#include "replica/link/pulse.h"
+#include "replica/peer_table.h"
 
 /* A write that cannot be looked up waits this long for a node that may come back. */
 #define GIVE_UP_TIMEOUTS 2u
@@ -37,13 +37,13 @@ call_watch(struct partition_shard *shard, struct attempt *attempt, uint64_t now_
             return attempt->sent_ns + options->tick_ns / 4;
         if (now_ns >= attempt->sent_ns + options->tick_ns)
             mesh_watch(shard, attempt->node, now_ns);
-        next_ns =
-            amount_min(now_ns + options->tick_ns, pulse_await(link_pulse(shard->host->options.link),
-                                                              attempt->node, attempt->sent_ns));
+        next_ns = amount_min(now_ns + options->tick_ns,
+                             peer_table_await(link_peer_table(shard->host->options.link),
+                                              attempt->node, attempt->sent_ns));
     } else if (attempt->call->partition < PARTITION_ASK) {
         /* A client waits for this poll, and nothing else may reveal that the node hangs. */
-        next_ns =
-            pulse_watch(link_pulse(shard->host->options.link), attempt->node, attempt->sent_ns);
+        next_ns = peer_table_watch(link_peer_table(shard->host->options.link), attempt->node,
+                                   attempt->sent_ns);
     }
     const struct delivery *delivery = &attempt->delivery;
     if (!delivery_can_inquire(delivery) || !buggify("outcome.false_suspicion")) {
@@ -54,7 +54,7 @@ call_watch(struct partition_shard *shard, struct attempt *attempt, uint64_t now_
     /* The map is stored by compare-and-swap, and its caller deals with an unknown outcome. */
     bool is_map = attempt->call->partition >= PARTITION_ASK;
     call_report(attempt, is_map ? DELIVERY_ON_GONE : DELIVERY_ON_SUSPECTED, 0);
-    uint32_t mute_ticks = mesh_peer(shard, attempt->node)->calls.unanswered_count;
+    uint32_t mute_ticks = mesh_peer(shard, attempt->node)->path.unanswered_count;
     if (attempt->next == DELIVERY_WAIT && mute_ticks >= GIVE_UP_TIMEOUTS * options->election_ticks)
         attempt->next = DELIVERY_INQUIRE; /* only whether the partition answers */
     return next_ns;
@@ -84,9 +84,9 @@ take_outcome(struct partition_shard *shard, struct attempt *attempt, struct byte
                                       attempt->sent_ns,
                                       attempt->node,
                                       call_hint(shard, call->partition)->leader,
-                                      mesh_peer(shard, attempt->node)->calls.unanswered_count};
+                                      mesh_peer(shard, attempt->node)->path.unanswered_count};
     struct delivery_event event = {DELIVERY_ON_ANSWER, attempt->delivery.attempt};
-    event.outcome = outcome_read(&asked, answer, link_pulse(shard->host->options.link),
+    event.outcome = outcome_read(&asked, answer, link_peer_table(shard->host->options.link),
                                  &shard->part_replica_options);
     struct bytes reply = {0};
     sometimes_if(event.outcome == OUTCOME_VOID, "routing.void_write_resent");

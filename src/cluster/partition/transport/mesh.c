@@ -431,9 +431,8 @@ void
 mesh_on_lost(struct partition_shard *shard, uint32_t node)
 {
     /* It may come back at once as another process, which has not had its chance to answer. */
-    mesh_peer(shard, node)->asked_ns = 0;
+    peer_path_forget(&mesh_peer(shard, node)->path);
     mesh_peer(shard, node)->takes_texts = false;
-    mesh_peer(shard, node)->calls.unanswered_count = 0;
     skein_wake_all(&shard->mesh.answered);
     call_on_lost(shard, node);
     list_for_each (link, &shard->part_replicas) {

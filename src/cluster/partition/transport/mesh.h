@@ -5,7 +5,7 @@
 #include "base/list.h"
 #include "base/wire.h"
 #include "replica/link.h"
-#include "replica/probe.h"
+#include "replica/peer_path.h"
 #include "replica/texts.h"
 #include "skein/fiber.h"
 
@@ -79,13 +79,10 @@ struct mesh_peer {
     struct skein_list link;
     /* Heartbeats and votes use the second, so that they never wait behind long messages. */
     struct mesh_queue queues[2];
-    uint64_t suspect_until_ns; /* it has left a call unanswered */
-    uint64_t heard_ns;         /* its last message for this shard; 0: none */
-    bool takes_texts;          /* it has sent MESH_TAKES_TEXTS on this connection */
-    /* The first and the last probe since that message, or 0 (mesh_probe.c). */
-    uint64_t asked_ns, probed_ns;
-    struct peer_probe
-        calls; /* whether it answers calls; a message of another kind does not show that */
+    uint64_t heard_ns; /* its last message for this shard; 0: none */
+    struct path_evidence path;
+    bool was_mute;    /* when a call last asked */
+    bool takes_texts; /* it has sent MESH_TAKES_TEXTS on this connection */
     /* Where its last connection came from, and where it has said that it listens. */
     struct skein_addr source, announced;
     /* Endorsed by the key that the map of this epoch lists; another map ends that. */
@@ -133,24 +130,19 @@ void mesh_on_error(const struct mesh_queue *queue, int error);
 extern const struct replica_link_ops mesh_link_ops;
 
 /* ---- mesh_probe.c ---- */
-enum mesh_reach {
-    MESH_HEARD,  /* lately, or it is this node */
-    MESH_ASKED,  /* not lately, and a probe is on its way */
-    MESH_SILENT, /* a probe has gone unanswered */
-};
 /* mesh_reach - whether @node, which is connected, answers. It is probed if that is in doubt. */
-enum mesh_reach mesh_reach(struct partition_shard *shard, uint32_t node, uint64_t now_ns);
-/* mesh_await_answer - wait while @node is MESH_ASKED. **Returns** 0, also at @deadline_ns, or
+enum peer_reach mesh_reach(struct partition_shard *shard, uint32_t node, uint64_t now_ns);
+/* mesh_await_answer - wait while @node is PEER_ASKED. **Returns** 0, -SKEIN_ETIMEDOUT or
  * -SKEIN_ECANCELED. */
 int mesh_await_answer(struct partition_shard *shard, uint32_t node,
                       uint64_t deadline_ns) SKEIN_MUST_CHECK;
 void mesh_on_heard(struct partition_shard *shard, uint32_t node);
-/* mesh_watch - a call to @node is overdue, so probe that node (replica/probe.h). */
+/* mesh_watch - a call to @node is overdue, so probe that node (replica/peer_path.h). */
 void mesh_watch(struct partition_shard *shard, uint32_t node, uint64_t now_ns);
 /* mesh_is_mute - whether @node, which is another node, is known not to answer calls. */
 bool mesh_is_mute(struct partition_shard *shard, uint32_t node, uint64_t now_ns);
 /* mesh_on_answer - @node has sent a reply, or a part of one. */
-void mesh_on_answer(struct partition_shard *shard, uint32_t node);
+void mesh_on_answer(struct partition_shard *shard, uint32_t node, bool is_probe);
 
 /* ---- mesh_dial.c ---- */
 /* mesh_on_place - a MESH_PLACE of @from. @is_hop: another shard has passed it on. */

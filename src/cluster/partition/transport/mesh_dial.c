@@ -21,7 +21,7 @@
 #include "net/stream/borrowed.h"
 #include "obs/log.h"
 #include "replica/link/link_relay.h"
-#include "replica/link/pulse.h"
+#include "replica/peer_table.h"
 #include "replica/reconfig/steer.h"
 #include "skein/call.h"
 #include "skein/dial.h"
@@ -369,13 +369,21 @@ write_frames(struct mesh_queue *queue)
 }
 
 static void
-tell_detector(const struct mesh_queue *queue)
+tell_peer_table(const struct mesh_queue *queue)
 {
-    struct pulse *pulse = link_pulse(queue->shard->host->options.link);
+    struct peer_table *table = link_peer_table(queue->shard->host->options.link);
     struct skein_endpoint remote;
+    struct skein_identity identity;
+    struct skein_public_key key = {0};
     int handle = skein_stream_socket(queue->stream);
-    if (pulse && handle >= 0 && skein_net_peer(handle, &remote) == 0)
-        pulse_meet(pulse, queue->target, &remote.addr);
+    bool has_addr = table && handle >= 0 && skein_net_peer(handle, &remote) == 0;
+    skein_stream_identity(queue->stream, &identity);
+    if (identity.kind == SKEIN_IDENTITY_KEY)
+        memcpy(key.bytes, identity.key, sizeof key.bytes);
+    peer_table_on_connected(table, queue->target, has_addr ? &remote.addr : NULL, &key);
+    /* The probes that were sent without a connection have been dropped. */
+    if (queue == &mesh_peer(queue->shard, queue->target)->queues[0])
+        peer_path_forget(&mesh_peer(queue->shard, queue->target)->path);
 }
 
 static void
@@ -383,7 +391,7 @@ use_stream(struct mesh_queue *queue)
 {
     struct partition_shard *shard = queue->shard;
     struct skein_scope watcher;
-    tell_detector(queue);
+    tell_peer_table(queue);
     skein_scope_init(&watcher);
     queue->up = skein_spawn(&watcher, "mesh-watch", await_end, queue, SKEIN_STACK_LARGE) == 0;
     if (queue == &mesh_peer(shard, queue->target)->queues[0] &&

@@ -263,9 +263,9 @@ can_finish(const struct served *served)
     /* Such a request is often for this very replica, and its hook decides. */
     if (served->call.op == PARTITION_SERVE)
         return replica_leader(served->replica) != 0;
-    enum mesh_reach reach = call_reaches_leader(served->shard, served->replica, skein_now_ns());
-    return reach == MESH_HEARD ||
-           (reach == MESH_ASKED &&
+    enum peer_reach reach = call_reaches_leader(served->shard, served->replica, skein_now_ns());
+    return reach == PEER_ANSWERS ||
+           (reach == PEER_ASKED &&
             (call->kind == REPLICA_READ || call->session != 0 || served->is_numbered));
 }
 

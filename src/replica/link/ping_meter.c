@@ -1,12 +1,13 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-#include "replica/link/pulse_meter.h"
+#include "replica/link/ping_meter.h"
 
 #include "base/amount.h"
 #include "base/units.h"
+#include "replica/timeouts.h"
 
 #define WINDOW_NS (300 * SECOND_NS)
-/* The least threshold is this fraction of the election timeout. */
-#define THRESHOLD_DIVISOR 5u
+/* A longer round trip has left the LAN, or has waited in a queue. */
+#define NEAR_NS (5 * MS_NS)
 #define PEAK_FACTOR 4u
 /* A lone delay raises the threshold for only so many election timeouts. */
 #define LONE_TIMEOUTS 10u
@@ -17,8 +18,14 @@
 #define LIMIT_TIMEOUTS 5u
 #define UNRELIABLE_TIMEOUTS 10u
 
+static uint64_t
+least_threshold_ns(const struct ping_meter *meter)
+{
+    return timeout_for(TIMEOUT_SILENCE, meter->timeout_ns, 0);
+}
+
 static void
-advance_window(struct pulse_meter *meter, uint64_t now_ns)
+advance_window(struct ping_meter *meter, uint64_t now_ns)
 {
     uint64_t window = now_ns / WINDOW_NS;
     if (window == meter->window)
@@ -30,25 +37,30 @@ advance_window(struct pulse_meter *meter, uint64_t now_ns)
 
 /* The lower of two samples, because either may include a stall. */
 static uint64_t
-distance_ns(const struct pulse_meter *meter)
+distance_ns(const struct ping_meter *meter)
 {
     return amount_min(meter->round_trip_ns[0], meter->round_trip_ns[1]);
 }
 
 uint64_t
-pulse_meter_threshold_ns(struct pulse_meter *meter, uint64_t now_ns)
+ping_meter_threshold_ns(struct ping_meter *meter, uint64_t now_ns)
 {
     advance_window(meter, now_ns);
     uint64_t peak_ns = amount_max(meter->peak_ns[0], meter->peak_ns[1]);
     if (now_ns < meter->lone_ns + LONE_TIMEOUTS * meter->timeout_ns)
         peak_ns = amount_max(peak_ns, meter->lone_delay_ns);
-    uint64_t adapted_ns = PEAK_FACTOR * amount_max(peak_ns, distance_ns(meter));
-    return amount_min(amount_max(adapted_ns, meter->timeout_ns / THRESHOLD_DIVISOR),
-                      PULSE_TIMEOUTS_MAX * meter->timeout_ns);
+    return amount_max(amount_min(PEAK_FACTOR * peak_ns, PING_TIMEOUTS_MAX * meter->timeout_ns),
+                      timeout_for(TIMEOUT_SILENCE, meter->timeout_ns, distance_ns(meter)));
+}
+
+bool
+ping_meter_is_near(const struct ping_meter *meter)
+{
+    return amount_max(meter->round_trip_ns[0], meter->round_trip_ns[1]) < NEAR_NS;
 }
 
 static void
-add_outage(struct pulse_meter *meter, uint64_t added_ns, uint64_t now_ns)
+add_outage(struct ping_meter *meter, uint64_t added_ns, uint64_t now_ns)
 {
     meter->bucket_ns -= amount_min(meter->bucket_ns, (now_ns - meter->outage_ns) / LEAK_DIVISOR);
     meter->bucket_ns = amount_min(meter->bucket_ns + added_ns, BUCKET_TIMEOUTS * meter->timeout_ns);
@@ -58,30 +70,30 @@ add_outage(struct pulse_meter *meter, uint64_t added_ns, uint64_t now_ns)
 
 /* The adapted threshold plays no part here, or a starved peer would soon look normal. */
 void
-pulse_meter_on_wait(struct pulse_meter *meter, uint64_t waited_ns, uint64_t now_ns)
+ping_meter_on_wait(struct ping_meter *meter, uint64_t waited_ns, uint64_t now_ns)
 {
-    waited_ns = amount_min(waited_ns, PULSE_TIMEOUTS_MAX * meter->timeout_ns);
+    waited_ns = amount_min(waited_ns, PING_TIMEOUTS_MAX * meter->timeout_ns);
     if (waited_ns > meter->counted_ns &&
-        waited_ns >= meter->timeout_ns / THRESHOLD_DIVISOR + 2 * distance_ns(meter))
+        waited_ns >= least_threshold_ns(meter) + 2 * distance_ns(meter))
         add_outage(meter, waited_ns - meter->counted_ns, now_ns);
 }
 
 /* Further pings repair a loss quickly, but a lone request would have waited for TCP's timeout. */
 void
-pulse_meter_on_loss(struct pulse_meter *meter, uint64_t now_ns)
+ping_meter_on_loss(struct ping_meter *meter, uint64_t now_ns)
 {
     if (meter->counted_ns == 0)
-        add_outage(meter, meter->timeout_ns / THRESHOLD_DIVISOR, now_ns);
+        add_outage(meter, least_threshold_ns(meter), now_ns);
 }
 
 /* One outage of a peer that is otherwise prompt, as when a cable is replugged, says little about
  * the next minutes. A busy machine shows shorter delays too, or soon has a second long one. */
 static void
-note_delay(struct pulse_meter *meter, uint64_t delay_ns, uint64_t now_ns)
+note_delay(struct ping_meter *meter, uint64_t delay_ns, uint64_t now_ns)
 {
-    uint64_t least_ns = meter->timeout_ns / THRESHOLD_DIVISOR;
+    uint64_t least_ns = least_threshold_ns(meter);
     bool is_first = meter->lone_ns == 0 || now_ns >= meter->lone_ns + 2 * WINDOW_NS;
-    if (is_first && delay_ns >= least_ns && pulse_meter_threshold_ns(meter, now_ns) == least_ns) {
+    if (is_first && delay_ns >= least_ns && ping_meter_threshold_ns(meter, now_ns) == least_ns) {
         meter->lone_delay_ns = delay_ns;
         meter->lone_ns = now_ns;
     } else {
@@ -90,8 +102,8 @@ note_delay(struct pulse_meter *meter, uint64_t delay_ns, uint64_t now_ns)
 }
 
 void
-pulse_meter_on_answer(struct pulse_meter *meter, uint64_t waited_ns, uint64_t round_trip_ns,
-                      uint64_t now_ns)
+ping_meter_on_answer(struct ping_meter *meter, uint64_t waited_ns, uint64_t round_trip_ns,
+                     uint64_t now_ns)
 {
     advance_window(meter, now_ns);
     if (waited_ns < meter->timeout_ns)
@@ -104,7 +116,7 @@ pulse_meter_on_answer(struct pulse_meter *meter, uint64_t waited_ns, uint64_t ro
 }
 
 uint64_t
-pulse_meter_unreliable_until_ns(const struct pulse_meter *meter)
+ping_meter_unreliable_until_ns(const struct ping_meter *meter)
 {
     if (meter->bucket_ns < LIMIT_TIMEOUTS * meter->timeout_ns)
         return 0;

@@ -1,0 +1,91 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#ifndef REPLICA_LINK_PEER_ENTRY_H
+#define REPLICA_LINK_PEER_ENTRY_H
+
+#include <stdatomic.h>
+
+#include "base/wire.h"
+#include "core/io/echo.h"
+#include "replica/link/link_secure.h"
+#include "replica/link/ping_meter.h"
+#include "replica/peer_table.h"
+#include "skein/fiber.h"
+
+/* The inside of the table of peers, for the link and the pings. */
+
+#define PEER_TABLE_BUCKETS 64u
+
+/* These follow LINK_GUEST_MAGIC, where the partitions' hello has its version. */
+enum ping_protocol { PING_PLAINTEXT = 128, PING_KEYED = 129 };
+
+/* Other shards use only the constant and the atomic fields of these two structs. */
+struct peer_entry {
+    struct peer_entry *next; /* in its bucket; an entry stays until the table is closed */
+    struct peer_table *table;
+    uint32_t node;
+
+    /* The evidence of all paths. */
+    _Atomic uint64_t heard_ns, answered_ns;
+    _Atomic uint64_t round_trip_ns[2], measured_ns; /* the last two samples, and when */
+    _Atomic uint64_t silent_since_ns;               /* 0: it is not silent */
+
+    /* The pings. */
+    atomic_bool is_asked; /* a ping is wanted, or is unanswered */
+    atomic_bool is_connected;
+    _Atomic uint64_t doubt_ns, verdict_ns; /* if the current ping stays unanswered */
+    _Atomic uint64_t outage_ns, unreliable_until_ns;
+
+    /* The notices of a crash. */
+    atomic_bool has_key, has_proved_key; /* the second on a connection for pings that it dialled */
+    atomic_int handle;        /* of the connection; -1 without one, or while it carries an alarm */
+    struct echo_record alarm; /* constant while `handle` is not -1 */
+
+    struct skein_addr addr; /* port 0: it cannot be pinged */
+    struct skein_public_key key;
+    struct skein_waitq wake;
+    bool has_fiber;
+    bool must_redial; /* the connection, or the attempt to open it, is outdated */
+    uint64_t gave_up_ns;
+    struct ping_meter meter;
+};
+
+struct peer_table {
+    uint32_t node;
+    unsigned shard;
+    const char *cluster_name;
+    uint64_t election_ns;
+    uint64_t timeout_ns, period_ns; /* TIMEOUT_OUTAGE and TIMEOUT_PING */
+    bool has_pings;
+    struct peer_entry *_Atomic buckets[PEER_TABLE_BUCKETS];
+    _Atomic uint64_t round_trip_max_ns;
+    _Atomic uint64_t declined_ns, declines_until_ns;
+    atomic_uint reference_count; /* the link, and each post that is on its way */
+
+    bool is_closed;
+    struct link_secure *secure; /* NULL without a key */
+    struct skein_scope fibers;
+    struct echo *echo;
+};
+
+/* ---- peer_table.c, on the link's shard ---- */
+/* peer_table_open - it borrows @cluster_name and @secure, which may be NULL. */
+struct peer_table *peer_table_open(uint32_t node, const char *cluster_name, uint64_t election_ns,
+                                   struct link_secure *secure, bool has_pings);
+/* peer_table_close - @table may be NULL. Suspends. */
+void peer_table_close(struct peer_table *table);
+/* peer_table_find - on any shard. **Returns** NULL if @table is, or @node was never connected. */
+struct peer_entry *peer_table_find(const struct peer_table *table, uint32_t node);
+
+/* ---- ping_handshake.c; both suspend, and need a large stack with keys ---- */
+/* ping_greet - open the protocol on @handle. @out_seal is empty after PING_PLAINTEXT.
+ * **Returns** 0; -SKEIN_EEOF if the peer refuses; an error of the socket or of TLS. */
+int ping_greet(const struct peer_entry *peer, int handle, enum ping_protocol protocol,
+               struct echo_seal *out_seal) SKEIN_MUST_CHECK;
+/* ping_accept - take over @handle, whose @hello names a ping_protocol. @table may be NULL. */
+void ping_accept(struct peer_table *table, int handle, struct bytes hello);
+
+/* ---- ping.c ---- */
+/* ping_main - the fiber of one peer (arg). It ends when the peer cannot be connected to. */
+void ping_main(void *arg);
+
+#endif

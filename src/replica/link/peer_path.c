@@ -1,0 +1,188 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "replica/peer_path.h"
+
+#include "base/amount.h"
+#include "base/units.h"
+#include "replica/options.h"
+#include "replica/peer_table.h"
+#include "skein/fiber.h"
+
+/* A peer that has answered only just too late gets a whole election timeout for this long. */
+#define SLOW_NS (60 * SECOND_NS)
+#define GRACE_DOUBLINGS_MAX 10u
+/* After a pause in the probing, this many probes must confirm that the path is still mute. */
+#define CONFIRMING_COUNT 3u
+
+static uint64_t
+election_ns(const struct peer_path *path)
+{
+    return path->options->election_ticks * path->options->tick_ns;
+}
+
+static uint64_t
+round_trip_ns(const struct peer_path *path)
+{
+    return peer_table_round_trip_ns(path->table, path->node);
+}
+
+/* Probes can be lost, so those that nobody has followed up prove nothing any more. */
+static bool
+has_lapsed(const struct peer_path *path, uint64_t now_ns)
+{
+    return now_ns > path->evidence->last_ns + 2 * election_ns(path);
+}
+
+uint32_t
+peer_path_patience_ticks(const struct replica_options *options)
+{
+    return (options->election_ticks * 2 + 4) / 5;
+}
+
+uint64_t
+peer_path_grace_ns(const struct replica_options *options, uint64_t bytes, uint32_t suspicion_count)
+{
+    return (options->tick_ns / 2 + bytes * PEER_PATH_NS_PER_BYTE)
+           << amount_min(suspicion_count, GRACE_DOUBLINGS_MAX);
+}
+
+/* ---- evidence ---- */
+
+void
+peer_path_on_answer(const struct peer_path *path, bool is_probe, uint64_t now_ns)
+{
+    const struct replica_options *options = path->options;
+    struct path_evidence *evidence = path->evidence;
+    uint32_t count = evidence->unanswered_count;
+    if (count > 0 && count >= peer_path_patience_ticks(options) &&
+        count <= options->election_ticks && now_ns <= evidence->last_ns + 2 * options->tick_ns)
+        evidence->slow_until_ns = now_ns + SLOW_NS;
+    if (is_probe && evidence->is_timed) {
+        evidence->is_timed = false;
+        peer_table_on_round_trip(path->table, path->node,
+                                 amount_less(now_ns, evidence->checked_ns));
+    }
+    evidence->unanswered_count = 0;
+    evidence->asked_ns = 0;
+    evidence->last_ns = now_ns;
+    peer_table_on_answer(path->table, path->node, now_ns);
+}
+
+void
+peer_path_forget(struct path_evidence *evidence)
+{
+    evidence->unanswered_count = 0;
+    evidence->asked_ns = 0;
+    evidence->is_timed = false;
+}
+
+void
+peer_path_probe(const struct peer_path *path, uint64_t now_ns)
+{
+    struct path_evidence *evidence = path->evidence;
+    /* Ticks are not evenly spaced. */
+    if (now_ns < evidence->last_ns + path->options->tick_ns / 4 * 3)
+        return;
+    if (has_lapsed(path, now_ns)) {
+        evidence->unanswered_count = 0;
+        if (path->heard_ns >= evidence->asked_ns)
+            evidence->asked_ns = 0;
+    }
+    if (evidence->asked_ns == 0)
+        evidence->asked_ns = now_ns;
+    evidence->unanswered_count++;
+    evidence->last_ns = now_ns;
+    evidence->is_timed = false;
+    path->send_probe(path->owner, path->node);
+}
+
+static uint64_t
+earliest_check_ns(const struct peer_path *path)
+{
+    return path->evidence->checked_ns + 2 * timeout_for(TIMEOUT_PING, election_ns(path), 0);
+}
+
+uint64_t
+peer_path_check_ns(const struct peer_path *path)
+{
+    uint64_t doubt_ns = peer_table_doubt_ns(path->table, path->node);
+    return doubt_ns == SKEIN_NEVER ? doubt_ns : amount_max(doubt_ns, earliest_check_ns(path));
+}
+
+/* Probes have no ids, so only one that follows a pause can be matched with its answer. */
+static bool
+can_time_probe(const struct peer_path *path, uint64_t now_ns)
+{
+    const struct path_evidence *evidence = path->evidence;
+    uint64_t pause_ns = timeout_for(TIMEOUT_ANSWER, election_ns(path), round_trip_ns(path));
+    return evidence->unanswered_count == 0 && now_ns >= evidence->checked_ns + pause_ns;
+}
+
+void
+peer_path_check(const struct peer_path *path, uint64_t now_ns)
+{
+    bool is_doubted = peer_table_is_silent(path->table, path->node)
+                          ? now_ns >= earliest_check_ns(path)
+                          : now_ns >= peer_path_check_ns(path);
+    bool is_timed = !is_doubted && peer_table_needs_round_trip(path->table, path->node, now_ns) &&
+                    can_time_probe(path, now_ns);
+    if (!is_doubted && !is_timed)
+        return;
+    path->evidence->checked_ns = now_ns;
+    path->evidence->is_timed = is_timed;
+    path->send_probe(path->owner, path->node);
+}
+
+/* ---- verdicts ---- */
+
+static bool
+is_mute(const struct peer_path *path, uint64_t now_ns)
+{
+    const struct replica_options *options = path->options;
+    const struct path_evidence *evidence = path->evidence;
+    if (evidence->unanswered_count == 0 || has_lapsed(path, now_ns))
+        return false;
+    uint64_t patience_ticks = now_ns < evidence->slow_until_ns ? options->election_ticks
+                                                               : peer_path_patience_ticks(options);
+    return evidence->unanswered_count > patience_ticks + 2 * round_trip_ns(path) / options->tick_ns;
+}
+
+bool
+peer_path_is_silent(const struct peer_path *path, uint64_t now_ns)
+{
+    return is_mute(path, now_ns) || peer_table_is_silent(path->table, path->node);
+}
+
+enum peer_reach
+peer_path_reach(const struct peer_path *path, uint64_t now_ns)
+{
+    const struct path_evidence *evidence = path->evidence;
+    uint64_t quiet_ns = path->heard_ns ? amount_less(now_ns, path->heard_ns) : UINT64_MAX;
+    peer_path_check(path, now_ns);
+    if (peer_table_is_silent(path->table, path->node))
+        return PEER_SILENT;
+    if (is_mute(path, now_ns)) {
+        peer_path_probe(path, now_ns);
+        return PEER_SILENT;
+    }
+    if (quiet_ns < election_ns(path))
+        return PEER_ANSWERS;
+    peer_path_probe(path, now_ns);
+    /* Rare requests send too few probes to count. The answer may need a connection of its own,
+     * whose handshake takes several round trips. */
+    uint64_t patience_ns = election_ns(path) / 2 + 6 * round_trip_ns(path);
+    if (evidence->asked_ns > path->heard_ns && now_ns >= evidence->asked_ns + patience_ns)
+        return PEER_SILENT;
+    /* A follower trusts its leader for up to this long too. */
+    return quiet_ns < 2 * election_ns(path) ? PEER_ANSWERS : PEER_ASKED;
+}
+
+uint64_t
+peer_path_unanswered_ns(const struct peer_path *path, uint64_t now_ns)
+{
+    const struct path_evidence *evidence = path->evidence;
+    uint64_t since_ns = peer_table_silent_since_ns(path->table, path->node);
+    uint64_t confirming_count = CONFIRMING_COUNT + round_trip_ns(path) / path->options->tick_ns;
+    if (evidence->unanswered_count >= confirming_count && !has_lapsed(path, now_ns))
+        since_ns = amount_min(since_ns, evidence->asked_ns);
+    return amount_less(now_ns, since_ns);
+}

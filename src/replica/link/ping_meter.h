@@ -1,0 +1,42 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#ifndef REPLICA_LINK_PING_METER_H
+#define REPLICA_LINK_PING_METER_H
+
+#include <stdbool.h>
+#include <stdint.h>
+
+/*
+ * What the delays of one peer's pings say about it (docs/design/0098-silence.md). It does no I/O.
+ * A new meter is all zero but for its election timeout.
+ */
+
+/* No stall raises the threshold beyond so many election timeouts, and no outage counts for more. */
+#define PING_TIMEOUTS_MAX 2u
+
+struct ping_meter {
+    uint64_t timeout_ns;
+    uint64_t peak_ns[2]; /* the longest delay in the current window and in the one before */
+    uint64_t window;
+    uint64_t lone_delay_ns, lone_ns; /* a long delay of an otherwise prompt peer, and its time */
+    uint64_t round_trip_ns[2];       /* the last two */
+    uint64_t bucket_ns;              /* the leaky bucket of outages, as of `outage_ns` */
+    uint64_t outage_ns;              /* when the last outage was last seen; 0: there was none */
+    uint64_t counted_ns;             /* of the current outage; 0: there is none */
+};
+
+/* ping_meter_threshold_ns - the wait after which the peer is silent. */
+uint64_t ping_meter_threshold_ns(struct ping_meter *meter, uint64_t now_ns);
+/* ping_meter_is_near - whether the last round trips were those of a LAN without queues. */
+bool ping_meter_is_near(const struct ping_meter *meter);
+/* ping_meter_on_wait - a ping has gone unanswered for @waited_ns so far. */
+void ping_meter_on_wait(struct ping_meter *meter, uint64_t waited_ns, uint64_t now_ns);
+/* ping_meter_on_loss - a packet was lost during the current wait. */
+void ping_meter_on_loss(struct ping_meter *meter, uint64_t now_ns);
+/* ping_meter_on_answer - the wait has ended. @round_trip_ns is that of the newest ping answered.
+ */
+void ping_meter_on_answer(struct ping_meter *meter, uint64_t waited_ns, uint64_t round_trip_ns,
+                          uint64_t now_ns);
+/* ping_meter_unreliable_until_ns - 0, or a past time, if the peer is reliable. */
+uint64_t ping_meter_unreliable_until_ns(const struct ping_meter *meter);
+
+#endif

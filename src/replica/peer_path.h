@@ -1,0 +1,88 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#ifndef REPLICA_PEER_PATH_H
+#define REPLICA_PEER_PATH_H
+
+#include <stdbool.h>
+#include <stdint.h>
+
+/*
+ * Whether a peer answers on one of the paths that requests take (docs/design/0098-silence.md). This
+ * is the part of the table of peers that belongs to a single shard. While a request is overdue, or
+ * before one is sent to a quiet peer, the path's owner sends a probe once a tick. A path that
+ * leaves several probes unanswered is *mute*. Probes are counted instead of timed, so a stall of
+ * the sender accuses nobody.
+ *
+ * The owner only encodes probes and recognizes answers. Nothing here suspends.
+ */
+
+/* A long command takes longer to send and to commit. */
+#define PEER_PATH_NS_PER_BYTE 250u
+
+struct peer_table;
+struct replica;
+struct replica_options;
+
+/* The owner keeps one of these for each peer. It starts zeroed. */
+struct path_evidence {
+    uint64_t asked_ns;      /* the first probe since the last answer; 0: none */
+    uint64_t last_ns;       /* the last probe or answer */
+    uint64_t slow_until_ns; /* the peer is busy, and gets more time */
+    uint64_t checked_ns;    /* the last probe for the table's sake, which is not counted */
+    uint32_t unanswered_count;
+    bool is_timed; /* the next answer to a probe belongs to the one at `checked_ns` */
+};
+
+/* A view of a path, which the owner makes for each use. */
+struct peer_path {
+    struct path_evidence *evidence;
+    struct peer_table *table; /* may be NULL */
+    const struct replica_options *options;
+    uint32_t node;
+    uint64_t heard_ns; /* the last message of any kind on this path; 0: none */
+    void (*send_probe)(void *owner, uint32_t node);
+    void *owner;
+};
+
+enum peer_reach {
+    PEER_ANSWERS, /* as far as this node knows */
+    PEER_ASKED,   /* it has been quiet, and a probe is on its way */
+    PEER_SILENT,  /* its process, or this path, does not answer */
+};
+
+/* replica_peer_path - the path on which @replica forwards. False: @node is not its peer. */
+bool replica_peer_path(struct replica *replica, uint32_t node, struct peer_path *out_path);
+
+/* ---- evidence ---- */
+
+/* peer_path_on_answer - the peer has replied to a request, or with @is_probe to a probe. */
+void peer_path_on_answer(const struct peer_path *path, bool is_probe, uint64_t now_ns);
+/* peer_path_forget - the connection has ended or is new, and perhaps the peer's process too. */
+void peer_path_forget(struct path_evidence *evidence);
+
+/* peer_path_probe - a reply is overdue, so send a probe unless one has been sent in this tick. */
+void peer_path_probe(const struct peer_path *path, uint64_t now_ns);
+/* peer_path_check - send a probe if the table wants one, either to test a verdict of the pings or
+ * to measure the round trip. */
+void peer_path_check(const struct peer_path *path, uint64_t now_ns);
+/* peer_path_check_ns - when that is next needed to prevent a false verdict, or SKEIN_NEVER. */
+uint64_t peer_path_check_ns(const struct peer_path *path);
+
+/* ---- may a request go there? ---- */
+
+/* peer_path_is_silent - whether the peer's process is silent, or this path is mute. */
+bool peer_path_is_silent(const struct peer_path *path, uint64_t now_ns);
+/* peer_path_reach - the same before a request is sent, on a path that has no heartbeats. It probes
+ * a peer that is quiet or silent. */
+enum peer_reach peer_path_reach(const struct peer_path *path, uint64_t now_ns);
+/* peer_path_unanswered_ns - for how long the peer has demonstrably left this node without an
+ * answer, or 0. */
+uint64_t peer_path_unanswered_ns(const struct peer_path *path, uint64_t now_ns);
+
+/* peer_path_patience_ticks - a nearby path is mute once more probes than this are unanswered. */
+uint32_t peer_path_patience_ticks(const struct replica_options *options);
+/* peer_path_grace_ns - how long a request of @bytes stays with a silent peer, if it has already
+ * left @suspicion_count of them. The time doubles, so that it also gets through a slow link. */
+uint64_t peer_path_grace_ns(const struct replica_options *options, uint64_t bytes,
+                            uint32_t suspicion_count);
+
+#endif
