@@ -9,6 +9,8 @@
 
 /* A peer that has answered only just too late gets a whole election timeout for this long. */
 #define SLOW_NS (60 * SECOND_NS)
+/* A probe or its answer may first need a connection, with its handshakes. */
+#define DIAL_ROUND_TRIPS 6u
 #define GRACE_DOUBLINGS_MAX 10u
 /* After a pause in the probing, this many probes must confirm that the path is still mute. */
 #define CONFIRMING_COUNT 3u
@@ -167,9 +169,8 @@ peer_path_reach(const struct peer_path *path, uint64_t now_ns)
     if (quiet_ns < election_ns(path))
         return PEER_ANSWERS;
     peer_path_probe(path, now_ns);
-    /* Rare requests send too few probes to count. The answer may need a connection of its own,
-     * whose handshake takes several round trips. */
-    uint64_t patience_ns = election_ns(path) / 2 + 6 * round_trip_ns(path);
+    /* Rare requests send too few probes to count. */
+    uint64_t patience_ns = election_ns(path) / 2 + DIAL_ROUND_TRIPS * round_trip_ns(path);
     if (evidence->asked_ns > path->heard_ns && now_ns >= evidence->asked_ns + patience_ns)
         return PEER_SILENT;
     /* A follower trusts its leader for up to this long too. */
@@ -181,7 +182,8 @@ peer_path_unanswered_ns(const struct peer_path *path, uint64_t now_ns)
 {
     const struct path_evidence *evidence = path->evidence;
     uint64_t since_ns = peer_table_silent_since_ns(path->table, path->node);
-    uint64_t confirming_count = CONFIRMING_COUNT + round_trip_ns(path) / path->options->tick_ns;
+    uint64_t confirming_count =
+        CONFIRMING_COUNT + DIAL_ROUND_TRIPS * round_trip_ns(path) / path->options->tick_ns;
     if (evidence->unanswered_count >= confirming_count && !has_lapsed(path, now_ns))
         since_ns = amount_min(since_ns, evidence->asked_ns);
     return amount_less(now_ns, since_ns);

@@ -386,6 +386,15 @@ tell_peer_table(const struct mesh_queue *queue)
         peer_path_forget(&mesh_peer(queue->shard, queue->target)->path);
 }
 
+/* An attempt to connect is a question too, so later ones need not wait all over again. */
+static void
+note_failure(const struct mesh_queue *queue)
+{
+    struct mesh_peer *peer = mesh_peer(queue->shard, queue->target);
+    if (!peer->queues[0].up && peer->path.asked_ns == 0)
+        peer->path.asked_ns = skein_now_ns();
+}
+
 static void
 use_stream(struct mesh_queue *queue)
 {
@@ -420,6 +429,8 @@ mesh_dial(void *arg)
         if (!queue->has_failed)
             queue->failing_since_ns = skein_now_ns();
         queue->has_failed = rc < 0;
+        if (rc < 0)
+            note_failure(queue);
         /* A node that runs also hangs up during the handshake, if it does not admit this one. */
         if (rc == -ECONNREFUSED)
             mesh_on_error(queue, rc);
