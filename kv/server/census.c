@@ -18,12 +18,11 @@
 #include "kv/machine/machine.h"
 #include "kv/server/fanout.h"
 #include "kv/server/server.h"
+#include "kv/server/timeouts.h"
 #include "replica/inspect.h"
 #include "skein/shard.h"
 
 #define AGE_NS_MAX SECOND_NS
-/* A node that hangs delays clients by this much in each second, until it is known to be silent. */
-#define PATIENCE_NS (250 * MS_NS)
 #define REQUEST bytes_borrow("\1", 1)
 
 enum { RECORD_LEADS = 1, RECORD_NAMES_LEADER = 2 };
@@ -237,7 +236,7 @@ recent_census(struct kv_server *server)
             skein_spawn(&server->scope, "census", census_main, census, SKEIN_STACK_SMALL) < 0)
             census_main(census);
     }
-    await_end(census, PATIENCE_NS);
+    await_end(census, timeouts_ns(kv_server_timeouts(server), TIMEOUT_EXCHANGE));
     return census;
 }
 

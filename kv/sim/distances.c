@@ -102,8 +102,10 @@ sim_distances_fit(struct sim_plan *plan)
     uint64_t command_ns = ELECTIONS_PER_COMMAND * plan->tick_ns * plan->election_ticks;
     if (plan->calm) {
         plan->command_timeout_ns = amount_max(command_ns, DEFAULT_COMMAND_TIMEOUT_NS);
-        if (sim_plan_has_operator(plan))
+        if (sim_plan_has_operator(plan)) {
             plan->command_timeout_ns *= CONTENTION_FACTOR;
+            plan->client_count = (uint32_t)amount_min(plan->client_count, CONTENTION_FACTOR);
+        }
         plan->client_timeout_ns = 2 * plan->command_timeout_ns;
         plan->replica_count = 3; /* fewer are not healthy */
     } else {

@@ -48,6 +48,8 @@ timeout_for(enum timeout kind, uint64_t election_ns, uint64_t round_trip_ns)
         return amount_max(outage_ns / 5, 4 * round_trip_ns);
     case TIMEOUT_OUTAGE:
         return outage_ns;
+    case TIMEOUT_LOCKS:
+        return UNIT_NS_MIN / 4 + 2 * ROUND_TRIPS_PER_UNIT * round_trip_ns;
     case TIMEOUT_COMMAND:
         return 5 * near_unit_ns(election_ns);
     default:

@@ -36,6 +36,9 @@ enum timeout {
     TIMEOUT_OPERATION, /* 5: several such steps, as in a change of members */
     TIMEOUT_ABANDON,   /* 10: the other side has given up, so what it began can be dropped */
 
+    /* A transaction that is not stuck releases its locks within this time, which is short on a LAN
+     * and takes several rounds elsewhere. */
+    TIMEOUT_LOCKS,
     /* The default of --command-timeout-ms. Clients rely on it, so no measurement changes it. */
     TIMEOUT_COMMAND,
 };

@@ -21,7 +21,7 @@ a_stall_in_a_sample_has_a_bounded_effect(void **state)
 static void
 the_presets_wait_equally_long_on_a_lan(void **state)
 {
-    for (enum timeout kind = TIMEOUT_EXCHANGE; kind <= TIMEOUT_COMMAND; kind++) {
+    for (enum timeout kind = TIMEOUT_EXCHANGE; kind <= TIMEOUT_ABANDON; kind++) {
         uint64_t default_ns = timeout_for(kind, 500 * MS_NS, LAN_NS);
         assert_int_equal(timeout_for(kind, 200 * MS_NS, LAN_NS), default_ns);
         assert_int_equal(timeout_for(kind, SECOND_NS, LAN_NS), default_ns);

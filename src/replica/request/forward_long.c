@@ -16,13 +16,13 @@
 #include "replica/request/request.h"
 #include "replica/send/outbox.h"
 #include "replica/state/replica.h"
+#include "replica/timeouts.h"
 #include "skein/shard.h"
 
 #define PIECE_BYTES ((size_t)4 << 20)
 #define PIECE_HEAD_BYTES 16u
 /* As much as appends may have in flight, which is more than TCP sends in a round trip. */
 #define AHEAD_BYTES_MAX (UINT64_C(16) << 20)
-#define ABANDONED_NS UINT64_C(10000000000)
 /* Of all replies that a host keeps, beside the first. */
 #define KEPT_BYTES_MAX (UINT64_C(1) << 30)
 
@@ -81,7 +81,8 @@ forward_long_expire(struct host *host)
 {
     list_for_each_safe (link, &host->forwarding.long_replies) {
         struct long_reply *one = LIST_ENTRY(link, struct long_reply, link);
-        if (host->ending || skein_now_ns() - one->used_ns >= ABANDONED_NS)
+        if (host->ending || skein_now_ns() - one->used_ns >=
+                                timeouts_ns(replica_timeouts(host->groups[0]), TIMEOUT_ABANDON))
             drop(one);
     }
 }

@@ -8,13 +8,11 @@
 #include "replica/request/request.h"
 #include "replica/request/wave.h"
 #include "replica/state/replica.h"
+#include "replica/timeouts.h"
 #include "replica/txn/participant.h"
 #include "skein/shard.h"
 
 #define OVERTAKEN_MAX 4u
-/* If the locks in a starving request's way do not change for this long, their holder is stuck, and
- * holding others back would not help. */
-#define STARVED_NS UINT64_C(250000000)
 
 static struct request *
 request_at(struct skein_list *link)
@@ -89,15 +87,18 @@ txn_answer_parked(struct replica *replica)
 
 /* Only the oldest request that is still blocked can starve: the others wait behind it. */
 static void
-note_oldest(struct txn_parking *parking, struct request *request, uint64_t blocker)
+note_oldest(struct replica *replica, struct request *request, uint64_t blocker)
 {
+    struct txn_parking *parking = &replica->parking;
     bool is_overtaken = blocker != request->wait.blocker;
     request->wait.overtaken_count += is_overtaken;
     if (request->wait.overtaken_count < OVERTAKEN_MAX && !buggify("load.parked_request_starves"))
         return;
     parking->starved_order = request->wait.order;
+    /* If the locks in its way do not change for this long, their holder is stuck, and holding
+     * others back would not help. */
     if (is_overtaken)
-        parking->starved_until_ns = skein_deadline_in(STARVED_NS);
+        parking->starved_until_ns = timeouts_deadline(replica_timeouts(replica), TIMEOUT_LOCKS);
 }
 
 void
@@ -125,7 +126,7 @@ txn_unpark(struct replica *replica)
             continue;
         }
         if (blocker && is_oldest)
-            note_oldest(parking, request, blocker);
+            note_oldest(replica, request, blocker);
         is_oldest &= !blocker;
         request->wait.blocker = blocker;
     }

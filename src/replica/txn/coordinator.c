@@ -33,7 +33,6 @@
 #define WHOLE_AFTER_CONFLICTS 6u
 #define STACK_CALL_COUNT 4u
 #define MANY_ROUNDS 32u
-#define HOT_NS (100 * MS_NS)
 /* A large request is encoded, wrapped for its session, and copied into a log entry. */
 #define REQUEST_COPY_COUNT 3u
 #define PAUSE_NS (5 * MS_NS)
@@ -263,7 +262,7 @@ note_hot(struct txn *txn, const struct txn_part *part)
 {
     if (part->lock_count > 0)
         txn->coordinator->hot_until_ns[part->locks[0].hash % TXN_HOT_COUNT] =
-            skein_deadline_in(HOT_NS);
+            skein_deadline_in(txn_timeout_ms(txn->coordinator, TIMEOUT_LOCKS) * MS_NS / 2);
 }
 
 static bool
