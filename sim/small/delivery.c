@@ -184,6 +184,8 @@ give_reply(struct model *model, uint32_t id)
     enum delivery_action action = step(model, reply);
     if (reply.status == 0 && !was_done)
         small_require(model->is_done && model->delivery.status == 0, "a result is ignored");
+    if (reply.status == -SKEIN_EREPEATED && before.has_open_attempt && !was_done)
+        small_require(!model->is_done, "a request ends while its result may still come");
     if (reply.status < 0 && id != model->attempt_count)
         small_require(action == DELIVERY_WAIT && model->delivery.state == before.state &&
                           model->delivery.is_reply_lost == before.is_reply_lost,

@@ -33,7 +33,7 @@ enum delivery_state {
     DELIVERY_IDLE,
     DELIVERY_AWAITING,
     DELIVERY_INQUIRING, /* here and in the next state, the attempt's reply still counts */
-    DELIVERY_UNDECIDED,
+    DELIVERY_UNDECIDED, /* with -SKEIN_EREPEATED, only a result can still improve on that */
     DELIVERY_DONE
 };
 

@@ -12,6 +12,13 @@ is_waiting(const struct delivery *delivery)
     return delivery->state != DELIVERY_IDLE && delivery->state != DELIVERY_DONE;
 }
 
+/* Its write is applied, but the target has not kept the reply, which may still come otherwise. */
+static bool
+awaits_result(const struct delivery *delivery)
+{
+    return delivery->state == DELIVERY_UNDECIDED && delivery->status == -SKEIN_EREPEATED;
+}
+
 /* Rule 4. A cancellation says nothing of the outcome, and -SKEIN_EREPEATED says "applied". */
 static enum delivery_action
 finish(struct delivery *delivery, int status)
@@ -26,6 +33,8 @@ finish(struct delivery *delivery, int status)
 static enum delivery_action
 end(struct delivery *delivery, int status)
 {
+    if (awaits_result(delivery) && status != -SKEIN_ECANCELED)
+        return finish(delivery, -SKEIN_EREPEATED);
     delivery->has_open_attempt |= is_waiting(delivery) && delivery->form != DELIVERY_INERT;
     return finish(delivery, status);
 }
@@ -117,12 +126,20 @@ delivery_step(struct delivery *delivery, struct delivery_event event)
     bool is_reply = event.type == DELIVERY_ON_REPLY || event.type == DELIVERY_ON_REDIRECT;
     if (!is_awaited && !(is_reply && delivery_takes_reply(delivery, event.attempt, event.status)))
         return DELIVERY_WAIT;
+    if (awaits_result(delivery) && (event.type != DELIVERY_ON_REPLY || event.status < 0)) {
+        bool is_over = event.type == DELIVERY_ON_GONE || event.type == DELIVERY_ON_LOST;
+        return is_over ? finish(delivery, -SKEIN_EREPEATED) : DELIVERY_WAIT;
+    }
     switch (event.type) {
     case DELIVERY_ON_REPLY:
         sometimes_if(!is_awaited, "delivery.late_result");
         if (event.status == -SKEIN_EUNKNOWN)
             return distrust(delivery, DELIVERY_ON_LOST);
-        return finish(delivery, event.status);
+        if (event.status != -SKEIN_EREPEATED || !delivery->has_open_attempt)
+            return finish(delivery, event.status);
+        delivery->state = DELIVERY_UNDECIDED;
+        delivery->status = event.status;
+        return DELIVERY_WAIT;
     case DELIVERY_ON_REDIRECT:
         return send_again(delivery, event.status);
     case DELIVERY_ON_BROKEN:

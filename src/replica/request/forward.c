@@ -9,6 +9,7 @@
 #include "base/sometimes.h"
 #include "base/spare.h"
 #include "replica/request/forward.h"
+#include "replica/inspect.h"
 #include "replica/membership/indexes.h"
 #include "replica/request/read_report.h"
 #include "replica/request/request.h"
@@ -17,6 +18,7 @@
 #include "skein/shard.h"
 #include "replica/request/relay.h"
 #include "replica/state/replica.h"
+#include "replica/timeouts.h"
 #include "skein/error.h"
 #include "skein/timer.h"
 
@@ -143,9 +145,28 @@ forward_flush(struct host *host)
         flush_peer(host, peer_at(host, i));
 }
 
+/* The leader may have restarted, be short of memory or run an older release, while this replica
+ * still holds the reply (session/last_replies.h). **Ownership**: bytes_unref @out_reply. */
+static bool
+recall_reply(const struct request *request, struct bytes *out_reply)
+{
+    struct replica *replica = request->replica;
+    return request->delivery.kind == DELIVERY_IN_SESSION && replica->sequence.sequencer &&
+           request->command.count >= SESSIONS_HEAD_BYTES && replica_is_intact(replica) &&
+           sessions_recall(replica->sessions, replica->host->options.machine_ops, request->command,
+                           out_reply) == 0;
+}
+
 void
 forward_step(struct request *request, struct delivery_event event, struct bytes reply)
 {
+    struct bytes recalled = {0};
+    bool lacks_reply =
+        event.status == -SKEIN_EREPEATED || request->delivery.status == -SKEIN_EREPEATED;
+    if (lacks_reply && recall_reply(request, &recalled)) {
+        event = (struct delivery_event){DELIVERY_ON_REPLY, request->attempt.id};
+        reply = recalled;
+    }
     switch (delivery_step(&request->delivery, event)) {
     case DELIVERY_WAIT:
         break;
@@ -161,6 +182,7 @@ forward_step(struct request *request, struct delivery_event event, struct bytes 
         request_finish(request->replica, request, request->delivery.status, reply.data,
                        reply.count);
     }
+    bytes_unref(&recalled);
 }
 
 void
@@ -218,6 +240,10 @@ take_reply(const struct request_attempt *attempt, const struct envelope_reply *r
         sometimes("forward.text_missing");
         event.type = DELIVERY_ON_REDIRECT;
         request->texts_form++;
+    } else if (reply->outcome == ENVELOPE_REPEATED) {
+        const struct replica_options *options = &replica->host->options;
+        request->result_until_ns = skein_deadline_in(
+            timeout_for(TIMEOUT_FAILOVER, options->election_ticks * options->tick_ns, 0));
     } else if (event.status == 0 && delivery_can_inquire(&request->delivery) &&
                buggify("outcome.reply_lost")) {
         event.status = -SKEIN_EUNKNOWN;

@@ -32,6 +32,8 @@ probe(struct host *host, uint32_t node, uint64_t now_ns)
 static enum delivery_event_type
 weigh(const struct request *request, uint32_t route, uint64_t now_ns)
 {
+    if (request->delivery.status == -SKEIN_EREPEATED)
+        return now_ns < request->result_until_ns ? DELIVERY_ON_TICK : DELIVERY_ON_GONE;
     const struct replica *replica = request->replica;
     const struct replica_options *options = &replica->host->options;
     uint32_t node = request->attempt.target, leader = replica_raft_node(raft_leader(replica->raft));

@@ -101,6 +101,7 @@ struct request {
     enum texts_form texts_form;
     uint32_t refused_by; /* said NOT_LEADER ... */
     uint64_t refused_until_ns;
+    uint64_t result_until_ns; /* after -SKEIN_EREPEATED, a late result is awaited until then */
     struct {
         uint64_t index;          /* the outcome_index before it, if this replica has numbered it */
         struct request *request; /* while one runs */

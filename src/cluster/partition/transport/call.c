@@ -11,6 +11,7 @@
 #include "replica/inspect.h"
 #include "replica/locks/protocol.h"
 #include "replica/reconfig/steer.h"
+#include "replica/timeouts.h"
 #include "skein/timer.h"
 
 /* A call that is safe to repeat goes elsewhere after this long, which doubles each time. */
@@ -104,6 +105,13 @@ take_status(const struct partition_shard *shard, struct attempt *attempt, uint64
     bool is_closed = status == -SKEIN_ECLOSED || status == -SKEIN_ELATCHED;
     if (status == -SKEIN_ECANCELED) {
         event.type = DELIVERY_ON_END;
+    } else if (status == -SKEIN_EREPEATED) {
+        /* An earlier attempt may still bring the reply, and look() ends the wait for that. */
+        const struct replica_options *options = &shard->part_replica_options;
+        uint64_t wait_ns =
+            timeout_for(TIMEOUT_FAILOVER, options->election_ticks * options->tick_ns, 0);
+        attempt->until_ns = amount_min(skein_deadline_in(wait_ns), attempt->deadline_ns);
+        skein_wake_all(attempt->wake);
     } else if (status < 0 && !has_one_attempt(call)) {
         if (status == -SKEIN_ENOTLEADER || (is_closed && !partition_call_is_fixed(shard, call)))
             event.status = -SKEIN_ENOLEADER;
@@ -586,6 +594,8 @@ static uint64_t
 look(struct partition_shard *shard, struct attempt *attempt, uint64_t now_ns, uint64_t deadline_ns)
 {
     uint64_t look_ns = 0;
+    if (attempt->next == DELIVERY_WAIT && attempt->delivery.status == -SKEIN_EREPEATED)
+        return now_ns < attempt->until_ns ? attempt->until_ns : 0;
     if (attempt->next == DELIVERY_WAIT) {
         if (now_ns < attempt->until_ns)
             look_ns = amount_min(call_watch(shard, attempt, now_ns), attempt->until_ns);
@@ -611,7 +621,9 @@ run(struct partition_shard *shard, struct attempt *attempts, uint32_t count, uin
         uint64_t now_ns = attempts->call->home ? 0 : skein_now_ns(), wake_ns = SKEIN_NEVER;
         uint32_t awaited = begin_due(shard, attempts, count, now_ns, deadline_ns), open_count = 0;
         if (awaited) {
-            rc = mesh_await_answer(shard, awaited, deadline_ns);
+            rc = mesh_await_answer(shard, awaited, amount_min(deadline_ns, skein_deadline_ns()));
+            if (rc == 0 && skein_now_ns() >= skein_deadline_ns())
+                return 0;
             continue;
         }
         submit_local(shard, attempts, count);

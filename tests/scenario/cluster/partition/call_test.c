@@ -450,7 +450,7 @@ PARTITION_SCENARIO(put_pieces_together, {1, .manual = true}, SKEIN_PARTITION_RAN
     EXPECT(caller.is_done && end_call(&caller, NULL) == -SKEIN_ETOOBIG);
 }
 
-/* The first attempt has timed out and a second is under way, when the first is answered. */
+/* The first attempt has timed out and a second is in progress, when the first is answered. */
 PARTITION_SCENARIO(take_late_replies, {1, .manual = true}, SKEIN_PARTITION_RANGES)
 {
     uint32_t holder = move_away(ROOT_COUNT + 1);
@@ -468,6 +468,62 @@ PARTITION_SCENARIO(take_late_replies, {1, .manual = true}, SKEIN_PARTITION_RANGE
         EXPECT(caller.is_done && end_call(&caller, "late") == 0);
         EXPECT(caller.call.call.is_doubtful == is_write); /* the second copy is still out there */
     }
+}
+
+/* The second attempt finds the write applied and its reply gone, while the first is unanswered. */
+PARTITION_SCENARIO(await_the_result_of_a_repeated_write, {1, .manual = true},
+                   SKEIN_PARTITION_RANGES)
+{
+    uint32_t holder = move_away(ROOT_COUNT + 1);
+    struct caller caller;
+    cut(1, holder);
+    audit_hook = NULL; /* the judge would rightly say that no replica has made these replies */
+    for (int comes = 1; comes >= 0; comes--) {
+        struct partition_call call = call_for(holder, REPLICA_WRITE);
+        call.call.session = call.call.sequence = 7;
+        begin_call(&caller, call, 60000);
+        sleep_ms(600);
+        const struct caller second = {.id = caller.id | UINT64_C(1) << 52};
+        give_status(&second, holder, -SKEIN_EREPEATED, REPLY_HEAD_BYTES);
+        sleep_ms(1500);
+        EXPECT(!caller.is_done);
+        if (comes)
+            give_piece(&caller, 1, 0, 4, "late");
+        EXPECT_IS(end_call(&caller, "late"), comes ? 0 : -SKEIN_EREPEATED);
+        EXPECT(caller.took_ms < 10000);
+    }
+}
+
+/* The fiber's own deadline ends a call that has a later one, also between its attempts. */
+PARTITION_SCENARIO(end_at_the_fibers_deadline, {1, .manual = true}, SKEIN_PARTITION_RANGES)
+{
+    uint32_t holder = move_away(ROOT_COUNT + 1);
+    increment_all();
+    cut(1, holder);
+    for (int is_write = 1; is_write >= 0; is_write--) {
+        struct partition_call call = call_for(holder, is_write ? REPLICA_WRITE : REPLICA_READ);
+        struct skein_deadline deadline;
+        uint64_t begun_ns = skein_now_ns();
+        mesh_on_heard(partition_api_shard(t.node), holder);
+        skein_deadline_push(&deadline, in_ms(700));
+        int rc = call_one(partition_api_shard(t.node), &call, SKEIN_NEVER);
+        skein_deadline_pop(&deadline);
+        EXPECT_IS(rc, is_write ? -SKEIN_EUNKNOWN : -SKEIN_ENOLEADER);
+        EXPECT_IS(ms_since(begun_ns), 700);
+        drop_call(&call);
+    }
+
+    /* So it does while a write waits for the answer to a probe, and has not been sent. */
+    heal();
+    sleep_ms(20000);
+    struct partition_call call = call_for(NODE_COUNT, REPLICA_WRITE);
+    struct skein_deadline deadline;
+    uint64_t begun_ns = skein_now_ns();
+    skein_deadline_push(&deadline, begun_ns + 1000);
+    EXPECT_IS(call_one(partition_api_shard(t.node), &call, SKEIN_NEVER), -SKEIN_ENOLEADER);
+    skein_deadline_pop(&deadline);
+    EXPECT_IS(ms_since(begun_ns), 0);
+    drop_call(&call);
 }
 
 /* A write that ends in doubt raises its node's serial, even if it gets only one attempt. */
