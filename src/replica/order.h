@@ -27,10 +27,11 @@ struct replica;
 struct order_origin {
     uint64_t id; /* random, and not 0 */
     _Atomic uint64_t serial, last_number;
+    _Atomic size_t held_reply_bytes; /* session/last_replies.h */
 };
 
 struct order_stamp {
-    uint64_t origin; /* 0: the write came through a node of release 0.5.0 or earlier */
+    uint64_t origin; /* 0: there is no stamp, and a write that has left its process is refused */
     uint64_t serial;
     uint64_t term; /* 0: the origin knows none, and learns it from the refusal */
     /* Of this attempt (replica/outcome.h), or 0. It is no part of the ORDER_STAMP_BYTES. */

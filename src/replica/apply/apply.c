@@ -31,6 +31,20 @@
 
 #include <inttypes.h>
 
+/* Only the store has blocked clients, and it needs their replies at any length. */
+static void
+hold_long_reply(struct replica *replica, struct bytes reply)
+{
+    struct sessions *sessions = replica->sessions;
+    if (sessions->has_kept_reply || !replica->sequence.sequencer)
+        return;
+    if (!sessions->last_replies)
+        sessions->last_replies = last_replies_open(&replica->host->driver->last_replies,
+                                                   &order_origin_of(replica)->held_reply_bytes);
+    last_replies_add(sessions->last_replies, replica->host->options.machine_ops, replica->machine,
+                     sessions->taken_id, sessions->taken_sequence, reply);
+}
+
 static void
 finish_proposal(struct replica *replica, struct proposal *proposal, int status)
 {
@@ -163,10 +177,8 @@ apply_one(struct replica *replica, struct replica_command *command, bool in_sess
                       bytes_borrow(out->data, out->count));
     if (rc == 1 && in_session)
         sessions_keep(replica->sessions, out->data, out->count);
-    /* Only the store has blocked clients, and it needs their replies at any length. */
-    if (rc == 1 && in_session && replica->sequence.sequencer)
-        sessions_hold(replica->sessions, replica->host->options.machine_ops, replica->machine,
-                      bytes_borrow(out->data, out->count));
+    if (rc == 1 && in_session)
+        hold_long_reply(replica, bytes_borrow(out->data, out->count));
     if (records) {
         const struct bytes reply = rc == 1 ? bytes_borrow(out->data, out->count) : kept;
         /* A write without a reply is recorded too, or an inquiry would have it sent again. */

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "replica/session/last_replies.h"
 
+#include <stdatomic.h>
 #include <string.h>
 
 #include "base/list.h"
@@ -13,15 +14,21 @@
 
 struct last_reply {
     struct skein_list link;
+    struct last_replies *owner;
     struct last_reply *next; /* in its chain */
     uint64_t session, sequence, until_ns;
     struct bytes reply;
 };
 
-struct last_replies {
-    struct skein_list all; /* the oldest first */
-    size_t bytes;
+struct last_replies_pool {
+    struct skein_list all;     /* the oldest first */
     struct skein_timer expiry; /* a quiescent replica has no ticks */
+    uint32_t replica_count;
+};
+
+struct last_replies {
+    struct last_replies_pool **pool;
+    _Atomic size_t *node_bytes;
     struct last_reply *chains[CHAIN_COUNT];
 };
 
@@ -36,10 +43,9 @@ find(struct last_replies *replies, uint64_t session)
 }
 
 static struct last_reply *
-oldest_of(struct last_replies *replies)
+oldest_of(struct last_replies_pool *pool)
 {
-    return list_is_empty(&replies->all) ? NULL
-                                        : LIST_ENTRY(replies->all.next, struct last_reply, link);
+    return list_is_empty(&pool->all) ? NULL : LIST_ENTRY(pool->all.next, struct last_reply, link);
 }
 
 void
@@ -49,8 +55,8 @@ last_replies_release(struct last_replies *replies, uint64_t session)
     struct last_reply *one = link ? *link : NULL;
     if (!one)
         return;
-    skein_assert(replies->bytes >= one->reply.count);
-    replies->bytes -= one->reply.count;
+    size_t before_bytes = atomic_fetch_sub(replies->node_bytes, one->reply.count);
+    skein_assert(before_bytes >= one->reply.count);
     *link = one->next;
     list_remove(&one->link);
     bytes_unref(&one->reply);
@@ -60,12 +66,27 @@ last_replies_release(struct last_replies *replies, uint64_t session)
 static void
 expire(void *arg)
 {
-    struct last_replies *replies = arg;
+    struct last_replies_pool *pool = arg;
     const struct last_reply *oldest;
-    while ((oldest = oldest_of(replies)) && oldest->until_ns <= skein_now_ns())
-        last_replies_release(replies, oldest->session);
+    while ((oldest = oldest_of(pool)) && oldest->until_ns <= skein_now_ns())
+        last_replies_release(oldest->owner, oldest->session);
     if (oldest)
-        skein_timer_arm(&replies->expiry, oldest->until_ns);
+        skein_timer_arm(&pool->expiry, oldest->until_ns);
+}
+
+struct last_replies *
+last_replies_open(struct last_replies_pool **pool, _Atomic size_t *node_bytes)
+{
+    if (!*pool) {
+        *pool = mem_zalloc(sizeof(**pool));
+        list_init(&(*pool)->all);
+        skein_timer_init(&(*pool)->expiry, expire, *pool);
+    }
+    (*pool)->replica_count++;
+    struct last_replies *replies = mem_zalloc(sizeof(*replies));
+    replies->pool = pool;
+    replies->node_bytes = node_bytes;
+    return replies;
 }
 
 /* As the outcome records do, the replies grow only while the node could spare as much again. */
@@ -76,35 +97,34 @@ has_room(const struct replica_machine_ops *ops, void *machine, size_t bytes)
 }
 
 void
-last_replies_add(struct last_replies **place, const struct replica_machine_ops *ops, void *machine,
+last_replies_add(struct last_replies *replies, const struct replica_machine_ops *ops, void *machine,
                  uint64_t session, uint64_t sequence, struct bytes reply)
 {
-    if (!*place) {
-        *place = mem_zalloc(sizeof(**place));
-        list_init(&(*place)->all);
-        skein_timer_init(&(*place)->expiry, expire, *place);
-    }
-    struct last_replies *replies = *place;
+    struct last_replies_pool *pool = *replies->pool;
     last_replies_release(replies, session);
     if (!has_room(ops, machine, reply.count))
         return;
-    while (oldest_of(replies) && (replies->bytes + reply.count > LAST_REPLIES_BYTES_MAX ||
-                                  !has_room(ops, machine, replies->bytes + reply.count)))
-        last_replies_release(replies, oldest_of(replies)->session);
+    for (const struct last_reply *oldest; (oldest = oldest_of(pool));) {
+        size_t bytes = atomic_load(replies->node_bytes) + reply.count;
+        if (bytes <= LAST_REPLIES_BYTES_MAX && has_room(ops, machine, bytes))
+            break;
+        last_replies_release(oldest->owner, oldest->session);
+    }
     struct bytes_buf *buf = bytes_try_new(reply.count);
     if (!buf)
         return;
     if (reply.count > 0)
         memcpy(buf->data, reply.data, reply.count);
     struct last_reply *one = *find(replies, session) = mem_alloc(sizeof(*one));
-    *one = (struct last_reply){.session = session,
+    *one = (struct last_reply){.owner = replies,
+                               .session = session,
                                .sequence = sequence,
                                .until_ns = skein_deadline_in(LAST_REPLIES_KEPT_NS),
                                .reply = bytes_of(buf, reply.count)};
-    list_push_back(&replies->all, &one->link);
-    replies->bytes += reply.count;
-    if (!skein_timer_is_armed(&replies->expiry))
-        skein_timer_arm(&replies->expiry, one->until_ns);
+    list_push_back(&pool->all, &one->link);
+    atomic_fetch_add(replies->node_bytes, reply.count);
+    if (!skein_timer_is_armed(&pool->expiry))
+        skein_timer_arm(&pool->expiry, one->until_ns);
 }
 
 bool
@@ -123,9 +143,15 @@ last_replies_close(struct last_replies *replies)
 {
     if (!replies)
         return;
-    while (oldest_of(replies))
-        last_replies_release(replies, oldest_of(replies)->session);
-    skein_assert(replies->bytes == 0);
-    skein_timer_cancel(&replies->expiry);
+    struct last_replies_pool *pool = *replies->pool;
+    for (uint32_t i = 0; i < CHAIN_COUNT; i++)
+        while (replies->chains[i])
+            last_replies_release(replies, replies->chains[i]->session);
+    if (--pool->replica_count == 0) {
+        skein_assert(list_is_empty(&pool->all));
+        skein_timer_cancel(&pool->expiry);
+        mem_free(pool);
+        *replies->pool = NULL;
+    }
     mem_free(replies);
 }

@@ -16,14 +16,18 @@
  */
 
 #define LAST_REPLIES_KEPT_NS UINT64_C(60000000000)
-/* Of one replica. The newest reply stays even if it alone is longer. */
+/* Of a node. Each shard makes room among its own replies, and keeps its newest in any case. */
 #define LAST_REPLIES_BYTES_MAX ((size_t)128 << 20)
 
-struct last_replies;
+struct last_replies;      /* those of one replica */
+struct last_replies_pool; /* those of the replicas of one driver, in the order of their age */
 
-/* last_replies_add - @reply is copied, and replaces the session's earlier one. Older replies leave
- * while @ops says that @machine is short of memory. *@replies may be NULL. **Runs on** a shard. */
-void last_replies_add(struct last_replies **replies, const struct replica_machine_ops *ops,
+/* last_replies_open - *@pool is NULL while it has no replica. @node_bytes counts the replies of all
+ * pools of the node. Both must outlive the result. **Runs on** a shard. */
+struct last_replies *last_replies_open(struct last_replies_pool **pool, _Atomic size_t *node_bytes);
+/* last_replies_add - @reply is copied, and replaces the session's earlier one. The pool's older
+ * replies leave while @ops says that @machine is short of memory. */
+void last_replies_add(struct last_replies *replies, const struct replica_machine_ops *ops,
                       void *machine, uint64_t session, uint64_t sequence, struct bytes reply);
 
 /* In the following, @replies may be NULL. */

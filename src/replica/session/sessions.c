@@ -407,15 +407,6 @@ sessions_keep(struct sessions *sessions, const void *reply, size_t count)
 }
 
 void
-sessions_hold(struct sessions *sessions, const struct replica_machine_ops *ops, void *machine,
-              struct bytes reply)
-{
-    if (!sessions->has_kept_reply)
-        last_replies_add(&sessions->last_replies, ops, machine, sessions->taken_id,
-                         sessions->taken_sequence, reply);
-}
-
-void
 sessions_stats(const struct sessions *sessions, struct sessions_stats *out_stats)
 {
     *out_stats = sessions->stats;

@@ -46,11 +46,6 @@ struct sessions {
     struct txn_locks locks; /* here, because they are saved and loaded with the sessions */
 };
 
-/* sessions_hold - after sessions_keep: hold @reply in memory if the session has not kept it
- * (last_replies.h). **Runs on** a shard. */
-void sessions_hold(struct sessions *sessions, const struct replica_machine_ops *ops, void *machine,
-                   struct bytes reply);
-
 /* sessions_save_alone, sessions_load_alone - sessions_save and sessions_load, in memory and without
  * a machine. They do not suspend. */
 int sessions_save_alone(struct sessions *sessions, struct wire_writer *out) SKEIN_MUST_CHECK;

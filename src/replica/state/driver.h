@@ -36,6 +36,7 @@ struct driver {
     struct wave wave;
     struct pulse *pulse; /* the node's failure detector; may be NULL */
     struct outcomes outcomes;
+    struct last_replies_pool *last_replies; /* session/last_replies.h; may be NULL */
     struct texts texts; /* of the commands that it forwards, or that are forwarded to it */
     struct partner partners[PARTNER_COUNT]; /* by the hash */
 };

@@ -6,6 +6,7 @@
 #include "tests/scenario/fixture/replicas.h"
 
 #include "replica/control.h"
+#include "replica/session/last_replies.h"
 
 #define LONG_ID 1
 #define LONG_MS 300
@@ -572,4 +573,42 @@ REPLICA_SCENARIO(tokens_end_messages, 2)
     EXPECT(peer->token == 0 && peer->forwards.count == 0);
     sleep_ms(5);
     EXPECT(has_replied(&call, 8, 0));
+}
+
+static bool
+holds(struct last_replies *replies, uint64_t session)
+{
+    struct bytes reply = {0};
+    bool is_found = last_replies_find(replies, session, 1, &reply);
+    bytes_unref(&reply);
+    return is_found;
+}
+
+/* Two replicas share a shard, and the rest of the node's count is on other shards. */
+REPLICA_SCENARIO(bound_the_held_replies_of_a_node, 1)
+{
+    static const struct replica_machine_ops ops;
+    static const uint8_t data[1000];
+    const struct bytes reply = bytes_borrow(data, sizeof data);
+    const size_t elsewhere_bytes = LAST_REPLIES_BYTES_MAX - 2 * sizeof data;
+    _Atomic size_t node_bytes = elsewhere_bytes;
+    struct last_replies_pool *pool = NULL;
+    struct last_replies *first = last_replies_open(&pool, &node_bytes);
+    struct last_replies *second = last_replies_open(&pool, &node_bytes);
+    last_replies_add(first, &ops, NULL, 1, 1, reply);
+    last_replies_add(first, &ops, NULL, 2, 1, reply);
+    last_replies_add(second, &ops, NULL, 3, 1, reply);
+    EXPECT(!holds(first, 1) && holds(first, 2) && holds(second, 3) && !holds(first, 3));
+    EXPECT(node_bytes == LAST_REPLIES_BYTES_MAX);
+
+    /* The newest stays even if the other shards have taken everything. */
+    node_bytes += 2 * sizeof data;
+    last_replies_add(second, &ops, NULL, 4, 1, reply);
+    EXPECT(!holds(first, 2) && !holds(second, 3) && holds(second, 4));
+    node_bytes -= 2 * sizeof data;
+    last_replies_add(first, &ops, NULL, 5, 1, reply);
+    last_replies_close(second);
+    EXPECT(holds(first, 5) && node_bytes == elsewhere_bytes + sizeof data);
+    last_replies_close(first);
+    EXPECT(!pool && node_bytes == elsewhere_bytes);
 }
