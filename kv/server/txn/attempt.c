@@ -747,23 +747,11 @@ server_of(struct txn_coordinator *coordinator)
     return BASE_CONTAINER_OF(coordinator, struct kv_server, txn.coordinator);
 }
 
-/* Without a map, a partition's id is its place in the layout. */
 static void
 call_all(struct txn_coordinator *coordinator, struct txn_call *calls, uint32_t count,
          uint64_t deadline_ns)
 {
-    struct kv_server *server = server_of(coordinator);
-    if (server->layout->epoch) {
-        partition_call_each(server->partitions, calls, count, deadline_ns);
-        return;
-    }
-    struct kv_call *own = mem_alloc(count * sizeof(*own));
-    for (uint32_t i = 0; i < count; i++)
-        own[i] = (struct kv_call){server->layout->parts[calls[i].partition].slots, calls[i].call};
-    kv_submit_all(server, own, count, deadline_ns);
-    for (uint32_t i = 0; i < count; i++)
-        calls[i].call = own[i].call;
-    mem_free(own);
+    kv_txn_call_all(server_of(coordinator), calls, count, deadline_ns);
 }
 
 static int

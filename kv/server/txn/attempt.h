@@ -109,6 +109,9 @@ void kv_attempt_note_reply(struct kv_attempt *attempt, size_t reply_at);
 
 /* kv_attempt_commit - txn_commit, with more time if a request is a blocking command. */
 int kv_attempt_commit(struct kv_attempt *attempt) SKEIN_MUST_CHECK;
+/* kv_txn_call_all - txn_coordinator.call_all. A server that stops takes that extra time back. */
+void kv_txn_call_all(struct kv_server *server, struct txn_call *calls, uint32_t count,
+                     uint64_t deadline_ns);
 /* kv_attempt_should_join - whether a key of a lone request has become contended meanwhile. */
 bool kv_attempt_should_join(const struct kv_attempt *attempt);
 

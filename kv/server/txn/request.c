@@ -18,8 +18,10 @@
 #include "base/amount.h"
 #include "base/mem.h"
 #include "base/sometimes.h"
+#include "cluster/partition/transport/router.h"
 #include "kv/compat/features.h"
 #include "kv/machine/shared.h"
+#include "kv/server/submit.h"
 #include "kv/server/txn/attempt.h"
 #include "skein/shard.h"
 #include "skein/timer.h"
@@ -33,6 +35,7 @@
 #define BATCH_COPY_COUNT 4u
 #define RETURN_NS_MAX UINT64_C(3000000)
 #define POP_COMMIT_NS UINT64_C(30000000000)
+#define STOP_LOOK_NS UINT64_C(100000000)
 
 struct kv_txn_group {
     struct kv_txn_group *next; /* the next older one */
@@ -217,6 +220,76 @@ kv_attempt_commit(struct kv_attempt *attempt)
     int rc = txn_commit(txn);
     txn->deadline_ns = deadline_ns;
     return rc;
+}
+
+struct round {
+    struct kv_server *server;
+    struct txn_call *calls;
+    uint32_t count;
+    uint64_t deadline_ns;
+    bool has_ended;
+    struct skein_waitq ended;
+};
+
+/* Without a map, a partition's id is its place in the layout. */
+static void
+round_main(void *arg)
+{
+    struct round *round = arg;
+    struct kv_server *server = round->server;
+    struct txn_call *calls = round->calls;
+    if (server->layout->epoch) {
+        partition_call_each(server->partitions, calls, round->count, round->deadline_ns);
+    } else {
+        struct kv_call *own = mem_alloc(round->count * sizeof(*own));
+        for (uint32_t i = 0; i < round->count; i++)
+            own[i] =
+                (struct kv_call){server->layout->parts[calls[i].partition].slots, calls[i].call};
+        kv_submit_all(server, own, round->count, round->deadline_ns);
+        for (uint32_t i = 0; i < round->count; i++)
+            calls[i].call = own[i].call;
+        mem_free(own);
+    }
+    round->has_ended = true;
+    skein_wake_all(&round->ended);
+}
+
+static bool
+is_commit(const struct replica_call *call)
+{
+    struct txn_request request;
+    return call->session == TXN_SESSION && txn_request_decode(call->command, &request) &&
+           request.op == TXN_COMMIT;
+}
+
+/* A commit ignores cancellation, so a long one runs in a fiber that can be cancelled in its place.
+ * It then delays a stop no longer than any other write does, and recovery completes it. */
+void
+kv_txn_call_all(struct kv_server *server, struct txn_call *calls, uint32_t count,
+                uint64_t deadline_ns)
+{
+    struct round round = {server, calls, count, deadline_ns};
+    uint64_t usual_ns = skein_deadline_in(server->options.command_timeout_ns);
+    struct skein_scope scope;
+    skein_scope_init(&scope);
+    skein_waitq_init(&round.ended);
+    if (deadline_ns <= usual_ns || count == 0 || !is_commit(&calls->call) ||
+        skein_spawn(&scope, "long commit", round_main, &round, SKEIN_STACK_LARGE) < 0) {
+        round_main(&round);
+        return;
+    }
+    skein_shield(true);
+    if (!round.has_ended)
+        (void)!skein_wait(&round.ended, usual_ns);
+    while (!round.has_ended && !server->stopping)
+        (void)!skein_wait(&round.ended, skein_deadline_in(STOP_LOOK_NS));
+    skein_scope_cancel(&scope);
+    skein_scope_join(&scope);
+    skein_shield(false);
+    /* After a refusal, the coordinator would begin another round. */
+    for (uint32_t i = 0; i < count && server->stopping; i++)
+        if (calls[i].call.status < 0)
+            calls[i].call.status = -SKEIN_EUNKNOWN;
 }
 
 static bool
