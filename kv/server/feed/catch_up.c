@@ -72,6 +72,13 @@ census_of(const struct feed_stream *stream)
     return census;
 }
 
+bool
+feed_has_live_majority(const struct feed_stream *stream)
+{
+    struct census census = census_of(stream);
+    return 2 * census.live_voter_count > census.voter_count;
+}
+
 /* When the client goes on without @stream, whose barrier has been open since @since_ns. */
 static uint64_t
 deadline_of(const struct wait *wait, const struct feed_stream *stream, uint64_t since_ns)
@@ -80,7 +87,7 @@ deadline_of(const struct wait *wait, const struct feed_stream *stream, uint64_t 
     /* A position that came only later would close the subscriber, and any replica can give one. */
     if (wait->joins && stream->position.generation == FEED_UNKNOWN && census.live_count > 0)
         return since_ns + wait->follower->server->options.command_timeout_ns;
-    if (2 * census.live_voter_count <= census.voter_count)
+    if (!feed_has_live_majority(stream))
         return since_ns + GRACE_NS;
     if (stream->route.has_failed || feed_stream_awaits_parent(stream))
         return since_ns + FEED_BARRIER_NS;

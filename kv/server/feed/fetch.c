@@ -160,8 +160,12 @@ take(const struct feed_fetch *fetch, const struct fetch_item *item, int status, 
         outcome = end_barrier(fetch, stream, outcome);
     if (stream->position.generation != generation) /* its children may begin, and it may end */
         skein_wake_one(&fetch->follower->wake);
+    if (outcome != FEED_FAILED)
+        route->failing_since_ns = 0;
     if (!is_in_charge(fetch, stream))
         return outcome;
+    if (outcome == FEED_FAILED && route->failing_since_ns == 0)
+        route->failing_since_ns = skein_now_ns();
     if (outcome > FEED_BEHIND || !(body.data[0] & KV_FEED_LEADS)) {
         route->source = NULL;
     } else if (!route->source && may_share(route)) {

@@ -16,7 +16,9 @@
 #define NARROW_NS_PER_SUBSCRIPTION (MS_NS / 4)
 #define FLUSH_HOLD_NS (100 * MS_NS)
 #define IDLE_NS (5000 * MS_NS)
-#define CUT_OFF_NS (30000 * MS_NS)
+/* The manual promises 30 s, which include noticing the failure and, for the second, IDLE_NS. */
+#define CUT_OFF_NS (29000 * MS_NS)
+#define UNREACHED_NS (20000 * MS_NS)
 
 /* ---- what is wanted ---- */
 
@@ -214,6 +216,26 @@ close_if_cut_off(struct kv_follower *follower, bool was_idle)
         kv_pubsub_report_gap(server);
 }
 
+/* A partition whose voters are up, as the root's leader reports, probably commits although this
+ * node gets no answer from it. One that is down has no messages that anybody could miss. */
+static void
+close_if_unreached(struct kv_follower *follower)
+{
+    uint64_t now_ns = skein_now_ns();
+    for (uint32_t id = 0; id < follower->stream_count; id++) {
+        struct feed_stream *stream = follower->streams[id];
+        if (!stream || stream->route.failing_since_ns == 0)
+            continue;
+        if (!feed_has_live_majority(stream)) {
+            stream->route.failing_since_ns = now_ns;
+        } else if (now_ns - stream->route.failing_since_ns >= UNREACHED_NS) {
+            struct kv_slots slots = feed_stream_slots(stream);
+            kv_pubsub_report_gap_in(follower->server, slots.first, slots.last);
+            stream->route.failing_since_ns = now_ns;
+        }
+    }
+}
+
 /* ---- the fiber ---- */
 
 /* It suspends only after it has left the server, which may start another follower meanwhile. */
@@ -247,6 +269,7 @@ follower_main(void *arg)
             break;
         close_if_cut_off(follower, is_due);
         if (is_due) {
+            close_if_unreached(follower);
             follower->wants_changes = server->tracking.tracker_count > 0;
             plan_check(follower);
             if (follower->wants_changes)
@@ -259,7 +282,7 @@ follower_main(void *arg)
         /* Without any client it keeps its positions, for one that comes back before it ends. */
         if (feed_interest(server) && skein_now_ns() >= follower->narrow_ns)
             narrow(follower);
-        uint64_t until_ns = follower->check_ns;
+        uint64_t until_ns = amount_min(follower->check_ns, follower->in_touch_ns + CUT_OFF_NS);
         if (feed_interest(server))
             until_ns = amount_min(until_ns, follower->narrow_ns);
         until_ns = amount_min(until_ns, feed_fetch_tend(follower));

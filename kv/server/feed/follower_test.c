@@ -369,9 +369,24 @@ long_without_any_partition(void)
     split_at(8000);
     begin();
     child->down_mask = UINT8_MAX;
+    fake.dead_mask = ALL_NODES;
     EXPECT(hears(60000, ""));
     parent->down_mask = UINT8_MAX;
-    EXPECT(hears(24000, "") && hears(16000, "GAP"));
+    EXPECT(hears(24000, "") && hears(6000, "GAP"));
+}
+
+/* The others hear the partition's voters, so only this node is without its messages. */
+static void
+cut_off_from_one_partition(void)
+{
+    split_at(8000);
+    begin();
+    child->down_mask = UINT8_MAX;
+    EXPECT(hears(15000, ""));
+    child->down_mask = 0;
+    EXPECT(hears(60000, ""));
+    child->down_mask = UINT8_MAX;
+    EXPECT(hears(15000, "") && hears(15000, "GAP"));
 }
 
 static void
@@ -594,6 +609,7 @@ main(void)
                                      without_admission,
                                      long_without_leader,
                                      long_without_any_partition,
+                                     cut_off_from_one_partition,
                                      data_node_without_map,
                                      only_the_first_client_waits,
                                      dead_nodes_are_evidence,

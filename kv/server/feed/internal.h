@@ -56,6 +56,7 @@ struct feed_stream {
         bool is_open;
         bool has_failed;            /* its last barrier */
         struct feed_source *source; /* NULL: it is asked alone */
+        uint64_t failing_since_ns;  /* 0 if its last request was answered */
         uint64_t share_ns;          /* when it may get a source again */
         struct feed_fetch *poll, *barrier;
         struct link_window window; /* the size of a reply while it is alone */
@@ -107,6 +108,9 @@ bool feed_is_wanted(const struct feed_stream *stream);
 
 void feed_tickets_want(struct kv_follower *follower, struct feed_tickets *tickets, uint64_t ticket);
 void feed_tickets_serve(struct feed_tickets *tickets, uint64_t ticket);
+
+/* feed_has_live_majority - whether the failure detector finds most voters of @stream up. */
+bool feed_has_live_majority(const struct feed_stream *stream);
 
 static inline bool
 feed_tickets_are_open(const struct feed_tickets *tickets)
