@@ -86,6 +86,21 @@ a_silent_node_delays_one_call(void)
     EXPECT((skein_now_ns() - begun_ns) / KV_FANOUT_TIMEOUT_NS == 1);
 }
 
+/* The answer that has not come may have asked for a full update. */
+static void
+a_heartbeat_makes_up_for_a_missed_answer(void)
+{
+    const size_t is_full_at = sizeof(HEAD("\4", "\0", "\0")) - 1 + 8;
+    server.pubsub.client_count = 1;
+    kv_pubsub_announce(&server, KV_CHANNEL, (struct kv_arg){(const uint8_t *)"x", 1}, 1);
+    EXPECT(skein_sleep(skein_deadline_in(MS_NS)) == 0);
+    sent.count = 0;
+    while (sent.count == 0)
+        EXPECT(skein_sleep(skein_deadline_in(100 * MS_NS)) == 0);
+    EXPECT(sent.count > is_full_at && sent.data[is_full_at] == 1);
+    server.pubsub.client_count = 0;
+}
+
 static void
 answer_from(uint32_t node, uint64_t call_id, char letter)
 {
@@ -142,8 +157,8 @@ with_server(clock_case_fn *body)
 int
 main(void)
 {
-    static clock_case_fn *cases[] = {malformed_frames, updates_apply_in_order,
-                                     a_silent_node_delays_one_call,
-                                     a_call_takes_only_its_own_answer};
+    static clock_case_fn *cases[] = {
+        malformed_frames, updates_apply_in_order, a_silent_node_delays_one_call,
+        a_heartbeat_makes_up_for_a_missed_answer, a_call_takes_only_its_own_answer};
     return CLOCK_CASES_RUN(cases, with_server);
 }

@@ -46,6 +46,7 @@ struct kv_pubsub_remote {
 
     /* Sending. A round announces every change that was made before it began. */
     bool is_running, needs_full;
+    bool has_missed_answer; /* since the last heartbeat, and it may have asked for a full update */
     struct wire_writer changes;
     uint64_t sequence;
     uint64_t begun_count, ended_count, wanted_count;
@@ -277,7 +278,8 @@ send_update(struct kv_server *server)
     struct bytes update = bytes_borrow(out.data, out.count);
     if (mirror_to_workers(server, server->options.node, update) != APPLIED)
         remote->needs_full = true;
-    kv_fanout_ask(server, KV_FANOUT_SUBSCRIPTIONS, update, take_outcome, remote);
+    if (kv_fanout_ask(server, KV_FANOUT_SUBSCRIPTIONS, update, take_outcome, remote) != 0)
+        remote->has_missed_answer = true;
     wire_writer_deinit(&out);
 }
 
@@ -297,7 +299,11 @@ announcer_main(void *arg)
             continue;
         if (server->pubsub.client_count == 0)
             break;
-        (void)!skein_wait(&remote->wanted, skein_deadline_in(HEARTBEAT_NS));
+        /* Full updates are costly, so only a heartbeat makes up for a missed answer. */
+        if (skein_wait(&remote->wanted, skein_deadline_in(HEARTBEAT_NS)) == -SKEIN_ETIMEDOUT) {
+            remote->needs_full |= remote->has_missed_answer;
+            remote->has_missed_answer = false;
+        }
     }
     remote->is_running = false;
     skein_wake_all(&remote->ended);

@@ -66,9 +66,8 @@ def a_checkpoint_covers_every_replica(shape):
 def leadership_and_votes_move_in_every_group(shape):
     for node in sorted({node for _, voters in groups(shape) for node in voters})[-2:]:
         shape.ctl("transfer", node, "--wait")
+        assert all(voters[0] == node for _, voters in groups(shape)[1:] if node in voters)
         # The tool has heard it from the new leaders, and the node that is asked may hear it later.
-        until(lambda node=node: all(voters[0] == node for _, voters in groups(shape)[1:] if node in voters),
-              "the map prefers the node wherever it votes")
         until(lambda node=node: {leader for leader, voters in groups(shape) if node in voters} == {node},
               "the node leads wherever it votes")
         shape.ctl("stepdown", node, "--wait")

@@ -2,7 +2,6 @@
 """Goal: replies that count, list or change subscribers, connections, scripts and keys cover all
 nodes, as if they were one server."""
 import os
-import select
 import signal
 
 from shape import OK, Error, case, expect, until
@@ -128,7 +127,8 @@ def sentinels_announce_a_bounded_number_of_names(shape):
 @case(destructive=True, nodes_min=3)
 def counts_follow_failures(shape):
     node, client = shape.node_of(3), shape.client(1)
-    _, paused = (subscriber(shape, number, "SUBSCRIBE", "c") for number in (2, 3))
+    for number in (2, 3):
+        subscriber(shape, number, "SUBSCRIBE", "c")
     expect(client("PUBSUB", "NUMSUB", "c"), [b"c", 2])
     shape.processes[node].send_signal(signal.SIGSTOP)
     try:
@@ -138,15 +138,7 @@ def counts_follow_failures(shape):
         until(lambda: client("PUBSUB", "NUMSUB", "c")[1] == 1, "a silent node's subscribers expire")
     finally:
         shape.processes[node].send_signal(signal.SIGCONT)
-
-    def counts_again():
-        nonlocal paused
-        # A node that may have missed messages closes its subscribers, which then subscribe again.
-        if select.select([paused.socket], [], [], 0)[0]:
-            paused = subscriber(shape, 3, "SUBSCRIBE", "c")
-        return client("PUBSUB", "NUMSUB", "c")[1] == 2
-
-    until(counts_again, "they count again")
+    until(lambda: client("PUBSUB", "NUMSUB", "c")[1] == 2, "they count again")
     shape.kill(node)
     shape.start(node)
     until(lambda: everywhere(shape, "PUBSUB", "NUMSUB", "c") == [[b"c", 1]] * 3, "a restarted node knows the others'")

@@ -75,7 +75,8 @@ class Shape(Store):
         self.start(DATA_NODE)
         self.ctl("attach", f"{DATA_NODE}={self.peer(DATA_NODE)}")
         self.ctl("rebalance")
-        self.settled()
+        # Until the data node has polled for the map it counts as down, and the map as settled without it.
+        self.settled(condition=lambda now: any(DATA_NODE in one["voters"] for one in now["partitions"]))
 
     def serves(self, node):
         """All keys, and with the newer commands."""
