@@ -79,8 +79,8 @@ struct skein_machine_ops {
      * negative code. */
     int (*open)(void **out_machine, void *config);
     /* apply - apply one committed command. It cannot fail: report a rejected command in @reply,
-     * which is NULL on nodes where no caller waits. Every node builds the reply to a write in a
-     * session, and with `replies_on_all_nodes` (skein/machine.h) that to a forwarded write. */
+     * which is NULL where no caller waits. Every node builds the reply to a write in a session or
+     * a transaction, and with `replies_on_all_nodes` (skein/machine.h) to a forwarded write. */
     void (*apply)(void *machine, const struct skein_command *command, struct skein_reply *reply);
     /* query - answer a read without changing the state. */
     void (*query)(void *machine, const struct skein_command *command, struct skein_reply *reply);
