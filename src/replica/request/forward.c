@@ -9,7 +9,6 @@
 #include "base/sometimes.h"
 #include "base/spare.h"
 #include "replica/request/forward.h"
-#include "replica/inspect.h"
 #include "replica/membership/indexes.h"
 #include "replica/request/read_report.h"
 #include "replica/request/request.h"
@@ -152,7 +151,8 @@ recall_reply(const struct request *request, struct bytes *out_reply)
 {
     struct replica *replica = request->replica;
     return request->delivery.kind == DELIVERY_IN_SESSION && replica->sequence.sequencer &&
-           request->command.count >= SESSIONS_HEAD_BYTES && replica_is_intact(replica) &&
+           request->command.count >= SESSIONS_HEAD_BYTES && !replica->load &&
+           replica->quarantine.cause == QUARANTINE_NONE &&
            sessions_recall(replica->sessions, replica->host->options.machine_ops, request->command,
                            out_reply) == 0;
 }

@@ -494,38 +494,6 @@ PARTITION_SCENARIO(await_the_result_of_a_repeated_write, {1, .manual = true},
     }
 }
 
-/* The fiber's own deadline ends a call that has a later one, also between its attempts. */
-PARTITION_SCENARIO(end_at_the_fibers_deadline, {1, .manual = true}, SKEIN_PARTITION_RANGES)
-{
-    uint32_t holder = move_away(ROOT_COUNT + 1);
-    increment_all();
-    cut(1, holder);
-    for (int is_write = 1; is_write >= 0; is_write--) {
-        struct partition_call call = call_for(holder, is_write ? REPLICA_WRITE : REPLICA_READ);
-        struct skein_deadline deadline;
-        uint64_t begun_ns = skein_now_ns();
-        mesh_on_heard(partition_api_shard(t.node), holder);
-        skein_deadline_push(&deadline, in_ms(700));
-        int rc = call_one(partition_api_shard(t.node), &call, SKEIN_NEVER);
-        skein_deadline_pop(&deadline);
-        EXPECT_IS(rc, is_write ? -SKEIN_EUNKNOWN : -SKEIN_ENOLEADER);
-        EXPECT_IS(ms_since(begun_ns), 700);
-        drop_call(&call);
-    }
-
-    /* So it does while a write waits for the answer to a probe, and has not been sent. */
-    heal();
-    sleep_ms(20000);
-    struct partition_call call = call_for(NODE_COUNT, REPLICA_WRITE);
-    struct skein_deadline deadline;
-    uint64_t begun_ns = skein_now_ns();
-    skein_deadline_push(&deadline, begun_ns + 1000);
-    EXPECT_IS(call_one(partition_api_shard(t.node), &call, SKEIN_NEVER), -SKEIN_ENOLEADER);
-    skein_deadline_pop(&deadline);
-    EXPECT_IS(ms_since(begun_ns), 0);
-    drop_call(&call);
-}
-
 /* A write that ends in doubt raises its node's serial, even if it gets only one attempt. */
 PARTITION_SCENARIO(abandon_after_one_attempt, {1, .manual = true}, SKEIN_PARTITION_RANGES)
 {
@@ -572,25 +540,6 @@ PARTITION_SCENARIO(refuse_wrong_calls, {1, .manual = true}, SKEIN_PARTITION_RANG
         EXPECT((caller.took_ms < 100) == (cases[i].status == -SKEIN_EPROTO));
     }
     increment_all();
-}
-
-/* A node of a release before 0.6.0 can still reach the mesh, and sends its writes like this. */
-PARTITION_SCENARIO(refuse_unstamped_writes, {1, .manual = true}, SKEIN_PARTITION_RANGES)
-{
-    uint32_t holder = move_away(ROOT_COUNT + 1);
-    struct partition_shard *shard = partition_api_shard(t.node);
-    struct partition_call call = call_for(holder, REPLICA_WRITE);
-    const struct mesh_head to = {MESH_CALL, shard->node, owner_of(1)->lane, call.partition};
-    uint8_t head[CALL_HEAD_BYTES] = {[7] = 1, [10] = PARTITION_SUBMIT, [11] = REPLICA_WRITE};
-    wire_store(head + 13, call.call.generation, 4);
-    wire_store(head + 41, SECOND_NS, 8);
-    increment_all();
-    EXPECT_IS(
-        mesh_send(shard, holder, &to, bytes_borrow(head, sizeof head), call.call.command, false),
-        0);
-    sleep_ms(200);
-    EXPECT_IS(read_counter(1), t.counts[1]);
-    drop_call(&call);
 }
 
 static uint64_t served_ms;

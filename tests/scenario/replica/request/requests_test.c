@@ -6,7 +6,6 @@
 #include "tests/scenario/fixture/replicas.h"
 
 #include "replica/control.h"
-#include "replica/session/last_replies.h"
 
 #define LONG_ID 1
 #define LONG_MS 300
