@@ -18,16 +18,16 @@ static uint32_t victim; /* from 0 */
 static int
 node_main(struct skein_sim *sim, uint32_t number, void *arg)
 {
-    char node[] = {(char)('0' + number), 0}, why[SKEIN_REPLICA_WHY_BYTES];
-    char *argv[] = {"--allow-plaintext",
-                    "--data=etcd",
-                    "--listen=0.0.0.0:2379",
-                    "--segment-bytes=256K",
-                    "--peers=1=10.0.0.1:2380,2=10.0.0.2:2380,3=10.0.0.3:2380",
-                    "--node",
-                    node};
+    char flags[200], *argv[8], *rest, why[SKEIN_REPLICA_WHY_BYTES];
+    int argc = 0;
+    snprintf(flags, sizeof(flags),
+             "--allow-plaintext --data=etcd --listen=0.0.0.0:%d --segment-bytes=256K --node=%u "
+             "--peers=1=10.0.0.1:2380,2=10.0.0.2:2380,3=10.0.0.3:2380",
+             CLIENT_PORT, number);
+    for (char *word = strtok_r(flags, " ", &rest); word; word = strtok_r(NULL, " ", &rest))
+        argv[argc++] = word;
     struct etcd_service *service;
-    int rc = etcd_service_open(&service, (int)ETCD_COUNT_OF(argv), argv, why);
+    int rc = etcd_service_open(&service, argc, argv, why);
     if (rc < 0) {
         skein_sim_fail(sim, "%s", why);
         return rc;

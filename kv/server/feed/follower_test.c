@@ -368,10 +368,10 @@ long_without_any_partition(void)
 {
     split_at(8000);
     begin();
-    child->down_mask = UINT8_MAX;
+    parent->down_mask = UINT8_MAX;
     fake.dead_mask = ALL_NODES;
     EXPECT(hears(60000, ""));
-    parent->down_mask = UINT8_MAX;
+    child->down_mask = UINT8_MAX;
     EXPECT(hears(24000, "") && hears(6000, "GAP"));
 }
 
@@ -381,11 +381,11 @@ cut_off_from_one_partition(void)
 {
     split_at(8000);
     begin();
-    child->down_mask = UINT8_MAX;
+    parent->down_mask = UINT8_MAX;
     EXPECT(hears(15000, ""));
-    child->down_mask = 0;
+    parent->down_mask = 0;
     EXPECT(hears(60000, ""));
-    child->down_mask = UINT8_MAX;
+    parent->down_mask = UINT8_MAX;
     EXPECT(hears(15000, "") && hears(15000, "GAP"));
 }
 
