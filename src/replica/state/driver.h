@@ -37,6 +37,7 @@ struct driver {
     struct peer_table *peer_table; /* of the node; may be NULL */
     uint64_t timing_warning_ns; /* the next one is due no sooner (peer/status_msg.c) */
     struct outcomes outcomes;
+    struct last_replies_pool *last_replies; /* session/last_replies.h; may be NULL */
     struct texts texts; /* of the commands that it forwards, or that are forwarded to it */
     struct partner partners[PARTNER_COUNT]; /* by the hash */
 };
