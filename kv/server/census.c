@@ -236,6 +236,8 @@ recent_census(struct kv_server *server)
             skein_spawn(&server->scope, "census", census_main, census, SKEIN_STACK_SMALL) < 0)
             census_main(census);
     }
+    /* A node that hangs delays clients by this much in each second, until it is known to be silent.
+     */
     await_end(census, timeouts_ns(kv_server_timeouts(server), TIMEOUT_EXCHANGE));
     return census;
 }

@@ -286,6 +286,7 @@ is_silent(const struct call *call)
 static uint64_t
 patience_ns(const struct call *call)
 {
+    /* A node that seems to be down must not slow every round of a shipper. */
     if (is_silent(call))
         return timeouts_ns(timeouts_of(call->keeper), TIMEOUT_EXCHANGE);
     if (call->request->action == HISTORY_LIST)

@@ -270,6 +270,7 @@ admission_main(void *arg)
     struct partition_host *host = arg;
     struct partition_shard *shard = host->shards[0];
     struct node_admission *admission = &host->admission;
+    /* Partitions serve without the root, so a node cannot wait for it indefinitely. */
     uint64_t until_ns = timeouts_deadline(partition_timeouts(shard), TIMEOUT_FAILOVER);
     uint32_t refusal_count = 0;
     if (!host->options.root)

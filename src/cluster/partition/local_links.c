@@ -105,6 +105,7 @@ local_links_try(struct partition_shard *shard, struct wire_writer *out_cuts)
         else
             put_cut(out_cuts, node, false);
     }
+    /* A report waits as long for its read barriers, which run meanwhile. */
     struct ask_replies replies =
         ask_all(shard, &nodes, ASK_PRESENCE, bytes_borrow(&asks_readiness, 1),
                 timeouts_deadline(partition_timeouts(shard), TIMEOUT_BARRIER));

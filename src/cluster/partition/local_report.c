@@ -338,6 +338,7 @@ local_report_serve(const struct ask_request *request, struct wire_writer *reply)
         audit_moment()};
     if (in.failed)
         return -SKEIN_EPROTO;
+    /* A replica knows no leader for a moment while leadership is transferred. */
     visit.leaderless_until_ns =
         timeouts_deadline(partition_timeouts(host->shards[0]), TIMEOUT_EXCHANGE);
     uint8_t extras = wire_get_u8(&in);

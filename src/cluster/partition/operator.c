@@ -62,6 +62,8 @@ partition_order(struct partition_shard *shard, const struct partition_order *ord
     if (!shard)
         return refuse(out_why, "this node runs without partitions");
     await_members(shard, deadline_ns);
+    /* An operator should hear soon that a member is down or too old, whatever the command timeout.
+     * A recovery first waits as long for the partition and for its nodes' reports. */
     if (deadline_ns > timeouts_deadline(partition_timeouts(shard), TIMEOUT_OPERATION))
         deadline_ns = timeouts_deadline(partition_timeouts(shard), TIMEOUT_OPERATION);
     int rc = order->kind == PARTITION_ORDER_REBALANCE

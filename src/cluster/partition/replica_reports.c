@@ -133,6 +133,7 @@ ask(struct inquiry *inquiry, bool asks_all)
         await_connections(inquiry);
     local_report_request(&out, inquiry->partition);
     const struct node_list nodes = choose_nodes(inquiry, asks_all);
+    /* A node may have to read logs, and a recovery must not overlook a node that is merely slow. */
     inquiry->replies =
         ask_all(inquiry->shard, &nodes, ASK_REPLICAS, bytes_borrow(out.data, out.count),
                 skein_deadline_in(

@@ -256,6 +256,7 @@ is_back(struct partition_shard *shard, const struct reservation *one, uint64_t a
         local_presence_ask(shard, one->node, true, &presence) < 0 || !presence.is_ready)
         return false;
     /* A node that did not answer when it was reserved may only have been cut off. */
+    /* A member notices a reservation some time after it was made. */
     return one->process ? presence.process != one->process
                         : presence.uptime_ns <
                               age_ns + timeouts_ns(partition_timeouts(shard), TIMEOUT_COMMIT);

@@ -153,6 +153,7 @@ send_batches(struct split *split)
             {.kind = REPLICA_WRITE,
              .command = bytes_borrow(child->batch.data, child->batch.count)}};
     }
+    /* Before the fence nobody waits for a batch of rows, and an abort would waste the seeds. */
     partition_call_all(
         split->shard, calls, split->child_count,
         skein_deadline_in(is_patient

@@ -390,6 +390,7 @@ static int
 await_holder(struct seeding *seeding, uint32_t node, bool is_marked)
 {
     for (uint64_t heard_ns = skein_now_ns();
+         /* A holder that has not answered for so long gets snapshots instead. */
          skein_now_ns() <
          heard_ns + timeouts_ns(partition_timeouts(seeding->parent->shard), TIMEOUT_ABANDON);) {
         if (!goes_on(seeding))

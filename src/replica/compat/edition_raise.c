@@ -221,6 +221,8 @@ edition_tick(struct replica *replica, uint64_t now_ns)
     next = common(replica);
     if (would_divide_transaction(replica, next)) {
         uint64_t *until_ns = &replica->edition_drain_until_ns;
+        /* A lock may be stuck behind a partition that is down, so new transactions wait only in
+         * turns. */
         if (*until_ns == 0 || now_ns >= *until_ns + DRAIN_REST_NS)
             *until_ns = now_ns + timeouts_ns(replica_timeouts(replica), TIMEOUT_ANSWER);
         replica->next_edition_ns = 0;

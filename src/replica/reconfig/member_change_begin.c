@@ -344,6 +344,7 @@ may_begin(const struct replica *replica, char out_why[512])
         snprintf(out_why, 512, "the leader is new and has not committed yet");
         return -SKEIN_ENOTLEADER;
     }
+    /* A new request may replace a change that has made no progress for this long. */
     if (replica->change.status.state == REPLICA_CHANGE_RUNNING &&
         skein_now_ns() <
             replica->change.moved_ns + timeouts_ns(replica_timeouts(replica), TIMEOUT_OPERATION)) {

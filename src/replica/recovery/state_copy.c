@@ -130,6 +130,8 @@ choose_source(struct replica *replica, uint64_t now_ns)
     if (quarantine->cause == QUARANTINE_NONE || has_copy(replica))
         return 0;
     /* A second sender would end the transfer in progress, as it should if that one is stuck. */
+    /* A source that makes no progress for so long may be unable to send, and the next one is asked.
+     * It finishes the checkpoint that it is writing, and sends that when its turn comes again. */
     if (receive->transfer &&
         now_ns - receive->progress_ns < timeouts_ns(replica_timeouts(replica), TIMEOUT_OPERATION))
         return receive->from;

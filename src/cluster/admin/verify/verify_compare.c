@@ -150,6 +150,7 @@ begin(struct skein_admin *admin, const struct verify_replicas *replicas)
 static uint64_t
 patience_ns(const struct skein_admin *admin)
 {
+    /* A replica that has not shown for so long that it is taking the digest is skipped. */
     return digest_may_block(admin->replica)
                ? BLOCKED_NS
                : timeouts_ns(node_timeouts(admin->replica, admin->partitions), TIMEOUT_ABANDON);

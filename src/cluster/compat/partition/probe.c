@@ -48,6 +48,8 @@ compat_check_peers(struct partition_host *host, char out_why[512])
     node_list_add_cluster(&nodes, host->options.root, NULL, 0);
     for (uint32_t i = 0; i < host->options.seeds.count; i++)
         node_list_add(&nodes, host->options.seeds.list[i].node);
+    /* The answer comes on a connection that the peer must dial first. A node that is down delays
+     * the start by this much, once. */
     struct ask_replies replies =
         ask_all(host->shards[0], &nodes, ASK_PRESENCE, bytes_borrow(&asks_readiness, 1),
                 timeouts_deadline(partition_timeouts(host->shards[0]), TIMEOUT_FAILOVER));

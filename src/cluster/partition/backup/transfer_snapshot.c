@@ -300,6 +300,8 @@ transfer_snapshot_fetch_next(struct transfer_fetch *fetch, uint32_t slot, uint32
     for (uint32_t turn = 0; turn < COPY_COUNT && rc < 0; turn++) {
         uint32_t i = (first + turn) % COPY_COUNT;
         const struct transfer_part part = copies[i]; /* the keeper may forget it meanwhile */
+        /* A source answers a READ within half a second. After this long, its spare is used instead.
+         */
         bool has_spare =
             copies[1 - i].node &&
             fetch->timeout_ns > timeouts_ns(partition_timeouts(fetch->shard), TIMEOUT_FAILOVER);

@@ -38,6 +38,7 @@ transfer_sources_init(struct transfer_sources *sources, const struct transfer_so
 static int
 await_reader(struct transfer_source *source)
 {
+    /* The reader asks without pause, so after this much silence it is gone. */
     uint64_t until_ns =
         source->asked_ns + timeouts_ns(replica_timeouts(source->replica), TIMEOUT_ABANDON);
     if (source->closed || skein_now_ns() >= until_ns)

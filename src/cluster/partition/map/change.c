@@ -348,6 +348,7 @@ probe(struct partition_shard *shard, struct edit *edit, uint64_t deadline_ns)
         return rc;
     bool exists = partition_map_find(map, call.partition) != NULL;
     partition_map_unref(map);
+    /* A partition that answers within this time needs no recovery. */
     uint64_t until_ns = timeouts_deadline(partition_timeouts(shard), TIMEOUT_COMMIT);
     if (!exists)
         return 0;

@@ -123,6 +123,7 @@ ask_leaders(struct partition_shard *shard, struct partition_map *map, partition_
             calls[count++] = (struct partition_call){.op = PARTITION_GENERATION,
                                                      .partition = map_status->partitions[i].id,
                                                      .call.kind = REPLICA_READ};
+    /* This allows a second attempt when the first replica is silent. */
     uint64_t until_ns = timeouts_deadline(partition_timeouts(shard), TIMEOUT_ROUND);
     partition_call_all(shard, calls, count, until_ns);
     for (uint32_t i = 0, at = 0; at < count; i++) {
