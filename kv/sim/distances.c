@@ -136,7 +136,16 @@ set_round_trip(struct sim_cluster *cluster, uint32_t a, uint32_t b, uint64_t rou
                    2 * way_ns / 1000, b);
 }
 
-/* All nodes are far apart, or they stand at two sites, or the pairs have any order of magnitude. */
+/* Half of the nodes have a long line, and the others one of any order of magnitude. */
+static uint64_t
+access_ns(uint64_t dice, uint32_t node, uint64_t round_trip_ns)
+{
+    uint64_t digit = dice >> (4 * node) & 15;
+    return round_trip_ns / 2 >> (digit < 8 ? 0 : digit - 6);
+}
+
+/* All nodes are far apart, or they stand at two sites, or each has its own line to a common core.
+ */
 static void
 place_nodes(struct sim_cluster *cluster)
 {
@@ -149,8 +158,9 @@ place_nodes(struct sim_cluster *cluster)
             uint64_t round_trip_ns = prng_range(random, longest_ns / 4 * 3, longest_ns);
             if (shape == 1 && (sites >> a & 1) == (sites >> b & 1))
                 round_trip_ns = 0;
-            else if (shape == 2 && prng_chance(random, 2, 3))
-                round_trip_ns >>= prng_below(random, 10);
+            else if (shape == 2)
+                round_trip_ns =
+                    access_ns(sites, a, round_trip_ns) + access_ns(sites, b, round_trip_ns);
             set_round_trip(cluster, a, b, amount_max(round_trip_ns, ROUND_TRIP_NS_MIN));
         }
         if (relay)

@@ -19,12 +19,12 @@ a_stall_in_a_sample_has_a_bounded_effect(void **state)
 }
 
 static void
-the_presets_wait_equally_long_on_a_lan(void **state)
+all_wait_equally_long_on_a_lan(void **state)
 {
     for (enum timeout kind = TIMEOUT_EXCHANGE; kind <= TIMEOUT_ABANDON; kind++) {
         uint64_t default_ns = timeout_for(kind, 500 * MS_NS, LAN_NS);
         assert_int_equal(timeout_for(kind, 200 * MS_NS, LAN_NS), default_ns);
-        assert_int_equal(timeout_for(kind, SECOND_NS, LAN_NS), default_ns);
+        assert_int_equal(timeout_for(kind, 5 * SECOND_NS, LAN_NS), default_ns);
         assert_int_equal(timeouts_ns((struct timeouts){0}, kind), default_ns);
     }
 }
@@ -66,7 +66,7 @@ main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(a_stall_in_a_sample_has_a_bounded_effect),
-        cmocka_unit_test(the_presets_wait_equally_long_on_a_lan),
+        cmocka_unit_test(all_wait_equally_long_on_a_lan),
         cmocka_unit_test(kinds_keep_their_order_and_follow_the_link),
         cmocka_unit_test(no_measurement_changes_the_command_timeout),
         cmocka_unit_test(twice_as_long_is_much),

@@ -106,8 +106,10 @@ compare_timing(struct host *host, uint32_t from, const struct envelope_status_ms
 {
     uint64_t own_ns = host->options.election_ticks * host->options.tick_ns;
     uint64_t leaders_ns = status_msg->election_ticks * status_msg->tick_ns;
-    if (leaders_ns == 0 || !timeouts_differ_much(own_ns, leaders_ns) ||
-        replica_leader(host->groups[0]) != from || skein_now_ns() < host->driver->timing_warning_ns)
+    const struct raft *raft = host->groups[0]->raft;
+    if (leaders_ns == 0 || !timeouts_differ_much(own_ns, leaders_ns) || !raft ||
+        replica_raft_node(raft_leader(raft)) != from ||
+        skein_now_ns() < host->driver->timing_warning_ns)
         return;
     host->driver->timing_warning_ns = skein_deadline_in(TIMING_WARNING_GAP_NS);
     obs_log(OBS_WARN, "replica", "the election timeout differs much from the leader's",

@@ -221,5 +221,5 @@ replica_timeouts(const struct replica *replica)
 {
     const struct replica_options *options = &replica->host->options;
     return (struct timeouts){options->election_ticks * options->tick_ns,
-                             peer_table_round_trip_max_ns(replica_peer_table(replica))};
+                             peer_table_round_trip_max_ns(replica->host->driver->peer_table)};
 }
