@@ -13,6 +13,7 @@
 #include "kv/server/acl_cache.h"
 #include "replica/control.h"
 #include "tests/support/clock_cases.h"
+#include "tests/support/lan_timeouts.h"
 
 static struct {
     struct kv_server server;

@@ -6,6 +6,7 @@
 #include "kv/server/functions.h"
 #include "replica/fence.h"
 #include "tests/support/clock_cases.h"
+#include "tests/support/lan_timeouts.h"
 
 #define NO_LIBRARIES "$10\r\n0123456789\r\n"
 #define LIBRARIES "$11\r\n0123456789a\r\n"

@@ -8,6 +8,7 @@
 #include "replica/control.h"
 #include "replica/fence.h"
 #include "tests/support/clock_cases.h"
+#include "tests/support/lan_timeouts.h"
 
 static struct kv_server server;
 static struct keyspace keys = {.loading = true}; /* so that nobody reads its table */

@@ -27,6 +27,7 @@
 #include "tests/support/checked_heap.h"
 #include "tests/support/fence.h"
 #include "tests/support/kernel_backend.h"
+#include "tests/support/lan_timeouts.h"
 
 /* The one fake of the test program: replica.h has no place for it. */
 static struct fake *the_fake;

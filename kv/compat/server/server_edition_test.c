@@ -5,6 +5,7 @@
 #include "kv/command/edition.h"
 #include "kv/server/submit.h"
 #include "tests/support/clock_cases.h"
+#include "tests/support/lan_timeouts.h"
 
 static struct {
     struct kv_server server;

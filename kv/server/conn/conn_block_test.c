@@ -12,6 +12,7 @@
 #include "kv/server/wait.h"
 #include "tests/support/clock_cases.h"
 #include "tests/support/kv_machine_fixture.h"
+#include "tests/support/lan_timeouts.h"
 
 #define NEVER_MS 1000000u
 

@@ -11,6 +11,7 @@
 #include "kv/server/acl_cache.h"
 #include "kv/server/conn/migrate.h"
 #include "tests/support/clock_cases.h"
+#include "tests/support/lan_timeouts.h"
 
 #define ARG(literal) ((struct kv_arg){(const uint8_t *)(literal), sizeof(literal) - 1})
 

@@ -16,6 +16,7 @@
 #include "skein/file.h"
 #include "tests/support/clock_cases.h"
 #include "tests/support/kv_machine_fixture.h"
+#include "tests/support/lan_timeouts.h"
 
 static struct {
     struct kv_conn conn;

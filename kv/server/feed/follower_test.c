@@ -5,6 +5,7 @@
  * partitions and the clients are fakes.
  */
 #include "tests/support/feed_fake.h"
+#include "tests/support/lan_timeouts.h"
 
 #define ALL_NODES 0xffu
 #define TIMEOUT_MS 2000

@@ -270,13 +270,15 @@ admission_main(void *arg)
     struct partition_host *host = arg;
     struct partition_shard *shard = host->shards[0];
     struct node_admission *admission = &host->admission;
-    /* Partitions serve without the root, so a node cannot wait for it indefinitely. */
-    uint64_t until_ns = timeouts_deadline(partition_timeouts(shard), TIMEOUT_FAILOVER);
+    uint64_t begun_ns = skein_now_ns();
     uint32_t refusal_count = 0;
     if (!host->options.root)
         link_relay_watch_twin(host->options.link, end_as_twin, host);
     while (!skein_cancelled()) {
         struct partition_map *map = NULL;
+        /* Partitions serve without the root, so a node cannot wait for it indefinitely. The round
+         * trips become known only meanwhile. */
+        uint64_t until_ns = begun_ns + timeouts_ns(partition_timeouts(shard), TIMEOUT_FAILOVER);
         if (admission->yields) {
             yield(host);
             return;

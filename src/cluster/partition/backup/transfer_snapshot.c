@@ -23,6 +23,8 @@
 #include "replica/txn/txn_snapshot.h"
 #include "skein/shard.h"
 
+/* It does not follow the link, because a source of an older release waits for a fixed time. */
+#define KEEP_GAP_NS (2 * SECOND_NS)
 #define STALL_NS_MAX UINT64_C(3000000000) /* of the fault point in capture_all */
 /* The waits for checkpoints double, so this many take about a quarter of an hour. */
 #define WAIT_COUNT_MAX 7u
@@ -79,8 +81,7 @@ static void
 keeper_main(void *arg)
 {
     struct transfer_snapshot *snapshot = arg;
-    while (skein_sleep(timeouts_deadline(partition_timeouts(snapshot->fetch->shard),
-                                         TIMEOUT_COMMIT)) == 0) {
+    while (skein_sleep(skein_deadline_in(KEEP_GAP_NS)) == 0) {
         (void)tell(snapshot, TRANSFER_KEEP, snapshot->next, snapshot->count,
                    timeouts_ns(partition_timeouts(snapshot->fetch->shard), TIMEOUT_COMMIT), false);
         (void)tell(snapshot, TRANSFER_CLOSE, 0, snapshot->next,
