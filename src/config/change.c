@@ -49,7 +49,11 @@ try_choices(struct skein_config *config, const struct choice *choices)
     int changed = 0;
     config_fill(config, choices, &pool, settings);
     for (size_t i = 0; i < config->schema.option_count && config->problem_count == 0; i++) {
-        if (differs(choices[i].text, config_choice(&config->slots[i]).text)) {
+        const struct choice before = config_choice(&config->slots[i]);
+        /* A value that is given replaces a derived default, even if it reads like the default. */
+        bool ends_default = config->slots[i].in_force[0] && before.source == SKEIN_CONFIG_DEFAULT &&
+                            choices[i].source != SKEIN_CONFIG_DEFAULT;
+        if (differs(choices[i].text, before.text) || ends_default) {
             log_change(&config->schema.options[i], choices[i]);
             changed++;
         }

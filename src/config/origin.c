@@ -64,7 +64,12 @@ bool
 config_is_default(const struct skein_config *config, const char *name)
 {
     size_t index = config_find(config, name);
-    return index != SIZE_MAX && config_choice(&config->slots[index]).source == SKEIN_CONFIG_DEFAULT;
+    if (index == SIZE_MAX)
+        return false;
+    /* While a change is applied, the slots still have the values from before it. */
+    if (config->applying)
+        return config->applying[index].source == SKEIN_CONFIG_DEFAULT;
+    return config_choice(&config->slots[index]).source == SKEIN_CONFIG_DEFAULT;
 }
 
 /* "1G" and "1024M" agree. */
