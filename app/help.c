@@ -82,10 +82,11 @@ static const struct page pages[] = {
       SECTIONS({"Choosing a state", "timeline program into stale"},
                {"Restoring", "attempt remove-replaced force yes"})}},
     {"undo",
-     "  $ skein undo --keep\n"
-     "  $ skein undo --key greeting --replace\n"
+     "  $ skein undo --exact\n"
+     "  $ skein undo --exact --key greeting\n"
      "  $ skein undo --at '10 minutes ago' --match 'user:*' --dry-run\n",
-     {COMMON({"keep", "add only the keys that the cluster lacks"},
+     {COMMON({"exact", "put back only the keys that the mistake changed"},
+             {"keep", "add only the keys that the cluster lacks"},
              {"replace", "also overwrite the keys that the cluster has"},
              {"key", "undo only this key"}, {"match", "undo only the keys that match a pattern"},
              {"at", "go back to this moment"}, {"dry-run", "only show what would change"}, CONNECT),

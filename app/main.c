@@ -34,8 +34,6 @@ static const struct command commands[] = {
     {"events", cmd_events, "follow elections, members, snapshots and other events"},
     {"metrics", cmd_metrics, "print the metrics of a node"},
     {"api", cmd_api, "call the management API: tokens, roles, backups and more"},
-    {"snapshot", cmd_snapshot, "save, verify, restore or load a backup"},
-    {"history", cmd_history, "find, keep or erase the recent writes, to undo a mistake"},
     {"log", cmd_log, "inspect or verify a node's write-ahead log"},
     {"config", cmd_config, "check, show or convert a configuration file", "Setting up"},
     {"key", cmd_key, "make or show the key that identifies a node"},
@@ -51,6 +49,8 @@ static const struct command commands[] = {
     {"bench", cmd_bench, "load a RESP, HTTP, gRPC or messaging server and measure it"},
     {"netem", cmd_netem, "emulate a network with delay, loss and partitions"},
     {"check-history", cmd_check_history, "check a history of clients for linearizability"},
+    {"snapshot", cmd_snapshot, "save, verify, restore or load a backup", "Beneath backup and undo"},
+    {"history", cmd_history, "list, keep, erase or export the recent writes"},
 };
 
 void

@@ -18,10 +18,11 @@ app_sources += files('cluster/ask.c', 'cluster/cmd_cluster.c', 'cluster/cmd_stat
   'cluster/referral.c', 'cluster/verify.c')
 app_sources += files('bucket/age.c', 'bucket/cluster.c', 'bucket/cmd_backup.c', 'bucket/fetch.c',
   'bucket/folder.c', 'bucket/nightly.c', 'bucket/remote.c', 'bucket/tool.c', 'bucket/guard.c',
-  'bucket/restore.c', 'bucket/settings.c', 'bucket/work.c', 'history/cmd_undo.c', 'history/places.c')
+  'bucket/restore.c', 'bucket/settings.c', 'bucket/work.c', 'history/cmd_undo.c', 'history/left_out.c',
+  'history/places.c')
 app_sources += files('dev/cmd_dev.c', 'dev/log.c', 'dev/node.c', 'dev/screen.c', 'dev/status.c')
-app_sources += files('history/cmd_history.c', 'history/deletions.c', 'history/list.c', 'history/save.c',
-  'history/source.c', 'history/writes.c')
+app_sources += files('history/cmd_history.c', 'history/bursts.c', 'history/damage.c',
+  'history/list.c', 'history/save.c', 'history/source.c', 'history/suspect.c', 'history/writes.c')
 app_sources += files('log/check.c', 'log/cmd_log.c')
 app_sources += files('manage/call.c', 'manage/cmd_api.c', 'manage/cmd_events.c', 'manage/cmd_top.c',
   'manage/data.c', 'manage/resp.c', 'manage/wait.c')
@@ -31,7 +32,7 @@ app_sources += files('local/cmd_completion.c', 'local/cmd_config.c', 'local/cmd_
 app_sources += files('sim/cmd_check_history.c', 'sim/cmd_sim.c', 'sim/cmd_sim_hunt.c')
 app_sources += files('snapshot/cmd_snapshot.c', 'snapshot/download.c', 'snapshot/fit.c', 'snapshot/load.c',
   'snapshot/merge.c', 'snapshot/origin.c', 'snapshot/pipe.c', 'snapshot/pipeline.c', 'snapshot/room.c',
-  'snapshot/rdb.c')
+  'snapshot/rdb.c', 'snapshot/staging.c')
 app_version = vcs_tag(command: ['git', 'rev-parse', '--short=12', 'HEAD'],
   input: 'version.h.in', output: 'version.h', fallback: 'unknown revision')
 app_args = ['-DSKEIN_VERSION="@0@"'.format(meson.project_version())]

@@ -4,7 +4,7 @@ kv_folders = {
   '.': ['caller', 'directory', 'evictor', 'fanout_link', 'node', 'settings', 'shortage'],
   'acl': ['account', 'rules'],
   'admin': ['admin', 'browse', 'report'],
-  'backup': ['checkpoint_scan', 'commands', 'export', 'past', 'source'],
+  'backup': ['checkpoint_scan', 'commands', 'export', 'past', 'source', 'writes'],
   'command': ['batch', 'budget', 'category', 'command', 'command_keys', 'glob', 'reply', 'room',
     'route'],
   'compat': ['batch'],

@@ -50,13 +50,6 @@ int history_save(const struct history_save *save, char out_why[512]) SKEIN_MUST_
 
 /* ---- list.c ---- */
 
-/* The write that was most likely a mistake. */
-struct history_suspect {
-    char id[MOMENT_TEXT_BYTES];         /* empty if there is none */
-    char earlier_id[MOMENT_TEXT_BYTES]; /* of the large deletion before it; likewise */
-    int db; /* the only database to search, and then the only one that it has changed; or -1 */
-};
-
 struct history_listing {
     const char *history; /* as above */
     uint64_t timeout_ns;
@@ -65,7 +58,6 @@ struct history_listing {
     const char *key, *pattern;
     bool only_deletions, json;
     uint32_t count_max;
-    struct history_suspect *suspect; /* may be NULL */
 };
 /* history_list - **Returns** the exit status. */
 int history_list(const struct history_listing *listing);

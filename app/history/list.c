@@ -7,12 +7,11 @@
 #include <inttypes.h>
 #include <stdio.h>
 #include <stdlib.h>
-#include <strings.h>
 
-#include "app/history/deletions.h"
-#include "app/history/history.h"
+#include "app/history/list.h"
 #include "app/history/writes.h"
 #include "app/manage/call.h"
+#include "base/copy.h"
 #include "base/escape.h"
 #include "cluster/history/archive.h"
 #include "cluster/history/stopped.h"
@@ -20,22 +19,6 @@
 #include "kv/machine/machine.h"
 
 #define LARGE_COUNT_MAX 20u
-
-struct rows {
-    struct row *list;
-    size_t count, capacity;
-    /* Rows that are further than this from the wanted time were dropped. */
-    bool is_cut;
-    uint64_t edge_ms;
-};
-
-struct lister {
-    const struct history_listing *listing;
-    struct rows before, after;
-    uint64_t found_count;
-    struct deletions deletions;
-    uint64_t flushed_ms[KV_DB_COUNT]; /* when each database was last emptied */
-};
 
 /* ---- collecting ---- */
 
@@ -87,8 +70,8 @@ add_row(struct rows *rows, const struct row *row, size_t count_max, bool keeps_l
         trim(rows, count_max, keeps_last);
 }
 
-static bool
-is_wanted_key(const struct history_listing *listing, struct kv_arg key)
+bool
+listing_selects(const struct history_listing *listing, struct kv_arg key)
 {
     if (listing->key)
         return key.count == strlen(listing->key) && memcmp(key.data, listing->key, key.count) == 0;
@@ -96,19 +79,46 @@ is_wanted_key(const struct history_listing *listing, struct kv_arg key)
            kv_glob_match(listing->pattern, strlen(listing->pattern), key.data, key.count);
 }
 
-static bool
-is_named(const char *name, const char *command)
+void
+row_set_key(struct row *row, struct kv_arg key)
 {
-    return name && strcasecmp(name, command) == 0;
+    row->is_key_cut = key.count > sizeof row->key;
+    row->key_bytes = (uint8_t)(row->is_key_cut ? sizeof row->key : key.count);
+    mem_copy(row->key, key.data, row->key_bytes);
 }
 
-static bool
-may_change_db(const struct write *write, int db)
+static size_t
+side_count_max(const struct history_listing *listing)
 {
-    if (db < 0 || (int)write->db == db || is_named(write->name, "copy") ||
-        is_named(write->name, "move"))
-        return true;
-    return write->affects_all_keys && !is_named(write->name, "flushdb");
+    return listing->around_ms ? (listing->count_max + 1) / 2 : listing->count_max;
+}
+
+void
+lister_add(struct lister *lister, struct row *row)
+{
+    const struct history_listing *listing = lister->listing;
+    bool is_after = listing->around_ms && row->time_ms >= listing->around_ms;
+    row->order = lister->found_count++;
+    add_row(is_after ? &lister->after : &lister->before, row, side_count_max(listing), !is_after);
+    if (row->harm != HARM_NONE)
+        bursts_add(&lister->bursts, row);
+}
+
+void
+lister_finish(struct lister *lister)
+{
+    trim(&lister->before, side_count_max(lister->listing), true);
+    trim(&lister->after, side_count_max(lister->listing), false);
+    bursts_judge(&lister->bursts);
+}
+
+void
+lister_deinit(struct lister *lister)
+{
+    mem_free(lister->before.list);
+    mem_free(lister->after.list);
+    bursts_deinit(&lister->bursts);
+    *lister = (struct lister){lister->listing};
 }
 
 static void
@@ -119,33 +129,20 @@ visit_write(void *arg, const struct write *write)
     bool deletes = write->deletes_keys || write->flushes;
     if (write->time_ms < listing->from_ms || write->time_ms > listing->until_ms)
         return;
-    deletions_see(&lister->deletions, write->time_ms);
+    bursts_see(&lister->bursts, write->time_ms);
     if (listing->only_deletions && !deletes)
         return;
-    if (listing->suspect && !may_change_db(write, listing->suspect->db))
-        return;
-    for (int db = 0; write->flushes && db < (int)KV_DB_COUNT; db++)
-        if (may_change_db(write, db) && lister->flushed_ms[db] < write->time_ms)
-            lister->flushed_ms[db] = write->time_ms;
     uint32_t key_count = kv_key_count(write->keys), at = 0;
-    while (at < key_count && !is_wanted_key(listing, write->argv[kv_key_at(write->keys, at)]))
+    while (at < key_count && !listing_selects(listing, write->argv[kv_key_at(write->keys, at)]))
         at++;
     if (at == key_count && (listing->key || listing->pattern) && !write->affects_all_keys)
         return;
-    struct row row = {write->time_ms, write->identity,     lister->found_count++, write->id,
-                      write->name,    write->within,       write->bytes,          key_count,
-                      write->db,      write->deletes_keys, write->flushes};
-    if (at < key_count) {
-        struct kv_arg key = write->argv[kv_key_at(write->keys, at)];
-        row.is_key_cut = key.count > sizeof row.key;
-        row.key_bytes = (uint8_t)(row.is_key_cut ? sizeof row.key : key.count);
-        memcpy(row.key, key.data, row.key_bytes);
-    }
-    bool is_after = listing->around_ms && write->time_ms >= listing->around_ms;
-    size_t count_max = listing->around_ms ? (listing->count_max + 1) / 2 : listing->count_max;
-    add_row(is_after ? &lister->after : &lister->before, &row, count_max, !is_after);
-    if (deletes)
-        deletions_add(&lister->deletions, &row);
+    struct row row = {write->time_ms, write->identity, 0, write->id, write->name, write->within,
+                      write->bytes, key_count, write->db, deletes ? HARM_DELETES : HARM_NONE,
+                      write->flushes, .touched_count = key_count};
+    if (at < key_count)
+        row_set_key(&row, write->argv[kv_key_at(write->keys, at)]);
+    lister_add(lister, &row);
 }
 
 /* ---- printing ---- */
@@ -183,10 +180,10 @@ print_write(const struct row *row)
         printf("%s", capitals(row->name, name));
     else
         printf("a command of %zu bytes", row->bytes);
-    if (row->name && row->key_count > 0)
+    if (row->name && row->key_count > 0 && !row->flushes)
         printf(" \"%s\"%s", escape_name(row->key, row->key_bytes, key, sizeof key),
                row->is_key_cut ? "..." : "");
-    if (row->key_count > 1)
+    if (row->key_count > 1 && !row->flushes)
         printf(" and %" PRIu32 " more", row->key_count - 1);
     if (row->db)
         printf(" in db %u", row->db);
@@ -194,20 +191,23 @@ print_write(const struct row *row)
         printf(" (%s)", row->within);
 }
 
-static void
-print_row(const struct row *row, const struct burst *burst)
+void
+row_print(const struct row *row, const struct burst *burst)
 {
+    static const char *const alone[] = {[HARM_CHANGES] = "CHANGES", [HARM_EXPIRES] = "EXPIRES", [HARM_DELETES] = "DELETES"};
+    static const char *const first[] = {[HARM_CHANGES] = "A CHANGE", [HARM_EXPIRES] = "AN EXPIRY", [HARM_DELETES] = "A DELETION"};
     print_write(row);
     if (row->flushes)
-        printf("  <== DELETES ALL KEYS");
-    else if (burst || row_is_large(row))
-        printf("  <== %s %" PRIu64 " KEYS", burst ? "BEGINS A DELETION OF" : "DELETES",
-               burst ? burst->key_count : row->key_count);
+        printf("  <== %s ALL KEYS", alone[row->harm]);
+    else if (burst)
+        printf("  <== BEGINS %s OF %" PRIu64 " KEYS", first[row->harm], burst->key_count);
+    else if (row_is_large(row))
+        printf("  <== %s %" PRIu32 " KEYS", alone[row->harm], row->key_count);
     putchar('\n');
 }
 
 static json_t *
-json_of_bursts(const struct bursts *bursts, bool are_large)
+json_of_bursts(const struct burst_list *bursts, bool are_large)
 {
     json_t *list = json_array();
     for (size_t i = 0; i < bursts->count; i++) {
@@ -230,8 +230,8 @@ print_json(const struct lister *lister)
     for (size_t i = 0; i < lister->after.count; i++)
         json_array_append_new(writes, json_of(&lister->after.list[i]));
     json_t *all = json_pack("{s:o,s:o,s:o,s:b}", "writes", writes, "large_deletions",
-                            json_of_bursts(&lister->deletions.large, true), "routine_deletions",
-                            json_of_bursts(&lister->deletions.routine, false), "more",
+                            json_of_bursts(&lister->bursts.large, true), "routine_deletions",
+                            json_of_bursts(&lister->bursts.routine, false), "more",
                             lister->before.is_cut || lister->after.is_cut);
     json_dumpf(all, stdout, JSON_INDENT(1));
     putchar('\n');
@@ -246,7 +246,7 @@ weight_of(const struct burst *burst)
 
 /* Among equals, the later ones are shown. */
 static bool
-is_among_largest(const struct bursts *bursts, size_t at)
+is_among_largest(const struct burst_list *bursts, size_t at)
 {
     uint64_t own = weight_of(&bursts->list[at]);
     size_t count = 0;
@@ -257,27 +257,32 @@ is_among_largest(const struct bursts *bursts, size_t at)
 }
 
 static void
-print_deletions(const struct deletions *deletions)
+print_bursts(const struct lister *lister)
 {
-    const struct bursts *large = &deletions->large;
-    if (deletions->routine.count > 0)
-        printf("\nDeletions throughout this time:\n");
-    for (size_t i = 0; i < deletions->routine.count; i++) {
-        const struct burst *burst = &deletions->routine.list[i];
+    const struct burst_list *large = &lister->bursts.large, *routine = &lister->bursts.routine;
+    bool has_changes = false;
+    for (size_t i = 0; i < large->count; i++)
+        has_changes |= large->list[i].first.harm != HARM_DELETES;
+    if (routine->count > 0)
+        printf("\nRoutine writes:\n");
+    for (size_t i = 0; i < routine->count; i++) {
+        const struct burst *burst = &routine->list[i];
+        if (!is_among_largest(routine, i))
+            continue;
         print_write(&burst->first);
         printf(", the first of %" PRIu64 " such keys in %" PRIu64 " s\n", burst->key_count,
-               burst->last_second - burst->first.time_ms / 1000 + 1);
+               burst->last_ms / 1000 - burst->first.time_ms / 1000 + 1);
     }
     if (large->count > 0)
-        printf("\n%s:\n",
-               large->count > LARGE_COUNT_MAX ? "The largest deletions" : "Large deletions");
+        printf("\n%s %s:\n", large->count > LARGE_COUNT_MAX ? "The largest" : "Large",
+               has_changes ? "changes" : "deletions");
     for (size_t i = 0; i < large->count; i++)
         if (is_among_largest(large, i))
-            print_row(&large->list[i].first, &large->list[i]);
+            row_print(&large->list[i].first, &large->list[i]);
 }
 
-static void
-print_text(const struct lister *lister)
+void
+lister_print(const struct lister *lister, const char *hint)
 {
     if (lister->before.count + lister->after.count == 0) {
         printf("the history has no such write\n");
@@ -285,56 +290,22 @@ print_text(const struct lister *lister)
     }
     printf("%-29s  %-26s  %s\n", "TIME", "ID", "WRITE");
     if (lister->before.is_cut)
-        printf("... earlier ones: see %s--until and --key\n",
-               lister->listing->suspect ? "" : "--limit, ");
+        printf("... earlier ones: see %s\n", hint);
     for (size_t i = 0; i < lister->before.count; i++)
-        print_row(&lister->before.list[i], NULL);
+        row_print(&lister->before.list[i], NULL);
     for (size_t i = 0; i < lister->after.count; i++)
-        print_row(&lister->after.list[i], NULL);
+        row_print(&lister->after.list[i], NULL);
     if (lister->after.is_cut)
         printf("... later ones: see --limit\n");
-    print_deletions(&lister->deletions);
-    if (!lister->listing->suspect)
-        printf(
-            "\nFor the state just before a write: skein snapshot save FILE --at \"before ID\"\n");
+    print_bursts(lister);
 }
 
-/* Flushes in quick succession count as one deletion, and @row is only the first of them. */
-static bool
-flushes_one_db(const struct lister *lister, const struct row *row)
-{
-    for (uint32_t db = 0; db < KV_DB_COUNT; db++)
-        if (db != row->db && lister->flushed_ms[db] >= row->time_ms)
-            return false;
-    return is_named(row->name, "flushdb");
-}
-
-/* An application deletes single keys all the time, so one of those must be asked for. Among several
- * small writes that match a pattern, nothing tells where the mistake began. */
 static void
-choose_suspect(const struct lister *lister, struct history_suspect *out_suspect)
+print_text(const struct lister *lister)
 {
-    const struct history_listing *listing = lister->listing;
-    const struct bursts *large = &lister->deletions.large;
-    const struct burst *burst = NULL;
-    const struct row *row = NULL;
-    if (large->count > 0 && !listing->key) {
-        burst = &large->list[large->count - 1];
-        row = &burst->first;
-    } else if ((listing->key && lister->before.count > 0) ||
-               (listing->pattern && lister->before.count == 1)) {
-        row = &lister->before.list[lister->before.count - 1];
-    }
-    if (!row || !row->name)
-        return;
-    moment_format_write(row->time_ms, &row->id, out_suspect->id);
-    if (flushes_one_db(lister, row) || (listing->key && row->key_count > 0))
-        out_suspect->db = row->db;
-    if (burst && burst > large->list)
-        moment_format_write(burst[-1].first.time_ms, &burst[-1].first.id, out_suspect->earlier_id);
-    printf("\n"
-           "Going back to just before this write; --at \"before ID\" chooses another write:\n");
-    print_row(row, burst);
+    lister_print(lister, "--limit, --until and --key");
+    if (lister->found_count > 0)
+        printf("\nFor the state just before a write: skein backup save FILE --at \"before ID\"\n");
 }
 
 /* ---- reading ---- */
@@ -369,7 +340,6 @@ history_list(const struct history_listing *listing)
 {
     struct lister lister = {listing};
     struct write_scan scan = {.visit = visit_write, .arg = &lister};
-    size_t count_max = listing->around_ms ? (listing->count_max + 1) / 2 : listing->count_max;
     char why[512] = "";
     int rc = scan_all(listing, &scan, why);
     if (rc == 0 && strcmp(scan.machine, kv_machine_ops.name) != 0 &&
@@ -378,19 +348,13 @@ history_list(const struct history_listing *listing)
         rc = -SKEIN_EREFUSED;
     }
     write_scan_deinit(&scan);
-    trim(&lister.before, count_max, true);
-    trim(&lister.after, count_max, false);
-    deletions_judge(&lister.deletions);
+    lister_finish(&lister);
     if (why[0] || rc < 0)
         fprintf(stderr, "skein history: %s%s\n",
                 rc < 0 ? "" : "writes may be missing: ", why[0] ? why : skein_error_text(rc));
     if (rc == 0)
         (listing->json ? print_json : print_text)(&lister);
-    if (rc == 0 && listing->suspect)
-        choose_suspect(&lister, listing->suspect);
-    mem_free(lister.before.list);
-    mem_free(lister.after.list);
-    deletions_deinit(&lister.deletions);
+    lister_deinit(&lister);
     if (rc == -SKEIN_ECORRUPT || rc == -SKEIN_EIDENTITY)
         return 2;
     return rc < 0;

@@ -7,6 +7,7 @@
 #include <string.h>
 
 #include "app/snapshot/merge.h"
+#include "app/snapshot/staging.h"
 #include "core/process/headroom.h"
 #include "kv/backup/checkpoint_scan.h"
 #include "kv/command/glob.h"
@@ -85,33 +86,15 @@ put_command(struct kv_command_sink *sink, const struct kv_arg *argv, uint32_t ar
     return put(BASE_CONTAINER_OF(sink, struct pipeline_sink, sink)->pipeline, argv, argc);
 }
 
-/* RPUSH and XADD must not be repeated, so each attempt begins by deleting the key. */
-void
-snapshot_write_large(struct pipeline *pipeline, struct keyspace *keys, struct kv_arg key,
-                     struct kv_arg name)
-{
-    struct pipeline_sink out = {{put_command, .name = &name}, pipeline};
-    pipeline_flush(pipeline);
-    if (pipeline->failure)
-        return;
-    pipeline->repeatable = false;
-    do {
-        kv_commands_of_large(keys, key, &out.sink);
-        pipeline_flush(pipeline);
-    } while (pipeline_tries_again(pipeline));
-    pipeline->repeatable = true;
-    pipeline->give_up_ns = 0;
-}
-
 static void
-write_key(struct pipeline *pipeline, struct keyspace *keys, struct kv_arg key)
+write_key(struct pipeline *pipeline, const struct snapshot_load *load, struct keyspace *keys, struct kv_arg key)
 {
     struct pipeline_sink out = {{put_command}, pipeline};
     if (keys->db != pipeline->db)
         pipeline_flush(pipeline);
     pipeline->db = keys->db;
     if (!kv_commands_of_small(keys, key, &out.sink))
-        snapshot_write_large(pipeline, keys, key, key);
+        (void)staging_write(pipeline, load, &(struct staged_key){keys, key, key, .replaces = true});
 }
 
 static bool
@@ -120,9 +103,9 @@ load_key(struct kv_import_visitor *visitor, struct keyspace *keys, struct kv_arg
     struct loader *loader = BASE_CONTAINER_OF(visitor, struct loader, visitor);
     const struct snapshot_load *load = loader->load;
     if (!snapshot_looks_up(load))
-        write_key(&loader->merge.pipeline, keys, key);
+        write_key(&loader->merge.pipeline, load, keys, key);
     else if (snapshot_selects(load, keys->db, key))
-        merge_key(&loader->merge, keys, key);
+        merge_key(&loader->merge, keys, key, offset);
     load->progress->report(load->progress->owner, loader->merge.writes ? "loaded" : "compared",
                            offset, loader->file_bytes);
     return loader->merge.pipeline.failure == 0;
@@ -172,28 +155,42 @@ pass_over_file(const struct snapshot_load *load, bool writes, struct kv_import *
 {
     struct skein_stat stat = {0};
     (void)!skein_file_stat(load->path, &stat);
-    bool is_last = writes || load->is_dry_run;
+    bool is_last = writes || (load->is_dry_run && !load->need);
     struct loader loader = {.visitor = {load_key, load_library, snapshot_yield,
                                         is_last ? load->skipper : snapshot_quiet_skipper(load)},
                             .load = load,
                             .file_bytes = stat.size_bytes};
     struct pipeline *pipeline = &loader.merge.pipeline;
-    merge_init(&loader.merge, load, writes);
+    merge_init(&loader.merge, load, writes, is_last);
     kv_import_close(import);
     int rc = snapshot_scan(load, &loader.visitor, import, out_why);
     pipeline_flush(pipeline);
     merge_flush(&loader.merge);
     if (pipeline->failure) {
         rc = pipeline->failure;
-        if (writes)
-            snprintf(out_why, 512, "%s; a part of the file may be loaded, so repeat with %s",
-                     pipeline->why,
-                     loader.merge.sink.keeps && snapshot_looks_up(load) ? "--keep" : "--replace");
+        bool keeps = load->existing != SNAPSHOT_REPLACE && snapshot_looks_up(load);
+        if (writes && load->signs)
+            snprintf(out_why, 512, "%s; some keys may be back, and each of those is whole", pipeline->why);
+        else if (writes)
+            snprintf(out_why, 512, "%s; a part of the file may be loaded, so repeat with %s and the same other options",
+                     pipeline->why, keeps ? "--keep" : "--replace");
         else
             snprintf(out_why, 512, "%s; nothing was loaded", pipeline->why);
     }
     *out_changes = loader.merge.changes;
     merge_deinit(&loader.merge);
+    return rc;
+}
+
+int
+snapshot_measure(const struct snapshot_load *load, struct snapshot_need *need, char out_why[512])
+{
+    struct snapshot_load measuring = *load;
+    struct kv_import import = {0};
+    measuring.is_dry_run = true;
+    measuring.need = need;
+    int rc = pass_over_file(&measuring, false, &import, &(struct snapshot_changes){0}, out_why);
+    kv_import_close(&import);
     return rc;
 }
 
@@ -280,9 +277,9 @@ snapshot_print_changes(const struct snapshot_load *load, const struct kv_import 
                                 : "%" PRIu64 " of %" PRIu64 " keys: added %" PRIu64
                                   ", replaced %" PRIu64 ", kept %" PRIu64 "; identical %" PRIu64
                                   "\n",
-               selected_count, import->key_count, changes->added_count, changes->replaced_count,
+               selected_count, load->guard ? selected_count : import->key_count, changes->added_count, changes->replaced_count,
                changes->kept_count, changes->identical_count);
-    if (selected_count == 0 && has_selection(load))
+    if (selected_count == 0 && has_selection(load) && !load->guard)
         fprintf(stderr, "skein snapshot: warning: no key of the file is selected; check --match "
                         "and --db, and the time of the backup\n");
     if (import->expired_count > 0 && !json)

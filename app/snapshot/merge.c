@@ -5,28 +5,37 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "app/snapshot/staging.h"
+#include "base/amount.h"
 #include "base/mem.h"
 
 /* SET key value NX PXAT time, or RESTORE key time payload REPLACE ABSTTL. */
 #define ARGUMENT_COUNT_MAX 6
+#define NX_POSITION 3u
 #define NO_KEY (-2) /* of PEXPIRETIME */
-#define STAGING_NAME_BYTES 64
 
 enum key_state {
     KEY_ABSENT,
     KEY_PRESENT,
     KEY_SAME_EXPIRY, /* present, and its value is still to be compared */
-    KEY_IDENTICAL
+    KEY_IDENTICAL,
+    /* Only with a guard. */
+    KEY_REMOVED,     /* absent, after a client's write that followed the mistake */
+    KEY_WRONG,       /* as the mistake left it */
+    KEY_WRONG_EXPIRY /* likewise, but its value is right */
 };
 
-/* A key that one command writes. */
+/* A key with the command that adds it. Of a large key, that has only the name. */
 struct merge_key {
     size_t offset; /* in merge->text */
     uint32_t argument_bytes[ARGUMENT_COUNT_MAX];
     uint32_t argc;
     uint64_t expiry_ms;
-    bool is_string;
+    uint64_t memory_bytes, freed_bytes; /* only if the load is being measured */
+    bool is_string, is_large;
+    bool is_due; /* it is still to be written */
     enum key_state state;
+    struct snapshot_guard guard;
 };
 
 static struct merge *
@@ -47,33 +56,54 @@ argument_of(const struct merge *merge, const struct merge_key *key, uint32_t num
 static bool
 is_written(const struct merge *merge, enum key_state state)
 {
-    return state == KEY_ABSENT || (state != KEY_IDENTICAL && merge->existing == SNAPSHOT_REPLACE);
+    if (merge->existing == SNAPSHOT_REPLACE)
+        return state != KEY_IDENTICAL;
+    return state == KEY_ABSENT || state == KEY_WRONG || state == KEY_WRONG_EXPIRY;
 }
 
 static void
-tally(struct merge *merge, struct kv_arg name, enum key_state state)
+tally(struct merge *merge, const struct merge_key *key)
 {
-    uint64_t kept_count = merge->changes.kept_count;
-    if (state == KEY_ABSENT)
+    const struct snapshot_load *load = merge->load;
+    const struct kv_arg name = argument_of(merge, key, 1);
+    if (key->state == KEY_ABSENT) {
         merge->changes.added_count++;
-    else if (state == KEY_IDENTICAL)
-        merge->changes.identical_count++;
-    else if (merge->existing == SNAPSHOT_REPLACE)
+        return;
+    }
+    if (is_written(merge, key->state)) {
         merge->changes.replaced_count++;
-    else
-        merge->changes.kept_count++;
-    if (merge->changes.kept_count > kept_count && merge->load->on_kept && !merge->pipeline.failure)
-        merge->load->on_kept(merge->pipeline.db, name);
+        return;
+    }
+    if (key->state == KEY_IDENTICAL && merge->existing != SNAPSHOT_KEEP) {
+        merge->changes.identical_count++;
+        return;
+    }
+    merge->changes.kept_count++;
+    if (!merge->reports || merge->pipeline.failure)
+        return;
+    if (load->on_kept)
+        load->on_kept(merge->pipeline.db, name);
+    enum snapshot_kept why = key->state == KEY_REMOVED ? SNAPSHOT_REMOVED : SNAPSHOT_DIFFERENT;
+    if (load->on_differs && key->state != KEY_IDENTICAL)
+        load->on_differs(load->differs_arg, key->state == KEY_SAME_EXPIRY ? SNAPSHOT_UNCOMPARED : why,
+                         merge->pipeline.db, name);
 }
 
-/* ---- keys that one command writes ---- */
+/* ---- looking up ---- */
 
+/* The next command in the pipeline concerns the key of that number. */
 static void
-ask(struct merge *merge, uint32_t number, const struct kv_arg *argv, uint32_t argc)
+note_asked(struct merge *merge, uint32_t number)
 {
     mem_grow(&merge->asked, &merge->asked_capacity, merge->pipeline.command_count,
              sizeof *merge->asked);
     merge->asked[merge->pipeline.command_count] = number;
+}
+
+static void
+ask(struct merge *merge, uint32_t number, const struct kv_arg *argv, uint32_t argc)
+{
+    note_asked(merge, number);
     pipeline_add(&merge->pipeline, argv, argc);
 }
 
@@ -93,16 +123,26 @@ run_batch(struct merge *merge, pipeline_reply_fn *on_reply)
     return sum;
 }
 
+static enum key_state
+state_of_absent(const struct merge *merge, const struct merge_key *key)
+{
+    return key->guard.is_superseded && merge->existing != SNAPSHOT_REPLACE ? KEY_REMOVED : KEY_ABSENT;
+}
+
 static bool
 on_expiry(struct pipeline *pipeline, uint32_t index, const struct kv_reply *reply)
 {
+    const struct merge *merge = merge_of(pipeline);
     struct merge_key *key = key_of_reply(pipeline, index);
     if (reply->type != KV_REPLY_INTEGER)
         return false;
+    uint64_t expiry_ms = reply->integer > 0 ? (uint64_t)reply->integer : 0;
     if (reply->integer == NO_KEY)
-        key->state = KEY_ABSENT;
-    else if (reply->integer == (key->expiry_ms ? (int64_t)key->expiry_ms : -1))
+        key->state = state_of_absent(merge, key);
+    else if (expiry_ms == key->expiry_ms)
         key->state = KEY_SAME_EXPIRY;
+    else if (merge->existing == SNAPSHOT_GUARDED && key->guard.has_only_expiry && expiry_ms == key->guard.left.expiry_ms)
+        key->state = KEY_WRONG_EXPIRY;
     else
         key->state = KEY_PRESENT;
     return false;
@@ -117,20 +157,51 @@ on_value(struct pipeline *pipeline, uint32_t index, const struct kv_reply *reply
                     (value.count == 0 || memcmp(reply->text.data, value.data, value.count) == 0);
     key->state = is_equal ? KEY_IDENTICAL : KEY_PRESENT;
     if (reply->type == KV_REPLY_NULL)
-        key->state = KEY_ABSENT;
+        key->state = state_of_absent(merge_of(pipeline), key);
     /* It has another type, or is too large to be dumped. */
     return pipeline_has_code(reply, "WRONGTYPE ") || pipeline_has_code(reply, "ERR ") ||
            pipeline_has_code(reply, "OOM ");
 }
 
-static bool
-on_written(struct pipeline *pipeline, uint32_t index, const struct kv_reply *reply)
+static void
+compare_values(struct merge *merge)
 {
-    bool exists = reply->type == KV_REPLY_NULL || pipeline_has_code(reply, "BUSYKEY ");
-    /* A client was faster, unless this is a repetition that has met its own write. */
-    if (exists && pipeline->give_up_ns == 0)
-        key_of_reply(pipeline, index)->state = KEY_PRESENT;
-    return exists;
+    for (uint32_t i = 0; i < merge->key_count; i++) {
+        const struct merge_key *key = &merge->keys[i];
+        struct kv_arg command = key->is_string ? PIPELINE_WORD("GET") : PIPELINE_WORD("DUMP");
+        if (key->state == KEY_SAME_EXPIRY && !key->is_large)
+            ask(merge, i, (struct kv_arg[]){command, argument_of(merge, key, 1)}, 2);
+    }
+    run_batch(merge, on_value);
+    /* A value was too large to be received. The keys from there on count as different. */
+    if (merge->pipeline.failure == -SKEIN_ETOOBIG)
+        pipeline_reset(&merge->pipeline);
+}
+
+static bool
+on_probed(struct pipeline *pipeline, uint32_t index, const struct kv_reply *reply)
+{
+    if (reply->type == KV_REPLY_INTEGER && reply->integer == GUARDED_DONE)
+        key_of_reply(pipeline, index)->state = KEY_WRONG;
+    return false;
+}
+
+static void
+find_wrong_values(struct merge *merge)
+{
+    for (uint32_t i = 0; i < merge->key_count; i++) {
+        struct merge_key *key = &merge->keys[i];
+        if ((key->state != KEY_PRESENT && key->state != KEY_SAME_EXPIRY) ||
+            key->guard.is_superseded || key->guard.left.type == KV_NONE)
+            continue;
+        if (merge->writes && !key->is_large) { /* the write makes the same comparison */
+            key->state = KEY_WRONG;
+            continue;
+        }
+        note_asked(merge, i);
+        staging_add_guarded(&merge->pipeline, argument_of(merge, key, 1), NULL, &key->guard.left, NULL, 0);
+    }
+    run_batch(merge, on_probed);
 }
 
 static void
@@ -141,36 +212,138 @@ look_up(struct merge *merge)
         ask(merge, i, (struct kv_arg[]){PIPELINE_WORD("PEXPIRETIME"), name}, 2);
     }
     run_batch(merge, on_expiry);
-    if (merge->existing == SNAPSHOT_KEEP)
-        return;
+    if (merge->existing != SNAPSHOT_KEEP || (merge->reports && merge->load->on_differs))
+        compare_values(merge);
+    if (merge->existing == SNAPSHOT_GUARDED)
+        find_wrong_values(merge);
+}
+
+/* ---- measuring ---- */
+
+static bool
+on_usage(struct pipeline *pipeline, uint32_t index, const struct kv_reply *reply)
+{
+    struct snapshot_need *need = merge_of(pipeline)->load->need;
+    struct merge_key *key = key_of_reply(pipeline, index);
+    if (reply->type != KV_REPLY_INTEGER || reply->integer < 0)
+        return pipeline_has_code(reply, "ERR ") || pipeline_has_code(reply, "NOPERM ");
+    key->freed_bytes = (uint64_t)reply->integer;
+    if (key->is_large && key->state != KEY_ABSENT)
+        need->staging_bytes = amount_max(need->staging_bytes, key->freed_bytes);
+    return false;
+}
+
+/* A key frees the value that it replaces, and a large one what an interrupted load has left. */
+static void
+measure(struct merge *merge)
+{
+    char text[STAGING_NAME_BYTES];
     for (uint32_t i = 0; i < merge->key_count; i++) {
         const struct merge_key *key = &merge->keys[i];
-        struct kv_arg command = key->is_string ? PIPELINE_WORD("GET") : PIPELINE_WORD("DUMP");
-        if (key->state == KEY_SAME_EXPIRY)
-            ask(merge, i, (struct kv_arg[]){command, argument_of(merge, key, 1)}, 2);
+        struct kv_arg name = argument_of(merge, key, 1);
+        if (key->is_large && key->state == KEY_ABSENT)
+            name = staging_name(name, text);
+        if (key->is_due && (key->is_large || key->state != KEY_ABSENT))
+            ask(merge, i, (struct kv_arg[]){PIPELINE_WORD("MEMORY"), PIPELINE_WORD("USAGE"), name}, 3);
     }
-    run_batch(merge, on_value);
-    /* A value was too large to be received. The keys from there on count as different. */
-    if (merge->pipeline.failure == -SKEIN_ETOOBIG)
-        pipeline_reset(&merge->pipeline);
+    run_batch(merge, on_usage);
+    for (const struct merge_key *key = merge->keys; key < merge->keys + merge->key_count; key++)
+        if (key->is_due && key->state != KEY_WRONG_EXPIRY)
+            merge->load->need->slot_bytes[kv_slot(argument_of(merge, key, 1))] +=
+                (int64_t)key->memory_bytes - (int64_t)key->freed_bytes;
+}
+
+/* ---- writing ---- */
+
+static bool
+on_written(struct pipeline *pipeline, uint32_t index, const struct kv_reply *reply)
+{
+    struct merge_key *key = key_of_reply(pipeline, index);
+    bool is_guarded = reply->type == KV_REPLY_INTEGER;
+    bool exists = reply->type == KV_REPLY_NULL || pipeline_has_code(reply, "BUSYKEY ");
+    key->is_due = is_guarded && reply->integer == GUARDED_ABSENT;
+    if (key->is_due) /* its wrong expiry has just passed, or it was evicted */
+        key->state = state_of_absent(merge_of(pipeline), key);
+    /* A client was faster, unless this is a repetition that has met its own write. */
+    if ((exists || (is_guarded && reply->integer == GUARDED_DIFFERS)) && pipeline->give_up_ns == 0)
+        key->state = KEY_PRESENT;
+    return exists;
+}
+
+static void
+ask_old_expiry(struct merge *merge, uint32_t number)
+{
+    const struct merge_key *key = &merge->keys[number];
+    const struct kv_probe probe = {.expiry_ms = key->guard.left.expiry_ms};
+    char digits[24];
+    int bytes = snprintf(digits, sizeof digits, "%" PRIu64, key->expiry_ms);
+    const struct kv_arg argv[] = {key->expiry_ms ? PIPELINE_WORD("pEXPIREAT") : PIPELINE_WORD("pERSIST"),
+                                  argument_of(merge, key, 1), {(const uint8_t *)digits, (size_t)bytes}};
+    note_asked(merge, number);
+    staging_add_guarded(&merge->pipeline, argv[1], NULL, &probe, argv, key->expiry_ms ? 3 : 2);
+}
+
+static void
+ask_old_value(struct merge *merge, uint32_t number)
+{
+    const struct merge_key *key = &merge->keys[number];
+    bool overwrites = merge->existing == SNAPSHOT_REPLACE || key->state == KEY_WRONG;
+    struct kv_arg argv[ARGUMENT_COUNT_MAX];
+    uint32_t argc = 0;
+    for (uint32_t i = 0; i < key->argc; i++)
+        if (!overwrites || !key->is_string || i != NX_POSITION)
+            argv[argc++] = argument_of(merge, key, i);
+    if (overwrites && !key->is_string)
+        argv[argc++] = PIPELINE_WORD("REPLACE");
+    if (merge->load->signs)
+        argv[0] = key->is_string ? PIPELINE_WORD("sET") : PIPELINE_WORD("rESTORE");
+    note_asked(merge, number);
+    if (key->state == KEY_WRONG)
+        staging_add_guarded(&merge->pipeline, argv[1], NULL, &key->guard.left, argv, argc);
+    else
+        pipeline_add(&merge->pipeline, argv, argc);
+}
+
+static void
+write_due_keys(struct merge *merge)
+{
+    for (uint32_t i = 0; i < merge->key_count; i++) {
+        const struct merge_key *key = &merge->keys[i];
+        if (key->is_due && key->state == KEY_WRONG_EXPIRY)
+            ask_old_expiry(merge, i);
+        else if (key->is_due && !key->is_large && is_written(merge, key->state))
+            ask_old_value(merge, i);
+    }
+    run_batch(merge, on_written);
+}
+
+/* Everything but the value of a large key. */
+static void
+settle_keys(struct merge *merge)
+{
+    look_up(merge);
+    for (size_t i = 0; i < merge->key_count; i++)
+        merge->keys[i].is_due = is_written(merge, merge->keys[i].state);
+    if (merge->load->need)
+        measure(merge);
+    /* The second round is for the keys that have vanished since the look-up. */
+    for (int round = 0; merge->writes && round < 2; round++)
+        write_due_keys(merge);
+}
+
+static void
+finish_keys(struct merge *merge)
+{
+    for (size_t i = 0; i < merge->key_count; i++)
+        tally(merge, &merge->keys[i]);
+    merge->key_count = merge->text.count = 0;
 }
 
 void
 merge_flush(struct merge *merge)
 {
-    look_up(merge);
-    for (uint32_t i = 0; merge->writes && i < merge->key_count; i++) {
-        const struct merge_key *key = &merge->keys[i];
-        struct kv_arg argv[ARGUMENT_COUNT_MAX];
-        for (uint32_t j = 0; j < key->argc; j++)
-            argv[j] = argument_of(merge, key, j);
-        if (is_written(merge, key->state))
-            ask(merge, i, argv, key->argc);
-    }
-    run_batch(merge, on_written);
-    for (uint32_t i = 0; i < merge->key_count; i++)
-        tally(merge, argument_of(merge, &merge->keys[i], 1), merge->keys[i].state);
-    merge->key_count = merge->text.count = 0;
+    settle_keys(merge);
+    finish_keys(merge);
 }
 
 static bool
@@ -188,71 +361,40 @@ hold_command(struct kv_command_sink *sink, const struct kv_arg *argv, uint32_t a
     return true;
 }
 
-/* ---- large keys, which are not compared ---- */
-
-/* It is in the key's slot, so that renaming moves nothing between partitions. It depends only on
- * the key, so that the next load removes what an interrupted one has left. */
-static struct kv_arg
-staging_name(struct kv_arg key, char out[STAGING_NAME_BYTES])
-{
-    uint64_t digest = rdb_crc64(0, key.data, key.count);
-    uint32_t slot = kv_slot(key);
-    for (uint32_t tag = 0;; tag++) {
-        int bytes = snprintf(out, STAGING_NAME_BYTES, "skein-loading:{%" PRIu32 "}%016" PRIx64, tag,
-                             digest);
-        struct kv_arg name = {(const uint8_t *)out, (size_t)bytes};
-        if (kv_slot(name) == slot)
-            return name;
-    }
-}
-
-/* The key's expiry has passed meanwhile. */
-static bool
-on_renamed(struct pipeline *pipeline, uint32_t index, const struct kv_reply *reply)
-{
-    return pipeline_has_code(reply, "ERR no such key");
-}
-
-/* **Returns** false if a client has created the key meanwhile, and it was kept. */
-static bool
-write_large(struct merge *merge, struct keyspace *keys, struct kv_arg key, struct kv_arg staging)
-{
-    bool replaces = merge->existing == SNAPSHOT_REPLACE;
-    struct kv_arg rename = replaces ? PIPELINE_WORD("RENAME") : PIPELINE_WORD("RENAMENX");
-    /* All parts are acknowledged before the renaming is sent, or a part could be missing. */
-    snapshot_write_large(&merge->pipeline, keys, key, staging);
-    pipeline_add(&merge->pipeline, (struct kv_arg[]){rename, staging, merge->name}, 3);
-    /* A repetition finds no such key, if the first attempt took effect. */
-    run_batch(merge, on_renamed);
-    pipeline_add(&merge->pipeline, (struct kv_arg[]){PIPELINE_WORD("DEL"), staging}, 2);
-    return run_batch(merge, NULL) == 0;
-}
-
+/* It is the only key that waits, and its value is not compared. */
 static void
-merge_large(struct merge *merge, struct keyspace *keys, struct kv_arg key)
+merge_large(struct merge *merge, struct keyspace *keys, struct kv_arg name)
 {
+    struct merge_key *key = &merge->keys[0];
     char text[STAGING_NAME_BYTES];
-    struct kv_arg staging = staging_name(merge->name, text);
-    merge_flush(merge);
-    pipeline_add(&merge->pipeline, (struct kv_arg[]){PIPELINE_WORD("EXISTS"), merge->name}, 2);
-    enum key_state state = run_batch(merge, NULL) > 0 ? KEY_PRESENT : KEY_ABSENT;
-    if (merge->writes && !is_written(merge, state)) {
-        pipeline_add(&merge->pipeline, (struct kv_arg[]){PIPELINE_WORD("DEL"), staging}, 2);
+    settle_keys(merge);
+    const struct staged_key staged = {keys, name, merge->name,
+                                      merge->existing == SNAPSHOT_REPLACE || key->state == KEY_WRONG,
+                                      key->state == KEY_WRONG ? &key->guard.left : NULL};
+    if (merge->writes && key->is_due && is_written(merge, key->state)) {
+        if (!staging_write(&merge->pipeline, merge->load, &staged))
+            key->state = KEY_PRESENT;
+    } else if (merge->writes) { /* an interrupted load may have left it */
+        pipeline_add(&merge->pipeline, (struct kv_arg[]){PIPELINE_WORD("DEL"), staging_name(merge->name, text)}, 2);
         run_batch(merge, NULL);
-    } else if (merge->writes && !write_large(merge, keys, key, staging)) {
-        state = KEY_PRESENT;
     }
-    tally(merge, merge->name, state);
+    finish_keys(merge);
 }
 
 void
-merge_key(struct merge *merge, struct keyspace *keys, struct kv_arg key)
+merge_key(struct merge *merge, struct keyspace *keys, struct kv_arg key, size_t offset)
 {
-    uint8_t db = merge->load->has_target_db ? merge->load->target_db : keys->db;
+    const struct snapshot_load *load = merge->load;
+    uint8_t db = load->has_target_db ? load->target_db : keys->db;
+    struct snapshot_guard guard = {0};
+    if (load->guard && !load->guard(load->guard_arg, keys->db, key, offset, &guard))
+        return;
     if (db != merge->pipeline.db)
         merge_flush(merge);
     merge->pipeline.db = db;
-    merge->name = snapshot_name_of(merge->load, key, &merge->name_room);
+    merge->name = snapshot_name_of(load, key, &merge->name_room);
+    if (db != keys->db || merge->name.count != key.count) /* the guard is about another key */
+        guard = (struct snapshot_guard){0};
     struct keyspace_entry entry;
     if (!kv_keyspace_get(keys, key, &entry))
         return;
@@ -260,15 +402,23 @@ merge_key(struct merge *merge, struct keyspace *keys, struct kv_arg key)
     bool is_string = entry.type == KV_STRING;
     kv_keyspace_entry_deinit(&entry);
     size_t number = merge->key_count;
-    if (!kv_commands_of_small(keys, key, &merge->sink)) {
-        merge_large(merge, keys, key);
-        return;
+    bool is_large = !kv_commands_of_small(keys, key, &merge->sink);
+    if (is_large) {
+        merge_flush(merge);
+        number = 0;
+        (void)hold_command(&merge->sink, (struct kv_arg[]){PIPELINE_WORD(""), merge->name}, 2);
     }
     if (merge->key_count == number) /* the table has failed, which the reader reports */
         return;
-    merge->keys[number].expiry_ms = expiry_ms;
-    merge->keys[number].is_string = is_string;
-    if (pipeline_would_fill(&merge->pipeline, merge->key_count, merge->text.count))
+    struct merge_key *held = &merge->keys[number];
+    held->expiry_ms = expiry_ms;
+    held->memory_bytes = load->need ? snapshot_memory_of(keys, key) : 0;
+    held->is_string = is_string;
+    held->is_large = is_large;
+    held->guard = guard;
+    if (is_large)
+        merge_large(merge, keys, key);
+    else if (pipeline_would_fill(&merge->pipeline, merge->key_count, merge->text.count))
         merge_flush(merge);
 }
 
@@ -293,13 +443,14 @@ merge_library(struct merge *merge, struct kv_arg code)
 }
 
 void
-merge_init(struct merge *merge, const struct snapshot_load *load, bool writes)
+merge_init(struct merge *merge, const struct snapshot_load *load, bool writes, bool reports)
 {
     *merge = (struct merge){
         .load = load,
         .existing = load->existing,
         .writes = writes,
-        .sink = {hold_command, .keeps = load->existing != SNAPSHOT_REPLACE, .name = &merge->name}};
+        .reports = reports,
+        .sink = {hold_command, .keeps = true, .name = &merge->name}};
     pipeline_init(&merge->pipeline, load->nodes, load->timeout_ns);
 }
 

@@ -11,8 +11,8 @@
  * if that changes something. A dry run is the same without the writes, so its counts are those of
  * the real run.
  *
- * - A key appears whole or not at all. A large one is built under another name and then renamed.
- * - Unless keys are replaced, each write is conditional, so a client's write after the look-up
+ * - A key appears whole or not at all. A large one is staged (staging.h).
+ * - Unless all keys are replaced, each write is conditional, so a client's write after the look-up
  *   stays.
  */
 
@@ -22,7 +22,7 @@ struct merge {
     struct pipeline pipeline;
     const struct snapshot_load *load;
     enum snapshot_existing existing;
-    bool writes;
+    bool writes, reports;
     struct snapshot_changes changes;
 
     struct kv_command_sink sink;
@@ -35,11 +35,12 @@ struct merge {
     size_t asked_capacity;
 };
 
-void merge_init(struct merge *merge, const struct snapshot_load *load, bool writes);
+/* merge_init - @reports: whether to tell the load's callbacks of the keys that are kept. */
+void merge_init(struct merge *merge, const struct snapshot_load *load, bool writes, bool reports);
 void merge_deinit(struct merge *merge);
 
 /* These suspend, and leave a failure in merge->pipeline. */
-void merge_key(struct merge *merge, struct keyspace *keys, struct kv_arg key);
+void merge_key(struct merge *merge, struct keyspace *keys, struct kv_arg key, size_t offset);
 void merge_library(struct merge *merge, struct kv_arg code);
 /* merge_flush - finish the keys that wait. */
 void merge_flush(struct merge *merge);

@@ -3,6 +3,7 @@
 #define APP_SNAPSHOT_RDB_H
 
 #include "app/client/nodes.h"
+#include "kv/backup/commands.h"
 #include "kv/machine/scratch.h"
 #include "kv/rdb/import.h"
 #include "replica/snapshot/backup.h"
@@ -45,7 +46,24 @@ int snapshot_import_rdb(const struct backup_restore *target, uint32_t group_coun
 enum snapshot_existing {
     SNAPSHOT_REFUSE, /* the cluster must be empty, or with a selection have no other value for it */
     SNAPSHOT_KEEP,
-    SNAPSHOT_REPLACE
+    SNAPSHOT_REPLACE,
+    SNAPSHOT_GUARDED /* it replaces only what a mistake has left, as the key's guard describes it */
+};
+
+/* What the history says about a key that a mistake has changed. */
+struct snapshot_guard {
+    bool is_superseded;   /* a client has written it since, so it stays as it is, even if absent */
+    bool has_only_expiry; /* its value is right, for as long as it has the expiry in `left` */
+    struct kv_probe left; /* by the mistake */
+};
+
+/* Why a key that was not written is not, or may not be, what the file has. */
+enum snapshot_kept { SNAPSHOT_DIFFERENT, SNAPSHOT_UNCOMPARED, SNAPSHOT_REMOVED };
+
+/* The memory that a load adds to the cluster. */
+struct snapshot_need {
+    int64_t slot_bytes[KV_SLOT_COUNT];
+    uint64_t staging_bytes; /* beyond that, while a large key exists twice */
 };
 
 struct snapshot_load {
@@ -66,10 +84,22 @@ struct snapshot_load {
     bool is_dry_run;
     /* Is told each key that is not written because the cluster has one; may be NULL. */
     void (*on_kept)(uint8_t db, struct kv_arg key);
-    struct kv_scratch *scratch; /* set by snapshot_load */
+
+    /* For an undo. The functions may be NULL, and may suspend. */
+    bool signs; /* kv_command_is_signed. The caller then also says how to repeat a failed load. */
+    /* False leaves out the value that ends at @offset in the file. */
+    bool (*guard)(void *arg, uint8_t db, struct kv_arg key, size_t offset, struct snapshot_guard *out_guard);
+    void *guard_arg;
+    void (*on_differs)(void *arg, enum snapshot_kept why, uint8_t db, struct kv_arg key);
+    void *differs_arg;
+
+    /* Set by snapshot_load. */
+    struct kv_scratch *scratch;
+    bool store_evicts;
+    struct snapshot_need *need; /* a pass without writes adds to it; may be NULL */
 };
 
-/* The selected keys. With SNAPSHOT_KEEP no values are compared, so none is identical. */
+/* The selected keys. With SNAPSHOT_KEEP, the identical ones count as kept. */
 struct snapshot_changes {
     uint64_t added_count, replaced_count, kept_count, identical_count;
     bool needs_decision; /* of a dry run: the load would be refused without --keep or --replace */
@@ -85,15 +115,18 @@ struct kv_arg snapshot_name_of(const struct snapshot_load *load, struct kv_arg k
  * case. */
 int snapshot_scan(const struct snapshot_load *load, struct kv_import_visitor *visitor,
                   struct kv_import *import, char out_why[512]) SKEIN_MUST_CHECK;
-struct pipeline;
-/* snapshot_write_large - write the value of @key as @name, in as many batches as it takes. */
-void snapshot_write_large(struct pipeline *pipeline, struct keyspace *keys, struct kv_arg key,
-                          struct kv_arg name);
+/* snapshot_is_staging - whether @name is that of a large key which a load is building. */
+bool snapshot_is_staging(struct kv_arg name);
+/* snapshot_memory_of - about what @key takes in a node's memory, as MEMORY USAGE counts. */
+uint64_t snapshot_memory_of(struct keyspace *keys, struct kv_arg key);
+/* snapshot_measure - look the keys up, and add what the load would write to @need. */
+int snapshot_measure(const struct snapshot_load *load, struct snapshot_need *need, char out_why[512]) SKEIN_MUST_CHECK;
 /* snapshot_quiet_skipper - for the passes that only check the file of @load. */
 const struct rdb_module_skipper *snapshot_quiet_skipper(const struct snapshot_load *load);
-/* snapshot_check_fit - compare each selected key with the nodes' limits (fit.c).
+/* snapshot_check_fit - compare each selected key with the nodes' limits, and all with their
+ * available memory (fit.c). It sets load->store_evicts.
  * **Returns** 0; -SKEIN_ETOOBIG, with the key and the flag in @out_why; as snapshot_read_rdb. */
-int snapshot_check_fit(const struct snapshot_load *load, char out_why[512]) SKEIN_MUST_CHECK;
+int snapshot_check_fit(struct snapshot_load *load, char out_why[512]) SKEIN_MUST_CHECK;
 /* snapshot_load - check any backup, then write its content to a running cluster (load.c).
  * Runs under nodes_run. Close @import in either case. */
 int snapshot_load(const struct snapshot_load *load, struct kv_import *import,

@@ -466,11 +466,67 @@ kv_commands_of_large(struct keyspace *keys, struct kv_arg key, struct kv_command
         put_stream(&builder, keys);
     else
         put_elements(&builder, keys, entry.type);
-    if (entry.expiry_ms) {
+    if (entry.expiry_ms && !sink->leaves_expiry) {
         begin(&builder, "PEXPIREAT");
         add_words(&builder, "%" PRIu64, entry.expiry_ms);
         finish(&builder);
     }
     builder_deinit(&builder);
     kv_keyspace_entry_deinit(&entry);
+}
+
+/* ---- probes ---- */
+
+static uint64_t
+length_of(struct keyspace *keys, struct kv_arg key, const struct keyspace_entry *entry)
+{
+    struct kv_stream stream;
+    struct kv_object object;
+    uint64_t length = entry->value_bytes;
+    if (entry->type == KV_STREAM && kv_stream_open(&stream, keys, key)) {
+        length = stream.length;
+        kv_stream_close(&stream, NULL);
+    } else if (entry->type != KV_STRING && kv_object_open(&object, keys, key, entry->type)) {
+        length = entry->type == KV_HASH ? kv_fields_size(&object) : kv_object_size(&object);
+        kv_object_close(&object);
+    }
+    return length;
+}
+
+struct kv_probe
+kv_probe_of(struct keyspace *keys, struct kv_arg key)
+{
+    struct rdb_writer writer = {.flush = stop, .flush_bytes = COMMAND_BYTES, .is_bounded = true};
+    struct keyspace_entry entry;
+    char digits[24];
+    if (!kv_keyspace_get(keys, key, &entry))
+        return (struct kv_probe){KV_NONE};
+    struct kv_probe probe = {entry.type, entry.value_bytes > COMMAND_BYTES, entry.expiry_ms,
+                             length_of(keys, key, &entry)};
+    struct kv_arg reply = {entry.value, entry.value_bytes};
+    if (entry.type != KV_STRING) {
+        rdb_write_value(&writer, keys, key, &entry);
+        rdb_write_payload_end(&writer);
+        probe.is_length = !rdb_goes_on(&writer);
+        reply = (struct kv_arg){writer.out.data, writer.out.count};
+    }
+    if (probe.is_length)
+        sha1(digits, (size_t)snprintf(digits, sizeof digits, "%" PRIu64, probe.length), probe.digest);
+    else
+        sha1(reply.data, reply.count, probe.digest);
+    wire_writer_deinit(&writer.out);
+    kv_keyspace_entry_deinit(&entry);
+    return probe;
+}
+
+const char *
+kv_probe_command(const struct kv_probe *probe)
+{
+    static const char *const lengths[] = {
+        [KV_STRING] = "STRLEN", [KV_LIST] = "LLEN", [KV_SET] = "SCARD",
+        [KV_ZSET] = "ZCARD",    [KV_HASH] = "HLEN", [KV_STREAM] = "XLEN"};
+    skein_assert(probe->type != KV_NONE);
+    if (probe->is_length)
+        return lengths[probe->type];
+    return probe->type == KV_STRING ? "GET" : "DUMP";
 }

@@ -2,6 +2,7 @@
 #ifndef KV_BACKUP_COMMANDS_H
 #define KV_BACKUP_COMMANDS_H
 
+#include "base/sha1.h"
 #include "kv/machine/keyspace/keyspace.h"
 
 /* The commands that recreate a key on a running server, replacing what it holds there. */
@@ -11,7 +12,30 @@ struct kv_command_sink {
     bool (*put)(struct kv_command_sink *sink, const struct kv_arg *argv, uint32_t argc);
     bool keeps; /* kv_commands_of_small: the command fails, or replies nil, if the key exists */
     const struct kv_arg *name; /* write this key instead; may be NULL */
+    bool leaves_expiry;        /* kv_commands_of_large: the caller sets the key's expiry */
 };
+
+/* An undo signs the commands with which it overwrites keys, so that the next undo does not take
+ * them for a mistake. The signature is the spelling of the name, as in "sET", which a server
+ * ignores and the log keeps. So it is in the same entry as the write, even if the tool is killed. */
+static inline bool
+kv_command_is_signed(struct kv_arg name)
+{
+    return name.count > 1 && name.data[0] >= 'a' && name.data[1] >= 'A' && name.data[1] <= 'Z';
+}
+
+/* What a server can be asked about a key, to tell whether it has a certain value. */
+struct kv_probe {
+    uint8_t type; /* enum kv_type */
+    bool is_length; /* only the length is compared, because the value is large */
+    uint64_t expiry_ms;
+    uint64_t length;
+    uint8_t digest[SHA1_BYTES]; /* of the reply, or of its digits */
+};
+/* kv_probe_of - its type is KV_NONE if @key is absent. */
+struct kv_probe kv_probe_of(struct keyspace *keys, struct kv_arg key);
+/* kv_probe_command - the name of the command to send, whose only argument is the key. */
+const char *kv_probe_command(const struct kv_probe *probe);
 
 /* kv_commands_of_small - one command, which is safe to repeat. **Returns** false, without a
  * command, for a value that is too large for that. */

@@ -15,6 +15,7 @@
 #include "kv/machine/scripting.h"
 #include "kv/machine/trial.h"
 #include "kv/machine/txn_commands.h"
+#include "kv/machine/watcher.h"
 #include "replica/outcome.h"
 #include "skein/error.h"
 #include "skein/fiber.h"
@@ -188,6 +189,8 @@ run_batch(struct machine *machine, const struct replica_command *command, struct
         kv_machine_limit_query(&exec, start);
     while (!exec.stopped &&
            (rc = kv_batch_next(&reader, &machine->argv, &machine->argv_capacity, &argc)) == 0) {
+        if (machine->watcher && may_write)
+            machine->watcher->before_command(machine->watcher, &reader, machine->argv, argc);
         if (!machine->keys.failure) /* the command that has failed keeps the blame */
             kv_machine_running_name = machine->argv[0].data;
         machine->keys.db = reader.context.db;
@@ -253,6 +256,8 @@ kv_machine_apply(void *opaque, const struct replica_command *command, struct wir
         machine->unread = command->data.data[0];
     else if (rc < 0 || run_batch(machine, command, reply, true) < 0)
         reply_unreadable(reply);
+    if (machine->watcher)
+        machine->watcher->after_batch(machine->watcher);
     machine->keys.time_ms = log_ms;
     if (command->is_spare) { /* the leader counts these reads */
         machine->keys.hit_count = hit_count;
@@ -565,6 +570,12 @@ kv_machine_stats(void *opaque, struct kv_machine_stats *out_stats)
         out_stats->expiring_key_count += out_stats->dbs[i].expiring_key_count =
             keys->dbs[i].expiring_count;
     }
+}
+
+void
+kv_machine_watch(void *opaque, struct kv_watcher *watcher)
+{
+    kv_machine_of(opaque)->watcher = watcher;
 }
 
 struct keyspace *

@@ -33,6 +33,7 @@ struct machine {
     struct kv_fork *fork;           /* while the leader resolves scripts (machine_resolve.c) */
     struct kv_machine_tap *tap;     /* may be NULL */
     uint64_t tap_mark;
+    struct kv_watcher *watcher; /* may be NULL */
     struct kv_promise promise;
     struct kv_pending_writes pending; /* of the batches that a leader has classified */
     bool closes_slowly;

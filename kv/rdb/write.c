@@ -156,6 +156,23 @@ rdb_write_library(struct rdb_writer *writer, struct kv_arg code)
 }
 
 void
+rdb_write_key(struct rdb_writer *writer, struct keyspace *keys, const struct keyspace_item *item,
+              bool selects)
+{
+    if (selects) {
+        wire_put_u8(&writer->out, RDB_SELECT);
+        rdb_put_length(writer, keys->db);
+    }
+    if (item->expiry_ms) {
+        wire_put_u8(&writer->out, RDB_EXPIRY_MS);
+        wire_put_u64(&writer->out, item->expiry_ms);
+    }
+    put_type(writer, keys, item->key, item->type, item->value);
+    rdb_put_string(writer, item->key);
+    put_content(writer, keys, item->key, item->type, item->value);
+}
+
+void
 rdb_write_database(struct rdb_writer *writer, struct keyspace *keys, struct kv_slots slots)
 {
     bool first = true, all = kv_slots_cover(slots, KV_SLOTS_ALL);
@@ -165,18 +182,8 @@ rdb_write_database(struct rdb_writer *writer, struct keyspace *keys, struct kv_s
     while (rdb_goes_on(writer) && kv_keyspace_cursor_next(&cursor, &item)) {
         if (!all && !kv_slots_cover(slots, kv_slots_of(item.key)))
             continue;
-        if (first) {
-            first = false;
-            wire_put_u8(&writer->out, RDB_SELECT);
-            rdb_put_length(writer, keys->db);
-        }
-        if (item.expiry_ms) {
-            wire_put_u8(&writer->out, RDB_EXPIRY_MS);
-            wire_put_u64(&writer->out, item.expiry_ms);
-        }
-        put_type(writer, keys, item.key, item.type, item.value);
-        rdb_put_string(writer, item.key);
-        put_content(writer, keys, item.key, item.type, item.value);
+        rdb_write_key(writer, keys, &item, first);
+        first = false;
     }
     kv_keyspace_cursor_close(&cursor);
 }

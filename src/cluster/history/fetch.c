@@ -190,17 +190,17 @@ is_well_before(const struct history_file *base, uint64_t time_ms)
 /* The newest base that is well before the time, or else the oldest. The order is that of the
  * replay, which explains it (start.c). Bases that were tried are doomed. */
 static struct history_file *
-choose_base(const struct history_files *files, uint64_t time_ms, uint64_t index_min)
+choose_base(const struct history_files *files, uint64_t from_ms, uint64_t time_ms, uint64_t index_min)
 {
     struct history_file *best = NULL;
     for (struct history_file *base = files->list; base < files->list + files->count; base++) {
         if (base->name.kind == HISTORY_FILE_LOG || base->is_doomed ||
             base->name.index < index_min || base->name.time_ms > time_ms + HISTORY_SKEW_MS)
             continue;
-        bool is_early = is_well_before(base, time_ms);
-        if (!best || (is_early && !is_well_before(best, time_ms)))
+        bool is_early = is_well_before(base, from_ms);
+        if (!best || (is_early && !is_well_before(best, from_ms)))
             best = base;
-        else if (is_early == is_well_before(best, time_ms) &&
+        else if (is_early == is_well_before(best, from_ms) &&
                  (is_early ? base->name.index > best->name.index
                            : base->name.index < best->name.index))
             best = base;
@@ -255,7 +255,7 @@ is_exhausted(const struct fetcher *fetcher, const struct history_files *files, u
 
 /* @assumed_ms: up to when a chain without a leader passes for complete; 0 if it does not. */
 static void
-fetch_chain(struct fetcher *fetcher, const struct history_files *files, uint64_t time_ms,
+fetch_chain(struct fetcher *fetcher, const struct history_files *files, uint64_t from_ms, uint64_t time_ms,
             uint64_t assumed_ms)
 {
     /* Only the transactions between partitions need a look beyond the time. */
@@ -267,7 +267,7 @@ fetch_chain(struct fetcher *fetcher, const struct history_files *files, uint64_t
         return;
     /* After a gap, a later base may still be early enough. */
     while (!stretch.is_past_time && stretch.next_index <= stretch.last_index && !fetcher->failure &&
-           (base = choose_base(files, time_ms, stretch.next_index))) {
+           (base = choose_base(files, from_ms, time_ms, stretch.next_index))) {
         base->is_doomed = true;
         if (!fetcher_copy_base(fetcher, base))
             continue;
@@ -293,8 +293,8 @@ marked_until_ms(const struct history_survey *survey)
     return until_ms;
 }
 
-int
-history_fetch_moment(struct history_source *source, const struct moment *moment, bool is_stale,
+static int
+fetch_span(struct history_source *source, uint64_t from_ms, const struct moment *moment, bool is_stale,
                      const char *path, struct history_fetched *out_fetched, char out_why[512])
 {
     struct fetcher fetcher = {source, .why = out_why};
@@ -330,7 +330,22 @@ history_fetch_moment(struct history_source *source, const struct moment *moment,
     uint64_t time_ms = moment->kind == MOMENT_LATEST ? cursor.until_ms : moment->time_ms;
     fetcher_begin(&fetcher, path);
     for (struct history_files files = {0}; next_chain(&fetcher, &files);)
-        fetch_chain(&fetcher, &files, time_ms, assumed_ms);
+        fetch_chain(&fetcher, &files, from_ms < time_ms ? from_ms : time_ms, time_ms, assumed_ms);
     memcpy(out_fetched->trouble, fetcher.trouble, sizeof fetcher.trouble);
     return fetcher_end(&fetcher, 0, out_fetched->from_ms, &cursor);
+}
+
+int
+history_fetch_moment(struct history_source *source, const struct moment *moment, bool is_stale,
+                     const char *path, struct history_fetched *out_fetched, char out_why[512])
+{
+    return fetch_span(source, UINT64_MAX, moment, is_stale, path, out_fetched, out_why);
+}
+
+int
+history_fetch_since(struct history_source *source, uint64_t from_ms, const char *path,
+                    struct history_fetched *out_fetched, char out_why[512])
+{
+    const struct moment latest = {MOMENT_LATEST};
+    return fetch_span(source, from_ms, &latest, true, path, out_fetched, out_why);
 }

@@ -38,6 +38,11 @@ int history_fetch_moment(struct history_source *source, const struct moment *mom
                          const char *path, struct history_fetched *out_fetched,
                          char out_why[512]) SKEIN_MUST_CHECK;
 
+/* history_fetch_since - the same for the latest moment, but from a base before @from_ms, or else
+ * from the oldest. */
+int history_fetch_since(struct history_source *source, uint64_t from_ms, const char *path,
+                        struct history_fetched *out_fetched, char out_why[512]) SKEIN_MUST_CHECK;
+
 struct history_export {
     struct history_source *source;
     const char *path;

@@ -305,10 +305,12 @@ apply_pending_commits(struct replaying *replaying)
         const struct track *track = track_find(replaying, pending->participant.partition);
         uint64_t number = pending->participant.record_number;
         const struct txn_record *record = track_open_record(track, pending->id, number);
-        if (record && record->participants.count > 0)
+        if (record && record->participants.count > 0) {
+            track_announce(replaying, track, pending->time_ms, &pending->id);
             offline_commit(track->replica, pending->id, number, pending->time_ms);
-        else if (record || offline_locks(track->replica)->last_record_number < number)
+        } else if (record || offline_locks(track->replica)->last_record_number < number) {
             replaying->result->torn_count++;
+        }
         replaying->failure = offline_failure(track->replica, replaying->why);
     }
 }
@@ -389,6 +391,8 @@ run(const struct replay_job *job, struct archive *archive, struct replay *out_re
     const struct moment *moment = &job->moment;
     *out_replay = (struct replay){.time_ms = moment->kind == MOMENT_LATEST ? archive->until_ms
                                                                            : moment->time_ms};
+    if (job->observer)
+        job->observer->on_begin(job->observer);
     if (moment->kind == MOMENT_BEFORE)
         replaying.failure = find_write(&replaying);
     if (!replaying.failure)
@@ -434,6 +438,8 @@ replay_replica(const struct replay *replay, uint32_t partition)
 static int
 save(const struct replay_job *job, const struct replay *replay, char out_why[512])
 {
+    if (job->observer)
+        return job->observer->on_end(job->observer, replay, out_why);
     if (replay->map)
         return job->machine->save_partitions(replay, job->dir, job->path, out_why);
     struct replica **replicas = mem_alloc(replay->count * sizeof(struct replica *));

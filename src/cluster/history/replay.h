@@ -22,6 +22,7 @@ struct replay {
     uint32_t count;
     struct partition_map *map; /* NULL if the cluster had none */
     uint64_t time_ms, torn_count;
+    uint64_t from_ms; /* every partition was replayed from this time on */
 };
 
 /* replay_replica - NULL if there was no such partition. */
@@ -42,6 +43,24 @@ struct replay_machine {
     void (*use_disk)(void *config, struct replica_machine_ops *out_ops);
 };
 
+struct replay_step {
+    struct replica *replica;
+    struct history_write_id id; /* without a position */
+    uint64_t time_ms;
+    uint64_t transaction;         /* a random number for the one that it commits; otherwise 0 */
+    struct partition_slots slots; /* that its partition owns */
+    /* False if a split's child repeats it, or if it is older than another partition's base. */
+    bool is_original;
+};
+
+/* Follows a replay, which then writes no backup. The callbacks may suspend. */
+struct replay_observer {
+    uint64_t from_ms; /* the replay begins before this time, or as early as it can */
+    void (*on_begin)(struct replay_observer *observer); /* again if it starts over on disk */
+    void (*on_command)(struct replay_observer *observer, const struct replay_step *next);
+    int (*on_end)(struct replay_observer *observer, const struct replay *replay, char out_why[512]);
+};
+
 struct replay_job {
     const struct replay_machine *machine;
     const char *history; /* a piece, or a folder of them */
@@ -49,6 +68,7 @@ struct replay_job {
     const char *dir;       /* for temporary files; it is created and removed */
     const char *path;      /* of the backup. After a failure it may hold anything. */
     uint64_t memory_bytes; /* more data goes to tables in `dir`; 0: by the process's limit */
+    struct replay_observer *observer; /* may be NULL */
 };
 
 struct replay_report {

@@ -14,6 +14,7 @@ struct start_wish {
     /* It has just been split off, so its base may have been stored after time_ms. */
     bool is_founded;
     uint64_t write_index; /* not 0: in place of time_ms, they must reach this entry */
+    uint64_t lead_ms;     /* the base should be earlier than time_ms by this much more */
 };
 
 struct start {

@@ -14,6 +14,8 @@
 #include <inttypes.h>
 #include <stdio.h>
 
+#include "base/amount.h"
+#include "base/hash_slot.h"
 #include "base/mutation.h"
 #include "disk/explain.h"
 #include "replica/control.h"
@@ -194,6 +196,18 @@ is_abort(const struct partition_map *old, const struct partition_map *map,
            map->count == old->count && !partition->recovering;
 }
 
+static void
+note_range(struct track *track, const struct partition_map *map, const struct partition *partition)
+{
+    struct track_range range = {partition->generation};
+    if (track->range_count > 0 && track->map_generation == partition->generation)
+        track->range_count--;
+    if (!partition_is_empty(map, partition))
+        range.slots = partition_range_slots(partition_range(map, partition));
+    mem_grow(&track->ranges, &track->range_capacity, track->range_count, sizeof range);
+    track->ranges[track->range_count++] = range;
+}
+
 void
 track_follow_map(struct replaying *replaying)
 {
@@ -219,6 +233,7 @@ track_follow_map(struct replaying *replaying)
             break;
         if (partition->generation != track->map_generation && !is_abort(old, map, partition))
             track->due_generation = partition->generation;
+        note_range(track, map, partition);
         track->map_generation = partition->generation;
         track->was_recovered |= partition->recovering;
     }
@@ -320,6 +335,27 @@ may_apply(struct replaying *replaying, struct track *track, struct bytes command
     return !commit || may_commit(replaying, track, commit);
 }
 
+void
+track_announce(const struct replaying *replaying, const struct track *track, uint64_t time_ms,
+               const struct txn_id *committed)
+{
+    struct replay_observer *observer = replaying->job->observer;
+    if (!observer)
+        return;
+    struct replay_step next = {
+        .replica = track->replica,
+        .id = {track->partition, offline_index(track->replica), track->ordinal},
+        .time_ms = time_ms,
+        .transaction = committed ? committed->random | 1 : 0,
+        .slots = {0, HASH_SLOT_COUNT},
+        .is_original = track->generation >= track->founded_generation &&
+                       time_ms >= replaying->result->from_ms};
+    for (size_t i = 0; i < track->range_count; i++)
+        if (track->ranges[i].generation <= track->generation)
+            next.slots = track->ranges[i].slots;
+    observer->on_command(observer, &next);
+}
+
 /* **Returns** whether the track has moved. */
 static bool
 step(struct replaying *replaying, struct track *track)
@@ -349,6 +385,10 @@ step(struct replaying *replaying, struct track *track)
         track->state = TRACK_STOPPED;
         return false;
     }
+    if (commits)
+        track_announce(replaying, track, amount_max(rest.time_ms, request.time_ms), &request.id);
+    else
+        track_announce(replaying, track, rest.time_ms, NULL);
     offline_apply(track->replica, rest.time_ms, command, in_session);
     track->commands = rest;
     track->ordinal++;
@@ -438,6 +478,8 @@ track_open(struct replaying *replaying, const struct start_wish *given)
         track->limit_ms = UINT64_MAX;
         wish.write_index = write->index;
     }
+    if (replaying->job->observer)
+        wish.lead_ms = amount_less(wish.time_ms, replaying->job->observer->from_ms);
     int rc = start_choose(replaying->archive, &wish, &track->start, replaying->why);
     if (rc < 0 || (rc = load_base(replaying, track)) < 0) {
         replaying->failure = rc;
@@ -448,6 +490,9 @@ track_open(struct replaying *replaying, const struct start_wish *given)
     track->reader = (struct archive_reader){track->start.chain, track->start.base->block.index + 1};
     track->generation = fence_offline_generation(track->replica);
     track->was_recovered = track->start.has_other_chains;
+    if (!wish.is_founded)
+        replaying->result->from_ms =
+            amount_max(replaying->result->from_ms, track->start.base->block.time_ms);
     mem_grow(&replaying->tracks, &replaying->track_capacity, replaying->track_count,
              sizeof(struct track *));
     replaying->tracks[replaying->track_count++] = track;
@@ -468,5 +513,6 @@ track_free(struct track *track)
 {
     archive_reader_deinit(&track->reader);
     mem_free(track->base_ids);
+    mem_free(track->ranges);
     mem_free(track);
 }

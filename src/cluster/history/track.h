@@ -15,6 +15,12 @@ enum track_state {
     TRACK_STOPPED  /* its next command is the write that is to be left out */
 };
 
+/* The slots that a partition owns from a generation on. */
+struct track_range {
+    uint32_t generation;
+    struct partition_slots slots;
+};
+
 struct track {
     uint32_t partition;
     struct replica *replica;
@@ -25,6 +31,8 @@ struct track {
     uint32_t due_generation;     /* the map's, without the splits that were aborted since */
     uint32_t founded_generation; /* until it has this one, it only repeats its parent's log */
     bool was_recovered, is_extended;
+    struct track_range *ranges; /* ascending; the root's map may be ahead of the track */
+    size_t range_count, range_capacity;
 
     struct archive_reader reader;
     bool has_entry, has_begun_entry;
@@ -73,6 +81,11 @@ struct track *track_open(struct replaying *replaying, const struct start_wish *w
 /* track_run - apply its commands until it waits, or is not to go on. */
 void track_run(struct replaying *replaying, struct track *track);
 void track_free(struct track *track);
+
+/* track_announce - tell the observer, if there is one, of the command that @track applies next.
+ * @committed may be NULL. Suspends. */
+void track_announce(const struct replaying *replaying, const struct track *track, uint64_t time_ms,
+                    const struct txn_id *committed);
 
 /* track_find - NULL unless it is open. */
 struct track *track_find(const struct replaying *replaying, uint32_t partition);

@@ -1,0 +1,103 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#ifndef APP_HISTORY_BURSTS_H
+#define APP_HISTORY_BURSTS_H
+
+#include <stddef.h>
+
+#include "cluster/history/moment.h"
+
+/* Finds the mass deletions and changes among those that an application makes all the time. */
+
+/* So many keys in a second make a burst large. */
+#define MANY_KEYS 100u
+#define KEY_SHOWN_BYTES 120u
+
+/* What a write has done to existing keys, in ascending order of gravity. */
+enum harm { HARM_NONE, HARM_CHANGES, HARM_EXPIRES, HARM_DELETES };
+
+/* One write of a listing. */
+struct row {
+    uint64_t time_ms, identity;
+    uint64_t order; /* in which it was found */
+    struct history_write_id id;
+    const char *name, *within;
+    size_t bytes;
+    uint32_t key_count;
+    uint8_t db;
+    enum harm harm;
+    bool flushes, is_transaction;
+    /* Only a replay knows these. */
+    bool creates;
+    uint32_t repeat_count; /* of its keys, those that a similar write has just changed */
+    uint32_t touched_count, db_mask;
+
+    uint8_t key_bytes;
+    bool is_key_cut;
+    uint8_t key[KEY_SHOWN_BYTES];
+};
+
+static inline bool
+row_is_copy(const struct row *a, const struct row *b)
+{
+    return a->identity == b->identity && a->id.partition != b->id.partition;
+}
+
+static inline bool
+row_is_large(const struct row *row)
+{
+    return row->flushes || (row->harm != HARM_NONE && row->key_count >= MANY_KEYS);
+}
+
+/* row_family - equal for the writes of one command and similar size, on keys that begin alike. */
+uint32_t row_family(const struct row *row);
+
+/* Writes that belong together. */
+struct burst {
+    struct row first;
+    uint64_t last_ms, key_count, repeat_count;
+    uint32_t db_mask;
+    bool creates;
+    bool is_mixed; /* it stands out of routine writes of its kind, and may include a few of them */
+    uint32_t family;
+    uint32_t pool;  /* the family, or the one with which it is judged */
+    uint32_t label; /* of the burst that it belongs to; 0: none */
+};
+
+struct burst_list {
+    struct burst *list;
+    size_t count, capacity;
+};
+
+/* It begins zeroed. */
+struct bursts {
+    struct burst_list ticks; /* a family's writes in one short interval */
+    uint32_t *slots;         /* a hash table of their numbers, counted from 1 */
+    size_t slot_count;
+    unsigned coarseness;                /* it grows to bound the number of ticks */
+    uint64_t first_second, last_second; /* of all writes */
+    struct burst_list large, routine;   /* the results, in the order of time */
+    uint32_t label_count;
+};
+
+/* bursts_see - there was a write of any kind at that time. */
+void bursts_see(struct bursts *bursts, uint64_t time_ms);
+/* bursts_add - in any order. */
+void bursts_add(struct bursts *bursts, const struct row *row);
+/* bursts_judge - set the results, once. */
+void bursts_judge(struct bursts *bursts);
+void bursts_deinit(struct bursts *bursts);
+
+/* Recognizes the writes of one burst in another replay. */
+struct burst_members {
+    struct burst_span {
+        uint64_t key; /* a family, or the identity of a transaction */
+        uint64_t from_ms, until_ms;
+    } *spans; /* sorted by key. **Ownership**: mem_free. */
+    size_t count;
+    uint32_t family_mask;
+};
+struct burst_members bursts_members(const struct bursts *bursts, const struct burst *burst);
+/* burst_has - @slack_ms extends the burst's end. */
+bool burst_has(const struct burst_members *members, const struct row *row, uint64_t slack_ms);
+
+#endif

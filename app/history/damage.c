@@ -1,0 +1,364 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * The second replay of skein undo. When a write of the mistake changes a key, the key's old value
+ * is appended to an RDB file. The replay then goes on to the end of the history, to learn which of
+ * those keys a client has written since, and what the others hold now.
+ *
+ * - A key's old value is the one just before the mistake reached that key, and not the one before
+ *   the mistake began, so the other clients' writes in between are kept.
+ * - If the mistake changed only a key's expiry, later writes that leave that expiry alone count as
+ *   part of the old value.
+ * - A key may be in the file several times, and its record names the value that counts.
+ */
+#include <stdio.h>
+
+#include "app/history/mistake.h"
+#include "base/amount.h"
+#include "base/units.h"
+#include "disk/explain.h"
+#include "kv/machine/machine.h"
+#include "kv/rdb/rdb.h"
+#include "skein/file.h"
+#include "skein/shard.h"
+
+#define FLUSH_BYTES ((size_t)256 << 10)
+/* A burst is delimited by the keys that it has harmed, so it may create some more after its end. */
+#define CREATION_SLACK_MS 100u
+
+struct record {
+    uint64_t offset; /* at which the old value begins in the file */
+    uint64_t old_expiry_ms;
+    bool is_created, exists;
+    struct snapshot_guard guard;
+};
+
+static void
+note_failure(struct damage *damage, int rc)
+{
+    if (rc < 0 && damage->failure == 0)
+        damage->failure = rc;
+}
+
+/* ---- the index ---- */
+
+static void
+set_row_key(struct damage *damage, uint8_t db, struct kv_arg key)
+{
+    damage->row_key.count = 0;
+    wire_put_u8(&damage->row_key, db);
+    wire_put_raw(&damage->row_key, key.data, key.count);
+}
+
+static bool
+get_record(struct damage *damage, uint8_t db, struct kv_arg key, struct record *out_record)
+{
+    struct bytes value;
+    set_row_key(damage, db, key);
+    int rc = damage->index->ops->get(damage->index, damage->row_key.data, damage->row_key.count, &value);
+    if (rc < 0) {
+        note_failure(damage, rc == -SKEIN_ENOTFOUND ? 0 : rc);
+        return false;
+    }
+    skein_assert(value.count == sizeof *out_record);
+    memcpy(out_record, value.data, sizeof *out_record);
+    bytes_unref(&value);
+    return true;
+}
+
+/* Of the key that was looked up last. */
+static void
+put_record(struct damage *damage, const struct record *record)
+{
+    struct store_table *index = damage->index;
+    note_failure(damage, index->ops->put(index, damage->row_key.data, damage->row_key.count,
+                                         bytes_borrow(record, sizeof *record)));
+    if (index->ops->disk)
+        note_failure(damage, index->ops->disk->relieve(index));
+}
+
+/* Moves row_key on to the next record; it begins empty. No cursor stays open, so the caller may
+ * change the index. */
+static bool
+next_record(struct damage *damage, struct kv_arg *out_key, struct record *out_record)
+{
+    const struct store_ops *ops = damage->index->ops;
+    struct wire_writer *row_key = &damage->row_key;
+    struct bytes key, value;
+    if (row_key->count > 0)
+        wire_put_u8(row_key, 0);
+    struct store_cursor *cursor = ops->cursor_open(
+        damage->index, NULL, row_key->count ? (const void *)row_key->data : "", row_key->count);
+    int rc = ops->cursor_next(cursor, &key, &value);
+    if (rc == 0) {
+        row_key->count = 0;
+        wire_put_raw(row_key, key.data, key.count);
+        memcpy(out_record, value.data, sizeof *out_record);
+        *out_key = (struct kv_arg){row_key->data + 1, row_key->count - 1};
+    }
+    ops->cursor_close(cursor);
+    note_failure(damage, rc == -SKEIN_ENOTFOUND ? 0 : rc);
+    snapshot_yield();
+    return rc == 0 && damage->failure == 0;
+}
+
+/* ---- the file ---- */
+
+static bool
+flush(struct rdb_writer *writer)
+{
+    struct damage *damage = BASE_CONTAINER_OF(writer, struct damage, writer);
+    if (damage->failure == 0 && writer->out.count > 0)
+        note_failure(damage, skein_file_pwrite(damage->handle, writer->out.data, writer->out.count,
+                                               damage->file_bytes, 0));
+    damage->file_bytes += writer->out.count;
+    rdb_writer_take(writer);
+    return damage->failure == 0;
+}
+
+static void
+save_value(struct damage *damage, struct keyspace *keys, const struct kv_change *change,
+           struct record *record)
+{
+    struct keyspace_entry entry;
+    uint8_t selected = keys->db;
+    keys->db = change->db;
+    record->offset = damage->file_bytes + damage->writer.out.count;
+    if (damage->path && kv_keyspace_get(keys, change->key, &entry)) {
+        const struct keyspace_item item = {.key = change->key,
+                                           .value = {entry.value, entry.value_bytes},
+                                           .expiry_ms = record->old_expiry_ms,
+                                           .type = entry.type};
+        rdb_write_key(&damage->writer, keys, &item, damage->file_db != change->db);
+        damage->file_db = change->db;
+        (void)rdb_goes_on(&damage->writer);
+        kv_keyspace_entry_deinit(&entry);
+    }
+    keys->db = selected;
+}
+
+/* ---- comparing values ---- */
+
+static bool
+discard(struct rdb_writer *writer)
+{
+    rdb_writer_take(writer);
+    return true;
+}
+
+static uint64_t
+checksum_of(struct keyspace *keys, const struct kv_change *change)
+{
+    struct rdb_writer writer = {.flush = discard, .flush_bytes = FLUSH_BYTES};
+    struct keyspace_entry entry;
+    uint8_t selected = keys->db;
+    keys->db = change->db;
+    if (kv_keyspace_get(keys, change->key, &entry)) {
+        rdb_write_value(&writer, keys, change->key, &entry);
+        kv_keyspace_entry_deinit(&entry);
+    }
+    keys->db = selected;
+    rdb_writer_take(&writer);
+    wire_writer_deinit(&writer.out);
+    return writer.checksum;
+}
+
+static bool
+changes_only_expiry(const struct kv_write *write, const struct kv_change *change)
+{
+    return change->before.expiry_ms != change->after.expiry_ms && kv_change_keeps_row(change) &&
+           checksum_of(write->before, change) == checksum_of(write->after, change);
+}
+
+static struct kv_probe
+probe_of(struct keyspace *keys, uint8_t db, struct kv_arg key)
+{
+    uint8_t selected = keys->db;
+    keys->db = db;
+    const struct kv_probe probe = kv_probe_of(keys, key);
+    keys->db = selected;
+    return probe;
+}
+
+/* ---- the replay ---- */
+
+static void
+on_wrong_change(void *arg, const struct kv_write *write, const struct kv_change *change)
+{
+    struct damage *damage = arg;
+    struct record record;
+    if (!mistake_selects(damage->search, change->db, change->key))
+        return;
+    bool is_known = get_record(damage, change->db, change->key, &record);
+    /* What looks like a creation by the mistake may be the last of the writes that preceded it. */
+    bool is_first = !is_known || record.guard.is_superseded ||
+                    (record.is_created && !damage->mistake->has_all_writes);
+    if (is_first) {
+        record = (struct record){.old_expiry_ms = change->before.expiry_ms,
+                                 .is_created = change->before.type == KV_NONE,
+                                 .guard.has_only_expiry = true};
+        save_value(damage, write->before, change, &record);
+    }
+    record.guard.has_only_expiry &= changes_only_expiry(write, change);
+    record.guard.left.expiry_ms = change->after.expiry_ms;
+    put_record(damage, &record);
+}
+
+static void
+on_other_change(void *arg, const struct kv_write *write, const struct kv_change *change)
+{
+    struct damage *damage = arg;
+    struct record record;
+    if (!get_record(damage, change->db, change->key, &record))
+        return;
+    struct snapshot_guard *guard = &record.guard;
+    if (change->before.type == KV_NONE || change->after.type == KV_NONE ||
+        change->after.expiry_ms != guard->left.expiry_ms)
+        guard->has_only_expiry = false;
+    /* To save a large value after each write would take too long. Its expiry is still put back. */
+    guard->is_superseded |=
+        !guard->has_only_expiry || probe_of(write->after, change->db, change->key).is_length;
+    if (!guard->is_superseded)
+        save_value(damage, write->after, change, &record);
+    put_record(damage, &record);
+}
+
+static void
+on_late_change(void *arg, const struct kv_write *write, const struct kv_change *change)
+{
+    struct damage *damage = arg;
+    struct record record;
+    if (get_record(damage, change->db, change->key, &record))
+        on_other_change(damage, write, change);
+    else if (change->before.type == KV_NONE && mistake_selects(damage->search, change->db, change->key))
+        put_record(damage, &(struct record){.is_created = true});
+}
+
+static void
+on_write(struct kv_write_visitor *visitor, const struct kv_write *write)
+{
+    struct damage *damage = BASE_CONTAINER_OF(visitor, struct damage, visitor);
+    const struct mistake *mistake = damage->mistake;
+    if (damage->failure)
+        return;
+    if (write->before && mistake_has(mistake, damage->search, write, 0)) {
+        damage->write_count++;
+        kv_write_each_change(write, on_wrong_change, damage);
+    } else if (write->before && mistake_has(mistake, damage->search, write, CREATION_SLACK_MS)) {
+        kv_write_each_change(write, on_late_change, damage);
+    } else if (damage->write_count > 0) {
+        kv_write_each_change(write, on_other_change, damage);
+    }
+}
+
+static void
+on_begin(struct kv_write_visitor *visitor)
+{
+    struct damage *damage = BASE_CONTAINER_OF(visitor, struct damage, visitor);
+    damage->index->ops->clear(damage->index);
+    damage->write_count = damage->file_bytes = damage->writer.checksum = 0;
+    damage->writer.out.count = 0;
+    damage->file_db = -1;
+    if (!damage->path)
+        return;
+    if (damage->handle >= 0)
+        skein_close(damage->handle);
+    damage->handle =
+        skein_file_open(damage->path, SKEIN_FILE_RDWR | SKEIN_FILE_CREATE | SKEIN_FILE_TRUNC, 0600);
+    note_failure(damage, damage->handle);
+    rdb_write_head(&damage->writer);
+}
+
+static int
+on_end(struct kv_write_visitor *visitor, struct keyspace *const *by_slot, char out_why[512])
+{
+    struct damage *damage = BASE_CONTAINER_OF(visitor, struct damage, visitor);
+    struct record record;
+    struct kv_arg key;
+    for (damage->row_key.count = 0; next_record(damage, &key, &record);) {
+        const struct kv_probe left = probe_of(by_slot[kv_slot(key)], damage->row_key.data[0], key);
+        if (left.type == KV_NONE)
+            continue;
+        record.exists = true;
+        record.guard.left = left;
+        put_record(damage, &record);
+    }
+    if (damage->path) {
+        rdb_write_end(&damage->writer);
+        (void)flush(&damage->writer);
+    }
+    if (damage->failure)
+        return disk_explain(damage->failure, "cannot write the old values beside", damage->search->dir,
+                            out_why);
+    return 0;
+}
+
+int
+damage_find(struct damage *damage, char out_why[512])
+{
+    const struct mistake *mistake = damage->mistake;
+    const char *history = damage->search->listing->history;
+    /* The parts of a transaction have the times of their own partitions. */
+    uint64_t skew_ms = mistake->first.is_transaction ? HISTORY_SKEW_MS : 0;
+    uint64_t from_ms = amount_less(mistake->from_ms, skew_ms);
+    damage->visitor = (struct kv_write_visitor){
+        from_ms, from_ms, mistake->until_ms + skew_ms + CREATION_SLACK_MS, on_begin, on_write, on_end};
+    damage->writer = (struct rdb_writer){.flush = flush, .flush_bytes = FLUSH_BYTES};
+    damage->handle = -1;
+    int rc = snapshot_open_scratch(&damage->scratch, 1, out_why);
+    if (rc < 0)
+        return rc;
+    damage->index = kv_machine_keys(damage->scratch.machines[0])->table;
+    struct moment until = {MOMENT_LATEST};
+    rc = kv_writes_replay(history, &until, damage->search->dir, &damage->visitor, out_why);
+    /* A gap may lie between the mistake and the end of the history. */
+    if ((rc < 0 || damage->visitor.seen_from_ms > mistake->from_ms) && !damage->failure) {
+        until = (struct moment){MOMENT_TIME, mistake->searched_ms};
+        rc = kv_writes_replay(history, &until, damage->search->dir, &damage->visitor, out_why);
+    }
+    if (rc == 0 && damage->visitor.seen_from_ms > mistake->from_ms) {
+        char time[MOMENT_TEXT_BYTES];
+        snprintf(out_why, 512, "the history is complete only from %s",
+                 moment_format_time(damage->visitor.seen_from_ms, time));
+        return -SKEIN_ENOTFOUND;
+    }
+    return rc;
+}
+
+void
+damage_deinit(struct damage *damage)
+{
+    if (damage->index && damage->handle >= 0)
+        skein_close(damage->handle);
+    kv_scratch_close(&damage->scratch);
+    wire_writer_deinit(&damage->row_key);
+    wire_writer_deinit(&damage->writer.out);
+    damage->index = NULL;
+}
+
+/* ---- the results ---- */
+
+bool
+damage_guard(void *damage, uint8_t db, struct kv_arg key, size_t offset,
+             struct snapshot_guard *out_guard)
+{
+    struct record record;
+    if (!get_record(damage, db, key, &record) || record.is_created || offset <= record.offset)
+        return false;
+    *out_guard = record.guard;
+    return true;
+}
+
+void
+damage_each_left(struct damage *damage,
+                 void (*visit)(void *arg, enum damage_left why, uint8_t db, struct kv_arg key),
+                 void *arg)
+{
+    uint64_t now_ms = skein_wall_ns() / MS_NS;
+    struct record record;
+    struct kv_arg key;
+    for (damage->row_key.count = 0; damage->index && next_record(damage, &key, &record);) {
+        bool has_expired = record.old_expiry_ms != 0 && record.old_expiry_ms <= now_ms;
+        if (record.exists && (record.is_created || has_expired))
+            visit(arg, record.is_created ? DAMAGE_CREATED : DAMAGE_EXPIRED, damage->row_key.data[0], key);
+    }
+}

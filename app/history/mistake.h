@@ -1,0 +1,79 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#ifndef APP_HISTORY_MISTAKE_H
+#define APP_HISTORY_MISTAKE_H
+
+#include "app/history/list.h"
+#include "app/snapshot/rdb.h"
+#include "kv/backup/writes.h"
+
+/* The two replays of skein undo (docs/design/0086-history.md). Everything here suspends. */
+
+/* ---- suspect.c: which writes were the mistake ---- */
+
+struct mistake_search {
+    const struct history_listing *listing; /* the pieces, the keys and the end of the search */
+    const char *dir;                       /* for the replays; it is created and removed */
+    int db;                                /* the only one that matters, or -1 */
+    bool wants_vanished;                   /* only writes that made keys vanish are suspects */
+    bool goes_back;             /* the state before the mistake is wanted, and not only its keys */
+    const struct moment *given; /* the write that the operator has named; may be NULL */
+};
+
+struct mistake {
+    bool is_found;
+    struct row first;
+    uint64_t from_ms, until_ms; /* none of its writes is outside */
+    bool has_all_writes;        /* of that span. Otherwise it has `first` and the members. */
+    struct burst_members members;
+    uint32_t db_mask;     /* of the keys that it has harmed */
+    bool may_create;      /* keys */
+    uint64_t searched_ms; /* where the search ended */
+    bool has_earlier;
+    struct burst earlier; /* the large burst before it */
+};
+
+/* mistake_find - replay the history, print the suspects and choose among them.
+ * **Returns** as replay_backup. Free out_mistake->members in either case. */
+int mistake_find(const struct mistake_search *search, struct mistake *out_mistake,
+                 char out_why[512]) SKEIN_MUST_CHECK;
+/* mistake_has - whether @write belongs to it. With @slack_ms, a similar write just after it does. */
+bool mistake_has(const struct mistake *mistake, const struct mistake_search *search,
+                 const struct kv_write *write, uint64_t slack_ms);
+bool mistake_selects(const struct mistake_search *search, uint8_t db, struct kv_arg key);
+
+/* ---- damage.c: which keys they have changed ---- */
+
+/* Set the first three, and zero the rest. */
+struct damage {
+    const struct mistake_search *search;
+    const struct mistake *mistake;
+    /* An RDB file for each key's value before the mistake; NULL if only names are wanted. */
+    const char *path;
+
+    struct kv_write_visitor visitor;
+    struct kv_scratch scratch;
+    struct store_table *index; /* database and key -> struct record */
+    struct wire_writer row_key;
+    struct rdb_writer writer;
+    int handle, failure;
+    uint64_t file_bytes;
+    int file_db;
+    uint64_t write_count;
+};
+
+/* damage_find - replay the history again. **Returns** as replay_backup. Call damage_deinit in
+ * either case. */
+int damage_find(struct damage *damage, char out_why[512]) SKEIN_MUST_CHECK;
+void damage_deinit(struct damage *damage);
+
+/* damage_guard - a snapshot_load.guard for the file at `path`. */
+bool damage_guard(void *damage, uint8_t db, struct kv_arg key, size_t offset,
+                  struct snapshot_guard *out_guard);
+
+/* Keys that still exist, and for which the file has no value. */
+enum damage_left { DAMAGE_CREATED, DAMAGE_EXPIRED };
+void damage_each_left(struct damage *damage,
+                      void (*visit)(void *arg, enum damage_left why, uint8_t db, struct kv_arg key),
+                      void *arg);
+
+#endif

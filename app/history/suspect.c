@@ -1,0 +1,306 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* The first replay of skein undo: it rates each write by what it changed, and chooses the mistake. */
+#include <stdio.h>
+
+#include "app/history/mistake.h"
+#include "base/amount.h"
+#include "base/units.h"
+#include "skein/shard.h"
+
+#define RECENT_COUNT ((size_t)1 << 16)
+/* A key that similar writes change again within this time is one that the application works on. */
+#define REPEAT_MS 5000u
+/* An expiry that follows a write of its key so closely is part of that write. */
+#define FOLLOW_MS 100u
+#define FOLLOW_WRITES 4u
+/* Going back takes in the earlier deletions that are no further apart. */
+#define CHAIN_MS 2000u
+#define EDGE_MS 1000u
+
+/* The last write of a key. Keys share these, so it may have been forgotten. */
+struct recent {
+    uint64_t key_hash, time_ms, write_number;
+    uint32_t family;
+    bool sets_expiry;
+};
+
+struct survey {
+    struct kv_write_visitor visitor;
+    const struct mistake_search *search;
+    struct lister lister;
+    struct recent *recent;
+    uint64_t now_ms, write_number;
+    bool has_given;
+    struct row given;
+};
+
+bool
+mistake_selects(const struct mistake_search *search, uint8_t db, struct kv_arg key)
+{
+    return (search->db < 0 || db == search->db) && listing_selects(search->listing, key);
+}
+
+/* ---- describing a write ---- */
+
+struct describing {
+    const struct mistake_search *search;
+    struct row row;
+    struct survey *survey; /* for rating */
+    uint32_t family;
+};
+
+static void
+note_touched(void *arg, const struct kv_write *write, const struct kv_change *change)
+{
+    struct describing *describing = arg;
+    struct row *row = &describing->row;
+    if (!mistake_selects(describing->search, change->db, change->key) || row->touched_count++ > 0)
+        return;
+    row->db = change->db;
+    row_set_key(row, change->key);
+}
+
+/* It sets what the family depends on, which is the same in both replays. */
+static struct describing
+describe(const struct mistake_search *search, const struct kv_write *write)
+{
+    struct describing describing = {search,
+                                    {write->time_ms, write->identity, 0, write->id, write->name,
+                                     write->within, .flushes = write->replaced_dbs != 0,
+                                     .is_transaction = write->is_transaction}};
+    kv_write_each_change(write, note_touched, &describing);
+    describing.family = row_family(&describing.row);
+    return describing;
+}
+
+bool
+mistake_has(const struct mistake *mistake, const struct mistake_search *search,
+            const struct kv_write *write, uint64_t slack_ms)
+{
+    if (write->identity == mistake->first.identity)
+        return true;
+    if (write->is_signed || write->time_ms < mistake->from_ms ||
+        write->time_ms > mistake->until_ms + slack_ms)
+        return false;
+    if (mistake->has_all_writes)
+        return write->time_ms <= mistake->until_ms;
+    const struct describing describing = describe(search, write);
+    return describing.row.touched_count > 0 && burst_has(&mistake->members, &describing.row, slack_ms);
+}
+
+static bool
+has_passed(const struct survey *survey, uint64_t expiry_ms)
+{
+    return expiry_ms != 0 && expiry_ms <= survey->now_ms;
+}
+
+/* A key that would have expired by now anyway is no loss. */
+static enum harm
+harm_of(const struct survey *survey, const struct kv_change *change, bool follows_write)
+{
+    const struct kv_key_state *before = &change->before, *after = &change->after;
+    if (before->type == KV_NONE || has_passed(survey, before->expiry_ms) ||
+        snapshot_is_staging(change->key))
+        return HARM_NONE;
+    if (after->type == KV_NONE)
+        return HARM_DELETES;
+    bool sets_expiry = kv_change_keeps_row(change) && after->expiry_ms != 0 &&
+                       after->expiry_ms != before->expiry_ms;
+    if (sets_expiry && follows_write)
+        return HARM_NONE;
+    if (survey->search->wants_vanished && !has_passed(survey, after->expiry_ms))
+        return HARM_NONE;
+    bool shortens = before->expiry_ms == 0 || after->expiry_ms < before->expiry_ms;
+    return sets_expiry && shortens ? HARM_EXPIRES : HARM_CHANGES;
+}
+
+static void
+rate_change(void *arg, const struct kv_write *write, const struct kv_change *change)
+{
+    struct describing *describing = arg;
+    struct survey *survey = describing->survey;
+    struct row *row = &describing->row;
+    if (!mistake_selects(survey->search, change->db, change->key))
+        return;
+    uint64_t hash = kv_keyspace_mix(kv_keyspace_hash(change->key) + change->db);
+    struct recent *recent = &survey->recent[hash % RECENT_COUNT];
+    uint64_t age_ms = recent->key_hash == hash ? amount_less(write->time_ms, recent->time_ms) : UINT64_MAX;
+    bool follows_write = age_ms <= FOLLOW_MS && !recent->sets_expiry &&
+                         recent->write_number + FOLLOW_WRITES >= survey->write_number;
+    enum harm harm = harm_of(survey, change, follows_write);
+    row->creates |= change->before.type == KV_NONE;
+    if (harm != HARM_NONE) {
+        row->key_count++;
+        row->repeat_count += age_ms <= REPEAT_MS && recent->family == describing->family;
+        row->harm = harm > row->harm ? harm : row->harm;
+        row->db_mask |= 1u << change->db;
+    }
+    /* A lock is deleted again and again, although it is created in between. */
+    if (harm != HARM_NONE || age_ms > REPEAT_MS)
+        recent->family = harm != HARM_NONE ? describing->family : 0;
+    *recent = (struct recent){hash, write->time_ms, survey->write_number, recent->family,
+                              change->after.expiry_ms != change->before.expiry_ms};
+}
+
+static bool
+is_given(const struct moment *given, const struct kv_write *write)
+{
+    const struct history_write_id *id = given ? &given->write : NULL;
+    return id && id->partition == write->id.partition && id->index == write->id.index &&
+           id->ordinal == write->id.ordinal && id->position >= write->id.position &&
+           id->position <= write->last_position && given->time_ms == write->time_ms;
+}
+
+static void
+on_write(struct kv_write_visitor *visitor, const struct kv_write *write)
+{
+    struct survey *survey = BASE_CONTAINER_OF(visitor, struct survey, visitor);
+    struct describing describing = describe(survey->search, write);
+    describing.survey = survey;
+    survey->write_number++;
+    bursts_see(&survey->lister.bursts, write->time_ms);
+    if (describing.row.touched_count > 0)
+        kv_write_each_change(write, rate_change, &describing);
+    if (describing.row.harm != HARM_NONE && !write->is_signed)
+        lister_add(&survey->lister, &describing.row);
+    if (is_given(survey->search->given, write)) {
+        survey->given = describing.row;
+        survey->has_given = true;
+    }
+}
+
+static void
+on_begin(struct kv_write_visitor *visitor)
+{
+    struct survey *survey = BASE_CONTAINER_OF(visitor, struct survey, visitor);
+    lister_deinit(&survey->lister);
+    memset(survey->recent, 0, RECENT_COUNT * sizeof *survey->recent);
+    survey->has_given = false;
+}
+
+/* ---- choosing ---- */
+
+static void
+choose_write(const struct row *row, struct mistake *mistake)
+{
+    mistake->is_found = true;
+    mistake->first = *row;
+    mistake->from_ms = mistake->until_ms = row->time_ms;
+    /* The other parts of a transaction are not known yet. */
+    mistake->db_mask = row->db_mask;
+    mistake->may_create = row->creates || row->is_transaction;
+}
+
+/* Going back to before the last of several deletions in a row would leave a part of the mistake. */
+static struct burst
+widen(const struct burst_list *large, size_t *at)
+{
+    struct burst all = large->list[*at];
+    for (; *at > 0; --*at) {
+        const struct burst *earlier = &large->list[*at - 1];
+        if (earlier->first.harm != HARM_DELETES || all.first.harm != HARM_DELETES ||
+            earlier->first.flushes != all.first.flushes ||
+            earlier->last_ms + (all.first.flushes ? EDGE_MS : CHAIN_MS) < all.first.time_ms)
+            break;
+        all.first = earlier->first;
+        all.key_count += earlier->key_count;
+        all.db_mask |= earlier->db_mask;
+    }
+    return all;
+}
+
+static struct burst
+choose_burst(const struct survey *survey, size_t at, struct mistake *mistake)
+{
+    const struct bursts *bursts = &survey->lister.bursts;
+    const struct burst *own = &bursts->large.list[at];
+    const struct burst burst =
+        survey->search->goes_back && !survey->search->given ? widen(&bursts->large, &at) : *own;
+    choose_write(&burst.first, mistake);
+    mistake->until_ms = burst.last_ms;
+    mistake->members = bursts_members(bursts, own);
+    mistake->db_mask = burst.db_mask;
+    mistake->may_create = burst.creates || !burst.first.flushes;
+    mistake->has_earlier = at > 0 && !survey->search->given;
+    if (mistake->has_earlier)
+        mistake->earlier = bursts->large.list[at - 1];
+    return burst;
+}
+
+/* An application deletes single keys all the time, so one of those must be asked for. Among several
+ * small writes that match a pattern, nothing tells where the mistake began.
+ * **Returns** the burst, which has no keys if a single write or none was chosen. */
+static struct burst
+choose(const struct survey *survey, struct mistake *mistake)
+{
+    const struct history_listing *listing = survey->search->listing;
+    const struct burst_list *large = &survey->lister.bursts.large;
+    const struct rows *last = &survey->lister.before;
+    if (survey->search->given) {
+        for (size_t i = 0; survey->has_given && i < large->count; i++)
+            if (large->list[i].first.identity == survey->given.identity)
+                return choose_burst(survey, i, mistake);
+        if (survey->has_given)
+            choose_write(&survey->given, mistake);
+    } else if (large->count > 0 && !listing->key) {
+        return choose_burst(survey, large->count - 1, mistake);
+    } else if ((listing->key && last->count > 0) || (listing->pattern && last->count == 1)) {
+        choose_write(&last->list[last->count - 1], mistake);
+    }
+    return (struct burst){0};
+}
+
+static void
+print_choice(const struct survey *survey, const struct mistake *mistake, const struct burst *burst)
+{
+    const struct kv_write_visitor *visitor = &survey->visitor;
+    char time[MOMENT_TEXT_BYTES];
+    if (!survey->search->given)
+        putchar('\n');
+    if (survey->search->goes_back)
+        printf("Going back to just before this write; --at \"before ID\" chooses another write:\n");
+    else
+        printf("Taking back this write%s; --at \"before ID\" chooses another write:\n",
+               mistake->members.count && burst->key_count > burst->first.key_count
+                   ? " and the similar ones that follow it"
+                   : "");
+    row_print(&mistake->first, burst->key_count ? burst : NULL);
+    if (survey->search->goes_back)
+        return;
+    if (burst->is_mixed)
+        printf("The application makes such writes too, and those until %s are included.\n",
+               moment_format_time(mistake->until_ms, time));
+    if (mistake->from_ms < visitor->seen_from_ms + EDGE_MS && burst->key_count)
+        printf("The history begins just before it, so the mistake may have begun earlier.\n");
+}
+
+int
+mistake_find(const struct mistake_search *search, struct mistake *out_mistake, char out_why[512])
+{
+    const struct history_listing *listing = search->listing;
+    struct archive archive;
+    int rc = archive_open(&archive, listing->history, out_why);
+    const struct moment until = {listing->until_ms < archive.until_ms ? MOMENT_TIME : MOMENT_LATEST,
+                                 listing->until_ms};
+    archive_close(&archive);
+    if (rc < 0)
+        return rc == -SKEIN_EIDENTITY ? -SKEIN_ECORRUPT : rc;
+    struct survey survey = {{listing->from_ms, .on_begin = on_begin, .on_write = on_write},
+                            search,
+                            {listing},
+                            mem_alloc(RECENT_COUNT * sizeof *survey.recent),
+                            skein_wall_ns() / MS_NS};
+    rc = kv_writes_replay(listing->history, &until, search->dir, &survey.visitor, out_why);
+    *out_mistake = (struct mistake){.searched_ms = survey.visitor.seen_until_ms};
+    if (rc == 0) {
+        lister_finish(&survey.lister);
+        if (!search->given)
+            lister_print(&survey.lister, "--until and --key");
+        const struct burst burst = choose(&survey, out_mistake);
+        if (out_mistake->is_found)
+            print_choice(&survey, out_mistake, &burst);
+    }
+    lister_deinit(&survey.lister);
+    mem_free(survey.recent);
+    return rc;
+}

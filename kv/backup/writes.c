@@ -1,0 +1,369 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "kv/backup/writes.h"
+
+#include <stdlib.h>
+
+#include "base/amount.h"
+#include "base/crc32c.h"
+#include "kv/backup/commands.h"
+#include "kv/backup/past.h"
+#include "kv/command/route.h"
+#include "kv/machine/exec.h"
+#include "kv/machine/machine.h"
+#include "kv/machine/txn_commands.h"
+#include "kv/machine/watcher.h"
+
+/* A small change of a large string must not cost a pass over all of it. */
+#define SUMMED_BYTES_MAX ((size_t)16 << 10)
+#define EFFECTS_ARGC 4u
+
+struct touched_key {
+    uint8_t db;
+    size_t offset; /* in the names, which move as they grow */
+    struct kv_arg name;
+};
+
+struct watching {
+    struct replay_observer replay;
+    struct kv_watcher watcher;
+    struct keyspace_observer observer;
+    struct kv_write_visitor *visitor;
+    struct replay_step command; /* that the replay is applying */
+    bool is_reported;              /* likewise */
+    uint32_t position;             /* of the batch's next command */
+
+    /* The write that is running. Its earlier state is in `view`, or else in `only_before`. */
+    bool is_open;
+    struct kv_write write;
+    const char *running_name;
+    struct keyspace view;
+    uint8_t only_db;
+    struct kv_key_state only_before;
+    struct wire_writer names;
+    struct touched_key *touched;
+    size_t touched_count, touched_capacity;
+};
+
+/* ---- comparing ---- */
+
+static struct kv_key_state
+state_of(struct keyspace *keys, uint8_t db, struct kv_arg key)
+{
+    struct keyspace_entry entry = {0};
+    uint8_t selected = keys->db;
+    keys->db = db;
+    (void)kv_keyspace_get(keys, key, &entry);
+    keys->db = selected;
+    size_t summed_bytes = amount_min(entry.value_bytes, SUMMED_BYTES_MAX);
+    const struct kv_key_state state = {
+        entry.type, entry.expiry_ms, entry.value_bytes,
+        summed_bytes ? crc32c(0, entry.value, summed_bytes) : 0,
+        entry.type <= KV_STRING && summed_bytes == entry.value_bytes};
+    kv_keyspace_entry_deinit(&entry);
+    return state;
+}
+
+struct comparing {
+    struct watching *watching;
+    kv_change_fn *visit;
+    void *arg;
+};
+
+static void
+compare_key(const struct comparing *comparing, uint8_t db, struct kv_arg key)
+{
+    struct watching *watching = comparing->watching;
+    struct kv_change change = {db, key, .after = state_of(watching->write.after, db, key)};
+    /* The only command of one key that reaches another database is MOVE, which overwrites none. */
+    if (watching->view.table)
+        change.before = state_of(&watching->view, db, key);
+    else if (db == watching->only_db)
+        change.before = watching->only_before;
+    if (!kv_change_keeps_row(&change) || !change.after.is_summed_whole ||
+        change.before.expiry_ms != change.after.expiry_ms)
+        comparing->visit(comparing->arg, &watching->write, &change);
+}
+
+/* After a split, a partition still has the keys that it has given away, until it prunes them. */
+static void
+compare_database(const struct comparing *comparing, struct keyspace *keys, uint8_t db)
+{
+    struct watching *watching = comparing->watching;
+    const struct partition_slots owned = watching->command.slots;
+    struct keyspace_cursor cursor;
+    struct keyspace_item item;
+    uint8_t selected = keys->db;
+    keys->db = db;
+    kv_keyspace_cursor_open(keys, &cursor, 0);
+    while (kv_keyspace_cursor_next(&cursor, &item)) {
+        uint32_t slot = kv_slot(item.key);
+        bool was_compared =
+            keys != &watching->view && state_of(&watching->view, db, item.key).type != KV_NONE;
+        if (slot >= owned.first && slot < owned.end && !was_compared)
+            compare_key(comparing, db, item.key);
+        keys->db = db;
+    }
+    kv_keyspace_cursor_close(&cursor);
+    keys->db = selected;
+}
+
+static int
+compare_touched(const void *left, const void *right)
+{
+    const struct touched_key *a = left, *b = right;
+    if (a->db != b->db)
+        return a->db - b->db;
+    if (a->name.count != b->name.count)
+        return a->name.count < b->name.count ? -1 : 1;
+    return a->name.count ? memcmp(a->name.data, b->name.data, a->name.count) : 0;
+}
+
+void
+kv_write_each_change(const struct kv_write *write, kv_change_fn *visit, void *arg)
+{
+    struct watching *watching = BASE_CONTAINER_OF(write, struct watching, write);
+    const struct comparing comparing = {watching, visit, arg};
+    skein_assert(write->replaced_dbs == 0 || watching->view.table);
+    for (uint8_t db = 0; write->replaced_dbs >> db; db++) {
+        if (!(write->replaced_dbs >> db & 1))
+            continue;
+        compare_database(&comparing, &watching->view, db);
+        compare_database(&comparing, write->after, db);
+    }
+    for (size_t i = 0; i < watching->touched_count; i++) {
+        const struct touched_key *key = &watching->touched[i];
+        if (!(write->replaced_dbs >> key->db & 1) && (i == 0 || compare_touched(key - 1, key) != 0))
+            compare_key(&comparing, key->db, key->name);
+    }
+}
+
+/* ---- the keyspace's reports ---- */
+
+static void
+note_replaced_dbs(struct watching *watching)
+{
+    const struct keyspace_db *before = watching->view.dbs, *after = watching->write.after->dbs;
+    for (size_t db = 0; db < KV_DB_COUNT; db++) {
+        bool has_moved = before[db].space != after[db].space;
+        if (after[db].key_count > 0 ? has_moved : before[db].key_count > 0)
+            watching->write.replaced_dbs |= 1u << db;
+    }
+}
+
+static void
+on_changed(struct keyspace_observer *observer, uint8_t db, const struct kv_arg *key)
+{
+    struct watching *watching = BASE_CONTAINER_OF(observer, struct watching, observer);
+    if (!watching->is_open)
+        return;
+    if (!watching->write.name)
+        watching->write.name = watching->running_name;
+    if (!key) {
+        note_replaced_dbs(watching);
+        return;
+    }
+    mem_grow(&watching->touched, &watching->touched_capacity, watching->touched_count,
+             sizeof *watching->touched);
+    watching->touched[watching->touched_count++] =
+        (struct touched_key){db, watching->names.count, {NULL, key->count}};
+    wire_put_raw(&watching->names, key->data, key->count);
+}
+
+static void
+on_blocked(struct keyspace_observer *observer, const struct keyspace_waiter *waiter)
+{
+}
+
+static void
+on_unblocked(struct keyspace_observer *observer, uint64_t id)
+{
+}
+
+/* ---- where writes begin and end ---- */
+
+static void
+end_write(struct watching *watching)
+{
+    if (!watching->is_open)
+        return;
+    watching->is_open = false;
+    for (size_t i = 0; watching->names.count > 0 && i < watching->touched_count; i++)
+        watching->touched[i].name.data = watching->names.data + watching->touched[i].offset;
+    if (watching->touched_count > 1)
+        qsort(watching->touched, watching->touched_count, sizeof *watching->touched,
+              compare_touched);
+    if (watching->touched_count > 0 || watching->write.replaced_dbs)
+        watching->visitor->on_write(watching->visitor, &watching->write);
+    watching->touched_count = watching->names.count = 0;
+    if (!watching->view.table)
+        return;
+    if (!watching->write.after->failure)
+        watching->write.after->failure = watching->view.failure;
+    kv_keyspace_deinit(&watching->view);
+}
+
+/* @only_key: the only one that the write can touch, or NULL. A view would work for that too, but
+ * the table would then copy a large value for each small change. */
+static void
+begin_write(struct watching *watching, const struct kv_arg *only_key, uint8_t db, bool is_multi)
+{
+    const struct replay_step *command = &watching->command;
+    const struct kv_write_visitor *visitor = watching->visitor;
+    struct kv_write *write = &watching->write;
+    *write = (struct kv_write){command->time_ms, command->id, .within = is_multi ? "MULTI" : NULL,
+                               .is_transaction = command->transaction != 0,
+                               .after = kv_machine_keys(replica_machine(command->replica))};
+    write->id.position = watching->position;
+    write->identity = kv_keyspace_mix(kv_keyspace_mix(write->id.index << 16 ^ write->id.partition) ^
+                                      (uint64_t)write->id.ordinal << 32 ^ write->id.position) |
+                      1;
+    if (write->is_transaction) {
+        write->id.position = 0;
+        write->identity = command->transaction;
+        write->within = "transaction";
+    }
+    if (write->time_ms >= visitor->values_from_ms && write->time_ms <= visitor->values_until_ms)
+        write->before = &watching->view;
+    if (write->before || !only_key)
+        kv_keyspace_open_view(&watching->view, write->after);
+    else
+        watching->only_before = state_of(write->after, db, *only_key);
+    watching->only_db = db;
+    watching->is_open = true;
+}
+
+static bool
+is_internal(struct kv_arg name, uint8_t kind)
+{
+    return name.count == 1 && name.data[0] == kind;
+}
+
+static const char *
+name_of(const struct kv_command *command, const struct kv_arg *argv)
+{
+    if (is_internal(argv[0], KV_INTERNAL_EFFECTS))
+        return "script";
+    if (!is_internal(argv[0], KV_INTERNAL_INSTALL))
+        return command->name;
+    /* A transaction's coordinator has run the commands, and the log has only their results. */
+    return is_internal(argv[1], KV_INSTALL_DELETE) ? "del" : "write";
+}
+
+static bool
+is_signed(const struct kv_arg *argv, uint32_t argc)
+{
+    struct kv_batch_reader effects;
+    struct kv_arg name = argv[0];
+    if (is_internal(name, KV_INTERNAL_EFFECTS) && argc == EFFECTS_ARGC &&
+        (kv_batch_open(&effects, bytes_borrow(argv[3].data, argv[3].count)) < 0 ||
+         kv_batch_skim(&effects, &name, 1, &argc) < 0))
+        return false;
+    return kv_command_is_signed(name);
+}
+
+static bool
+is_followed_in_multi(const struct kv_batch_reader *reader)
+{
+    struct kv_batch_reader next = *reader;
+    struct kv_arg name;
+    return kv_batch_skim(&next, &name, 1, &(uint32_t){0}) == 0 && next.context.is_joined;
+}
+
+static void
+before_command(struct kv_watcher *watcher, const struct kv_batch_reader *reader,
+               const struct kv_arg *argv, uint32_t argc)
+{
+    struct watching *watching = BASE_CONTAINER_OF(watcher, struct watching, watcher);
+    bool is_transaction = watching->command.transaction != 0;
+    if (!watching->is_reported)
+        return;
+    if (!reader->context.is_joined && !is_transaction)
+        end_write(watching);
+    const struct kv_command *command = kv_data_command_find(argv[0]);
+    if (command && command->kind == KV_WRITE && kv_command_arity_ok(command, argc) &&
+        !is_internal(argv[0], KV_INTERNAL_EVICT) && !is_internal(argv[0], KV_INTERNAL_PRUNE)) {
+        if (!watching->is_open) {
+            bool is_multi = reader->context.is_joined || is_followed_in_multi(reader);
+            bool has_one_key = !is_multi && !is_transaction && !command->internal &&
+                               kv_routes_by_first_argument(command);
+            begin_write(watching, has_one_key ? &argv[1] : NULL, reader->context.db, is_multi);
+        }
+        watching->running_name = name_of(command, argv);
+        watching->write.is_signed |= is_signed(argv, argc);
+        watching->write.last_position = watching->position;
+    }
+    watching->position++;
+}
+
+static void
+after_batch(struct kv_watcher *watcher)
+{
+    struct watching *watching = BASE_CONTAINER_OF(watcher, struct watching, watcher);
+    end_write(watching);
+    watching->position = 0;
+}
+
+/* ---- the replay ---- */
+
+static void
+on_begin(struct replay_observer *observer)
+{
+    struct kv_write_visitor *visitor = BASE_CONTAINER_OF(observer, struct watching, replay)->visitor;
+    visitor->seen_from_ms = 0;
+    visitor->on_begin(visitor);
+}
+
+static void
+on_command(struct replay_observer *observer, const struct replay_step *command)
+{
+    struct watching *watching = BASE_CONTAINER_OF(observer, struct watching, replay);
+    void *machine = replica_machine(command->replica);
+    skein_assert(!watching->is_open);
+    watching->command = *command;
+    watching->is_reported = command->is_original && command->time_ms >= watching->visitor->from_ms;
+    kv_machine_watch(machine, &watching->watcher);
+    kv_machine_keys(machine)->observer = &watching->observer;
+}
+
+static int
+on_end(struct replay_observer *observer, const struct replay *replay, char out_why[512])
+{
+    struct kv_write_visitor *visitor = BASE_CONTAINER_OF(observer, struct watching, replay)->visitor;
+    const struct partition_map *map = replay->map;
+    visitor->seen_from_ms = replay->from_ms;
+    visitor->seen_until_ms = replay->time_ms;
+    if (!visitor->on_end)
+        return 0;
+    struct keyspace **by_slot = mem_zalloc(KV_SLOT_COUNT * sizeof(struct keyspace *));
+    for (uint32_t slot = 0; !map && slot < KV_SLOT_COUNT; slot++) {
+        struct replica *replica = replay->parts[kv_slot_group(slot, replay->count)].replica;
+        by_slot[slot] = kv_machine_keys(replica_machine(replica));
+    }
+    for (uint32_t i = 0; map && i < map->count; i++) {
+        const struct partition *partition = partition_at(map, i);
+        if (partition_is_empty(map, partition))
+            continue;
+        struct partition_slots slots = partition_range_slots(partition_range(map, partition));
+        for (uint32_t slot = slots.first; slot < slots.end; slot++)
+            by_slot[slot] = kv_machine_keys(replica_machine(replay_replica(replay, partition->id)));
+    }
+    int rc = visitor->on_end(visitor, by_slot, out_why);
+    mem_free(by_slot);
+    return rc;
+}
+
+int
+kv_writes_replay(const char *history, const struct moment *until, const char *dir,
+                 struct kv_write_visitor *visitor, char out_why[512])
+{
+    struct watching watching = {{visitor->from_ms, on_begin, on_command, on_end},
+                                {before_command, after_batch},
+                                {on_changed, on_blocked, on_unblocked},
+                                visitor};
+    const struct replay_job job = {&kv_past_machine, history, *until, dir,
+                                   .observer = &watching.replay};
+    int rc = replay_backup(&job, &(struct replay_report){0}, out_why);
+    wire_writer_deinit(&watching.names);
+    mem_free(watching.touched);
+    return rc;
+}

@@ -1,0 +1,79 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#ifndef KV_BACKUP_WRITES_H
+#define KV_BACKUP_WRITES_H
+
+#include "cluster/history/replay.h"
+#include "kv/machine/keyspace/keyspace.h"
+
+/*
+ * Replays a history, and reports what each write has changed (docs/design/0086-history.md). The
+ * keyspace says which keys were touched, and their states before and after are compared, so nothing
+ * here knows what any command does.
+ *
+ * A write is one command, script or MULTI, or a partition's part of a transaction. Expiry, eviction
+ * and the moving of keys in a split are not writes.
+ */
+
+struct kv_key_state {
+    enum kv_type type; /* KV_NONE: the key is absent */
+    uint64_t expiry_ms;
+    uint64_t row_bytes;
+    uint32_t row_checksum; /* of the beginning of the key's own row */
+    bool is_summed_whole;  /* the checksum covers all of the value */
+};
+
+struct kv_change {
+    uint8_t db;
+    struct kv_arg key;
+    struct kv_key_state before, after;
+};
+
+/* kv_change_keeps_row - the value may be the same. It surely differs otherwise. */
+static inline bool
+kv_change_keeps_row(const struct kv_change *change)
+{
+    return change->before.type == change->after.type &&
+           change->before.row_bytes == change->after.row_bytes &&
+           change->before.row_checksum == change->after.row_checksum;
+}
+
+struct kv_write {
+    uint64_t time_ms;
+    struct history_write_id id; /* of its first command */
+    uint32_t last_position;
+    uint64_t identity;  /* not 0, and equal for all parts of a transaction */
+    const char *name;   /* of the first command that changed something */
+    const char *within; /* "MULTI", "transaction" or NULL */
+    bool is_transaction;
+    bool is_signed;        /* by an undo: see kv_command_is_signed */
+    uint32_t replaced_dbs; /* a bit for each database that was emptied or swapped */
+    /* For reading. `before` is NULL if the write is outside the visitor's span of old values. */
+    struct keyspace *before, *after;
+};
+
+/* kv_write_each_change - visit each key that @write has changed, in a repeatable order. It may be
+ * called several times during `on_write`, and may suspend. */
+typedef void kv_change_fn(void *arg, const struct kv_write *write, const struct kv_change *change);
+void kv_write_each_change(const struct kv_write *write, kv_change_fn *visit, void *arg);
+
+/* The callbacks may suspend. The writes of one key come in their order, but those of different
+ * partitions do not. */
+struct kv_write_visitor {
+    uint64_t from_ms;                        /* earlier writes need not be reported */
+    uint64_t values_from_ms, values_until_ms; /* the span in which `before` is needed */
+    /* Forget everything. A replay begins again on disk if it does not fit in memory. */
+    void (*on_begin)(struct kv_write_visitor *visitor);
+    void (*on_write)(struct kv_write_visitor *visitor, const struct kv_write *write);
+    /* @by_slot has the final keyspace of each slot. It may be NULL, and fails with @out_why. */
+    int (*on_end)(struct kv_write_visitor *visitor, struct keyspace *const *by_slot,
+                  char out_why[512]);
+    /* Results: the span of time in which all writes were reported. */
+    uint64_t seen_from_ms, seen_until_ms;
+};
+
+/* kv_writes_replay - replay the pieces at @history up to @until. @dir is created and removed.
+ * Suspends. **Returns** as replay_backup. */
+int kv_writes_replay(const char *history, const struct moment *until, const char *dir,
+                     struct kv_write_visitor *visitor, char out_why[512]) SKEIN_MUST_CHECK;
+
+#endif
