@@ -20,6 +20,10 @@ struct job {
     struct cluster cluster; /* for a restore */
     struct bucket_restore restore;
     bool stale;
+    const char *history;
+    /* For load, which checks them itself. */
+    const char *pattern, *db;
+    bool keep, replace, dry_run;
     const char *argument;
     const struct action *action;
     struct bucket bucket;
@@ -47,6 +51,19 @@ static const struct flags_row rows[] = {
     {"stale", NULL, NULL,
      "save FILE: save even if no majority is available. The backup may lack acknowledged writes.",
      flags_parse_switch, FIELD(stale), .env = "backup-stale"},
+    {"history", "PATH", NULL,
+     "save FILE --at: read this stopped node's directory, instead of asking a cluster.",
+     flags_parse_text, FIELD(history), .env = "backup-history"},
+    {"keep", NULL, NULL, "load: add only the keys that the cluster lacks.", flags_parse_switch,
+     FIELD(keep), .env = "backup-keep"},
+    {"replace", NULL, NULL, "load: also overwrite the keys that the cluster has.",
+     flags_parse_switch, FIELD(replace), .env = "backup-replace"},
+    {"match", "PATTERN", NULL, "load: take only the keys that match, as in KEYS.", flags_parse_text,
+     FIELD(pattern), .env = "backup-match"},
+    {"db", "N", NULL, "load: take only the keys of this database.", flags_parse_text, FIELD(db),
+     .env = "backup-db"},
+    {"dry-run", NULL, NULL, "load: count what would change, and write nothing.", flags_parse_switch,
+     FIELD(dry_run), .env = "backup-dry-run"},
     {"lost", "LIST", NULL, "restore: the machines that are permanently lost, separated by commas.",
      flags_parse_text, FIELD(cluster.options.lost)},
     {"attempt", "N", "1",
@@ -58,8 +75,8 @@ static const struct flags_row rows[] = {
     {"force", NULL, NULL,
      "restore: continue even if the configuration files are outdated or fail their check.",
      flags_parse_switch, FIELD(cluster.options.force)},
-    {"yes", NULL, NULL, "restore and remove: do not ask for confirmation.", flags_parse_switch,
-     FIELD(cluster.options.yes)},
+    {"yes", NULL, NULL, "restore, remove and erase: do not ask for confirmation.",
+     flags_parse_switch, FIELD(cluster.options.yes)},
     {"connect", "LIST", NODES_DEFAULT,
      "The nodes, separated by commas: client addresses, or URLs of the management API.",
      tool_parse_nodes, FIELD(nodes)},
@@ -71,7 +88,7 @@ static const struct flags_row rows[] = {
 
 static const struct flags_command backup_command = {
     .name = "backup",
-    .usage = "save|ship|list|verify|rehearse|restore|fetch|remove [OPTION...]",
+    .usage = "save|ship|list|verify|rehearse|restore|load|fetch|remove|erase [OPTION...]",
     .summary = "save, ship, check and restore backups",
     .details =
         "save [FILE]          store a backup in the bucket and remove old ones, or write FILE\n"
@@ -80,8 +97,10 @@ static const struct flags_command backup_command = {
         "verify [FILE|NAME]   read and check all of a backup\n"
         "rehearse [NAME]      try a restore in TMPDIR, and tell the cluster how it went\n"
         "restore [FILE|NAME]  in a folder of skein setup: replace all of the cluster's data\n"
+        "load FILE            write the keys of a backup or an RDB file to a running store\n"
         "fetch [NAME]         write a backup from the bucket to standard output\n"
         "remove [NAME]        delete a backup, or with --timeline another cluster's history\n"
+        "erase                delete the history on all nodes, and leave the bucket alone\n"
         "\n"
         "Without FILE, NAME or --at, an action takes the bucket's newest state. These variables\n"
         "describe the bucket, and a folder of skein setup has them in snapshot.env:\n"
@@ -227,6 +246,7 @@ save_file(struct job *job)
     struct tool tool = {{"skein", "snapshot", "save", job->stale ? "--stale" : NULL}};
     tool_add(&tool, "--at", job->restore.at);
     tool_add(&tool, "--program", job->restore.program);
+    tool_add(&tool, "--history", job->history);
     tool_add(&tool, "--", job->argument);
     return tool_become(&tool);
 }
@@ -235,6 +255,26 @@ static int
 verify_file(struct job *job)
 {
     return tool_become(&(struct tool){{"skein", "snapshot", "verify", "--", job->argument}});
+}
+
+static int
+load_file(struct job *job)
+{
+    struct tool tool = {{"skein", "snapshot", "load"}};
+    tool_add(&tool, NULL, job->keep ? "--keep" : NULL);
+    tool_add(&tool, NULL, job->replace ? "--replace" : NULL);
+    tool_add(&tool, NULL, job->dry_run ? "--dry-run" : NULL);
+    tool_add(&tool, "--match", job->pattern);
+    tool_add(&tool, "--db", job->db);
+    tool_add(&tool, "--", job->argument);
+    return tool_become(&tool);
+}
+
+static int
+erase(struct job *job)
+{
+    return tool_become(
+        &(struct tool){{"skein", "history", "erase", job->cluster.options.yes ? "--yes" : NULL}});
 }
 
 static int
@@ -277,6 +317,8 @@ static const struct action {
     {"restore", restore, FETCHES, restore_file},
     {"fetch", fetch, FETCHES | PRINTS_BACKUP},
     {"remove", remove_stored},
+    {"load", NULL, 0, load_file},
+    {"erase", NULL, LISTS, erase},
 };
 
 /* Only a name such as save gives, and that no local file has, is sought in the bucket. */
@@ -285,6 +327,8 @@ names_file(const struct job *job)
 {
     const char *text = job->argument;
     uint64_t time_ms;
+    if (!job->action->run)
+        return true;
     return text && job->action->run_on_file &&
            (job->action->run == save || access(text, F_OK) == 0 ||
             !ship_backup_parse(text, &time_ms));
@@ -303,6 +347,13 @@ find_mistake(const struct job *job)
         return "the only argument that ship takes is \"once\"";
     if (job->stale && !saves_file)
         return "only save FILE takes --stale";
+    if (job->history && !saves_file)
+        return "only save FILE takes --history";
+    if (action->run_on_file == load_file && !job->argument)
+        return "load takes a FILE, or - for standard input";
+    if (action->run_on_file != load_file &&
+        (job->keep || job->replace || job->pattern || job->db || job->dry_run))
+        return "only load takes --keep, --replace, --match, --db and --dry-run";
     if (action->run != restore &&
         (job->cluster.options.lost || job->cluster.options.removes_replaced ||
          job->cluster.options.attempt > 1))

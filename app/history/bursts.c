@@ -92,19 +92,25 @@ join(struct burst *burst, const struct burst *other)
 
 /* Of "app:user:7f3a" it is "app:user:", of "lock17" "lock", and of a random name nothing. */
 static size_t
-stem_bytes(const struct row *row)
+stem_bytes(const uint8_t *key, size_t key_bytes)
 {
     size_t at = 0, bytes = 0;
-    for (unsigned count = 0; at < row->key_bytes && count < 2 && !isdigit(row->key[at]); at++) {
-        if (ispunct(row->key[at]) && at > 0) {
+    for (unsigned count = 0; at < key_bytes && count < 2 && !isdigit(key[at]); at++) {
+        if (ispunct(key[at]) && at > 0) {
             bytes = at + 1;
             count++;
         }
     }
     size_t end = at;
-    while (end < row->key_bytes && isdigit(row->key[end]))
+    while (end < key_bytes && isdigit(key[end]))
         end++;
-    return bytes == 0 && end > at && end == row->key_bytes ? at : bytes;
+    return bytes == 0 && end > at && end == key_bytes ? at : bytes;
+}
+
+uint32_t
+key_stem(uint8_t db, const uint8_t *key, size_t bytes)
+{
+    return crc32c(db, key, stem_bytes(key, amount_min(bytes, KEY_SHOWN_BYTES)));
 }
 
 static bool
@@ -122,7 +128,7 @@ command_hash(const struct row *row)
 static uint32_t
 stem_hash(const struct row *row)
 {
-    return crc32c(command_hash(row) + row->db, row->key, stem_bytes(row));
+    return key_stem(row->db, row->key, row->key_bytes);
 }
 
 /* The parts of a flush or of a large transaction must meet, whichever key each begins with. */
@@ -131,7 +137,7 @@ row_family(const struct row *row)
 {
     if (row->flushes || (row->is_transaction && is_bulk(row)))
         return command_hash(row) ^ row->db;
-    return stem_hash(row) ^ is_bulk(row);
+    return command_hash(row) * 31 + 2 * stem_hash(row) + is_bulk(row);
 }
 
 /* ---- counting ---- */
@@ -207,7 +213,7 @@ struct pool {
     struct bursts *bursts;
     struct burst *ticks;
     size_t count;
-    bool is_final;  /* it will not be pooled again */
+    bool is_final; /* it will not be pooled again */
 };
 
 static uint64_t
@@ -260,7 +266,8 @@ static size_t
 sum_second(const struct pool *pool, size_t at, uint64_t *out_sum)
 {
     size_t end = at;
-    for (*out_sum = 0; end < pool->count && second_of(&pool->ticks[end]) == second_of(&pool->ticks[at]); end++)
+    for (*out_sum = 0;
+         end < pool->count && second_of(&pool->ticks[end]) == second_of(&pool->ticks[at]); end++)
         *out_sum += pool->ticks[end].key_count;
     return end;
 }
@@ -279,7 +286,8 @@ find_usual(const struct pool *pool)
         end = sum_second(pool, at, &sums[usual.second_count]);
         peaks[usual.second_count] = 0;
         for (size_t i = at; i < end; i++)
-            peaks[usual.second_count] = amount_max(peaks[usual.second_count], pool->ticks[i].key_count);
+            peaks[usual.second_count] =
+                amount_max(peaks[usual.second_count], pool->ticks[i].key_count);
     }
     usual.per_second = median(sums, usual.second_count);
     usual.per_tick = median(peaks, usual.second_count);
@@ -305,9 +313,11 @@ take_spike(struct pool *pool, size_t at, size_t end, uint64_t level)
     }
     if (first == end)
         return;
-    for (size_t i = first; i-- > 0 && !ticks[i].label && ticks[i].last_ms + SHORT_PAUSE_MS > ticks[first].first.time_ms;)
+    for (size_t i = first; i-- > 0 && !ticks[i].label &&
+                           ticks[i].last_ms + SHORT_PAUSE_MS > ticks[first].first.time_ms;)
         first = ticks[i].key_count > level ? i : first;
-    for (size_t i = last + 1; i < pool->count && ticks[i].first.time_ms < ticks[last].last_ms + SHORT_PAUSE_MS; i++)
+    for (size_t i = last + 1;
+         i < pool->count && ticks[i].first.time_ms < ticks[last].last_ms + SHORT_PAUSE_MS; i++)
         last = ticks[i].key_count > level ? i : last;
     if (first > 0 && !ticks[first - 1].label && pause_before(&ticks[first]) < TICK_MS)
         first--;
@@ -363,8 +373,8 @@ take_routine(struct pool *pool, const struct usual *usual)
 static bool
 is_stray(const struct burst *tick, uint64_t pause_ms, uint64_t average_count)
 {
-    return pause_ms >= SHORT_PAUSE_MS && tick->key_count < BULK_KEYS &&
-           4 * tick->key_count < average_count;
+    bool is_apart = pause_ms >= SHORT_PAUSE_MS || tick->repeat_count == tick->key_count;
+    return is_apart && tick->key_count < BULK_KEYS && 4 * tick->key_count < average_count;
 }
 
 static void
@@ -426,19 +436,31 @@ judge_pools(struct bursts *bursts, bool is_final, struct burst_list *small)
     }
 }
 
-/* Each covers at least half of the other. Or the writes differ only in size and one burst touches
- * the other, as when a client deletes keys in chunks and the last chunk is short. */
+/* A node may run a part of one client's pipeline as transactions, which hides the commands. */
+static bool
+may_be_in_transaction(const struct row *row)
+{
+    return row->within || row->touched_count > 1 || strcmp(row->name, "script") == 0;
+}
+
+/* Each covers at least half of the other. Or they are on keys of one kind and touch, as when a
+ * client deletes keys in chunks and the last chunk is short. */
 static bool
 belong_together(const struct burst *a, const struct burst *b)
 {
-    uint64_t from_ms = amount_max(a->first.time_ms, b->first.time_ms);
+    const struct row *x = &a->first, *y = &b->first;
+    uint64_t from_ms = amount_max(x->time_ms, y->time_ms);
     uint64_t until_ms = amount_min(a->last_ms, b->last_ms);
-    uint64_t longer_ms = amount_max(a->last_ms - a->first.time_ms, b->last_ms - b->first.time_ms);
-    if (command_hash(&a->first) != command_hash(&b->first))
+    uint64_t longer_ms = amount_max(a->last_ms - x->time_ms, b->last_ms - y->time_ms);
+    bool is_alike =
+        stem_hash(x) == stem_hash(y) && x->harm == y->harm && !x->flushes && !y->flushes;
+    if (is_alike && (x->is_transaction || y->is_transaction) && may_be_in_transaction(x) &&
+        may_be_in_transaction(y))
+        return from_ms < until_ms + LONG_PAUSE_MS;
+    if (command_hash(x) != command_hash(y))
         return false;
-    if (is_bulk(&a->first) != is_bulk(&b->first) && stem_hash(&a->first) == stem_hash(&b->first))
-        return from_ms <= until_ms + TICK_MS && b->last_ms <= a->last_ms + TICK_MS &&
-               b->first.time_ms + TICK_MS >= a->first.time_ms;
+    if (is_alike && is_bulk(x) != is_bulk(y))
+        return from_ms <= until_ms + TICK_MS;
     return from_ms <= until_ms && 2 * (until_ms - from_ms + 1) >= longer_ms + 1;
 }
 
@@ -447,7 +469,7 @@ static bool
 absorb(struct burst_list *large, size_t count, const struct burst *other, uint32_t *labels)
 {
     for (size_t i = count; i-- > 0;) {
-        if (other->first.time_ms > large->list[i].last_ms + TICK_MS ||
+        if (other->first.time_ms > large->list[i].last_ms + LONG_PAUSE_MS ||
             !belong_together(&large->list[i], other))
             continue;
         join(&large->list[i], other);

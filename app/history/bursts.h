@@ -48,6 +48,8 @@ row_is_large(const struct row *row)
     return row->flushes || (row->harm != HARM_NONE && row->key_count >= MANY_KEYS);
 }
 
+/* key_stem - equal for the keys of a database that begin alike. */
+uint32_t key_stem(uint8_t db, const uint8_t *key, size_t bytes);
 /* row_family - equal for the writes of one command and similar size, on keys that begin alike. */
 uint32_t row_family(const struct row *row);
 
@@ -92,7 +94,7 @@ struct burst_members {
     struct burst_span {
         uint64_t key; /* a family, or the identity of a transaction */
         uint64_t from_ms, until_ms;
-    } *spans; /* sorted by key. **Ownership**: mem_free. */
+    } * spans; /* sorted by key. **Ownership**: mem_free. */
     size_t count;
     uint32_t family_mask;
 };

@@ -73,7 +73,9 @@ static const struct flags_row rows[] = {
      FIELD(prefix), .env = "load-prefix"},
     {"to-db", "N", NULL, "Put the keys into this database.", flags_parse_number, FIELD(target_db),
      0, KV_DB_COUNT - 1},
-    {"list-kept", NULL, NULL, "Name all keys that are not put back, and with --keep all that are skipped because they exist.",
+    {"list-kept", NULL, NULL,
+     "Name all keys that are not put back, and with --keep all that are skipped because they "
+     "exist.",
      flags_parse_switch, FIELD(lists_kept), .env = "undo-list-kept"},
     {"dry-run", NULL, NULL, "Count what would change, and write nothing.", flags_parse_switch,
      FIELD(dry_run)},
@@ -165,13 +167,15 @@ add_flag(struct wire_writer *out, const char *flag, const char *value)
 
 /* Prints the whole command, with everything that limits its scope. @db may be KV_DB_COUNT. */
 static void
-advise(const struct undo *undo, FILE *to, const char *text, const char *at, const char *until, uint32_t db)
+advise(const struct undo *undo, FILE *to, const char *text, const char *at, const char *until,
+       uint32_t db)
 {
     char db_text[16], target_db_text[16];
     snprintf(db_text, sizeof db_text, "%" PRIu32, db);
     snprintf(target_db_text, sizeof target_db_text, "%" PRIu32, undo->target_db);
     const char *const switches[] = {undo->exact ? "--exact" : NULL, undo->keep ? "--keep" : NULL,
-                                    undo->replace ? "--replace" : NULL, undo->shipped ? "--shipped" : NULL,
+                                    undo->replace ? "--replace" : NULL,
+                                    undo->shipped ? "--shipped" : NULL,
                                     undo->dry_run ? "--dry-run" : NULL};
     const char *const options[][2] = {
         {"--at", at},
@@ -226,8 +230,9 @@ advise_earlier(const struct undo *undo)
     if (!undo->mistake.has_earlier)
         return;
     advise(undo, stdout,
-           earlier->first.harm == HARM_DELETES ? "An EARLIER large deletion is not undone; for that, run"
-                                               : "An EARLIER large change is not undone; for that, run",
+           earlier->first.harm == HARM_DELETES
+               ? "An EARLIER large deletion is not undone; for that, run"
+               : "An EARLIER large change is not undone; for that, run",
            before_text(&earlier->first).text, undo->exact ? until.text : NULL,
            narrow_db(undo, db, &earlier->first, earlier->db_mask));
 }
@@ -237,9 +242,10 @@ advise_earlier(const struct undo *undo)
 static int
 history_failed(const struct undo *undo, int rc, const char *why)
 {
-    return tool_error(rc == -SKEIN_ECORRUPT ? 2 : 1, "%s; nothing was changed%s",
-                      why[0] ? why : skein_error_text(rc),
-                      undo->shipped ? "" : "; if the history is shipped, --shipped reaches further back");
+    return tool_error(
+        rc == -SKEIN_ECORRUPT ? 2 : 1, "%s; nothing was changed%s",
+        why[0] ? why : skein_error_text(rc),
+        undo->shipped ? "" : "; if the history is shipped, --shipped reaches further back");
 }
 
 static int
@@ -260,7 +266,8 @@ fetch_recent(const struct undo *undo, char out_why[512])
     struct history_fetched fetched;
     if (undo->shipped)
         return 0;
-    int rc = history_fetch_since(&source.base, undo->listing.from_ms, undo->pieces.text, &fetched, out_why);
+    int rc = history_fetch_since(&source.base, undo->listing.from_ms, undo->pieces.text, &fetched,
+                                 out_why);
     if (rc == 0 && fetched.doubt[0])
         tool_error(0, "warning: writes may be missing: %s", fetched.doubt);
     return rc;
@@ -271,21 +278,27 @@ static void
 take_span(struct undo *undo)
 {
     uint64_t until_ms = amount_min(undo->listing.until_ms, skein_wall_ns() / MS_NS);
-    undo->mistake = (struct mistake){.is_found = true, .from_ms = undo->given.time_ms + 1,
+    undo->mistake = (struct mistake){.is_found = true,
+                                     .from_ms = undo->given.time_ms + 1,
                                      .until_ms = undo->until ? until_ms : INT64_MAX,
-                                     .has_all_writes = true, .searched_ms = until_ms};
+                                     .has_all_writes = true,
+                                     .searched_ms = until_ms};
 }
 
 static int
 refuse_unfound(const struct undo *undo)
 {
     if (undo->at)
-        return tool_error(1, "the history has no write with that ID which changed any key, so nothing was changed");
+        return tool_error(
+            1,
+            "the history has no write with that ID which changed any key, so nothing was changed");
     return tool_error(
         1,
         "no write stands out, so nothing was changed. Give the ID of the wrong write, its "
         "--key, or a time with --at%s%s",
-        undo->search.wants_vanished ? "; --exact without --keep also lists writes other than deletions" : "",
+        undo->search.wants_vanished
+            ? "; --exact without --keep also lists writes other than deletions"
+            : "",
         undo->shipped ? "; --until looks at an earlier day" : "; --shipped looks further back");
 }
 
@@ -312,7 +325,8 @@ find_write(struct undo *undo)
         return history_failed(undo, rc, why);
     if (!mistake->is_found)
         return refuse_unfound(undo);
-    if (undo->shipped && undo->exact && mistake->members.count > 0 && mistake->until_ms + 1000 > mistake->searched_ms)
+    if (undo->shipped && undo->exact && mistake->members.count > 0 &&
+        mistake->until_ms + 1000 > mistake->searched_ms)
         printf("The fetched history ends there; if the mistake went on, give a later --until.\n");
     if (!undo->at) {
         undo->moment = before_text(&mistake->first);
@@ -327,7 +341,8 @@ find_damage(struct undo *undo)
     char why[512] = "";
     if (!undo->mistake.is_found || (!undo->is_by_key && !undo->mistake.may_create))
         return 0;
-    undo->damage = (struct damage){&undo->search, &undo->mistake, undo->is_by_key ? undo->backup.text : NULL};
+    undo->damage =
+        (struct damage){&undo->search, &undo->mistake, undo->is_by_key ? undo->backup.text : NULL};
     int rc = damage_find(&undo->damage, why);
     if (rc < 0 && undo->is_by_key)
         return history_failed(undo, rc, why);
@@ -390,20 +405,31 @@ existing_of(const struct undo *undo)
 static int
 run_load(struct undo *undo, bool is_preview, struct left_out *left_out)
 {
-    const char *key = undo->listing.key, *others = undo->listing.pattern ? undo->listing.pattern : "*";
+    const char *key = undo->listing.key,
+               *others = undo->listing.pattern ? undo->listing.pattern : "*";
     const struct bucket_text pattern = pattern_of_key(key ? key : "");
     struct progress_bar progress = progress_bar_begin();
     const struct backup_progress report = {progress_bar_show, &progress};
     /* With a pattern, the load leaves the functions alone, and refuses only keys that differ. */
     const struct snapshot_load job = {
-        .path = undo->backup.text, .nodes = &undo->nodes, .timeout_ns = undo->listing.timeout_ns,
-        .existing = existing_of(undo), .progress = &report, .pattern = key ? pattern.text : others,
-        .has_db = undo->db < KV_DB_COUNT, .db = (uint8_t)undo->db, .prefix = undo->prefix,
-        .has_target_db = undo->target_db < KV_DB_COUNT, .target_db = (uint8_t)undo->target_db,
+        .path = undo->backup.text,
+        .nodes = &undo->nodes,
+        .timeout_ns = undo->listing.timeout_ns,
+        .existing = existing_of(undo),
+        .progress = &report,
+        .pattern = key ? pattern.text : others,
+        .has_db = undo->db < KV_DB_COUNT,
+        .db = (uint8_t)undo->db,
+        .prefix = undo->prefix,
+        .has_target_db = undo->target_db < KV_DB_COUNT,
+        .target_db = (uint8_t)undo->target_db,
         .is_dry_run = is_preview,
         .on_kept = is_preview && undo->lists_kept && undo->keep ? print_kept : NULL,
-        .signs = true, .guard = undo->is_by_key ? damage_guard : NULL, .guard_arg = &undo->damage,
-        .on_differs = left_out ? left_out_add_kept : NULL, .differs_arg = left_out};
+        .signs = true,
+        .guard = undo->is_by_key ? damage_guard : NULL,
+        .guard_arg = &undo->damage,
+        .on_differs = left_out ? left_out_add_kept : NULL,
+        .differs_arg = left_out};
     struct kv_import import = {0};
     struct snapshot_changes changes;
     char why[512] = "";
@@ -431,7 +457,8 @@ load(struct undo *undo, bool is_preview)
     damage_each_left(&undo->damage, left_out_add_damage, &left_out);
     left_out_print_totals(&left_out);
     if (undo->listing.key && left_out.counts[LEFT_OUT_REMOVED] > 0 && !is_preview)
-        return tool_error(1, "the key had a later value, which is gone but not by that write; --replace puts back the older value anyway");
+        return tool_error(1, "the key had a later value, which is gone but not by that write; "
+                             "--replace puts back the older value anyway");
     return 0;
 }
 
@@ -477,8 +504,8 @@ static int
 undo_main(void *arg)
 {
     struct undo *undo = arg;
-    static int (*const steps[])(struct undo * undo) = {hold, fetch_shipped, find_write,
- find_damage, save, preview, put_back};
+    static int (*const steps[])(struct undo * undo) = {hold, fetch_shipped, find_write, find_damage,
+                                                       save, preview,       put_back};
     int status = 0;
     for (size_t i = 0; status == 0 && i < BASE_COUNT_OF(steps); i++)
         status = steps[i](undo);
@@ -498,7 +525,8 @@ run_in(void *arg, const char *work)
     undo->listing.count_max = LISTED_COUNT;
     undo->is_by_key = undo->exact || (undo->listing.key && !undo->at);
     undo->search = (struct mistake_search){
-        .listing = &undo->listing, .dir = undo->replay.text,
+        .listing = &undo->listing,
+        .dir = undo->replay.text,
         .db = undo->db < KV_DB_COUNT ? (int)undo->db : -1,
         .wants_vanished = undo->keep || (undo->listing.key && !undo->replace && !undo->exact),
         .goes_back = !undo->is_by_key,
@@ -527,6 +555,8 @@ read_times(struct undo *undo)
     /* The report of a write's neighbours needs only the history around it. */
     if (!undo->exact || moment.kind == MOMENT_TIME)
         undo->listing.from_ms = amount_less(moment.time_ms, AROUND_MS);
+    if (!undo->exact)
+        undo->listing.until_ms = moment.time_ms + AROUND_MS;
     if (!undo->exact || (moment.kind != MOMENT_LATEST && moment.time_ms <= undo->listing.until_ms))
         return true;
     tool_error(0, "with --exact, --at takes an ID or a time, which must not be after --until");
@@ -537,7 +567,8 @@ static const char *
 find_wrong_usage(const struct undo *undo, int argument_count)
 {
     if (argument_count + (undo->at != NULL) + (undo->until && !undo->exact) > 1)
-        return "give only one of ID, --at and --until, and put a TIME with spaces in quotes; --exact also takes --until with either of the others";
+        return "give only one of ID, --at and --until, and put a TIME with spaces in quotes; "
+               "--exact also takes --until with either of the others";
     if (undo->keep && undo->replace)
         return "give either --keep or --replace";
     if (undo->listing.key && undo->listing.pattern)

@@ -28,6 +28,7 @@
 struct record {
     uint64_t offset; /* at which the old value begins in the file */
     uint64_t old_expiry_ms;
+    struct kv_key_state wrong; /* just after the mistake */
     bool is_created, exists;
     struct snapshot_guard guard;
 };
@@ -54,7 +55,8 @@ get_record(struct damage *damage, uint8_t db, struct kv_arg key, struct record *
 {
     struct bytes value;
     set_row_key(damage, db, key);
-    int rc = damage->index->ops->get(damage->index, damage->row_key.data, damage->row_key.count, &value);
+    int rc =
+        damage->index->ops->get(damage->index, damage->row_key.data, damage->row_key.count, &value);
     if (rc < 0) {
         note_failure(damage, rc == -SKEIN_ENOTFOUND ? 0 : rc);
         return false;
@@ -200,6 +202,7 @@ on_wrong_change(void *arg, const struct kv_write *write, const struct kv_change 
     }
     record.guard.has_only_expiry &= changes_only_expiry(write, change);
     record.guard.left.expiry_ms = change->after.expiry_ms;
+    record.wrong = change->after;
     put_record(damage, &record);
 }
 
@@ -222,6 +225,21 @@ on_other_change(void *arg, const struct kv_write *write, const struct kv_change 
     put_record(damage, &record);
 }
 
+/* An undo is no client. That of a later mistake may bring back what this one had left. */
+static void
+on_undone_change(void *arg, const struct kv_write *write, const struct kv_change *change)
+{
+    struct damage *damage = arg;
+    struct record record;
+    if (!get_record(damage, change->db, change->key, &record))
+        return;
+    const struct kv_change since = {.before = record.wrong, .after = change->after};
+    if (kv_change_keeps_row(&since) && since.after.is_summed_whole &&
+        since.before.expiry_ms == since.after.expiry_ms)
+        record.guard.is_superseded = false;
+    put_record(damage, &record);
+}
+
 static void
 on_late_change(void *arg, const struct kv_write *write, const struct kv_change *change)
 {
@@ -229,7 +247,8 @@ on_late_change(void *arg, const struct kv_write *write, const struct kv_change *
     struct record record;
     if (get_record(damage, change->db, change->key, &record))
         on_other_change(damage, write, change);
-    else if (change->before.type == KV_NONE && mistake_selects(damage->search, change->db, change->key))
+    else if (change->before.type == KV_NONE &&
+             mistake_selects(damage->search, change->db, change->key))
         put_record(damage, &(struct record){.is_created = true});
 }
 
@@ -246,7 +265,7 @@ on_write(struct kv_write_visitor *visitor, const struct kv_write *write)
     } else if (write->before && mistake_has(mistake, damage->search, write, CREATION_SLACK_MS)) {
         kv_write_each_change(write, on_late_change, damage);
     } else if (damage->write_count > 0) {
-        kv_write_each_change(write, on_other_change, damage);
+        kv_write_each_change(write, write->is_signed ? on_undone_change : on_other_change, damage);
     }
 }
 
@@ -287,8 +306,8 @@ on_end(struct kv_write_visitor *visitor, struct keyspace *const *by_slot, char o
         (void)flush(&damage->writer);
     }
     if (damage->failure)
-        return disk_explain(damage->failure, "cannot write the old values beside", damage->search->dir,
-                            out_why);
+        return disk_explain(damage->failure, "cannot write the old values beside",
+                            damage->search->dir, out_why);
     return 0;
 }
 
@@ -301,7 +320,8 @@ damage_find(struct damage *damage, char out_why[512])
     uint64_t skew_ms = mistake->first.is_transaction ? HISTORY_SKEW_MS : 0;
     uint64_t from_ms = amount_less(mistake->from_ms, skew_ms);
     damage->visitor = (struct kv_write_visitor){
-        from_ms, from_ms, mistake->until_ms + skew_ms + CREATION_SLACK_MS, on_begin, on_write, on_end};
+        from_ms,  from_ms,  mistake->until_ms + skew_ms + CREATION_SLACK_MS,
+        on_begin, on_write, on_end};
     damage->writer = (struct rdb_writer){.flush = flush, .flush_bytes = FLUSH_BYTES};
     damage->handle = -1;
     int rc = snapshot_open_scratch(&damage->scratch, 1, out_why);
@@ -315,13 +335,15 @@ damage_find(struct damage *damage, char out_why[512])
         until = (struct moment){MOMENT_TIME, mistake->searched_ms};
         rc = kv_writes_replay(history, &until, damage->search->dir, &damage->visitor, out_why);
     }
-    if (rc == 0 && damage->visitor.seen_from_ms > mistake->from_ms) {
-        char time[MOMENT_TEXT_BYTES];
-        snprintf(out_why, 512, "the history is complete only from %s",
-                 moment_format_time(damage->visitor.seen_from_ms, time));
-        return -SKEIN_ENOTFOUND;
-    }
-    return rc;
+    const struct kv_write_visitor *seen = &damage->visitor;
+    bool is_in_gap =
+        mistake->from_ms < seen->gap_until_ms && mistake->until_ms >= seen->gap_from_ms;
+    if (rc < 0 || (seen->seen_from_ms <= mistake->from_ms && !is_in_gap))
+        return rc;
+    char time[MOMENT_TEXT_BYTES];
+    snprintf(out_why, 512, "the history of some partition lacks the writes before %s",
+             moment_format_time(is_in_gap ? seen->gap_until_ms : seen->seen_from_ms, time));
+    return -SKEIN_ENOTFOUND;
 }
 
 void
@@ -359,6 +381,7 @@ damage_each_left(struct damage *damage,
     for (damage->row_key.count = 0; damage->index && next_record(damage, &key, &record);) {
         bool has_expired = record.old_expiry_ms != 0 && record.old_expiry_ms <= now_ms;
         if (record.exists && (record.is_created || has_expired))
-            visit(arg, record.is_created ? DAMAGE_CREATED : DAMAGE_EXPIRED, damage->row_key.data[0], key);
+            visit(arg, record.is_created ? DAMAGE_CREATED : DAMAGE_EXPIRED, damage->row_key.data[0],
+                  key);
     }
 }

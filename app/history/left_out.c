@@ -12,9 +12,12 @@ static const struct {
     const char *label, *total;
 } kinds[] = {
     [LEFT_OUT_DIFFERENT] = {"kept, but differs", "kept although they differ from their old values"},
-    [LEFT_OUT_UNCOMPARED] = {"kept, and may differ", "kept, and too large to compare with their old values"},
-    [LEFT_OUT_REMOVED] = {"left absent", "left absent, because a client has written them since the mistake"},
-    [LEFT_OUT_EXPIRED] = {"kept, but should have expired", "kept although their old values have expired"},
+    [LEFT_OUT_UNCOMPARED] = {"kept, and may differ",
+                             "kept, and too large to compare with their old values"},
+    [LEFT_OUT_REMOVED] = {"left absent",
+                          "left absent, because a client has written them since the mistake"},
+    [LEFT_OUT_EXPIRED] = {"kept, but should have expired",
+                          "kept although their old values have expired"},
     [LEFT_OUT_CREATED] = {"created by the mistake", "created by the mistake, and not deleted"},
 };
 
@@ -25,7 +28,8 @@ add(struct left_out *left_out, enum left_out_kind kind, uint8_t db, struct kv_ar
         return;
     size_t bytes = 4 * key.count + 16; /* for the whole name, with every byte escaped */
     char *name = mem_alloc(bytes);
-    printf("%s: \"%s\" in db %u\n", kinds[kind].label, escape_name(key.data, key.count, name, bytes), db);
+    printf("%s: \"%s\" in db %u\n", kinds[kind].label,
+           escape_name(key.data, key.count, name, bytes), db);
     mem_free(name);
 }
 
@@ -51,6 +55,7 @@ left_out_print_totals(const struct left_out *left_out)
         uint64_t count = left_out->counts[kind];
         if (count > 0)
             printf("keys %s: %" PRIu64 "%s\n", kinds[kind].total, count,
-                   count > NAMED_COUNT_MAX && !left_out->names_all ? "; --list-kept names them all" : "");
+                   count > NAMED_COUNT_MAX && !left_out->names_all ? "; --list-kept names them all"
+                                                                   : "");
     }
 }

@@ -137,9 +137,18 @@ visit_write(void *arg, const struct write *write)
         at++;
     if (at == key_count && (listing->key || listing->pattern) && !write->affects_all_keys)
         return;
-    struct row row = {write->time_ms, write->identity, 0, write->id, write->name, write->within,
-                      write->bytes, key_count, write->db, deletes ? HARM_DELETES : HARM_NONE,
-                      write->flushes, .touched_count = key_count};
+    struct row row = {write->time_ms,
+                      write->identity,
+                      0,
+                      write->id,
+                      write->name,
+                      write->within,
+                      write->bytes,
+                      key_count,
+                      write->db,
+                      deletes ? HARM_DELETES : HARM_NONE,
+                      write->flushes,
+                      .touched_count = key_count};
     if (at < key_count)
         row_set_key(&row, write->argv[kv_key_at(write->keys, at)]);
     lister_add(lister, &row);
@@ -194,8 +203,12 @@ print_write(const struct row *row)
 void
 row_print(const struct row *row, const struct burst *burst)
 {
-    static const char *const alone[] = {[HARM_CHANGES] = "CHANGES", [HARM_EXPIRES] = "EXPIRES", [HARM_DELETES] = "DELETES"};
-    static const char *const first[] = {[HARM_CHANGES] = "A CHANGE", [HARM_EXPIRES] = "AN EXPIRY", [HARM_DELETES] = "A DELETION"};
+    static const char *const alone[] = {[HARM_NONE] = "REPLACES",
+                                        [HARM_CHANGES] = "CHANGES",
+                                        [HARM_EXPIRES] = "EXPIRES",
+                                        [HARM_DELETES] = "DELETES"};
+    static const char *const first[] = {
+        [HARM_CHANGES] = "A CHANGE", [HARM_EXPIRES] = "AN EXPIRY", [HARM_DELETES] = "A DELETION"};
     print_write(row);
     if (row->flushes)
         printf("  <== %s ALL KEYS", alone[row->harm]);

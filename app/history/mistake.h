@@ -36,7 +36,8 @@ struct mistake {
  * **Returns** as replay_backup. Free out_mistake->members in either case. */
 int mistake_find(const struct mistake_search *search, struct mistake *out_mistake,
                  char out_why[512]) SKEIN_MUST_CHECK;
-/* mistake_has - whether @write belongs to it. With @slack_ms, a similar write just after it does. */
+/* mistake_has - whether @write belongs to it. With @slack_ms, a similar write just after it does.
+ */
 bool mistake_has(const struct mistake *mistake, const struct mistake_search *search,
                  const struct kv_write *write, uint64_t slack_ms);
 bool mistake_selects(const struct mistake_search *search, uint8_t db, struct kv_arg key);

@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The first replay of skein undo: it rates each write by what it changed, and chooses the mistake. */
+/* The first replay of skein undo: it rates each write by what it changed, and chooses the mistake.
+ */
 #include <stdio.h>
 
 #include "app/history/mistake.h"
@@ -46,16 +47,26 @@ struct describing {
     const struct mistake_search *search;
     struct row row;
     struct survey *survey; /* for rating */
-    uint32_t family;
+    uint32_t family, stem;
+    int64_t vote_count;
 };
 
+/* The row gets a key of the kind that most of the write's keys have, by Boyer and Moore's vote. */
 static void
 note_touched(void *arg, const struct kv_write *write, const struct kv_change *change)
 {
     struct describing *describing = arg;
     struct row *row = &describing->row;
-    if (!mistake_selects(describing->search, change->db, change->key) || row->touched_count++ > 0)
+    if (!mistake_selects(describing->search, change->db, change->key))
         return;
+    uint32_t stem = key_stem(change->db, change->key.data, change->key.count);
+    row->touched_count++;
+    if (describing->vote_count > 0) {
+        describing->vote_count += stem == describing->stem ? 1 : -1;
+        return;
+    }
+    describing->stem = stem;
+    describing->vote_count = 1;
     row->db = change->db;
     row_set_key(row, change->key);
 }
@@ -85,7 +96,8 @@ mistake_has(const struct mistake *mistake, const struct mistake_search *search,
     if (mistake->has_all_writes)
         return write->time_ms <= mistake->until_ms;
     const struct describing describing = describe(search, write);
-    return describing.row.touched_count > 0 && burst_has(&mistake->members, &describing.row, slack_ms);
+    return describing.row.touched_count > 0 &&
+           burst_has(&mistake->members, &describing.row, slack_ms);
 }
 
 static bool
@@ -124,7 +136,8 @@ rate_change(void *arg, const struct kv_write *write, const struct kv_change *cha
         return;
     uint64_t hash = kv_keyspace_mix(kv_keyspace_hash(change->key) + change->db);
     struct recent *recent = &survey->recent[hash % RECENT_COUNT];
-    uint64_t age_ms = recent->key_hash == hash ? amount_less(write->time_ms, recent->time_ms) : UINT64_MAX;
+    uint64_t age_ms =
+        recent->key_hash == hash ? amount_less(write->time_ms, recent->time_ms) : UINT64_MAX;
     bool follows_write = age_ms <= FOLLOW_MS && !recent->sets_expiry &&
                          recent->write_number + FOLLOW_WRITES >= survey->write_number;
     enum harm harm = harm_of(survey, change, follows_write);

@@ -58,7 +58,8 @@ describe(const struct kv_arg *argv, uint32_t argc, struct write *write)
                                                : (struct kv_key_range){0, 0, 1};
     write->flushes = is_named(command, "flushall") || is_named(command, "flushdb");
     write->affects_all_keys = write->flushes || is_named(command, "swapdb");
-    /* A command that deletes from a string deletes its key. Only a replay knows about the others. */
+    /* A command that deletes from a string deletes its key. Only a replay knows about the others.
+     */
     write->deletes_keys = command->uses[0] & KV_KEY_RM ||
                           (command->uses[0] & KV_KEY_DELETE && command->group == KV_GROUP_STRING);
     return true;

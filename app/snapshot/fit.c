@@ -40,7 +40,7 @@ struct fitting {
     uint64_t argument_bytes, command_bytes; /* the longest for the current key */
     struct wire_writer name;
     struct snapshot_need *need; /* if the cluster had none of them */
-    uint64_t db_mask; /* of the keys so far */
+    uint64_t db_mask;           /* of the keys so far */
     char why[512];
 };
 
@@ -84,7 +84,7 @@ ask_node(const struct snapshot_load *load, uint32_t at, struct kv_reply *out_rep
 {
     static const char *const argv[] = {"INFO", "memory", "skein"};
     if (nodes_denied() || nodes_call(&load->nodes->list[at], BASE_COUNT_OF(argv), argv, out_reply,
-                   skein_deadline_in(load->timeout_ns / load->nodes->count)) < 0)
+                                     skein_deadline_in(load->timeout_ns / load->nodes->count)) < 0)
         return false;
     if (out_reply->type == KV_REPLY_BULK)
         return true;
@@ -166,7 +166,8 @@ check_key(struct kv_import_visitor *visitor, struct keyspace *keys, struct kv_ar
     const struct room *room = &fitting->room;
     const struct snapshot_load *load = fitting->load;
     if (!snapshot_selects(load, keys->db, key) ||
-        (load->guard && !load->guard(load->guard_arg, keys->db, key, offset, &(struct snapshot_guard){0})))
+        (load->guard &&
+         !load->guard(load->guard_arg, keys->db, key, offset, &(struct snapshot_guard){0})))
         return !skein_cancelled();
     fitting->db_mask |= UINT64_C(1) << keys->db;
     if (fitting->load->has_target_db && fitting->db_mask != UINT64_C(1) << keys->db) {
@@ -192,7 +193,8 @@ check_key(struct kv_import_visitor *visitor, struct keyspace *keys, struct kv_ar
         return refuse(fitting, keys, key, "needs a command of", fitting->command_bytes,
                       "--command-bytes-max", room->command_bytes);
     if (memory_bytes > room->evicting_bytes) /* it would evict all other keys, and then itself */
-        return refuse(fitting, keys, key, "takes", memory_bytes, "--maxmemory", room->evicting_bytes);
+        return refuse(fitting, keys, key, "takes", memory_bytes, "--maxmemory",
+                      room->evicting_bytes);
     if (fitting->memory_bytes > room->memory_bytes)
         return refuse(fitting, keys, key, "brings the data to", fitting->memory_bytes,
                       "--maxmemory", room->memory_bytes);
@@ -210,7 +212,8 @@ static struct node_memory
 memory_of_node(struct bytes info)
 {
     return (struct node_memory){nodes_number(info, "node"), evicts(info) ? 0 : memory_limit(info),
-                                nodes_number(info, "used_memory"), nodes_number(info, "partition_epoch") > 0};
+                                nodes_number(info, "used_memory"),
+                                nodes_number(info, "partition_epoch") > 0};
 }
 
 static bool
@@ -227,7 +230,8 @@ static int64_t
 sum_slots(const struct snapshot_need *need, int64_t first, int64_t last)
 {
     int64_t bytes = 0;
-    for (int64_t slot = first < 0 ? KV_SLOT_COUNT : first; slot <= last && slot < KV_SLOT_COUNT; slot++)
+    for (int64_t slot = first < 0 ? KV_SLOT_COUNT : first; slot <= last && slot < KV_SLOT_COUNT;
+         slot++)
         bytes += need->slot_bytes[slot];
     return bytes;
 }
@@ -243,7 +247,8 @@ needed_on(const struct node_memory *node, const struct snapshot_need *need, cons
         const json_t *partition = json_array_get(partitions, i);
         if (!is_voter(partition, node->node))
             continue;
-        bytes += sum_slots(need, admin_integer(partition, "first_slot"), admin_integer(partition, "last_slot"));
+        bytes += sum_slots(need, admin_integer(partition, "first_slot"),
+                           admin_integer(partition, "last_slot"));
         has_keys = true;
     }
     bytes += has_keys ? (int64_t)need->staging_bytes : 0;
@@ -261,7 +266,8 @@ await_space(const struct snapshot_load *load, uint32_t at, struct node_memory no
             char out_why[512])
 {
     struct kv_reply reply;
-    for (uint64_t before_bytes = UINT64_MAX; !has_space(&node, bytes) && node.used_bytes < before_bytes;) {
+    for (uint64_t before_bytes = UINT64_MAX;
+         !has_space(&node, bytes) && node.used_bytes < before_bytes;) {
         before_bytes = node.used_bytes;
         if (skein_sleep(skein_deadline_in(FREEING_PAUSE_NS)) < 0 || !ask_node(load, at, &reply))
             break;
@@ -272,8 +278,10 @@ await_space(const struct snapshot_load *load, uint32_t at, struct node_memory no
         return 0;
     snprintf(out_why, 512,
              "the keys need about %" PRIu64 " bytes of memory on node %" PRIu64 ", where %" PRIu64
-             " are available; raise maxmemory to at least %" PRIu64 " or delete other keys; nothing was loaded",
-             bytes, node.node, amount_less(node.limit_bytes, node.used_bytes), node.used_bytes + bytes);
+             " are available; raise maxmemory to at least %" PRIu64
+             " or delete other keys; nothing was loaded",
+             bytes, node.node, amount_less(node.limit_bytes, node.used_bytes),
+             node.used_bytes + bytes);
     return -SKEIN_ETOOBIG;
 }
 

@@ -87,7 +87,8 @@ put_command(struct kv_command_sink *sink, const struct kv_arg *argv, uint32_t ar
 }
 
 static void
-write_key(struct pipeline *pipeline, const struct snapshot_load *load, struct keyspace *keys, struct kv_arg key)
+write_key(struct pipeline *pipeline, const struct snapshot_load *load, struct keyspace *keys,
+          struct kv_arg key)
 {
     struct pipeline_sink out = {{put_command}, pipeline};
     if (keys->db != pipeline->db)
@@ -170,9 +171,12 @@ pass_over_file(const struct snapshot_load *load, bool writes, struct kv_import *
         rc = pipeline->failure;
         bool keeps = load->existing != SNAPSHOT_REPLACE && snapshot_looks_up(load);
         if (writes && load->signs)
-            snprintf(out_why, 512, "%s; some keys may be back, and each of those is whole", pipeline->why);
+            snprintf(out_why, 512, "%s; some keys may be back, and each of those is whole",
+                     pipeline->why);
         else if (writes)
-            snprintf(out_why, 512, "%s; a part of the file may be loaded, so repeat with %s and the same other options",
+            snprintf(out_why, 512,
+                     "%s; a part of the file may be loaded, so repeat with %s and the same other "
+                     "options",
                      pipeline->why, keeps ? "--keep" : "--replace");
         else
             snprintf(out_why, 512, "%s; nothing was loaded", pipeline->why);
@@ -272,13 +276,13 @@ snapshot_print_changes(const struct snapshot_load *load, const struct kv_import 
                selected_count, changes->added_count, changes->replaced_count, changes->kept_count,
                changes->identical_count);
     else
-        printf(load->is_dry_run ? "dry run, %" PRIu64 " of %" PRIu64 " keys: would add %" PRIu64
-                                  ", replace %" PRIu64 ", keep %" PRIu64 "; identical %" PRIu64 "\n"
-                                : "%" PRIu64 " of %" PRIu64 " keys: added %" PRIu64
-                                  ", replaced %" PRIu64 ", kept %" PRIu64 "; identical %" PRIu64
-                                  "\n",
-               selected_count, load->guard ? selected_count : import->key_count, changes->added_count, changes->replaced_count,
-               changes->kept_count, changes->identical_count);
+        printf(
+            load->is_dry_run ? "dry run, %" PRIu64 " of %" PRIu64 " keys: would add %" PRIu64
+                               ", replace %" PRIu64 ", keep %" PRIu64 "; identical %" PRIu64 "\n"
+                             : "%" PRIu64 " of %" PRIu64 " keys: added %" PRIu64
+                               ", replaced %" PRIu64 ", kept %" PRIu64 "; identical %" PRIu64 "\n",
+            selected_count, load->guard ? selected_count : import->key_count, changes->added_count,
+            changes->replaced_count, changes->kept_count, changes->identical_count);
     if (selected_count == 0 && has_selection(load) && !load->guard)
         fprintf(stderr, "skein snapshot: warning: no key of the file is selected; check --match "
                         "and --db, and the time of the backup\n");

@@ -85,7 +85,8 @@ tally(struct merge *merge, const struct merge_key *key)
         load->on_kept(merge->pipeline.db, name);
     enum snapshot_kept why = key->state == KEY_REMOVED ? SNAPSHOT_REMOVED : SNAPSHOT_DIFFERENT;
     if (load->on_differs && key->state != KEY_IDENTICAL)
-        load->on_differs(load->differs_arg, key->state == KEY_SAME_EXPIRY ? SNAPSHOT_UNCOMPARED : why,
+        load->on_differs(load->differs_arg,
+                         key->state == KEY_SAME_EXPIRY ? SNAPSHOT_UNCOMPARED : why,
                          merge->pipeline.db, name);
 }
 
@@ -126,7 +127,8 @@ run_batch(struct merge *merge, pipeline_reply_fn *on_reply)
 static enum key_state
 state_of_absent(const struct merge *merge, const struct merge_key *key)
 {
-    return key->guard.is_superseded && merge->existing != SNAPSHOT_REPLACE ? KEY_REMOVED : KEY_ABSENT;
+    return key->guard.is_superseded && merge->existing != SNAPSHOT_REPLACE ? KEY_REMOVED
+                                                                           : KEY_ABSENT;
 }
 
 static bool
@@ -141,7 +143,8 @@ on_expiry(struct pipeline *pipeline, uint32_t index, const struct kv_reply *repl
         key->state = state_of_absent(merge, key);
     else if (expiry_ms == key->expiry_ms)
         key->state = KEY_SAME_EXPIRY;
-    else if (merge->existing == SNAPSHOT_GUARDED && key->guard.has_only_expiry && expiry_ms == key->guard.left.expiry_ms)
+    else if (merge->existing == SNAPSHOT_GUARDED && key->guard.has_only_expiry &&
+             expiry_ms == key->guard.left.expiry_ms)
         key->state = KEY_WRONG_EXPIRY;
     else
         key->state = KEY_PRESENT;
@@ -199,7 +202,8 @@ find_wrong_values(struct merge *merge)
             continue;
         }
         note_asked(merge, i);
-        staging_add_guarded(&merge->pipeline, argument_of(merge, key, 1), NULL, &key->guard.left, NULL, 0);
+        staging_add_guarded(&merge->pipeline, argument_of(merge, key, 1), NULL, &key->guard.left,
+                            NULL, 0);
     }
     run_batch(merge, on_probed);
 }
@@ -244,7 +248,8 @@ measure(struct merge *merge)
         if (key->is_large && key->state == KEY_ABSENT)
             name = staging_name(name, text);
         if (key->is_due && (key->is_large || key->state != KEY_ABSENT))
-            ask(merge, i, (struct kv_arg[]){PIPELINE_WORD("MEMORY"), PIPELINE_WORD("USAGE"), name}, 3);
+            ask(merge, i, (struct kv_arg[]){PIPELINE_WORD("MEMORY"), PIPELINE_WORD("USAGE"), name},
+                3);
     }
     run_batch(merge, on_usage);
     for (const struct merge_key *key = merge->keys; key < merge->keys + merge->key_count; key++)
@@ -277,8 +282,10 @@ ask_old_expiry(struct merge *merge, uint32_t number)
     const struct kv_probe probe = {.expiry_ms = key->guard.left.expiry_ms};
     char digits[24];
     int bytes = snprintf(digits, sizeof digits, "%" PRIu64, key->expiry_ms);
-    const struct kv_arg argv[] = {key->expiry_ms ? PIPELINE_WORD("pEXPIREAT") : PIPELINE_WORD("pERSIST"),
-                                  argument_of(merge, key, 1), {(const uint8_t *)digits, (size_t)bytes}};
+    const struct kv_arg argv[] = {key->expiry_ms ? PIPELINE_WORD("pEXPIREAT")
+                                                 : PIPELINE_WORD("pERSIST"),
+                                  argument_of(merge, key, 1),
+                                  {(const uint8_t *)digits, (size_t)bytes}};
     note_asked(merge, number);
     staging_add_guarded(&merge->pipeline, argv[1], NULL, &probe, argv, key->expiry_ms ? 3 : 2);
 }
@@ -368,14 +375,15 @@ merge_large(struct merge *merge, struct keyspace *keys, struct kv_arg name)
     struct merge_key *key = &merge->keys[0];
     char text[STAGING_NAME_BYTES];
     settle_keys(merge);
-    const struct staged_key staged = {keys, name, merge->name,
-                                      merge->existing == SNAPSHOT_REPLACE || key->state == KEY_WRONG,
-                                      key->state == KEY_WRONG ? &key->guard.left : NULL};
+    const struct staged_key staged = {
+        keys, name, merge->name, merge->existing == SNAPSHOT_REPLACE || key->state == KEY_WRONG,
+        key->state == KEY_WRONG ? &key->guard.left : NULL};
     if (merge->writes && key->is_due && is_written(merge, key->state)) {
         if (!staging_write(&merge->pipeline, merge->load, &staged))
             key->state = KEY_PRESENT;
     } else if (merge->writes) { /* an interrupted load may have left it */
-        pipeline_add(&merge->pipeline, (struct kv_arg[]){PIPELINE_WORD("DEL"), staging_name(merge->name, text)}, 2);
+        pipeline_add(&merge->pipeline,
+                     (struct kv_arg[]){PIPELINE_WORD("DEL"), staging_name(merge->name, text)}, 2);
         run_batch(merge, NULL);
     }
     finish_keys(merge);
@@ -445,12 +453,11 @@ merge_library(struct merge *merge, struct kv_arg code)
 void
 merge_init(struct merge *merge, const struct snapshot_load *load, bool writes, bool reports)
 {
-    *merge = (struct merge){
-        .load = load,
-        .existing = load->existing,
-        .writes = writes,
-        .reports = reports,
-        .sink = {hold_command, .keeps = true, .name = &merge->name}};
+    *merge = (struct merge){.load = load,
+                            .existing = load->existing,
+                            .writes = writes,
+                            .reports = reports,
+                            .sink = {hold_command, .keeps = true, .name = &merge->name}};
     pipeline_init(&merge->pipeline, load->nodes, load->timeout_ns);
 }
 

@@ -23,7 +23,7 @@ struct pipeline {
     bool repeatable;             /* otherwise the caller repeats, after pipeline_tries_again */
     pipeline_reply_fn *on_reply; /* may be NULL */
     void *reply_arg;
-    int failure;                 /* -SKEIN_EAGAIN if another attempt may succeed */
+    int failure; /* -SKEIN_EAGAIN if another attempt may succeed */
     char why[300];
     uint64_t give_up_ns; /* 0 unless the last attempt failed */
 

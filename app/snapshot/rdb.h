@@ -88,7 +88,8 @@ struct snapshot_load {
     /* For an undo. The functions may be NULL, and may suspend. */
     bool signs; /* kv_command_is_signed. The caller then also says how to repeat a failed load. */
     /* False leaves out the value that ends at @offset in the file. */
-    bool (*guard)(void *arg, uint8_t db, struct kv_arg key, size_t offset, struct snapshot_guard *out_guard);
+    bool (*guard)(void *arg, uint8_t db, struct kv_arg key, size_t offset,
+                  struct snapshot_guard *out_guard);
     void *guard_arg;
     void (*on_differs)(void *arg, enum snapshot_kept why, uint8_t db, struct kv_arg key);
     void *differs_arg;
@@ -120,7 +121,8 @@ bool snapshot_is_staging(struct kv_arg name);
 /* snapshot_memory_of - about what @key takes in a node's memory, as MEMORY USAGE counts. */
 uint64_t snapshot_memory_of(struct keyspace *keys, struct kv_arg key);
 /* snapshot_measure - look the keys up, and add what the load would write to @need. */
-int snapshot_measure(const struct snapshot_load *load, struct snapshot_need *need, char out_why[512]) SKEIN_MUST_CHECK;
+int snapshot_measure(const struct snapshot_load *load, struct snapshot_need *need,
+                     char out_why[512]) SKEIN_MUST_CHECK;
 /* snapshot_quiet_skipper - for the passes that only check the file of @load. */
 const struct rdb_module_skipper *snapshot_quiet_skipper(const struct snapshot_load *load);
 /* snapshot_check_fit - compare each selected key with the nodes' limits, and all with their

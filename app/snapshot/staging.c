@@ -55,7 +55,8 @@ staging_name(struct kv_arg name, char out[STAGING_NAME_BYTES])
     uint64_t digest = rdb_crc64(0, name.data, name.count);
     uint32_t slot = kv_slot(name);
     for (uint32_t tag = 0;; tag++) {
-        snprintf(out, STAGING_NAME_BYTES, "%s{%" PRIu32 "}%016" PRIx64, staging_prefix, tag, digest);
+        snprintf(out, STAGING_NAME_BYTES, "%s{%" PRIu32 "}%016" PRIx64, staging_prefix, tag,
+                 digest);
         if (kv_slot(word_of(out)) == slot)
             return word_of(out);
     }
@@ -120,7 +121,8 @@ add_lease(struct building *building, bool is_renewal)
 {
     char digits[24];
     const struct kv_arg argv[] = {PIPELINE_WORD("PEXPIRE"), building->staging,
-                                  digits_of((int64_t)building->lease_ms, digits), PIPELINE_WORD("XX")};
+                                  digits_of((int64_t)building->lease_ms, digits),
+                                  PIPELINE_WORD("XX")};
     pipeline_add(building->pipeline, argv, is_renewal ? 4 : 3);
     building->unrenewed_bytes = 0;
 }
@@ -185,11 +187,13 @@ build(struct building *building)
     } while (pipeline_tries_again(pipeline));
     pipeline->repeatable = true;
     pipeline->give_up_ns = 0;
-    /* Another load of the same key would use the same name. Fields that expire change the length. */
+    /* Another load of the same key would use the same name. Fields that expire change the length.
+     */
     if (pipeline->failure || building->is_lost || building->has_expiring_fields)
         return;
     const struct kv_probe length = {building->whole.type, .is_length = true};
-    pipeline_add(pipeline, (struct kv_arg[]){word_of(kv_probe_command(&length)), building->staging}, 2);
+    pipeline_add(pipeline, (struct kv_arg[]){word_of(kv_probe_command(&length)), building->staging},
+                 2);
     building->is_lost = (uint64_t)pipeline_flush(pipeline) != building->whole.length;
 }
 
@@ -216,9 +220,9 @@ rename_staged(struct building *building, const struct kv_probe *probe, bool repl
     char digits[24];
     const struct kv_arg expire[] = {word_of(expiry_ms ? "PEXPIREAT" : "PERSIST"), building->staging,
                                     digits_of((int64_t)expiry_ms, digits)};
-    const char *overwriting = building->load->signs ? "rENAME" : "RENAME";
-    const struct kv_arg rename[] = {word_of(replaces ? overwriting : "RENAMENX"), building->staging,
-                                    building->key->name};
+    static const char *const names[2][2] = {{"RENAMENX", "RENAME"}, {"rENAMENX", "rENAME"}};
+    const struct kv_arg rename[] = {word_of(names[building->load->signs][replaces]),
+                                    building->staging, building->key->name};
     pipeline_add(pipeline, expire, expiry_ms ? 3 : 2);
     if (probe)
         staging_add_guarded(pipeline, building->key->name, &building->staging, probe, rename, 3);
@@ -266,12 +270,16 @@ attempt(struct building *building)
 }
 
 bool
-staging_write(struct pipeline *pipeline, const struct snapshot_load *load, const struct staged_key *key)
+staging_write(struct pipeline *pipeline, const struct snapshot_load *load,
+              const struct staged_key *key)
 {
     char text[STAGING_NAME_BYTES], shown[80];
     struct keyspace_entry entry = {0};
     struct building building = {{put_command, .name = &building.staging, .leaves_expiry = true},
-                                pipeline, load, key, kv_probe_of(key->keys, key->key),
+                                pipeline,
+                                load,
+                                key,
+                                kv_probe_of(key->keys, key->key),
                                 staging_name(key->name, text)};
     (void)kv_keyspace_get(key->keys, key->key, &entry);
     building.has_expiring_fields = entry.field_expiry_ms != 0;

@@ -23,10 +23,10 @@ void staging_add_guarded(struct pipeline *pipeline, struct kv_arg name, const st
 
 struct staged_key {
     struct keyspace *keys;
-    struct kv_arg key;             /* in `keys` */
-    struct kv_arg name;            /* in the cluster */
-    bool replaces;                 /* otherwise an existing key stays */
-    const struct kv_probe *probe;  /* with `replaces`: only such a value is replaced; may be NULL */
+    struct kv_arg key;            /* in `keys` */
+    struct kv_arg name;           /* in the cluster */
+    bool replaces;                /* otherwise an existing key stays */
+    const struct kv_probe *probe; /* with `replaces`: only such a value is replaced; may be NULL */
 };
 
 /* staging_write - write a large key, whole or not at all. Suspends, and leaves a failure in

@@ -511,7 +511,8 @@ kv_probe_of(struct keyspace *keys, struct kv_arg key)
         reply = (struct kv_arg){writer.out.data, writer.out.count};
     }
     if (probe.is_length)
-        sha1(digits, (size_t)snprintf(digits, sizeof digits, "%" PRIu64, probe.length), probe.digest);
+        sha1(digits, (size_t)snprintf(digits, sizeof digits, "%" PRIu64, probe.length),
+             probe.digest);
     else
         sha1(reply.data, reply.count, probe.digest);
     wire_writer_deinit(&writer.out);

@@ -17,7 +17,8 @@ struct kv_command_sink {
 
 /* An undo signs the commands with which it overwrites keys, so that the next undo does not take
  * them for a mistake. The signature is the spelling of the name, as in "sET", which a server
- * ignores and the log keeps. So it is in the same entry as the write, even if the tool is killed. */
+ * ignores and the log keeps. So it is in the same entry as the write, even if the tool is killed.
+ */
 static inline bool
 kv_command_is_signed(struct kv_arg name)
 {
@@ -26,7 +27,7 @@ kv_command_is_signed(struct kv_arg name)
 
 /* What a server can be asked about a key, to tell whether it has a certain value. */
 struct kv_probe {
-    uint8_t type; /* enum kv_type */
+    uint8_t type;   /* enum kv_type */
     bool is_length; /* only the length is compared, because the value is large */
     uint64_t expiry_ms;
     uint64_t length;

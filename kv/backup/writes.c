@@ -29,8 +29,8 @@ struct watching {
     struct keyspace_observer observer;
     struct kv_write_visitor *visitor;
     struct replay_step command; /* that the replay is applying */
-    bool is_reported;              /* likewise */
-    uint32_t position;             /* of the batch's next command */
+    bool is_reported;           /* likewise */
+    uint32_t position;          /* of the batch's next command */
 
     /* The write that is running. Its earlier state is in `view`, or else in `only_before`. */
     bool is_open;
@@ -55,10 +55,10 @@ state_of(struct keyspace *keys, uint8_t db, struct kv_arg key)
     (void)kv_keyspace_get(keys, key, &entry);
     keys->db = selected;
     size_t summed_bytes = amount_min(entry.value_bytes, SUMMED_BYTES_MAX);
-    const struct kv_key_state state = {
-        entry.type, entry.expiry_ms, entry.value_bytes,
-        summed_bytes ? crc32c(0, entry.value, summed_bytes) : 0,
-        entry.type <= KV_STRING && summed_bytes == entry.value_bytes};
+    const struct kv_key_state state = {entry.type, entry.expiry_ms, entry.value_bytes,
+                                       summed_bytes ? crc32c(0, entry.value, summed_bytes) : 0,
+                                       entry.type <= KV_STRING &&
+                                           summed_bytes == entry.value_bytes};
     kv_keyspace_entry_deinit(&entry);
     return state;
 }
@@ -308,7 +308,8 @@ after_batch(struct kv_watcher *watcher)
 static void
 on_begin(struct replay_observer *observer)
 {
-    struct kv_write_visitor *visitor = BASE_CONTAINER_OF(observer, struct watching, replay)->visitor;
+    struct kv_write_visitor *visitor =
+        BASE_CONTAINER_OF(observer, struct watching, replay)->visitor;
     visitor->seen_from_ms = 0;
     visitor->on_begin(visitor);
 }
@@ -328,10 +329,13 @@ on_command(struct replay_observer *observer, const struct replay_step *command)
 static int
 on_end(struct replay_observer *observer, const struct replay *replay, char out_why[512])
 {
-    struct kv_write_visitor *visitor = BASE_CONTAINER_OF(observer, struct watching, replay)->visitor;
+    struct kv_write_visitor *visitor =
+        BASE_CONTAINER_OF(observer, struct watching, replay)->visitor;
     const struct partition_map *map = replay->map;
     visitor->seen_from_ms = replay->from_ms;
     visitor->seen_until_ms = replay->time_ms;
+    visitor->gap_from_ms = replay->gap_from_ms;
+    visitor->gap_until_ms = replay->gap_until_ms;
     if (!visitor->on_end)
         return 0;
     struct keyspace **by_slot = mem_zalloc(KV_SLOT_COUNT * sizeof(struct keyspace *));

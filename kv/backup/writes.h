@@ -59,7 +59,7 @@ void kv_write_each_change(const struct kv_write *write, kv_change_fn *visit, voi
 /* The callbacks may suspend. The writes of one key come in their order, but those of different
  * partitions do not. */
 struct kv_write_visitor {
-    uint64_t from_ms;                        /* earlier writes need not be reported */
+    uint64_t from_ms;                         /* earlier writes need not be reported */
     uint64_t values_from_ms, values_until_ms; /* the span in which `before` is needed */
     /* Forget everything. A replay begins again on disk if it does not fit in memory. */
     void (*on_begin)(struct kv_write_visitor *visitor);
@@ -67,8 +67,8 @@ struct kv_write_visitor {
     /* @by_slot has the final keyspace of each slot. It may be NULL, and fails with @out_why. */
     int (*on_end)(struct kv_write_visitor *visitor, struct keyspace *const *by_slot,
                   char out_why[512]);
-    /* Results: the span of time in which all writes were reported. */
-    uint64_t seen_from_ms, seen_until_ms;
+    /* Results: the span of time in which all writes were reported, except as in struct replay. */
+    uint64_t seen_from_ms, seen_until_ms, gap_from_ms, gap_until_ms;
 };
 
 /* kv_writes_replay - replay the pieces at @history up to @until. @dir is created and removed.

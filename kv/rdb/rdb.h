@@ -117,8 +117,8 @@ void rdb_write_library(struct rdb_writer *writer, struct kv_arg code);
 /* rdb_write_database - those keys of the current database that are in @slots. */
 void rdb_write_database(struct rdb_writer *writer, struct keyspace *keys, struct kv_slots slots);
 /* rdb_write_key - one key of the current database. @selects names that database first. */
-void rdb_write_key(struct rdb_writer *writer, struct keyspace *keys, const struct keyspace_item *item,
- bool selects);
+void rdb_write_key(struct rdb_writer *writer, struct keyspace *keys,
+                   const struct keyspace_item *item, bool selects);
 void rdb_write_end(struct rdb_writer *writer);
 
 /* A payload is a value or some libraries, and then its end. */

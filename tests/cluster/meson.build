@@ -178,6 +178,14 @@ if jansson.found() and have_quic
   test('history/undo', find_program('undo_test.py'),
     args: [skein_exe, 'times', 'packed', 'sample', 'wrong_writes', 'limits', 'long_hold', 'stopped', 'repair'],
     suite: 'program', timeout: 600)
+  test('history/exact', find_program('undo_exact_test.py'), args: [skein_exe, 'choice', 'expiry', 'report'],
+    suite: ['program', 'long'], timeout: 600)
+  test('history/exact_full', find_program('undo_exact_test.py'),
+    args: [skein_exe, 'twice', 'whole', 'killed', 'routine', 'split'], suite: ['program', 'full'], timeout: 600)
+  test('history/seeds', find_program('undo_seeds_test.py'), args: [skein_exe, '0', '10'],
+    suite: ['program', 'long'], timeout: 600)
+  test('history/seeds_full', find_program('undo_seeds_test.py'), args: [skein_exe, '0', '500'],
+    suite: ['program', 'full', 'unsanitized'], timeout: 3600)
   test('history/size', find_program('undo_size_test.py'), args: [skein_exe, 'nodes', 'bucket', 'tools', 'split'],
     suite: ['program', 'full', 'unsanitized'], timeout: 1200)
   test('history/large_split', find_program('undo_size_test.py'), args: [skein_exe, 'split', '--size', '1100', '--memory', '512'],

@@ -190,7 +190,8 @@ is_well_before(const struct history_file *base, uint64_t time_ms)
 /* The newest base that is well before the time, or else the oldest. The order is that of the
  * replay, which explains it (start.c). Bases that were tried are doomed. */
 static struct history_file *
-choose_base(const struct history_files *files, uint64_t from_ms, uint64_t time_ms, uint64_t index_min)
+choose_base(const struct history_files *files, uint64_t from_ms, uint64_t time_ms,
+            uint64_t index_min)
 {
     struct history_file *best = NULL;
     for (struct history_file *base = files->list; base < files->list + files->count; base++) {
@@ -255,8 +256,8 @@ is_exhausted(const struct fetcher *fetcher, const struct history_files *files, u
 
 /* @assumed_ms: up to when a chain without a leader passes for complete; 0 if it does not. */
 static void
-fetch_chain(struct fetcher *fetcher, const struct history_files *files, uint64_t from_ms, uint64_t time_ms,
-            uint64_t assumed_ms)
+fetch_chain(struct fetcher *fetcher, const struct history_files *files, uint64_t from_ms,
+            uint64_t time_ms, uint64_t assumed_ms)
 {
     /* Only the transactions between partitions need a look beyond the time. */
     uint64_t ahead_ms = fetcher->survey.partition_count > 1 ? HISTORY_SKEW_MS : 0;
@@ -294,8 +295,8 @@ marked_until_ms(const struct history_survey *survey)
 }
 
 static int
-fetch_span(struct history_source *source, uint64_t from_ms, const struct moment *moment, bool is_stale,
-                     const char *path, struct history_fetched *out_fetched, char out_why[512])
+fetch_span(struct history_source *source, uint64_t from_ms, const struct moment *moment,
+           bool is_stale, const char *path, struct history_fetched *out_fetched, char out_why[512])
 {
     struct fetcher fetcher = {source, .why = out_why};
     struct history_cursor cursor = {0};

@@ -23,6 +23,8 @@ struct replay {
     struct partition_map *map; /* NULL if the cluster had none */
     uint64_t time_ms, torn_count;
     uint64_t from_ms; /* every partition was replayed from this time on */
+    /* Except in this span, between a split and the child's oldest base; both 0 if there is none. */
+    uint64_t gap_from_ms, gap_until_ms;
 };
 
 /* replay_replica - NULL if there was no such partition. */

@@ -133,7 +133,8 @@ start_choose(const struct archive *archive, const struct start_wish *wish, struc
             struct reach reach = follow(&chain, base, wish);
             if (!furthest.last || reach.time_ms >= furthest.time_ms)
                 furthest = reach;
-            if (reach.is_enough && is_better(base, out_start->base, wish->time_ms - wish->lead_ms)) {
+            if (reach.is_enough &&
+                is_better(base, out_start->base, wish->time_ms - wish->lead_ms)) {
                 out_start->chain = chain;
                 out_start->base = base;
             }

@@ -181,8 +181,16 @@ open_partition(struct replaying *replaying, const struct partition *partition,
     wish.base_ms_max = parent ? replica_log_time_ms(parent->replica) : 0;
     wish.is_founded = parent != NULL;
     struct track *track = track_open(replaying, &wish);
-    if (track && parent)
-        track->founded_generation = partition->generation;
+    if (!track || !parent)
+        return track;
+    track->founded_generation = partition->generation;
+    struct replay *result = replaying->result;
+    uint64_t base_ms = track->start.base->block.time_ms;
+    if (base_ms > wish.base_ms_max) {
+        if (result->gap_until_ms == 0 || wish.base_ms_max < result->gap_from_ms)
+            result->gap_from_ms = wish.base_ms_max;
+        result->gap_until_ms = amount_max(result->gap_until_ms, base_ms);
+    }
     return track;
 }
 
