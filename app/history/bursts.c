@@ -461,6 +461,8 @@ belong_together(const struct burst *a, const struct burst *b)
         return false;
     if (is_alike && is_bulk(x) != is_bulk(y))
         return from_ms <= until_ms + TICK_MS;
+    if (b->key_count - b->repeat_count < BULK_KEYS) /* so few coincide by chance */
+        return false;
     return from_ms <= until_ms && 2 * (until_ms - from_ms + 1) >= longer_ms + 1;
 }
 

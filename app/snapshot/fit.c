@@ -137,6 +137,8 @@ snapshot_memory_of(struct keyspace *keys, struct kv_arg key)
     struct kv_object object;
     (void)kv_keyspace_get(keys, key, &entry);
     uint64_t bytes = key.count + entry.value_bytes + ROW_BYTES;
+    if (entry.expiry_ms) /* it has a row in the index too */
+        bytes += key.count + ROW_BYTES_MIN;
     if (entry.type != KV_STRING && kv_object_open(&object, keys, key, entry.type)) {
         bytes += kv_object_bytes(&object);
         kv_object_close(&object);
