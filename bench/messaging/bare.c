@@ -121,15 +121,34 @@ pull(const struct peer *peer)
 }
 
 static void
-feed_pub(const struct peer *peer)
+publish(const struct peer *peer, size_t batch_count)
 {
     int fd = open_socket(peer, true);
+    peer_require(batch_count * peer->size <= sizeof(buffer));
     peer_start();
-    for (size_t i = 0; i < peer->count; i++) {
-        peer_feed_pace(i);
-        send_one(peer, &fd);
+    for (size_t i = 0, bytes = 0; i < peer->count; i++) {
+        peer_feed_pace(peer, i);
+        memcpy(buffer + bytes, peer->body, peer->size);
+        bytes += peer->size;
+        if (bytes == batch_count * peer->size || i + 1 == peer->count) {
+            peer_require(send(fd, buffer, bytes, 0) == (ssize_t)bytes);
+            bytes = 0;
+        }
     }
     peer_wait_for_kill();
+}
+
+/* It gathers the publications of a millisecond, as Skein does. */
+static void
+feed_pub(const struct peer *peer)
+{
+    publish(peer, PEER_FEED_PER_SECOND / 1000);
+}
+
+static void
+prompt_feed_pub(const struct peer *peer)
+{
+    publish(peer, 1);
 }
 
 /* The publisher starts when the proxy connects, so the proxy waits for its subscribers first. */
@@ -150,11 +169,28 @@ feed_proxy(const struct peer *peer)
 static void
 feed_sub(const struct peer *peer)
 {
-    receive_bytes(peer, open_socket(peer, false), peer->count * peer->size);
+    int fd = open_socket(peer, false);
+    for (size_t index = 0, bytes = 0; index < peer->count;) {
+        ssize_t n = recv(fd, buffer + bytes, sizeof(buffer) - bytes, 0);
+        peer_require(n > 0);
+        const char *at = buffer;
+        for (bytes += (size_t)n; bytes >= peer->size; bytes -= peer->size, at += peer->size)
+            peer_feed_note(peer, index++, at);
+        memmove(buffer, at, bytes);
+    }
 }
 
 const struct peer_mode peer_modes[] = {
-    {"rep", rep},           {"req", req},  {"push", push},         {"pull", pull},
-    {"pub", push},          {"sub", pull}, {"feed-pub", feed_pub}, {"feed-proxy", feed_proxy},
-    {"feed-sub", feed_sub}, {NULL, NULL},
+    {"rep", rep},
+    {"req", req},
+    {"push", push},
+    {"pull", pull},
+    {"pub", push},
+    {"sub", pull},
+    {"feed-pub", feed_pub},
+    {"feed-proxy", feed_proxy},
+    {"feed-sub", feed_sub},
+    {"prompt-feed-pub", prompt_feed_pub},
+    {"prompt-feed-proxy", feed_proxy},
+    {NULL, NULL},
 };

@@ -8,6 +8,13 @@
 #include <time.h>
 #include <unistd.h>
 
+/* The time of a publication follows libzmq's topic. The stride is a prime, so that the samples
+ * cover all positions in a batch. */
+#define FEED_TIME_OFFSET 8
+#define FEED_BYTES_MIN 20
+#define FEED_SAMPLE_STRIDE 17
+#define FEED_SAMPLE_COUNT_MAX 65536
+
 static cpu_set_t processors;
 static uint64_t start_ns, start_cpu_ns, median_ns;
 static char topics[PEER_FANOUT_TOPICS][8];
@@ -92,12 +99,33 @@ peer_requests(const struct peer *peer, void (*send)(const struct peer *, void *)
 }
 
 void
-peer_feed_pace(size_t index)
+peer_feed_pace(const struct peer *peer, size_t index)
 {
     uint64_t due_ns = start_ns + index * (1000000000 / PEER_FEED_PER_SECOND);
     struct timespec due = {(time_t)(due_ns / 1000000000), (long)(due_ns % 1000000000)};
     if (clock_ns(CLOCK_MONOTONIC) < due_ns)
         clock_nanosleep(CLOCK_MONOTONIC, TIMER_ABSTIME, &due, NULL);
+    uint64_t now_ns = clock_ns(CLOCK_MONOTONIC);
+    peer_require(peer->size >= FEED_BYTES_MIN);
+    memcpy(peer->body + FEED_TIME_OFFSET, &now_ns, sizeof(now_ns));
+}
+
+void
+peer_feed_note(const struct peer *peer, size_t index, const void *body)
+{
+    static uint64_t delays[FEED_SAMPLE_COUNT_MAX];
+    static size_t count;
+    if (index % FEED_SAMPLE_STRIDE == 0 && count < FEED_SAMPLE_COUNT_MAX) {
+        uint64_t sent_ns;
+        memcpy(&sent_ns, (const char *)body + FEED_TIME_OFFSET, sizeof(sent_ns));
+        delays[count++] = clock_ns(CLOCK_MONOTONIC) - sent_ns;
+    }
+    if (index + 1 < peer->count)
+        return;
+    qsort(delays, count, sizeof(delays[0]), compare);
+    uint64_t p50_ns = delays[count / 2], p99_ns = delays[count * 99 / 100];
+    printf("{\"p50_us\":%.0f,\"p99_us\":%.0f}\n", (double)p50_ns / 1e3, (double)p99_ns / 1e3);
+    fflush(stdout);
 }
 
 const char *

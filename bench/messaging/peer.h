@@ -16,6 +16,7 @@
  *
  * feed-pub and feed-proxy listen too, and the URL of feed-proxy is the publisher's, a comma, and
  * its own. Each feed-sub also subscribes to a topic of its own, by which feed-pub counts them.
+ * With the prefix "prompt-", those two modes do not let publications gather.
  */
 
 #define PEER_WARMUP_COUNT 1000
@@ -55,8 +56,11 @@ void peer_report(size_t count);
 void peer_requests(const struct peer *peer, void (*send)(const struct peer *, void *),
                    void (*receive)(const struct peer *, void *), void *socket);
 
-/* peer_feed_pace - sleep until publication @index is due, counted from peer_start. */
-void peer_feed_pace(size_t index);
+/* peer_feed_pace - sleep until publication @index is due, counted from peer_start, and put the time
+ * into the body. */
+void peer_feed_pace(const struct peer *peer, size_t index);
+/* peer_feed_note - publication @index has arrived. After the last one, this prints their delays. */
+void peer_feed_note(const struct peer *peer, size_t index, const void *body);
 /* peer_feed_own_topic - the subscription by which this process is counted. It starts with "u". */
 const char *peer_feed_own_topic(void);
 /* peer_feed_sides - the two sides of feed-proxy. */

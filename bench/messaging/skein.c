@@ -207,10 +207,21 @@ pull(const struct peer *peer)
 
 /* ---- a feed behind a proxy, whose subscribers are threads or fibers ---- */
 
-static void
-feed_pub(const struct peer *peer)
+static struct skein_msgt *
+open_xpub(const struct peer *peer, uint64_t gather_ns)
 {
-    struct skein_msgt *socket = open_threaded(peer, SKEIN_MSG_XPUB, true);
+    struct skein_msgt *socket;
+    peer_require(skein_msgt_open(&socket, SKEIN_MSG_XPUB, NULL, NULL) == 0 &&
+                 skein_msgt_set(socket, SKEIN_MSG_GATHER_NS, gather_ns, NULL) == 0 &&
+                 skein_msgt_listen(socket, peer->url, NULL, NULL) >= 0);
+    peer_ready();
+    return socket;
+}
+
+static void
+run_publisher(const struct peer *peer, uint64_t gather_ns)
+{
+    struct skein_msgt *socket = open_xpub(peer, gather_ns);
     struct skein_msg *subscription;
     for (int count = 0; count < PEER_FEED_SUBSCRIBERS; skein_msgt_free(subscription)) {
         peer_require(skein_msgt_recv(socket, &subscription, -1) == 0);
@@ -218,7 +229,7 @@ feed_pub(const struct peer *peer)
     }
     peer_start();
     for (size_t i = 0; i < peer->count; i++) {
-        peer_feed_pace(i);
+        peer_feed_pace(peer, i);
         peer_require(
             skein_msgt_publish(socket, peer_fanout_topic(i), peer->body, peer->size - 4, -1) == 0);
     }
@@ -226,15 +237,23 @@ feed_pub(const struct peer *peer)
 }
 
 static void
-run_proxy(const struct peer *peer, enum skein_msg_profile profile)
+feed_pub(const struct peer *peer)
+{
+    run_publisher(peer, 0);
+}
+
+static void
+prompt_feed_pub(const struct peer *peer)
+{
+    run_publisher(peer, SKEIN_NEVER);
+}
+
+static void
+run_proxy(const struct peer *peer, uint64_t gather_ns)
 {
     struct peer front, back;
-    struct skein_msg_options options = {.profile = profile};
-    struct skein_msgt *xpub;
     peer_feed_sides(peer, &front, &back);
-    peer_require(skein_msgt_open(&xpub, SKEIN_MSG_XPUB, &options, NULL) == 0 &&
-                 skein_msgt_listen(xpub, back.url, NULL, NULL) >= 0);
-    peer_ready();
+    struct skein_msgt *xpub = open_xpub(&back, gather_ns);
     peer_require(skein_msgt_proxy(open_threaded(&front, SKEIN_MSG_XSUB, false), xpub, NULL, -1) ==
                  0);
 }
@@ -242,13 +261,13 @@ run_proxy(const struct peer *peer, enum skein_msg_profile profile)
 static void
 feed_proxy(const struct peer *peer)
 {
-    run_proxy(peer, SKEIN_MSG_BALANCED);
+    run_proxy(peer, 0);
 }
 
 static void
-gathering_feed_proxy(const struct peer *peer)
+prompt_feed_proxy(const struct peer *peer)
 {
-    run_proxy(peer, SKEIN_MSG_THROUGHPUT);
+    run_proxy(peer, SKEIN_NEVER);
 }
 
 static void
@@ -261,6 +280,7 @@ feed_sub(const struct peer *peer)
     for (size_t i = 0; i < peer->count; i++) {
         struct skein_msg *message;
         peer_require(skein_msgt_recv(socket, &message, -1) == 0 && message->gap_count == 0);
+        peer_feed_note(peer, i, message->body.data);
         skein_msgt_free(message);
     }
 }
@@ -273,7 +293,12 @@ fiber_feed_sub_main(void *arg)
     const char *own = peer_feed_own_topic();
     peer_require(skein_msg_subscribe(socket, "t.*", 3) == 0 &&
                  skein_msg_subscribe(socket, own, strlen(own)) == 0);
-    receive(socket, peer->count);
+    for (size_t i = 0; i < peer->count; i++) {
+        struct skein_msg message;
+        peer_require(skein_msg_recv(socket, &message, SKEIN_NEVER) == 0 && message.gap_count == 0);
+        peer_feed_note(peer, i, message.body.data);
+        skein_msg_release(&message, 1);
+    }
     return skein_msg_close(socket, SKEIN_NEVER, NULL);
 }
 
@@ -293,7 +318,8 @@ const struct peer_mode peer_modes[] = {
     {"pull", pull},
     {"feed-pub", feed_pub},
     {"feed-proxy", feed_proxy},
-    {"gathering-feed-proxy", gathering_feed_proxy},
+    {"prompt-feed-pub", prompt_feed_pub},
+    {"prompt-feed-proxy", prompt_feed_proxy},
     {"feed-sub", feed_sub},
     {"fiber-feed-sub", fiber_feed_sub},
     {NULL, NULL},

@@ -186,7 +186,7 @@ feed_pub(const struct peer *peer)
         peer_require(zmq_recv(socket, subscription, sizeof(subscription), 0) > 1);
     peer_start();
     for (size_t i = 0; i < peer->count; i++) {
-        peer_feed_pace(i);
+        peer_feed_pace(peer, i);
         memcpy(peer->body, peer_fanout_topic(i), 4);
         send_one(peer, socket);
     }
@@ -208,7 +208,10 @@ feed_sub(const struct peer *peer)
     void *socket = open_subscriber(peer, "t.");
     const char *own = peer_feed_own_topic();
     peer_require(zmq_setsockopt(socket, ZMQ_SUBSCRIBE, own, strlen(own)) == 0);
-    receive_all(peer, socket);
+    for (size_t i = 0; i < peer->count; i++) {
+        peer_require(zmq_recv(socket, peer->body, peer->size, 0) == (int)peer->size);
+        peer_feed_note(peer, i, peer->body);
+    }
 }
 
 const struct peer_mode peer_modes[] = {

@@ -27,6 +27,16 @@ RUN_SECONDS_MAX = 300
 IDLE_PEERS = 1000
 FEED_SUBSCRIBERS = 10
 FEED_COUNT = 100_000
+# The title, the program, whether gathering is off in the publisher and in the proxy, and the subscribers.
+FEEDS = {
+    "threads": ("Skein's threads", "skein", False, False, "feed-sub"),
+    "skein": ("with subscribers in fibers", "skein", False, False, "fiber-feed-sub"),
+    "proxy": ("gathering only in the proxy", "skein", True, False, "feed-sub"),
+    "prompt": ("without gathering", "skein", True, True, "feed-sub"),
+    "libzmq": ("libzmq", "zmq", False, False, "feed-sub"),
+    "bare": ("bare sockets", "bare", True, True, "feed-sub"),
+    "gathering": ("bare sockets that gather for 1 ms", "bare", False, False, "feed-sub"),
+}
 RR, PP, PS = ("rep", "req"), ("push", "pull"), ("pub", "sub")
 
 
@@ -215,7 +225,8 @@ def threads(session: Session) -> None:
 
 
 def measure_feed(session: Session, system: str) -> Run:
-    program = session.program(f"bench/bench_msg_{PROGRAMS.get(system, 'skein')}")
+    library, prompt_publisher, prompt_proxy, subscriber_mode = FEEDS[system][1:]
+    program = session.program(f"bench/bench_msg_{library}")
     count = max(int(FEED_COUNT * session.form.scale), 100)
     front, back = (f"tcp://127.0.0.1:{free_port()}" for _ in range(2))
     processes: list[Process] = []
@@ -225,36 +236,34 @@ def measure_feed(session: Session, system: str) -> Run:
         return processes[-1]
 
     try:
-        start("feed-pub", front, CPUS[:1]).wait_ready()
-        mode = "gathering-feed-proxy" if system == "gathering" else "feed-proxy"
-        start(mode, f"{front},{back}", CPUS[:1]).wait_ready()
-        mode = "fiber-feed-sub" if system == "skein" else "feed-sub"
-        for subscriber in [start(mode, back, CPUS[1:2]) for _ in range(FEED_SUBSCRIBERS)]:
-            subscriber.finish()
+        start("prompt-" * prompt_publisher + "feed-pub", front, CPUS[:1]).wait_ready()
+        start("prompt-" * prompt_proxy + "feed-proxy", f"{front},{back}", CPUS[:1]).wait_ready()
+        subscribers = [start(subscriber_mode, back, CPUS[1:2]) for _ in range(FEED_SUBSCRIBERS)]
+        delays = [subscriber.finish() for subscriber in subscribers]
     finally:
         for process in processes:
             process.finish(kill=True)
     costs = [process.cpu_seconds * 1e6 / count for process in processes]
-    return {"cpu_us": sum(costs), "publisher": costs[0], "proxy": costs[1], "subscribers": sum(costs[2:])}
+    return {"cpu_us": sum(costs), "publisher": costs[0], "proxy": costs[1], "subscribers": sum(costs[2:]),
+            **{key: sum(delay[key] for delay in delays) / len(delays) for key in ("p50_us", "p99_us")}}
 
 
 def feed(session: Session) -> None:
     """A publisher sends 20,000 messages of 64 bytes a second, evenly spaced, through a proxy to ten
-    subscribers. All twelve are processes, and the subscribers have a core of their own. The figures
-    are the CPU time for one publication, in microseconds. The profile `THROUGHPUT` lets the proxy
-    delay a publication by up to 0.5 ms, for which libzmq has no option. The bare sockets only move
-    the bytes, with one thread in each process."""
-    titles = {"threads": "Skein's threads", "skein": "the same with subscribers in fibers",
-              "gathering": "threads, and a proxy with `THROUGHPUT`", "libzmq": "libzmq",
-              "bare": "bare sockets"}
-    runs = session.turns(list(titles), lambda system: measure_feed(session, system))
+    subscribers. All twelve are processes, and the subscribers have a core of their own. The table
+    has the CPU time for one publication and its delay from publisher to subscriber, in
+    microseconds. By default Skein lets such a feed [gather](library/messaging.md#dense-feeds) for
+    1 ms, for which libzmq has no option. The bare sockets only move the bytes, with one thread in
+    each process."""
+    runs = session.turns(list(FEEDS), lambda system: measure_feed(session, system))
     parts = "publisher", "proxy", "subscribers"
-    rows = session.table("", *parts, "all, to libzmq")
-    for system, title in titles.items():
+    rows = session.table("", *parts, "all, to libzmq", "median delay", "p99")
+    for system, (title, *_) in FEEDS.items():
         factors = ratios(runs[system], runs["libzmq"], "cpu_us")
         rows.append([title, *(median(runs[system], part) for part in parts),
-                     "" if system == "libzmq" else spread(factors)])
-        if system in ("threads", "gathering"):
+                     "" if system == "libzmq" else spread(factors),
+                     median(runs[system], "p50_us"), median(runs[system], "p99_us")])
+        if system == "threads":
             session.target(f"CPU of a feed to libzmq, {title}", factors, 0.8, 0.5)
 
 

@@ -14,7 +14,8 @@ class PoolTest(Fixture):
     def test_the_options_are_for_the_side_that_sends(self):
         self.assertRaisesRegex(skein.Error, "only for", skein.Socket, "pull", peer_outstanding_max=1)
         self.assertRaisesRegex(skein.Error, "only for", skein.Socket, "rep", send_deadlines=True)
-        self.assertRaises(skein.Error, self.open("pub").leave)
+        self.assertRaisesRegex(skein.Error, "only for", skein.Socket, "push", gather=0)
+        self.assertRaises(skein.Error, self.open("pub", gather=0).leave)
 
     def test_a_hung_worker_holds_up_only_its_own_request(self):
         client = self.open("req", peer_outstanding_max=1, timeout=WAIT)
@@ -27,6 +28,23 @@ class PoolTest(Fixture):
         for number in range(20):
             self.assertEqual(client.request(b"%d" % number).json(), number)
         self.assertEqual(hung.stats().received, 1)
+
+    def test_a_cancelled_request_that_waits_for_a_worker_is_not_sent(self):
+        async def ask(**options):
+            async with skein.asyncio.Socket("req", timeout=WAIT, **options) as client:
+                url, worker = client.listen(ANY), self.open("rep")
+                tasks = [asyncio.create_task(client.request(b"%d" % number)) for number in range(6)]
+                await asyncio.sleep(0)
+                for task in reversed(tasks[:-1]):
+                    task.cancel()
+                await asyncio.wait(tasks[:-1])
+                worker.connect(url)
+                worker.send(worker.recv(timeout=WAIT).body)
+                self.assertEqual((await tasks[-1]).body, b"5")
+                self.assertEqual(worker.stats().received, 1)
+
+        asyncio.run(ask())
+        asyncio.run(ask(request_count_max=2))  # the others wait in front of the socket
 
     def test_a_deadline_travels_and_an_expired_job_is_skipped(self):
         push, pull = self.open("push", send_deadlines=True), self.open("pull")

@@ -200,8 +200,8 @@ enum skein_msg_overflow {
 /* How much a busy sender queues before it lets the socket write. */
 enum skein_msg_profile {
     SKEIN_MSG_BALANCED,
-    SKEIN_MSG_LATENCY,    /* small batches, and skein_hurry while the socket is open */
-    SKEIN_MSG_THROUGHPUT, /* large batches; a proxy's XPUB gathers a steady feed for 0.5 ms */
+    SKEIN_MSG_LATENCY,    /* small batches, no gathering, and skein_hurry while it is open */
+    SKEIN_MSG_THROUGHPUT, /* large batches */
 };
 
 enum skein_msg_compression {
@@ -250,9 +250,9 @@ struct skein_msg_options {
      * Budgets. A larger incoming message ends its connection. A full receive queue stops reading,
      * which slows the sender down. An empty queue always takes one message, so a budget can be
      * exceeded by one message for each peer. Replies are limited by the socket's budgets only, and
-     * a peer whose replies exceed its own send budget is not read from. A message above 64 KiB
-     * counts against recv_bytes_max from its first byte. A peer that stops in the middle of one for
-     * heartbeat_timeout_ns is disconnected if others are waiting for that memory.
+     * a peer whose replies exceed its own send budget is read from only at growing intervals. A
+     * message above 64 KiB counts against recv_bytes_max from its first byte. A peer that stops in
+     * the middle of one for heartbeat_timeout_ns is disconnected if others wait for that memory.
      */
     size_t message_bytes_max;   /* also after decompression; 16 MiB; at most 1 GiB */
     size_t peer_send_bytes_max; /* 4 MiB */
@@ -416,7 +416,14 @@ enum skein_msg_option_name {
      * proxies. The receiver finds it in skein_msg.deadline_ns, and skips a message that has
      * expired before it is taken. The machines' clocks need not agree.
      */
-    SKEIN_MSG_SEND_DEADLINES
+    SKEIN_MSG_SEND_DEADLINES,
+    /*
+     * PUB and XPUB, in a proxy or for threads: how long the publications of a dense feed may wait
+     * to share a write. A feed is dense if it keeps sending 8 or more messages in that time, to a
+     * proxy or to at least 4 subscribers. At most 1 s; SKEIN_NEVER turns gathering off. The default
+     * is 1 ms, or SKEIN_NEVER with the profile SKEIN_MSG_LATENCY.
+     */
+    SKEIN_MSG_GATHER_NS
 };
 
 /*

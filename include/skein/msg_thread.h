@@ -193,6 +193,11 @@ int skein_msgt_request_wait(struct skein_msgt_pending *pending, struct skein_msg
 /* skein_msgt_request_end - give a request up if it is outstanding, and free @pending, or NULL. */
 void skein_msgt_request_end(struct skein_msgt_pending *pending);
 
+/* skein_msgt_request_cancel - give up a request that a REQ has queued with a send function and
+ * this @tag. It has no outcome then, and is not sent if it is still waiting for a
+ * peer. **Returns** 0; -SKEIN_ENOTFOUND if it has had its outcome; -EOPNOTSUPP. */
+int skein_msgt_request_cancel(struct skein_msgt *socket, uint64_t tag);
+
 /* skein_msgt_free - free a received message, on any thread, also after its socket was closed.
  * Messages share buffers, so until then it keeps up to 64 KiB allocated, or 256 KiB if the message
  * has 32 KiB or more. @message may be NULL. */

@@ -26,7 +26,7 @@ publish(struct watched *pub, uint32_t topic, uint64_t patience_ns)
         if (skein_msg_send_batch(pub->socket, &message, 1, SKEIN_MSG_NOW) == 1) {
             note("%u publishes %u of %s", pub->port, id, text);
             feed.log[id].topic = (uint16_t)topic;
-            feed.log[id].dial_count = feed.dial_counts[topic % feed.publisher_count];
+            feed.log[id].socket_count = feed.socket_counts[topic % feed.publisher_count];
             feed.log[id].previous = feed.latest[topic];
             feed.latest[topic] = feed.count = id;
             return;
@@ -61,7 +61,7 @@ publisher_main(struct actor *actor)
     struct watched pub;
     watched_open(&pub, SKEIN_MSG_PUB, actor, &actor->options);
     feed.cached_after[actor->number] = feed.count;
-    feed.dial_counts[actor->number] += !actor->listens;
+    feed.socket_counts[actor->number] += !actor->listens;
     for (uint32_t topic = actor->number; topic < feed.topic_count; topic += feed.publisher_count)
         publish(&pub, topic, 1 + MS_NS);
     int endpoint = publisher_attach(&pub, actor);
@@ -72,7 +72,6 @@ publisher_main(struct actor *actor)
         SKEIN_SOMETIMES("feed.publisher_away");
         feed.is_disturbed = true;
         skein_msg_endpoint_close(pub.socket, endpoint);
-        feed.dial_counts[actor->number] += !actor->listens;
         publish_burst(&pub, actor);
         nap(300 * MS_NS);
         endpoint = publisher_attach(&pub, actor);
@@ -115,6 +114,9 @@ proxy_main(struct actor *actor)
         options.on_event = on_link_event;
         watched_open(&xsub, SKEIN_MSG_XSUB, actor, &options);
         watched_open(&xpub, SKEIN_MSG_XPUB, actor, &actor->options);
+        /* These feeds are dense only for a long window. */
+        JUDGE(skein_msg_set(xpub.socket, SKEIN_MSG_GATHER_NS, below(2) * 90 * MS_NS, NULL) == 0,
+              "gather_ns was refused");
         attach(&xsub, actor, 0, true, 0);
         attach(&xpub, actor, 1, true, 0);
         if (actor->partner)

@@ -21,7 +21,7 @@ extern struct feed {
     bool may_drop_values;
     struct actor *publishers[PUBLISHER_COUNT_MAX], *proxies[PROXY_COUNT_MAX];
     bool caches_all[PUBLISHER_COUNT_MAX];
-    uint16_t dial_counts[PUBLISHER_COUNT_MAX]; /* endpoints with which each has connected */
+    uint16_t socket_counts[PUBLISHER_COUNT_MAX]; /* of one that dials; only a crash adds one */
 
     uint32_t link_count; /* of the proxies to their publishers, each counted when it is made */
     uint64_t linked_ns;  /* when the last was made */
@@ -30,7 +30,7 @@ extern struct feed {
     uint32_t latest[TOPIC_COUNT_MAX];
     uint32_t cached_after[PUBLISHER_COUNT_MAX]; /* its earlier publications ended with its socket */
     struct {
-        uint16_t topic, dial_count;
+        uint16_t topic, socket_count;
         uint32_t previous; /* of that topic, or 0 */
     } log[PUBLICATION_COUNT_MAX];
     uint32_t unfinished_count; /* subscribers that have not passed their last check */

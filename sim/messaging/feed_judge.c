@@ -111,17 +111,13 @@ reception_judge(struct reception *reception, const struct skein_msg *message)
     JUDGE(!is_flagged || !is_undisturbed() || !feed.is_lossless,
           "publication %u is flagged, although nothing was missed", id);
     reception->flag_count += is_flagged;
-    /* A publisher that dials anew while its old connection is still open counts as a second one,
-     * with or without a proxy, and two publishers have no order. */
+    /* A publisher that has crashed dials with a new socket. That is a second publisher, with or
+     * without a proxy, and two publishers have no order. */
     uint32_t last = reception->topics[topic].last;
-    bool may_be_overtaken = feed.log[id].dial_count != feed.dial_counts[publisher];
     if (last == 0)
         judge_first(reception, id, topic);
-    else if (feed.log[id].dial_count == feed.log[last].dial_count && !may_be_overtaken)
+    else if (feed.log[id].socket_count == feed.log[last].socket_count)
         judge_next(reception, id, topic);
-    else if (!run.has_faults && reception->has_flags && id > last)
-        JUDGE(feed.log[id].previous == last || reception->flag_count > 0,
-              "no flag says that the publisher of topic %u was away", topic);
     /* Last values come oldest first, so one publisher's topics are in order among each other. */
     if (reception->has_flags && reception->filter_count == 1 && !feed.has_own_caches &&
         reception->is_exact && is_undisturbed() && reception->flag_count == 0)

@@ -134,10 +134,6 @@ mesh_build(void)
     for (uint32_t i = 0; i < mesh.spoke_count; i++) {
         struct actor *spoke = actor_add(spoke_main, i);
         spoke->options.overflow = SKEIN_MSG_OVERFLOW_BLOCK;
-        /* A ROUTER does not read from a peer whose queue is above its budget. A DEALER that waits
-         * for room before it receives again would then wait forever, so it needs enough. */
-        if (mesh.spoke == SKEIN_MSG_DEALER)
-            spoke->options.peer_send_bytes_max = 0;
         if (draw(4) == 0)
             spoke->dialect =
                 mesh.hub == SKEIN_MSG_ROUTER ? SKEIN_MSG_DIALECT_ZMTP : SKEIN_MSG_DIALECT_SP;

@@ -19,6 +19,8 @@
 #define FEED_DONE 0x20u        /* the fetch is answered */
 #define FEED_STALE 0x40u       /* with FEED_DONE: earlier publications may be outdated */
 #define FEED_FETCH 0x80u       /* from a proxy: apply my subscriptions and send their values */
+/* The body of FEED_RECONNECTED: the nanoseconds since the sender's `interrupted_ns`. */
+#define FEED_AGE_BYTES 8
 
 /* Private flags of the messages in a proxy's inboxes. */
 #define MSG_AUDIENCE_SHIFT 24
@@ -107,6 +109,9 @@ struct msg_relay {
     uint64_t settled_serial;           /* the subscriptions up to it are in effect everywhere */
     struct skein_list unsettled;       /* the peers that have later ones */
     bool has_unasked;
+    /* When a publisher was last lost, or a message of a lost one may have been sent. A subscriber
+     * that has connected since knows only what follows the interruption, and needs no flag. */
+    uint64_t interrupted_ns;
 };
 
 #endif

@@ -20,6 +20,7 @@ msg_sources = files(
   'pattern/balance.c',
   'pattern/conflate.c',
   'pattern/fetch.c',
+  'pattern/gather.c',
   'pattern/last_value.c',
   'pattern/leftover.c',
   'pattern/publish.c',
@@ -86,6 +87,7 @@ libskein_deps += msg_libraries
 if build_tests
   foreach t : [
       'topic/topic',
+      'pattern/gather',
       'codec/compress',
       'wire/zmtp_handshake',
     ]

@@ -19,6 +19,8 @@ void msg_requests_interrupt(struct skein_msg_socket *socket);
 /* msg_requests_submit - send a request or a survey whose outcome goes to the inbox. */
 int msg_requests_submit(struct skein_msg_socket *socket, struct msg_outgoing *out,
                         uint64_t deadline_ns) SKEIN_MUST_CHECK;
+/* msg_requests_cancel - forget a submitted request. **Returns** whether one had this @tag. */
+bool msg_requests_cancel(struct skein_msg_socket *socket, uint64_t tag);
 /* msg_requests_pump - send waiting requests to the peers that have room. */
 void msg_requests_pump(struct skein_msg_socket *socket);
 /* msg_requests_on_peer_end - fail or resend what @peer has not answered. */
@@ -153,6 +155,11 @@ msg_match(struct topic_index *index, const struct skein_msg *message, uint64_t a
                : topic_match_body(index, topic->data, topic->count, body->data, body->count);
 }
 
+struct msg_gather;
+/* msg_publisher_end_turn - the caller has published all that was waiting, and counted it in
+ * @gather. **Returns** until when it should let the next publications gather, or 0. */
+uint64_t msg_publisher_end_turn(const struct skein_msg_socket *socket, struct msg_gather *gather);
+
 /* ---- fetch.c: how subscriptions take effect at a PUB ---- */
 
 /* msg_publisher_on_filter - apply a subscriber's change. */
@@ -183,7 +190,7 @@ void msg_source_stamp(const struct msg_peer *peer, struct skein_msg *message);
 /* msg_source_forget - the cached values of this publisher may be outdated. */
 void msg_source_forget(struct msg_peer *peer);
 void msg_source_before_write(struct msg_peer *peer);
-void msg_source_on_frame(struct msg_peer *peer, uint32_t flags);
+void msg_source_on_frame(struct msg_peer *peer, uint32_t flags, struct skein_bytes body);
 void msg_source_on_ready(struct msg_peer *peer);
 void msg_source_on_stop(struct msg_peer *peer);
 

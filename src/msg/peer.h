@@ -120,6 +120,14 @@ struct msg_asked {
     uint8_t route[96];
 };
 
+/* How far a throttled peer's send queue may exceed its budget (peer/reader.c). It is zeroed
+ * whenever the queue is within the budget again. */
+struct msg_throttle {
+    uint64_t extra_bytes;
+    uint64_t raised_ns;
+    unsigned raise_count;
+};
+
 struct msg_peer {
     struct skein_msg_socket *socket;
     uint64_t socket_id; /* unlike the pointer, it is never reused after the socket has closed */
@@ -134,6 +142,7 @@ struct msg_peer {
     bool dismissed;    /* by the application, which thereby drops its queue */
     bool paused;       /* the reader waits for a budget */
     bool throttled;    /* it is not read from while its send queue is full */
+    bool is_held;      /* it is not read from before its sender's earlier connection has ended */
     bool sp_ipc, sp_hops, sp_websocket;
     bool has_metrics;
     bool keeps_envelopes; /* a raw DEALER has sent requests to it */
@@ -161,7 +170,7 @@ struct msg_peer {
     struct skein_scope writer;
     struct skein_waitq resumed;
     struct skein_timer timer; /* the end of the handshake, then heartbeats, then the farewell */
-    struct skein_list link;   /* while handshaking */
+    struct skein_list link;   /* while handshaking or draining */
     struct skein_timer writer_retry; /* there was no fiber for the writer */
     size_t ready_index;
     size_t in_flight_count; /* messages in the write that is in progress */
@@ -177,6 +186,7 @@ struct msg_peer {
     struct msg_worker worker;
     struct msg_sender sender;
     struct msg_watch watch;
+    struct msg_throttle throttle;
 };
 
 /* ---- peer.c ---- */
@@ -213,6 +223,9 @@ int msg_peer_too_big(struct msg_peer *peer, uint64_t bytes) __attribute__((cold)
 
 /* msg_peer_stop_sending - take a ready peer out of service, and keep or drop its queue. */
 void msg_peer_stop_sending(struct msg_peer *peer);
+
+/* msg_peer_has_predecessor - whether an earlier connection of the same sender is still read. */
+bool msg_peer_has_predecessor(const struct msg_peer *peer);
 
 /* msg_peer_find - the ready peer with this id, or NULL. */
 struct msg_peer *msg_peer_find(const struct skein_msg_socket *socket, uint64_t id);
@@ -269,6 +282,14 @@ int msg_reader_unread(struct msg_peer *peer, uint8_t byte) SKEIN_MUST_CHECK;
 
 void msg_input_drop_runs(struct msg_input *input);
 
+static inline bool
+msg_peer_is_throttled(const struct msg_peer *peer)
+{
+    return peer->throttled &&
+           peer->traffic.send_queue_bytes >=
+               peer->socket->options.peer_send_bytes_max + peer->throttle.extra_bytes;
+}
+
 /* msg_peer_may_read - whether the budgets allow another message from @peer. */
 static inline bool
 msg_peer_may_read(const struct msg_peer *peer)
@@ -276,8 +297,7 @@ msg_peer_may_read(const struct msg_peer *peer)
     const struct skein_msg_socket *socket = peer->socket;
     return peer->traffic.recv_queue_bytes < peer->recv_bytes_max &&
            socket->stats.traffic.recv_queue_bytes < socket->partials.inbox_bytes_max &&
-           !(peer->throttled &&
-             peer->traffic.send_queue_bytes >= socket->options.peer_send_bytes_max);
+           !peer->is_held && !msg_peer_is_throttled(peer);
 }
 
 /* ---- writer.c ---- */

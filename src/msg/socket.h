@@ -84,6 +84,7 @@ struct msg_peers {
     size_t share_bytes;            /* of the socket's send budget that is reserved for each */
     struct skein_list handshaking; /* connections that are not peers yet, oldest first */
     size_t silent_count;           /* of those, the ones that a PUB waits for without a deadline */
+    struct skein_list draining;    /* former peers that are still being read */
     size_t metrics_count;
 };
 
@@ -118,6 +119,7 @@ struct msg_ledger {
     uint64_t connection_id;
     uint64_t written_count, confirmed_count, read_count;
     uint64_t peer_id, resender_id; /* the latter is 0 unless the peer repeats its requests */
+    uint64_t url_hash;             /* of the endpoint, if this side has dialed */
 };
 
 /* A buffer of the application that waits for the body of a message (peer/target.c). */
@@ -162,7 +164,7 @@ struct msg_recent_refusals {
 struct msg_settings {
     uint32_t subscription_count_max, ipc_mode;
     size_t subscription_bytes_max;
-    uint64_t outstanding_max;
+    uint64_t outstanding_max, gather_ns;
     bool send_deadlines;
 };
 

@@ -248,6 +248,7 @@ _PROTOTYPES: dict[str, list[Any]] = {  # the result, then the arguments
     "skein_msgt_leave": [c_int, c_void_p],
     "skein_msgt_request_wait": [c_int, c_void_p, c_void_p, c_int],
     "skein_msgt_request_end": [None, c_void_p],
+    "skein_msgt_request_cancel": [c_int, c_void_p, c_uint64],
     "skein_msgt_free": [None, c_void_p],
     "skein_msgt_subscribe": [c_int, c_void_p, c_char_p, c_size_t],
     "skein_msgt_unsubscribe": [c_int, c_void_p, c_char_p, c_size_t],

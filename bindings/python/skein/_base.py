@@ -286,11 +286,13 @@ class BaseSocket:
         ipc_mode: int = 0,
         peer_outstanding_max: int = 0,
         send_deadlines: bool = False,
+        gather: float | None = None,
         authorize: Callable[[str, Access, str], bool] | None = None,
         on_event: Callable[[Event], object] | None = None,
     ) -> None:
         """The options are those of struct skein_msg_options, and 0 selects a default. Times are in
-        seconds, and math.inf means never. `linger=NO_WAIT` closes without waiting.
+        seconds, and math.inf means never. `linger=NO_WAIT` closes without waiting. `gather` is
+        gather_ns, except that 0 turns gathering off and None selects the default.
 
         `authorize(identity, access, topic)` runs on the thread that serves all sockets, so it must
         be quick and must not wait for a socket. `on_event(event)` runs on a thread of its own.
@@ -334,6 +336,7 @@ class BaseSocket:
             unsigned("ipc_mode", ipc_mode, 32),
             unsigned("peer_outstanding_max", peer_outstanding_max),
             int(bool(send_deadlines)),
+            0 if gather is None else nanoseconds("gather", gather) or _abi.NEVER,
         )
         number = choice("pattern", pattern, Pattern)
         resources = _Resources(name or pattern)

@@ -404,8 +404,8 @@ class Socket(BaseSocket):
         timeout: float | None = None,
         copy: bool = True,
     ) -> Message:
-        """Send a request and wait for its reply, by default for the socket's timeout. The reply to
-        a cancelled request is discarded."""
+        """Send a request and wait for its reply, by default for the socket's timeout. A cancelled
+        request that still waits for a peer is not sent, and any reply to one is discarded."""
         if self.pattern != "req":
             raise error_of(-errno.EOPNOTSUPP)
         end, tag, watch = end_of(timeout), next(self._tags), self._watches[POLLIN]
@@ -425,6 +425,10 @@ class Socket(BaseSocket):
                 message.tag, message.deadline_ns = tag, deadline_ns
                 await self._send(message, timeout, copy)
             await _until(future, end)
+        except asyncio.CancelledError:
+            if not self._is_closing:
+                lib.skein_msgt_request_cancel(self._handle, tag)
+            raise
         finally:
             del self._requests[tag]
             self._viewing_tags.discard(tag)

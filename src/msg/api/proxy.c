@@ -2,10 +2,10 @@
 /* Forwarding between two sockets, with one fiber for each direction. */
 #include "base/usage.h"
 #include "msg/pattern.h"
+#include "msg/pattern/gather.h"
 #include "msg/stats.h"
 
 #define BATCH_COUNT 64
-#define GATHER_NS (MS_NS / 2)
 
 struct proxy {
     struct skein_msg_socket *capture;
@@ -121,13 +121,25 @@ forward_batch(const struct direction *direction, struct skein_msg *batch, int co
     return result;
 }
 
+/* **Returns** as msg_publisher_end_turn. */
+static uint64_t
+count_for_gathering(const struct direction *direction, struct msg_gather *gather,
+                    const struct skein_msg *batch, int count)
+{
+    if (!carries_feed(direction))
+        return 0;
+    gather->count += (size_t)count;
+    for (int i = 0; i < count; i++)
+        gather->bytes += msg_payload_bytes(&batch[i]);
+    return direction->from->inbox.count == 0 ? msg_publisher_end_turn(direction->to, gather) : 0;
+}
+
 static void
 direction_main(void *arg)
 {
     const struct direction *direction = arg;
     struct proxy *proxy = direction->proxy;
-    bool gathers =
-        carries_feed(direction) && direction->to->options.profile == SKEIN_MSG_THROUGHPUT;
+    struct msg_gather gather = {0};
     struct skein_msg batch[BATCH_COUNT];
     int result = 0;
     while (result == 0 && !skein_cancelled()) {
@@ -140,11 +152,10 @@ direction_main(void *arg)
             break;
         }
         result = forward_batch(direction, batch, count);
+        uint64_t until_ns = count_for_gathering(direction, &gather, batch, count);
         skein_msg_release(batch, (size_t)count);
-        /* Waking its subscribers is most of what a steady feed costs, so let publications gather.
-         */
-        if (gathers && direction->from->inbox.count == 0)
-            skein_sleep(skein_deadline_in(GATHER_NS));
+        if (until_ns != 0 && result == 0)
+            skein_sleep(until_ns);
     }
     if (proxy->result == 0)
         proxy->result = result;

@@ -151,6 +151,8 @@ apply_settings(struct skein_msg_socket *socket)
         (uint32_t)msg_max(250000, msg_min(socket->options.peer_recv_bytes_max, UINT32_MAX) / 256));
     OR_DEFAULT(settings->subscription_bytes_max,
                msg_max(512 * MIB, 2 * KIB * settings->subscription_count_max));
+    OR_DEFAULT(settings->gather_ns,
+               socket->options.profile == SKEIN_MSG_LATENCY ? SKEIN_NEVER : MS_NS);
     if (socket->pattern == SKEIN_MSG_PUB)
         socket->topics.bytes_max = settings->subscription_bytes_max;
     socket->pool.chooses = settings->outstanding_max > 0 || settings->send_deadlines;
@@ -263,6 +265,7 @@ skein_msg_open(struct skein_msg_socket **out_socket, enum skein_msg_pattern patt
     list_init(&socket->endpoints);
     list_init(&socket->leftovers.queues);
     list_init(&socket->peers.handshaking);
+    list_init(&socket->peers.draining);
     list_init(&socket->relay.unsettled);
     list_init(&socket->pool.holders);
     skein_timer_init(&socket->pool.timer, msg_balance_resume, socket);
@@ -314,6 +317,14 @@ skein_msg_set(struct skein_msg_socket *socket, enum skein_msg_option_name name, 
                                "send_deadlines is 0 or 1, and only for req, push and dealer "
                                "sockets; a worker needs no option");
         socket->given.send_deadlines = value;
+        break;
+    case SKEIN_MSG_GATHER_NS:
+        if ((value > SECOND_NS && value != SKEIN_NEVER) ||
+            (value != 0 && socket->pattern != SKEIN_MSG_PUB))
+            return msg_explain(-SKEIN_EINVALID, out_why,
+                               "gather_ns is at most one second, and only for pub and xpub "
+                               "sockets");
+        socket->given.gather_ns = value;
         break;
     default:
         return msg_explain(-SKEIN_EINVALID, out_why, "there is no option %d", (int)name);

@@ -51,6 +51,14 @@ take_tail(struct msg_peer *peer)
     return tail;
 }
 
+static void
+put_reconnected(struct msg_peer *peer)
+{
+    uint8_t *body = msg_control_put(peer, CONTROL_FEED, FEED_RECONNECTED, FEED_AGE_BYTES);
+    if (body)
+        frame_store(body, skein_now_ns() - peer->socket->relay.interrupted_ns, FEED_AGE_BYTES);
+}
+
 /* A Skein subscriber sees the skipped sequence numbers. */
 static void
 encode_missed(struct msg_peer *peer, struct msg_missed missed)
@@ -60,7 +68,7 @@ encode_missed(struct msg_peer *peer, struct msg_missed missed)
     /* An older subscriber has no frame for a reconnect, and a stuck one must not collect frames. */
     if (missed.reconnected && peer->control.takes_feeds &&
         peer->queue.bytes < peer->socket->options.peer_send_bytes_max)
-        msg_control_put(peer, CONTROL_FEED, FEED_RECONNECTED, 0);
+        put_reconnected(peer);
     else if (missed.reconnected && missed.count == 0)
         missed.count = 1;
     peer->sequence += missed.count;

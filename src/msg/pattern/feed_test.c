@@ -119,6 +119,27 @@ last_values_come_once(unsigned count, size_t publisher_bytes, size_t proxy_bytes
 }
 
 static void
+each_filter_gets_the_last_value(unsigned count, size_t publisher_bytes, size_t proxy_bytes)
+{
+    struct chain chain;
+    chain_open(&chain, count, &(struct skein_msg_options){.last_value_bytes_max = publisher_bytes},
+               &(struct skein_msg_options){.last_value_bytes_max = proxy_bytes});
+    struct skein_msg_socket *early = settled_subscriber(&chain, "p.>");
+    publish(&chain, "p.tea", "1");
+    expect(early, "1", 0);
+    struct skein_msg_socket *sub = subscriber(&chain, "p.*");
+    MUST_BE(skein_msg_subscribe(sub, "p.tea", 5), 0);
+    MUST_BE(skein_msg_wait_subscribed(sub, msg_test_soon()), 0);
+    publish(&chain, "p.tea", "2");
+    publish(&chain, "p.tea", "3");
+    for (const char *const *text = (const char *const[]){"1", "1", "2", "3", NULL}; *text; text++)
+        expect(sub, *text, 0);
+    msg_test_abort(early);
+    msg_test_abort(sub);
+    chain_close(&chain);
+}
+
+static void
 publish_numbers(const struct chain *chain, uint32_t first, uint32_t count)
 {
     for (uint32_t i = 0; i < count; i++) {
@@ -208,7 +229,7 @@ a_proxy_serves_no_outdated_value(unsigned count)
     MUST_BE(skein_msg_wait_subscribers(chain.pub, "p.tea", 5, 1, msg_test_soon()), 0);
     publish(&chain, "p.tea", "5");
     expect(first, "5", SKEIN_MSG_RECONNECTED);
-    msg_test_expect_text(second, "5");
+    expect(second, "5", 0);
     msg_test_abort(first);
     msg_test_abort(second);
     chain_close(&chain);
@@ -241,20 +262,46 @@ a_proxy_keeps_the_values_of_a_publisher_that_has_finished(enum skein_msg_dialect
     chain_close(&chain);
 }
 
+/* The subscriber has left most of the first connection unread when the second one begins. */
+static void
+a_publisher_that_dials_again_keeps_its_order(void)
+{
+    enum { COUNT = 20 };
+    struct skein_msg_socket *sub =
+        msg_test_open(SKEIN_MSG_SUB, &(struct skein_msg_options){.peer_recv_bytes_max = 4096});
+    const char *url = msg_test_listen(sub, TCP, NULL);
+    struct chain chain = {.pub = msg_test_open(SKEIN_MSG_PUB, NULL)};
+    MUST_BE(skein_msg_subscribe(sub, "p.*", 3), 0);
+    for (int round = 0; round < 2; round++) {
+        if (round > 0)
+            MUST_BE(skein_msg_endpoint_close(chain.pub, 0), 0);
+        MUST_BE(skein_msg_connect(chain.pub, url, NULL, NULL), round);
+        MUST_BE(skein_msg_wait_subscribers(chain.pub, "p.0", 3, 1, msg_test_soon()), 0);
+        publish_numbers(&chain, 1 + (uint32_t)round * COUNT, COUNT);
+    }
+    for (uint32_t i = 0; i < 2 * COUNT; i++)
+        MUST_BE(expect_number(sub, i), 0);
+    msg_test_abort(sub);
+    chain_close(&chain);
+}
+
 static int
 all_cases(void *arg)
 {
     for (unsigned count = 0; count <= PROXY_COUNT_MAX; count++) {
         last_values_come_once(count, CACHE_BYTES, 0);
+        each_filter_gets_the_last_value(count, CACHE_BYTES, 0);
         for (unsigned policy = 0; policy <= SKEIN_MSG_OVERFLOW_DISCONNECT; policy++)
             many_values_come_at_the_readers_pace(count, policy);
         if (count == 0)
             continue;
         last_values_come_once(count, CACHE_BYTES, CACHE_BYTES);
         last_values_come_once(count, 0, CACHE_BYTES);
+        each_filter_gets_the_last_value(count, 0, CACHE_BYTES);
         a_proxy_serves_no_outdated_value(count);
     }
     values_beyond_the_budget_are_a_gap();
+    a_publisher_that_dials_again_keeps_its_order();
     a_proxy_keeps_the_values_of_a_publisher_that_has_finished(SKEIN_MSG_DIALECT_MSG);
     a_proxy_keeps_the_values_of_a_publisher_that_has_finished(SKEIN_MSG_DIALECT_ZMTP);
     return 0;

@@ -242,12 +242,16 @@ send_own_values(struct msg_peer *peer, uint64_t after, uint64_t until)
     struct msg_search search = {.socket = peer->socket};
     for (uint32_t i = 0; i < list->count; i++) {
         const struct topic_subscription *item = list->items[i];
-        if (item->renewed > after && item->renewed <= until)
-            msg_last_values_find(&search, item->kind,
-                                 skein_bytes_static(item->pattern, item->pattern_bytes),
-                                 item->renewed);
+        if (item->renewed <= after || item->renewed > until)
+            continue;
+        msg_last_values_find(&search, item->kind,
+                             skein_bytes_static(item->pattern, item->pattern_bytes), item->renewed);
+        sometimes_if(search.count > 0, "msg.proxy_serves_own_values");
+        if (!peer->feed.is_proxy) { /* each subscription gets its own copy */
+            msg_last_values_send(&search, peer);
+            search = (struct msg_search){.socket = peer->socket};
+        }
     }
-    sometimes_if(search.count > 0, "msg.proxy_serves_own_values");
     msg_last_values_send(&search, peer);
 }
 

@@ -183,9 +183,12 @@ msg_last_values_send(struct msg_search *search, struct msg_peer *peer)
     if (search->count > 1)
         qsort((void *)search->found, search->count, sizeof(struct msg_entry *), compare_age);
     for (size_t i = 0; i < search->count && peer->state == PEER_READY && !peer->socket->closing;
-         i++)
+         i++) {
+        if (search->found[i]->message.peer != 0) /* its publisher may have left */
+            peer->socket->relay.interrupted_ns = skein_now_ns();
         if (msg_publisher_admits(peer, &search->found[i]->message))
             msg_backlog_add_value(peer, search->found[i], flags);
+    }
     mem_free((void *)search->found);
     msg_last_values_enforce_budget(peer->socket);
 }

@@ -3,11 +3,15 @@
 #include <errno.h>
 
 #include "base/callback.h"
+#include "base/sometimes.h"
 #include "base/usage.h"
 #include "msg/pattern.h"
+#include "msg/pattern/gather.h"
 
 /* A publisher without subscribers still lets new connections in after this many messages. */
 #define UNMATCHED_YIELD_COUNT 1024
+/* Fewer subscribers cost too little to be worth a delay. A proxy may stand for any number. */
+#define GATHER_PEER_COUNT_MIN 4
 
 static struct msg_peer *
 peer_of(struct topic_subscriber *subscriber)
@@ -168,9 +172,14 @@ add_value_to_matches(struct skein_msg_socket *socket, struct msg_entry *entry,
         struct msg_peer *peer = peer_of(socket->topics.matches[i]);
         unsigned flags = FEED_VALUE | (is_for_fetch(peer, audience) ? FEED_FOR_NEW : 0) |
                          (audience->after != 0 ? FEED_NOT_FOR_OLD : 0);
-        if (!peer->feed.is_proxy)
+        /* Each new subscription gets the value, as it would from the publisher. A proxy makes
+         * those copies itself. */
+        uint32_t copy_count = peer->subscriber.hit_count;
+        if (peer->feed.is_proxy)
+            copy_count = flags != (FEED_VALUE | FEED_NOT_FOR_OLD);
+        else
             flags = 0;
-        if (flags != (FEED_VALUE | FEED_NOT_FOR_OLD) && admits(peer, &entry->message)) {
+        for (; copy_count > 0 && admits(peer, &entry->message); copy_count--) {
             msg_peer_count_burst(peer, entry->bytes);
             msg_backlog_add_value(peer, entry, flags);
         }
@@ -235,6 +244,23 @@ msg_publish_for(struct skein_msg_socket *socket, struct msg_outgoing *out,
                 const struct msg_audience *audience, uint64_t deadline_ns)
 {
     return publish(socket, out, audience, deadline_ns);
+}
+
+uint64_t
+msg_publisher_end_turn(const struct skein_msg_socket *socket, struct msg_gather *gather)
+{
+    uint64_t window_ns = socket->settings.gather_ns, now_ns = skein_coarse_now_ns();
+    bool fans_out = socket->peers.count >= GATHER_PEER_COUNT_MIN;
+    for (size_t i = 0; !fans_out && i < socket->peers.count; i++)
+        fans_out = socket->peers.ready[i]->feed.is_proxy;
+    if (window_ns == SKEIN_NEVER || !fans_out) {
+        *gather = (struct msg_gather){.period_ns = now_ns};
+        return 0;
+    }
+    if (!msg_gather_end_turn(gather, window_ns, socket->batch_bytes, now_ns))
+        return 0;
+    sometimes("msg.feed_gathers");
+    return now_ns + window_ns;
 }
 
 /* A peer that has failed stays in the index until its fiber has run. */

@@ -290,6 +290,28 @@ msg_requests_submit(struct skein_msg_socket *socket, struct msg_outgoing *out, u
                : start_request(socket, out, NULL, &request, deadline_ns);
 }
 
+static struct msg_request *
+find_by_tag(struct skein_list *list, uint64_t tag)
+{
+    list_for_each (link, list) {
+        struct msg_request *request = LIST_ENTRY(link, struct msg_request, link);
+        if (request->tag == tag && !request->waiter)
+            return request;
+    }
+    return NULL;
+}
+
+bool
+msg_requests_cancel(struct skein_msg_socket *socket, uint64_t tag)
+{
+    struct msg_request *request = find_by_tag(&socket->requests.usual, tag);
+    if (!request && !(request = find_by_tag(&socket->requests.others, tag)))
+        return false;
+    close_request(socket, request);
+    msg_requests_pump(socket);
+    return true;
+}
+
 void
 msg_requests_pump(struct skein_msg_socket *socket)
 {

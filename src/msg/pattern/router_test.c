@@ -214,12 +214,54 @@ a_stuck_client_blocks_nobody(enum skein_msg_overflow policy)
     msg_test_close(healthy);
 }
 
+static void
+worker_main(void *arg)
+{
+    for (struct skein_msg job; skein_msg_recv(arg, &job, SKEIN_NEVER) == 0;) {
+        int rc = skein_msg_send_batch(arg, &job, 1, SKEIN_NEVER);
+        skein_msg_release(&job, 1);
+        if (rc < 0)
+            return;
+    }
+}
+
+/* The jobs exceed the worker's budget at the ROUTER, and the worker takes none while it waits to
+ * send a result. */
+static void
+a_worker_with_a_long_queue_can_answer(enum skein_msg_dialect dialect)
+{
+    enum { COUNT = 600 };
+    static const char big[1 << 15];
+    struct skein_msg_options small = {.peer_send_bytes_max = 8192, .peer_recv_bytes_max = 8192};
+    struct skein_msg_socket *router = msg_test_open(SKEIN_MSG_ROUTER, &small);
+    const char *url = msg_test_listen(router, "ipc://*", NULL);
+    struct skein_msg_socket *worker = msg_test_dial(SKEIN_MSG_DEALER, &small, url, dialect);
+    msg_test_send(worker, "ready");
+    struct skein_msg job = skein_msg_of(big, sizeof(big)), result = msg_test_recv(router);
+    job.peer = result.peer;
+    skein_msg_release(&result, 1);
+    for (unsigned i = 0; i < COUNT; i++)
+        MUST_BE(skein_msg_send_batch(router, &job, 1, msg_test_soon()), 1);
+    struct skein_scope scope;
+    skein_scope_init(&scope);
+    MUST_BE(skein_spawn(&scope, "worker", worker_main, worker, SKEIN_STACK_LARGE), 0);
+    for (unsigned i = 0; i < COUNT; i++) {
+        result = msg_test_recv(router);
+        skein_msg_release(&result, 1);
+    }
+    msg_test_close(worker);
+    skein_scope_join(&scope);
+    msg_test_close(router);
+}
+
 static int
 all_cases(void *arg)
 {
     refuses_bad_options();
-    for (size_t i = 0; i < BASE_COUNT_OF(named_dialects); i++)
+    for (size_t i = 0; i < BASE_COUNT_OF(named_dialects); i++) {
         names_outlast_connections(named_dialects[i]);
+        a_worker_with_a_long_queue_can_answer(named_dialects[i]);
+    }
     a_dialer_names_its_peer();
     another_user_cannot_take_a_name();
     for (unsigned dialect = 0; dialect < SKEIN_MSG_DIALECT_COUNT; dialect++)

@@ -48,6 +48,15 @@ msg_source_forget(struct msg_peer *peer)
     source->forgotten_serial = forget(peer->socket, source->key, source->forgotten_serial);
 }
 
+static void
+note_interruption(const struct skein_msg_socket *socket, uint64_t age_ns)
+{
+    struct skein_msg_socket *pub = socket->relay.downstream;
+    uint64_t now_ns = skein_now_ns();
+    if (pub && age_ns <= now_ns)
+        pub->relay.interrupted_ns = msg_max(pub->relay.interrupted_ns, now_ns - age_ns);
+}
+
 /* Nobody knows which topics were missed, so every subscriber is told. */
 static void
 pass_on_missed(struct msg_peer *peer, const struct skein_msg *message)
@@ -58,7 +67,8 @@ pass_on_missed(struct msg_peer *peer, const struct skein_msg *message)
     /* Backwards, because a peer that fails is replaced by the last one. */
     for (size_t i = pub->peers.count; i-- > 0;) {
         struct msg_peer *subscriber = pub->peers.ready[i];
-        bool was_there = subscriber->feed.first_serial <= peer->source.reconnected_serial;
+        bool was_there = subscriber->feed.first_serial <= peer->source.reconnected_serial &&
+                         subscriber->ready_ns <= pub->relay.interrupted_ns;
         struct msg_missed missed = {message->gap_count,
                                     (message->flags & SKEIN_MSG_RECONNECTED) && was_there};
         if (subscriber->subscriber.subscriptions.count > 0 &&
@@ -138,7 +148,7 @@ msg_sources_catch_up(struct skein_msg_socket *socket)
 }
 
 void
-msg_source_on_frame(struct msg_peer *peer, uint32_t flags)
+msg_source_on_frame(struct msg_peer *peer, uint32_t flags, struct skein_bytes body)
 {
     struct msg_source *source = &peer->source;
     if (flags & FEED_AUDIENCE)
@@ -146,6 +156,8 @@ msg_source_on_frame(struct msg_peer *peer, uint32_t flags)
     if (flags & FEED_RECONNECTED) {
         peer->next_flags |= SKEIN_MSG_RECONNECTED;
         source->reconnected_serial = peer->socket->shared->serial;
+        note_interruption(peer->socket,
+                          body.count >= FEED_AGE_BYTES ? frame_load(body.data, FEED_AGE_BYTES) : 0);
     }
     if (!(flags & FEED_DONE))
         return;
@@ -182,10 +194,13 @@ may_have_returned(const struct msg_peer *peer)
     const struct skein_msg_socket *socket = peer->socket;
     if (!peer->endpoint->place.listens || !(socket->relay.downstream || socket->relay.fetches))
         return false;
-    for (size_t i = 0; peer->extended && i < socket->peers.count; i++)
-        if (socket->peers.ready[i] != peer &&
-            socket->peers.ready[i]->source.key == peer->source.key)
+    for (size_t i = 0; peer->extended && i < socket->peers.count; i++) {
+        const struct msg_peer *other = socket->peers.ready[i];
+        if (other != peer && other->source.key == peer->source.key) {
+            note_interruption(socket, 0);
             return true;
+        }
+    }
     return socket->relay.has_lost_dialer;
 }
 
@@ -211,6 +226,7 @@ msg_source_on_stop(struct msg_peer *peer)
     bool has_dialed = peer->endpoint->place.listens;
     bool has_closed =
         peer->extended ? peer->control.answered_count > 0 : peer->error == -SKEIN_EEOF;
+    note_interruption(peer->socket, 0);
     peer->socket->relay.has_lost_dialer |= has_dialed;
     peer->source.is_lost = !has_dialed || !has_closed;
     if (peer->source.is_lost)
@@ -260,6 +276,8 @@ msg_source_forward(struct skein_msg_socket *socket, struct skein_msg *message)
         pass_on_missed(peer, &(struct skein_msg){.gap_count = 1});
         return rc;
     }
+    if (MSG_UNLIKELY(peer->state != PEER_READY))
+        note_interruption(socket, 0);
     /* The message has waited in the inbox, and something after it is known to be missing. */
     if (MSG_UNLIKELY(peer->source.is_lost || peer->gap_count > 0))
         msg_source_forget(peer);
@@ -273,6 +291,7 @@ msg_sources_link(struct skein_msg_socket *socket, struct skein_msg_socket *pub)
 {
     struct msg_relay *relay = &socket->relay;
     relay->downstream = pub;
+    note_interruption(socket, 0); /* there may have been one while no proxy ran */
     if (relay->has_forgotten)
         forget(socket, 0, 0);
     relay->has_forgotten = false;

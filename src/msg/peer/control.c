@@ -33,6 +33,8 @@
 #define FAREWELL_NS (250 * MS_NS)
 /* A shorter round trip is a local one, where a reset comes back before the write returns. */
 #define REMOTE_RTT_NS (2 * MS_NS)
+/* A replaced connection is read until it has been silent for this long. */
+#define REPLACED_NS (100 * MS_NS)
 
 uint8_t *
 msg_control_put(struct msg_peer *peer, enum control_type type, uint32_t flags, size_t body_bytes)
@@ -53,6 +55,33 @@ find_ledger(struct skein_msg_socket *socket, uint64_t connection_id)
     for (size_t i = 0; i < count; i++)
         if (socket->ledgers[i].connection_id == connection_id)
             return &socket->ledgers[i];
+    return NULL;
+}
+
+static uint64_t
+url_hash_of(const struct msg_peer *peer)
+{
+    const char *url = peer->endpoint->url;
+    if (peer->endpoint->place.listens)
+        return 0;
+    return msg_store_hash(&peer->socket->cache, skein_bytes_static(url, strlen(url)));
+}
+
+/* A publisher that has closed its endpoint and connects to the same URL again continues the same
+ * feed, so the subscriber has to know which connection comes first. */
+static const struct msg_ledger *
+find_previous(const struct msg_peer *peer)
+{
+    struct skein_msg_socket *socket = peer->socket;
+    if (peer->endpoint->previous_connection_id != 0 || socket->pattern != SKEIN_MSG_PUB)
+        return find_ledger(socket, peer->endpoint->previous_connection_id);
+    uint64_t url_hash = url_hash_of(peer);
+    for (size_t age = 1; age <= msg_min(socket->ledger_count, LEDGER_COUNT); age++) {
+        const struct msg_ledger *ledger =
+            &socket->ledgers[(socket->ledger_count - age) % LEDGER_COUNT];
+        if (ledger->url_hash == url_hash)
+            return ledger;
+    }
     return NULL;
 }
 
@@ -122,7 +151,8 @@ msg_control_on_end(struct msg_peer *peer)
                             control->confirmed_count,
                             control->read_count,
                             peer->id,
-                            control->resends ? control->remote_id : 0};
+                            control->resends ? control->remote_id : 0,
+                            url_hash_of(peer)};
     if (!peer->endpoint->place.listens)
         peer->endpoint->previous_connection_id = control->connection_id;
 }
@@ -174,7 +204,8 @@ msg_control_settle_late(struct msg_peer *ended)
     }
 }
 
-/* The dialer has given up its previous connection, which this side may not have noticed yet. */
+/* The dialer has given up its previous connection, which this side may not have noticed yet. A
+ * subscriber reads what is still on its way, and the new connection waits for that. */
 static void
 on_reconnected(struct msg_peer *peer, uint64_t previous_id, uint64_t read_count)
 {
@@ -182,10 +213,20 @@ on_reconnected(struct msg_peer *peer, uint64_t previous_id, uint64_t read_count)
     peer->next_flags = SKEIN_MSG_RECONNECTED;
     for (size_t i = 0; i < socket->peers.count; i++) {
         struct msg_peer *old = socket->peers.ready[i];
-        if (old != peer && old->control.connection_id == previous_id) {
+        if (old == peer || old->control.connection_id != previous_id)
+            continue;
+        if (old->role == ROLE_SUBSCRIBE)
+            msg_peer_stop_sending(old);
+        else
             msg_peer_fail(old, -SKEIN_EEOF, "the peer has connected again");
-            break;
-        }
+        break;
+    }
+    list_for_each (link, &socket->peers.draining) {
+        struct msg_peer *old = LIST_ENTRY(link, struct msg_peer, link);
+        if (old->control.connection_id != previous_id)
+            continue;
+        old->control.heard_bytes = 0;
+        skein_timer_arm_periodic(&old->timer, skein_now_ns(), REPLACED_NS);
     }
     peer->control.previous_id = previous_id;
     peer->control.previous_read_count = read_count;
@@ -245,7 +286,7 @@ msg_control_put_hello(struct msg_peer *peer)
     const struct msg_ledger *previous = NULL;
     if (!peer->endpoint->place.listens) {
         peer->control.connection_id = skein_random() | 1;
-        previous = find_ledger(socket, peer->endpoint->previous_connection_id);
+        previous = find_previous(peer);
     }
     struct skein_bytes name = msg_peer_own_routing_id(peer);
     uint8_t *at =
@@ -389,10 +430,10 @@ on_status(struct msg_peer *peer, uint32_t flags, const uint8_t *body)
 }
 
 static void
-on_feed(struct msg_peer *peer, uint32_t flags)
+on_feed(struct msg_peer *peer, uint32_t flags, struct skein_bytes body)
 {
     if (peer->role == ROLE_SUBSCRIBE)
-        msg_source_on_frame(peer, flags);
+        msg_source_on_frame(peer, flags, body);
     else if (peer->role == ROLE_PUBLISH && (flags & FEED_FETCH))
         msg_publisher_on_fetch(peer);
 }
@@ -426,7 +467,7 @@ msg_control_on_frame(struct msg_peer *peer, const struct frame *frame, const uin
         if (ledger)
             settle(peer->socket, ledger, frame_load(body + 8, 8));
     } else if (frame->flags == CONTROL_FEED) {
-        on_feed(peer, frame->id);
+        on_feed(peer, frame->id, skein_bytes_static(body, frame->body_bytes));
     } else if (frame->flags == CONTROL_WORK) {
         on_work(peer, frame, body);
     } else if (frame->flags == CONTROL_DEADLINE && frame->body_bytes >= DEADLINE_BYTES) {
@@ -555,6 +596,12 @@ msg_control_on_timer(void *arg)
     if (peer->state == PEER_HANDSHAKE) {
         if (msg_peer_check_count(peer) == 0)
             msg_peer_fail(peer, -SKEIN_ETIMEDOUT, "the handshake timed out");
+        return;
+    }
+    if (peer->state == PEER_DRAINING) {
+        if (!peer->paused && control->heard_bytes == peer->traffic.received_bytes)
+            msg_peer_fail(peer, -SKEIN_EEOF, "the peer has connected again");
+        control->heard_bytes = peer->traffic.received_bytes;
         return;
     }
     if (peer->shut_down) {

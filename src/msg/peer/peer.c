@@ -73,6 +73,21 @@ msg_peer_find(const struct skein_msg_socket *socket, uint64_t id)
     return peer && peer->id == id ? peer : NULL;
 }
 
+/* Other patterns do not wait, because their application may need the new connection to go on. */
+bool
+msg_peer_has_predecessor(const struct msg_peer *peer)
+{
+    struct skein_msg_socket *socket = peer->socket;
+    if (!peer->extended || (socket->pattern != SKEIN_MSG_SUB && socket->pattern != SKEIN_MSG_PULL))
+        return false;
+    list_for_each (link, &socket->peers.draining) {
+        const struct msg_peer *old = LIST_ENTRY(link, struct msg_peer, link);
+        if (old->id < peer->id && old->control.remote_id == peer->control.remote_id)
+            return true;
+    }
+    return false;
+}
+
 /* ---- events ---- */
 
 static void
@@ -187,6 +202,7 @@ msg_peer_ready(struct msg_peer *peer)
     table_add(peer);
     bool has_own_name = msg_router_add(peer);
     msg_lane_join(peer);
+    peer->is_held = msg_peer_has_predecessor(peer);
     socket->stats.connect_count++;
     if (endpoint->was_connected) {
         socket->stats.reconnect_count++;
@@ -232,6 +248,7 @@ msg_peer_stop_sending(struct msg_peer *peer)
 {
     skein_assert(peer->state == PEER_READY);
     peer->state = PEER_DRAINING;
+    list_push_back(&peer->socket->peers.draining, &peer->link);
     skein_timer_cancel(&peer->timer);
     if (!peer->dismissed)
         msg_leftovers_keep(peer);
@@ -267,11 +284,14 @@ msg_peer_fail(struct msg_peer *peer, int error, const char *format, ...)
     bool was_draining = peer->state == PEER_DRAINING;
     if (peer->state == PEER_HANDSHAKE) {
         leave_handshake(peer);
-        skein_timer_cancel(&peer->timer);
         drop_queues(peer);
-    } else if (peer->state == PEER_READY) {
-        msg_peer_stop_sending(peer);
+    } else {
+        if (peer->state == PEER_READY)
+            msg_peer_stop_sending(peer);
+        list_remove(&peer->link);
+        msg_wake_all(&peer->socket->changed);
     }
+    skein_timer_cancel(&peer->timer);
     peer->state = PEER_FAILED;
     msg_control_on_end(peer);
     if (was_draining)

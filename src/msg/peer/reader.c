@@ -6,6 +6,7 @@
 #include <errno.h>
 
 #include "base/mem.h"
+#include "base/sometimes.h"
 #include "msg/pattern.h"
 #include "msg/peer/control.h"
 #include "msg/peer/target.h"
@@ -24,6 +25,9 @@
 #define UNRESERVED_BYTES_MAX ((size_t)64 << 10)
 #define BEHIND_NS (100 * MS_NS)
 #define RESERVE_RETRY_NS (250 * MS_NS)
+/* See wait_for_writer. */
+#define STALL_NS (100 * MS_NS)
+#define RAISE_COUNT_MAX 24
 
 static size_t
 unread_bytes(const struct msg_input *input)
@@ -345,12 +349,45 @@ read_inproc(struct msg_peer *peer)
     return (size_t)n;
 }
 
+/*
+ * A throttled peer that takes nothing may itself be waiting to send, as a worker does with its
+ * result. Both sides would then wait forever, so reading goes on until the queue has grown by
+ * another quarter of the budget. The wait doubles each time, so that the replies to a client that
+ * never reads grow only with the logarithm of the time.
+ */
+static void
+wait_for_writer(struct msg_peer *peer)
+{
+    struct msg_throttle *throttle = &peer->throttle;
+    size_t budget = peer->socket->options.peer_send_bytes_max;
+    uint64_t due_ns =
+        msg_max(peer->wrote_ns, throttle->raised_ns) + (STALL_NS << throttle->raise_count);
+    if (skein_now_ns() < due_ns) {
+        pause_on(peer, &peer->resumed, due_ns);
+        return;
+    }
+    sometimes("msg.throttle_raised");
+    throttle->extra_bytes = peer->traffic.send_queue_bytes - budget + budget / 4 + 1;
+    throttle->raised_ns = skein_now_ns();
+    throttle->raise_count += throttle->raise_count < RAISE_COUNT_MAX;
+}
+
 static void
 wait_for_budget(struct msg_peer *peer)
 {
     struct skein_msg_socket *socket = peer->socket;
-    bool shared = socket->stats.traffic.recv_queue_bytes >= socket->partials.inbox_bytes_max;
-    pause_on(peer, shared ? &socket->inbox.drained : &peer->resumed, SKEIN_NEVER);
+    if (peer->is_held) {
+        peer->is_held = msg_peer_has_predecessor(peer);
+        sometimes_if(peer->is_held, "msg.connection_waits_for_predecessor");
+        if (peer->is_held)
+            pause_on(peer, &socket->changed, SKEIN_NEVER);
+    } else if (socket->stats.traffic.recv_queue_bytes >= socket->partials.inbox_bytes_max) {
+        pause_on(peer, &socket->inbox.drained, SKEIN_NEVER);
+    } else if (msg_peer_is_throttled(peer) && peer->traffic.recv_queue_bytes == 0) {
+        wait_for_writer(peer);
+    } else {
+        pause_on(peer, &peer->resumed, SKEIN_NEVER);
+    }
 }
 
 static void

@@ -58,6 +58,8 @@ write_batch(struct msg_peer *peer)
         msg_unref(&pieces[i].bytes);
     msg_peer_count_dequeued(peer, bytes);
     msg_wake_all(&socket->room);
+    if (peer->traffic.send_queue_bytes < socket->options.peer_send_bytes_max)
+        peer->throttle = (struct msg_throttle){0};
     if (peer->paused && peer->throttled)
         msg_wake_all(&peer->resumed);
     if (rc < 0) {

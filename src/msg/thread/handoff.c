@@ -146,7 +146,7 @@ push_into(struct handoff *queue, struct handoff_chunk *chunk, const struct skein
     record->message.flags = message->flags & ~MSG_TRACE_RECEIVED; /* a plain thread has no spans */
     record->chunk = chunk;
     record->next = NULL;
-    record->is_reply = record->has_foreign_body = false;
+    record->is_reply = record->is_cancelled = record->has_foreign_body = false;
     record->receiver = NULL;
     copy_contents(chunk, &record->message, lent);
     record->bytes = chunk->used_bytes - start + lent_bytes;

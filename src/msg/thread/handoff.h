@@ -31,7 +31,7 @@ struct handoff_record {
     struct handoff_chunk *chunk;
     struct handoff_record *next;
     size_t bytes; /* of the record and its contents */
-    bool is_reply;
+    bool is_reply, is_cancelled;
     bool has_foreign_body; /* in a buffer of the application, so the record cannot lend it */
     const void *receiver;  /* the socket that gave it to the application */
 };

@@ -6,6 +6,7 @@
 #include "base/mem.h"
 #include "base/usage.h"
 #include "msg/pattern.h"
+#include "msg/pattern/gather.h"
 #include "msg/stats.h"
 #include "msg/thread/socket.h"
 
@@ -15,6 +16,8 @@
 /* A lent body counts this fraction of its size. It takes no room in the outbox, and bodies that are
  * worth lending would else cost a switch of threads for every few messages. */
 #define LENT_BYTES_DIVISOR 4
+/* A pump that lets publications gather is woken at this size, long before a sender has to wait. */
+#define GATHER_BYTES_MAX (MSGT_QUEUE_BYTES / 4)
 
 /* See await_room. */
 #define STALL_CHECK_NS_MIN (2 * MS_NS)
@@ -206,16 +209,69 @@ forward_addressed(struct skein_msgt *socket, struct handoff_record *record)
     }
 }
 
+/* The pump itself waits for room, because the request may be cancelled meanwhile.
+ * **Returns** 0; an error if the pump has to end. */
+static int
+forward_request(struct skein_msgt *socket, struct handoff_record *record)
+{
+    struct skein_msg_socket *core = socket->core;
+    int rc = 0;
+    while (!record->is_cancelled && (rc = forward(socket, record, SKEIN_MSG_NOW)) == -SKEIN_EAGAIN)
+        if ((rc = msg_socket_wait(core, &core->room, SKEIN_NEVER)) < 0)
+            return rc;
+    if (record->is_cancelled)
+        return 0;
+    /* A send that must not wait does not let the writers run after each batch either. */
+    socket->unwritten_bytes += msg_payload_bytes(&record->message) + FRAME_DATA_HEADER_BYTES;
+    if (rc == 0 && socket->unwritten_bytes >= core->batch_bytes) {
+        socket->unwritten_bytes = 0;
+        msg_socket_yield(core, SKEIN_NEVER);
+    }
+    return rc;
+}
+
+static int
+forward_next(struct skein_msgt *socket, struct handoff_record *record)
+{
+    if (msgt_is_one_of(socket, ADDRESSING))
+        return forward_addressed(socket, record);
+    if (socket->pattern == SKEIN_MSG_REQ)
+        return forward_request(socket, record);
+    return forward(socket, record, SKEIN_NEVER);
+}
+
+/* Lets the socket write, while the threads queue more. During a pause they need not wake the pump,
+ * which saves them a system call for each message. */
+static void
+end_turn(struct skein_msgt *socket, struct msg_gather *gather)
+{
+    struct msgt_pump *pump = &socket->out;
+    uint64_t until_ns = gather->count > 0 ? msg_publisher_end_turn(socket->core, gather) : 0;
+    socket->unwritten_bytes = 0;
+    bool pauses = until_ns != 0 && list_is_empty(&socket->drained.waiters);
+    if (pauses) {
+        pthread_mutex_lock(&socket->lock);
+        pauses = pump->gathers = pump->queue.bytes < GATHER_BYTES_MAX;
+        pthread_mutex_unlock(&socket->lock);
+    }
+    if (pauses)
+        (void)!skein_wait(&pump->wake, until_ns);
+    else
+        skein_yield();
+}
+
 void
 msgt_send_pump(void *arg)
 {
     struct skein_msgt *socket = arg;
     struct msgt_pump *pump = &socket->out;
-    bool addresses = msgt_is_one_of(socket, ADDRESSING);
+    bool publishes = msgt_is_one_of(socket, MSGT_PATTERN(PUB) | MSGT_PATTERN(XPUB));
+    struct msg_gather gather = {0};
     while (!skein_cancelled()) {
         pthread_mutex_lock(&socket->lock);
         handoff_move(&pump->in_hand, &pump->queue);
         pump->asleep = !pump->in_hand.first;
+        pump->gathers = false;
         msgt_lamps_update(socket);
         pthread_mutex_unlock(&socket->lock);
         if (!pump->in_hand.first) {
@@ -226,12 +282,15 @@ msgt_send_pump(void *arg)
         }
         condition_broadcast(&pump->changed);
         for (struct handoff_record *record; (record = pump->in_hand.first);) {
-            if (addresses ? forward_addressed(socket, record)
-                          : forward(socket, record, SKEIN_NEVER))
+            if (forward_next(socket, record) < 0)
                 return;
+            if (publishes) {
+                gather.count++;
+                gather.bytes += msg_payload_bytes(&record->message);
+            }
             handoff_release(handoff_pop(&pump->in_hand));
         }
-        skein_yield(); /* the socket writes now, while the threads queue more */
+        end_turn(socket, &gather);
     }
 }
 
@@ -242,6 +301,8 @@ msgt_drain(struct skein_msgt *socket, uint64_t deadline_ns)
         pthread_mutex_lock(&socket->lock);
         bool empty = !socket->out.queue.first && !socket->out.in_hand.first &&
                      list_is_empty(&socket->spills.list);
+        if (socket->out.gathers && !empty)
+            skein_wake_all(&socket->out.wake);
         pthread_mutex_unlock(&socket->lock);
         if (!socket->core)
             return -SKEIN_ECLOSED;
@@ -249,6 +310,27 @@ msgt_drain(struct skein_msgt *socket, uint64_t deadline_ns)
         if (empty || rc < 0)
             return rc;
     }
+}
+
+static bool
+cancel_in(struct handoff *queue, uint64_t tag)
+{
+    struct handoff_record *record = queue->first;
+    while (record && (record->is_cancelled || record->message.tag != tag))
+        record = record->next;
+    if (record)
+        record->is_cancelled = true;
+    return record != NULL;
+}
+
+bool
+msgt_outbox_cancel(struct skein_msgt *socket, uint64_t tag)
+{
+    pthread_mutex_lock(&socket->lock);
+    bool found = cancel_in(&socket->out.in_hand, tag) || cancel_in(&socket->out.queue, tag);
+    pthread_mutex_unlock(&socket->lock);
+    msg_wake_all(&socket->core->room);
+    return found;
 }
 
 size_t
@@ -325,8 +407,10 @@ enqueue(struct skein_msgt *socket, const struct skein_msg *message, bool is_repl
     if (record) {
         record->is_reply = is_reply;
         msgt_lamps_update(socket);
-        if (pump->asleep)
+        if (pump->asleep || (pump->gathers && pump->queue.bytes >= GATHER_BYTES_MAX)) {
+            pump->gathers = false;
             msgt_pump_wake(socket, pump);
+        }
     }
     msgt_leave(socket);
     return rc == 0 && !record ? -SKEIN_ENOMEM : rc;

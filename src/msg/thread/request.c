@@ -4,6 +4,7 @@
 
 #include "base/mem.h"
 #include "base/usage.h"
+#include "msg/pattern.h"
 #include "msg/thread/socket.h"
 
 struct exchange {
@@ -135,4 +136,20 @@ skein_msgt_request_end(struct skein_msgt_pending *pending)
     handoff_release(pending->exchange.record);
     OBJECT_CLOSE(pending);
     mem_free(pending);
+}
+
+static int
+do_cancel(struct skein_msgt *socket, void *arg)
+{
+    uint64_t tag = *(const uint64_t *)arg;
+    if (msg_requests_cancel(socket->core, tag) || msgt_outbox_cancel(socket, tag))
+        return 0;
+    return -SKEIN_ENOTFOUND;
+}
+
+int
+skein_msgt_request_cancel(struct skein_msgt *socket, uint64_t tag)
+{
+    OBJECT_CHECK(socket);
+    return socket->pattern == SKEIN_MSG_REQ ? msgt_run(socket, do_cancel, &tag) : -EOPNOTSUPP;
 }

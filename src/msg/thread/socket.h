@@ -35,7 +35,8 @@ struct msgt_pump {
     struct handoff queue;
     struct condition changed; /* threads wait here, for room or for messages */
     struct msgt_lamp lamp;
-    bool asleep; /* the pump needs a post to go on */
+    bool asleep;  /* the pump needs a post to go on */
+    bool gathers; /* the send pump pauses, and needs a post only if the queue fills up */
     /* The rest belongs to the shard. */
     struct skein_waitq wake;
     struct handoff in_hand;
@@ -94,6 +95,7 @@ struct skein_msgt {
     struct skein_msg_socket *core; /* NULL once it is being closed */
     struct skein_scope pumps;
     struct skein_waitq drained; /* the outbox or a spill has shrunk */
+    size_t unwritten_bytes;     /* of the requests since the send pump last yielded */
 };
 
 /* ---- socket.c ---- */
@@ -134,6 +136,9 @@ void msgt_receive_pump(void *socket);
 /* msgt_drain - wait until the socket has taken the whole outbox.
  * **Returns** 0; -SKEIN_ECLOSED; an error of skein_wait. */
 int msgt_drain(struct skein_msgt *socket, uint64_t deadline_ns);
+
+/* msgt_outbox_cancel - drop the oldest message with @tag. **Returns** whether there was one. */
+bool msgt_outbox_cancel(struct skein_msgt *socket, uint64_t tag);
 
 /* msgt_outbox_discard - with the lock, after the pumps have ended. **Returns** how many it held. */
 size_t msgt_outbox_discard(struct skein_msgt *socket);

@@ -277,10 +277,14 @@ collect(struct topic_index *index, const struct topic_node *node)
         bool counts = item->since <= index->until;
         if (index->after != 0)
             counts = item->renewed > index->after && item->renewed <= index->until;
-        if (counts && subscriber->match_id != index->match_id) {
+        if (!counts)
+            continue;
+        if (subscriber->match_id != index->match_id) {
             subscriber->match_id = index->match_id;
+            subscriber->hit_count = 0;
             index->matches[index->match_count++] = subscriber;
         }
+        subscriber->hit_count++;
     }
 }
 

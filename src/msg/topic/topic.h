@@ -51,7 +51,8 @@ struct topic_subscriber {
     size_t bytes_max;   /* set by the owner; 0 means no limit */
     size_t bytes;       /* an upper bound of the memory that its subscriptions use */
     struct topic_list subscriptions;
-    uint64_t match_id; /* the last match that listed this subscriber */
+    uint64_t match_id;  /* the last match that listed this subscriber */
+    uint32_t hit_count; /* its subscriptions that this match has found */
 };
 
 struct topic_index {
