@@ -128,6 +128,26 @@ class SkeinTest(Fixture):
         server.close()
         thread.join()
 
+    def test_a_dense_feed_gathers_and_loses_nothing(self):
+        pub, subs = self.open("pub", gather=0.05), [self.open("sub") for _ in range(4)]
+        url = pub.listen(ANY)
+        for sub in subs:
+            sub.subscribe("t")
+            sub.connect(url)
+        pub.wait_subscribers("t", len(subs), timeout=WAIT)
+        count, end = 0, time.monotonic() + WAIT
+        while count - subs[0].stats().received < 8:
+            self.assertLess(time.monotonic(), end)
+            pub.publish("t", b"%d" % count)
+            count += 1
+            time.sleep(0.001)
+        for number in range(count, count + 2000):  # more than may gather
+            pub.publish("t", b"%d" % number)
+        pub.close()
+        for sub in subs:
+            numbers = [sub.recv_json(timeout=WAIT) for _ in range(count + 2000)]
+            self.assertEqual(numbers, list(range(count + 2000)))
+
     def test_publications(self):
         publisher, subscriber = self.linked("pub", "sub", token="sesame")
         subscriber.subscribe("prices.*")

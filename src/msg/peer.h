@@ -15,7 +15,7 @@
  *       \----------------------------\------ msg_peer_fail ------------/
  *
  * A peer that cannot be written to is still read to its end, because it may have closed the
- * connection after sending its last messages.
+ * connection after sending its last messages. So is a publisher's connection that was replaced.
  */
 
 enum msg_peer_state { PEER_HANDSHAKE, PEER_READY, PEER_DRAINING, PEER_FAILED };

@@ -410,6 +410,11 @@ fail_peers(struct skein_msg_socket *socket, const struct msg_endpoint *only)
         if (!only || peer->endpoint == only)
             msg_peer_fail(peer, -SKEIN_ECLOSED, NULL);
     }
+    list_for_each_safe (link, &socket->peers.draining) {
+        struct msg_peer *peer = LIST_ENTRY(link, struct msg_peer, link);
+        if (!only || peer->endpoint == only)
+            msg_peer_fail(peer, -SKEIN_ECLOSED, NULL);
+    }
 }
 
 static void

@@ -204,6 +204,16 @@ msg_control_settle_late(struct msg_peer *ended)
     }
 }
 
+/* A sender could keep its replaced connections alive, so they count toward the limit too. */
+static bool
+may_drain_another(struct skein_msg_socket *socket)
+{
+    size_t count = socket->peers.count;
+    list_for_each (link, &socket->peers.draining)
+        count++;
+    return count < socket->options.peer_count_max;
+}
+
 /* The dialer has given up its previous connection, which this side may not have noticed yet. A
  * subscriber reads what is still on its way, and the new connection waits for that. */
 static void
@@ -215,7 +225,7 @@ on_reconnected(struct msg_peer *peer, uint64_t previous_id, uint64_t read_count)
         struct msg_peer *old = socket->peers.ready[i];
         if (old == peer || old->control.connection_id != previous_id)
             continue;
-        if (old->role == ROLE_SUBSCRIBE)
+        if (old->role == ROLE_SUBSCRIBE && may_drain_another(socket))
             msg_peer_stop_sending(old);
         else
             msg_peer_fail(old, -SKEIN_EEOF, "the peer has connected again");
