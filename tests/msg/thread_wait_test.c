@@ -258,6 +258,29 @@ a_request_outlasts_its_waits(void **state)
     discard(rep);
 }
 
+/* The socket takes the first request, and the others wait in front of it. */
+static void
+a_cancelled_request_is_not_sent(void **state)
+{
+    struct skein_msgt *rep = open_socket(SKEIN_MSG_REP);
+    struct skein_msgt *req = open_with(
+        SKEIN_MSG_REQ, (struct skein_msg_options){.request_count_max = 1, .timeout_ns = WAIT_NS});
+    for (uint64_t tag = 1; tag <= 4; tag++) {
+        struct skein_msg message = skein_msg_of(tag == 4 ? "y" : "n", 1);
+        message.tag = tag;
+        assert_int_equal(skein_msgt_send(req, &message, WAIT_MS), 0);
+    }
+    for (uint64_t tag = 3; tag >= 1; tag--) {
+        assert_int_equal(skein_msgt_request_cancel(req, tag), 0);
+        assert_int_equal(skein_msgt_request_cancel(req, tag), -SKEIN_ENOTFOUND);
+    }
+    assert_int_equal(skein_msgt_request_cancel(rep, 4), -EOPNOTSUPP);
+    link_sockets(rep, req);
+    expect_text(rep, "y", WAIT_MS);
+    discard(req);
+    discard(rep);
+}
+
 static void
 a_stuck_client_delays_no_other(void **state)
 {
@@ -411,6 +434,7 @@ main(void)
         cmocka_unit_test(a_signal_interrupts_every_wait),
         cmocka_unit_test(an_interrupted_shutdown_goes_on_sending),
         cmocka_unit_test(a_request_outlasts_its_waits),
+        cmocka_unit_test(a_cancelled_request_is_not_sent),
         cmocka_unit_test(a_stuck_client_delays_no_other),
         cmocka_unit_test(a_quiet_client_overtakes_a_backlog),
         cmocka_unit_test(conflation_gives_the_latest_at_every_read),

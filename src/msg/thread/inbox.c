@@ -10,6 +10,7 @@
 
 #define BATCH_COUNT 128
 #define WINDOW_COUNT_MIN 16
+#define WINDOW_COUNT_MAX 2048 /* more than fit in MSGT_QUEUE_BYTES */
 #define WINDOW_NS (2 * MS_NS)
 
 struct skein_msg *
@@ -35,13 +36,21 @@ skein_msgt_free(struct skein_msg *message)
  * Peers take turns in the socket, but what is in the inbox can no longer be overtaken. So the inbox
  * holds only what the threads take in about WINDOW_NS: fast threads get large batches, and a slow
  * one does not make a quiet peer wait behind the backlog of a busy peer.
+ *
+ * A thread that was idle or preempted only looks slow, and a small window would keep it so, because
+ * each hand-over costs two switches of threads. So the window shrinks by at most half at a time,
+ * and doubles if a thread @has_starved: it has emptied a full inbox while the socket had more.
  */
 static void
-window_adapt(struct msgt_window *window, uint64_t now_ns)
+window_adapt(struct msgt_window *window, bool has_starved, uint64_t now_ns)
 {
     uint64_t elapsed_ns = now_ns - window->period_ns;
-    if (elapsed_ns >= WINDOW_NS) {
-        window->count_max = (size_t)(window->taken_count * WINDOW_NS / elapsed_ns);
+    if (has_starved || elapsed_ns >= WINDOW_NS) {
+        if (has_starved)
+            window->count_max = msg_min(2 * window->count_max, WINDOW_COUNT_MAX);
+        else
+            window->count_max =
+                msg_max(window->taken_count * WINDOW_NS / elapsed_ns, window->count_max / 2);
         window->taken_count = 0;
         window->period_ns = now_ns;
     } else if (window->taken_count > window->count_max) {
@@ -59,8 +68,10 @@ hand_over(struct skein_msgt *socket, bool *out_sleep)
     struct msgt_pump *pump = &socket->in;
     struct msgt_window *window = &socket->window;
     pthread_mutex_lock(&socket->lock);
+    bool has_starved = window->has_waiting && window->waiter_count > 0 && !pump->queue.first &&
+                       !pump->in_hand.first && window->taken_count > 0;
     handoff_move(&pump->queue, &pump->in_hand);
-    window_adapt(window, skein_coarse_now_ns());
+    window_adapt(window, has_starved, skein_coarse_now_ns());
     window->is_worker = socket->core->pool.is_worker;
     window->open &= !window->is_worker;
     window->has_left = msg_socket_has_left(socket->core);
