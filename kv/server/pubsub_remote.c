@@ -17,13 +17,12 @@
 #include "kv/command/glob.h"
 #include "kv/server/fanout.h"
 #include "kv/server/server.h"
+#include "replica/peer_table.h"
 #include "skein/shard.h"
 #include "skein/timer.h"
 #include "table/table.h"
 
 #define HEARTBEAT_NS UINT64_C(1000000000)
-/* Longer than a heartbeat that first waits for a dead node. */
-#define EXPIRY_NS (3 * HEARTBEAT_NS + KV_FANOUT_TIMEOUT_NS)
 /* Further topics of a node are not counted by the others. */
 #define RECORDS_BYTES_MAX (KV_FANOUT_BYTES_MAX - 2 * KV_PUBSUB_NAME_BYTES_MAX)
 #define RECORD_FRAME_BYTES 9u
@@ -46,6 +45,7 @@ struct kv_pubsub_remote {
 
     /* Sending. A round announces every change that was made before it began. */
     bool is_running, needs_full;
+    bool has_missed_answer; /* since the last heartbeat, and it may have asked for a full update */
     struct wire_writer changes;
     uint64_t sequence;
     uint64_t begun_count, ended_count, wanted_count;
@@ -151,7 +151,7 @@ copy_for(struct kv_pubsub_remote *remote, uint32_t node, uint64_t sequence, bool
 }
 
 static enum outcome
-apply_update(struct kv_pubsub_remote *remote, uint32_t node, struct bytes update)
+apply_update(struct kv_pubsub_remote *remote, uint32_t node, struct bytes update, uint64_t life_ns)
 {
     struct wire_reader in = wire_reader_of(update.data, update.count);
     uint64_t sequence = wire_get_u64(&in);
@@ -166,14 +166,23 @@ apply_update(struct kv_pubsub_remote *remote, uint32_t node, struct bytes update
         }
     }
     copy->sequence = sequence;
-    copy->expiry_ns = skein_deadline_in(EXPIRY_NS);
+    copy->expiry_ns = skein_deadline_in(life_ns);
     return APPLIED;
+}
+
+/* A copy outlasts a heartbeat that first waits for a dead node. */
+static uint64_t
+life_ns_of(const struct kv_server *server)
+{
+    return 3 * HEARTBEAT_NS + peer_table_timeout_ns(kv_fanout_peer_table(server),
+                                                    server->options.node, TIMEOUT_COMMIT);
 }
 
 struct mirroring {
     struct kv_server *worker;
     uint32_t node;
     struct bytes update;
+    uint64_t life_ns;
     enum outcome outcome;
 };
 
@@ -181,7 +190,8 @@ static int64_t
 apply_on_worker(void *arg)
 {
     struct mirroring *mirroring = arg;
-    if (apply_update(remote_of(mirroring->worker), mirroring->node, mirroring->update) != APPLIED)
+    if (apply_update(remote_of(mirroring->worker), mirroring->node, mirroring->update,
+                     mirroring->life_ns) != APPLIED)
         mirroring->outcome = NEEDS_FULL;
     return 0;
 }
@@ -191,7 +201,8 @@ apply_on_worker(void *arg)
 static enum outcome
 mirror_to_workers(struct kv_server *server, uint32_t node, struct bytes update)
 {
-    struct mirroring mirroring = {.node = node, .update = update, .outcome = APPLIED};
+    struct mirroring mirroring = {
+        .node = node, .update = update, .life_ns = life_ns_of(server), .outcome = APPLIED};
     for (uint32_t i = 0; server->layout->epoch && i < server->workers.count; i++) {
         mirroring.worker = server->workers.servers[i];
         partition_on_shard(i + 1, apply_on_worker, &mirroring);
@@ -205,7 +216,7 @@ kv_pubsub_serve_update(struct kv_server *server, uint32_t from, struct bytes upd
 {
     if (!kv_fanout_is_on(server))
         return;
-    enum outcome outcome = apply_update(remote_of(server), from, update);
+    enum outcome outcome = apply_update(remote_of(server), from, update, life_ns_of(server));
     if (outcome == APPLIED)
         outcome = mirror_to_workers(server, from, update);
     wire_put_u8(out_answer, (uint8_t)outcome);
@@ -277,7 +288,8 @@ send_update(struct kv_server *server)
     struct bytes update = bytes_borrow(out.data, out.count);
     if (mirror_to_workers(server, server->options.node, update) != APPLIED)
         remote->needs_full = true;
-    kv_fanout_ask(server, KV_FANOUT_SUBSCRIPTIONS, update, take_outcome, remote);
+    if (kv_fanout_ask(server, KV_FANOUT_SUBSCRIPTIONS, update, take_outcome, remote) != 0)
+        remote->has_missed_answer = true;
     wire_writer_deinit(&out);
 }
 
@@ -297,7 +309,11 @@ announcer_main(void *arg)
             continue;
         if (server->pubsub.client_count == 0)
             break;
-        (void)!skein_wait(&remote->wanted, skein_deadline_in(HEARTBEAT_NS));
+        /* Full updates are costly, so only a heartbeat makes up for a missed answer. */
+        if (skein_wait(&remote->wanted, skein_deadline_in(HEARTBEAT_NS)) == -SKEIN_ETIMEDOUT) {
+            remote->needs_full |= remote->has_missed_answer;
+            remote->has_missed_answer = false;
+        }
     }
     remote->is_running = false;
     skein_wake_all(&remote->ended);

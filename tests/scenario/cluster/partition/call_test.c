@@ -450,7 +450,7 @@ PARTITION_SCENARIO(put_pieces_together, {1, .manual = true}, SKEIN_PARTITION_RAN
     EXPECT(caller.is_done && end_call(&caller, NULL) == -SKEIN_ETOOBIG);
 }
 
-/* The first attempt has timed out and a second is under way, when the first is answered. */
+/* The first attempt has timed out and a second is in progress, when the first is answered. */
 PARTITION_SCENARIO(take_late_replies, {1, .manual = true}, SKEIN_PARTITION_RANGES)
 {
     uint32_t holder = move_away(ROOT_COUNT + 1);
@@ -467,6 +467,30 @@ PARTITION_SCENARIO(take_late_replies, {1, .manual = true}, SKEIN_PARTITION_RANGE
         give_piece(&caller, 1, 0, 4, "late");
         EXPECT(caller.is_done && end_call(&caller, "late") == 0);
         EXPECT(caller.call.call.is_doubtful == is_write); /* the second copy is still out there */
+    }
+}
+
+/* The second attempt finds the write applied and its reply gone, while the first is unanswered. */
+PARTITION_SCENARIO(await_the_result_of_a_repeated_write, {1, .manual = true},
+                   SKEIN_PARTITION_RANGES)
+{
+    uint32_t holder = move_away(ROOT_COUNT + 1);
+    struct caller caller;
+    cut(1, holder);
+    audit_hook = NULL; /* the judge would rightly say that no replica has made these replies */
+    for (int comes = 1; comes >= 0; comes--) {
+        struct partition_call call = call_for(holder, REPLICA_WRITE);
+        call.call.session = call.call.sequence = 7;
+        begin_call(&caller, call, 60000);
+        sleep_ms(600);
+        const struct caller second = {.id = caller.id | UINT64_C(1) << 52};
+        give_status(&second, holder, -SKEIN_EREPEATED, REPLY_HEAD_BYTES);
+        sleep_ms(1500);
+        EXPECT(!caller.is_done);
+        if (comes)
+            give_piece(&caller, 1, 0, 4, "late");
+        EXPECT_IS(end_call(&caller, "late"), comes ? 0 : -SKEIN_EREPEATED);
+        EXPECT(caller.took_ms < 10000);
     }
 }
 
