@@ -165,9 +165,9 @@ checksum_of(struct keyspace *keys, const struct kv_change *change)
 }
 
 static bool
-changes_only_expiry(const struct kv_write *write, const struct kv_change *change)
+keeps_value(const struct kv_write *write, const struct kv_change *change)
 {
-    return change->before.expiry_ms != change->after.expiry_ms && kv_change_keeps_row(change) &&
+    return kv_change_keeps_row(change) &&
            checksum_of(write->before, change) == checksum_of(write->after, change);
 }
 
@@ -191,6 +191,9 @@ on_wrong_change(void *arg, const struct kv_write *write, const struct kv_change 
     if (!mistake_selects(damage->search, change->db, change->key))
         return;
     bool is_known = get_record(damage, change->db, change->key, &record);
+    bool keeps_expiry = change->before.expiry_ms == change->after.expiry_ms;
+    if (!is_known && keeps_expiry && keeps_value(write, change))
+        return;
     /* What looks like a creation by the mistake may be the last of the writes that preceded it. */
     bool is_first = !is_known || record.guard.is_superseded ||
                     (record.is_created && !damage->mistake->has_all_writes);
@@ -200,7 +203,7 @@ on_wrong_change(void *arg, const struct kv_write *write, const struct kv_change 
                                  .guard.has_only_expiry = true};
         save_value(damage, write->before, change, &record);
     }
-    record.guard.has_only_expiry &= changes_only_expiry(write, change);
+    record.guard.has_only_expiry &= !keeps_expiry && keeps_value(write, change);
     record.guard.left.expiry_ms = change->after.expiry_ms;
     record.wrong = change->after;
     put_record(damage, &record);
