@@ -295,7 +295,7 @@ ask_old_value(struct merge *merge, uint32_t number)
 {
     const struct merge_key *key = &merge->keys[number];
     bool overwrites = merge->existing == SNAPSHOT_REPLACE || key->state == KEY_WRONG;
-    struct kv_arg argv[ARGUMENT_COUNT_MAX];
+    struct kv_arg argv[ARGUMENT_COUNT_MAX] = {0};
     uint32_t argc = 0;
     for (uint32_t i = 0; i < key->argc; i++)
         if (!overwrites || !key->is_string || i != NX_POSITION)
