@@ -67,11 +67,11 @@ static struct bucket_text
 relays_text(const struct replica_relays *relays)
 {
     struct bucket_text list = {""};
-    char key[SKEIN_PUBLIC_KEY_TEXT_BYTES], address[REPLICA_PLACE_BYTES];
+    char key[SKEIN_PUBLIC_KEY_TEXT_BYTES], address[REPLICA_RELAY_PLACE_BYTES];
     for (uint32_t i = 0; i < relays->count; i++)
         list = bucket_text("%s%s%s@%s", list.text, i > 0 ? "," : "",
                            skein_public_key_format(&relays->list[i].key, key),
-                           replica_place_format(&relays->list[i], address));
+                           replica_relays_format_place(relays, i, address));
     return list;
 }
 

@@ -19,6 +19,7 @@
 #include "skein/quic.h"
 
 #define REPORT_INTERVAL_NS UINT64_C(60000000000)
+#define WHY_BYTES 1024
 #define ALLOW_FILE_BYTES_MAX ((size_t)16 << 20)
 /* A client sends only datagrams. This window gives it queues of 256 KiB, and the budget grants that
  * to every client. */
@@ -26,18 +27,22 @@
 #define BUDGET_BYTES_PER_CLIENT (5 * WINDOW_BYTES)
 
 struct relay_options {
-    struct skein_addr listen;
+    struct skein_addr listen, listen_tcp;
     const char *key_file, *allow_file;
     bool allow_any_key;
     uint64_t bytes_per_second;
     uint32_t client_count_max;
 };
 
+struct key_list {
+    struct skein_public_key *keys; /* sorted */
+    size_t count, capacity;
+};
+
 struct relay_command {
     struct relay_options options;
     struct skein_signals *signals;
-    struct skein_public_key *keys; /* sorted */
-    size_t key_count, key_capacity;
+    struct key_list allowed;
 };
 
 #define FIELD(member) FLAGS_FIELD(struct relay_options, member)
@@ -45,6 +50,9 @@ struct relay_command {
 static const struct flags_row rows[] = {
     {"listen", "ADDRESS", NULL, "the UDP address to serve on, such as [::]:7400",
      flags_parse_address, FIELD(listen), .required = true, .env = "relay-listen"},
+    {"listen-tcp", "ADDRESS", NULL,
+     "also serve on this TCP address, such as [::]:443, for nodes without UDP", flags_parse_address,
+     FIELD(listen_tcp), .env = "relay-listen-tcp"},
     {"key", "FILE", NULL, "the relay's key, from skein key new", flags_parse_text, FIELD(key_file),
      .required = true, .env = "relay-key"},
     {"allow", "FILE", NULL, "the public keys that may use the relay, one on each line",
@@ -64,7 +72,8 @@ static const struct flags_command command = {
     .details =
         "Nodes register with the relay under their keys and can then dial each other by key.\n"
         "They move to a direct path as soon as hole punching finds one. The relay cannot\n"
-        "read what it forwards. SIGTERM or Ctrl-C stops it.",
+        "read what it forwards. SIGHUP makes it read the file of --allow again, and disconnect\n"
+        "the keys that are no longer there. SIGTERM or Ctrl-C stops it.",
     .rows = rows,
     .row_count = BASE_COUNT_OF(rows),
 };
@@ -80,11 +89,12 @@ admit(void *arg, const struct skein_identity *peer, const char *protocol)
 {
     const struct relay_command *relay = arg;
     return relay->options.allow_any_key ||
-           bsearch(peer->key, relay->keys, relay->key_count, sizeof(*relay->keys), compare_keys);
+           bsearch(peer->key, relay->allowed.keys, relay->allowed.count,
+                   sizeof(*relay->allowed.keys), compare_keys);
 }
 
 static bool
-add_key(struct relay_command *relay, const char *line, size_t bytes)
+add_key(struct key_list *list, const char *line, size_t bytes)
 {
     const char *comment = memchr(line, '#', bytes);
     bytes = comment ? (size_t)(comment - line) : bytes;
@@ -92,48 +102,53 @@ add_key(struct relay_command *relay, const char *line, size_t bytes)
         bytes--;
     if (bytes == 0)
         return true;
-    mem_grow(&relay->keys, &relay->key_capacity, relay->key_count, sizeof(*relay->keys));
-    return skein_public_key_parse(&relay->keys[relay->key_count++], line, bytes) == 0;
+    mem_grow(&list->keys, &list->capacity, list->count, sizeof(*list->keys));
+    return skein_public_key_parse(&list->keys[list->count++], line, bytes) == 0;
 }
 
 static bool
-parse_keys(struct relay_command *relay, const char *text, size_t bytes)
+parse_keys(struct key_list *list, const char *path, const char *text, size_t bytes,
+           char out_why[WHY_BYTES])
 {
-    const char *path = relay->options.allow_file;
     size_t at = bytes >= 3 && memcmp(text, "\xef\xbb\xbf", 3) == 0 ? 3 : 0;
     for (unsigned number = 1; at < bytes; number++) {
         const char *end = memchr(text + at, '\n', bytes - at);
         size_t line_bytes = end ? (size_t)(end - text) - at : bytes - at;
-        if (!add_key(relay, text + at, line_bytes)) {
-            fprintf(stderr,
-                    "skein relay: %s:%u: expected one public key in UTF-8, the 64 hexadecimal "
-                    "digits that skein key show prints\n",
-                    path, number);
+        if (!add_key(list, text + at, line_bytes)) {
+            snprintf(out_why, WHY_BYTES,
+                     "%.800s:%u: expected one public key in UTF-8, the 64 hexadecimal digits that "
+                     "skein key show prints",
+                     path, number);
             return false;
         }
         at += line_bytes + 1;
     }
-    if (relay->key_count == 0) {
-        fprintf(stderr, "skein relay: %s lists no key, so nobody could use the relay\n", path);
+    if (list->count == 0) {
+        snprintf(out_why, WHY_BYTES, "%.800s lists no key, so nobody could use the relay", path);
         return false;
     }
-    qsort(relay->keys, relay->key_count, sizeof(*relay->keys), compare_keys);
+    qsort(list->keys, list->count, sizeof(*list->keys), compare_keys);
     return true;
 }
 
+/* After a failure the previous keys still count. */
 static bool
-load_keys(struct relay_command *relay)
+load_keys(struct relay_command *relay, char out_why[WHY_BYTES])
 {
+    const char *path = relay->options.allow_file;
+    struct key_list list = {0};
     void *text;
     size_t bytes;
-    int rc = skein_file_load(relay->options.allow_file, ALLOW_FILE_BYTES_MAX, &text, &bytes);
+    int rc = skein_file_load(path, ALLOW_FILE_BYTES_MAX, &text, &bytes);
     if (rc < 0) {
-        fprintf(stderr, "skein relay: --allow %s: %s\n", relay->options.allow_file,
-                skein_error_text(rc));
+        snprintf(out_why, WHY_BYTES, "--allow %.800s: %s", path, skein_error_text(rc));
         return false;
     }
-    bool parsed = parse_keys(relay, text, bytes);
+    bool parsed = parse_keys(&list, path, text, bytes, out_why);
     skein_free(text);
+    mem_free(parsed ? relay->allowed.keys : list.keys);
+    if (parsed)
+        relay->allowed = list;
     return parsed;
 }
 
@@ -176,6 +191,50 @@ open_endpoint(struct relay_command *relay, const struct skein_key *key,
     return rc;
 }
 
+static void
+reload(struct relay_command *state, struct skein_quic_relay *relay)
+{
+    char why[WHY_BYTES], quoted[WHY_BYTES];
+    if (!state->options.allow_file)
+        skein_log(SKEIN_LOG_INFO, "relay", "nothing to reload", "why=\"any key is allowed\"");
+    else if (load_keys(state, why))
+        skein_log(SKEIN_LOG_INFO, "relay", "keys reloaded", "keys=%zu disconnected=%zu",
+                  state->allowed.count, quic_relay_admit_again(relay));
+    else
+        skein_log(SKEIN_LOG_ERROR, "relay", "keeping the previous keys", "why=%s",
+                  skein_log_quote(quoted, sizeof(quoted), why, strlen(why)));
+}
+
+static void
+serve_until_stopped(struct relay_command *state, struct skein_quic *quic,
+                    struct skein_quic_relay *relay)
+{
+    for (;;) {
+        struct skein_signal signal;
+        int rc = skein_signals_next(state->signals, &signal, skein_deadline_in(REPORT_INTERVAL_NS));
+        if (rc == -SKEIN_ETIMEDOUT)
+            report(quic, relay, "statistics");
+        else if (rc >= 0 && signal.number == SIGHUP)
+            reload(state, relay);
+        else
+            break;
+    }
+    report(quic, relay, "stopping");
+}
+
+static int
+listen_tcp(const struct relay_command *state, struct skein_quic_relay *relay)
+{
+    const struct skein_addr *local = &state->options.listen_tcp;
+    char addr[NET_ADDR_TEXT_BYTES];
+    int rc = local->port == 0 ? 0 : quic_relay_listen_tcp(relay, local);
+    if (rc < 0)
+        fprintf(stderr, "skein relay: cannot listen on TCP %s: %s%s\n",
+                net_addr_format(local, addr), skein_error_text(rc),
+                rc == -EACCES ? "; a port below 1024 needs CAP_NET_BIND_SERVICE" : "");
+    return rc;
+}
+
 static int
 serve(struct relay_command *state, const struct skein_key *key)
 {
@@ -192,15 +251,11 @@ serve(struct relay_command *state, const struct skein_key *key)
     if (rc < 0) {
         fprintf(stderr, "skein relay: cannot listen on UDP %s: %s\n", net_addr_format(&local, addr),
                 rc == -EOPNOTSUPP ? "this build has no QUIC" : skein_error_text(rc));
-    } else {
+    } else if ((rc = listen_tcp(state, relay)) == 0) {
         skein_quic_local(quic, &local);
         skein_log(SKEIN_LOG_INFO, "relay", "listening", "address=%s key=%s",
                   net_addr_format(&local, addr), skein_public_key_format(&key->public_key, id));
-        struct skein_signal signal;
-        while (skein_signals_next(state->signals, &signal, skein_deadline_in(REPORT_INTERVAL_NS)) ==
-               -SKEIN_ETIMEDOUT)
-            report(quic, relay, "statistics");
-        report(quic, relay, "stopping");
+        serve_until_stopped(state, quic, relay);
     }
     skein_quic_relay_close(relay);
     skein_quic_close(quic, 0);
@@ -212,8 +267,11 @@ run(void *arg)
 {
     struct relay_command *relay = arg;
     struct skein_key key;
-    if (relay->options.allow_file && !load_keys(relay))
+    char why[WHY_BYTES];
+    if (relay->options.allow_file && !load_keys(relay, why)) {
+        fprintf(stderr, "skein relay: %s\n", why);
         return 1;
+    }
     int rc = skein_key_load(&key, relay->options.key_file);
     if (rc < 0) {
         fprintf(stderr, "skein relay: --key %s: %s\n", relay->options.key_file,
@@ -240,7 +298,7 @@ cmd_relay(int argc, char **argv)
                         "--allow-any-key\n");
         return FLAGS_EXIT_USAGE;
     }
-    int rc = skein_signals_open(&relay.signals, (int[]){SIGTERM, SIGINT}, 2);
+    int rc = skein_signals_open(&relay.signals, (int[]){SIGTERM, SIGINT, SIGHUP}, 3);
     if (rc < 0) {
         fprintf(stderr, "skein relay: cannot catch signals: %s\n", skein_error_text(rc));
         return 1;
@@ -250,6 +308,6 @@ cmd_relay(int argc, char **argv)
     int status = world_run("relay", run, &relay);
     skein_log_set_sink(previous);
     skein_signals_close(relay.signals);
-    mem_free(relay.keys);
+    mem_free(relay.allowed.keys);
     return status;
 }

@@ -148,8 +148,10 @@ on_look(struct sim_event *event)
     const struct replica *leader = newest_leader(cluster);
     if (cluster->links.impostors_admitted)
         sim_violation(cluster, SIM_SAFETY, "a key that no member has was admitted");
-    if (leader)
+    if (leader) {
         check_tickets(cluster, leader);
+        sim_routers_check_members(cluster, members_roster(leader), leader->applied_index);
+    }
     if (leader && cluster->world.now_ns >= cluster->keys.next_rotation_ns) {
         const struct roster members = *members_roster(leader);
         cluster->keys.next_rotation_ns =

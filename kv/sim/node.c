@@ -187,6 +187,7 @@ open_link(struct sim_node *node, struct kv_node_options *options, struct reconci
     link.election_ns = node->cluster->plan.election_ticks * node->cluster->plan.tick_ns;
     sim_keys_on_link(node, &link);
     sim_routers_on_link(node, &link);
+    link.data_dir = replica->data_dir;
     if (reconciler)
         sim_discovery_locate(reconciler, &link);
     options->partitions.key = link.key;

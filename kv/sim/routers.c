@@ -1,11 +1,13 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "kv/sim/routers.h"
 
+#include "net/quic/relay.h"
 #include "replica/link/link_tcp.h"
 #include "sim/world/nat.h"
 #include "skein/quic.h"
 
 #define RELAY_PORT 7400
+#define RELAY_TCP_PORT 443
 /* What Linux gives a UDP flow at first. */
 #define MAPPING_NS (30 * SECOND_NS)
 
@@ -13,6 +15,10 @@ struct sim_routers {
     struct replica_relays relays;
     uint32_t router_count;
     bool has_member_relay;
+    bool has_old_relay;    /* the separate one speaks only version 1, and has no TCP port */
+    uint32_t udp_blocked;  /* a bit for each router */
+    struct roster members; /* as of members_index */
+    uint64_t members_index;
     struct sim_host *relay_host; /* of the separate relay; may be NULL */
     struct skein_key relay_key;
     struct sim_event restart_event;
@@ -35,6 +41,12 @@ relay_main(void *arg)
         rc = skein_quic_open(&quic, &local, &options);
     if (rc == 0)
         rc = skein_quic_relay_open(&relay, quic, NULL);
+    if (rc == 0 && !routers->has_old_relay)
+        rc = quic_relay_take_hellos(relay);
+    if (rc == 0 && !routers->has_old_relay) {
+        const struct skein_addr tcp = sim_host_addr(routers->relay_host->number, RELAY_TCP_PORT);
+        rc = quic_relay_listen_tcp(relay, &tcp);
+    }
     skein_assert(rc == 0);
     return skein_sleep(SKEIN_NEVER);
 }
@@ -55,12 +67,29 @@ add_separate_relay(struct sim_cluster *cluster, struct sim_routers *routers)
     host->main_fn = relay_main;
     host->main_arg = routers;
     routers->restart_event = (struct sim_event){.fire = on_restart, .owner = host};
+    routers->has_old_relay = sim_chance(&cluster->world, 200);
+    routers->relays.tcp_ports[routers->relays.count] = RELAY_TCP_PORT;
     routers->relays.list[routers->relays.count++] = (struct replica_peer){
         .addr = sim_host_addr(host->number, RELAY_PORT), .key = routers->relay_key.public_key};
     sim_host_start(host);
 }
 
 /* ---- the topology ---- */
+
+/* Without UDP, a node depends on relays that take TCP. */
+static bool
+toggle_udp(struct sim_cluster *cluster, uint32_t router)
+{
+    struct sim_routers *routers = cluster->routers;
+    if (routers->has_old_relay)
+        return false;
+    routers->udp_blocked ^= 1u << router;
+    bool blocks = routers->udp_blocked >> router & 1;
+    sim_nat_block_udp(cluster->world.net, router, blocks);
+    sim_trace_text(&cluster->world.trace, 0, "routers", "router %u %s UDP", router,
+                   blocks ? "blocks" : "passes");
+    return true;
+}
 
 static void
 hide(struct sim_cluster *cluster, uint32_t number)
@@ -71,6 +100,8 @@ hide(struct sim_cluster *cluster, uint32_t number)
     bool shares_router = routers->router_count > 0 && sim_chance(&cluster->world, 200);
     if (!shares_router)
         routers->router_count = sim_nat_add_router(cluster->world.net, &options);
+    if (!shares_router && sim_chance(&cluster->world, 150))
+        (void)toggle_udp(cluster, routers->router_count);
     sim_nat_place(cluster->world.net, number, routers->router_count);
     for (uint32_t i = 0; i < cluster->plan.node_count; i++)
         cluster->nodes[i].peers[number - 1].addr = (struct skein_addr){0};
@@ -90,8 +121,10 @@ sim_routers_open(struct sim_cluster *cluster)
     if (routers->has_member_relay)
         routers->relays.list[routers->relays.count++] = (struct replica_peer){
             .addr = sim_host_addr(1, SIM_PEER_PORT), .key = cluster->nodes[0].key};
-    /* An operator may remove node 1 permanently. */
-    if (plan->seed % 3 != 1 || plan->members || sim_plan_has_operator(plan))
+    if (routers->has_member_relay && sim_chance(&cluster->world, 500))
+        routers->relays.tcp_ports[0] = RELAY_TCP_PORT;
+    /* The operator's recoveries may lose node 1 permanently, and no guard can refuse that. */
+    if (plan->seed % 3 != 1 || sim_plan_has_operator(plan))
         add_separate_relay(cluster, routers);
     for (uint32_t number = 1; number <= plan->node_count; number++) {
         routers->listen[number - 1] = sim_host_addr(number, SIM_PEER_PORT);
@@ -128,6 +161,22 @@ sim_routers_is_only_relay(const struct sim_node *node)
     return node->cluster->routers && !node->cluster->routers->relay_host && node->host->number == 1;
 }
 
+void
+sim_routers_check_members(struct sim_cluster *cluster, const struct roster *members, uint64_t index)
+{
+    struct sim_routers *routers = cluster->routers;
+    if (!sim_routers_is_only_relay(&cluster->nodes[0]) || index < routers->members_index)
+        return;
+    bool has_left = roster_find(&routers->members, 1) && !roster_find(members, 1);
+    const struct replica_peer *user = replica_find_relay_user(members->peers, members->count);
+    if (has_left && user)
+        sim_violation(cluster, SIM_SAFETY,
+                      "node 1, the only relay, was removed although node %u has no address",
+                      user->node);
+    routers->members = *members;
+    routers->members_index = index;
+}
+
 /* ---- the faults ---- */
 
 void
@@ -140,7 +189,8 @@ sim_routers_isolate(struct sim_cluster *cluster, uint32_t number, bool inbound, 
         sim_net_block(cluster->world.net, number, relay->number, true);
 }
 
-/* A router restarts, perhaps with a new address, or the machine is carried to another network. */
+/* A router restarts, perhaps with a new address, starts or stops blocking UDP, or the machine is
+ * carried to another network. */
 bool
 sim_routers_disturb_nat(struct sim_node *node)
 {
@@ -148,6 +198,8 @@ sim_routers_disturb_nat(struct sim_node *node)
     uint32_t router = sim_nat_router_of(world->net, node->host->number);
     if (router == 0)
         return false;
+    if (sim_chance(world, 200) && toggle_udp(node->cluster, router))
+        return true;
     uint32_t other = (uint32_t)sim_draw(world, 1, node->cluster->routers->router_count);
     if (other != router && sim_chance(world, 200))
         sim_nat_place(world->net, node->host->number, other);

@@ -7,7 +7,8 @@
 /*
  * A cluster behind NATs (skein sim --set routers=on). The nodes talk real QUIC, most have no
  * address, and they meet through a separate relay, through node 1 as their relay, or through both.
- * Without that setting, these functions do nothing.
+ * Some routers block UDP, so that their nodes reach the relays by TCP. Without that setting, these
+ * functions do nothing.
  */
 
 /* sim_routers_open - after sim_keys_open, and before the nodes run. */
@@ -18,6 +19,9 @@ void sim_routers_on_link(const struct sim_node *node, struct link_tcp_options *l
 /* sim_routers_is_only_relay - whether the others may be unable to meet without @node and its key.
  */
 bool sim_routers_is_only_relay(const struct sim_node *node);
+/* sim_routers_check_members - judge the leader's @members, as of the applied @index. */
+void sim_routers_check_members(struct sim_cluster *cluster, const struct roster *members,
+                               uint64_t index);
 /* sim_routers_isolate - as sim_faults_isolate, for the way to the separate relay. */
 void sim_routers_isolate(struct sim_cluster *cluster, uint32_t number, bool inbound, bool outbound);
 

@@ -21,6 +21,7 @@ struct router {
     struct sim_router_options options;
     struct skein_addr addr;
     uint32_t mapping_count;
+    bool blocks_udp;
     struct flow flows[FLOW_COUNT_MAX];
 };
 
@@ -66,6 +67,13 @@ sim_nat_flush(struct sim_net *net, uint32_t router, bool moves)
         flushed->addr.ip[15] = (uint8_t)(flushed->addr.ip[15] % 254 + 1);
 }
 
+void
+sim_nat_block_udp(struct sim_net *net, uint32_t router, bool blocks)
+{
+    skein_assert(router > 0 && router <= net->nat->router_count);
+    net->nat->routers[router].blocks_udp = blocks;
+}
+
 static bool
 is_same(const struct skein_addr *a, const struct skein_addr *b)
 {
@@ -103,6 +111,8 @@ static struct sim_host *
 translate_incoming(const struct sim_net *net, uint32_t router, const struct skein_addr *from,
                    struct skein_addr *to)
 {
+    if (net->nat->routers[router].blocks_udp)
+        return NULL;
     for (uint32_t i = 0; i < FLOW_COUNT_MAX; i++) {
         const struct flow *flow = &net->nat->routers[router].flows[i];
         if (flow->end_ns > net->world->now_ns && flow->public_port == to->port &&
@@ -125,6 +135,8 @@ nat_route(struct sim_net *net, struct sim_host *sender, struct skein_addr *from,
         return named;
     if (named && sim_nat_router_of(net, named->number) != 0)
         return NULL; /* a private address means nothing outside its network */
+    if (net->nat->routers[own].blocks_udp)
+        return NULL;
     if (own != 0)
         translate_outgoing(&net->nat->routers[own], sender, from, to);
     for (uint32_t other = 1; other <= net->nat->router_count; other++)

@@ -27,6 +27,8 @@ void sim_nat_place(struct sim_net *net, uint32_t host, uint32_t router);
 uint32_t sim_nat_router_of(const struct sim_net *net, uint32_t host);
 /* sim_nat_flush - the router forgets its mappings, and with @moves also gets another address. */
 void sim_nat_flush(struct sim_net *net, uint32_t router, bool moves);
+/* sim_nat_block_udp - whether the router drops all datagrams to and from the outside. */
+void sim_nat_block_udp(struct sim_net *net, uint32_t router, bool blocks);
 
 /* ---- for the network ---- */
 

@@ -88,9 +88,12 @@ check_cluster(const char *dir, const struct ticket *ticket, char out_why[512])
 static void
 add_relays(struct replica_relays *relays, const struct replica_relays *more)
 {
-    for (uint32_t i = 0; i < more->count && relays->count < REPLICA_RELAYS_MAX; i++)
-        if (!replica_relays_find(relays, &more->list[i].key))
-            relays->list[relays->count++] = more->list[i];
+    for (uint32_t i = 0; i < more->count && relays->count < REPLICA_RELAYS_MAX; i++) {
+        if (replica_relays_find(relays, &more->list[i].key))
+            continue;
+        relays->tcp_ports[relays->count] = more->tcp_ports[i];
+        relays->list[relays->count++] = more->list[i];
+    }
 }
 
 static int
@@ -197,6 +200,7 @@ node_keys_apply(struct node_settings *settings, struct link_tcp_options *link)
     link->key = &keys->key;
     link->previous_key = keys->previous_path ? &keys->previous : NULL;
     link->relays = &keys->relays;
+    link->data_dir = settings->replica.data_dir;
     link->migrating = keys->migrate;
     link->over_tcp = keys->transport == SKEIN_PEER_TLS;
     /* A migration keeps the addresses, because the member list may be from before names. */

@@ -145,7 +145,8 @@ static const struct skein_option common_rows[] = {
      "KEY is this node's own, it serves as that relay. Repeat the flag for up to 8 relays.",
      parse_relay, FIELD(keys.relays), .repeats = true, .yields = true,
      .notes = "Any two nodes need a relay in common. A ticket carries the relays of the leader "
-              "that issued it, and this flag adds to those."},
+              "that issued it, and this flag adds to those. Without UDP, a node reaches the relay "
+              "by TCP at the same port, or at the one in KEY@HOST:PORT/tcp=PORT."},
     {"migrate-to-keys", NULL, NULL,
      "Also allow plaintext, until every member has been restarted with its key. Use it to move a "
      "running cluster to keys without an outage.",

@@ -5,6 +5,7 @@ replica_lib = static_library('skein_replica',
   'membership/cluster_id.c', 'membership/bootstrap.c', 'membership/bootstrap_codec.c',
   'membership/identity.c', 'membership/peers.c', 'membership/quorum.c', 'membership/roster.c', 'membership/witness.c',
   'membership/relays.c', 'link/link_relay.c', 'reconfig/relay_users.c',
+  'link/addresses.c', 'reconfig/open_tickets.c', 'reconfig/refusals.c',
   'keys/join.c', 'keys/ticket.c',
   'wire/edition.c', 'wire/entry.c', 'wire/envelope.c', 'wire/link_frame.c',
   'link/link_secure.c', 'link/link_tcp.c', 'link/link_tcp_conn.c', 'link/link_tcp_in.c',
@@ -57,7 +58,7 @@ replica = declare_dependency(link_with: replica_lib, include_directories: inc,
   dependencies: [quic, tls, config, net, store, disk, core, obs, raft, base, lz4])
 
 if build_tests
-  foreach t : ['apply/fatal', 'control/exhaustion', 'history/packing', 'locks/locks', 'wire/envelope', 'wire/formats', 'wire/texts', 'request/group_commit', 'membership/bootstrap', 'link/link_tcp', 'link/pulse', 'state/log_clock', 'request/read_round', 'request/relay', 'request/timing', 'membership/roster', 'reconfig/roles', 'session/registry', 'session/sessions', 'send/deferred_append', 'state/throttle', 'state/trusted_time', 'peer/twin']
+  foreach t : ['apply/fatal', 'control/exhaustion', 'history/packing', 'locks/locks', 'wire/envelope', 'wire/formats', 'wire/texts', 'request/group_commit', 'membership/bootstrap', 'link/link_tcp', 'link/pulse', 'state/log_clock', 'request/read_round', 'request/relay', 'request/timing', 'membership/roster', 'reconfig/roles', 'reconfig/open_tickets', 'session/registry', 'session/sessions', 'send/deferred_append', 'state/throttle', 'state/trusted_time', 'peer/twin']
     test('replica/' + fs.name(t),
       executable('replica_' + fs.name(t) + '_test', t + '_test.c', dependencies: [replica, cmocka]),
       suite: 'unit', protocol: 'exitcode')

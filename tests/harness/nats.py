@@ -4,13 +4,15 @@
     host2 10.0.2.2 -- router2 198.51.100.2 --+-- 198.51.100.3 router3 -- 10.0.3.3 host3
                                              +-- 198.51.100.100, this process
 
-A router lets UDP out and the replies in. TCP passes only to the ports that expose() names.
+A router lets UDP out and the replies in. TCP passes only to the ports that expose() and let_tcp_out()
+name.
 """
 import sys
 
 from .sandbox import run
 
 PUBLIC = "198.51.100.100"
+PUBLIC_V6 = "2001:db8::100"
 RULES = """
 table ip router {
     set exposed { type inet_service; }
@@ -84,6 +86,28 @@ class Router:
         self.use_new_ports()
         run(*inside(self.name), sys.executable, "-Sc", FLUSH)
 
+    def let_tcp_out(self, port):
+        self.nft(f'add rule ip router forward iifname "lan" tcp dport {port} accept; '
+                 f'add chain ip router tcp_source {{ type nat hook postrouting priority 101; }}; '
+                 f'add rule ip router tcp_source oifname "wan" tcp dport {port} masquerade')
+
+    def block_udp(self, blocks=True):
+        self.nft("flush chain ip router block" + "; add rule ip router block meta l4proto udp drop" * blocks)
+
+    def add_ipv6(self, *hosts):
+        """IPv6 is not translated, but a firewall lets in only replies."""
+        outside, network = f"2001:db8::{self.number}", f"2001:db8:{self.number}:"
+        ip(self.name, f"address add {outside}/64 dev wan nodad", f"address add {network}:fe/64 dev lan nodad",
+           f"route add default via {PUBLIC_V6}")
+        ip(None, f"address replace {PUBLIC_V6}/64 dev internet nodad", f"route add {network}:/64 via {outside}")
+        for prefix in [], inside(self.name):
+            run(*prefix, "sh", "-c", "echo 1 >/proc/sys/net/ipv6/conf/all/forwarding")
+        self.nft('table ip6 router { chain forward { type filter hook forward priority 0; '
+                 'iifname "wan" ct state new drop; }; }')
+        for host in hosts:
+            ip(host.name, f"address add {network}:{host.number}/64 dev eth nodad",
+               f"route add default via {network}:fe")
+
     def move(self, address):
         """Gets another outside address."""
         ip(self.name, f"address del {self.address}/24 dev wan", f"address add {address}/24 dev wan")
@@ -97,6 +121,7 @@ class Host:
 
     def __init__(self, number, router):
         name, network = f"host{number}", f"10.0.{router.number}"
+        self.name, self.number = name, number
         self.router, self.address, self.wrap = router, f"{network}.{number}", inside(name)
         ip(None, f"netns add {name}")
         ip(router.name, f"link add {name} master lan up type veth peer name eth netns {name}")

@@ -3,12 +3,13 @@
 """Goal: nodes behind real NATs form a cluster by their keys alone, and keep every acknowledged write
 while mappings, leaders and the relay come and go.
 
-    tests/quic/cluster_test.py SKEIN member|separate
+    tests/quic/cluster_test.py SKEIN member|separate|without_udp|two_families
 """
 import itertools
 import json
 import pathlib
 import shutil
+import signal
 import sys
 from concurrent.futures import ThreadPoolExecutor
 
@@ -18,12 +19,12 @@ from harness.nats import PUBLIC, Host, Router, open_internet
 
 
 class BehindNats(Cluster):
-    """Four nodes. Those in `hosts` run there, and the others on the public network."""
+    """Those of the nodes that are in `hosts` run there, and the others on the public network."""
 
     host = PUBLIC
 
-    def __init__(self, hosts, *flags):
-        super().__init__(sys.argv[1], 4, "--allow-unauthenticated", "--keep-log-bytes", "64K",
+    def __init__(self, hosts, *flags, count=4):
+        super().__init__(sys.argv[1], count, "--allow-unauthenticated", "--keep-log-bytes", "64K",
                          "--checkpoint-log-bytes", "1M", *flags, keyed=True, http=False, started=False)
         self.hosts, self.relay = hosts, None
         for node, host in hosts.items():
@@ -174,6 +175,72 @@ def separate():
             writer.check(node)
 
 
+def without_udp():
+    """Node 3's router drops all UDP, and lets TCP out only to port 443."""
+    strict = Router(3)
+    strict.block_udp()
+    strict.let_tcp_out(443)
+    with BehindNats({2: Host(2, Router(2)), 3: Host(3, strict)}, "--shards", 1, count=3) as c:
+        c.node_flags[1] = ["--peers", c.peers(1), "--relay", f"{c.peer(1)}/tcp=443"]
+        c.launch(1)
+        c.await_serving(1)
+        for node in c.hosts:
+            c.node_flags[node] = ["--ticket", c.ctl("invite").stdout.strip(), "--key", c.key_file(node)]
+            c.launch(node)
+            until(lambda: node in c.voters(), f"node {node} votes", pause_max=0.5)
+        c.await_paths((1, 3), (2, 3))
+        c.kill(2)  # so every write needs node 3
+        large = {f"large-{i}": str(i % 10) * 100_000 for i in range(30)}
+        c.set_keys(1, large)
+        c.launch(2)
+        c.await_paths((1, 3), (2, 3))
+        c.kill(3)
+        shutil.rmtree(c.data(3))
+        c.launch(3)
+        c.await_serving(3)
+        c.await_paths((1, 3), (2, 3))
+        c.lead(3)
+        c.check_keys(3, large)
+        strict.block_udp(False)
+        c.await_paths()
+
+
+def two_families():
+    """The NATs cannot be punched, but IPv6 can. The relay has only IPv4, and node 2 only its TCP port."""
+    hosts = {n: Host(n, Router(n, symmetric=True)) for n in (1, 2)}
+    for host in hosts.values():
+        host.router.add_ipv6(host)
+    hosts[2].router.block_udp()
+    hosts[2].router.let_tcp_out(443)
+    with BehindNats(hosts, "--shards", 1, count=2) as c:
+        allowed = c.dir / "allowed"
+
+        def allow(*lines, answer):
+            count = c.log("relay").count(answer)
+            allowed.write_text("".join(f"{line}\n" for line in lines))
+            relay.send_signal(signal.SIGHUP)
+            until(lambda: c.log("relay").count(answer) > count, f"the relay says: {answer}")
+        allowed.write_text(c.key(1))
+        relay = c.spawn("relay", [c.skein, "relay", "--listen", f"{PUBLIC}:{c.base}", "--listen-tcp", f"{PUBLIC}:443",
+                                  "--key", c.key_file("relay"), "--allow", allowed])
+        for node in hosts:
+            c.node_flags[node] = ["--peers", ",".join(f"{n}={c.key(n)}" for n in hosts),
+                                  "--relay", f"{c.key('relay')}@{PUBLIC}:{c.base}/tcp=443"]
+            c.launch(node)
+        until(lambda: "cannot register" in c.log(2) and "relay registered" in c.log(1), "only node 1 is admitted")
+        allow(c.key(1), c.key(2), answer="keys=2 disconnected=0")
+        c.await_paths()
+        allow(c.key(1), "nonsense", answer="keeping the previous keys")
+        allow(c.key(1), answer="keys=1 disconnected=1")
+        c.await_problem("node 2 cannot use the relay")
+        c.kill("relay")
+        c.stop_all()
+        for node in hosts:
+            c.launch(node)
+        c.await_serving(*hosts)
+        c.set_keys(1, {"key": "value"})
+
+
 if __name__ == "__main__":
     enter_namespaces()
     need("nft", "nsenter")
@@ -182,4 +249,4 @@ if __name__ == "__main__":
         Router(99).flush()
     except AssertionError as error:
         skip(f"needs a kernel that gives namespaces veth, bridges and NAT: {error}")
-    run_cases([member, separate], sys.argv[2:3] or ["member"])
+    run_cases([member, separate, without_udp, two_families], sys.argv[2:3] or ["member"])

@@ -31,3 +31,7 @@ test('quic/cluster', find_program('cluster_test.py'), args: [skein_exe, 'member'
   suite: ['program', 'long'], timeout: 600)
 test('quic/cluster_separate', find_program('cluster_test.py'), args: [skein_exe, 'separate'],
   suite: ['program', 'full'], timeout: 600)
+foreach case : ['without_udp', 'two_families']
+  test('quic/cluster_' + case, find_program('cluster_test.py'), args: [skein_exe, case],
+    suite: ['program', case == 'without_udp' ? 'long' : 'full'], timeout: 600)
+endforeach

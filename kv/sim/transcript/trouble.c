@@ -9,7 +9,7 @@
 #include "core/sched/internal.h"
 #include "kv/sim/transcript/transcript.h"
 #include "sim/world/disk.h"
-#include "sim/world/net.h"
+#include "sim/world/nat.h"
 #include "skein/file.h"
 
 #define PATH_BYTES 256
@@ -60,6 +60,18 @@ firewall(struct transcript *transcript, const struct transcript_words *words)
 {
     sim_net_refuse(transcript->world->net, host_of(transcript, words, 1)->number,
                    (uint16_t)transcript_number(transcript, words, 2, UINT16_MAX));
+}
+
+/* The machine gets a router of its own, which from now on `passes` or `blocks` UDP. */
+static void
+set_router(struct transcript *transcript, const struct transcript_words *words)
+{
+    static const struct sim_router_options options = {.idle_ns = 30 * SECOND_NS};
+    struct sim_net *net = transcript->world->net;
+    uint32_t number = host_of(transcript, words, 1)->number;
+    if (sim_nat_router_of(net, number) == 0)
+        sim_nat_place(net, number, sim_nat_add_router(net, &options));
+    sim_nat_block_udp(net, sim_nat_router_of(net, number), strcmp(words->at[2], "blocks") == 0);
 }
 
 static void
@@ -329,6 +341,7 @@ const struct transcript_verb transcript_trouble_verbs[] = {{"isolate", 2, isolat
                                                            {"mute", 3, cut_one_way},
                                                            {"reset", 3, reset},
                                                            {"firewall", 3, firewall},
+                                                           {"router", 3, set_router},
                                                            {"heal", 1, heal},
                                                            {"freeze", 3, freeze},
                                                            {"clock", 3, move_clock},

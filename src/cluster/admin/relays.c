@@ -63,9 +63,10 @@ admin_report_relays(struct skein_admin *admin, json_t *report)
                                 json_string(path.kind == LINK_PATH_DIRECT ? "direct" : "relayed"));
     }
     for (uint32_t i = 0; i < relays->count; i++)
-        json_array_append_new(list, json_pack("{s:s,s:s*}", "address",
+        json_array_append_new(list, json_pack("{s:s,s:s*,s:s*}", "address",
                                               replica_place_format(&relays->list[i], text),
-                                              "trouble", link_relay_trouble(link, i)));
+                                              "trouble", link_relay_trouble(link, i), "over",
+                                              link_relay_is_over_tcp(link, i) ? "tcp" : NULL));
     json_object_set_new(report, "paths", paths);
     json_object_set_new(report, "relays", list);
 }
@@ -139,8 +140,9 @@ static void
 judge_registrations(struct health *health, const struct health_node *node)
 {
     const json_t *relays = json_object_get(node->report, "relays");
-    struct health_problem problem = {PROBLEM_RELAY_DOWN, node->number,
-                                     "start the relay, and check --relay and that UDP passes"};
+    struct health_problem problem = {
+        PROBLEM_RELAY_DOWN, node->number,
+        "start the relay, and check --relay and that UDP or TCP reaches it"};
     for (size_t i = 0; i < json_array_size(relays); i++)
         problem.is_mild |= !admin_text(admin_json_at(relays, i), "trouble")[0];
     for (size_t i = 0; i < json_array_size(relays); i++) {

@@ -167,6 +167,8 @@ explain_peer_close(struct skein_quic_conn *conn)
     uint64_t code = reason.error_code;
     if (reason.type == NGTCP2_CCERR_TYPE_APPLICATION) {
         conn->close_code = code;
+        if (reason.reasonlen == sizeof(conn->close_details))
+            memcpy(conn->close_details, reason.reason, reason.reasonlen);
         return -ECONNRESET;
     }
     if (code == NGTCP2_NO_ERROR || code == NGTCP2_APPLICATION_ERROR)
@@ -311,15 +313,22 @@ skein_quic_conn_close(struct skein_quic_conn *conn)
 }
 
 void
+quic_conn_abort_with(struct skein_quic_conn *conn, uint64_t code, const uint8_t *details)
+{
+    ngtcp2_ccerr reason;
+    ngtcp2_ccerr_default(&reason);
+    ngtcp2_ccerr_set_application_error(&reason, code, details,
+                                       details ? sizeof(conn->close_details) : 0);
+    quic_conn_end(conn, -SKEIN_ECLOSED, &reason);
+}
+
+void
 skein_quic_conn_abort(struct skein_quic_conn *conn, uint64_t code)
 {
     OBJECT_CHECK(conn);
     OWNER_CHECK(conn->quic->shard);
     USAGE_REQUIRE(code <= NGTCP2_MAX_VARINT, "`code` is too large; pass a number below 2^62");
-    ngtcp2_ccerr reason;
-    ngtcp2_ccerr_default(&reason);
-    ngtcp2_ccerr_set_application_error(&reason, code, NULL, 0);
-    quic_conn_end(conn, -SKEIN_ECLOSED, &reason);
+    quic_conn_abort_with(conn, code, NULL);
 }
 
 int

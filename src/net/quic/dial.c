@@ -4,16 +4,19 @@
 
 #include "base/usage.h"
 #include "core/failure.h"
-#include "net/quic/internal.h"
+#include "net/quic/address_book.h"
+#include "net/quic/tunnel.h"
 
 #define STAGGER_NS (250 * MS_NS)
-#define ROUTE_COUNT_MAX (SKEIN_QUIC_ADDR_COUNT_MAX + 1)
+#define ROUTE_COUNT_MAX (SKEIN_QUIC_ADDR_COUNT_MAX + 1 + QUIC_ADDRESS_KIND_COUNT)
 
 struct race {
     struct skein_quic *quic;
     const struct quic_dial *dial;
     struct skein_quic_conn *conns[ROUTE_COUNT_MAX];
+    struct skein_addr remotes[ROUTE_COUNT_MAX]; /* zero for the route through the relays */
     size_t started_count, route_count;
+    size_t given_count; /* the other routes are from the address book */
     struct skein_waitq changed;
 };
 
@@ -33,18 +36,47 @@ may_relay(const struct skein_quic *quic, const struct quic_dial *dial)
 }
 
 static void
+add_remembered(struct race *race, const struct skein_addr *addr)
+{
+    for (size_t i = 0; i < race->route_count; i++)
+        if (quic_addr_equal(&race->remotes[i], addr))
+            return;
+    if (addr->port != 0)
+        race->remotes[race->route_count++] = *addr;
+}
+
+/* Remembered addresses come last, because they may be stale while a relay knows the present. */
+static void
+list_routes(struct race *race)
+{
+    const struct quic_dial *dial = race->dial;
+    for (; race->route_count < dial->peer->addr_count; race->route_count++)
+        race->remotes[race->route_count] = dial->peer->addrs[race->route_count];
+    if (may_relay(race->quic, dial))
+        race->route_count++;
+    else if (dial->tunnel)
+        race->remotes[race->route_count++] = *dial->tunnel;
+    race->given_count = race->route_count;
+    if (!may_relay(race->quic, dial))
+        return;
+    quic_book_touch(race->quic, dial->peer->key);
+    for (enum quic_address_kind kind = 0; kind < QUIC_ADDRESS_KIND_COUNT; kind++) {
+        const struct skein_addr addr = quic_book_get(race->quic, dial->peer->key, kind);
+        add_remembered(race, &addr);
+    }
+}
+
+static void
 start_next(struct race *race, struct skein_tls_error *out_error)
 {
     struct skein_quic *quic = race->quic;
     const struct skein_quic_peer *peer = race->dial->peer;
     size_t index = race->started_count++;
-    struct quic_route route = {.relayed = index == peer->addr_count};
+    struct quic_route route = {.relayed = index == peer->addr_count && may_relay(quic, race->dial)};
+    if (!route.relayed)
+        route = quic_route_to(quic, &race->remotes[index]);
     if (peer->key)
         route.key = *peer->key;
-    if (!route.relayed) {
-        route.local = quic->local;
-        route.remote = peer->addrs[index];
-    }
     quic->now_ns = skein_now_ns();
     struct skein_quic_conn *conn = race->conns[index] = quic_conn_new(quic, &route);
     conn->ref_count++;
@@ -96,14 +128,15 @@ run(struct race *race, struct skein_tls_error *errors, uint64_t deadline_ns)
     }
 }
 
-/* An answer says more than silence, so a refusal is reported in preference to a timeout. */
+/* An answer says more than silence, so a refusal is reported in preference to a timeout. A
+ * remembered address may be another node's by now, so its refusal says nothing. */
 static int
 explain_race(const struct race *race, const struct skein_tls_error *errors, int rc,
              struct skein_tls_error *out_error)
 {
     if (rc != -SKEIN_ENOTFOUND && rc != -SKEIN_ETIMEDOUT)
         return explain(out_error, SKEIN_TLS_TRANSPORT, rc, NULL);
-    for (size_t i = 0; i < race->started_count; i++) {
+    for (size_t i = 0; i < MIN(race->started_count, race->given_count); i++) {
         int error = race->conns[i]->error;
         if (error < 0 && error != -ETIMEDOUT) {
             *out_error = errors[i];
@@ -141,8 +174,8 @@ quic_dial(struct skein_quic *quic, const struct quic_dial *dial, struct skein_qu
     int rc = check(quic, dial, out_error);
     if (rc < 0)
         return rc;
-    struct race race = {
-        .quic = quic, .dial = dial, .route_count = dial->peer->addr_count + may_relay(quic, dial)};
+    struct race race = {.quic = quic, .dial = dial};
+    list_routes(&race);
     skein_waitq_init(&race.changed);
     quic->ref_count++;
     int winner = run(&race, errors, deadline_ns);

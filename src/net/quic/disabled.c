@@ -277,3 +277,45 @@ quic_relay_take_hellos(struct skein_quic_relay *relay)
 {
     skein_unreachable();
 }
+
+bool
+quic_relay_is_over_tcp(const struct skein_quic *quic, size_t index)
+{
+    skein_unreachable();
+}
+
+bool
+quic_book_knows(const struct skein_quic *quic, const struct skein_public_key *key)
+{
+    skein_unreachable();
+}
+
+void
+quic_book_export(const struct skein_quic *quic, struct wire_writer *out)
+{
+    skein_unreachable();
+}
+
+void
+quic_book_import(struct skein_quic *quic, struct wire_reader in)
+{
+    skein_unreachable();
+}
+
+int
+quic_relay_listen_tcp(struct skein_quic_relay *relay, const struct skein_addr *addr)
+{
+    skein_unreachable();
+}
+
+void
+quic_relay_take_tcp(struct skein_quic_relay *relay, int handle)
+{
+    skein_unreachable();
+}
+
+size_t
+quic_relay_admit_again(struct skein_quic_relay *relay)
+{
+    skein_unreachable();
+}

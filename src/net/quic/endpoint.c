@@ -5,7 +5,8 @@
 #include "base/usage.h"
 #include "core/why.h"
 #include "net/addr.h"
-#include "net/quic/internal.h"
+#include "net/quic/address_book.h"
+#include "net/quic/tunnel.h"
 #include "skein/file.h"
 
 #define SOCKET_BUFFER_BYTES (4 << 20)
@@ -196,6 +197,7 @@ quic_unref(struct skein_quic *quic)
     skein_assert(quic->stats.promised_bytes == 0 && quic->stats.memory_bytes == 0);
     quic_queue_clear(&quic->loose);
     quic_queue_clear(&quic->forwarded);
+    quic_book_close(quic);
     quic_ids_deinit(&quic->ids);
     quic_chunks_deinit(&quic->chunks);
     skein_tls_close(quic->options.tls);
@@ -251,6 +253,7 @@ skein_quic_close(struct skein_quic *quic, uint64_t deadline_ns)
     if (quic->options.shards)
         quic_shards_leave(quic);
     stop_io(quic);
+    quic_tunnels_stop(quic);
     skein_shield(false);
     owner_hold_release(&quic->hold);
     list_for_each_safe (link, &quic->farewells)

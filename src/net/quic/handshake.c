@@ -3,7 +3,7 @@
 #include <stdio.h>
 
 #include "net/addr.h"
-#include "net/quic/internal.h"
+#include "net/quic/address_book.h"
 
 #define INITIAL_RTT_NS (100 * MS_NS)
 #define DATAGRAM_FRAME_BYTES_MAX 1452
@@ -56,6 +56,7 @@ establish(struct skein_quic_conn *conn)
     conn->established = true;
     conn->deadline_ns = SKEIN_NEVER;
     conn->quic->stats.established_count++;
+    quic_book_note_path(conn);
 }
 
 static bool

@@ -41,6 +41,8 @@
 #define QUIC_WINDOW_BYTES_MIN ((size_t)64 << 10)
 /* The credit announced in the handshake. ngtcp2 sends an update only for half of this or more. */
 #define QUIC_CREDIT_BYTES_FIRST ((size_t)16 << 10)
+/* Relayed paths and tunnels share a prefix, and differ in the port. */
+#define QUIC_TUNNEL_PORT 2
 #define QUIC_PROTOCOL_BYTES (SKEIN_TLS_PROTOCOL_BYTES_MAX + 1)
 
 /* Where a packet came from or goes. */
@@ -124,13 +126,14 @@ struct skein_quic {
     uint64_t silence_ns; /* quic_relay_set_silence, or 0 */
     uint32_t id_tag;     /* quic_relay_only_dial, or 0 */
     bool serves_relay;
+    struct quic_tunnels *tunnels; /* tunnel.h; NULL before the first */
+    struct quic_book *book;       /* address_book.h; likewise */
 };
 
 /* What a dialing connection needs to leave the relay and to return to it. */
 struct quic_punch {
     struct skein_addr hints[SKEIN_QUIC_ADDR_COUNT_MAX];
     size_t hint_count;
-    struct skein_addr inside; /* the peer's address in its own network; port 0: unknown */
     unsigned attempt_count;
     bool awaits_answer; /* the next answer starts an attempt */
     uint64_t called_ns, answered_ns[QUIC_RELAY_COUNT_MAX];
@@ -210,6 +213,7 @@ struct skein_quic_conn {
     char protocol[QUIC_PROTOCOL_BYTES];
     char algorithms[128];
     uint64_t close_code;
+    uint8_t close_details[QUIC_RELAY_DETAILS_BYTES]; /* the peer's reason phrase, if so long */
     struct quic_packet *farewell;
     unsigned farewell_repeat_count;
     struct quic_punch *punch;
@@ -290,6 +294,9 @@ void quic_shards_forward(struct skein_quic *quic, unsigned shard, const struct q
 
 /* ---- receive.c ---- */
 int quic_receiver_main(void *quic);
+/* Takes what came from a socket or a tunnel, which is a packet or belongs to a channel. */
+void quic_receive_datagram(struct skein_quic *quic, const struct quic_route *route, uint8_t *data,
+                           size_t count);
 /* The entry point of every packet. The caller has refreshed quic->now_ns. */
 void quic_receive(struct skein_quic *quic, const struct quic_route *route, const uint8_t *data,
                   size_t count);
@@ -337,6 +344,7 @@ struct quic_dial {
     const char *older_protocol;              /* offered second; may be NULL */
     uint64_t idle_timeout_ns, keep_alive_ns; /* 0 means the endpoint's */
     uint32_t packet_bytes_min;               /* if set, the size is not discovered */
+    const struct skein_addr *tunnel;         /* tried after the peer's addresses; may be NULL */
 };
 int quic_conn_start_client(struct skein_quic_conn *conn, const struct quic_dial *dial);
 /* @original_id is set after a Retry. */
@@ -353,6 +361,8 @@ void quic_conn_unref(struct skein_quic_conn *conn);
 void quic_conn_end(struct skein_quic_conn *conn, int error, const ngtcp2_ccerr *reason);
 /* The same, for an error that ngtcp2 has returned. */
 void quic_conn_fail(struct skein_quic_conn *conn, int library_error);
+/* As skein_quic_conn_abort. @details may be NULL, and become the peer's close_details. */
+void quic_conn_abort_with(struct skein_quic_conn *conn, uint64_t code, const uint8_t *details);
 void quic_conn_end_farewell(struct skein_quic_conn *conn);
 void quic_conn_finish(struct skein_quic_conn *conn, uint64_t deadline_ns);
 /* Starts finishing if the program has closed the handle and every stream. */
@@ -435,12 +445,12 @@ void quic_relay_forward_own(struct skein_quic_relay *relay, enum relay_kind kind
 uint64_t quic_punch_watch(struct skein_quic_conn *conn, uint64_t keep_alive_ns);
 /* Called on each visit of a connection that has a `punch`. Returns when to call again. */
 uint64_t quic_punch_tend(struct skein_quic_conn *conn, bool has_sent);
-/* @observed is where the relay sees the sender, and @inside this endpoint's own address. */
+/* Has every relayed connection look for a direct path again soon. */
+void quic_punch_again(struct skein_quic *quic);
+/* @observed is where the relay sees the sender, and @inside are this endpoint's own addresses. */
 void quic_punch_on_call(struct skein_quic *quic, const struct quic_route *from,
-                        const struct skein_addr *observed, const struct skein_addr *inside);
+                        const struct skein_addr *observed, const struct skein_addr inside[2]);
 void quic_punch_on_answer(struct skein_quic *quic, const struct quic_route *from,
                           const struct skein_addr *observed);
-void quic_punch_on_inside(struct skein_quic *quic, const struct quic_route *from,
-                          const struct skein_addr *addr);
 
 #endif

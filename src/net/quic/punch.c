@@ -5,18 +5,18 @@
  *
  *     dialer                      relay                     acceptor
  *       CALL ------------------> + dialer's address ------> sends a byte there, opening its NAT
- *       <-------------------------------------------------- its address in its own network
+ *       <-------------------------------------------------- its own IPv4 and IPv6 addresses
  *       <----------------------- + acceptor's address <---- ANSWER
  *       PATH_CHALLENGE, opening its own NAT --------------->
  *       <-------------------------------------------------- PATH_RESPONSE
  */
-#include "net/quic/internal.h"
+#include "net/quic/address_book.h"
 
 /* Longer than ngtcp2 takes to give up on a path. */
 #define PUNCH_INTERVAL_NS (1500 * MS_NS)
 #define PUNCH_SLOW_INTERVAL_NS (30 * SECOND_NS)
 #define PUNCH_FAST_ROUND_COUNT 4
-#define CANDIDATE_COUNT_MAX (SKEIN_QUIC_ADDR_COUNT_MAX + 3)
+#define CANDIDATE_COUNT_MAX (SKEIN_QUIC_ADDR_COUNT_MAX + 4)
 /* With several relays, calls also find out which of them reach the peer. */
 #define SURVEY_INTERVAL_NS (2 * SECOND_NS)
 /* A path has failed when this many sends got no answer for the time of silence. */
@@ -84,7 +84,7 @@ tend_relayed_path(struct skein_quic_conn *conn)
 {
     struct quic_punch *punch = conn->punch;
     if (punch->next_ns <= conn->quic->now_ns) {
-        bool fast = ++punch->attempt_count < PUNCH_FAST_ROUND_COUNT * (punch->hint_count + 2);
+        bool fast = ++punch->attempt_count < PUNCH_FAST_ROUND_COUNT * (punch->hint_count + 3);
         punch->next_ns = conn->quic->now_ns + (fast ? PUNCH_INTERVAL_NS : PUNCH_SLOW_INTERVAL_NS);
         punch->awaits_answer = true;
         call_every(conn, 0);
@@ -139,7 +139,22 @@ return_to_relay(struct skein_quic_conn *conn)
     quic_conn_schedule(conn);
 }
 
+void
+quic_punch_again(struct skein_quic *quic)
+{
+    list_for_each (link, &quic->conns) {
+        struct skein_quic_conn *conn = LIST_ENTRY(link, struct skein_quic_conn, link);
+        if (!conn->punch || !conn->established || !conn->route.relayed)
+            continue;
+        conn->punch->attempt_count = 0;
+        conn->punch->next_ns = 0;
+        conn->punch->awaits_answer = false;
+        quic_conn_schedule(conn);
+    }
+}
+
 struct candidates {
+    const struct skein_quic *quic;
     struct skein_addr list[CANDIDATE_COUNT_MAX];
     size_t count;
 };
@@ -151,7 +166,7 @@ add_candidate(struct candidates *candidates, const struct skein_addr *addr)
         if (quic_addr_equal(&candidates->list[i], addr))
             return;
     skein_assert(candidates->count < CANDIDATE_COUNT_MAX);
-    if (addr->port != 0)
+    if (quic_addr_is_usable(candidates->quic, addr))
         candidates->list[candidates->count++] = *addr;
 }
 
@@ -161,7 +176,7 @@ static void
 try_direct_path(struct skein_quic_conn *conn, const struct skein_addr *observed)
 {
     struct quic_punch *punch = conn->punch;
-    struct candidates candidates = {.count = 0};
+    struct candidates candidates = {.quic = conn->quic};
     list_for_each (link, &conn->quic->conns) {
         const struct skein_quic_conn *other = LIST_ENTRY(link, struct skein_quic_conn, link);
         if (candidates.count == 0 && is_with(other, &conn->route.key))
@@ -170,7 +185,12 @@ try_direct_path(struct skein_quic_conn *conn, const struct skein_addr *observed)
     add_candidate(&candidates, observed);
     for (size_t i = 0; i < punch->hint_count; i++)
         add_candidate(&candidates, &punch->hints[i]);
-    add_candidate(&candidates, &punch->inside);
+    const struct skein_addr v4 =
+        quic_book_get(conn->quic, &conn->route.key, QUIC_ADDRESS_INSIDE_V4);
+    const struct skein_addr v6 =
+        quic_book_get(conn->quic, &conn->route.key, QUIC_ADDRESS_INSIDE_V6);
+    add_candidate(&candidates, &v4);
+    add_candidate(&candidates, &v6);
     punch->awaits_answer = false;
     if (candidates.count == 0)
         return;
@@ -182,22 +202,34 @@ try_direct_path(struct skein_quic_conn *conn, const struct skein_addr *observed)
         quic_conn_schedule(conn);
 }
 
+static void
+open_for(struct skein_quic *quic, const struct skein_addr *addr)
+{
+    if (quic_addr_is_usable(quic, addr))
+        quic_send_loose(quic, &(struct quic_route){.local = quic->local, .remote = *addr}, "", 1);
+}
+
 /* Only a peer that was admitted may learn our addresses. A connection that we have dialed counts
  * too: after our restart, the answer leads the peer's dead connection to its stateless reset. */
 void
 quic_punch_on_call(struct skein_quic *quic, const struct quic_route *from,
-                   const struct skein_addr *observed, const struct skein_addr *inside)
+                   const struct skein_addr *observed, const struct skein_addr inside[2])
 {
     bool is_known = false;
     list_for_each (link, &quic->conns)
         is_known |= is_with(LIST_ENTRY(link, struct skein_quic_conn, link), &from->key);
     if (!is_known)
         return;
-    quic_send_loose(quic, &(struct quic_route){.local = quic->local, .remote = *observed}, "", 1);
-    if (inside->port != 0) {
+    /* IPv6 has firewalls instead of NATs, so the caller's own address is the one that they see. */
+    const struct skein_addr v6 = quic_book_get(quic, &from->key, QUIC_ADDRESS_INSIDE_V6);
+    open_for(quic, observed);
+    if (!quic_addr_equal(&v6, observed))
+        open_for(quic, &v6);
+    for (size_t i = 0; i < 2; i++) {
         uint8_t body[RELAY_INSIDE_BYTES] = {0};
-        relay_addr_store(body + 1, inside);
-        quic_relay_send(quic, from, RELAY_PACKET, body, sizeof(body));
+        relay_addr_store(body + 1, &inside[i]);
+        if (inside[i].port != 0)
+            quic_relay_send(quic, from, RELAY_PACKET, body, sizeof(body));
     }
     quic_relay_send(quic, from, RELAY_ANSWER, NULL, 0);
 }
@@ -207,6 +239,7 @@ quic_punch_on_answer(struct skein_quic *quic, const struct quic_route *from,
                      const struct skein_addr *observed)
 {
     skein_assert(from->relay >= 1 && from->relay <= quic->relay_count);
+    quic_book_note(quic, &from->key, QUIC_ADDRESS_OBSERVED, observed);
     list_for_each (link, &quic->conns) {
         struct skein_quic_conn *conn = LIST_ENTRY(link, struct skein_quic_conn, link);
         if (!conn->punch || !is_with(conn, &from->key))
@@ -216,17 +249,6 @@ quic_punch_on_answer(struct skein_quic *quic, const struct quic_route *from,
             try_direct_path(conn, observed);
         else if (!conn->route.relayed && conn->punch->is_suspect)
             return_to_relay(conn);
-    }
-}
-
-void
-quic_punch_on_inside(struct skein_quic *quic, const struct quic_route *from,
-                     const struct skein_addr *addr)
-{
-    list_for_each (link, &quic->conns) {
-        struct skein_quic_conn *conn = LIST_ENTRY(link, struct skein_quic_conn, link);
-        if (conn->punch && is_with(conn, &from->key))
-            conn->punch->inside = *addr;
     }
 }
 

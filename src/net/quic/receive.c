@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* From the socket to a connection, and the decision when to acknowledge. */
-#include "net/quic/internal.h"
+#include "net/quic/tunnel.h"
 #include "net/socket.h"
 #include "skein/call.h"
 
@@ -64,7 +64,7 @@ quic_conn_receive(struct skein_quic_conn *conn, const struct quic_route *from, c
     }
     /* A dialing side lets the kernel choose its source address, so it does not track that. */
     if (conn->dialed && !route.relayed)
-        route.local = quic->local;
+        route.local = quic_route_to(quic, &route.remote).local;
     ngtcp2_path_storage path;
     quic_route_to_path(&route, &path);
     conn->delivered = false;
@@ -133,21 +133,30 @@ quic_receive(struct skein_quic *quic, const struct quic_route *route, const uint
         quic_greet(quic, route, &ids, data, count);
 }
 
+void
+quic_receive_datagram(struct skein_quic *quic, const struct quic_route *route, uint8_t *data,
+                      size_t count)
+{
+    quic->stats.received_packet_count++;
+    if (data[0] != 0 || !quic_channel_receive(quic, route, data, count))
+        quic_receive(quic, route, data, count);
+}
+
 static void
 receive_message(struct skein_quic *quic, const struct skein_datagram *message)
 {
     struct quic_route route = {.local = quic->local, .remote = message->addr};
+    if (quic_is_tunnel(&route.remote)) { /* the sender is forged */
+        quic->stats.stray_packet_count++;
+        return;
+    }
     if (message->has_local)
         memcpy(route.local.ip, message->local.ip, sizeof(route.local.ip));
     size_t bytes = MIN(message->bytes, SLOT_BYTES);
     size_t step = message->segment_bytes ? message->segment_bytes : bytes;
-    for (size_t at = 0; at < bytes; at += step) {
-        quic->stats.received_packet_count++;
-        uint8_t *data = (uint8_t *)message->iov->iov_base + at;
-        size_t count = MIN(step, bytes - at);
-        if (data[0] != 0 || !quic_channel_receive(quic, &route, data, count))
-            quic_receive(quic, &route, data, count);
-    }
+    for (size_t at = 0; at < bytes; at += step)
+        quic_receive_datagram(quic, &route, (uint8_t *)message->iov->iov_base + at,
+                              MIN(step, bytes - at));
 }
 
 int

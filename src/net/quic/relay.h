@@ -11,6 +11,11 @@
 
 #define QUIC_RELAY_COUNT_MAX 8
 #define QUIC_RELAY_CREDENTIAL_BYTES_MAX 4096
+/* A relay's owner can say this much more about a refusal. All zero says nothing. */
+#define QUIC_RELAY_DETAILS_BYTES 32
+/* What a client sends first on a TCP connection to a relay (tunnel.h). */
+#define QUIC_TUNNEL_MAGIC "SR"
+#define QUIC_TUNNEL_MAGIC_BYTES 2
 
 /* ---- using relays ---- */
 
@@ -22,11 +27,13 @@ struct quic_relay_use {
     const void *place;
     /* These may be NULL, and must not suspend. */
     void (*credential)(void *owner, const struct skein_public_key *relay, struct wire_writer *out);
-    void (*on_refused)(void *owner, const struct skein_public_key *relay, uint8_t reason);
+    void (*on_refused)(void *owner, const struct skein_public_key *relay, uint8_t reason,
+                       const uint8_t details[QUIC_RELAY_DETAILS_BYTES]);
     void *owner;
     /* Another endpoint with this key keeps taking the registration back. Returns whether to leave
      * it to that endpoint for good. May be NULL, and must not suspend. */
     bool (*on_twin)(void *owner);
+    uint16_t tcp_port; /* tried if UDP does not reach the relay; 0: the same number as for UDP */
 };
 
 /* quic_relay_add - register in the background, and stay registered until the endpoint closes.
@@ -37,6 +44,8 @@ int quic_relay_add(struct skein_quic *quic, const struct quic_relay_use *use) SK
 int quic_relay_await(struct skein_quic *quic, uint64_t deadline_ns);
 /* quic_relay_trouble - why the endpoint is not registered with relay @index, or NULL if it is. */
 const char *quic_relay_trouble(const struct skein_quic *quic, size_t index);
+/* quic_relay_is_over_tcp - whether the endpoint is registered with relay @index through TCP. */
+bool quic_relay_is_over_tcp(const struct skein_quic *quic, size_t index);
 
 /* These three precede the endpoint's first connection. */
 /* quic_relay_set_silence - leave a path that has been silent for @silence_ns, instead of 2 s. */
@@ -56,6 +65,18 @@ struct quic_paths {
 struct quic_paths quic_paths_to(struct skein_quic *quic, const struct skein_public_key *key,
                                 const char *protocol);
 
+/* ---- the addresses at which peers were found (address_book.h) ---- */
+
+#define QUIC_BOOK_ADDR_COUNT 5
+
+/* quic_book_knows - whether a dial of @key has anything to try besides the relays. */
+bool quic_book_knows(const struct skein_quic *quic, const struct skein_public_key *key);
+/* quic_book_export - append each peer's key and its QUIC_BOOK_ADDR_COUNT addresses, which have the
+ * form of relay_wire.h. */
+void quic_book_export(const struct skein_quic *quic, struct wire_writer *out);
+/* quic_book_import - add what an earlier endpoint has exported. Takes any bytes. */
+void quic_book_import(struct skein_quic *quic, struct wire_reader in);
+
 /* ---- being a relay ---- */
 
 struct quic_relay_grant {
@@ -64,6 +85,7 @@ struct quic_relay_grant {
     uint8_t reason;            /* of a refusal, for the client's on_refused */
     bool is_undecided;         /* the refusal only means that the judge cannot tell yet */
     uint16_t party;            /* unless it is 0, only a few guests may have the same */
+    uint8_t details[QUIC_RELAY_DETAILS_BYTES]; /* go with `reason` */
 };
 
 /* Called when a key registers, and then each second. Must not suspend. */
@@ -79,5 +101,16 @@ int quic_relay_serve(struct skein_quic_relay **out_relay, struct skein_quic *qui
 /* quic_relay_take_hellos - let a relay of skein_quic_relay_open also serve version 2, in which
  * several endpoints can share a key. **Returns** as skein_quic_listen. */
 int quic_relay_take_hellos(struct skein_quic_relay *relay) SKEIN_MUST_CHECK;
+
+/* quic_relay_listen_tcp - also take clients over TCP at @addr, until the relay closes. Call it at
+ * most once. Suspends. **Returns** 0, or an error of net_listen. */
+int quic_relay_listen_tcp(struct skein_quic_relay *relay,
+                          const struct skein_addr *addr) SKEIN_MUST_CHECK;
+/* quic_relay_take_tcp - take the socket @handle, from which QUIC_TUNNEL_MAGIC has been read. */
+void quic_relay_take_tcp(struct skein_quic_relay *relay, int handle);
+
+/* quic_relay_admit_again - disconnect the clients that the endpoint's `admit` now refuses.
+ * **Returns** their number. */
+size_t quic_relay_admit_again(struct skein_quic_relay *relay);
 
 #endif

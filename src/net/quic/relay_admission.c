@@ -16,12 +16,18 @@
 #define REFUSAL_COUNT_MAX 5
 
 static void
-evict(struct relay_client *client, uint64_t code)
+evict_with(struct relay_client *client, uint64_t code, const uint8_t *details)
 {
     if (client->account && list_is_linked(&client->link))
         client->relay->stats.client_count--;
     list_remove(&client->link);
-    skein_quic_conn_abort(client->conn, code);
+    quic_conn_abort_with(client->conn, code, details);
+}
+
+static void
+evict(struct relay_client *client, uint64_t code)
+{
+    evict_with(client, code, NULL);
 }
 
 static int
@@ -124,13 +130,15 @@ register_client(struct relay_client *client)
     struct skein_quic_relay *relay = client->relay;
     const struct quic_relay_grant grant = judge(client);
     char addr[NET_ADDR_TEXT_BYTES];
-    net_addr_format(&client->conn->route.remote, addr);
+    const struct skein_addr remote = client->conn->route.remote;
+    const struct skein_addr peer = quic_tunnel_peer(relay->quic, &remote);
+    net_addr_format(&peer, addr);
     uint64_t refusal = refusal_of(client, &grant);
     if (refusal) {
         skein_log(SKEIN_LOG_INFO, "relay", "client refused", "key=%s address=%s",
                   client->conn->identity.name, addr);
         relay->quic->stats.refused_count++;
-        evict(client, refusal);
+        evict_with(client, refusal, refusal >= RELAY_CLOSE_REFUSED ? grant.details : NULL);
         return -SKEIN_EIDENTITY;
     }
     list_remove(&client->link);
@@ -139,9 +147,25 @@ register_client(struct relay_client *client)
     list_push_back(&client->account->clients, &client->link);
     relay->stats.client_count++;
     apply_grant(client, &grant);
+    if (quic_is_tunnel(&remote)) {
+        client->tunnel = remote;
+        quic_tunnel_hold(relay->quic, &remote);
+        relay->tcp_client_count++;
+    }
     skein_log(client->tag ? SKEIN_LOG_DEBUG : SKEIN_LOG_INFO, "relay", "client registered",
-              "key=%s address=%s", client->conn->identity.name, addr);
+              "key=%s address=%s over=%s", client->conn->identity.name, addr,
+              quic_is_tunnel(&remote) ? "tcp" : "udp");
     return 0;
+}
+
+static void
+release_tunnel(struct relay_client *client)
+{
+    if (!quic_is_tunnel(&client->tunnel))
+        return;
+    quic_tunnel_release(client->relay->quic, &client->tunnel);
+    client->tunnel = (struct skein_addr){0};
+    client->relay->tcp_client_count--;
 }
 
 static int
@@ -153,6 +177,8 @@ forward_while_admitted(struct relay_client *client)
         int rc = relay_forward_until(client, skein_deadline_in(JUDGE_INTERVAL_NS));
         if (rc != -SKEIN_ETIMEDOUT)
             return rc;
+        if (!quic_is_tunnel(&client->conn->route.remote))
+            release_tunnel(client);
         const struct quic_relay_grant grant = judge(client);
         refusal_count = grant.bytes_per_second ? 0 : refusal_count + 1;
         if (grant.bytes_per_second)
@@ -180,6 +206,7 @@ serve_client(void *arg)
     if (rc == 0)
         rc = forward_while_admitted(client);
     evict(client, 0);
+    release_tunnel(client);
     client->relay->guest_count -= client->is_guest;
     if (client->account) {
         skein_log(client->tag ? SKEIN_LOG_DEBUG : SKEIN_LOG_INFO, "relay", "client left",
@@ -191,6 +218,33 @@ serve_client(void *arg)
     skein_quic_conn_close(client->conn);
     bytes_unref(&client->credential);
     mem_free(client);
+}
+
+static size_t
+evict_refused(struct skein_quic *quic, struct skein_list *clients)
+{
+    size_t count = 0;
+    list_for_each_safe (link, clients) {
+        struct relay_client *client = LIST_ENTRY(link, struct relay_client, link);
+        const struct skein_quic_conn *conn = client->conn;
+        if (quic->options.admit(quic->options.admit_arg, &conn->identity, conn->protocol))
+            continue;
+        evict(client, RELAY_CLOSE_REFUSED);
+        count++;
+    }
+    return count;
+}
+
+size_t
+quic_relay_admit_again(struct skein_quic_relay *relay)
+{
+    skein_assert(relay->quic->options.admit != NULL);
+    size_t count = evict_refused(relay->quic, &relay->applicants);
+    for (size_t i = 0; i < RELAY_BUCKET_COUNT; i++)
+        list_for_each (link, &relay->buckets[i])
+            count +=
+                evict_refused(relay->quic, &LIST_ENTRY(link, struct relay_account, link)->clients);
+    return count;
 }
 
 static void

@@ -6,7 +6,8 @@
 #include "core/backoff.h"
 #include "net/addr.h"
 #include "net/local_addr.h"
-#include "net/quic/internal.h"
+#include "net/quic/address_book.h"
+#include "net/quic/tunnel.h"
 #include "skein/dns.h"
 #include "skein/log.h"
 
@@ -17,18 +18,34 @@
 #define SHORT_INTERVAL_NS SECOND_NS
 #define IDLE_NS_MIN (5 * SECOND_NS)
 #define INSIDE_REFRESH_NS (2 * SECOND_NS)
+/* A client in a tunnel tries UDP again after pauses that double between these two. */
+#define UDP_PROBE_NS_MIN (2 * SECOND_NS)
+#define UDP_PROBE_NS_MAX (16 * SECOND_NS)
+#define TUNNEL_LOOK_NS SECOND_NS
 #define FLUSH_NS (100 * MS_NS)
 /* A single replacement may come from a delayed hello of this endpoint or of its predecessor. */
 #define REPLACED_COUNT_MAX 2u
+
+/* The way to a relay over TCP, and back to UDP. */
+struct fallback {
+    struct skein_addr tunnel; /* zero if there is none */
+    bool is_left;             /* the connection has moved to UDP */
+    size_t probe_count;
+    uint64_t probe_ns, pause_ns;
+};
 
 struct quic_relay_client {
     struct skein_quic *quic;
     size_t index;
     struct quic_relay_use use;
-    struct skein_addr addr;       /* of skein_quic_use_relay, which has no `resolve` */
+    struct skein_addr addrs[SKEIN_QUIC_ADDR_COUNT_MAX]; /* given, or as last resolved */
+    size_t addr_count;
     struct skein_quic_conn *conn; /* NULL unless it is registered */
     struct skein_quic_relay *own; /* in place of `conn`, if the relay runs on this endpoint */
-    struct skein_addr inside;     /* from where this host reaches the relay; port 0: unknown */
+    /* This host's own addresses; port 0: unknown. That in the family of the relay's is second,
+     * because release 0.7.0 keeps only the last one. */
+    struct skein_addr inside[2];
+    struct fallback fallback;
     struct quic_channel channel;
     struct skein_scope scope;
     unsigned replaced_count; /* brief registrations in a row that the relay gave to another */
@@ -106,10 +123,14 @@ quic_relay_receive(struct skein_quic *quic, size_t index, const uint8_t *message
     if (addr.port == 0 && relay->conn)
         addr = relay->conn->route.remote;
     /* The same address in another network would only lead back to this endpoint. */
-    if (is_packet && !quic_addr_equal(&addr, &relay->inside) && !net_addr_is_loopback(&addr))
-        quic_punch_on_inside(quic, &route, &addr);
+    bool is_own =
+        quic_addr_equal(&addr, &relay->inside[0]) || quic_addr_equal(&addr, &relay->inside[1]);
+    if (is_packet && !is_own && !net_addr_is_loopback(&addr))
+        quic_book_note(quic, &route.key,
+                       quic_addr_is_v4(&addr) ? QUIC_ADDRESS_INSIDE_V4 : QUIC_ADDRESS_INSIDE_V6,
+                       &addr);
     else if (message[0] == RELAY_CALL)
-        quic_punch_on_call(quic, &route, &addr, &relay->inside);
+        quic_punch_on_call(quic, &route, &addr, relay->inside);
     else if (message[0] == RELAY_ANSWER)
         quic_punch_on_answer(quic, &route, &addr);
 }
@@ -121,34 +142,121 @@ on_channel_message(struct quic_channel *channel, uint8_t *message, size_t count)
     quic_relay_receive(relay->quic, relay->index, message, count);
 }
 
-/* ---- registering ---- */
+/* ---- falling back to TCP ---- */
+
+/* The tunnel is the last route of the dial, so it connects only if UDP is slow to answer. */
+static const struct skein_addr *
+open_fallback(struct quic_relay_client *relay)
+{
+    struct skein_addr addrs[SKEIN_QUIC_ADDR_COUNT_MAX];
+    if (relay->addr_count == 0)
+        return NULL;
+    for (size_t i = 0; i < relay->addr_count; i++) {
+        addrs[i] = relay->addrs[i];
+        if (relay->use.tcp_port != 0)
+            addrs[i].port = relay->use.tcp_port;
+    }
+    relay->fallback =
+        (struct fallback){.tunnel = quic_tunnel_dial(relay->quic, addrs, relay->addr_count)};
+    return &relay->fallback.tunnel;
+}
 
 static void
-find_inside_addr(struct quic_relay_client *relay)
+close_fallback(struct quic_relay_client *relay)
 {
-    struct skein_addr addr = relay->quic->local;
-    if (relay->quic->wildcard && net_host_source_toward(relay->conn->route.remote, &addr) < 0)
-        return;
-    addr.port = relay->quic->local.port;
-    relay->inside = addr;
+    quic_tunnel_close(relay->quic, &relay->fallback.tunnel);
+    relay->fallback = (struct fallback){0};
+}
+
+/* The connection moves only once the relay has answered on the new path, and loses nothing. */
+static void
+probe_udp(struct quic_relay_client *relay)
+{
+    struct skein_quic *quic = relay->quic;
+    struct fallback *fallback = &relay->fallback;
+    const struct skein_addr *addr = &relay->addrs[fallback->probe_count++ % relay->addr_count];
+    const struct quic_route route = quic_route_to(quic, addr);
+    ngtcp2_path_storage path;
+    quic_route_to_path(&route, &path);
+    quic->now_ns = skein_now_ns();
+    if (ngtcp2_conn_initiate_migration(relay->conn->ng, &path.path, quic->now_ns) == 0)
+        quic_conn_schedule(relay->conn);
+}
+
+/* **Returns** when to call it again. */
+static uint64_t
+tend_fallback(struct quic_relay_client *relay)
+{
+    struct fallback *fallback = &relay->fallback;
+    char key[SKEIN_PUBLIC_KEY_TEXT_BYTES];
+    bool is_in_tunnel = quic_is_tunnel(&relay->conn->route.remote);
+    if (!relay->conn->ng || (!is_in_tunnel && (fallback->pause_ns == 0 || fallback->is_left))) {
+        close_fallback(relay);
+        return SKEIN_NEVER;
+    }
+    if (!is_in_tunnel) {
+        /* The tunnel stays until the next look, because the relay may still be sending there. */
+        fallback->is_left = true;
+        quic_punch_again(relay->quic);
+        if (relay->use.owner)
+            skein_log(SKEIN_LOG_INFO, "relay", "moved from TCP to UDP", "relay=%s",
+                      skein_public_key_format(&relay->use.key, key));
+    } else if (skein_now_ns() >= fallback->probe_ns) {
+        if (fallback->pause_ns != 0)
+            probe_udp(relay);
+        fallback->pause_ns =
+            MAX(backoff_doubled(fallback->pause_ns, 1, UDP_PROBE_NS_MAX), UDP_PROBE_NS_MIN);
+        fallback->probe_ns = skein_deadline_in(fallback->pause_ns);
+    }
+    return skein_deadline_in(TUNNEL_LOOK_NS);
+}
+
+/* ---- registering ---- */
+
+/* The kernel is only asked for a route to @target, and sends nothing. */
+static struct skein_addr
+own_addr_toward(const struct skein_quic *quic, struct skein_addr target)
+{
+    struct skein_addr addr = quic->local;
+    if (!quic_addr_is_usable(quic, &target) ||
+        (quic->wildcard && net_host_source_toward(target, &addr) < 0) || addr.scope != 0)
+        return (struct skein_addr){0};
+    addr.port = quic->local.port;
+    return addr;
+}
+
+/* A relay sees only one family, and a peer may share only the other with this host. */
+static void
+find_inside_addrs(struct quic_relay_client *relay)
+{
+    /* These are reserved for documentation, so they take the default route. */
+    static const struct skein_addr far_v4 = {.ip = {[10] = 0xff, 0xff, 192, 0, 2, 1}, .port = 9};
+    static const struct skein_addr far_v6 = {.ip = {0x20, 0x01, 0x0d, 0xb8, [15] = 1}, .port = 9};
+    struct skein_addr target = relay->conn->route.remote;
+    if (quic_is_tunnel(&target))
+        target = relay->addrs[0];
+    relay->inside[1] = own_addr_toward(relay->quic, target);
+    if (!net_addr_is_loopback(&target))
+        relay->inside[0] = own_addr_toward(relay->quic, quic_addr_is_v4(&target) ? far_v6 : far_v4);
 }
 
 static void
 serve(struct quic_relay_client *relay)
 {
     uint8_t message[RELAY_HEADER_BYTES + RELAY_BODY_BYTES_MAX];
-    uint64_t refresh_ns = 0;
+    uint64_t refresh_ns = 0, look_ns = 0;
     for (;;) {
-        ssize_t count =
-            skein_quic_datagram_recv(relay->conn, message, sizeof(message), SKEIN_NEVER);
-        if (count < 0 && count != -SKEIN_ETOOBIG)
+        if (skein_now_ns() >= look_ns)
+            look_ns = tend_fallback(relay);
+        ssize_t count = skein_quic_datagram_recv(relay->conn, message, sizeof(message), look_ns);
+        if (count < 0 && count != -SKEIN_ETOOBIG && count != -SKEIN_ETIMEDOUT)
             return;
         if (count < RELAY_HEADER_BYTES)
             continue;
         /* The host may have moved to another network since the last call. */
         if (message[0] == RELAY_CALL && skein_now_ns() >= refresh_ns) {
             refresh_ns = skein_deadline_in(INSIDE_REFRESH_NS);
-            find_inside_addr(relay);
+            find_inside_addrs(relay);
         }
         relay->quic->now_ns = skein_now_ns();
         quic_relay_receive(relay->quic, relay->index, message, (size_t)count);
@@ -195,7 +303,7 @@ say_hello(struct quic_relay_client *relay, struct skein_quic_conn *conn,
         SKEIN_TLS_NOT_ADMITTED,
         "it admits only its cluster's nodes, holders of a valid ticket, and keys with a role"};
     if (use->on_refused)
-        use->on_refused(use->owner, &use->key, (uint8_t)conn->close_code);
+        use->on_refused(use->owner, &use->key, (uint8_t)conn->close_code, conn->close_details);
     return -SKEIN_EIDENTITY;
 }
 
@@ -204,8 +312,7 @@ static int
 dial_relay(struct quic_relay_client *relay, uint64_t interval_ns, struct skein_quic_conn **out_conn,
            struct skein_tls_error *out_error)
 {
-    struct skein_addr addrs[SKEIN_QUIC_ADDR_COUNT_MAX] = {relay->addr};
-    struct skein_quic_peer peer = {.key = &relay->use.key, .addrs = addrs, .addr_count = 1};
+    struct skein_quic_peer peer = {.key = &relay->use.key, .addrs = relay->addrs, .addr_count = 1};
     struct quic_dial dial = {.peer = &peer,
                              .protocol = RELAY_PROTOCOL,
                              .idle_timeout_ns = MAX(3 * interval_ns, IDLE_NS_MIN),
@@ -213,14 +320,15 @@ dial_relay(struct quic_relay_client *relay, uint64_t interval_ns, struct skein_q
                              .packet_bytes_min = QUIC_PACKET_BYTES_RELAY};
     /* skein_quic_use_relay has neither a tag nor a credential, so it needs no hello. */
     if (relay->use.resolve) {
-        int count = relay->use.resolve(relay->use.place, addrs);
+        int count = relay->use.resolve(relay->use.place, relay->addrs);
         if (count < 0) {
             out_error->failure = SKEIN_TLS_TRANSPORT;
             snprintf(out_error->text, sizeof(out_error->text), "its name does not resolve: %s",
                      skein_dns_error_text(count));
             return count;
         }
-        peer.addr_count = (size_t)count;
+        peer.addr_count = relay->addr_count = (size_t)count;
+        dial.tunnel = open_fallback(relay);
         dial.protocol = RELAY_PROTOCOL_HELLO;
         dial.older_protocol = RELAY_PROTOCOL;
     }
@@ -232,14 +340,16 @@ dial_relay(struct quic_relay_client *relay, uint64_t interval_ns, struct skein_q
 
 /* The caller of skein_quic_use_relay gets the outcome, and a tool reports it by itself. */
 static void
-log_attempt(const struct quic_relay_client *relay, int rc, const struct skein_tls_error *error)
+log_attempt(const struct quic_relay_client *relay, int rc, bool is_over_tcp,
+            const struct skein_tls_error *error)
 {
     char key[SKEIN_PUBLIC_KEY_TEXT_BYTES], why[sizeof(error->text)];
     if (!relay->use.owner || relay->quic->closing)
         return;
     skein_public_key_format(&relay->use.key, key);
     if (rc == 0)
-        skein_log(SKEIN_LOG_INFO, "relay", "registered", "relay=%s", key);
+        skein_log(SKEIN_LOG_INFO, "relay", "registered", "relay=%s over=%s", key,
+                  is_over_tcp ? "tcp" : "udp");
     else if (rc != relay->result)
         skein_log(SKEIN_LOG_WARN, "relay", "cannot register", "relay=%s why=%s", key,
                   skein_log_quote(why, sizeof(why), error->text, strlen(error->text)));
@@ -271,7 +381,7 @@ stay_registered(void *arg)
         struct skein_quic_conn *conn = NULL;
         struct skein_tls_error error = {0};
         int rc = dial_relay(relay, interval_ns, &conn, &error);
-        log_attempt(relay, rc, &error);
+        log_attempt(relay, rc, rc == 0 && quic_is_tunnel(&conn->route.remote), &error);
         relay->result = rc;
         relay->error = error;
         relay->tried = true;
@@ -279,6 +389,7 @@ stay_registered(void *arg)
         uint64_t begun_ns = skein_now_ns();
         if (rc == 0) {
             relay->conn = conn;
+            quic_punch_again(relay->quic);
             serve(relay);
             relay->conn = NULL;
         }
@@ -287,6 +398,7 @@ stay_registered(void *arg)
         if (conn)
             skein_quic_conn_abort(conn, 0);
         skein_quic_conn_close(conn);
+        close_fallback(relay);
         if (yields)
             return;
         pause_ns = lasted ? RECONNECT_NS_MIN : backoff_doubled(pause_ns, 1, interval_ns);
@@ -373,6 +485,14 @@ quic_relay_trouble(const struct skein_quic *quic, size_t index)
     return relay->error.text;
 }
 
+bool
+quic_relay_is_over_tcp(const struct skein_quic *quic, size_t index)
+{
+    const struct skein_quic_conn *conn =
+        index < quic->relay_count ? quic->relays[index]->conn : NULL;
+    return conn && quic_is_tunnel(&conn->route.remote);
+}
+
 int
 quic_relay_await(struct skein_quic *quic, uint64_t deadline_ns)
 {
@@ -421,7 +541,8 @@ skein_quic_use_relay(struct skein_quic *quic, const struct skein_public_key *key
     *error = (struct skein_tls_error){
         SKEIN_TLS_CONFIG,
         "an endpoint takes up to 8 different relays, and needs raw keys and its own port"};
-    int index = add(quic, &(struct quic_relay_client){.use.key = *key, .addr = *addr});
+    int index =
+        add(quic, &(struct quic_relay_client){.use.key = *key, .addrs = {*addr}, .addr_count = 1});
     if (index < 0)
         return index;
     *error = (struct skein_tls_error){SKEIN_TLS_TIMEOUT, "the relay has not answered yet"};

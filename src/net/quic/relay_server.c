@@ -4,6 +4,8 @@
 
 #include "base/usage.h"
 #include "core/why.h"
+#include "net/listen.h"
+#include "skein/file.h"
 #include "skein/metrics.h"
 
 #define BYTES_PER_SECOND_DEFAULT (UINT64_C(8) << 20)
@@ -19,6 +21,8 @@
 static const struct skein_metric metrics[] = {
     {"skein_link_relay_clients", "Nodes and tools that use this node as their relay.", SKEIN_GAUGE,
      STAT(client_count)},
+    {"skein_link_relay_tcp_clients", "Clients that reach this relay by TCP, for lack of UDP.",
+     SKEIN_GAUGE, SKEIN_FIELD(struct skein_quic_relay, tcp_client_count)},
     {"skein_link_relay_forwarded_bytes_total", "Bytes that this node has relayed.", SKEIN_COUNTER,
      STAT(forwarded_bytes)},
     {"skein_link_relay_limited_total",
@@ -184,6 +188,7 @@ forward(struct relay_client *from, uint8_t *message, size_t count)
     memcpy(to.bytes, message + 1, sizeof(to.bytes));
     memcpy(message + 1, from->key.bytes, sizeof(from->key.bytes));
     if (message[0] != RELAY_PACKET) {
+        /* For a client in a tunnel this is from the discard prefix, and leads nowhere. */
         relay_addr_store(message + count, &from->conn->route.remote);
         count += RELAY_ADDR_BYTES;
     }
@@ -306,6 +311,39 @@ quic_relay_take_hellos(struct skein_quic_relay *relay)
     int rc = listen_for(relay, RELAY_PROTOCOL_HELLO, accept_with_hello);
     relay->takes_hellos = rc == 0;
     return rc;
+}
+
+static void
+accept_tcp(void *arg)
+{
+    struct skein_quic_relay *relay = arg;
+    int handle;
+    while ((handle = skein_acceptor_accept(&relay->acceptor, NULL, SKEIN_NEVER)) >= 0) {
+        skein_acceptor_release(&relay->acceptor); /* the tunnels keep their own limit */
+        quic_tunnel_adopt(relay->quic, handle, true);
+        skein_yield();
+    }
+    (void)!skein_close(relay->acceptor.listener);
+}
+
+int
+quic_relay_listen_tcp(struct skein_quic_relay *relay, const struct skein_addr *addr)
+{
+    skein_assert(relay->acceptor.live_count_max == 0);
+    int listener = net_listen(addr, 128);
+    if (listener < 0)
+        return listener;
+    skein_acceptor_init(&relay->acceptor, listener, UINT32_MAX);
+    int rc = skein_spawn(&relay->scope, "relay-tcp", accept_tcp, relay, SKEIN_STACK_SMALL);
+    if (rc < 0)
+        (void)!skein_close(listener);
+    return rc;
+}
+
+void
+quic_relay_take_tcp(struct skein_quic_relay *relay, int handle)
+{
+    quic_tunnel_adopt(relay->quic, handle, false);
 }
 
 int

@@ -2,7 +2,8 @@
 #ifndef NET_QUIC_RELAY_SERVER_H
 #define NET_QUIC_RELAY_SERVER_H
 
-#include "net/quic/internal.h"
+#include "net/quic/tunnel.h"
+#include "skein/net.h"
 
 /* A relay's state. relay_admission.c registers the clients, and relay_server.c forwards. */
 
@@ -28,6 +29,7 @@ struct relay_client {
     struct quic_channel channel;
     struct bytes credential;
     uint32_t tag;
+    struct skein_addr tunnel; /* that it registered through, which it holds; or zero */
     bool is_guest;
     uint16_t party; /* of its grant */
 };
@@ -47,6 +49,8 @@ struct skein_quic_relay {
 
     struct skein_list applicants; /* clients that owe their hello, oldest first */
     size_t guest_count;
+    uint64_t tcp_client_count;
+    struct skein_acceptor acceptor; /* of quic_relay_listen_tcp */
     uint64_t seed;
     struct skein_scope scope;
     struct skein_list buckets[RELAY_BUCKET_COUNT];

@@ -43,7 +43,8 @@ enum relay_kind {
 };
 
 /* A zero and the sender's address in its own network. It is too short for a QUIC packet, and
- * travels as the body of a RELAY_PACKET so that a relay of any version forwards it. */
+ * travels as the body of a RELAY_PACKET so that a relay of any version forwards it. A sender with
+ * both address families sends two. */
 #define RELAY_INSIDE_BYTES (1 + RELAY_ADDR_BYTES)
 
 static inline void

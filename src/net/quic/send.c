@@ -2,7 +2,8 @@
 /* The sender: it visits the connections that are due and hands their packets to the kernel, as many
  * as possible in one system call. */
 #include "net/addr.h"
-#include "net/quic/internal.h"
+#include "net/quic/address_book.h"
+#include "net/quic/tunnel.h"
 
 #define BATCH_BYTES ((size_t)256 << 10)
 #define BATCH_COUNT 16
@@ -68,6 +69,10 @@ batch_add(struct batch *batch, const struct quic_route *route, size_t bytes, boo
         route = &carrier->route;
     }
     quic->stats.sent_packet_count++;
+    if (quic_is_tunnel(&route->remote)) {
+        quic_tunnel_send(quic, &route->remote, packet, bytes);
+        return;
+    }
     batch->bytes += bytes;
     if (batch_extend(batch, route, bytes))
         return;
@@ -183,6 +188,7 @@ note_path(struct skein_quic_conn *conn)
     if (conn->punch) /* a new path gets its whole time */
         conn->punch->heard_ns = conn->quic->now_ns;
     conn->quic->stats.migration_count++;
+    quic_book_note_path(conn);
 }
 
 /* **Returns** the bytes written, or an error of ngtcp2. */

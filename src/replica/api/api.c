@@ -109,6 +109,7 @@ prepare(struct skein_replica *replica, const struct skein_replica_options *optio
     link.listen = options->peer_listen ? &listen.addr : NULL;
     link.listen_host = listen.host;
     link.relays = relays;
+    link.data_dir = options->data_dir;
     link.election_ns = inner.tick_ns * inner.election_ticks;
     if (relays && relays->count > 0 && link.over_tcp) {
         snprintf(out_why, SKEIN_REPLICA_WHY_BYTES, "the ticket's relays need peer_transport QUIC");

@@ -127,7 +127,7 @@ skein_members_invite(struct skein_replica *replica, const char *node, bool learn
         return -SKEIN_EINVALID;
     }
     struct wire_writer ticket = {0};
-    int rc = replica_invite(api_replica(replica), &invitation, &ticket, out_why);
+    int rc = replica_invite_now(api_replica(replica), &invitation, &ticket, out_why);
     if (rc == 0)
         ticket_format(bytes_borrow(ticket.data, ticket.count), out_ticket);
     wire_writer_deinit(&ticket);

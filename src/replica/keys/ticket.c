@@ -40,25 +40,26 @@ get_text(struct wire_reader *in, char *out_text, size_t text_bytes)
 static void
 put_relays(struct wire_writer *out, const struct replica_relays *relays)
 {
-    char place[REPLICA_PLACE_BYTES];
+    char place[REPLICA_RELAY_PLACE_BYTES];
     wire_put_u8(out, (uint8_t)relays->count);
     for (uint32_t i = 0; i < relays->count; i++) {
         wire_put_raw(out, relays->list[i].key.bytes, SKEIN_PUBLIC_KEY_BYTES);
-        put_text(out, replica_place_format(&relays->list[i], place));
+        put_text(out, replica_relays_format_place(relays, i, place));
     }
 }
 
 static bool
 get_relays(struct wire_reader *in, struct replica_relays *relays)
 {
-    char place[REPLICA_PLACE_BYTES], reason[128];
+    char place[REPLICA_RELAY_PLACE_BYTES], reason[128];
     uint8_t count = wire_get_u8(in);
     if (count == 0 || count > REPLICA_RELAYS_MAX)
         return false;
     for (; relays->count < count; relays->count++) {
         struct replica_peer *relay = &relays->list[relays->count];
         const uint8_t *key = wire_get_raw(in, sizeof relay->key.bytes);
-        if (!get_text(in, place, sizeof place) || replica_place_parse(place, relay, reason) < 0)
+        if (!get_text(in, place, sizeof place) ||
+            replica_relays_parse_place(place, relays, relays->count, reason) < 0)
             return false;
         memcpy(relay->key.bytes, key, sizeof relay->key.bytes);
         if (!replica_key_is_set(&relay->key) || replica_relays_find(relays, &relay->key))

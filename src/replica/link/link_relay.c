@@ -3,6 +3,7 @@
 
 #include <errno.h>
 
+#include "net/addr.h"
 #include "net/quic/relay.h"
 #include "obs/log.h"
 #include "replica/link/link_tcp_internal.h"
@@ -20,6 +21,7 @@
 _Static_assert(REPLICA_RELAYS_MAX <= QUIC_RELAY_COUNT_MAX, "an endpoint takes them all");
 _Static_assert(LINK_KEYED_HELLO_BYTES_MAX <= QUIC_RELAY_CREDENTIAL_BYTES_MAX,
                "a relay takes every credential that a hello does");
+_Static_assert(LINK_REFUSAL_DETAILS_BYTES == QUIC_RELAY_DETAILS_BYTES, "a relay carries them");
 
 /* ---- using relays ---- */
 
@@ -64,13 +66,30 @@ put_credential(void *owner, const struct skein_public_key *relay, struct wire_wr
 }
 
 /* The holder of a void ticket may not reach the leader, which would tell it. Any other verdict can
- * come from a relay whose log is behind. */
+ * come from a relay whose log is behind, so it is kept with its details for the replica to judge.
+ */
 static void
-on_refused(void *owner, const struct skein_public_key *relay, uint8_t verdict)
+on_refused(void *owner, const struct skein_public_key *relay, uint8_t verdict,
+           const uint8_t details[QUIC_RELAY_DETAILS_BYTES])
 {
-    const struct link_tcp *tcp = owner;
-    if (member_with(tcp, relay) && (verdict == LINK_TICKET_EXPIRED || verdict == LINK_TICKET_USED))
+    struct link_tcp *tcp = owner;
+    const struct replica_relays *relays = &tcp->relaying.relays;
+    if (!member_with(tcp, relay) || verdict >= LINK_VERDICT_END)
+        return;
+    struct link_refusal *refusal =
+        &tcp->relaying.refusals[replica_relays_find(relays, relay) - relays->list];
+    *refusal = (struct link_refusal){skein_now_ns(), (enum link_verdict)verdict};
+    memcpy(refusal->details, details, sizeof refusal->details);
+    if (verdict == LINK_TICKET_EXPIRED || verdict == LINK_TICKET_USED)
         tcp->handler->on_ticket_refused(tcp->handler->owner, LINK_RELAY_APPLICANT, verdict);
+}
+
+const struct link_refusal *
+link_relay_refusal(const struct replica_link *link, uint32_t index)
+{
+    const struct link_tcp *tcp = link_tcp_of(link);
+    skein_assert(tcp && index < tcp->relaying.relays.count);
+    return &tcp->relaying.refusals[index];
 }
 
 int
@@ -79,7 +98,8 @@ link_relay_use_for_tool(struct skein_quic *quic, const struct replica_relays *re
     int rc = 0;
     quic_relay_only_dial(quic);
     for (uint32_t i = 0; i < relays->count && rc == 0; i++) {
-        const struct quic_relay_use use = {relays->list[i].key, resolve, &relays->list[i]};
+        const struct quic_relay_use use = {relays->list[i].key, resolve, &relays->list[i],
+                                           .tcp_port = relays->tcp_ports[i]};
         rc = quic_relay_add(quic, &use);
     }
     return rc;
@@ -194,13 +214,24 @@ judge(void *owner, const struct skein_public_key *key, struct bytes credential)
         return (struct quic_relay_grant){GUEST_BYTES_PER_SECOND, .is_guest = true};
     if (tcp->handler && !tcp->stopping)
         verdict = tcp->handler->admit(tcp->handler->owner, LINK_RELAY_APPLICANT, key, credential);
-    if (verdict != LINK_WELCOME)
-        return (struct quic_relay_grant){.reason = (uint8_t)verdict,
-                                         .is_undecided = verdict == LINK_NOT_YET};
-    /* A ticket fits any number of keys, but only the one node number that precedes it. */
     struct wire_reader in = wire_reader_of(credential.data, credential.count);
-    return (struct quic_relay_grant){GUEST_BYTES_PER_SECOND, .is_guest = true,
-                                     .party = wire_get_u16(&in)};
+    uint16_t node = wire_get_u16(&in);
+    /* A ticket fits any number of keys, but only the one node number that precedes it. */
+    if (verdict == LINK_WELCOME)
+        return (struct quic_relay_grant){GUEST_BYTES_PER_SECOND, .is_guest = true, .party = node};
+    struct quic_relay_grant refusal = {.reason = (uint8_t)verdict,
+                                       .is_undecided = verdict == LINK_NOT_YET};
+    if (node != 0 && relaying->explain && (verdict == LINK_WRONG_NODE || verdict == LINK_WRONG_KEY))
+        relaying->explain(tcp->handler->owner, node, key, refusal.details);
+    return refusal;
+}
+
+void
+link_relay_explain_refusals(struct replica_link *link, link_explain_fn *explain)
+{
+    struct link_tcp *tcp = link_tcp_of(link);
+    if (tcp)
+        tcp->relaying.explain = explain;
 }
 
 void
@@ -216,20 +247,52 @@ link_relay_admit_keys(struct replica_link *link,
 
 /* ---- the link ---- */
 
+/* The peer port takes the relay's TCP clients too, so only another port needs a listener. */
 static int
-start_one(struct link_tcp *tcp, struct skein_quic *quic, const struct replica_peer *relay)
+listen_for_tcp(struct link_tcp *tcp, struct skein_quic *quic, uint16_t port,
+               const struct skein_addr *local)
 {
-    const struct quic_relay_use use = {relay->key, resolve, relay,      put_credential,
-                                       on_refused, tcp,     report_twin};
+    struct skein_addr addr;
+    char text[NET_ADDR_TEXT_BYTES];
+    if (port == 0 || (port == local->port && !tcp->lacks_tcp_port))
+        return 0;
+    skein_quic_local(quic, &addr);
+    addr.port = port;
+    int rc = quic_relay_listen_tcp(tcp->relaying.server, &addr);
+    if (rc < 0)
+        obs_log(OBS_ERROR, "link", "cannot listen on the TCP port of --relay",
+                "address=%s error=%s remedy=\"%s\"", net_addr_format(&addr, text),
+                skein_error_name(rc),
+                rc == -EACCES ? "a port below 1024 needs CAP_NET_BIND_SERVICE"
+                              : "free that port, or name another after /tcp=");
+    return rc;
+}
+
+static int
+start_one(struct link_tcp *tcp, struct skein_quic *quic, uint32_t index,
+          const struct skein_addr *local)
+{
+    const struct replica_peer *relay = &tcp->relaying.relays.list[index];
+    uint16_t tcp_port = tcp->relaying.relays.tcp_ports[index];
+    const struct quic_relay_use use = {relay->key, resolve, relay,       put_credential,
+                                       on_refused, tcp,     report_twin, tcp_port};
     if (!skein_public_key_equal(&relay->key, &tcp->base.keys->key))
         return quic_relay_add(quic, &use);
     obs_log(OBS_INFO, "link", "serving as a relay", "node=%u port=%u", tcp->node,
             tcp->self.addr.port);
-    return quic_relay_serve(&tcp->relaying.server, quic, &relay->key, judge, tcp);
+    int rc = quic_relay_serve(&tcp->relaying.server, quic, &relay->key, judge, tcp);
+    return rc < 0 ? rc : listen_for_tcp(tcp, quic, tcp_port, local);
+}
+
+static void
+keep_addresses(void *arg)
+{
+    struct link_tcp *tcp = arg;
+    link_addresses_keep(&tcp->relaying.addresses, link_secure_quic(&tcp->base));
 }
 
 int
-link_relay_start(struct link_tcp *tcp)
+link_relay_start(struct link_tcp *tcp, const struct skein_addr *local)
 {
     const struct replica_relays *relays = &tcp->relaying.relays;
     struct skein_quic *quic = link_secure_quic(&tcp->base);
@@ -244,8 +307,11 @@ link_relay_start(struct link_tcp *tcp)
     struct skein_group *own = skein_group_switch(critical ? critical : skein_group_self());
     int rc = 0;
     for (uint32_t i = 0; i < relays->count && rc == 0; i++)
-        rc = start_one(tcp, quic, &relays->list[i]);
+        rc = start_one(tcp, quic, i, local);
     skein_group_switch(own);
+    link_addresses_restore(&tcp->relaying.addresses, quic);
+    if (rc == 0)
+        rc = skein_spawn(&tcp->scope, "link-addresses", keep_addresses, tcp, SKEIN_STACK_SMALL);
     return rc;
 }
 
@@ -261,6 +327,13 @@ link_relay_trouble(const struct replica_link *link, uint32_t index)
 {
     const struct skein_quic *quic = link_secure_quic(link);
     return quic ? quic_relay_trouble(quic, index) : "the node is starting";
+}
+
+bool
+link_relay_is_over_tcp(const struct replica_link *link, uint32_t index)
+{
+    const struct skein_quic *quic = link_secure_quic(link);
+    return quic && quic_relay_is_over_tcp(quic, index);
 }
 
 struct link_path

@@ -25,6 +25,8 @@ struct replica_link *replica_link_of(const struct replica *replica);
 const struct replica_relays *link_relays(const struct replica_link *link);
 /* link_relay_trouble - why the node is not registered with relay @index, or NULL if it is. */
 const char *link_relay_trouble(const struct replica_link *link, uint32_t index);
+/* link_relay_is_over_tcp - whether the node reaches relay @index only by TCP. */
+bool link_relay_is_over_tcp(const struct replica_link *link, uint32_t index);
 /* link_relay_admit_keys - if this node is a relay, it also admits the keys for which @has_role is
  * true. NULL ends that. */
 void link_relay_admit_keys(struct replica_link *link,
@@ -33,6 +35,23 @@ void link_relay_admit_keys(struct replica_link *link,
 /* link_relay_admit_stored - if this node is a relay, it also admits the members of @roster until
  * the link starts. They would otherwise be cut off for as long as the node loads its data. */
 void link_relay_admit_stored(struct replica_link *link, const struct roster *roster);
+
+#define LINK_REFUSAL_DETAILS_BYTES 32
+
+/* Fills in what a relay tells the holder of @key, which it refuses as @node. @owner is the link's
+ * handler's. */
+typedef void link_explain_fn(void *owner, uint32_t node, const struct skein_public_key *key,
+                             uint8_t out_details[LINK_REFUSAL_DETAILS_BYTES]);
+void link_relay_explain_refusals(struct replica_link *link, link_explain_fn *explain);
+
+struct link_refusal {
+    uint64_t at_ns; /* 0: there was none */
+    enum link_verdict verdict;
+    uint8_t details[LINK_REFUSAL_DETAILS_BYTES];
+};
+/* link_relay_refusal - the last refusal by relay @index of link_relays. Only a relay that has the
+ * key of one of the link's peers is heard. */
+const struct link_refusal *link_relay_refusal(const struct replica_link *link, uint32_t index);
 
 struct link_path {
     enum { LINK_PATH_NONE, LINK_PATH_DIRECT, LINK_PATH_RELAYED } kind;

@@ -3,6 +3,7 @@
 
 #include <errno.h>
 #include <string.h>
+#include <sys/param.h>
 
 #include "base/list.h"
 #include "base/mem.h"
@@ -25,6 +26,8 @@
 #define UNKNOWN_COUNT_MAX 32u
 /* How long a node that stops waits for its last messages to be acknowledged. */
 #define LINGER_NS (SECOND_NS / 10)
+/* How long a dial waits for a relay if it also has remembered addresses to try. */
+#define RELAY_WAIT_NS (250 * MS_NS)
 /* With relays: two streams for each of 256 shards and as many that are closing, and for each node a
  * connection of the link and one of the relay, beside those of the tools. */
 #define RELAYED_STREAM_COUNT (LINK_STREAM_COUNT + 1024u)
@@ -176,7 +179,7 @@ open_endpoint(struct link_secure *secure, const struct skein_addr *local,
 }
 
 int
-link_secure_start(struct link_secure *secure, const struct skein_addr *local,
+link_secure_start(struct link_secure *secure, const struct skein_addr *local, uint16_t last_port,
                   const struct link_secure_handler *handler)
 {
     static const char *const protocols[] = {LINK_PROTOCOL};
@@ -199,7 +202,13 @@ link_secure_start(struct link_secure *secure, const struct skein_addr *local,
         quic.stream_count_max = RELAYED_STREAM_COUNT;
         quic.connection_count_max = RELAYED_CONNECTION_COUNT;
     }
-    rc = open_endpoint(secure, local, &quic);
+    /* The peers remember the last port, but another program may have taken it. */
+    struct skein_addr wanted = *local;
+    if (wanted.port == 0)
+        wanted.port = last_port;
+    rc = open_endpoint(secure, &wanted, &quic);
+    if (rc < 0 && wanted.port != local->port)
+        rc = open_endpoint(secure, local, &quic);
     if (rc == -EOPNOTSUPP && !secure->has_relays) {
         if (!secure->keys.over_tcp)
             obs_log(OBS_WARN, "link", "this build has no QUIC and dials with TLS over TCP", NULL);
@@ -253,9 +262,13 @@ link_secure_dial(struct link_secure *secure, const struct skein_public_key *key,
                                                            ? addr_count
                                                            : SKEIN_QUIC_ADDR_COUNT_MAX};
     /* A first packet that finds no relay is lost, and repeated only after a growing pause. */
-    if (addr_count == 0 && quic_paths_to(secure->quic, key, LINK_PROTOCOL).direct_count == 0 &&
-        quic_relay_await(secure->quic, deadline_ns) < 0)
-        return skein_cancelled() ? -SKEIN_ECANCELED : -EHOSTUNREACH;
+    if (addr_count == 0 && quic_paths_to(secure->quic, key, LINK_PROTOCOL).direct_count == 0) {
+        bool is_known = quic_book_knows(secure->quic, key);
+        uint64_t until_ns =
+            is_known ? MIN(deadline_ns, skein_deadline_in(RELAY_WAIT_NS)) : deadline_ns;
+        if (quic_relay_await(secure->quic, until_ns) < 0 && (!is_known || skein_cancelled()))
+            return skein_cancelled() ? -SKEIN_ECANCELED : -EHOSTUNREACH;
+    }
     return skein_quic_pool_stream(secure->pool, &peer, LINK_PROTOCOL, out_stream, NULL,
                                   deadline_ns);
 }
@@ -343,6 +356,8 @@ link_secure_accept(struct link_secure *secure, struct skein_stream **stream, uin
     peeked->inner = *stream;
     *stream = &peeked->base;
     int rc = skein_stream_read_all(peeked->inner, peeked->head, sizeof peeked->head, deadline_ns);
+    if (rc == 0 && memcmp(peeked->head, QUIC_TUNNEL_MAGIC, sizeof peeked->head) == 0)
+        return LINK_SECURE_TUNNEL;
     /* A TLS record begins 22, 3. A plaintext hello begins with its length, which is below 256. */
     if (rc < 0 || peeked->head[0] != 22 || peeked->head[1] != 3)
         return rc;

@@ -29,8 +29,10 @@ struct link_secure_handler {
 /* link_secure_open - copies the keys of @options. Does not fail. */
 struct link_secure *link_secure_open(const struct link_tcp_options *options);
 const struct replica_keys *link_secure_keys(struct link_secure *secure);
-/* link_secure_start - accept QUIC at @local. **Returns** 0, or as skein_quic_open. */
+/* link_secure_start - accept QUIC at @local. If that has no port, @last_port is preferred to any
+ * other. **Returns** 0, or as skein_quic_open. */
 int link_secure_start(struct link_secure *secure, const struct skein_addr *local,
+                      uint16_t last_port,
                       const struct link_secure_handler *handler) SKEIN_MUST_CHECK;
 /* link_secure_stop_accepting - the handler is not called afterwards. @secure may be NULL. */
 void link_secure_stop_accepting(struct link_secure *secure);
@@ -50,7 +52,8 @@ int link_secure_connect(struct link_secure *secure, const struct skein_public_ke
                         struct skein_stream **stream, uint64_t deadline_ns) SKEIN_MUST_CHECK;
 /* link_secure_accept - replace *@stream by a TLS stream if the peer begins a handshake, and
  * otherwise by one that yields the peer's bytes. The caller closes *@stream, also after an error.
- */
+ * **Returns** 0; LINK_SECURE_TUNNEL if the peer is a relay's client; an error. */
+#define LINK_SECURE_TUNNEL 1
 int link_secure_accept(struct link_secure *secure, struct skein_stream **stream,
                        uint64_t deadline_ns) SKEIN_MUST_CHECK;
 

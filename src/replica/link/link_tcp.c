@@ -75,10 +75,11 @@ listen_once(struct link_tcp *tcp)
     if (!tcp->lacks_tcp_port)
         skein_acceptor_init(&tcp->acceptor, rc, UINT32_MAX);
     const struct link_secure_handler secure = {tcp, link_tcp_on_stream, link_tcp_knows_key};
-    rc = tcp->secure ? link_secure_start(tcp->secure, &own.list[0], &secure) : 0;
+    uint16_t last_port = link_addresses_load(&tcp->relaying.addresses);
+    rc = tcp->secure ? link_secure_start(tcp->secure, &own.list[0], last_port, &secure) : 0;
     tcp->listens = true;
     if (rc == 0)
-        rc = link_relay_start(tcp);
+        rc = link_relay_start(tcp, &own.list[0]);
     if (rc == 0 && !tcp->lacks_tcp_port)
         rc = skein_spawn_at(SKEIN_PRIORITY_CRITICAL, &tcp->scope, "link-accept", link_tcp_accept,
                             tcp, SKEIN_STACK_SMALL);
@@ -400,6 +401,7 @@ tcp_stop(struct replica_link *link)
     pulse_close(tcp->pulse);
     skein_quic_relay_close(tcp->relaying.server);
     link_secure_close(tcp->secure);
+    link_addresses_deinit(&tcp->relaying.addresses);
     skein_dns_close(tcp->dns);
     skein_shield(false);
     mem_free(tcp->cluster_name);
@@ -461,6 +463,7 @@ take_relays(struct link_tcp *tcp, const struct link_tcp_options *options)
     const struct replica_peer *own =
         replica_relays_find(options->relays, &options->key->public_key);
     tcp->relaying.relays = *options->relays;
+    link_addresses_init(&tcp->relaying.addresses, options->data_dir);
     tcp->relaying.election_ns = options->election_ns;
     tcp->lacks_tcp_port = tcp->self.addr.port == 0;
     if (tcp->lacks_tcp_port)

@@ -53,6 +53,7 @@ struct link_tcp_options {
     bool migrating, over_tcp; /* as in struct replica_keys */
     /* They need a key and QUIC. If one has this node's key, the node is that relay. May be NULL. */
     const struct replica_relays *relays;
+    const char *data_dir; /* where a link with relays keeps its peers' addresses; may be NULL */
     uint64_t election_ns; /* the election timeout, for relays and pings (pulse.h); 0: no pings */
 };
 

@@ -6,6 +6,7 @@
 
 #include "base/mem.h"
 #include "base/wire.h"
+#include "net/quic/relay.h"
 #include "net/stream/socket.h"
 #include "skein/fiber.h"
 #include "skein/file.h"
@@ -213,7 +214,8 @@ answer_hello(struct link_tcp_conn *conn, struct bytes payload)
     return 0;
 }
 
-/* On the TCP port of a node with a key, the first bytes distinguish TLS from plaintext. */
+/* On the TCP port of a node with a key, the first bytes distinguish TLS, plaintext and the clients
+ * of its relay. */
 static int
 authenticate(struct link_tcp_inbound *in, uint64_t deadline_ns)
 {
@@ -222,6 +224,13 @@ authenticate(struct link_tcp_inbound *in, uint64_t deadline_ns)
     if (!conn->tcp->secure)
         return 0;
     int rc = in->is_socket ? link_secure_accept(conn->tcp->secure, &conn->stream, deadline_ns) : 0;
+    if (rc == LINK_SECURE_TUNNEL) {
+        if (conn->tcp->relaying.server)
+            quic_relay_take_tcp(conn->tcp->relaying.server, socket_stream_take(in->innermost));
+        else
+            link_tcp_refuse(conn, "the peer takes this node for a relay, which it is not");
+        return -SKEIN_ECLOSED;
+    }
     if (rc < 0) {
         if (rc != -SKEIN_ECANCELED && rc != -SKEIN_EEOF)
             link_tcp_refuse(conn,

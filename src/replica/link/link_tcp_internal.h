@@ -8,6 +8,7 @@
 #include "skein/fiber.h"
 #include "skein/stream.h"
 #include "replica/link_frame.h"
+#include "replica/link/addresses.h"
 #include "replica/link/link_relay.h"
 #include "replica/link/link_secure.h"
 #include "replica/link/link_tcp.h"
@@ -102,6 +103,9 @@ struct link_relaying {
     uint32_t stored_count;
     void (*on_twin)(void *arg);
     void *twin_arg;
+    link_explain_fn *explain;
+    struct link_refusal refusals[REPLICA_RELAYS_MAX];
+    struct link_addresses addresses;
 };
 
 struct link_tcp {
@@ -134,8 +138,9 @@ struct link_tcp {
 
 /* link_tcp_of - NULL if @link is NULL or of another kind. */
 struct link_tcp *link_tcp_of(const struct replica_link *link);
-/* link_relay_start - once the endpoint is open, register with the relays or serve as one. */
-int link_relay_start(struct link_tcp *tcp) SKEIN_MUST_CHECK;
+/* link_relay_start - once the endpoint is open at @local, register with the relays or serve as one.
+ */
+int link_relay_start(struct link_tcp *tcp, const struct skein_addr *local) SKEIN_MUST_CHECK;
 
 /* ---- link_tcp_conn.c ---- */
 void link_tcp_conn_init(struct link_tcp_conn *conn, struct link_tcp *tcp, struct skein_scope *scope,

@@ -9,16 +9,24 @@
 #define REPLICA_RELAYS_MAX 8
 /* What stands in place of the address of a node that has none. */
 #define REPLICA_PLACE_RELAY "relay"
+#define REPLICA_RELAY_PLACE_BYTES (REPLICA_HOST_BYTES + sizeof ":65535/tcp=65535" + 2)
 
 struct replica_relays {
     struct replica_peer list[REPLICA_RELAYS_MAX]; /* each has a key and a place, but no number */
+    uint16_t tcp_ports[REPLICA_RELAYS_MAX];       /* 0: the same number as for UDP */
     uint32_t count;
 };
 
-/* replica_relays_parse - add the relays of "KEY@HOST:PORT,..." to @relays.
+/* replica_relays_parse - add the relays of "KEY@HOST:PORT[/tcp=PORT],..." to @relays.
  * **Returns** 0; -SKEIN_EINVALID, with what was expected in @out_why. */
 int replica_relays_parse(const char *text, struct replica_relays *relays,
                          char out_why[256]) SKEIN_MUST_CHECK;
+/* replica_relays_parse_place, replica_relays_format_place - "HOST:PORT[/tcp=PORT]" of relay @index.
+ * **Returns** 0, or -SKEIN_EINVALID with the reason in @out_why; @out. */
+int replica_relays_parse_place(const char *text, struct replica_relays *relays, uint32_t index,
+                               char out_why[128]) SKEIN_MUST_CHECK;
+const char *replica_relays_format_place(const struct replica_relays *relays, uint32_t index,
+                                        char out[REPLICA_RELAY_PLACE_BYTES]);
 /* replica_relays_find - the relay that has @key, or NULL. */
 const struct replica_peer *replica_relays_find(const struct replica_relays *relays,
                                                const struct skein_public_key *key);

@@ -4,6 +4,7 @@
 #include <inttypes.h>
 #include <stdio.h>
 #include <string.h>
+#include <sys/param.h>
 
 #include "base/units.h"
 #include "obs/log.h"
@@ -13,10 +14,13 @@
 #include "replica/membership/indexes.h"
 #include "replica/reconfig/join_wait.h"
 #include "replica/reconfig/keys.h"
+#include "replica/reconfig/open_tickets.h"
 #include "replica/reconfig/relay_users.h"
 #include "replica/state/replica.h"
 #include "skein/error.h"
 #include "skein/shard.h"
+
+#define RECORD_NS (30 * SECOND_NS)
 
 #define CREDENTIAL_ENDORSEMENT 1
 #define CREDENTIAL_TICKET 2
@@ -210,26 +214,29 @@ is_data_node(const struct host *host, uint32_t node)
     return guard && guard->is_taken(guard, node);
 }
 
-/* Picks a node number above all members and the last invitation, so open tickets do not collide. */
+/* Picks a node number that no open ticket has, or 0. It is above this process's last invitation,
+ * which may not be recorded yet. */
 static uint32_t
-next_number(const struct host *host, const struct roster *roster)
+next_number(const struct host *host, const struct roster *roster, const struct open_tickets *open)
 {
     uint32_t node = roster->peers[roster->count - 1].node;
     if (host->keys.last_invited > node)
         node = host->keys.last_invited;
-    do
+    for (uint32_t tried = 0; tried < UINT16_MAX; tried++) {
         node = node % UINT16_MAX + 1;
-    while (roster_find(roster, node) || is_data_node(host, node));
-    return node;
+        if (!roster_find(roster, node) && !open_tickets_hold(open, node) &&
+            !is_data_node(host, node))
+            return node;
+    }
+    return 0;
 }
 
 /* Ticket ids come from the wall clock, so that different leaders issue different ids. An id always
  * exceeds all known ones, even if the clock is slow. */
 static uint64_t
-next_id(const struct host *host, const struct roster *roster)
+next_id(const struct host *host, const struct roster *roster, const struct open_tickets *open)
 {
-    uint64_t id = host->keys.last_ticket > roster->ticket_floor ? host->keys.last_ticket
-                                                                : roster->ticket_floor;
+    uint64_t id = MAX(MAX(host->keys.last_ticket, open->last_id), roster->ticket_floor);
     for (uint32_t i = 0; i < roster->count; i++)
         if (roster_at(roster, i)->ticket > id)
             id = roster_at(roster, i)->ticket;
@@ -260,9 +267,9 @@ object(const struct host *host, const struct replica_invitation *invitation)
     return NULL;
 }
 
-int
-replica_invite(struct replica *replica, const struct replica_invitation *invitation,
-               struct wire_writer *out_ticket, char out_why[512])
+static int
+issue(struct replica *replica, const struct replica_invitation *invitation,
+      struct wire_writer *out_ticket, struct open_ticket *out_open, char out_why[512])
 {
     struct host *host = replica->host;
     const struct roster *roster = members_roster(host->groups[0]);
@@ -279,8 +286,9 @@ replica_invite(struct replica *replica, const struct replica_invitation *invitat
     if (relays && invitation->invited.addr.port == 0 &&
         relay_users_are_barred(host, roster, out_why))
         return -SKEIN_EINVALID;
+    const struct open_tickets open = open_tickets_read(host->groups[0]);
     struct ticket ticket = {.group_count = host->group_count,
-                            .id = next_id(host, roster),
+                            .id = next_id(host, roster, &open),
                             .expiry_s = skein_wall_ns() / SECOND_NS + invitation->valid_s,
                             .learner = invitation->learner,
                             .over_tcp = host->keys.own->over_tcp,
@@ -290,7 +298,13 @@ replica_invite(struct replica *replica, const struct replica_invitation *invitat
     if (relays)
         ticket.relays = *relays;
     if (ticket.invited.node == 0)
-        ticket.invited.node = host->keys.last_invited = next_number(host, roster);
+        ticket.invited.node = host->keys.last_invited = next_number(host, roster, &open);
+    if (ticket.invited.node == 0) {
+        snprintf(out_why, 512, "open tickets have all node numbers; name one, or let them expire");
+        return -SKEIN_EINVALID;
+    }
+    *out_open = (struct open_ticket){ticket.invited.node, ticket.id, ticket.expiry_s,
+                                     .may_share = invitation->invited.node != 0};
     memcpy(ticket.cluster, host->identity.map.cluster, sizeof ticket.cluster);
     memcpy(ticket.name, host->identity.name, sizeof ticket.name);
     for (uint32_t i = 0; i < roster->count; i++) {
@@ -302,5 +316,84 @@ replica_invite(struct replica *replica, const struct replica_invitation *invitat
     ticket_encode(out_ticket, &ticket, host->keys.own);
     obs_log(OBS_INFO, "replica", "ticket issued", "node=%u for=%u valid_s=%" PRIu64,
             host->options.node, ticket.invited.node, invitation->valid_s);
+    return 0;
+}
+
+int
+replica_invite(struct replica *replica, const struct replica_invitation *invitation,
+               struct wire_writer *out_ticket, char out_why[512])
+{
+    struct open_ticket open;
+    return issue(replica, invitation, out_ticket, &open, out_why);
+}
+
+static void
+warn_unrecorded(const struct host *host, const struct open_ticket *open, int rc)
+{
+    obs_log(OBS_WARN, "replica", "a ticket's number is not recorded, so it may be given again",
+            "node=%u for=%u error=%s", host->options.node, open->node, skein_error_name(rc));
+}
+
+int
+replica_invite_durably(struct replica *replica, const struct replica_invitation *invitation,
+                       struct wire_writer *out_ticket, char out_why[512], uint64_t deadline_ns)
+{
+    struct open_ticket open;
+    size_t begin = out_ticket->count;
+    int rc;
+    /* A deposed leader's record of the same number can arrive in between. */
+    do {
+        out_ticket->count = begin;
+        rc = issue(replica, invitation, out_ticket, &open, out_why);
+        if (rc < 0)
+            return rc;
+        rc = open_tickets_record(replica->host->groups[0], &open, deadline_ns);
+    } while (rc == -SKEIN_EEXIST);
+    /* The registry's first use needs every member, and one that is down must remain replaceable. */
+    if (rc == -SKEIN_EFORMAT)
+        warn_unrecorded(replica->host, &open, rc);
+    if (rc == 0 || rc == -SKEIN_EFORMAT)
+        return 0;
+    out_ticket->count = begin;
+    snprintf(out_why, 512,
+             "no ticket was made, because its number could not be recorded (%s); try again",
+             skein_error_text(rc));
+    return rc;
+}
+
+struct recording {
+    struct replica *first;
+    struct open_ticket open;
+};
+
+static void
+record_main(void *arg)
+{
+    struct recording *recording = arg;
+    struct host *host = recording->first->host;
+    int rc = 0;
+    if (!host->stopping)
+        rc = open_tickets_record(recording->first, &recording->open, skein_deadline_in(RECORD_NS));
+    if (rc < 0 && !host->stopping)
+        warn_unrecorded(host, &recording->open, rc);
+    mem_free(recording);
+}
+
+int
+replica_invite_now(struct replica *replica, const struct replica_invitation *invitation,
+                   struct wire_writer *out_ticket, char out_why[512])
+{
+    struct host *host = replica->host;
+    struct open_ticket open;
+    int rc = issue(replica, invitation, out_ticket, &open, out_why);
+    if (rc < 0 || host->stopping)
+        return rc;
+    struct recording *recording = mem_alloc(sizeof *recording);
+    *recording = (struct recording){host->groups[0], open};
+    rc = skein_spawn(&host->scope, "ticket", record_main, recording, SKEIN_STACK_LARGE);
+    if (rc < 0) {
+        warn_unrecorded(host, &open, rc);
+        mem_free(recording);
+    }
     return 0;
 }

@@ -17,11 +17,21 @@ struct replica_invitation {
 #define REPLICA_TICKET_VALID_S_MAX (UINT64_C(30) * 86400)
 
 /*
- * replica_invite - on the leader, make a ticket. Nothing is written until a node redeems it.
+ * replica_invite - on the leader, make a ticket. It does not suspend and writes nothing, so a later
+ * leader may give the same number again.
  * **Returns** 0; -SKEIN_ENOTLEADER; -SKEIN_EINVALID; each with a line in @out_why.
  */
 int replica_invite(struct replica *replica, const struct replica_invitation *invitation,
                    struct wire_writer *out_ticket, char out_why[512]) SKEIN_MUST_CHECK;
+
+/* replica_invite_durably - the same, once the log has recorded the number (open_tickets.h).
+ * Suspends. **Returns** also as control_update, with a line in @out_why. */
+int replica_invite_durably(struct replica *replica, const struct replica_invitation *invitation,
+                           struct wire_writer *out_ticket, char out_why[512],
+                           uint64_t deadline_ns) SKEIN_MUST_CHECK;
+/* replica_invite_now - the same without suspending. The number is recorded in the background. */
+int replica_invite_now(struct replica *replica, const struct replica_invitation *invitation,
+                       struct wire_writer *out_ticket, char out_why[512]) SKEIN_MUST_CHECK;
 
 /* replica_has_key - whether this node authenticates its peers. */
 bool replica_has_key(const struct replica *replica);

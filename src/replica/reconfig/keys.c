@@ -10,6 +10,7 @@
 #include "replica/reconfig/join_wait.h"
 #include "replica/reconfig/members.h"
 #include "replica/reconfig/promotion.h"
+#include "replica/reconfig/refusals.h"
 #include "replica/state/replica.h"
 #include "skein/error.h"
 #include "skein/shard.h"
@@ -34,6 +35,7 @@ keys_init(struct host *host)
     host->options.ticket = (struct bytes){0};
     if (!keys->own)
         return;
+    refusals_init(host);
     keys->given = host->configured;
     for (uint32_t i = 0; i < keys->given.count; i++) {
         struct replica_peer *given = roster_at(&keys->given, i),
@@ -313,7 +315,12 @@ check_refusals(struct host *host, uint64_t now_ns)
         other_count++;
         refused_count += peer->key_refused_ns && peer->key_refused_ns + REFUSED_NS > now_ns;
     }
-    if (refused_count > other_count / 2)
+    /* If its own roster has this key, then a member that is further ahead has seen it replaced. */
+    const struct replica_peer *self = roster_find(&first->roster, host->options.node);
+    bool is_replaced = self && host->keys.own &&
+                       skein_public_key_equal(&self->key, &host->keys.own->key) &&
+                       refusals_prove(host, LINK_WRONG_KEY, host->started_ns);
+    if (refused_count > other_count / 2 || is_replaced)
         host_fail(host, -SKEIN_EIDENTITY,
                   "%.200s: the members list %s key for node %u. Start it with the key that skein "
                   "cluster members shows (--key), or give that one as --previous-key. If it is "

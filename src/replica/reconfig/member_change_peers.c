@@ -4,7 +4,8 @@
  * member. It can learn that in three ways:
  *
  *   removed    it has applied the entry that removes it
- *   forgotten  it missed that entry, has no leader, and most peers refuse it
+ *   forgotten  it missed that entry, has no leader, and most peers refuse it, or a member's relay
+ *              proves its removal (refusals.h)
  *   replaced   the leader addresses another Raft id with this node's number
  *
  * Invariant: the node keeps running while any of its Raft groups may need its vote. The verdict is
@@ -18,6 +19,7 @@
 #include "replica/reconfig/keys.h"
 #include "replica/reconfig/member_change_groups.h"
 #include "replica/reconfig/members.h"
+#include "replica/reconfig/refusals.h"
 #include "replica/reconfig/removal.h"
 #include "replica/request/forward.h"
 #include "replica/request/reads.h"
@@ -28,6 +30,7 @@
 #include "skein/shard.h"
 
 #include <inttypes.h>
+#include <sys/param.h>
 
 /* A removed node stays connected for this many election timeouts, so that it learns of that. */
 #define LINGER_TIMEOUTS 4u
@@ -314,6 +317,16 @@ is_accepted_learner(const struct replica *replica, uint64_t since_ns)
     return false;
 }
 
+/* Whether a member's relay has proved the removal, and no leader has addressed this node since. */
+static bool
+is_turned_away(const struct replica *replica, uint64_t now_ns)
+{
+    uint64_t since_ns = MAX(leader_heard_ns(replica), replica->host->started_ns);
+    return !replica_is_leader(replica) &&
+           now_ns - since_ns >= timeouts_ns(replica->host, LINGER_TIMEOUTS) &&
+           refusals_prove(replica->host, LINK_WRONG_NODE, since_ns);
+}
+
 /* Whether this node has missed its own removal. It never decides so just after a start, because its
  * peers may not know yet that it was admitted. */
 static bool
@@ -321,6 +334,8 @@ is_forgotten(const struct replica *replica, uint64_t now_ns)
 {
     uint64_t lonely_ns = timeouts_ns(replica->host, LONELY_TIMEOUTS);
     uint32_t others = 0, refused = 0;
+    if (is_turned_away(replica, now_ns))
+        return true;
     /* It has a term once a leader has admitted it, before its own log shows that. */
     bool joins =
         replica->group == 0 && replica->phase == REPLICA_JOINING && raft_term(replica->raft) > 0;
@@ -418,6 +433,8 @@ members_tick(struct host *host, uint64_t now_ns)
                   "directory and add it as a new node",
                   host->options.node,
                   !forgotten ? ""
+                  : is_turned_away(replica, now_ns)
+                      ? " while it was away: the member that is its relay has applied that change"
                   : replica->phase == REPLICA_JOINING
                       ? " while it was joining: most other members no longer list it"
                       : " while it was away: most other members no longer list it");

@@ -224,7 +224,8 @@ admin_invite(struct admin_call *call)
     if (invitation.invited.addr.port == 0 && admin_has_relays(call) &&
         !admin_may_omit_address(call))
         return;
-    int rc = replica_invite(call->subject.replica, &invitation, &ticket, why);
+    int rc =
+        replica_invite_durably(call->subject.replica, &invitation, &ticket, why, call->deadline_ns);
     if (rc == 0) {
         ticket_format(bytes_borrow(ticket.data, ticket.count), text);
         admin_reply(call, json_pack("{s:s}", "ticket", text));

@@ -1,0 +1,43 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#ifndef NET_QUIC_ADDRESS_BOOK_H
+#define NET_QUIC_ADDRESS_BOOK_H
+
+#include "net/quic/internal.h"
+
+/*
+ * Where an endpoint with relays has last found its peers, so that it needs a relay only to meet
+ * them. The addresses are hints, since a handshake proves the key. Only a key that this endpoint
+ * has dialed gets an entry, so strangers cannot displace any.
+ */
+
+/* In the order in which a dial tries them. */
+enum quic_address_kind {
+    QUIC_ADDRESS_DIALED,    /* the last direct path of a connection from here */
+    QUIC_ADDRESS_ACCEPTED,  /* the same of one from the peer, which may be a tool with its key */
+    QUIC_ADDRESS_INSIDE_V4, /* these two are what the peer says of itself */
+    QUIC_ADDRESS_INSIDE_V6,
+    QUIC_ADDRESS_OBSERVED, /* where a relay sees the peer */
+    QUIC_ADDRESS_KIND_COUNT
+};
+
+static inline bool
+quic_addr_is_v4(const struct skein_addr *addr)
+{
+    return wire_load(addr->ip, 8) == 0 && wire_load(addr->ip + 8, 4) == 0xffff0000;
+}
+
+/* Whether the endpoint's socket could send to @addr. */
+bool quic_addr_is_usable(const struct skein_quic *quic, const struct skein_addr *addr);
+
+/* Makes an entry for @key, or keeps its entry from being displaced. */
+void quic_book_touch(struct skein_quic *quic, const struct skein_public_key *key);
+void quic_book_note(struct skein_quic *quic, const struct skein_public_key *key,
+                    enum quic_address_kind kind, const struct skein_addr *addr);
+/* Notes the path of an established connection, if it is direct. */
+void quic_book_note_path(const struct skein_quic_conn *conn);
+/* The port is 0 if there is no such address. */
+struct skein_addr quic_book_get(const struct skein_quic *quic, const struct skein_public_key *key,
+                                enum quic_address_kind kind);
+void quic_book_close(struct skein_quic *quic);
+
+#endif

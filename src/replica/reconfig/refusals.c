@@ -1,0 +1,65 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "replica/reconfig/refusals.h"
+
+#include <string.h>
+
+#include "replica/link/link_relay.h"
+#include "replica/state/replica.h"
+
+#define TERM_AT 16
+#define INDEX_AT 24
+
+_Static_assert(INDEX_AT + 8 == LINK_REFUSAL_DETAILS_BYTES, "the details are filled");
+
+/* The verdict comes from the nodes that this host connects to. A node that is joining or behind
+ * also takes those from its options and from peers, so the applied roster must agree. */
+static void
+explain(void *owner, uint32_t node, const struct skein_public_key *key,
+        uint8_t out_details[LINK_REFUSAL_DETAILS_BYTES])
+{
+    const struct host *host = owner;
+    const struct replica *first = host->groups[0];
+    const struct replica_peer *listed = roster_find(&first->roster, node);
+    /* The roster is empty until the members change for the first time. */
+    if (first->phase != REPLICA_RUNNING || first->roster.count == 0 ||
+        (listed &&
+         (!replica_key_is_set(&listed->key) || skein_public_key_equal(&listed->key, key))))
+        return;
+    memcpy(out_details, host->identity.map.cluster, TERM_AT);
+    wire_store(out_details + TERM_AT, first->applied_term, 8);
+    wire_store(out_details + INDEX_AT, first->applied_index, 8);
+}
+
+void
+refusals_init(struct host *host)
+{
+    link_relay_explain_refusals(host->link, explain);
+}
+
+static bool
+is_proof(const struct host *host, const uint8_t details[LINK_REFUSAL_DETAILS_BYTES])
+{
+    const struct replica *first = host->groups[0];
+    uint64_t term = wire_load(details + TERM_AT, 8), index = wire_load(details + INDEX_AT, 8);
+    uint64_t last_index = raft_figures(first->raft).last_index;
+    uint64_t last_term = raft_entry_term(first->raft, last_index);
+    /* A log that lost its end, or is still being filled, may lack the entry that admitted it. */
+    bool has_admission = first->phase == REPLICA_RUNNING ||
+                         (host->identity.let_in_index && index >= host->identity.let_in_index);
+    if (index == 0 || !has_admission || memcmp(details, host->identity.map.cluster, TERM_AT) != 0)
+        return false;
+    return term > last_term || (term == last_term && index >= last_index);
+}
+
+bool
+refusals_prove(const struct host *host, enum link_verdict verdict, uint64_t since_ns)
+{
+    const struct replica_relays *relays = link_relays(host->link);
+    for (uint32_t i = 0; relays && host->groups[0]->raft && i < relays->count; i++) {
+        const struct link_refusal *refusal = link_relay_refusal(host->link, i);
+        if (refusal->at_ns > since_ns && refusal->verdict == verdict &&
+            is_proof(host, refusal->details))
+            return true;
+    }
+    return false;
+}
