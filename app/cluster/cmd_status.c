@@ -165,8 +165,11 @@ print_json(const struct status *status, json_t *nodes)
     for (size_t i = 0; i < BASE_COUNT_OF(fields); i++)
         if (json_object_get(status->verdict, fields[i]))
             json_object_set(all, fields[i], json_object_get(status->verdict, fields[i]));
-    if (json_array_size(json_object_get(status->verdict, "links")) > 0)
+    if (json_array_size(json_object_get(status->verdict, "links")) > 0) {
         json_object_set(all, "links", json_object_get(status->verdict, "links"));
+        json_object_set(all, "nodes_without_udp",
+                        json_object_get(status->verdict, "nodes_without_udp"));
+    }
     /* Scripts find a node's number in this output by searching for "node". */
     json_t *problems = json_object_get(all, "problems");
     for (size_t i = 0; i < json_array_size(problems); i++)
@@ -248,6 +251,9 @@ print_links(const json_t *verdict)
         manage_print_text(admin_text(link, "path"), 0);
         putchar('\n');
     }
+    cluster_for_each (number, verdict, "nodes_without_udp")
+        printf("node %" PRId64 " reaches its relays by TCP, because UDP does not pass\n",
+               (int64_t)json_integer_value(number));
 }
 
 static void

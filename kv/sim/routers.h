@@ -3,6 +3,7 @@
 #define SIM_ROUTERS_H
 
 #include "kv/sim/cluster.h"
+#include "replica/membership/roster.h"
 
 /*
  * A cluster behind NATs (skein sim --set routers=on). The nodes talk real QUIC, most have no

@@ -19,7 +19,7 @@ from harness.nats import PUBLIC, Host, Router, open_internet
 
 
 class BehindNats(Cluster):
-    """Those of the nodes that are in `hosts` run there, and the others on the public network."""
+    """The nodes in `hosts` run there, and the others on the public network."""
 
     host = PUBLIC
 
@@ -189,6 +189,7 @@ def without_udp():
             c.launch(node)
             until(lambda: node in c.voters(), f"node {node} votes", pause_max=0.5)
         c.await_paths((1, 3), (2, 3))
+        assert c.status()["nodes_without_udp"] == [3]
         c.kill(2)  # so every write needs node 3
         large = {f"large-{i}": str(i % 10) * 100_000 for i in range(30)}
         c.set_keys(1, large)
@@ -221,11 +222,11 @@ def two_families():
             relay.send_signal(signal.SIGHUP)
             until(lambda: c.log("relay").count(answer) > count, f"the relay says: {answer}")
         allowed.write_text(c.key(1))
+        place = f"{c.key('relay')}@{PUBLIC}:{c.base}/tcp=443"
         relay = c.spawn("relay", [c.skein, "relay", "--listen", f"{PUBLIC}:{c.base}", "--listen-tcp", f"{PUBLIC}:443",
                                   "--key", c.key_file("relay"), "--allow", allowed])
         for node in hosts:
-            c.node_flags[node] = ["--peers", ",".join(f"{n}={c.key(n)}" for n in hosts),
-                                  "--relay", f"{c.key('relay')}@{PUBLIC}:{c.base}/tcp=443"]
+            c.node_flags[node] = ["--peers", ",".join(f"{n}={c.key(n)}" for n in hosts), "--relay", place]
             c.launch(node)
         until(lambda: "cannot register" in c.log(2) and "relay registered" in c.log(1), "only node 1 is admitted")
         allow(c.key(1), c.key(2), answer="keys=2 disconnected=0")

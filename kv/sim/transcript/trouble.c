@@ -69,8 +69,10 @@ set_router(struct transcript *transcript, const struct transcript_words *words)
     static const struct sim_router_options options = {.idle_ns = 30 * SECOND_NS};
     struct sim_net *net = transcript->world->net;
     uint32_t number = host_of(transcript, words, 1)->number;
+    struct mem_arena *previous = mem_arena_set_current(NULL); /* the world frees its routers */
     if (sim_nat_router_of(net, number) == 0)
         sim_nat_place(net, number, sim_nat_add_router(net, &options));
+    mem_arena_set_current(previous);
     sim_nat_block_udp(net, sim_nat_router_of(net, number), strcmp(words->at[2], "blocks") == 0);
 }
 

@@ -36,6 +36,7 @@ static const struct {
      "leader:integer? term:integer commit_index:integer applied_index:integer "
      "requests_per_second:integer " LATENCY " members:Node[] partitions:Partition[] "
      "standbys:Standby[] is_store:boolean data_nodes:DataNode[] links:Link[] "
+     "nodes_without_udp:integer[] "
      "failures_tolerated:integer missing_copies:integer unavailable_groups:integer[] "
      "clock_skew_ms:integer work:Task[]"},
     {"Task",

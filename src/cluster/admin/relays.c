@@ -95,6 +95,31 @@ path_between(const struct health_node *a, const struct health_node *b)
     return path || (tells && a->is_member && b->is_member) ? "down" : NULL;
 }
 
+static bool
+lacks_udp(const struct health_node *node)
+{
+    const json_t *relays = json_object_get(node->report, "relays");
+    bool uses_tcp = false;
+    for (size_t i = 0; i < json_array_size(relays); i++) {
+        const json_t *relay = admin_json_at(relays, i);
+        if (admin_text(relay, "over")[0])
+            uses_tcp = true;
+        else if (!admin_text(relay, "trouble")[0])
+            return false;
+    }
+    return uses_tcp;
+}
+
+json_t *
+admin_describe_nodes_without_udp(struct health *health)
+{
+    json_t *numbers = json_array();
+    for (uint32_t i = 0; i < health->node_count; i++)
+        if (health->nodes[i].is_reachable && lacks_udp(&health->nodes[i]))
+            json_array_append_new(numbers, json_integer(health->nodes[i].number));
+    return numbers;
+}
+
 json_t *
 admin_describe_links(struct health *health)
 {

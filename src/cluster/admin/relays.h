@@ -14,6 +14,8 @@ void admin_open_relay(struct skein_admin *admin, bool is_open);
 void admin_report_relays(struct skein_admin *admin, json_t *report);
 /* admin_describe_links - the links between the nodes that have relays, for get-cluster. */
 json_t *admin_describe_links(struct health *health);
+/* admin_describe_nodes_without_udp - the numbers of the nodes that reach relays only by TCP. */
+json_t *admin_describe_nodes_without_udp(struct health *health);
 /* admin_explain_attempts - a clause that says where this node has sought @node; empty in a cluster
  * without relays. **Returns** @out. */
 const char *admin_explain_attempts(struct skein_admin *admin, uint32_t node,

@@ -194,6 +194,7 @@ admin_get_cluster(struct admin_call *call)
                   "missing_copies", (int)health->figures.missing_count, "unavailable_groups",
                   health->unavailable, "clock_skew_ms", (json_int_t)health->figures.clock_skew_ms));
     json_object_set_new(cluster, "work", admin_describe_work(health));
+    json_object_set_new(cluster, "nodes_without_udp", admin_describe_nodes_without_udp(health));
     health_close(health);
     admin_reply(call, cluster);
 }
