@@ -208,12 +208,12 @@ def without_udp():
 
 def two_families():
     """The NATs cannot be punched, but IPv6 can. The relay has only IPv4, and node 2 only its TCP port."""
-    hosts = {n: Host(n, Router(n, symmetric=True)) for n in (1, 2)}
+    hosts = {n: Host(n, Router(n, symmetric=True)) for n in (1, 2, 3)}
     for host in hosts.values():
         host.router.add_ipv6(host)
     hosts[2].router.block_udp()
     hosts[2].router.let_tcp_out(443)
-    with BehindNats(hosts, "--shards", 1, count=2) as c:
+    with BehindNats(hosts, "--shards", 1, count=3) as c:
         allowed = c.dir / "allowed"
 
         def allow(*lines, answer):
@@ -229,10 +229,10 @@ def two_families():
             c.node_flags[node] = ["--peers", ",".join(f"{n}={c.key(n)}" for n in hosts), "--relay", place]
             c.launch(node)
         until(lambda: "cannot register" in c.log(2) and "relay registered" in c.log(1), "only node 1 is admitted")
-        allow(c.key(1), c.key(2), answer="keys=2 disconnected=0")
+        allow(*map(c.key, hosts), answer="keys=3 disconnected=0")
         c.await_paths()
         allow(c.key(1), "nonsense", answer="keeping the previous keys")
-        allow(c.key(1), answer="keys=1 disconnected=1")
+        allow(c.key(1), c.key(3), answer="keys=2 disconnected=1")
         c.await_problem("node 2 cannot use the relay")
         c.kill("relay")
         c.stop_all()

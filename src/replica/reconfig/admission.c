@@ -207,6 +207,22 @@ replica_has_key(const struct replica *replica)
 
 /* ---- issuing ---- */
 
+/* A ticket that has been handed out while a fiber still records it. */
+struct ticket_recording {
+    struct ticket_recording *next;
+    struct host *host;
+    struct open_ticket open;
+};
+
+static struct open_tickets
+open_tickets_of(const struct host *host)
+{
+    struct open_tickets open = open_tickets_read(host->groups[0]);
+    for (const struct ticket_recording *one = host->keys.recordings; one; one = one->next)
+        open_tickets_add(&open, &one->open);
+    return open;
+}
+
 static bool
 is_data_node(const struct host *host, uint32_t node)
 {
@@ -286,7 +302,7 @@ issue(struct replica *replica, const struct replica_invitation *invitation,
     if (relays && invitation->invited.addr.port == 0 &&
         relay_users_are_barred(host, roster, out_why))
         return -SKEIN_EINVALID;
-    const struct open_tickets open = open_tickets_read(host->groups[0]);
+    const struct open_tickets open = open_tickets_of(host);
     struct ticket ticket = {.group_count = host->group_count,
                             .id = next_id(host, roster, &open),
                             .expiry_s = skein_wall_ns() / SECOND_NS + invitation->valid_s,
@@ -341,6 +357,10 @@ replica_invite_durably(struct replica *replica, const struct replica_invitation 
     struct open_ticket open;
     size_t begin = out_ticket->count;
     int rc;
+    /* The registry's first use waits for every member, and the caller must get an answer anyway. */
+    uint64_t now_ns = skein_now_ns();
+    if (replica->host->groups[0]->edition.log < REPLICA_EDITION_CONTROL && deadline_ns > now_ns)
+        deadline_ns = now_ns + (deadline_ns - now_ns) / 2;
     /* A deposed leader's record of the same number can arrive in between. */
     do {
         out_ticket->count = begin;
@@ -349,10 +369,11 @@ replica_invite_durably(struct replica *replica, const struct replica_invitation 
             return rc;
         rc = open_tickets_record(replica->host->groups[0], &open, deadline_ns);
     } while (rc == -SKEIN_EEXIST);
-    /* The registry's first use needs every member, and one that is down must remain replaceable. */
-    if (rc == -SKEIN_EFORMAT)
+    /* Neither a member that is down nor a full registry may keep the cluster from growing. */
+    bool is_unrecorded = rc == -SKEIN_EFORMAT || rc == -SKEIN_EAGAIN;
+    if (is_unrecorded)
         warn_unrecorded(replica->host, &open, rc);
-    if (rc == 0 || rc == -SKEIN_EFORMAT)
+    if (rc == 0 || is_unrecorded)
         return 0;
     out_ticket->count = begin;
     snprintf(out_why, 512,
@@ -361,21 +382,20 @@ replica_invite_durably(struct replica *replica, const struct replica_invitation 
     return rc;
 }
 
-struct recording {
-    struct replica *first;
-    struct open_ticket open;
-};
-
 static void
 record_main(void *arg)
 {
-    struct recording *recording = arg;
-    struct host *host = recording->first->host;
+    struct ticket_recording *recording = arg;
+    struct host *host = recording->host;
     int rc = 0;
     if (!host->stopping)
-        rc = open_tickets_record(recording->first, &recording->open, skein_deadline_in(RECORD_NS));
+        rc = open_tickets_record(host->groups[0], &recording->open, skein_deadline_in(RECORD_NS));
     if (rc < 0 && !host->stopping)
         warn_unrecorded(host, &recording->open, rc);
+    struct ticket_recording **link = &host->keys.recordings;
+    while (*link != recording)
+        link = &(*link)->next;
+    *link = recording->next;
     mem_free(recording);
 }
 
@@ -388,12 +408,14 @@ replica_invite_now(struct replica *replica, const struct replica_invitation *inv
     int rc = issue(replica, invitation, out_ticket, &open, out_why);
     if (rc < 0 || host->stopping)
         return rc;
-    struct recording *recording = mem_alloc(sizeof *recording);
-    *recording = (struct recording){host->groups[0], open};
+    struct ticket_recording *recording = mem_alloc(sizeof *recording);
+    *recording = (struct ticket_recording){host->keys.recordings, host, open};
     rc = skein_spawn(&host->scope, "ticket", record_main, recording, SKEIN_STACK_LARGE);
     if (rc < 0) {
         warn_unrecorded(host, &open, rc);
         mem_free(recording);
+    } else {
+        host->keys.recordings = recording;
     }
     return 0;
 }

@@ -22,6 +22,7 @@ struct host_keys {
     struct bytes ticket;   /* that this node joins with */
     uint64_t last_ticket;  /* the id and the node number that this process last issued */
     uint32_t last_invited;
+    struct ticket_recording *recordings; /* of tickets that the log does not have yet */
 
     /* reconfig/join_wait.h */
     struct join_wait *waits; /* REPLICA_NODES_MAX of them, or NULL before the first */
