@@ -57,6 +57,7 @@ static const char *const names[MUTATION_COUNT] = {
     [MUTATION_LOG_CUT_EARLY] = "log-cut-early",
     [MUTATION_LEASE_FROM_ANSWER] = "lease-from-answer",
     [MUTATION_REMOVED_TOO_SOON] = "removed-too-soon",
+    [MUTATION_LAST_RELAY_REMOVED] = "last-relay-removed",
     [MUTATION_REPAIR_UNSYNCED] = "repair-unsynced",
     [MUTATION_REPLY_OF_OLD_TERM] = "reply-of-old-term",
     [MUTATION_REPLY_OF_OLD_ROUND] = "reply-of-old-round",

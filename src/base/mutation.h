@@ -53,6 +53,7 @@ enum mutation {
     MUTATION_EDITION_UNASKED, /* newer entries are written though a member cannot read them */
     MUTATION_LEASE_FROM_ANSWER,  /* a lease counts from the answers to heartbeats */
     MUTATION_REMOVED_TOO_SOON,   /* a node leaves and stops while other groups count on its vote */
+    MUTATION_LAST_RELAY_REMOVED, /* the only relay is removed while members have no address */
     MUTATION_REPAIR_UNSYNCED,    /* a repair ends before what it has brought is durable */
     MUTATION_REPLY_OF_OLD_TERM,  /* a response from an earlier term counts in this one */
     MUTATION_REPLY_OF_OLD_ROUND, /* any heartbeat response confirms all waiting reads */

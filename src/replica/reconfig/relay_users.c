@@ -3,6 +3,7 @@
 
 #include <stdio.h>
 
+#include "base/mutation.h"
 #include "replica/link/link_relay.h"
 #include "replica/membership/indexes.h"
 #include "replica/state/replica.h"
@@ -46,6 +47,8 @@ relay_users_are_stranded(const struct host *host, const struct roster *target, c
     const struct replica_relays *relays = link_relays(host->link);
     const struct replica_peer *user = replica_find_relay_user(target->peers, target->count);
     uint32_t leaving = 0;
+    if (mutation_on(MUTATION_LAST_RELAY_REMOVED))
+        return false;
     for (uint32_t i = 0; user && relays && i < relays->count; i++) {
         uint32_t node = node_with(members_roster(host->groups[0]), &relays->list[i].key);
         if (node && !roster_find(target, node))
