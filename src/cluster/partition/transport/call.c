@@ -11,6 +11,7 @@
 #include "replica/inspect.h"
 #include "replica/locks/protocol.h"
 #include "replica/reconfig/steer.h"
+#include "replica/timeouts.h"
 #include "skein/timer.h"
 
 /* A call that is safe to repeat goes elsewhere after this long, which doubles each time. */
@@ -24,7 +25,8 @@
 #define HINT_NS (30 * SECOND_NS)
 /* A hint without an index is renewed sooner, because the partition's edition may rise. */
 #define OLDER_HINT_NS SECOND_NS
-#define SUSPECT_NS SECOND_NS
+/* After this node's own replica has refused a read, it is not tried first for so long. */
+#define OWN_PAUSE_NS SECOND_NS
 /* After a notice that a long read is still running (serve.c). */
 #define WORKING_NS (2 * SECOND_NS)
 #define LOSS_ONE_IN 8u
@@ -104,6 +106,13 @@ take_status(const struct partition_shard *shard, struct attempt *attempt, uint64
     bool is_closed = status == -SKEIN_ECLOSED || status == -SKEIN_ELATCHED;
     if (status == -SKEIN_ECANCELED) {
         event.type = DELIVERY_ON_END;
+    } else if (status == -SKEIN_EREPEATED) {
+        /* An earlier attempt may still bring the reply, and look() ends the wait for that. */
+        const struct replica_options *options = &shard->part_replica_options;
+        uint64_t wait_ns =
+            timeout_for(TIMEOUT_FAILOVER, options->election_ticks * options->tick_ns, 0);
+        attempt->until_ns = amount_min(skein_deadline_in(wait_ns), attempt->deadline_ns);
+        skein_wake_all(attempt->wake);
     } else if (status < 0 && !has_one_attempt(call)) {
         if (status == -SKEIN_ENOTLEADER || (is_closed && !partition_call_is_fixed(shard, call)))
             event.status = -SKEIN_ENOLEADER;
@@ -124,14 +133,14 @@ refuse(const struct partition_shard *shard, struct attempt *attempt, int status)
 
 /* ---- the local replica ---- */
 
-enum mesh_reach
+enum peer_reach
 call_reaches_leader(struct partition_shard *shard, struct replica *replica, uint64_t now_ns)
 {
     uint32_t leader = replica_leader(replica);
-    enum mesh_reach reach = MESH_SILENT;
+    enum peer_reach reach = PEER_SILENT;
     if (leader != 0 && mesh_connected(shard, leader))
         reach = mesh_reach(shard, leader, now_ns);
-    if (reach != MESH_HEARD)
+    if (reach != PEER_ANSWERS)
         replica_watch_leader(replica);
     return reach;
 }
@@ -200,7 +209,6 @@ put_stamp(struct partition_shard *shard, struct attempt *attempt, uint8_t *head,
         needs_index && (!hint->learned_ns || now_ns >= hint->learned_ns + valid_ns);
     attempt->index = needs_index && !attempt->is_question ? hint->index : 0;
     if (attempt->is_question) {
-        head[10] = (uint8_t)(PARTITION_GENERATION | (head[10] & CALL_TRACED));
         wire_store(head + 17, CALL_OFFERS_STAMP, 8);
         return 0;
     }
@@ -269,8 +277,9 @@ transmit(struct partition_shard *shard, struct attempt *attempt, uint64_t now_ns
     }
     struct mesh_head to = {MESH_CALL, shard->node, attempt->lane, outer->partition};
     struct bytes command = attempt->is_question ? (struct bytes){0} : call->command;
-    attempt->trusted_until_ns = now_ns + probe_grace_ns(&shard->part_replica_options, command.count,
-                                                        attempt->delivery.suspicion_count);
+    attempt->trusted_until_ns =
+        now_ns + peer_path_grace_ns(&shard->part_replica_options, command.count,
+                                    attempt->delivery.suspicion_count);
     struct wire_writer packed = {0};
     if (pack(shard, attempt, command, &packed)) {
         to.type = MESH_PACKED_CALL;
@@ -294,7 +303,7 @@ send_call(struct partition_shard *shard, struct attempt *attempt, uint64_t now_n
     call_choose(shard, attempt, now_ns);
     bool is_only_attempt =
         !call_is_repeatable(attempt) || (outer->op == PARTITION_SERVE && !outer->node);
-    if (attempt->node && is_only_attempt && mesh_reach(shard, attempt->node, now_ns) == MESH_ASKED)
+    if (attempt->node && is_only_attempt && mesh_reach(shard, attempt->node, now_ns) == PEER_ASKED)
         return;
     attempt->trace = trace_may_be_on() ? skein_trace_current() : NULL;
     attempt->stages = trace_watched_stages();
@@ -331,19 +340,19 @@ begin(struct partition_shard *shard, struct attempt *attempt, uint64_t now_ns, u
     uint64_t patience_ns = call->op == PARTITION_POLL
                                ? POLL_ATTEMPT_NS
                                : ATTEMPT_NS << (attempt->count < 16 ? attempt->count / 2 : 8);
-    patience_ns += call->call.command.count * PROBE_NS_PER_BYTE;
+    patience_ns += call->call.command.count * PEER_PATH_NS_PER_BYTE;
     bool is_brief = call_is_repeatable(attempt) && call->op != PARTITION_SERVE;
     attempt->until_ns =
         is_brief && patience_ns < deadline_ns - now_ns ? now_ns + patience_ns : deadline_ns;
     call->call.replica = local_replica(shard, attempt);
-    enum mesh_reach reach = MESH_HEARD;
+    enum peer_reach reach = PEER_ANSWERS;
     if (call->call.replica && call->call.level != REPLICA_STALE)
         reach = call_reaches_leader(shard, call->call.replica, now_ns);
     if (!may_call(shard, call)) {
         refuse(shard, attempt, -SKEIN_ENOLEADER);
-    } else if (reach == MESH_ASKED && !call_is_repeatable(attempt)) {
+    } else if (reach == PEER_ASKED && !call_is_repeatable(attempt)) {
         attempt->node = replica_leader(call->call.replica);
-    } else if (call->call.replica && reach != MESH_SILENT && !call_is_long(shard, &call->call)) {
+    } else if (call->call.replica && reach != PEER_SILENT && !call_is_long(shard, &call->call)) {
         attempt->is_local = true;
         /* The replica follows a change of leader by itself, and would drop a late reply. */
         if (call->call.kind == REPLICA_READ && call->call.level < REPLICA_FOLLOWER)
@@ -414,10 +423,10 @@ change_form(struct partition_shard *shard, struct attempt *attempt, struct parti
 void
 call_on_reply(struct partition_shard *shard, const struct mesh_head *head, struct bytes body)
 {
-    mesh_on_answer(shard, head->from);
     if (body.count < REPLY_HEAD_BYTES)
         return;
     uint64_t id = wire_load(body.data, 8);
+    mesh_on_answer(shard, head->from, id == 0);
     int status = -(int)wire_load(body.data + 8, 2);
     struct attempt *attempt = find_attempt(shard, head, body, status);
     /* The second ends the pieces of an attempt whose reply a later one has replaced. */
@@ -426,7 +435,7 @@ call_on_reply(struct partition_shard *shard, const struct mesh_head *head, struc
     uint32_t leader = (uint32_t)wire_load(body.data + 10, 2);
     struct partition_hint *hint = call_set_hint(shard, attempt->call->partition, leader);
     if (status < 0 && head->from == shard->node)
-        hint->own_after_ns = skein_deadline_in(SUSPECT_NS);
+        hint->own_after_ns = skein_deadline_in(OWN_PAUSE_NS);
     bool is_reformed = status < 0 && change_form(shard, attempt, hint, status, body);
     uint64_t now_ns = is_reformed ? skein_now_ns() : SKEIN_NEVER;
     if (now_ns < attempt->until_ns) {
@@ -436,9 +445,8 @@ call_on_reply(struct partition_shard *shard, const struct mesh_head *head, struc
         transmit(shard, attempt, now_ns);
         return;
     }
-    /* Neither a refusal of the form nor the answer to a question is a status for the caller. */
-    if (is_reformed || (status == -SKEIN_ESTALE && needs_stamp(attempt->call)) ||
-        (status == 0 && attempt->is_question))
+    /* A refusal of the form, which also answers a question, is no status for the caller. */
+    if (is_reformed || (status == -SKEIN_ESTALE && needs_stamp(attempt->call)))
         status = -SKEIN_ENOLEADER;
     if (status == 0 && delivery_can_inquire(&attempt->delivery) && buggify("outcome.reply_lost"))
         status = -SKEIN_EUNKNOWN;
@@ -462,7 +470,7 @@ void
 call_on_working(struct partition_shard *shard, const struct mesh_head *head, struct bytes body)
 {
     struct attempt *attempt = body.count < 8 ? NULL : find_attempt(shard, head, body, 0);
-    mesh_on_answer(shard, head->from);
+    mesh_on_answer(shard, head->from, false);
     if (!attempt || attempt->next != DELIVERY_WAIT || attempt->call->op != PARTITION_SUBMIT ||
         attempt->call->call.kind != REPLICA_READ)
         return;
@@ -519,22 +527,6 @@ call_on_lost(struct partition_shard *shard, uint32_t node)
     pending_visit(&shard->calls, fail_if_sent_to, &node);
 }
 
-static void
-wake_call(struct pending_call *pending, void *unused)
-{
-    skein_wake_all(BASE_CONTAINER_OF(pending, struct attempt, pending)->wake);
-}
-
-/* Long polls send no probes, so they look at the evidence when another call has found some. */
-static void
-suspect(struct partition_shard *shard, uint32_t node)
-{
-    struct mesh_peer *peer = mesh_peer(shard, node);
-    if (peer->suspect_until_ns <= skein_now_ns())
-        pending_visit(&shard->calls, wake_call, NULL);
-    peer->suspect_until_ns = skein_deadline_in(SUSPECT_NS);
-}
-
 /* ---- the caller's fiber ---- */
 
 static void
@@ -588,14 +580,14 @@ static uint64_t
 look(struct partition_shard *shard, struct attempt *attempt, uint64_t now_ns, uint64_t deadline_ns)
 {
     uint64_t look_ns = 0;
+    if (attempt->next == DELIVERY_WAIT && attempt->delivery.status == -SKEIN_EREPEATED)
+        return now_ns < attempt->until_ns ? attempt->until_ns : 0;
     if (attempt->next == DELIVERY_WAIT) {
         if (now_ns < attempt->until_ns)
             look_ns = amount_min(call_watch(shard, attempt, now_ns), attempt->until_ns);
         else
             call_report(attempt, call_is_repeatable(attempt) ? DELIVERY_ON_LOST : DELIVERY_ON_END,
                         -SKEIN_ENOLEADER);
-        if (attempt->next != DELIVERY_WAIT && attempt->node != shard->node)
-            suspect(shard, attempt->node);
     }
     if (attempt->next == DELIVERY_SEND && now_ns < deadline_ns)
         return amount_min(attempt->retry_ns, deadline_ns);
@@ -613,7 +605,9 @@ run(struct partition_shard *shard, struct attempt *attempts, uint32_t count, uin
         uint64_t now_ns = attempts->call->home ? 0 : skein_now_ns(), wake_ns = SKEIN_NEVER;
         uint32_t awaited = begin_due(shard, attempts, count, now_ns, deadline_ns), open_count = 0;
         if (awaited) {
-            rc = mesh_await_answer(shard, awaited, deadline_ns);
+            rc = mesh_await_answer(shard, awaited, amount_min(deadline_ns, skein_deadline_ns()));
+            if (rc == 0 && skein_now_ns() >= skein_deadline_ns())
+                return 0;
             continue;
         }
         submit_local(shard, attempts, count);
