@@ -10,6 +10,7 @@ import json
 import pathlib
 import shutil
 import signal
+import socket
 import sys
 from concurrent.futures import ThreadPoolExecutor
 
@@ -175,6 +176,15 @@ def separate():
             writer.check(node)
 
 
+def is_hung_up_on(data, port):
+    with socket.create_connection((PUBLIC, port), timeout=PATIENCE) as sock:
+        sock.sendall(data)
+        try:
+            return sock.recv(1) == b""
+        except ConnectionResetError:
+            return True
+
+
 def without_udp():
     """Node 3's router drops all UDP, and lets TCP out only to port 443."""
     strict = Router(3)
@@ -184,6 +194,9 @@ def without_udp():
         c.node_flags[1] = ["--peers", c.peers(1), "--relay", f"{c.peer(1)}/tcp=443"]
         c.launch(1)
         c.await_serving(1)
+        # Another protocol, an empty datagram, one that is too long, and one that never ends.
+        for data in b"GET / HTTP/1.0\r\n\r\n", b"SR\0\0", b"SR\xff\xff", b"SR\x10\0x":
+            assert is_hung_up_on(data, 443), data
         for node in c.hosts:
             c.node_flags[node] = ["--ticket", c.ctl("invite").stdout.strip(), "--key", c.key_file(node)]
             c.launch(node)

@@ -316,7 +316,7 @@ check_refusals(struct host *host, uint64_t now_ns)
         refused_count += peer->key_refused_ns && peer->key_refused_ns + REFUSED_NS > now_ns;
     }
     /* If its own roster has this key, then a member that is further ahead has seen it replaced. */
-    const struct replica_peer *self = roster_find(&first->roster, host->options.node);
+    const struct replica_peer *self = roster_find(members_roster(first), host->options.node);
     bool is_replaced = self && host->keys.own &&
                        skein_public_key_equal(&self->key, &host->keys.own->key) &&
                        refusals_prove(host, LINK_WRONG_KEY, host->started_ns);
