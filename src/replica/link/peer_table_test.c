@@ -187,6 +187,49 @@ answer_pings(void *arg)
     return 0;
 }
 
+static void
+greet_all(void *listener)
+{
+    uint8_t data[64];
+    int handle;
+    while ((handle = skein_socket_accept(*(int *)listener, &(struct skein_addr){0}, SKEIN_NEVER)) >=
+           0) {
+        (void)!skein_socket_send(handle, "", 1, SKEIN_NEVER);
+        while (skein_socket_recv(handle, data, sizeof data, SKEIN_NEVER) > 0)
+            continue;
+        skein_close(handle);
+    }
+}
+
+/* The peer accepts the connection, and then its pings are lost. */
+static int
+lose_pings(void *arg)
+{
+    struct skein_addr addr = {.ip = {[10] = 0xff, 0xff, 127, 0, 0, 1}};
+    struct peer_table *table = peer_table_open(1, "test", TIMEOUT_NS, NULL, true);
+    int listener = skein_socket_listen(&addr, 8);
+    skein_assert(skein_socket_local_addr(listener, &addr) == 0);
+    peer_table_on_connected(table, 2, &addr, NULL);
+    struct skein_scope scope;
+    skein_scope_init(&scope);
+    skein_assert(skein_spawn(&scope, "greet", greet_all, &listener, SKEIN_STACK_SMALL) == 0);
+    while (!peer_table_is_silent(table, 2)) {
+        if (!peer_table_find(table, 2)->has_fiber) /* a busy machine has made it give up */
+            peer_table_on_connected(table, 2, &addr, NULL);
+        skein_assert(skein_sleep(skein_deadline_in(MS_NS)) == 0);
+    }
+    skein_assert(!peer_table_may_lead(table, 2) && peer_table_round_trip_max_ns(table) > 0);
+    peer_table_on_heard(table, 2, skein_now_ns());
+    skein_assert(peer_table_is_silent(table, 2) && !peer_table_is_gone(table, 2, 60 * SECOND_NS));
+    peer_table_on_answer(table, 2, skein_now_ns());
+    skein_assert(!peer_table_is_silent(table, 2));
+    peer_table_close(table);
+    skein_scope_cancel(&scope);
+    skein_scope_join(&scope);
+    skein_close(listener);
+    return 0;
+}
+
 /* ---- with keys: node 2 dials node 1 ---- */
 
 struct keyed_node {
@@ -331,6 +374,12 @@ test_answers_beside_a_blocked_shard(void **state)
 }
 
 static void
+test_only_an_answer_ends_silence(void **state)
+{
+    run_on_shard(lose_pings);
+}
+
+static void
 test_strangers_and_forgeries(void **state)
 {
     if (!digest_available())
@@ -346,6 +395,7 @@ main(void)
                                        cmocka_unit_test(test_unreliable),
                                        cmocka_unit_test(test_losses),
                                        cmocka_unit_test(test_answers_beside_a_blocked_shard),
+                                       cmocka_unit_test(test_only_an_answer_ends_silence),
                                        cmocka_unit_test(test_strangers_and_forgeries)};
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -174,8 +174,6 @@ judge(const struct line *line)
         obs_log(OBS_INFO, "link", "peer is silent", "node=%u peer=%u ms=%" PRIu64,
                 peer->table->node, peer->node, silent_ns / MS_NS);
     }
-    sometimes_if(line->waited_ns >= line->threshold_ns && !is_silent(peer),
-                 "ping.other_path_answers");
     audit_act_if(is_silent(peer), AUDIT_ACT_SUSPECTS, NULL, NULL,
                  (now_ns - line->begun_ns) * 100 / peer->table->timeout_ns);
 }
