@@ -98,13 +98,10 @@ uint64_t peer_table_declines_until_ns(const struct peer_table *table);
 /* peer_table_has_just_declined - whether that is so recent that its cause probably persists. */
 bool peer_table_has_just_declined(const struct peer_table *table);
 
-/* ---- is it gone? ---- */
+/* ---- is it gone? The root's leader decides that (cluster/failure/detector.h). ---- */
 
 /* replica_lapse_ns - for how long a message or a report of @node shows that it is up. */
 uint64_t replica_lapse_ns(const struct replica *replica, uint32_t node);
-/* peer_table_is_gone - whether nothing has come from @node, on any path, for @gone_ns. A node that
- * was never connected is gone, so the caller must also have listened for that long. */
-bool peer_table_is_gone(const struct peer_table *table, uint32_t node, uint64_t gone_ns);
 
 /* ---- has a write ended it? (replica/outcome.h) ---- */
 
@@ -113,7 +110,7 @@ bool peer_table_is_gone(const struct peer_table *table, uint32_t node, uint64_t 
 void peer_table_announce_crash(struct peer_table *table);
 /* peer_table_has_heard_crash - whether any peer has announced that since @since_ns. */
 bool peer_table_has_heard_crash(const struct peer_table *table, uint64_t since_ns);
-/* peer_table_could_miss_crash - whether @node has a key, but has never opened the authenticated
+/* peer_table_could_miss_crash - whether @node has a key, but lacks the authenticated
  * connection on which it would announce a crash. */
 bool peer_table_could_miss_crash(const struct peer_table *table, uint32_t node);
 /* peer_table_has_kept_answering - whether @node has answered well after @since_ns, with no outage

@@ -71,11 +71,8 @@ detector_judge(struct detector *detector, const struct replica *root, uint32_t n
     sighting->silent_ns = detector_silent_ns(root, node);
     enum detector_verdict verdict = detector_verdict(
         detector, sighting, control_silence_ns(root, node), must_poll, skein_now_ns());
-    if (verdict != DETECTOR_GONE)
-        return verdict;
-    /* A replacement would take longer to fill than a node takes to finish loading. */
-    if (replica_peer_loading(root, node, NULL) ||
-        !peer_table_is_gone(replica_peer_table(root), node, gone_ns_of(detector)))
+    /* A replacement would take longer to fill than this node takes to finish. */
+    if (verdict == DETECTOR_GONE && replica_peer_loading(root, node, NULL))
         return DETECTOR_SILENT;
-    return DETECTOR_GONE;
+    return verdict;
 }

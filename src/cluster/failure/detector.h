@@ -5,7 +5,7 @@
 #include "skein/partition.h"
 
 /*
- * How the root's leader reads its table of peers (docs/design/0098-silence.md). It alone decides
+ * The verdicts of the root's leader on other nodes (docs/design/0098-silence.md). It alone decides
  * that a node is gone, after which the partitions replace its replicas and automatic recovery
  * replaces it as a member. A node is up while it speaks on the root's link or polls for the map.
  *

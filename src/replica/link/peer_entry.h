@@ -37,6 +37,7 @@ struct peer_entry {
 
     /* The notices of a crash. */
     atomic_bool has_key, has_proved_key; /* the second on a connection for pings that it dialled */
+    atomic_bool lacks_keyed_pings;       /* it has last accepted only PING_PLAINTEXT */
     atomic_int handle;        /* of the connection; -1 without one, or while it carries an alarm */
     struct echo_record alarm; /* constant while `handle` is not -1 */
 

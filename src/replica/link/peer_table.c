@@ -109,6 +109,7 @@ take_key(struct peer_entry *peer, const struct skein_public_key *key)
     peer->key = *key;
     peer->must_redial = true;
     atomic_store(&peer->has_key, true);
+    atomic_store(&peer->has_proved_key, false);
     echo_drop(peer->table->echo, peer->node);
 }
 
@@ -434,16 +435,6 @@ peer_table_has_just_declined(const struct peer_table *table)
            skein_now_ns() < atomic_load(&table->declined_ns) + RECENT_NS;
 }
 
-bool
-peer_table_is_gone(const struct peer_table *table, uint32_t node, uint64_t gone_ns)
-{
-    const struct peer_entry *peer = peer_table_find(table, node);
-    if (!peer)
-        return true;
-    /* Pings do not count, because a thread answers them even if the shards hang permanently. */
-    return amount_less(skein_now_ns(), atomic_load(&peer->heard_ns)) >= gone_ns;
-}
-
 /* ---- crashes ---- */
 
 void
@@ -474,7 +465,7 @@ peer_table_could_miss_crash(const struct peer_table *table, uint32_t node)
 {
     const struct peer_entry *peer = peer_table_find(table, node);
     return peer && table->has_pings && atomic_load(&peer->has_key) &&
-           !atomic_load(&peer->has_proved_key);
+           (!atomic_load(&peer->has_proved_key) || atomic_load(&peer->lacks_keyed_pings));
 }
 
 bool

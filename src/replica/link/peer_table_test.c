@@ -220,7 +220,7 @@ lose_pings(void *arg)
     }
     skein_assert(!peer_table_may_lead(table, 2) && peer_table_round_trip_max_ns(table) > 0);
     peer_table_on_heard(table, 2, skein_now_ns());
-    skein_assert(peer_table_is_silent(table, 2) && !peer_table_is_gone(table, 2, 60 * SECOND_NS));
+    skein_assert(peer_table_is_silent(table, 2));
     peer_table_on_answer(table, 2, skein_now_ns());
     skein_assert(!peer_table_is_silent(table, 2));
     peer_table_close(table);

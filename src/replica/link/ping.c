@@ -38,6 +38,7 @@ struct line {
     /* The current wait. */
     uint64_t begun_ns, threshold_ns;
     uint64_t waited_ns; /* while this shard was running */
+    bool has_stalled;   /* this shard has, so the wait measures nothing */
 };
 
 static bool
@@ -132,8 +133,10 @@ await_echoes(struct line *line, uint64_t count, uint64_t wait_ns)
     line->waited_ns += amount_min(elapsed_ns, wait_ns);
     /* What has stalled this node may have stalled the peer too, as on a shared machine. */
     if (elapsed_ns > wait_ns + STALL_PERIODS * line->peer->table->period_ns &&
-        !is_silent(line->peer))
+        !is_silent(line->peer)) {
         line->waited_ns = 0;
+        line->has_stalled = true;
+    }
     return rc;
 }
 
@@ -188,6 +191,7 @@ ping_until_answered(struct line *line)
     line->begun_ns = skein_now_ns();
     line->threshold_ns = ping_meter_threshold_ns(&peer->meter, line->begun_ns);
     line->waited_ns = 0;
+    line->has_stalled = false;
     while ((rc = ping_once(line, first)) == -SKEIN_ETIMEDOUT && !peer->must_redial) {
         judge(line);
         /* After a cut, TCP's back-off would delay the answer for as long again. */
@@ -204,7 +208,10 @@ ping_until_answered(struct line *line)
     uint64_t stalled_ns = amount_min(waited_ns, (line->echoed_count - first) * table->period_ns);
     if (line->sent_count > first)
         note_losses(line);
-    note_answer(peer, waited_ns, waited_ns - stalled_ns);
+    uint64_t round_trip_ns = waited_ns - stalled_ns;
+    if (line->has_stalled)
+        round_trip_ns = peer_table_round_trip_ns(table, peer->node);
+    note_answer(peer, waited_ns, round_trip_ns);
     return rc == -SKEIN_ETIMEDOUT ? 0 : rc;
 }
 
@@ -246,9 +253,16 @@ keep_pinging(struct line *line)
 static int
 keep_for_alarm(struct line *line)
 {
+    struct peer_entry *peer = line->peer;
+    /* The refusal of keys was not authenticated either, so they are offered again from time to
+     * time. */
+    uint64_t until_ns = skein_deadline_in(IDLE_NS);
     uint8_t byte;
-    atomic_store(&line->peer->silent_since_ns, 0);
-    ssize_t n = skein_socket_recv(line->handle, &byte, 1, SKEIN_NEVER);
+    ssize_t n;
+    atomic_store(&peer->silent_since_ns, 0);
+    do
+        n = skein_socket_recv(line->handle, &byte, 1, skein_deadline_in(peer->table->timeout_ns));
+    while (n == -SKEIN_ETIMEDOUT && !peer->must_redial && skein_now_ns() < until_ns);
     return n < 0 ? (int)n : -SKEIN_EEOF;
 }
 
@@ -304,6 +318,7 @@ connect_once(struct peer_entry *peer, bool *out_was_accepted)
     *out_was_accepted = rc == 0;
     if (rc < 0)
         return rc;
+    atomic_store(&peer->lacks_keyed_pings, !is_trusted);
     if (is_trusted && skein_public_key_equal(&key, &peer->key)) {
         /* This sample may include this shard's own work, so it counts only until the first answer.
          */

@@ -6,7 +6,7 @@
  *   with keys:
  *     acceptor: one byte;  then a TLS handshake with raw keys
  *     acceptor: one byte in TLS, if the dialler has proved the key of `from`
- *     dialler:  a secret in TLS, with which both sides authenticate all further records
+ *     dialler:  a label and a secret in TLS; the secret authenticates all further records
  *   acceptor: one byte, from the thread that answers the pings (core/io/echo.h)
  *
  * The thread cannot use TLS, so both sides drop it once the secret is shared. They write strictly
@@ -24,6 +24,10 @@
 #include "skein/tls.h"
 
 _Static_assert(ECHO_MAC_BYTES == DIGEST_BYTES, "a seal uses HMAC-SHA-256");
+
+/* The link and the mesh prove the same keys. Without this, somebody on the path could splice one of
+ * their connections in here, and its predictable first bytes would become the secret. */
+static const char label[16] = "skein-ping/1";
 
 /* A stream on a socket that outlives it. */
 struct lent_socket {
@@ -121,6 +125,8 @@ send_secret(const struct peer_entry *peer, int handle, struct echo_seal *out_sea
     if (rc == 0)
         rc = skein_stream_read_all(stream, &admitted, 1, deadline_ns);
     if (rc == 0)
+        rc = skein_stream_write(stream, label, sizeof label, deadline_ns);
+    if (rc == 0)
         rc = skein_stream_write(stream, out_seal->secret, sizeof out_seal->secret, deadline_ns);
     take_back(&lent, stream);
     return rc;
@@ -161,6 +167,7 @@ receive_secret(const struct peer_entry *peer, int handle, struct echo_seal *out_
         skein_deadline_in(peer_table_timeout_ns(peer->table, peer->node, TIMEOUT_OPERATION));
     struct lent_socket lent;
     struct skein_stream *stream = lend(&lent, handle);
+    char told[sizeof label];
     out_seal->mac = digest_hmac_sha256;
     int rc = skein_socket_send(handle, "", 1, deadline_ns);
     if (rc == 0)
@@ -169,6 +176,10 @@ receive_secret(const struct peer_entry *peer, int handle, struct echo_seal *out_
         rc = -SKEIN_EIDENTITY;
     if (rc == 0)
         rc = skein_stream_write(stream, "", 1, deadline_ns);
+    if (rc == 0)
+        rc = skein_stream_read_all(stream, told, sizeof told, deadline_ns);
+    if (rc == 0 && memcmp(told, label, sizeof label) != 0)
+        rc = -SKEIN_EPROTO;
     if (rc == 0)
         rc = skein_stream_read_all(stream, out_seal->secret, sizeof out_seal->secret, deadline_ns);
     /* The peer's key may have been replaced during these waits. */

@@ -66,7 +66,7 @@ struct ask_reply ask_one(struct partition_shard *shard, uint32_t node, enum ask_
 struct ask_once {
     uint32_t *nodes; /* borrowed, and reordered */
     uint32_t count;
-    /* A node is given up once it has answered neither this question nor a probe for so long. */
+    /* A node is given up once this question, or an earlier probe, is unanswered for so long. */
     enum timeout patience;
     bool is_hasty; /* a silent node is given up at once, because a false verdict costs little */
 
