@@ -168,15 +168,15 @@ place_nodes(struct sim_cluster *cluster)
     }
 }
 
-/* Partitions and the operator's tasks need TCP beside any link, and gossip needs UDP. */
+/* Partitions and the operator's tasks need TCP beside any link, gossip needs UDP, and relays may
+ * need either. */
 static void
 on_firewall(struct sim_event *event)
 {
     struct sim_cluster *cluster = event->owner;
     const struct sim_plan *plan = &cluster->plan;
-    bool is_quic = plan->quic || plan->routers;
-    bool drops_tcp = is_quic && !sim_plan_has_operator(plan);
-    bool drops_udp = !is_quic && !plan->discovery;
+    bool drops_tcp = plan->quic && !plan->routers && !sim_plan_has_operator(plan);
+    bool drops_udp = !plan->quic && !plan->routers && !plan->discovery;
     for (uint32_t a = 1; a <= plan->node_count; a++) {
         for (uint32_t b = 1; b <= plan->node_count; b++) {
             sim_net_rule(cluster->world.net, a, b)->drops_tcp = drops_tcp && a != b;

@@ -35,7 +35,7 @@ struct driver {
     struct skein_list held; /* groups with a write that did not fit into the log's queue */
     struct wave wave;
     struct peer_table *peer_table; /* of the node; may be NULL */
-    uint64_t timing_warning_ns; /* the next one is due no sooner (peer/status_msg.c) */
+    uint64_t timing_warning_ns;    /* the next one is due no sooner (peer/status_msg.c) */
     struct outcomes outcomes;
     struct last_replies_pool *last_replies; /* session/last_replies.h; may be NULL */
     struct texts texts; /* of the commands that it forwards, or that are forwarded to it */
