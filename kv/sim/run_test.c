@@ -127,6 +127,16 @@ seeds_pass_and_much_happens(void **state)
     assert_true(tally.elections > 20);
 }
 
+/* Without faults, the judges allow no election, no error and no other health than ok. */
+static void
+distance_and_firewalls_are_no_faults(void **state)
+{
+    RUN("distant=on,calm=on,upkeep=on,quic=off,round-trip-ms=440", .seed = 1, .seconds = 8,
+        .group_count = 1, .client_count = 1);
+    RUN("distant=on,calm=on,quic=on,firewall=on,round-trip-ms=2,leases=off", .seed = 2,
+        .seconds = 14, .group_count = 1, .client_count = 1);
+}
+
 static void
 all_sizes_of_a_cluster_serve(void **state)
 {
@@ -554,6 +564,7 @@ main(void)
         cmocka_unit_test(a_seed_gives_the_same_trace_twice),
         cmocka_unit_test(the_trace_costs_no_event),
         cmocka_unit_test(seeds_pass_and_much_happens),
+        cmocka_unit_test(distance_and_firewalls_are_no_faults),
         cmocka_unit_test(all_sizes_of_a_cluster_serve),
         cmocka_unit_test(groups_are_drawn_and_sleep),
         cmocka_unit_test(members_change),
