@@ -195,10 +195,18 @@ replica_report_shortage(struct replica *replica, uint8_t shortage)
     driver_signal(host);
 }
 
+/* Clients are sent elsewhere and limits are lifted on this verdict, so it allows some more time. */
+static bool
+is_up(const struct host *host, const struct peer *peer, uint64_t now_ns)
+{
+    uint64_t extra_ns = peer_table_timeout_ns(host->driver->peer_table, peer->node, TIMEOUT_COMMIT);
+    return now_ns - peer->status_msg_ns < replica_lapse_ns(host->groups[0], peer->node) + extra_ns;
+}
+
 static bool
 is_live_voter(const struct host *host, const struct peer *peer, uint64_t now_ns)
 {
-    if (peer->gone || !reach_has_fresh_status(host, peer, now_ns))
+    if (peer->gone || !is_up(host, peer, now_ns))
         return false;
     int at = members_find(host->groups[0], peer->node);
     return at >= 0 && !(host->groups[0]->config.roles[at] & RAFT_LEARNER);
@@ -274,7 +282,7 @@ replica_nodes(struct replica *replica, struct replica_node out_nodes[REPLICA_NOD
             .node = peer->node,
             .client = peer->client_addr,
             .is_witness = witness_is(replica->config.ids[members_find(replica, peer->node)]),
-            .is_up = reach_has_fresh_status(host, peer, now_ns)};
+            .is_up = is_up(host, peer, now_ns)};
     }
     return count;
 }
