@@ -410,7 +410,6 @@ def case_split():
             place = Place(store, BACKUP_RECIPIENTS="")
             place.run("ship", "once")
             before = mark(store, "value-one")
-            place.run("ship", "once")  # or the split's checkpoint may push that moment out of the budget
             store.ctl("rebalance", "--partitions", "3")
             after = mark(store, "value-two")
             store.fill(100)
