@@ -36,6 +36,18 @@ may_cut_at(const struct ship_timeline *timeline, uint64_t number)
     return true;
 }
 
+/* Whether a backup before @range leads to a later time that must stay. Where a shipper has used
+ * numbers twice, a backup of the chain before can have a higher number than the next chain's. */
+static bool
+is_outreached(const struct ship_timeline *timeline, const struct ship_range *range,
+              uint64_t oldest_ms)
+{
+    for (const struct ship_range *other = timeline->ranges; other < range; other++)
+        if (other->base.until_ms > range->until_ms && other->until_ms >= oldest_ms)
+            return true;
+    return false;
+}
+
 /* The number of the oldest backup that stays: 0 if all stays, and UINT64_MAX if nothing does. */
 static uint64_t
 first_kept(const struct ship_inventory *inventory, const struct ship_timeline *timeline,
@@ -46,7 +58,8 @@ first_kept(const struct ship_inventory *inventory, const struct ship_timeline *t
         const struct ship_range *range = &timeline->ranges[i];
         if (range->base.from_ms > retention.oldest_ms)
             return mutation_on(MUTATION_SHIP_EXPIRES_NEEDED) ? range->base.number : number;
-        if (may_cut_at(timeline, range->base.number))
+        if (may_cut_at(timeline, range->base.number) &&
+            !is_outreached(timeline, range, retention.oldest_ms))
             number = range->base.number;
         if (is_among_newest(inventory, range, retention.count_min))
             return number;

@@ -76,12 +76,30 @@ measure_range(const struct ship_timeline *timeline, struct ship_range *range, ui
     return unreached_number;
 }
 
+/* A shipper that saw an old cursor and a late listing has given @start a number that the chain
+ * before it had used. That chain's last logs end before @start does, unlike those that follow it.
+ * **Returns** the number of the last of them that leads on from @until_ms. */
+static uint64_t
+last_before_start(const struct ship_timeline *timeline, const struct ship_piece *start,
+                  uint64_t until_ms)
+{
+    uint64_t number = timeline->last_number;
+    for (const struct ship_piece *log = start;
+         log < timeline->pieces + timeline->piece_count && log->number <= number + 1; log++) {
+        if (log->kind != SHIP_LOG || log->from_ms > until_ms || log->until_ms > start->until_ms)
+            continue;
+        number = log->number;
+        until_ms = later(until_ms, log->until_ms);
+    }
+    return number;
+}
+
 /* Consecutive numbers prove too little. A shorter log may be left over with the number of one that
  * is lost, and a shipper that saw an old cursor and a late listing has used numbers again. */
 static void
-end_range(struct ship_timeline *timeline, struct ship_range *range)
+end_range(struct ship_timeline *timeline, struct ship_range *range, uint64_t last_number)
 {
-    range->last_number = timeline->last_number;
+    range->last_number = last_number;
     if (measure_range(timeline, range, range->base.number) == 0)
         return;
     /* Lower numbers count only now, because a clock may have gone back between two chains. */
@@ -94,10 +112,10 @@ end_range(struct ship_timeline *timeline, struct ship_range *range)
 }
 
 static void
-end_chain(struct walk *walk)
+end_chain(struct walk *walk, uint64_t last_number)
 {
     for (; walk->ended_count < walk->timeline->range_count; walk->ended_count++)
-        end_range(walk->timeline, &walk->timeline->ranges[walk->ended_count]);
+        end_range(walk->timeline, &walk->timeline->ranges[walk->ended_count], last_number);
 }
 
 static void
@@ -111,8 +129,10 @@ follow(struct walk *walk, const struct ship_piece *piece)
     if (is_link && needed == timeline->reused_number &&
         (piece->kind == SHIP_START || piece->from_ms <= walk->reach_ms))
         has_hole = false;
-    if (has_hole || piece->kind == SHIP_START)
-        end_chain(walk);
+    if (has_hole)
+        end_chain(walk, timeline->last_number);
+    else if (piece->kind == SHIP_START)
+        end_chain(walk, last_before_start(timeline, piece, walk->reach_ms));
     if (has_hole)
         add_hole(timeline, (struct ship_hole){timeline->last_number + 1, needed, walk->reach_ms});
     if (is_link || has_hole)
@@ -174,7 +194,7 @@ ship_timeline_judge(struct ship_timeline *timeline)
     for (size_t i = 0; i < timeline->piece_count; i++)
         if (!is_stray_start(timeline, i))
             follow(&walk, &timeline->pieces[i]);
-    end_chain(&walk);
+    end_chain(&walk, timeline->last_number);
     follow_head(&walk);
 }
 

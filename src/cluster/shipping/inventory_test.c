@@ -88,6 +88,23 @@ check_clock_that_went_back_between_chains(void **state)
     ship_inventory_deinit(&inventory);
 }
 
+/* The shipper that stored the second start has seen none of the pieces from number 3 on. */
+static void
+check_start_with_used_number(void **state)
+{
+    const struct ship_piece pieces[] = {PIECE(1, SHIP_START, 1, 10),  PIECE(2, SHIP_LOG, 10, 20),
+                                        PIECE(3, SHIP_START, 45, 50), PIECE(3, SHIP_LOG, 20, 30),
+                                        PIECE(4, SHIP_LOG, 30, 40),   PIECE(4, SHIP_LOG, 50, 60),
+                                        PIECE(4, SHIP_BASE, 38, 41),  PIECE(5, SHIP_LOG, 60, 70)};
+    struct ship_inventory inventory = inventory_of(pieces, BASE_COUNT_OF(pieces));
+    assert_true(count_chosen(&inventory, 25) > 0 && count_chosen(&inventory, 35) > 0);
+    assert_true(count_chosen(&inventory, 43) < 0);
+    assert_int_equal(count_expired(&inventory, 35), 0);
+    (void)count_expired(&inventory, 55);
+    assert_true(count_chosen(&inventory, 55) > 0 && count_chosen(&inventory, 70) > 0);
+    ship_inventory_deinit(&inventory);
+}
+
 /* A removal may fail for any of its files, so it never takes a cursor that leads to others. */
 static void
 check_ancestors_go_in_order(void **state)
@@ -117,6 +134,7 @@ main(void)
 {
     const struct CMUnitTest tests[] = {cmocka_unit_test(check_loss_behind_leftover),
                                        cmocka_unit_test(check_logs_that_overtake_a_backup),
+                                       cmocka_unit_test(check_start_with_used_number),
                                        cmocka_unit_test(check_ancestors_go_in_order),
                                        cmocka_unit_test(check_clock_that_went_back_between_chains)};
     return cmocka_run_group_tests(tests, NULL, NULL);
