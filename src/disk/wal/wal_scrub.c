@@ -143,17 +143,26 @@ segment_scrub(struct pass *pass)
     return rc;
 }
 
+/* The file is open only for one read, because a pause can last for hours, and an open file keeps
+ * its disk space after it is deleted. **Returns** the error of opening it. */
+static int
+chunk_read(struct pass *pass, uint64_t offset, ssize_t *out_got)
+{
+    char path[WAL_PATH_BYTES];
+    wal_path(pass->wal, pass->number, "", path);
+    int handle = skein_file_open(path, SKEIN_FILE_RDONLY | SKEIN_FILE_DIRECT, 0);
+    if (handle < 0)
+        return handle;
+    *out_got = skein_file_pread(handle, pass->chunk, READ_BYTES, offset);
+    (void)skein_close(handle);
+    return 0;
+}
+
 static int
 segment_read(struct pass *pass)
 {
     struct wal *wal = pass->wal;
-    char path[WAL_PATH_BYTES];
-    wal_path(wal, pass->number, "", path);
     pass->generation = 0;
-    int handle = skein_file_open(path, SKEIN_FILE_RDONLY | SKEIN_FILE_DIRECT, 0);
-    if (handle < 0) /* it may have been removed meanwhile */
-        return segment_find(wal, pass->number) ? handle : 0;
-    int rc = 0;
     for (uint64_t offset = 0; offset < wal->options.segment_bytes; offset += READ_BYTES) {
         const struct wal_segment *segment = segment_find(wal, pass->number);
         if (!segment)
@@ -163,21 +172,21 @@ segment_read(struct pass *pass)
             durable = wal->end.block;
         if (offset / WAL_BLOCK_BYTES >= durable)
             break;
-        ssize_t got = skein_file_pread(handle, pass->chunk, READ_BYTES, offset);
+        ssize_t got = 0;
+        int rc = chunk_read(pass, offset, &got);
         if (!segment_find(wal, pass->number))
             break; /* it was removed during the read, and may be recycled */
+        if (rc < 0)
+            return rc;
         if (got < 0)
             found(wal, pass->number, offset / WAL_BLOCK_BYTES, skein_error_name((int)got));
         size_t count = got < 0 ? 0 : (size_t)got - (size_t)got % WAL_BLOCK_BYTES;
         chunk_check(pass, offset, count, durable);
         wal->stats.scrub_bytes += count;
-        if (!pause_for(wal, pass->pause_ns)) {
-            rc = -SKEIN_ECLOSED;
-            break;
-        }
+        if (!pause_for(wal, pass->pause_ns))
+            return -SKEIN_ECLOSED;
         if (count < READ_BYTES && got >= 0)
             break;
     }
-    (void)skein_close(handle);
-    return rc;
+    return 0;
 }

@@ -238,6 +238,7 @@ load_begin(struct replica *replica, const struct raft_snapshot *snapshot)
     note_checkpoint(replica, snapshot->index);
     replica->checkpoint.file_index =
         load->done && persist_is_machines(replica) ? 0 : snapshot->index;
+    skein_wake_all(&replica->checkpoint.ended); /* the scrubber may have the old file open */
     if (load->done)
         replica_signal(replica);
     else

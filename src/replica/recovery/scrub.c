@@ -28,6 +28,20 @@ scrub_on_rot(void *owner, uint32_t group)
     checkpoint_signal(replica);
 }
 
+/* A pause can last for hours, and an open file keeps its disk space after it is deleted.
+ * **Returns** -SKEIN_ESTALE as soon as the checkpoint at @index has been replaced. */
+static int
+pause_reading(struct replica *replica, uint64_t index, uint64_t pause_ns)
+{
+    uint64_t until_ns = skein_deadline_in(pause_ns);
+    int rc = 0;
+    while (rc == 0 && replica->checkpoint.file_index == index && !replica->host->ending)
+        rc = skein_wait(&replica->checkpoint.ended, until_ns);
+    if (replica->checkpoint.file_index != index)
+        return -SKEIN_ESTALE;
+    return rc == -SKEIN_ETIMEDOUT ? 0 : rc;
+}
+
 /* Verifies the newest checkpoint, at a rate that fills this group's share of the scrub period. */
 static int
 file_check(struct replica *replica, uint64_t index, uint64_t *out_bytes)
@@ -52,7 +66,7 @@ file_check(struct replica *replica, uint64_t index, uint64_t *out_bytes)
         count = 0;
         rc = checkpoint_read_some(reader, piece, PIECE_BYTES, &count);
         if (rc == 0)
-            rc = skein_sleep(skein_deadline_in(pause_ns));
+            rc = pause_reading(replica, index, pause_ns);
     }
     mem_free(piece);
     checkpoint_close(reader);

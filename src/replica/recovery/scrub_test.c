@@ -43,6 +43,29 @@ has_file(struct test_cluster *cluster, uint64_t arg)
            !cluster->nodes[0].replica->checkpoint.busy;
 }
 
+static bool
+has_scrubbed_file(struct test_cluster *cluster, uint64_t arg)
+{
+    return cluster->nodes[0].replica->counters.scrubbed_bytes > 0;
+}
+
+/* The scrubber counts a file's bytes when it closes the file. Its pauses here last for days. */
+REPLICA_SCENARIO(replaced_file_is_closed, 1)
+{
+    char why[512];
+    cluster->checkpoint_log_bytes = 40000;
+    cluster->scrub_period_ns = 1000 * HOUR_MS * MS_NS;
+    test_start_all(cluster);
+    EXPECT(test_leader(cluster) == 1);
+    test_write_ids(cluster, 1, 0, 300);
+    test_wait(cluster, has_file, 0);
+    test_stop(cluster, 1);
+    EXPECT(test_start(cluster, 1, why) == 0);
+    EXPECT(test_leader(cluster) == 1);
+    test_write_ids(cluster, 1, 300, 600);
+    test_wait(cluster, has_scrubbed_file, 0);
+}
+
 REPLICA_SCENARIO(found_and_mended, 1)
 {
     char path[4096];
