@@ -113,6 +113,13 @@ mem_trim(void)
 #endif
 }
 
+static void
+note_size(size_t bytes)
+{
+    if (bytes >= MEM_CACHE_LARGE_BYTES)
+        mem_cache_note_large(bytes);
+}
+
 static void *
 take(size_t bytes)
 {
@@ -123,6 +130,7 @@ take(size_t bytes)
         return cached;
     if (heap_begin)
         follow_heap();
+    note_size(bytes);
     return malloc(bytes ? bytes : 1);
 }
 
@@ -152,6 +160,7 @@ mem_zalloc(size_t bytes)
 {
     /* What is small comes faster from malloc, whose cache of freed blocks calloc passes by. */
     if (!current_arena && bytes > ZERO_BY_HAND_BYTES_MAX) {
+        note_size(bytes);
         void *p = calloc(1, bytes);
         if (!p)
             mem_exhausted("out of memory");
@@ -166,6 +175,7 @@ mem_zalloc(size_t bytes)
 static void *
 resize_in_own_heap(void *p, size_t bytes)
 {
+    note_size(bytes);
 #if HAVE_HUGE_PAGES && HAVE_MALLOPT
     if (p && !heap_begin && main_heap_begin && (uintptr_t)p < (uintptr_t)sbrk(0)) {
         size_t had = malloc_usable_size(p);
@@ -215,6 +225,7 @@ mem_alloc_aligned(size_t align, size_t bytes)
 {
     skein_assert(align >= 16 && align <= 4096 && (align & (align - 1)) == 0);
     void *p = NULL;
+    note_size(bytes);
     if (current_arena)
         p = arena_alloc(current_arena, align, bytes);
     else if (posix_memalign(&p, align, bytes ? bytes : 1) != 0)

@@ -5,8 +5,10 @@
 #include <stdatomic.h>
 #include <stdint.h>
 #include <stdlib.h>
+#include <sys/mman.h>
 
 #include "base/have.h"
+#include "base/page.h"
 
 #if HAVE_MALLOPT
 #include <malloc.h>
@@ -39,7 +41,8 @@ struct cache {
 
 static atomic_bool is_enabled;
 static atomic_uint generation;
-static pthread_key_t key; /* for its destructor */
+static atomic_size_t large_bytes; /* that were freed, and not asked for again, since a flush */
+static pthread_key_t key;         /* for its destructor */
 static __thread struct cache *own;
 
 static void
@@ -75,8 +78,34 @@ void
 mem_cache_flush(void)
 {
     atomic_fetch_add_explicit(&generation, 1, memory_order_relaxed);
+    atomic_store_explicit(&large_bytes, 0, memory_order_relaxed);
     if (own)
         empty(own);
+}
+
+void
+mem_cache_note_large(size_t bytes)
+{
+    size_t had = atomic_load_explicit(&large_bytes, memory_order_relaxed);
+    while (had > 0 &&
+           !atomic_compare_exchange_weak(&large_bytes, &had, had > bytes ? had - bytes : 0))
+        continue;
+}
+
+/* malloc keeps the pages of a free block unless it lies at the heap's end. Trimming returns them
+ * all under malloc's lock, so it cannot be left with gigabytes of deleted values. */
+static __attribute__((noinline)) void
+free_large(void *block, size_t bytes)
+{
+    if (atomic_load_explicit(&large_bytes, memory_order_relaxed) + bytes <=
+        MEM_CACHE_LARGE_TOTAL_BYTES) {
+        atomic_fetch_add_explicit(&large_bytes, bytes, memory_order_relaxed);
+    } else {
+        size_t skipped = -(uintptr_t)block % page_bytes();
+        (void)madvise((char *)block + skipped, (bytes - skipped) / page_bytes() * page_bytes(),
+                      MADV_DONTNEED);
+    }
+    free(block);
 }
 
 void *
@@ -125,7 +154,10 @@ mem_cache_put(void *block)
     size_t number = cache ? class_of(block) : CLASS_COUNT;
     if (number == 0 || number >= CLASS_COUNT ||
         cache->classes[number].count == MEM_CACHE_BLOCKS_MAX) {
-        free(block);
+        if (number >= MEM_CACHE_LARGE_BYTES / 16)
+            free_large(block, 16 * number);
+        else
+            free(block);
         return;
     }
     ((struct block *)block)->next = cache->classes[number].first;

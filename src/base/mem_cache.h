@@ -21,8 +21,15 @@ bool mem_cache_enable(void);
 /* mem_cache_flush - free this thread's blocks. Other threads do so when they next free one. */
 void mem_cache_flush(void);
 
+/* While the cache is enabled, freed blocks of at least this size keep their pages for reuse only up
+ * to the total. The pages of further ones return to the system at once. */
+#define MEM_CACHE_LARGE_BYTES ((size_t)1 << 20)
+#define MEM_CACHE_LARGE_TOTAL_BYTES ((size_t)256 << 20)
+
 /* For mem.c. mem_cache_take - a block of at least @bytes, or NULL. */
 void *mem_cache_take(size_t bytes);
+/* mem_cache_note_large - a large block is about to be taken from malloc. */
+void mem_cache_note_large(size_t bytes);
 /* mem_cache_put - keep or free @block, which is from malloc. */
 void mem_cache_put(void *block);
 

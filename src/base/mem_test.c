@@ -9,6 +9,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/mman.h>
 #include <unistd.h>
 
 #if defined(__APPLE__)
@@ -27,6 +28,7 @@
 #include "base/mem.h"
 #include "base/mem_cache.h"
 #include "base/mem_trim.h"
+#include "base/page.h"
 #include "base/spare.h"
 
 static void
@@ -267,6 +269,37 @@ large_buffers_take_only_what_is_spare(void **state)
     spare_set_judge(NULL);
 }
 
+/* Every other block stays, so that malloc cannot shrink its heap. */
+static void
+many_large_blocks_return_their_pages(void **state)
+{
+#ifdef __GLIBC__
+    enum { BYTES = 3 << 20, COUNT = 4 * MEM_CACHE_LARGE_TOTAL_BYTES / BYTES };
+    char *blocks[COUNT], *pages[COUNT];
+    size_t resident_count = 0;
+    if (!mem_cache_enable() || !mallopt(M_MMAP_THRESHOLD, 2 * BYTES))
+        skip();
+    (void)mallopt(M_PERTURB, 0); /* the test runner has malloc fill what is freed */
+    for (size_t i = 0; i < COUNT; i++) {
+        blocks[i] = mem_alloc(BYTES);
+        pages[i] = blocks[i] + BYTES / 2 - (uintptr_t)blocks[i] % page_bytes();
+        (void)madvise(pages[i] - BYTES / 2, BYTES, MADV_NOHUGEPAGE);
+        *pages[i] = 1;
+    }
+    for (size_t i = 0; i < COUNT; i += 2)
+        mem_free(blocks[i]);
+    for (size_t i = 0; i < COUNT; i += 2) {
+        unsigned char is_resident = 0;
+        resident_count += mincore(pages[i], 1, &is_resident) == 0 && is_resident & 1;
+    }
+    assert_in_range(resident_count, COUNT / 8, COUNT / 3);
+    for (size_t i = 1; i < COUNT; i += 2) {
+        assert_int_equal(*pages[i], 1);
+        mem_free(blocks[i]);
+    }
+#endif
+}
+
 int
 main(void)
 {
@@ -280,6 +313,7 @@ main(void)
         cmocka_unit_test(a_large_buffer_is_one_huge_page),
         cmocka_unit_test(huge_pages_follow_the_heap_down_and_up),
         cmocka_unit_test(small_blocks_are_cached),
+        cmocka_unit_test(many_large_blocks_return_their_pages),
         cmocka_unit_test(large_buffers_take_only_what_is_spare),
     };
     return cmocka_run_group_tests_name("mem", tests, NULL, NULL);

@@ -14,8 +14,10 @@
 #define TRIM_BUSY_NS (60 * SECOND_NS)
 #define QUIET_CPU_DIVISOR 10u
 #define TRIM_TIME_DIVISOR 500u
-/* Trimming holds malloc's lock. For a larger heap, that could outlast an election timeout. */
-#define TRIM_BYTES_MAX (512 * MIB)
+/* Trimming holds malloc's lock. For a larger heap, clients would notice that, and for a much larger
+ * one it could outlast an election timeout. */
+#define TRIM_BUSY_BYTES_MAX (512 * MIB)
+#define TRIM_IDLE_BYTES_MAX (2048 * MIB)
 
 /* The log, the clients and the program may take so much beside twice the data. */
 #define OVERHEAD_BYTES (256 * MIB)
@@ -55,8 +57,9 @@ footprint_trim(struct footprint *footprint, const struct admin_resources *resour
     update_idle(footprint, now_ns);
     uint64_t pause_ns = amount_max(footprint->is_idle ? TRIM_IDLE_NS : TRIM_BUSY_NS,
                                    TRIM_TIME_DIVISOR * footprint->trim_took_ns);
+    uint64_t bytes_max = footprint->is_idle ? TRIM_IDLE_BYTES_MAX : TRIM_BUSY_BYTES_MAX;
     if (now_ns - footprint->trimmed_ns < pause_ns ||
-        resources->anonymous_bytes > resources->table_bytes + resources->gap_bytes + TRIM_BYTES_MAX)
+        resources->anonymous_bytes > resources->table_bytes + resources->gap_bytes + bytes_max)
         return;
     uint64_t begun_ns = clock_ns(CLOCK_THREAD_CPUTIME_ID);
     mem_trim();
