@@ -686,6 +686,7 @@ kv_machine_warm_read(void *opaque, struct bytes batch, uint64_t now_ms)
     struct machine *machine = kv_machine_of(opaque);
     if (!store_is_cold(machine->keys.table))
         return false;
+    kv_warm_named_keys(machine, &batch, 1);
     kv_rehearse_aside(machine, batch, now_ms);
     return !machine->keys.loading && !kv_ask_or_assume(machine, is_long_when_cold, batch);
 }

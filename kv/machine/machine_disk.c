@@ -6,11 +6,13 @@
 #include "kv/machine/machine_internal.h"
 #include "kv/machine/rehearsal.h"
 #include "skein/error.h"
+#include "skein/fiber.h"
+#include "table/cold.h"
 
 #define NOTE_VERSION 2
 #define NOTE_HEAD_BYTES 33u
-/* A value is stored behind its key's hash and before its expiry: one read ahead for each key. */
-#define WARM_KEYS_MAX 4096u
+/* So many keys are read together. */
+#define WARM_KEYS_MAX 1024u
 
 int
 kv_machine_persist(void *opaque, struct bytes note)
@@ -81,8 +83,10 @@ kv_machine_restore(struct machine *machine)
     return rc;
 }
 
-/* The table keys that are to be read. */
+/* The table keys that are to be read next. */
 struct warming {
+    const struct machine *machine;
+    struct machine decoder; /* a copy, because other fibers decode commands during a read */
     struct bytes keys[WARM_KEYS_MAX];
     size_t count;
     struct wire_writer room; /* of the keys' bytes */
@@ -90,15 +94,48 @@ struct warming {
 };
 
 static void
+read_keys(struct warming *warming)
+{
+    const struct keyspace *keys = &warming->machine->keys;
+    for (size_t i = 0; i < warming->count; i++)
+        warming->keys[i].data = warming->room.data + warming->at[i];
+    if (!keys->loading && !skein_cancelled())
+        keys->table->ops->disk->warm(keys->table, warming->keys, warming->count);
+    warming->count = warming->room.count = 0;
+}
+
+static void
 add_key(void *owner, const struct keyspace *keys, struct kv_arg key)
 {
     struct warming *warming = owner;
-    if (warming->count == WARM_KEYS_MAX || key.count > KV_KEY_BYTES_MAX)
+    if (key.count > KV_KEY_BYTES_MAX)
         return;
+    if (warming->count == WARM_KEYS_MAX) {
+        read_keys(warming);
+        store_pulse_beat(0);
+        skein_yield(); /* keys that are all in memory suspend nothing */
+    }
     warming->at[warming->count] = warming->room.count;
     size_t room = KEYSPACE_KEY_HEAD_BYTES_MAX + key.count;
     size_t bytes = kv_keyspace_table_key(keys, key, wire_put_space(&warming->room, room), room);
     warming->keys[warming->count++] = (struct bytes){.count = bytes};
+}
+
+void
+kv_warm_named_keys(struct machine *machine, const struct bytes *batches, size_t count)
+{
+    struct warming *warming = mem_alloc(sizeof(*warming));
+    warming->machine = machine;
+    warming->decoder = *machine;
+    warming->decoder.argv = NULL;
+    warming->decoder.argv_capacity = 0;
+    warming->count = 0;
+    warming->room = (struct wire_writer){0};
+    kv_machine_each_key(&warming->decoder, batches, count, add_key, warming);
+    read_keys(warming);
+    wire_writer_deinit(&warming->room);
+    mem_free(warming->decoder.argv);
+    mem_free(warming);
 }
 
 bool
@@ -118,16 +155,7 @@ kv_machine_disk_prepare(void *opaque, const struct bytes *commands, size_t count
         machine->keys.failure = rc;
     if (!table->ops->disk->is_cold(table))
         return rc > 0;
-    /* A rehearsal would find the keys of one command or script only one after another. */
-    struct warming *warming = mem_alloc(sizeof(*warming));
-    warming->count = 0;
-    warming->room = (struct wire_writer){0};
-    kv_machine_each_key(machine, commands, count, add_key, warming);
-    for (size_t i = 0; i < warming->count; i++)
-        warming->keys[i].data = warming->room.data + warming->at[i];
-    table->ops->disk->warm(table, warming->keys, warming->count);
-    wire_writer_deinit(&warming->room);
-    mem_free(warming);
+    kv_warm_named_keys(machine, commands, count);
     const struct upcoming *upcoming = upcoming_get();
     if (upcoming)
         kv_rehearse(machine, upcoming);

@@ -8,6 +8,7 @@
 #include "disk/explain.h"
 #include "kv/command/edition.h"
 #include "kv/machine/evict.h"
+#include "kv/machine/keyspace/rows.h"
 #include "kv/machine/long_work.h"
 #include "kv/machine/machine_internal.h"
 #include "kv/machine/scripting.h"
@@ -75,8 +76,10 @@ open_on_disk(struct machine *machine, const char *group_dir, const struct kv_mac
     char dir[4200];
     struct store_table *table;
     snprintf(dir, sizeof(dir), "%.4000s/" KV_TABLE_DIR, group_dir);
-    const struct store_lmdb_options options = {
-        .dir = dir, .lends = true, .memory_bytes_max = config->memory_bytes_max};
+    const struct store_lmdb_options options = {.collections = {ROW_PAGE, 1 + ROW_ID_BYTES},
+                                               .dir = dir,
+                                               .lends = true,
+                                               .memory_bytes_max = config->memory_bytes_max};
     int rc = store_lmdb_open(&table, &options, config->out_why);
     if (rc < 0)
         return rc;

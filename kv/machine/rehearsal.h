@@ -11,6 +11,10 @@
  * A rehearsal changes nothing, reports nothing, and ignores its failures.
  */
 
+/* kv_warm_named_keys - read the rows of the keys that these batches name. A rehearsal or a view
+ * would find those of one command only one after another, and so read their neighbours ahead in
+ * vain. The table is cold. Suspends. */
+void kv_warm_named_keys(struct machine *machine, const struct bytes *batches, size_t count);
 /* kv_rehearse - for the driver, before it runs these batches. Suspends. */
 void kv_rehearse(struct machine *machine, const struct upcoming *upcoming);
 /* kv_rehearse_aside - before kv_machine_query_snapshot, fetch together what the commands of @batch

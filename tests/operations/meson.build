@@ -69,6 +69,8 @@ foreach store_kind, sizes : {'memory': ['--size', '2G'], 'lmdb': ['--size', '3G'
     suite: ['program', 'soak', 'unsanitized'], is_parallel: false, timeout: 7200)
 endforeach
 
+test('operations/cold_keys', find_program('cold_keys_test.py'), args: skein_exe,
+  suite: ['program', 'full', 'unsanitized'], timeout: 600)
 test('operations/cold_data', find_program('cold_data_test.py'), args: skein_exe,
   suite: ['program', 'soak', 'unsanitized'], is_parallel: false, timeout: 3600)
 

@@ -182,6 +182,7 @@ struct lmdb_table {
     char *dir;
     struct backend *simulator; /* which has the file; NULL outside a simulation */
     bool locks, lends;
+    struct store_lmdb_collections collections;
     int lock_file; /* or -1 */
     MDB_env *env;
     bool read_only; /* for store_lmdb_verify, and between the flushes if it saves memory */

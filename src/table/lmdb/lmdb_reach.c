@@ -117,16 +117,36 @@ count_ahead(struct lmdb_access *access, const struct page *parent, size_t index)
     if (reader->on_miss == STORE_MISS_BLOCKS)
         return amount_min(access->ahead_count, BLOCKING_AHEAD_PAGES_MAX);
     if (!reader->miss_counts)
-        reader->miss_counts = mem_zalloc(MISS_COUNTERS);
-    uint8_t *count = &reader->miss_counts[number_of(&access->view->pages, parent) % MISS_COUNTERS];
+        reader->miss_counts = mem_zalloc(MISS_COUNTERS * sizeof(*reader->miss_counts));
+    const MDB_val prefix = access->collection;
+    uint32_t collection = prefix.mv_size ? crc32c(0, prefix.mv_data, prefix.mv_size) : 0;
+    uint64_t hash = number_of(&access->view->pages, parent) + collection;
+    struct lmdb_misses *misses = &reader->miss_counts[hash % MISS_COUNTERS];
+    const struct lmdb_misses none = {.collection = (uint8_t)collection};
+    if (misses->collection != none.collection)
+        *misses = none;
+    if (reader->most_misses.collection != none.collection)
+        reader->most_misses = none;
     /* A walk in order enters each page at its first child, and keeps the pace that it has reached.
      */
-    if (*count == 0 && index == 0)
-        *count = reader->most_misses;
-    *count += *count < AHEAD_PAGES_MAX / 4;
-    if (*count > reader->most_misses)
-        reader->most_misses = *count;
-    return amount_max(access->ahead_count, 4 * amount_less(*count, CHANCE_MISSES));
+    if (misses->count == 0 && index == 0)
+        *misses = reader->most_misses;
+    misses->count += misses->count < AHEAD_PAGES_MAX / 4;
+    if (misses->count > reader->most_misses.count)
+        reader->most_misses = *misses;
+    return amount_max(access->ahead_count, 4 * amount_less(misses->count, CHANCE_MISSES));
+}
+
+/* The first node of a branch has no key. */
+static bool
+is_foreign(const struct lmdb_access *access, const struct page *page, size_t index)
+{
+    const MDB_val prefix = access->collection;
+    const struct page_node *node = node_at(&access->view->pages, page, index);
+    if (prefix.mv_size == 0 || !node || node->key_bytes == 0)
+        return false;
+    return node->key_bytes < prefix.mv_size ||
+           memcmp(node->key, prefix.mv_data, prefix.mv_size) != 0;
 }
 
 /* Wants what is absent below @page's nodes from @index up to @end, within *@left pages. */
@@ -136,7 +156,7 @@ want_below(struct lmdb_access *access, const struct page *page, size_t index, si
 {
     for (; index<end && * left> 0; index++) {
         struct lmdb_run run = run_below(&access->view->pages, page, index);
-        if (run.count <= *left && is_absent(access, run)) {
+        if (run.count <= *left && !is_foreign(access, page, index) && is_absent(access, run)) {
             want(access->reader, run);
             *left -= run.count;
         }
@@ -347,6 +367,7 @@ lmdb_reach_entry(struct lmdb_access *access, struct bytes key, MDB_val *out_stor
     const struct lmdb_found *found = access->view->found;
     const struct page_node *node = NULL;
     struct space_key buffer;
+    const struct store_lmdb_collections collections = access->table->collections;
     bool looks = foresees(access);
     if (key.count > SEGMENT_BYTES)
         return looks ? reach_long_entry(access, key) : 0;
@@ -360,7 +381,10 @@ lmdb_reach_entry(struct lmdb_access *access, struct bytes key, MDB_val *out_stor
         node = found->nodes[hash % FOUND_COUNT];
     if (!node || compare_node(node, at) != 0) {
         node = NULL;
+        if (collections.bytes && key.count > collections.bytes && key.data[0] == collections.kind)
+            access->collection = (MDB_val){SPACE_BYTES + collections.bytes, at.mv_data};
         int rc = looks ? reach_node(access, at, &node) : 0;
+        access->collection = (MDB_val){0};
         if (!node)
             return rc;
         note_found(access->view, hash, node);

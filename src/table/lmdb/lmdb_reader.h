@@ -22,8 +22,11 @@ struct lmdb_reader {
     struct lmdb_run *wanted;
     size_t wanted_count, wanted_capacity;
     uint64_t wanted_page_count;
-    uint8_t *miss_counts; /* by a hash of the page that refers to the missing one; may be NULL */
-    uint8_t most_misses;  /* of those */
+    /* By a hash of the collection, and of the page that refers to the missing one; may be NULL. */
+    struct lmdb_misses {
+        uint8_t count, collection;
+    } * miss_counts;
+    struct lmdb_misses most_misses; /* of those, since the last miss in another collection */
 };
 
 /* One lookup or cursor. */
@@ -33,6 +36,7 @@ struct lmdb_access {
     struct lmdb_reader *reader;
     uint32_t ahead_count; /* of the pages that a cursor last read ahead */
     bool has_stepped;
+    MDB_val collection; /* during a lookup in one: what its keys begin with in the file */
 };
 
 /* ---- lmdb_reach.c: before a call of LMDB. Each returns 0 or -SKEIN_EAGAIN, and may suspend if the

@@ -409,6 +409,7 @@ open_table(struct store_table **out_table, const struct store_lmdb_options *opti
     table->read_only = read_only;
     table->locks = options->locks;
     table->lends = options->lends;
+    table->collections = options->collections;
     table->lock_file = -1;
     table->base.ops = &lmdb_ops;
     table->dir = mem_strdup(options->dir);

@@ -41,6 +41,11 @@ struct store_lmdb_options {
     bool lends;
     uint64_t map_bytes;        /* of address space at first; 0: a share. Grows by itself. */
     uint64_t memory_bytes_max; /* what relieve keeps the active level below; 0: 64 MiB */
+    /* Of the rows whose keys begin with `kind`, only those with the same first `bytes` belong to
+     * one collection. A lookup in one collection reads no other ahead. */
+    struct store_lmdb_collections {
+        uint8_t kind, bytes;
+    } collections;
 };
 
 /*
