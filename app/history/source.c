@@ -157,8 +157,8 @@ history_print_reach(const json_t *described)
     else if (is_kept)
         printf("history: none yet, so no undo; partition %" PRId64
                " has no checkpoint to start from (if this persists, provide a disk of six times "
-               "the data's size, raise --history-disk-bytes, or run skein backup ship, which is "
-               "required for LMDB above 1 GiB)",
+               "the data's size plus 1 GB, raise --history-disk-bytes, or run skein backup ship, "
+               "which is required for LMDB above 1 GiB)",
                admin_integer(described, "partition"));
     else
         printf("history: none, because --history-ms is 0");

@@ -143,7 +143,7 @@ if jansson.found() and have_quic
       suite: ['program', case in ['pipes', 'recipe'] ? 'long' : 'full'], timeout: 600)
   endforeach
   foreach case : ['pieces', 'timelines', 'retention', 'stall', 'two', 'rclone_variables', 'successor',
-                  'keys', 'health', 'damage', 'split', 'downloads', 'outage', 'promise',
+                  'keys', 'health', 'damage', 'split', 'full_hold', 'downloads', 'outage', 'promise',
                   'not_found', 'renumbered', 'slips', 'leap', 'lost_base', 'undo', 'undo_choice']
     test('cluster/shipping_' + case, find_program('shipping_test.py'), args: [skein_exe, case],
       suite: ['program', case in ['pieces', 'keys', 'health', 'promise', 'undo'] ? 'long' : 'full'], timeout: 600)
@@ -179,6 +179,8 @@ if jansson.found() and have_quic
     args: [skein_exe, 'times', 'packed', 'sample', 'wrong_writes', 'limits', 'long_hold', 'stopped', 'repair'],
     suite: 'program', timeout: 600)
   test('history/size', find_program('undo_size_test.py'), args: [skein_exe, 'nodes', 'bucket', 'tools', 'split'],
+    suite: ['program', 'full', 'unsanitized'], timeout: 1200)
+  test('history/size_with_partitions', find_program('undo_size_test.py'), args: [skein_exe, 'nodes', '--partitions', '8'],
     suite: ['program', 'full', 'unsanitized'], timeout: 1200)
   test('history/large_split', find_program('undo_size_test.py'), args: [skein_exe, 'split', '--size', '1100', '--memory', '512'],
     suite: ['program', 'soak', 'unsanitized'], timeout: 1800)

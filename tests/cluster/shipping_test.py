@@ -18,7 +18,7 @@ import sys
 import time
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1]))
-from harness import until
+from harness import Disk, until
 from offsite import SCRIPT, Place, object_store
 from harness.store import Store
 
@@ -422,6 +422,34 @@ def case_split():
                     place.run("fetch", "--at", end)
             assert state_at(place, before) == "value-one"
             assert state_at(place, "latest" if has_gap else after) == "value-two"
+
+
+def case_full_hold():
+    """During a hold the writes amount to more than the disk. Later writes are still shipped, and can be undone."""
+    flags = ["--segment-bytes", "1M", "--checkpoint-log-bytes", "4M", "--keep-log-bytes", "1M", "--disk-reserve-bytes", "4M"]
+    with Store(SKEIN, 1, *SMALL, *flags, started=False) as store:
+        store.start(1, disk=Disk(size_bytes=64 << 20))
+        store.await_ready(1)
+        place = Place(store, BACKUP_RECIPIENTS="")
+        place.run("ship", "once")
+        skein(place, "history", "hold")
+        for _ in range(25):
+            with store.client(1) as client:
+                for n in range(40):
+                    until(lambda n=n: client.pipeline([["SET", f"filler{n}", os.urandom(100_000)]]) == ["OK"], "it is taken")
+            place.run("ship", "once")
+        moment = mark(store, "value-new")
+        assert store.pipeline(1, ["DEL state"]) == [":1"]
+        place.run("ship", "once")
+        assert "gap" not in place.run("times").decode() and state_at(place, moment) == "value-new"
+        skein(place, "snapshot", "save", str(store.dir / "past"), "--at", moment)
+        assert b"value-new" in (store.dir / "past").read_bytes()
+
+        def says_so():
+            return "hold has given up" in store.run("status", "--connect", store.address(), check=False).stdout
+        until(says_so, "the status says that the hold is shorter")
+        skein(place, "history", "release")
+        until(lambda: not says_so(), "the notice ends with the hold")
 
 
 def case_downloads():

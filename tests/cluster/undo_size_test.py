@@ -26,6 +26,7 @@ parser.add_argument("drills", nargs="+", choices=["nodes", "bucket", "tools", "s
 parser.add_argument("--size", type=int, default=160, help="of the data, in MB")
 parser.add_argument("--memory", type=int, default=150, help="of each tool and LMDB node, in MB")
 parser.add_argument("--nodes", type=int, default=1, help="for the drill of that name")
+parser.add_argument("--partitions", type=int, help="into which those split their data once they have it")
 parser.add_argument("--disk", type=float, default=6, help="of each of those, in times the data")
 ARGS = parser.parse_args()
 
@@ -98,6 +99,10 @@ def drill_nodes():
             cluster.start(node, disk=Disk(size_bytes=int(ARGS.disk * SIZE)))
         cluster.await_serving(*cluster.founders())
         write(cluster, COUNT)
+        if ARGS.partitions:
+            cluster.run("cluster", "rebalance", "--partitions", ARGS.partitions, "--replicas", ARGS.nodes,
+                        "--connect", cluster.address(), seconds=SECONDS)
+            until(lambda: ask(cluster, "history")["from_ms"], "every partition has a base")
         filled_ms = time.time() * 1000
 
         def has_moved_on():

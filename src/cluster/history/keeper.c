@@ -284,6 +284,7 @@ plan(struct history_keeper *keeper, const struct history_files *files)
         has_base |= shelf.newest_base != NULL;
         keeper->base_bytes += shelf.newest_base ? shelf.newest_base->bytes : 0;
     }
+    keeper->looked_free_bytes = disk.free_bytes;
     uint64_t all_bytes = free_bytes + bytes, now_ms = skein_wall_ns() / MS_NS;
     uint64_t room_bytes = amount_less(all_bytes, disk.floor_bytes + disk.floor_bytes / 8);
     follow_state(keeper, bytes, now_ms);
@@ -293,13 +294,15 @@ plan(struct history_keeper *keeper, const struct history_files *files)
     keeper->is_in_grace &= (skein_now_ns() - keeper->started_ns) / MS_NS <
                            clamp(keeper->options.window_ms, GRACE_MS_MIN, GRACE_MS_MAX);
     if (now_ms >= keeper->held_until_ms)
-        keeper->held_since_ms = keeper->held_until_ms = 0;
+        keeper->held_since_ms = keeper->held_until_ms = keeper->given_up_bytes = 0;
     keeper->retention = (struct retention){
         .now_ms = now_ms,
         .window_ms = keeper->options.window_ms,
         .limit_bytes = budget < room_bytes ? budget : room_bytes,
         .room_bytes = room_bytes,
-        .held_since_ms = keeper->held_since_ms,
+        .state_bytes = keeper->folder.state_bytes,
+        .shipped_ms = keeper->shipped_ms,
+        .is_held = keeper->held_since_ms != 0,
         .last_held_ms = last_held_ms,
         .is_in_grace = keeper->is_in_grace,
         .has_failed_bases = keeper->has_failed_bases,
@@ -333,14 +336,23 @@ delete_doomed(struct history_keeper *keeper, struct history_files *files)
 }
 
 static void
+note_given_up(struct history_keeper *keeper, uint64_t bytes)
+{
+    if (!keeper->retention.is_held || bytes == 0)
+        return;
+    if (keeper->given_up_bytes == 0)
+        obs_log(OBS_WARN, "history", "disk space is short: the hold gives up its oldest history",
+                "node=%u kept_bytes=%" PRIu64, keeper->replica->node, keeper->kept_bytes);
+    keeper->given_up_bytes += bytes;
+}
+
+static void
 steer_recorders(struct history_keeper *keeper)
 {
     const struct retention *retention = &keeper->retention;
     struct history_folder *folder = &keeper->folder;
     uint64_t file_bytes = clamp(retention->limit_bytes / 64, FILE_BYTES_MIN, FILE_BYTES_MAX);
-    /* A full disk must not push out what is held. */
-    uint64_t used_bytes = retention->held_since_ms ? keeper->kept_bytes + 2 * file_bytes : 0;
-    bool has_room = retention->room_bytes > used_bytes;
+    bool has_room = retention->room_bytes > 0;
     bool is_on = retention->window_ms > 0 && has_room && keeper->erasing_count == 0;
     if (folder->is_on && retention->window_ms > 0 && !has_room)
         obs_log(OBS_WARN, "history", "disk space is short: no history is recorded",
@@ -391,6 +403,7 @@ history_keeper_standing(const struct history_keeper *keeper)
     if (!keeper)
         return (struct history_standing){.state = HISTORY_OFF};
     struct history_standing standing = keeper->standing;
+    standing.given_up_bytes = keeper->held_until_ms ? keeper->given_up_bytes : 0;
     if (standing.state == HISTORY_KEPT || standing.state == HISTORY_OFF)
         return standing;
     if (skein_now_ns() - keeper->lacking_ns < LASTING_NS)
@@ -417,7 +430,9 @@ look(struct history_keeper *keeper)
     int rc = history_files_list(keeper->folder.dir, keeper->replica->node, &files);
     if (rc == 0) {
         plan(keeper, &files);
-        keeper->kept_bytes = retention_doom(&keeper->retention, &files);
+        const struct retention_outcome outcome = retention_doom(&keeper->retention, &files);
+        keeper->kept_bytes = outcome.kept_bytes;
+        note_given_up(keeper, outcome.crowded_out_bytes);
         delete_doomed(keeper, &files);
         /* The newest bases may be links to checkpoints, and then free nothing. */
         account_post(keeper->account, ACCOUNT_HISTORY, &keeper->posted,
@@ -443,6 +458,10 @@ is_due(const struct history_keeper *keeper)
         return true;
     if (keeper->options.window_ms == 0 && keeper->kept_bytes == 0)
         return false;
+    /* The space that a split has borrowed may now hold the bases that did not fit. */
+    if (keeper->first_failure == -SKEIN_ETOOBIG &&
+        account_disk(keeper->account).free_bytes / 9 * 8 > keeper->looked_free_bytes)
+        return true;
     if (keeper->has_missed_bases || (written_bytes > 0 && period_ms > LOOK_MS_MAX))
         period_ms = keeper->has_missed_bases ? 1000 : LOOK_MS_MAX;
     return passed_ms >= period_ms || written_bytes >= keeper->folder.file_bytes_max;

@@ -54,6 +54,7 @@ struct history_standing {
      * that, and not the disk. */
     uint64_t wanted_bytes;
     bool is_budget;
+    uint64_t given_up_bytes; /* by the present hold, for lack of disk space */
 };
 
 /* history_keeper_standing - as of the last look. It does not suspend, and accepts NULL. */

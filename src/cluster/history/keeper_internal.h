@@ -37,11 +37,13 @@ struct history_keeper {
     /* Looks at the folder. */
     bool wants_look;
     uint64_t begun_count, done_count;
-    uint64_t looked_ns, looked_written_bytes;
+    uint64_t looked_ns, looked_written_bytes, looked_free_bytes;
     struct skein_waitq wake, looked;
     struct retention retention; /* as of the last one */
     uint64_t kept_bytes, base_bytes;
     uint64_t held_since_ms, held_until_ms;
+    uint64_t given_up_bytes; /* by that hold, since the node's start */
+    uint64_t shipped_ms;     /* as in struct retention */
     uint32_t erasing_count;
     bool is_in_grace; /* it has found a history at its start, and lets none expire yet */
     uint64_t peak_bytes, peak_ms; /* the largest recent size of the node's data */

@@ -10,4 +10,6 @@ libskein_parts += history_lib
 if build_tests
   test('history/track', executable('history_track_test', 'track_test.c', dependencies: [history, cmocka]),
     suite: 'unit', protocol: 'exitcode')
+  test('history/retention', executable('history_retention_test', 'retention_test.c', dependencies: [history, cmocka]),
+    suite: 'unit', protocol: 'exitcode')
 endif

@@ -32,7 +32,9 @@ struct history_request {
     uint32_t node, partition;
     char file[HISTORY_NAME_BYTES];
     uint64_t offset;
-    uint64_t number; /* for READ: pass over the blocks that end before this index */
+    /* For READ: pass over the blocks that end before this index. For LIST_MARKED: the time up to
+     * which the history is shipped, or 0. */
+    uint64_t number;
 };
 
 /* A tool's way to a node's history_keeper_call. */

@@ -5,19 +5,34 @@
  * a window, so nothing is kept for much longer than one and a half. If those entries have changed
  * no data, as with a worker that polls an empty queue, the base has nothing that must expire, and
  * stays.
+ *
+ * A hold suspends the window and the budget, but not the disk's limit. At that limit the files give
+ * way in the same order as without a hold, so new writes are always recorded.
  */
 #include "cluster/history/retention.h"
 
 #include <stdlib.h>
 
+#include "base/amount.h"
+#include "cluster/history/fetch.h"
+
 #define FUTURE_MS 60000u
 /* This bounds the number of files after a base whose data is unchanged. */
 #define UNCHANGED_WINDOWS_MAX 24u
 
-/* The place of a file in the order in which files give way. */
+/* Files give way in this order. */
+enum tier {
+    TIER_LENT,
+    TIER_REPLACED,       /* by a later generation; also entries without a base */
+    TIER_NEWEST,         /* the last generation of a chain that the node has */
+    TIER_UNSHIPPED_BASE, /* the one with which a split's child begins */
+    TIER_UNSHIPPED_LOG
+};
+
 struct victim {
     struct history_file *file;
-    uint64_t rank;
+    enum tier tier;
+    uint64_t rank; /* within the tier */
 };
 
 static bool
@@ -36,6 +51,23 @@ static bool
 is_older(const struct retention *retention, uint64_t time_ms, uint64_t age_ms)
 {
     return time_ms + age_ms <= retention->now_ms;
+}
+
+/* The limit is divided between the newest bases and the entries. */
+static uint64_t
+share_of_bases(const struct retention *retention)
+{
+    return retention->limit_bytes / 5 * 2;
+}
+
+/* Whether a shipper is at work, and may still lack something of @file. */
+static bool
+is_unshipped(const struct retention *retention, const struct history_file *file)
+{
+    uint64_t time_ms = is_log(file) ? file->modified_ms : file->name.kept_ms;
+    return retention->shipped_ms > 0 &&
+           !is_older(retention, retention->shipped_ms, retention->window_ms) &&
+           time_ms + HISTORY_SKEW_MS >= retention->shipped_ms;
 }
 
 struct history_shelf
@@ -107,7 +139,7 @@ expire(const struct retention *retention, const struct history_shelf *shelf)
         if (!start || is_older(retention, file->name.kept_ms, retention->window_ms))
             start = file;
     }
-    /* No newer base can be had; one that merely takes long is awaited. None comes during a
+    /* No newer base can be had; one that merely takes long is awaited. Few come during a
      * hold, so after a long one this base is all that leads to the last window. */
     if (start && start == newest && retention->has_failed_bases &&
         bytes_after(shelf, start, &written_ms) > 0 &&
@@ -128,26 +160,27 @@ expire(const struct retention *retention, const struct history_shelf *shelf)
 /* ---- size ---- */
 
 /* What has been replaced for longest goes first. The newest generations go last, beginning with
- * the largest. A hold protects the time before it, so what came later goes first, and backwards. */
-static uint64_t
-rank_of(const struct retention *retention, const struct history_shelf *shelf,
-        const struct history_file *file, bool lives)
+ * the largest. */
+static struct victim
+victim_of(const struct retention *retention, const struct history_shelf *shelf,
+          struct history_file *file, bool lives)
 {
-    const uint64_t tier = UINT64_C(1) << 60;
-    uint64_t begun_ms = is_log(file) ? file->name.time_ms : file->name.kept_ms;
     bool has_base = false;
     if (file->name.kind == HISTORY_FILE_LENT_BASE)
-        return 0;
-    if (retention->held_since_ms && begun_ms > retention->held_since_ms)
-        return tier - begun_ms % tier;
+        return (struct victim){file, TIER_LENT};
+    if (file->name.kind == HISTORY_FILE_FIRST_BASE && is_unshipped(retention, file))
+        return (struct victim){file, TIER_UNSHIPPED_BASE, file->name.kept_ms};
     for (const struct history_file *base = shelf->first; base < shelf->end; base++) {
         if (is_kept_base(base) && precedes(shelf, file, base))
-            return tier + (has_base || !is_log(file) ? base->name.kept_ms : file->modified_ms);
+            return (struct victim){file, TIER_REPLACED,
+                                   has_base || !is_log(file) ? base->name.kept_ms
+                                                             : file->modified_ms};
         has_base |= is_kept_base(base);
     }
     if (!has_base || !lives)
-        return tier + (has_base ? shelf->modified_ms : file->modified_ms);
-    return 3 * tier - shelf->bytes;
+        return (struct victim){file, TIER_REPLACED,
+                               has_base ? shelf->modified_ms : file->modified_ms};
+    return (struct victim){file, TIER_NEWEST, UINT64_MAX - shelf->bytes};
 }
 
 /* A base is of no use without the entries after it, but those can still be listed and shipped. */
@@ -155,6 +188,8 @@ static int
 compare_victims(const void *left, const void *right)
 {
     const struct victim *a = left, *b = right;
+    if (a->tier != b->tier)
+        return a->tier < b->tier ? -1 : 1;
     if (a->rank != b->rank)
         return a->rank < b->rank ? -1 : 1;
     if (is_log(a->file) != is_log(b->file))
@@ -162,14 +197,41 @@ compare_victims(const void *left, const void *right)
     return (a->file > b->file) - (a->file < b->file);
 }
 
-uint64_t
+static int
+compare_newest_first(const void *left, const void *right)
+{
+    const struct history_file *a = ((const struct victim *)left)->file;
+    const struct history_file *b = ((const struct victim *)right)->file;
+    if (a->modified_ms != b->modified_ms)
+        return a->modified_ms > b->modified_ms ? -1 : 1;
+    return (a < b) - (a > b);
+}
+
+/* A base can be stored again, but entries that go before they are shipped leave a gap. They get
+ * only the entries' share of the limit, so that a stalled shipper does not end the node's undo. */
+static void
+protect_unshipped(const struct retention *retention, struct victim *victims, size_t count)
+{
+    uint64_t left_bytes = retention->limit_bytes - share_of_bases(retention);
+    qsort(victims, count, sizeof *victims, compare_newest_first);
+    for (struct victim *victim = victims; victim < victims + count; victim++) {
+        if (!is_log(victim->file))
+            continue;
+        if (!is_unshipped(retention, victim->file) || victim->file->bytes > left_bytes)
+            return;
+        left_bytes -= victim->file->bytes;
+        *victim = (struct victim){victim->file, TIER_UNSHIPPED_LOG, victim->file->modified_ms};
+    }
+}
+
+struct retention_outcome
 retention_doom(const struct retention *retention, struct history_files *files)
 {
     struct victim *victims = mem_alloc((files->count + 1) * sizeof *victims);
     struct history_shelf shelf = {0};
-    uint64_t bytes = 0, lent_bytes = 0;
+    uint64_t bytes = 0, lent_bytes = 0, crowded_out_bytes = 0;
     size_t count = 0;
-    bool is_held = retention->held_since_ms != 0;
+    bool is_held = retention->is_held;
     while (history_shelf_next(files, &shelf)) {
         bool lives = is_live(retention, files, &shelf);
         bool is_over = retention->window_ms == 0 ||
@@ -184,20 +246,26 @@ retention_doom(const struct retention *retention, struct history_files *files)
                 continue;
             bytes += file->bytes;
             lent_bytes += is_lent ? file->bytes : 0;
-            victims[count++] = (struct victim){file, rank_of(retention, &shelf, file, lives)};
+            victims[count++] = victim_of(retention, &shelf, file, lives);
         }
     }
+    protect_unshipped(retention, victims, count);
     qsort(victims, count, sizeof *victims, compare_victims);
     for (size_t i = 0; i < count; i++) {
         struct history_file *file = victims[i].file;
         bool is_lent = file->name.kind == HISTORY_FILE_LENT_BASE;
         file->is_doomed = bytes > retention->room_bytes ||
                           (!is_held && !is_lent && bytes - lent_bytes > retention->limit_bytes);
-        bytes -= file->is_doomed ? file->bytes : 0;
-        lent_bytes -= file->is_doomed && is_lent ? file->bytes : 0;
+        if (!file->is_doomed)
+            continue;
+        bytes -= file->bytes;
+        if (is_lent)
+            lent_bytes -= file->bytes;
+        else
+            crowded_out_bytes += file->bytes;
     }
     mem_free(victims);
-    return bytes;
+    return (struct retention_outcome){bytes, crowded_out_bytes};
 }
 
 /* ---- bases ---- */
@@ -218,14 +286,47 @@ room_for_base(const struct retention *retention, const struct history_files *fil
               uint32_t partition)
 {
     struct history_shelf shelf = {0};
-    uint64_t bytes = retention->limit_bytes / 5 * 2;
+    uint64_t bytes = share_of_bases(retention);
+    /* The base of a split's parent still has its children's keys, and must not keep theirs out. */
+    if (retention->state_bytes > 0 && retention->state_bytes <= bytes)
+        return bytes;
     while (history_shelf_next(files, &shelf)) {
         const struct history_file *base = newest_kept_base(&shelf);
         uint32_t other = shelf.first->name.chain.partition;
         if (base && other != partition && retention->is_hosted(retention, other))
-            bytes -= base->bytes < bytes ? base->bytes : bytes;
+            bytes = amount_less(bytes, base->bytes);
     }
     return bytes;
+}
+
+/* Whether a shipper has yet to fetch the beginning of the chain, as after a split. */
+static bool
+is_new_to_shipper(const struct retention *retention, const struct history_shelf *shelf)
+{
+    const struct history_file *first = shelf->first;
+    return first && is_log(first) && first->name.index == first->name.run + 1 &&
+           is_unshipped(retention, first) && first->name.time_ms >= retention->shipped_ms;
+}
+
+/* Whether the @bytes of entries after @base call for a new base, so that old files can give way
+ * without ending the undo. */
+static bool
+is_generation_long(const struct retention *retention, const struct history_files *files,
+                   const struct history_shelf *shelf, const struct history_file *base,
+                   uint64_t bytes)
+{
+    uint64_t all_bytes = 0, limit_bytes = retention->limit_bytes;
+    for (size_t i = 0; i < files->count; i++)
+        all_bytes += files->list[i].bytes;
+    /* New bases take the room of what is held, so they wait until that is about to give way. */
+    if (retention->is_held)
+        return all_bytes + retention->state_bytes > retention->room_bytes / 4 * 3 &&
+               bytes >= base->bytes / 2 &&
+               (double)bytes / (double)shelf->bytes >= (double)limit_bytes / 8 / (double)all_bytes;
+    /* Each chain renews its base once the busy ones together have filled their share. */
+    return all_bytes > limit_bytes / 4 &&
+           (bytes >= limit_bytes / 8 ||
+            (bytes >= base->bytes && bytes >= shelf->bytes / 3 && all_bytes > limit_bytes / 2));
 }
 
 bool
@@ -236,28 +337,26 @@ retention_wants_base(const struct retention *retention, const struct history_fil
     const struct history_file *base = newest_kept_base(&shelf);
     *out_order = (struct history_base_order){.index_min = shelf.run_index};
     if (base) {
-        uint64_t written_ms, bytes = bytes_after(&shelf, base, &written_ms), all_bytes = 0;
-        for (size_t i = 0; i < files->count && bytes > 0; i++)
-            all_bytes += files->list[i].bytes;
-        /* Each chain renews its base once the busy ones together have filled their share. */
-        bool is_long = all_bytes > retention->limit_bytes / 4 &&
-                       (bytes >= retention->limit_bytes / 8 ||
-                        (bytes >= base->bytes && bytes >= shelf.bytes / 3 &&
-                         all_bytes > retention->limit_bytes / 2));
+        uint64_t written_ms, bytes = bytes_after(&shelf, base, &written_ms);
+        bool is_long = bytes > 0 && is_generation_long(retention, files, &shelf, base, bytes);
         out_order->has_base = true;
         out_order->newest_index = base->name.index;
         /* One that was stored while the clock was far ahead would not age until that time. */
         out_order->wants_fresh =
             is_older(retention, base->name.kept_ms, retention->window_ms / 2) ||
             base->name.kept_ms > retention->now_ms + FUTURE_MS;
-        /* It could push the oldest out of the budget. */
-        out_order->wants_fresh &= !retention->is_in_grace;
+        /* It could push the oldest out of the budget, or off the disk. */
+        out_order->wants_fresh &= !retention->is_in_grace && !retention->is_held;
         out_order->only_if_changed =
             !is_long && bytes < base->bytes && base->name.kept_ms <= retention->now_ms &&
             !is_older(retention, base->name.kept_ms, UNCHANGED_WINDOWS_MAX * retention->window_ms);
-        if (bytes == 0 || retention->held_since_ms || !(is_long || out_order->wants_fresh))
+        if (bytes == 0 || !(is_long || out_order->wants_fresh))
             return false;
     }
-    out_order->bytes_max = room_for_base(retention, files, partition);
+    /* Even if the bases of all chains do not fit, this one spares the shipped history a gap. */
+    if (!base && is_new_to_shipper(retention, &shelf))
+        out_order->bytes_max = share_of_bases(retention);
+    else
+        out_order->bytes_max = room_for_base(retention, files, partition);
     return true;
 }

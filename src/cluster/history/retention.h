@@ -9,12 +9,14 @@
 
 struct retention {
     uint64_t now_ms, window_ms;
-    uint64_t limit_bytes;   /* for all but the lent bases */
-    uint64_t room_bytes;    /* for all */
-    uint64_t held_since_ms; /* 0: not held. Otherwise only room_bytes counts. */
-    uint64_t last_held_ms;  /* when a hold was last in force; may be 0 */
-    bool is_in_grace;       /* nothing expires by its age */
-    bool has_failed_bases;  /* in the last round of storing them */
+    uint64_t limit_bytes;  /* for all but the lent bases */
+    uint64_t room_bytes;   /* for all */
+    uint64_t state_bytes;  /* about what one new base of each chain would take */
+    uint64_t shipped_ms;   /* how far the history is known to be shipped; 0 without a shipper */
+    bool is_held;          /* then only room_bytes counts */
+    uint64_t last_held_ms; /* when a hold was last in force; may be 0 */
+    bool is_in_grace;      /* nothing expires by its age */
+    bool has_failed_bases; /* in the last round of storing them */
     bool keeps_lent;
     uint64_t lent_since_ms; /* with keeps_lent, the entries since then do not expire */
     /* Whether the node is to have a replica of that partition. */
@@ -32,8 +34,14 @@ retention_needed_bytes(uint64_t state_bytes)
     return state_bytes / 2 * 5;
 }
 
-/* retention_doom - set is_doomed in the files to delete. **Returns** the bytes of the others. */
-uint64_t retention_doom(const struct retention *retention, struct history_files *files);
+struct retention_outcome {
+    uint64_t kept_bytes;
+    uint64_t crowded_out_bytes; /* doomed for lack of space, and not for their age */
+};
+
+/* retention_doom - set is_doomed in the files to delete. */
+struct retention_outcome retention_doom(const struct retention *retention,
+                                        struct history_files *files);
 
 /* retention_current - the shelf of the partition's present chain; zeroed if it has no files. */
 struct history_shelf retention_current(const struct history_files *files, uint32_t partition);

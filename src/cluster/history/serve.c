@@ -8,6 +8,7 @@
 #include <errno.h>
 #include <stdio.h>
 
+#include "base/amount.h"
 #include "base/audit_act.h"
 #include "cluster/history/keeper_internal.h"
 #include "cluster/partition/transport/ask.h"
@@ -224,6 +225,8 @@ run(struct history_keeper *keeper, const struct history_request *request, struct
         return read_file(keeper, request, reply);
     if (request->action == HISTORY_LEND)
         return lend(keeper, request->partition);
+    if (request->action == HISTORY_LIST_MARKED && request->number > 0)
+        keeper->shipped_ms = amount_min(request->number, INT64_MAX);
     if (request->action == HISTORY_HOLD)
         rc = keeper_hold(keeper, request->number < INT64_MAX / 2 ? request->number : 0);
     if (request->action == HISTORY_ERASE)

@@ -113,6 +113,23 @@ admin_erase_history(struct admin_call *call)
     reply_with_survey(call, &(struct history_request){HISTORY_ERASE});
 }
 
+/* How far the slowest shipper has come; 0 without any. One that lags by more than the window has
+ * already lost what it needs. */
+static uint64_t
+shipped_ms(const struct skein_admin *admin)
+{
+    uint64_t window_ms = history_keeper_standing(admin->root->history).window_ms;
+    uint64_t now_ms = skein_wall_ns() / MS_NS, least_ms = 0;
+    json_t *places = admin_places(admin);
+    for (size_t i = 0; i < json_array_size(places); i++) {
+        uint64_t until_ms = (uint64_t)admin_integer(json_array_get(places, i), "until_ms");
+        if (until_ms + window_ms > now_ms && (least_ms == 0 || until_ms < least_ms))
+            least_ms = until_ms;
+    }
+    json_decref(places);
+    return least_ms;
+}
+
 /* A shipper calls this every few seconds, so only the log notes it, and only once for each round.
  */
 void
@@ -128,6 +145,8 @@ admin_read_history(struct admin_call *call)
         request.action = HISTORY_READ;
     else if (json_object_get(call->args, "partition"))
         request.action = HISTORY_LEND;
+    else /* a data node cannot read the shippers' records, so each survey tells it */
+        request.number = shipped_ms(call->admin);
     if (ask(call, &request, &call->bytes))
         call->content_type = "application/octet-stream";
     if (request.action == HISTORY_LIST_MARKED)

@@ -46,6 +46,9 @@ admin_report_history(struct skein_admin *admin, json_t *report)
     *figures = (struct health_history){.is_exported = admin->root->history != NULL};
     if (standing.from_ms > 0 && standing.from_ms < now_ms)
         figures->reach_s = (int64_t)(now_ms - standing.from_ms) / 1000;
+    if (standing.given_up_bytes > 0)
+        json_object_set_new(report, "history_given_up_mib",
+                            json_integer((json_int_t)(standing.given_up_bytes >> 20) + 1));
     if (!trouble)
         return;
     figures->is_stopped = standing.state == HISTORY_WRITE_FAILED || !standing.is_recording;
@@ -67,10 +70,8 @@ judge_node(struct health *health, const struct health_node *node)
                                           "directory"};
         health_add(health, problem, "node %u cannot write its history", node->number);
     } else if (strcmp(trouble, "full") == 0) {
-        problem =
-            (struct health_problem){PROBLEM_HISTORY_STOPPED, node->number,
-                                    "free some disk space, raise --history-disk-bytes, or end "
-                                    "a hold with skein history release"};
+        problem = (struct health_problem){PROBLEM_HISTORY_STOPPED, node->number,
+                                          "free some disk space, or enlarge its disk"};
         health_add(health, problem, "node %u has no room to record its history", node->number);
     } else if (strcmp(trouble, "table") == 0) {
         problem.fix = "run skein backup ship";
@@ -84,6 +85,20 @@ judge_node(struct health *health, const struct health_node *node)
                    "node %u has no undo, because its history needs %" PRId64 " MiB", node->number,
                    admin_integer(node->report, "history_wanted_mib"));
     }
+}
+
+static void
+judge_hold(struct health *health, const struct health_node *node)
+{
+    const struct health_problem problem = {
+        PROBLEM_HOLD_SHORTENED, node->number,
+        "finish the undo soon, or enlarge its disk; skein history release ends the hold"};
+    int64_t mib = admin_integer(node->report, "history_given_up_mib");
+    if (mib > 0)
+        health_add(health, problem,
+                   "node %u is short of disk space, so its hold has given up the oldest %" PRId64
+                   " MiB of history",
+                   node->number, mib);
 }
 
 static void
@@ -105,6 +120,7 @@ health_judge_history(struct health *health)
 {
     for (uint32_t i = 0; i < health->node_count; i++) {
         judge_node(health, &health->nodes[i]);
+        judge_hold(health, &health->nodes[i]);
         judge_old_files(health, &health->nodes[i]);
     }
 }

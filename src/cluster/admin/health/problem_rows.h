@@ -101,6 +101,8 @@ ROW(OLD_FILES, "old_files", NOTICE, "lost-cluster.md#disk-space",
     "A node keeps the files that a restore or a recovery has set aside.")
 ROW(HISTORY_STOPPED, "history_stopped", WARNING, "history.md#what-is-kept",
     "A node should record its history, but cannot write it or has no disk space for it.")
+ROW(HOLD_SHORTENED, "hold_shortened", NOTICE, "history.md#what-is-kept",
+    "A node has deleted the oldest part of its held history, so that it can record new writes.")
 ROW(NO_UNDO, "no_undo", NOTICE, "sizing.md#disk",
     "A node cannot keep a checkpoint to undo from, and no history is shipped. A history that is "
     "merely short is no problem.")
