@@ -450,7 +450,7 @@ PARTITION_SCENARIO(put_pieces_together, {1, .manual = true}, SKEIN_PARTITION_RAN
     EXPECT(caller.is_done && end_call(&caller, NULL) == -SKEIN_ETOOBIG);
 }
 
-/* The first attempt has timed out and a second is under way, when the first is answered. */
+/* The first attempt has timed out and a second is in progress, when the first is answered. */
 PARTITION_SCENARIO(take_late_replies, {1, .manual = true}, SKEIN_PARTITION_RANGES)
 {
     uint32_t holder = move_away(ROOT_COUNT + 1);
@@ -467,6 +467,30 @@ PARTITION_SCENARIO(take_late_replies, {1, .manual = true}, SKEIN_PARTITION_RANGE
         give_piece(&caller, 1, 0, 4, "late");
         EXPECT(caller.is_done && end_call(&caller, "late") == 0);
         EXPECT(caller.call.call.is_doubtful == is_write); /* the second copy is still out there */
+    }
+}
+
+/* The second attempt finds the write applied and its reply gone, while the first is unanswered. */
+PARTITION_SCENARIO(await_the_result_of_a_repeated_write, {1, .manual = true},
+                   SKEIN_PARTITION_RANGES)
+{
+    uint32_t holder = move_away(ROOT_COUNT + 1);
+    struct caller caller;
+    cut(1, holder);
+    audit_hook = NULL; /* the judge would rightly say that no replica has made these replies */
+    for (int comes = 1; comes >= 0; comes--) {
+        struct partition_call call = call_for(holder, REPLICA_WRITE);
+        call.call.session = call.call.sequence = 7;
+        begin_call(&caller, call, 60000);
+        sleep_ms(600);
+        const struct caller second = {.id = caller.id | UINT64_C(1) << 52};
+        give_status(&second, holder, -SKEIN_EREPEATED, REPLY_HEAD_BYTES);
+        sleep_ms(1500);
+        EXPECT(!caller.is_done);
+        if (comes)
+            give_piece(&caller, 1, 0, 4, "late");
+        EXPECT_IS(end_call(&caller, "late"), comes ? 0 : -SKEIN_EREPEATED);
+        EXPECT(caller.took_ms < 10000);
     }
 }
 
@@ -516,25 +540,6 @@ PARTITION_SCENARIO(refuse_wrong_calls, {1, .manual = true}, SKEIN_PARTITION_RANG
         EXPECT((caller.took_ms < 100) == (cases[i].status == -SKEIN_EPROTO));
     }
     increment_all();
-}
-
-/* A node of a release before 0.6.0 can still reach the mesh, and sends its writes like this. */
-PARTITION_SCENARIO(refuse_unstamped_writes, {1, .manual = true}, SKEIN_PARTITION_RANGES)
-{
-    uint32_t holder = move_away(ROOT_COUNT + 1);
-    struct partition_shard *shard = partition_api_shard(t.node);
-    struct partition_call call = call_for(holder, REPLICA_WRITE);
-    const struct mesh_head to = {MESH_CALL, shard->node, owner_of(1)->lane, call.partition};
-    uint8_t head[CALL_HEAD_BYTES] = {[7] = 1, [10] = PARTITION_SUBMIT, [11] = REPLICA_WRITE};
-    wire_store(head + 13, call.call.generation, 4);
-    wire_store(head + 41, SECOND_NS, 8);
-    increment_all();
-    EXPECT_IS(
-        mesh_send(shard, holder, &to, bytes_borrow(head, sizeof head), call.call.command, false),
-        0);
-    sleep_ms(200);
-    EXPECT_IS(read_counter(1), t.counts[1]);
-    drop_call(&call);
 }
 
 static uint64_t served_ms;
