@@ -126,12 +126,38 @@ is_dispensable(const struct ship_choice *choice, const struct ship_piece *piece)
            strcmp(ship_head_key(head, piece), ship_head_key(head, &choice->range->base)) != 0;
 }
 
+/* Copies @piece into the folder @to, as it is stored. */
+static int
+copy_early(struct bucket *bucket, const struct ship_timeline *timeline,
+           const struct ship_piece *piece, const char *to)
+{
+    const struct ship_text name = ship_piece_name(timeline->id, piece);
+    const struct ship_text stored = ship_path(timeline->id, name.text);
+    if (bucket_is_folder(bucket)) {
+        const struct bucket_text from = bucket_text("%s%s", bucket->root, stored.text);
+        bool is_copied = bucket_has_arrived(bucket, from.text, stored.text, piece->bytes) &&
+                         skein_file_mkdir(to, 0700) == 0 &&
+                         tool_run(&(struct tool){{"cp", from.text, to}}) == 0;
+        return is_copied ? 0 : NOT_ARRIVED;
+    }
+    struct place_files names = {0};
+    place_files_add(&names, name.text, piece->bytes);
+    int rc = bucket_download(bucket, ship_path(timeline->id, "").text, &names, to);
+    place_files_deinit(&names);
+    return rc < 0 ? NOT_ARRIVED : 0;
+}
+
 static int
 download(struct bucket *bucket, const struct ship_choice *choice, size_t *out_count)
 {
     const struct ship_timeline *timeline = choice->timeline;
     struct ship_piece *pieces = ship_choice_pieces(choice, out_count);
-    struct bucket_text folder = bucket_text("%s/download", bucket->work);
+    const struct bucket_text own = bucket_text("%s/download", bucket->work);
+    struct bucket_text folder = own;
+    /* The shipper of an idle cluster replaces the newest log in each round, so it might never
+     * outlast the copying of the others. */
+    const struct ship_piece *last = &pieces[*out_count - 1];
+    bool is_last_early = last->kind == SHIP_LOG && last->number == timeline->last_number;
     struct place_files names = {0};
     (void)!skein_file_remove_tree(folder.text);
     (void)!skein_file_remove_tree(pieces_folder(bucket).text);
@@ -140,17 +166,22 @@ download(struct bucket *bucket, const struct ship_choice *choice, size_t *out_co
         place_say(&bucket->place, PLACE_ERROR, "cannot write to %s; set TMPDIR to another folder",
                   bucket->work);
     for (size_t i = 0; status == 0 && i < *out_count; i++) {
-        place_files_add(&names, ship_piece_name(timeline->id, &pieces[i]).text, pieces[i].bytes);
+        const struct ship_text name = ship_piece_name(timeline->id, &pieces[i]);
+        if (!is_last_early || &pieces[i] != last)
+            place_files_add(&names, name.text, pieces[i].bytes);
         if (pieces[i].is_encrypted)
-            status = bucket_need_identity(bucket, names.list[i].name);
+            status = bucket_need_identity(bucket, name.text);
     }
+    if (status == 0 && is_last_early)
+        status = copy_early(bucket, timeline, last, own.text);
     if (bucket_is_folder(bucket))
         folder = bucket_text("%shistory/%s", bucket->root, timeline->id);
     else if (status == 0 &&
              bucket_download(bucket, ship_path(timeline->id, "").text, &names, folder.text) < 0)
         status = NOT_ARRIVED;
     for (size_t i = 0; status == 0 && i < *out_count; i++) {
-        status = unpack(bucket, timeline, &pieces[i], folder.text);
+        bool is_early = is_last_early && &pieces[i] == last;
+        status = unpack(bucket, timeline, &pieces[i], is_early ? own.text : folder.text);
         if (status == BUCKET_EXIT_DAMAGED && is_dispensable(choice, &pieces[i])) {
             place_say(&bucket->place, PLACE_INFO,
                       "continuing without that piece, since it covers only later times");
