@@ -11,6 +11,7 @@
 #include "app/flags.h"
 #include "app/world.h"
 #include "base/mem.h"
+#include "core/process/limits.h"
 #include "net/addr.h"
 #include "net/quic/relay.h"
 #include "skein/file.h"
@@ -298,6 +299,7 @@ cmd_relay(int argc, char **argv)
                         "--allow-any-key\n");
         return FLAGS_EXIT_USAGE;
     }
+    limits_raise_descriptors(); /* each client over TCP takes one */
     int rc = skein_signals_open(&relay.signals, (int[]){SIGTERM, SIGINT, SIGHUP}, 3);
     if (rc < 0) {
         fprintf(stderr, "skein relay: cannot catch signals: %s\n", skein_error_text(rc));

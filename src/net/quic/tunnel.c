@@ -6,6 +6,7 @@
 #include "skein/file.h"
 #include "skein/net.h"
 
+#define STRANGER_COUNT_MAX 64
 #define LENGTH_BYTES 2
 #define DATAGRAM_BYTES_MAX QUIC_PACKET_BYTES_DISCOVERED
 #define READ_BYTES ((size_t)16 << 10)
@@ -273,18 +274,24 @@ quic_tunnel_dial(struct skein_quic *quic, const struct skein_addr *addrs, size_t
     return addr;
 }
 
-/* The oldest gives way, so that silent connections keep no client out. */
+/* The oldest gives way, so that silent connections keep no client out. A host that floods the relay
+ * displaces its own connections first. */
 static void
-limit_strangers(struct skein_quic *quic)
+limit_strangers(struct skein_quic *quic, const struct skein_addr *newcomer)
 {
     struct skein_list *strangers = &quic->tunnels->strangers;
+    struct tunnel *same_host = NULL;
     size_t count = 0;
-    list_for_each (link, strangers)
+    list_for_each (link, strangers) {
+        struct tunnel *tunnel = LIST_ENTRY(link, struct tunnel, stranger_link);
+        if (!same_host && memcmp(tunnel->peer.ip, newcomer->ip, sizeof(newcomer->ip)) == 0)
+            same_host = tunnel;
         count++;
-    if (count < quic->options.handshake_count_max)
+    }
+    if (count < STRANGER_COUNT_MAX)
         return;
     quic->stats.refused_count++;
-    end_at(LIST_ENTRY(strangers->next, struct tunnel, stranger_link), 0);
+    end_at(same_host ? same_host : LIST_ENTRY(strangers->next, struct tunnel, stranger_link), 0);
 }
 
 void
@@ -299,7 +306,7 @@ quic_tunnel_adopt(struct skein_quic *quic, int handle, bool owes_magic)
         tunnel_new(quic, handle, skein_deadline_in(quic->options.handshake_timeout_ns));
     tunnel->peer = peer.addr;
     tunnel->owes_magic = owes_magic;
-    limit_strangers(quic);
+    limit_strangers(quic, &peer.addr);
     list_push_back(&quic->tunnels->strangers, &tunnel->stranger_link);
     start(tunnel);
 }
