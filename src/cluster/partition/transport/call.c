@@ -105,7 +105,7 @@ take_status(const struct partition_shard *shard, struct attempt *attempt, uint64
     bool is_closed = status == -SKEIN_ECLOSED || status == -SKEIN_ELATCHED;
     if (status == -SKEIN_ECANCELED) {
         event.type = DELIVERY_ON_END;
-    } else if (status == -SKEIN_EREPEATED) {
+    } else if (status == -SKEIN_EREPEATED && !call->home) {
         /* An earlier attempt may still bring the reply, and look() ends the wait for that. */
         const struct replica_options *options = &shard->part_replica_options;
         uint64_t wait_ns =
