@@ -145,7 +145,8 @@ static const struct skein_option common_rows[] = {
      "KEY is this node's own, it serves as that relay. Repeat the flag for up to 8 relays.",
      parse_relay, FIELD(keys.relays), .repeats = true, .yields = true,
      .notes = "Any two nodes need a relay in common. A ticket carries the relays of the leader "
-              "that issued it, and this flag adds to those."},
+              "that issued it, and this flag adds to those. Without UDP, a node reaches the relay "
+              "by TCP at the same port, or at the one in KEY@HOST:PORT/tcp=PORT."},
     {"migrate-to-keys", NULL, NULL,
      "Also allow plaintext, until every member has been restarted with its key. Use it to move a "
      "running cluster to keys without an outage.",
@@ -239,8 +240,9 @@ static const struct skein_option common_rows[] = {
      "Accept TLS 1.2 as well as TLS 1.3, at --http and at the client port of skein serve.",
      skein_option_switch, FIELD(allow_tls12)},
     {"command-timeout-ms", "MS", "5000",
-     "How long a command waits for a leader and for its outcome.", skein_option_number,
-     FIELD(command_timeout_ns), 1, 3600000, MS_NS, .live = true},
+     "How long a command waits for a leader and for its outcome. The default grows to five "
+     "election timeouts if those are longer.",
+     skein_option_number, FIELD(command_timeout_ns), 1, 3600000, MS_NS, .live = true},
     {"shutdown-timeout-ms", "MS", "5000",
      "How long a graceful shutdown waits for commands in flight and for a new leader.",
      skein_option_number, FIELD(shutdown_timeout_ns), 1, 3600000, MS_NS, .live = true},
