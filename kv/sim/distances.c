@@ -72,6 +72,10 @@ sim_distances_draw(struct sim_plan *plan, const struct sim_run_options *options)
                  !sim_settings_exclude_gentle(&options->settings);
     set = *plan;
     sim_settings_apply(&options->settings, &set);
+    /* A witness refuses clients, and gossip takes longer to form a cluster than a calm run allows.
+     */
+    if (set.calm)
+        plan->witness = plan->discovery = set.discovery = false;
     /* Encryption is expensive, so a run with faults gets QUIC only in place of TLS. */
     plan->quic = has_quic && !set.discovery && (set.calm || (set.keys && set.link_tcp));
 }

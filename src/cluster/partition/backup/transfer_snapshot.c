@@ -303,16 +303,13 @@ transfer_snapshot_fetch_next(struct transfer_fetch *fetch, uint32_t slot, uint32
         const struct transfer_part part = copies[i]; /* the keeper may forget it meanwhile */
         /* A source answers a READ within half a second. After this long, its spare is used instead.
          */
-        bool has_spare =
-            copies[1 - i].node &&
-            fetch->timeout_ns > timeouts_ns(partition_timeouts(fetch->shard), TIMEOUT_FAILOVER);
+        uint64_t silent_ns =
+            SECOND_NS / 2 + timeouts_ns(partition_timeouts(fetch->shard), TIMEOUT_COMMIT);
+        bool has_spare = copies[1 - i].node && fetch->timeout_ns > silent_ns;
         if (!part.node)
             continue;
         sometimes_if(i == 1, "backup.spare_source_used");
-        rc = transfer_read_all(fetch, &part,
-                               has_spare
-                                   ? timeouts_ns(partition_timeouts(fetch->shard), TIMEOUT_FAILOVER)
-                                   : fetch->timeout_ns);
+        rc = transfer_read_all(fetch, &part, has_spare ? silent_ns : fetch->timeout_ns);
         snapshot->silent_node = rc < 0 ? part.node : snapshot->silent_node;
         copies[i].node = 0;
         if (fetch->why[0] || skein_cancelled())
