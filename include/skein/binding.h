@@ -143,7 +143,18 @@ enum skein_gateway_kind {
     /* skein_node_wait_events, for a second at most. The command has the types, and the key has the
      * cursor; with an empty cursor it does not wait. The reply is a list of texts that each end
      * with a NUL: the six fields of each event in their order, and then the new cursor. */
-    SKEIN_GATEWAY_EVENTS
+    SKEIN_GATEWAY_EVENTS,
+    /* skein_node_manage. The key has the operation, and the command its arguments. The reply is the
+     * result, or after an error the message. It ignores `timeout_ns`. */
+    SKEIN_GATEWAY_MANAGE,
+    /* skein_node_key_role and skein_node_token_role. The command has the key's bytes or the token,
+     * and `number` is 1 for a linearizable answer. The reply is a little-endian uint64_t. */
+    SKEIN_GATEWAY_KEY_ROLE,
+    SKEIN_GATEWAY_TOKEN_ROLE,
+    /* skein_node_link for the member `number`. The reply is a little-endian uint64_t. */
+    SKEIN_GATEWAY_LINK,
+    /* A query on the state of skein_node_local, which may be of any age. */
+    SKEIN_GATEWAY_READ_LOCAL
 };
 
 /* The caller owns a call and its bytes, and must not change them until `done`. */

@@ -53,6 +53,17 @@ struct skein_node_view {
 int skein_node_wait_view(struct skein_node *node, struct skein_node_view *view,
                          uint64_t deadline_ns) SKEIN_MUST_CHECK;
 
+enum skein_node_link { SKEIN_NODE_LINK_DOWN, SKEIN_NODE_LINK_DIRECT, SKEIN_NODE_LINK_RELAYED };
+
+/*
+ * skein_node_link - get the state of this node's link with member @number. It asks no other node,
+ * so it also works while this one is offline. A link whose peer has vanished is down once its
+ * connection has timed out. The operation "get-cluster" lists the links between all nodes.
+ * **Runs on** shard 0. **Returns** SKEIN_NODE_LINK_DOWN also for an unknown number and for this
+ * node's own.
+ */
+enum skein_node_link skein_node_link(struct skein_node *node, uint32_t number);
+
 /* ---- events (docs/store/events.md) ---- */
 
 #define SKEIN_NODE_CURSOR_BYTES 80

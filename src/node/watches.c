@@ -32,15 +32,21 @@ has_state(const struct skein_node *node)
            replica_check_unpartitioned(root) == 0;
 }
 
+void
+node_query_local(const struct skein_node *node, struct bytes query, struct wire_writer *out)
+{
+    struct replica *root = node->replicas.root;
+    const struct replica_command command = {replica_applied_index(root), replica_log_time_ms(root),
+                                            query};
+    adapter_query(replica_machine(root), &command, out);
+}
+
 static bool
 has_changed(const struct skein_node *node, const struct watch *watch)
 {
-    struct replica *root = node->replicas.root;
-    const struct replica_command query = {replica_applied_index(root), replica_log_time_ms(root),
-                                          watch->query};
     struct wire_writer answer = {0};
     uint64_t hash = UINT64_C(0xcbf29ce484222325);
-    adapter_query(replica_machine(root), &query, &answer);
+    node_query_local(node, watch->query, &answer);
     for (size_t i = 0; i < answer.count; i++)
         hash = (hash ^ answer.data[i]) * UINT64_C(0x100000001b3);
     wire_writer_deinit(&answer);

@@ -4,6 +4,7 @@
 
 #include "base/bytes.h"
 #include "base/list.h"
+#include "base/wire.h"
 #include "skein/fiber.h"
 
 /*
@@ -24,6 +25,10 @@ struct node_watches { /* zeroed before the first watch */
 /* node_watch - suspend until the answer to the user's @query may no longer have the FNV-1a hash
  * @answer_hash, and for a second at most. **Returns** 0; -SKEIN_ECANCELED. */
 int node_watch(struct skein_node *node, struct bytes query, uint64_t answer_hash) SKEIN_MUST_CHECK;
+
+/* node_query_local - append the answer to the user's @query on the state of skein_node_local, which
+ * must have succeeded since the fiber last suspended. */
+void node_query_local(const struct skein_node *node, struct bytes query, struct wire_writer *out);
 
 /* node_watches_stop - once no fiber waits. */
 void node_watches_stop(struct node_watches *watches);

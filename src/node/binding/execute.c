@@ -14,6 +14,7 @@
 #include "replica/inspect.h"
 #include "replica/session/sessions.h"
 #include "replica/snapshot/backup.h"
+#include "skein/memory.h"
 #include "skein/timer.h"
 
 #define WAIT_NS_MAX UINT64_C(1000000000)
@@ -235,6 +236,81 @@ wait_for_events(struct skein_node *node, const struct skein_partition_request *r
     return 0;
 }
 
+/* A code that is not known to mean "nothing was changed" must not be taken for that. */
+static int
+outcome_of_operation(int rc)
+{
+    static const int kept[] = {SKEIN_EINVALID, SKEIN_ENOTFOUND, SKEIN_EREFUSED,
+                               SKEIN_ETOOBIG,  SKEIN_EAGAIN,    EOPNOTSUPP};
+    for (size_t i = 0; i < BASE_COUNT_OF(kept); i++)
+        if (rc == -kept[i])
+            return rc;
+    return rc < 0 ? -SKEIN_EUNKNOWN : 0;
+}
+
+/* Appends the bytes and a NUL. **Returns** false if they contain a NUL themselves. */
+static bool
+put_text(struct wire_writer *out, const void *data, size_t count)
+{
+    wire_put_raw(out, data, count);
+    wire_put_u8(out, 0);
+    return count == 0 || !memchr(data, 0, count);
+}
+
+static int
+manage(struct skein_node *node, const struct skein_partition_request *request,
+       struct wire_writer *scratch, struct bytes *out_reply)
+{
+    char *result = NULL, why[SKEIN_REPLICA_WHY_BYTES] = "the request contains a NUL byte";
+    int rc = -SKEIN_EINVALID;
+    if (put_text(scratch, request->key, request->key_bytes) &&
+        put_text(scratch, request->command, request->command_bytes)) {
+        const char *operation = (const char *)scratch->data;
+        rc = skein_node_manage(node, operation, operation + request->key_bytes + 1, &result, why);
+    }
+    const char *text = rc < 0 ? why : result;
+    *out_reply = bytes_copy(text, strlen(text));
+    skein_free(result);
+    return outcome_of_operation(rc);
+}
+
+static int
+look_up_role(struct skein_node *node, const struct skein_gateway_call *call,
+             struct wire_writer *scratch, uint64_t *out_role)
+{
+    const struct skein_partition_request *request = &call->request;
+    enum skein_role role = SKEIN_ROLE_NONE;
+    struct skein_public_key key;
+    int rc = 0;
+    if (call->kind == SKEIN_GATEWAY_KEY_ROLE) {
+        if (request->command_bytes != sizeof key.bytes)
+            return -SKEIN_EINVALID;
+        memcpy(key.bytes, request->command, sizeof key.bytes);
+        rc = skein_node_key_role(node, &key, call->number != 0, &role);
+    } else if (put_text(scratch, request->command, request->command_bytes)) {
+        rc = skein_node_token_role(node, (const char *)scratch->data, call->number != 0, &role);
+    }
+    scratch->count = 0;
+    *out_role = role;
+    return rc;
+}
+
+static int
+read_local(struct skein_node *node, const struct skein_gateway_call *call,
+           struct wire_writer *scratch, struct bytes *out_reply)
+{
+    struct wire_writer answer = {0};
+    void *machine;
+    int rc = skein_node_local(node, false, &machine, call->deadline_ns);
+    if (rc < 0)
+        return rc;
+    binding_put_command(scratch, &call->request);
+    node_query_local(node, bytes_borrow(scratch->data, scratch->count), &answer);
+    *out_reply = bytes_copy(answer.data, answer.count);
+    wire_writer_deinit(&answer);
+    return 0;
+}
+
 static int
 binding_execute(void *owner, const struct skein_gateway_call *call, struct wire_writer *scratch,
                 struct bytes *out_reply)
@@ -261,6 +337,10 @@ binding_execute(void *owner, const struct skein_gateway_call *call, struct wire_
         return wait_for_view(node, number, scratch, out_reply);
     case SKEIN_GATEWAY_EVENTS:
         return wait_for_events(node, &call->request, scratch, out_reply);
+    case SKEIN_GATEWAY_MANAGE:
+        return manage(node, &call->request, scratch, out_reply);
+    case SKEIN_GATEWAY_READ_LOCAL:
+        return read_local(node, call, scratch, out_reply);
     case SKEIN_GATEWAY_SESSION_CLOSE:
         return outcome_of_write(
             skein_partitions_session_close(partitions, call->request.session, call->deadline_ns));
@@ -276,6 +356,14 @@ binding_execute(void *owner, const struct skein_gateway_call *call, struct wire_
         break;
     case SKEIN_GATEWAY_WAIT:
         rc = wait_for_change(node, &number);
+        break;
+    case SKEIN_GATEWAY_KEY_ROLE:
+    case SKEIN_GATEWAY_TOKEN_ROLE:
+        rc = look_up_role(node, call, scratch, &number);
+        break;
+    case SKEIN_GATEWAY_LINK:
+        number = number > UINT32_MAX ? 0 : skein_node_link(node, (uint32_t)number);
+        rc = 0;
         break;
     }
     wire_put_u64(scratch, number);

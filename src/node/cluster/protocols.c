@@ -220,6 +220,21 @@ skein_node_serve(struct skein_node *node, const char *protocol, enum skein_role 
 
 /* ---- dialling ---- */
 
+enum skein_node_link
+skein_node_link(struct skein_node *node, uint32_t number)
+{
+    OBJECT_CHECK(node);
+    OWNER_CHECK(node->shard);
+    struct replica_link *link = link_of(node);
+    const struct replica_peer *peer = find_node(node, number, NULL);
+    const struct link_path path = peer ? link_path_to(link, &peer->key) : (struct link_path){0};
+    if (path.kind == LINK_PATH_RELAYED)
+        return SKEIN_NODE_LINK_RELAYED;
+    if (path.kind == LINK_PATH_DIRECT || link->ops->connected(link, number))
+        return SKEIN_NODE_LINK_DIRECT;
+    return SKEIN_NODE_LINK_DOWN;
+}
+
 struct dial {
     struct skein_node *node;
     uint32_t number;

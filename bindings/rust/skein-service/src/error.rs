@@ -50,6 +50,13 @@ pub enum Reason {
     Failed(String),
     /// Another error of the library.
     Other(String),
+    /// A [management operation](crate::Node::manage) cannot run yet, as without a leader or while
+    /// another change runs. Try it again.
+    NotNow(String),
+    /// What the arguments of a management operation name does not exist.
+    NotFound(String),
+    /// The cluster refuses a management operation.
+    Refused(String),
 }
 
 impl Error {
@@ -63,10 +70,22 @@ impl Error {
         Self::NotApplied(Reason::Invalid(text.into()))
     }
 
-    /// The error for a negative `status` of a gateway's call.
-    pub(crate) fn of(status: c_int, is_write: bool) -> Self {
+    /// The error for a negative `status` of a gateway's call. Only an operation has a `message`.
+    pub(crate) fn of(status: c_int, kind: sys::skein_gateway_kind, message: &[u8]) -> Self {
         let code = status.unsigned_abs();
+        let is_operation = kind == sys::SKEIN_GATEWAY_MANAGE;
+        let is_write = is_operation
+            || matches!(
+                kind,
+                sys::SKEIN_GATEWAY_WRITE
+                    | sys::SKEIN_GATEWAY_SESSION_OPEN
+                    | sys::SKEIN_GATEWAY_SESSION_CLOSE
+            );
         let reason = match code {
+            _ if is_operation && !message.is_empty() => Reason::of_operation(code, message),
+            sys::SKEIN_EMOVED if kind == sys::SKEIN_GATEWAY_READ_LOCAL => {
+                Reason::Invalid("a partitioned cluster has no local state to read".into())
+            }
             sys::SKEIN_ENOLEADER => Reason::NoLeader,
             sys::SKEIN_EUNKNOWN | sys::SKEIN_ETIMEDOUT => Reason::NoAnswer,
             sys::SKEIN_EBUSY => Reason::Busy,
@@ -94,6 +113,19 @@ impl Error {
     }
 }
 
+impl Reason {
+    fn of_operation(code: u32, message: &[u8]) -> Self {
+        let text = String::from_utf8_lossy(message).into();
+        match code {
+            sys::SKEIN_EUNKNOWN => Self::NoAnswer,
+            sys::SKEIN_EAGAIN => Self::NotNow(text),
+            sys::SKEIN_ENOTFOUND => Self::NotFound(text),
+            sys::SKEIN_EREFUSED => Self::Refused(text),
+            _ => Self::Invalid(text),
+        }
+    }
+}
+
 impl fmt::Display for Error {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
@@ -116,7 +148,7 @@ impl fmt::Display for Reason {
             Self::SessionExpired => "the session is closed or has expired",
             Self::Repeated => "the session has passed this sequence number, and kept no reply",
             Self::TooLarge => "the command is too large",
-            Self::Invalid(text) | Self::Failed(text) | Self::Other(text) => text,
+            Self::Invalid(text) | Self::Failed(text) | Self::Other(text) | Self::NotNow(text) | Self::NotFound(text) | Self::Refused(text) => text,
         })
     }
 }

@@ -117,7 +117,7 @@ enum Stage {
 #[must_use = "a call does nothing until it is awaited"]
 pub struct Call<T> {
     stage: Stage,
-    is_write: bool,
+    kind: sys::skein_gateway_kind,
     decode: fn(&[u8]) -> Result<T, Error>,
 }
 
@@ -129,12 +129,7 @@ impl<T> Call<T> {
         request: Result<Request, Error>,
         decode: fn(&[u8]) -> Result<T, Error>,
     ) -> Self {
-        let is_write = matches!(
-            raw.kind,
-            sys::SKEIN_GATEWAY_WRITE
-                | sys::SKEIN_GATEWAY_SESSION_OPEN
-                | sys::SKEIN_GATEWAY_SESSION_CLOSE
-        );
+        let kind = raw.kind;
         let stage = request.map_or_else(Stage::Refused, |Request { bytes, key_bytes }| {
             let (command, key) = bytes.split_at(bytes.len() - key_bytes.unwrap_or(0));
             raw.request.command = command.as_ptr().cast();
@@ -155,7 +150,7 @@ impl<T> Call<T> {
         });
         Self {
             stage,
-            is_write,
+            kind,
             decode,
         }
     }
@@ -182,7 +177,7 @@ impl<T> Future for Call<T> {
                 ffi::lock(&shared.slot).waker = Some(context.waker().clone());
                 let rc = Self::submit(&gateway, &shared);
                 if rc < 0 {
-                    return Poll::Ready(Err(Error::of(rc, self.is_write)));
+                    return Poll::Ready(Err(Error::of(rc, self.kind, &[])));
                 }
                 self.stage = Stage::Sent(shared);
                 return Poll::Pending;
@@ -194,7 +189,7 @@ impl<T> Future for Call<T> {
         let mut slot = ffi::lock(&shared.slot);
         match slot.status {
             Some(0) => Poll::Ready((self.decode)(&slot.bytes)),
-            Some(status) => Poll::Ready(Err(Error::of(status, self.is_write))),
+            Some(status) => Poll::Ready(Err(Error::of(status, self.kind, &slot.bytes))),
             None => {
                 let old = slot.waker.replace(context.waker().clone());
                 drop(slot);

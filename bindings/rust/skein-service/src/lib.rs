@@ -10,6 +10,8 @@
 //! | make it a program | [`run`] |
 //! | write, read and wait for changes | [`Node`], and [`Error`] for what became of a write |
 //! | follow the leader, the members and events | [`Node::views`] and [`Node::events`] |
+//! | invite nodes, manage the cluster and check roles | [`Node::invite`], [`Node::manage`] and [`Node::token_role`] |
+//! | work while offline | [`Node::read_local`] and [`Node::link`] |
 //! | test it under crashes and faults | the module `sim` |
 //! | test it on real nodes | [`Program::start`] |
 //! | change it in a later version | [`Service::EDITION`] and [`encoding`] |
@@ -87,6 +89,7 @@ mod gateway;
 mod key;
 mod log;
 mod machine;
+mod manage;
 mod node;
 mod program;
 pub mod rules;
@@ -101,6 +104,7 @@ pub use cluster::{Event, Events, Member, View, Views};
 pub use error::{Error, Reason};
 pub use gateway::Call;
 pub use key::{Key, Lookup, WriteKey};
+pub use manage::{Freshness, Link, Role};
 pub use node::{Level, Node, Session, Status, Stopping, Watch};
 pub use program::{LocalNode, Program, run};
 pub use service::{Context, FromValue, Routing, Service, State};

@@ -163,6 +163,14 @@ impl<S: Service> Node<S> {
         Call::new(&self.gateway, self.read_call(level), request, decode_answer)
     }
 
+    /// Answers a query from this node's own state, **which may be of any age**. It needs no other
+    /// node, so it works while this one is offline. A node that has restarted offline may lack
+    /// writes that it had applied before. It fails on a witness and in a partitioned cluster.
+    pub fn read_local(&self, query: &S::Query) -> Call<S::Answer> {
+        let raw = self.call(sys::SKEIN_GATEWAY_READ_LOCAL);
+        Call::new(&self.gateway, raw, Self::encode_query(query), decode_answer)
+    }
+
     /// Answers a query in every partition, or once if there are none. Each entry is seen exactly
     /// once, but the partitions are not read at one instant.
     pub fn read_all(&self, query: &S::Query) -> Call<Vec<S::Answer>> {
@@ -270,9 +278,19 @@ impl<S: Service> Node<S> {
         number: u64,
         request: Request,
     ) -> Call<Vec<u8>> {
+        self.request(kind, number, request, |bytes| Ok(bytes.to_vec()))
+    }
+
+    pub(crate) fn request<T>(
+        &self,
+        kind: sys::skein_gateway_kind,
+        number: u64,
+        request: Request,
+        decode: fn(&[u8]) -> Result<T, Error>,
+    ) -> Call<T> {
         let mut raw = self.call(kind);
         raw.number = number;
-        Call::new(&self.gateway, raw, Ok(request), |bytes| Ok(bytes.to_vec()))
+        Call::new(&self.gateway, raw, Ok(request), decode)
     }
 
     fn send(&self, mut raw: sys::skein_gateway_call, command: &S::Command) -> Call<S::Reply> {
@@ -350,7 +368,7 @@ fn decode_answer<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, Error> {
     decode_value(bytes).map_err(Error::NotApplied)
 }
 
-fn decode_number(bytes: &[u8]) -> Result<u64, Error> {
+pub(crate) fn decode_number(bytes: &[u8]) -> Result<u64, Error> {
     Ok(u64::from_le_bytes(
         bytes.try_into().expect("the reply is a number"),
     ))

@@ -151,6 +151,9 @@ fn answer<const E: u16>(node: &Node<Words<E>>, stream: &TcpStream) -> io::Result
             format!("{:?}", block_on(node.write(&word.into())))
         }
         ("get", word) => format!("{:?}", block_on(node.read(&word.into()))),
+        ("local", word) => format!("{:?}", block_on(node.read_local(&word.into()))),
+        ("invite", _) => block_on(node.invite(Duration::from_secs(600))).unwrap_or_default(),
+        ("link", number) => format!("{:?}", block_on(node.link(number.parse().unwrap()))),
         ("option", name) => format!("{:?}", node.option(name)),
         ("abort", _) => std::process::abort(),
         ("calls", _) => format!("{:?}", check_calls(node)),

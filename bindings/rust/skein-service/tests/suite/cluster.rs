@@ -4,11 +4,14 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use skein::Reason;
+use skein::Freshness::{Linearizable, Local};
+use skein::sim::Simulation;
+use skein::{Error, Level, Link, Reason, Role};
 
 use crate::{brief, service};
 
 service!(Idle(u8), |_, (): ()| -> () {}, |_, (): ()| -> () {});
+service!(Total(u8), |total, more: u8| -> () { *total += more }, |total, (): ()| -> u8 { *total });
 
 const PAUSE: Duration = Duration::from_millis(50);
 
@@ -77,5 +80,55 @@ fn both_wait_for_the_first_election() {
             (&*event.kind, Some(event.node)),
             ("leader.elected", view.leader)
         );
+    });
+}
+
+#[test]
+fn operations_roles_and_a_node_that_is_offline() {
+    let simulation = Simulation::<Total>::new().seeds(1);
+    let simulation = simulation.duration(Duration::from_millis(1));
+    simulation.run(async |world| {
+        world.sleep(Duration::from_secs(5)).await;
+        let node = world.node(1);
+        for (operation, arguments, text) in [
+            ("fly", "", "no operation"),
+            ("invite", "2", "JSON object"),
+            ("invite", "{}\0", "NUL"),
+        ] {
+            let error = node.manage(operation, arguments).await.unwrap_err();
+            assert!(matches!(error, Error::NotApplied(Reason::Invalid(why)) if why.contains(text)));
+        }
+        let error = node.manage("remove-member", r#"{"node": 9}"#).await;
+        assert!(matches!(error, Err(Error::NotApplied(Reason::NotFound(_)))));
+        let error = node.invite(Duration::from_secs(60)).await.unwrap_err();
+        assert!(error.to_string().contains("key"), "{error}");
+
+        let arguments = r#"{"name": "probe", "role": "monitor"}"#;
+        let created = world.retry(|node| node.manage("create-token", arguments)).await;
+        let mut fields = created.split('"').skip_while(|text| *text != "token");
+        let token = fields.nth(2).unwrap();
+        assert_eq!(node.token_role(token, Linearizable).await, Ok(Role::Monitor));
+        assert_eq!(node.token_role(&format!("{token}\0"), Local).await, Ok(Role::None));
+        assert_eq!(node.key_role(&[7; 32], Local).await, Ok(Role::None));
+        assert_eq!(node.write(&5).await, Ok(()));
+        assert_eq!(node.read_at(Level::Follower, &()).await, Ok(5));
+        assert_eq!(node.link(2).await, Ok(Link::Direct));
+
+        for other in [2, 3] {
+            world.cut(1, other);
+            world.cut(other, 1);
+        }
+        while node.link(2).await != Ok(Link::Down) {
+            world.sleep(PAUSE).await;
+        }
+        assert_eq!(world.node(2).write(&1).await, Ok(()));
+        assert!(node.read(&()).await.is_err());
+        assert_eq!(node.read_local(&()).await, Ok(5));
+        assert!(node.token_role(token, Linearizable).await.is_err());
+        assert_eq!(node.token_role(token, Local).await, Ok(Role::Monitor));
+        for other in [2, 3] {
+            world.heal(1, other);
+            world.heal(other, 1);
+        }
     });
 }
