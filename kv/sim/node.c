@@ -184,6 +184,7 @@ open_link(struct sim_node *node, struct kv_node_options *options, struct reconci
         link.peers += replica->node - 1;
         link.peer_count = 1;
     }
+    link.tick_ns = node->cluster->plan.tick_ns;
     link.election_ns = node->cluster->plan.election_ticks * node->cluster->plan.tick_ns;
     sim_keys_on_link(node, &link);
     sim_routers_on_link(node, &link);

@@ -5,6 +5,8 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "base/units.h"
+#include "config/origin.h"
 #include "node/node.h"
 #include "obs/log.h"
 #include "replica/keys/join.h"
@@ -93,6 +95,21 @@ add_relays(struct replica_relays *relays, const struct replica_relays *more)
             relays->list[relays->count++] = more->list[i];
 }
 
+/* The two numbers make one timeout, so a node that has chosen either takes neither. */
+static void
+adopt_timing(struct node_settings *settings, const struct ticket *ticket)
+{
+    struct skein_config *config = settings->config;
+    if (!ticket->tick_ns || !config || config_is_given(config, "tick-ms") ||
+        config_is_given(config, "election-ticks"))
+        return;
+    if (settings->replica.tick_ns != ticket->tick_ns)
+        config_note_in_force(config, "tick-ms", ticket->tick_ns / MS_NS, SKEIN_CONFIG_DERIVED);
+    config_note_in_force(config, "election-ticks", ticket->election_ticks, SKEIN_CONFIG_DERIVED);
+    settings->replica.tick_ns = ticket->tick_ns;
+    settings->replica.election_ticks = ticket->election_ticks;
+}
+
 static int
 follow_ticket(struct node *node, char out_why[512])
 {
@@ -106,6 +123,7 @@ follow_ticket(struct node *node, char out_why[512])
     if (rc < 0)
         return rc;
     add_relays(&keys->relays, &ticket.relays);
+    adopt_timing(settings, &ticket);
     memcpy(keys->cluster_name, ticket.name, sizeof keys->cluster_name);
     snprintf(keys->data_dir, sizeof keys->data_dir, "skein-node-%u", ticket.invited.node);
     replica->cluster_name = keys->cluster_name;

@@ -197,6 +197,7 @@ open_link(struct node_settings *settings, char out_why[512])
     link.listen = settings->peer_listen.port ? &settings->peer_listen : NULL;
     link.awaits_members = !settings->discovery.discover; /* gossip has looked already */
     link.loopback_only = !settings->allow_plaintext;
+    link.tick_ns = replica->tick_ns;
     link.election_ns = replica->tick_ns * replica->election_ticks;
     node_keys_apply(settings, &link);
     node_discovery_apply(&settings->discovery, &link);

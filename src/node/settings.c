@@ -103,8 +103,8 @@ static const struct skein_option common_rows[] = {
      "options.",
      skein_option_file, FIELD(file)},
     {"preset", "NAME", NULL,
-     "Start from the defaults for development, testing or production. skein config show --preset "
-     "NAME lists them.",
+     "Start from the defaults for development, testing, production or distant. skein config show "
+     "--preset NAME lists them.",
      skein_option_preset, FIELD(preset)},
     {"node", "N", NULL, "This node's number, as listed in --peers.", skein_option_number,
      FIELD(replica.node), 1, 65535},
@@ -156,7 +156,8 @@ static const struct skein_option common_rows[] = {
      "replaces --node, --peers, --cluster and --join. The defaults become --data skein-node-N, a "
      "key in that directory, and port 7000+N for clients.",
      skein_option_text, FIELD(keys.ticket_text), .secret = true,
-     .notes = "It also replaces --groups. "
+     .notes = "It also replaces --groups, and supplies the cluster's --tick-ms and "
+              "--election-ticks unless either is given. "
               "If the leader refuses the ticket, the node says why and exits with 1. Once the node "
               "has joined, an expired ticket still works."},
     {"ticket-file", "FILE", NULL,
@@ -411,10 +412,14 @@ static const struct skein_setting production[] = {
     {"keep-log-bytes", "64M"}, {"snapshot-bytes-per-second", "100M"},
 };
 
+/* Little traffic, for nodes on home lines and laptops. It sets only what a ticket carries. */
+static const struct skein_setting distant[] = {{"tick-ms", "1000"}, {"election-ticks", "3"}};
+
 static const struct skein_preset presets[] = {
     {"development", development, BASE_COUNT_OF(development)},
     {"testing", testing, BASE_COUNT_OF(testing)},
     {"production", production, BASE_COUNT_OF(production)},
+    {"distant", distant, BASE_COUNT_OF(distant)},
 };
 
 static size_t

@@ -9,6 +9,14 @@
 #define OUTAGE_NS_MIN (500 * MS_NS)
 /* A peer needs time for its disk and its other work, however near it is. */
 #define UNIT_NS_MIN SECOND_NS
+/* Home routers forget a UDP mapping after 30 s, which leaves time to repeat a lost packet. */
+#define QUIET_KEEP_ALIVE_NS (15 * SECOND_NS)
+
+uint64_t
+timeout_keep_alive_ns(uint64_t tick_ns)
+{
+    return tick_ns >= SECOND_NS ? QUIET_KEEP_ALIVE_NS : SECOND_NS;
+}
 
 uint64_t
 timeout_advised_election_ns(uint64_t round_trip_ns)

@@ -42,4 +42,8 @@ uint64_t timeout_for(enum timeout kind, uint64_t election_ns, uint64_t round_tri
 /* timeout_advised_election_ns - the shortest election timeout that suits @round_trip_ns. */
 uint64_t timeout_advised_election_ns(uint64_t round_trip_ns);
 
+/* timeout_keep_alive_ns - how often an idle node repeats its status and keeps its paths open. That
+ * is once a second, unless a heartbeat interval of a second or more asks for a quiet cluster. */
+uint64_t timeout_keep_alive_ns(uint64_t tick_ns);
+
 #endif

@@ -90,7 +90,7 @@ def test_check_reports_everything(sandbox):
                     "query-bytes-max: 1K\n")
     lines = config("check", path, status=65).splitlines()
     assert sorted(line.split("bad.yaml:")[1][0] for line in lines) == list("12456"), lines
-    for preset in ("development", "testing", "production"):
+    for preset in ("development", "testing", "production", "distant"):
         assert "preset" in config("show", "--preset", preset)
     assert "No such file" in config("convert", sandbox.dir / "absent.toml", status=66)
 

@@ -242,6 +242,12 @@ quic_relay_trouble(const struct skein_quic *quic, size_t index)
 }
 
 void
+quic_relay_set_keep_alive(struct skein_quic *quic, uint64_t keep_alive_ns)
+{
+    skein_unreachable();
+}
+
+void
 quic_relay_set_silence(struct skein_quic *quic, uint64_t silence_ns)
 {
     skein_unreachable();

@@ -122,6 +122,7 @@ struct skein_quic {
     size_t relay_count;
     struct skein_waitq relay_tried;
     uint64_t silence_ns; /* quic_relay_set_silence, or 0 */
+    uint64_t quiet_ns;   /* quic_relay_set_keep_alive, or 0 if that is at most a second */
     uint32_t id_tag;     /* quic_relay_only_dial, or 0 */
     bool serves_relay;
 };

@@ -30,6 +30,18 @@ quic_relay_set_silence(struct skein_quic *quic, uint64_t silence_ns)
     quic->silence_ns = MAX(MIN(silence_ns, SILENCE_NS_MAX), SILENCE_NS_MIN);
 }
 
+void
+quic_relay_set_keep_alive(struct skein_quic *quic, uint64_t keep_alive_ns)
+{
+    quic->quiet_ns = keep_alive_ns > SECOND_NS ? keep_alive_ns : 0;
+}
+
+static uint64_t
+survey_interval_ns(const struct skein_quic *quic)
+{
+    return MAX(SURVEY_INTERVAL_NS, quic->quiet_ns);
+}
+
 /* A long path needs time for a ping, its repetition and the answer. */
 static uint64_t
 silence_ns(const struct skein_quic_conn *conn)
@@ -48,7 +60,7 @@ quic_punch_watch(struct skein_quic_conn *conn, uint64_t keep_alive_ns)
     const struct skein_quic *quic = conn->quic;
     uint64_t ping_ns = quic->silence_ns ? quic->silence_ns / 2 : SILENCE_NS_MAX;
     conn->punch->heard_ns = quic->now_ns;
-    conn->punch->ping_ns = MIN(keep_alive_ns, ping_ns);
+    conn->punch->ping_ns = MIN(keep_alive_ns, MAX(ping_ns, quic->quiet_ns));
     return conn->punch->ping_ns;
 }
 
@@ -91,7 +103,7 @@ tend_relayed_path(struct skein_quic_conn *conn)
     }
     if (conn->quic->relay_count == 1)
         return punch->next_ns;
-    uint64_t survey_ns = call_every(conn, SURVEY_INTERVAL_NS);
+    uint64_t survey_ns = call_every(conn, survey_interval_ns(conn->quic));
     return MIN(punch->next_ns, survey_ns);
 }
 
@@ -236,7 +248,7 @@ usable_relays(const struct skein_quic_conn *conn)
     uint32_t mask = 0;
     for (size_t i = 0; i < conn->quic->relay_count; i++) {
         uint64_t answered_ns = conn->punch ? conn->punch->answered_ns[i] : 0;
-        bool has_answered = answered_ns && skein_now_ns() - answered_ns < 2 * SURVEY_INTERVAL_NS;
+        bool has_answered = answered_ns && skein_now_ns() - answered_ns < 2 * survey_interval_ns(conn->quic);
         if ((has_answered || conn->route.relay == i + 1) && !quic_relay_trouble(conn->quic, i))
             mask |= 1u << i;
     }

@@ -41,6 +41,9 @@ const char *quic_relay_trouble(const struct skein_quic *quic, size_t index);
 /* These three precede the endpoint's first connection. */
 /* quic_relay_set_silence - leave a path that has been silent for @silence_ns, instead of 2 s. */
 void quic_relay_set_silence(struct skein_quic *quic, uint64_t silence_ns);
+/* quic_relay_set_keep_alive - with more than a second, use an idle path or a relay only this often.
+ * A path that has failed is then noticed when it is next needed. */
+void quic_relay_set_keep_alive(struct skein_quic *quic, uint64_t keep_alive_ns);
 /* quic_relay_only_dial - register beside other endpoints of this key instead of replacing them.
  * Nobody can then dial this endpoint through a relay. */
 void quic_relay_only_dial(struct skein_quic *quic);

@@ -270,7 +270,7 @@ stay_registered(void *arg)
     do {
         struct skein_quic_conn *conn = NULL;
         struct skein_tls_error error = {0};
-        int rc = dial_relay(relay, interval_ns, &conn, &error);
+        int rc = dial_relay(relay, MAX(interval_ns, relay->quic->quiet_ns), &conn, &error);
         log_attempt(relay, rc, &error);
         relay->result = rc;
         relay->error = error;

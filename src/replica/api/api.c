@@ -109,6 +109,7 @@ prepare(struct skein_replica *replica, const struct skein_replica_options *optio
     link.listen = options->peer_listen ? &listen.addr : NULL;
     link.listen_host = listen.host;
     link.relays = relays;
+    link.tick_ns = inner.tick_ns;
     link.election_ns = inner.tick_ns * inner.election_ticks;
     if (relays && relays->count > 0 && link.over_tcp) {
         snprintf(out_why, SKEIN_REPLICA_WHY_BYTES, "the ticket's relays need peer_transport QUIC");
@@ -187,6 +188,10 @@ open_invited(struct skein_replica **out_replica, const struct adapter *adapter,
         options.node = ticket->invited.node;
         options.group_count = ticket->group_count;
         options.join = true;
+        if (!options.tick_ns && !options.election_ticks) {
+            options.tick_ns = ticket->tick_ns;
+            options.election_ticks = ticket->election_ticks;
+        }
         if (options.peer_transport == SKEIN_PEER_DEFAULT && ticket->over_tcp)
             options.peer_transport = SKEIN_PEER_TLS;
         rc = open_checked(out_replica, adapter, &options, peers, data, &ticket->relays, out_why);

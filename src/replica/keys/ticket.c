@@ -5,7 +5,9 @@
 #include <string.h>
 
 #include "base/base64.h"
+#include "base/units.h"
 #include "replica/membership/peers.h"
+#include "replica/options.h"
 #include "replica/replica.h"
 #include "skein/error.h"
 
@@ -13,6 +15,7 @@
 #define TICKET_VERSION_RELAYS 2
 #define STAYS_LEARNER 1u
 #define OVER_TCP 2u
+#define ELECTION_TICKS_BITS 16
 
 static const char prefix[] = "skein-";
 /* The same key signs handshakes and endorsements, which must never pass for a ticket. */
@@ -69,11 +72,13 @@ get_relays(struct wire_reader *in, struct replica_relays *relays)
 
 /* A member that loses its name here is reached through a relay, until the log has named it. */
 static void
-put_members(struct wire_writer *body, const struct roster *given)
+put_members(struct wire_writer *body, const struct ticket *ticket)
 {
     const size_t bytes_max = sizeof context - 1 + TICKET_BYTES_MAX - SKEIN_SIGNATURE_BYTES;
-    struct roster members = *given;
+    struct roster members = ticket->members;
     size_t begin = body->count;
+    skein_assert(ticket->election_ticks <= REPLICA_ELECTION_TICKS_MAX);
+    members.ticket_floor = ticket->tick_ns << ELECTION_TICKS_BITS | ticket->election_ticks;
     roster_encode(body, &members);
     for (uint32_t i = members.count; body->count > bytes_max;) {
         skein_assert(i > 0); /* the longest relays take less than all names */
@@ -104,10 +109,24 @@ ticket_encode(struct wire_writer *out, const struct ticket *ticket, const struct
     put_text(&body, ticket->invited.addr.port ? replica_place_format(&ticket->invited, place) : "");
     if (ticket->relays.count)
         put_relays(&body, &ticket->relays);
-    put_members(&body, &ticket->members);
+    put_members(&body, ticket);
     wire_put_raw(out, body.data + sizeof context - 1, body.count - (sizeof context - 1));
     keys->sign(keys, false, body.data, body.count, wire_put_space(out, SKEIN_SIGNATURE_BYTES));
     wire_writer_deinit(&body);
+}
+
+/* A timing that no flag could set counts as none. */
+static void
+take_timing(struct ticket *ticket)
+{
+    uint64_t tick_ns = ticket->members.ticket_floor >> ELECTION_TICKS_BITS;
+    uint32_t election_ticks = ticket->members.ticket_floor & ((1u << ELECTION_TICKS_BITS) - 1);
+    ticket->members.ticket_floor = 0;
+    if (tick_ns < MS_NS || tick_ns > REPLICA_TICK_MS_MAX * MS_NS ||
+        election_ticks < REPLICA_ELECTION_TICKS_MIN || election_ticks > REPLICA_ELECTION_TICKS_MAX)
+        return;
+    ticket->tick_ns = tick_ns;
+    ticket->election_ticks = election_ticks;
 }
 
 static bool
@@ -146,6 +165,7 @@ ticket_decode(struct bytes data, struct ticket *out_ticket)
         roster_decode(bytes_borrow(in.at, wire_left(&in)), &out_ticket->members) < 0)
         return -SKEIN_EPROTO;
     memcpy(out_ticket->cluster, cluster, sizeof out_ticket->cluster);
+    take_timing(out_ticket);
     return makes_sense(out_ticket) ? 0 : -SKEIN_EPROTO;
 }
 

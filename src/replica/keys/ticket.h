@@ -18,6 +18,9 @@
  *
  *   u8 count | count x (32 bytes key | u8 bytes | address as text)
  *
+ * A ticket has no use for its roster's ticket_floor, and releases before 0.8.0 ignore it. So that
+ * field carries the issuer's timing, as tick_ns << 16 | election_ticks, or is 0.
+ *
  * Its text is "skein-" and those bytes in base64url without padding (RFC 4648).
  */
 
@@ -30,6 +33,8 @@ struct ticket {
     uint32_t group_count;
     uint64_t id; /* not 0, and higher than that of any ticket that its issuer knew of */
     uint64_t expiry_s;
+    uint64_t tick_ns; /* this and the next are 0 if the ticket has no timing */
+    uint32_t election_ticks;
     bool learner;
     bool over_tcp;
     uint32_t issuer;             /* one of the members */

@@ -106,6 +106,26 @@ test_stored_sample_with_relay(void **state)
     assert_string_equal(text, sample_with_relay);
 }
 
+/* The version stays, so that earlier releases read the ticket. */
+static void
+test_timing(void **state)
+{
+    char text[TICKET_TEXT_BYTES];
+    assert_int_equal(parse(sample, sizeof sample - 1), 0);
+    assert_true(ticket.tick_ns == 0 && ticket.election_ticks == 0);
+    ticket.tick_ns = UINT64_C(60000000000);
+    ticket.election_ticks = 1000;
+    format(text);
+    assert_int_equal(strlen(text), sizeof sample - 1);
+    assert_memory_equal(text, sample, 100);
+    assert_int_equal(parse(text, strlen(text)), 0);
+    assert_true(ticket.tick_ns == UINT64_C(60000000000) && ticket.election_ticks == 1000);
+    ticket.election_ticks = 1;
+    format(text);
+    assert_int_equal(parse(text, strlen(text)), 0);
+    assert_true(ticket.tick_ns == 0 && ticket.election_ticks == 0);
+}
+
 static void
 test_as_people_paste_it(void **state)
 {
@@ -147,6 +167,7 @@ main(void)
         cmocka_unit_test(test_damage),
         cmocka_unit_test(test_stored_sample),
         cmocka_unit_test(test_stored_sample_with_relay),
+        cmocka_unit_test(test_timing),
         cmocka_unit_test(test_as_people_paste_it),
         cmocka_unit_test(test_largest),
     };

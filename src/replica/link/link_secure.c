@@ -4,6 +4,7 @@
 #include <errno.h>
 #include <string.h>
 
+#include "base/amount.h"
 #include "base/list.h"
 #include "base/mem.h"
 #include "base/units.h"
@@ -12,6 +13,7 @@
 #include "net/quic/relay.h"
 #include "obs/log.h"
 #include "skein/error.h"
+#include "replica/timeouts.h"
 #include "skein/group.h"
 #include "skein/quic.h"
 #include "skein/shard.h"
@@ -34,6 +36,7 @@ struct link_secure {
     struct replica_keys keys;
     struct skein_key key, previous;
     bool has_relays;
+    uint64_t keep_alive_ns;
     struct link_secure_handler handler;
     struct skein_tls *tls;
     struct skein_quic *quic;
@@ -62,6 +65,7 @@ link_secure_open(const struct link_tcp_options *options)
 {
     struct link_secure *secure = mem_zalloc(sizeof *secure);
     secure->key = *options->key;
+    secure->keep_alive_ns = timeout_keep_alive_ns(options->tick_ns);
     secure->has_relays = options->relays && options->relays->count > 0;
     if (options->previous_key)
         secure->previous = *options->previous_key;
@@ -186,10 +190,11 @@ link_secure_start(struct link_secure *secure, const struct skein_addr *local,
     int rc = skein_tls_open(&secure->tls, &tls, NULL);
     if (rc < 0)
         return rc;
+    const uint64_t idle_ns = amount_max(IDLE_NS, 3 * secure->keep_alive_ns);
     struct skein_quic_options quic = {.tls = secure->tls,
                                       .reset_key = &secure->key,
                                       .handshake_timeout_ns = IDLE_NS,
-                                      .idle_timeout_ns = IDLE_NS,
+                                      .idle_timeout_ns = idle_ns,
                                       .stream_window_bytes = LINK_QUIC_WINDOW_BYTES,
                                       .connection_window_bytes = 2 * LINK_QUIC_WINDOW_BYTES,
                                       .budget_bytes = 256 * LINK_QUIC_WINDOW_BYTES,
@@ -211,8 +216,9 @@ link_secure_start(struct link_secure *secure, const struct skein_addr *local,
     if (rc < 0)
         return rc;
     quic_heed_refusals(secure->quic);
+    quic_relay_set_keep_alive(secure->quic, secure->keep_alive_ns);
     /* A ping draws a stateless reset from a peer that has restarted, which is then dialled anew. */
-    const struct skein_quic_pool_options pool = {.health_interval_ns = IDLE_NS / 3};
+    const struct skein_quic_pool_options pool = {.health_interval_ns = idle_ns / 3};
     secure->pool = skein_quic_pool_open(secure->quic, &pool);
     return skein_spawn_at(SKEIN_PRIORITY_CRITICAL, &secure->scope, "link-accept-quic",
                           accept_connections, secure, SKEIN_STACK_SMALL);

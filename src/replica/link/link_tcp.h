@@ -54,6 +54,7 @@ struct link_tcp_options {
     /* They need a key and QUIC. If one has this node's key, the node is that relay. May be NULL. */
     const struct replica_relays *relays;
     uint64_t election_ns; /* the election timeout, for relays and pings (pulse.h); 0: no pings */
+    uint64_t tick_ns;     /* the heartbeat interval, for timeout_keep_alive_ns */
 };
 
 /* link_tcp_open - everything is copied; nothing happens before start (which gives -EADDRINUSE).

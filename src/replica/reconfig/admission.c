@@ -282,6 +282,8 @@ replica_invite(struct replica *replica, const struct replica_invitation *invitat
     struct ticket ticket = {.group_count = host->group_count,
                             .id = next_id(host, roster),
                             .expiry_s = skein_wall_ns() / SECOND_NS + invitation->valid_s,
+                            .tick_ns = host->options.tick_ns,
+                            .election_ticks = host->options.election_ticks,
                             .learner = invitation->learner,
                             .over_tcp = host->keys.own->over_tcp,
                             .issuer = host->options.node,
