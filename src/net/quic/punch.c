@@ -248,7 +248,8 @@ usable_relays(const struct skein_quic_conn *conn)
     uint32_t mask = 0;
     for (size_t i = 0; i < conn->quic->relay_count; i++) {
         uint64_t answered_ns = conn->punch ? conn->punch->answered_ns[i] : 0;
-        bool has_answered = answered_ns && skein_now_ns() - answered_ns < 2 * survey_interval_ns(conn->quic);
+        bool has_answered =
+            answered_ns && skein_now_ns() - answered_ns < 2 * survey_interval_ns(conn->quic);
         if ((has_answered || conn->route.relay == i + 1) && !quic_relay_trouble(conn->quic, i))
             mask |= 1u << i;
     }

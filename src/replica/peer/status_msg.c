@@ -4,6 +4,8 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "base/crc32c.h"
+#include "base/units.h"
 #include "replica/compat/edition_raise.h"
 #include "replica/compat/refusal.h"
 #include "replica/peer_table.h"
@@ -27,8 +29,41 @@
  * (deferred_append.h). */
 #define BEHIND_MAX 64u
 
+/* A wall clock that has moved by this much more or less than the steady clock is news. */
+#define CLOCK_JUMP_MS 250u
+
+/* The hosts of partitions fall dormant instead. */
+static bool
+is_quiet(const struct host *host)
+{
+    return !host->options.driver && timeout_keep_alive_ns(host->options.tick_ns) > STATUS_MSG_NS;
+}
+
+static uint32_t
+digest_without_clock(struct envelope_status_msg status_msg)
+{
+    struct wire_writer out = {0};
+    status_msg.wall_ms = 0;
+    envelope_put_status_msg(&out, &status_msg);
+    uint32_t digest = crc32c(0, out.data, out.count);
+    wire_writer_deinit(&out);
+    return digest;
+}
+
+/* Whether @peer has had this very status so recently that the next turn is early enough. */
+static bool
+knows(const struct host *host, const struct peer *peer, const struct peer_told *now)
+{
+    const struct peer_told *last = &peer->told;
+    uint64_t age_ns = now->at_ns - last->at_ns, expected_ms = last->wall_ms + age_ns / MS_NS;
+    return now->digest == last->digest &&
+           age_ns + STATUS_MSG_NS < reach_status_gap_ns(host, peer) &&
+           now->wall_ms < expected_ms + CLOCK_JUMP_MS && expected_ms < now->wall_ms + CLOCK_JUMP_MS;
+}
+
+/* With @only_news, a quiet peer is spared what it knows. */
 static void
-tell(struct host *host, const struct peer *peer)
+tell(struct host *host, struct peer *peer, bool only_news)
 {
     struct wire_writer out = {0};
     struct envelope_status_msg status_msg = {.rank = (uint8_t)host->options.election_rank,
@@ -48,6 +83,14 @@ tell(struct host *host, const struct peer *peer)
     status_msg.reach = reach_describe(host);
     twin_tell(host, peer, &status_msg);
     foreign_cluster_claim(host, &status_msg.claim);
+    status_msg.is_quiet = is_quiet(host);
+    if (peer->told.is_quiet) {
+        const struct peer_told told = {true, digest_without_clock(status_msg), skein_now_ns(),
+                                       status_msg.wall_ms};
+        if (only_news && !status_msg.first && knows(host, peer, &told))
+            return;
+        peer->told = told;
+    }
     envelope_put_status_msg(&out, &status_msg);
     /* The second process has only the connection that it dialled, which may not be in use. */
     if (status_msg.first && host->link->ops->send_aside) {
@@ -68,7 +111,8 @@ status_msg_tick(struct host *host, uint64_t now_ns)
     /* A link that has come back must not stand in an operator's way for another second, nor a new
      * peer's unknown clock in that of a new leader's writes. */
     uint32_t digest = reach_digest(host);
-    if (!is_due && digest == host->status_msg.reach_digest)
+    bool has_same_links = digest == host->status_msg.reach_digest;
+    if (!is_due && has_same_links)
         return;
     host->status_msg.reach_digest = digest;
     if (is_due) {
@@ -82,7 +126,7 @@ status_msg_tick(struct host *host, uint64_t now_ns)
         uint32_t node = peer_at(host, i)->node;
         if (!peer_at(host, i)->gone && roster_find(&host->known, node) &&
             host->link->ops->connected(host->link, node))
-            tell(host, peer_at(host, i));
+            tell(host, peer_at(host, i), has_same_links);
     }
 }
 
@@ -113,12 +157,13 @@ status_msg_on_message(struct host *host, uint32_t from, struct bytes message)
     /* It may be new here, and not know ours. */
     bool is_asked = twin_heard(host, peer, &status_msg) || !peer->has_status_msg;
     if (is_asked && host->bootstrap.state != BOOTSTRAP_UNINITIALIZED)
-        tell(host, peer);
+        tell(host, peer, false);
     /* A node that has restarted would otherwise learn of its leader only by standing for election.
      */
     if (is_asked && host->schedule.is_dormant && replica_is_leader(host->groups[0]))
         replica_wake(host->groups[0]);
     peer->has_status_msg = true;
+    peer->told.is_quiet = status_msg.is_quiet && is_quiet(host);
     peer->clock_offset_ms = trusted_offset_ms(status_msg.wall_ms);
     peer->rank = status_msg.rank;
     peer->sync_us = status_msg.sync_us;

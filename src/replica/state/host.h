@@ -63,7 +63,8 @@ struct peer {
     uint64_t sent_ns;        /* the last message to it */
     int64_t clock_offset_ms; /* replica/state/trusted_time.h; 0: it has reported none */
     bool shares_timing;      /* that message had this node's tick and election ticks */
-    bool has_status_msg;     /* status_msg.h */
+    struct peer_told told;
+    bool has_status_msg; /* status_msg.h */
     /* twin.h: of this node number the process heard of last, the one before it, and whom its last
      * status message was for; 0: none */
     uint64_t process, process_before, named;

@@ -58,6 +58,13 @@ struct host_status_msg {
     uint64_t next_ns;
 };
 
+/* What this node has last reported to one peer. */
+struct peer_told {
+    bool is_quiet; /* both nodes accept that an unchanged status is repeated rarely */
+    uint32_t digest;
+    uint64_t at_ns, wall_ms;
+};
+
 /* ---- peer/balance.h ---- */
 
 struct host_balance {

@@ -12,7 +12,7 @@
 uint64_t
 reach_status_gap_ns(const struct host *host, const struct peer *peer)
 {
-    return STATUS_MSG_NS;
+    return peer->told.is_quiet ? timeout_keep_alive_ns(host->options.tick_ns) : STATUS_MSG_NS;
 }
 
 static uint64_t

@@ -16,7 +16,8 @@
 #define FORWARD_WANTS_STAGES 0x40u
 #define FORWARD_HAS_TRACE 0x80u
 #define REPLY_HAS_STAGES 0x80u
-#define STATUS_MSG_VERSION 12
+#define STATUS_MSG_VERSION 13
+#define STATUS_MSG_VERSION_QUIET 13
 #define STATUS_MSG_VERSION_COMPLAINT 12
 #define STATUS_MSG_VERSION_OLDEST 11 /* of replica/compat/oldest.h */
 #define STATUS_MSG_VERSION_EDITION 3
@@ -407,6 +408,7 @@ envelope_put_status_msg(struct wire_writer *out, const struct envelope_status_ms
     wire_put_u8(out, status_msg->complains);
     wire_put_u64(out, status_msg->tick_ns);
     wire_put_u32(out, status_msg->election_ticks);
+    wire_put_u8(out, status_msg->is_quiet);
 }
 
 /* The fields after the edition. **Returns** false if a name or a list is invalid. */
@@ -436,6 +438,8 @@ get_status_details(struct wire_reader *in, uint8_t version, struct envelope_stat
         status_msg->tick_ns = wire_get_u64(in);
         status_msg->election_ticks = wire_get_u32(in);
     }
+    if (version >= STATUS_MSG_VERSION_QUIET)
+        status_msg->is_quiet = wire_get_u8(in) != 0;
     return version > STATUS_MSG_VERSION || wire_done(in);
 }
 

@@ -229,6 +229,7 @@ struct envelope_status_msg {
     /* From version 12 on, and else 0: the sender's options, on which leases depend. */
     uint64_t tick_ns;
     uint32_t election_ticks;
+    bool is_quiet; /* from version 13 on: an unchanged status may be repeated rarely */
 };
 void envelope_put_status_msg(struct wire_writer *out, const struct envelope_status_msg *status_msg);
 int envelope_get_status_msg(struct bytes frame,

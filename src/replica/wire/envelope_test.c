@@ -190,7 +190,7 @@ test_status_msg(void **state)
     check_whole(&out);
     out.data[1] = 99; /* a later one has something behind it, which is skipped */
     assert_int_equal(envelope_check(bytes_borrow(out.data, out.count)), 0);
-    out.count -= 95; /* of a release that is too old, nothing after the edition is read */
+    out.count -= 96; /* of a release that is too old, nothing after the edition is read */
     for (out.data[1] = 3; out.data[1] < 11; out.data[1]++) {
         assert_int_equal(envelope_get_status_msg(bytes_borrow(out.data, out.count), &back), 0);
         assert_true(back.edition.machine == 5 && back.process == 0);
@@ -247,7 +247,11 @@ test_status_msg_sample(void **state)
     wire_put_raw(&out, "\x01\x04\x02\0\0\0\0\0\0\x0a\0\0\0", 13);
     assert_int_equal(envelope_get_status_msg(bytes_borrow(out.data, out.count), &status_msg), 0);
     assert_true(status_msg.complains && status_msg.tick_ns == 516 &&
-                status_msg.election_ticks == 10);
+                status_msg.election_ticks == 10 && !status_msg.is_quiet);
+    out.data[1] = 13;
+    wire_put_u8(&out, 1);
+    assert_int_equal(envelope_get_status_msg(bytes_borrow(out.data, out.count), &status_msg), 0);
+    assert_true(status_msg.is_quiet);
     out.data[heard_count_at] = REPLICA_NODES_MAX + 1;
     assert_int_equal(envelope_check(bytes_borrow(out.data, out.count)), -SKEIN_EPROTO);
     out.data[1] = 11;
