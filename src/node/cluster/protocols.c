@@ -14,6 +14,7 @@
 #include "cluster/partition/node.h"
 #include "node/service.h"
 #include "obs/log.h"
+#include "replica/link/link_relay.h"
 #include "replica/link/link_tcp.h"
 #include "replica/reconfig/steer.h"
 #include "skein/dns.h"

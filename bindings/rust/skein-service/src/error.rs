@@ -148,7 +148,12 @@ impl fmt::Display for Reason {
             Self::SessionExpired => "the session is closed or has expired",
             Self::Repeated => "the session has passed this sequence number, and kept no reply",
             Self::TooLarge => "the command is too large",
-            Self::Invalid(text) | Self::Failed(text) | Self::Other(text) | Self::NotNow(text) | Self::NotFound(text) | Self::Refused(text) => text,
+            Self::Invalid(text)
+            | Self::Failed(text)
+            | Self::Other(text)
+            | Self::NotNow(text)
+            | Self::NotFound(text)
+            | Self::Refused(text) => text,
         })
     }
 }

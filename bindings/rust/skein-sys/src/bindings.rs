@@ -99,6 +99,12 @@ pub const SKEIN_READ_LEASE: skein_read_level = 1;
 pub const SKEIN_READ_FOLLOWER: skein_read_level = 2;
 pub const SKEIN_READ_STALE: skein_read_level = 3;
 pub type skein_read_level = ::core::ffi::c_uint;
+pub const SKEIN_ROLE_NONE: skein_role = 0;
+pub const SKEIN_ROLE_OBSERVER: skein_role = 1;
+pub const SKEIN_ROLE_MONITOR: skein_role = 2;
+pub const SKEIN_ROLE_MEMBER_MANAGER: skein_role = 3;
+pub const SKEIN_ROLE_ADMIN: skein_role = 4;
+pub type skein_role = ::core::ffi::c_uint;
 pub type skein_option_parse_fn = ::core::option::Option<
     unsafe extern "C" fn(
         option: *const skein_option,
@@ -267,6 +273,10 @@ impl Default for skein_node_view {
         }
     }
 }
+pub const SKEIN_NODE_LINK_DOWN: skein_node_link = 0;
+pub const SKEIN_NODE_LINK_DIRECT: skein_node_link = 1;
+pub const SKEIN_NODE_LINK_RELAYED: skein_node_link = 2;
+pub type skein_node_link = ::core::ffi::c_uint;
 #[repr(C)]
 pub struct skein_sim_rates {
     pub loss: u32,
@@ -545,6 +555,11 @@ pub const SKEIN_GATEWAY_STATUS: skein_gateway_kind = 6;
 pub const SKEIN_GATEWAY_WATCH: skein_gateway_kind = 7;
 pub const SKEIN_GATEWAY_VIEW: skein_gateway_kind = 8;
 pub const SKEIN_GATEWAY_EVENTS: skein_gateway_kind = 9;
+pub const SKEIN_GATEWAY_MANAGE: skein_gateway_kind = 10;
+pub const SKEIN_GATEWAY_KEY_ROLE: skein_gateway_kind = 11;
+pub const SKEIN_GATEWAY_TOKEN_ROLE: skein_gateway_kind = 12;
+pub const SKEIN_GATEWAY_LINK: skein_gateway_kind = 13;
+pub const SKEIN_GATEWAY_READ_LOCAL: skein_gateway_kind = 14;
 pub type skein_gateway_kind = ::core::ffi::c_uint;
 #[repr(C)]
 pub struct skein_gateway_call {

@@ -11,7 +11,11 @@ use skein::{Error, Level, Link, Reason, Role};
 use crate::{brief, service};
 
 service!(Idle(u8), |_, (): ()| -> () {}, |_, (): ()| -> () {});
-service!(Total(u8), |total, more: u8| -> () { *total += more }, |total, (): ()| -> u8 { *total });
+service!(
+    Total(u8),
+    |total, more: u8| -> () { *total += more },
+    |total, (): ()| -> u8 { *total }
+);
 
 const PAUSE: Duration = Duration::from_millis(50);
 
@@ -104,11 +108,19 @@ fn operations_roles_and_a_node_that_is_offline() {
         assert!(error.to_string().contains("key"), "{error}");
 
         let arguments = r#"{"name": "probe", "role": "monitor"}"#;
-        let created = world.retry(|node| node.manage("create-token", arguments)).await;
+        let created = world
+            .retry(|node| node.manage("create-token", arguments))
+            .await;
         let mut fields = created.split('"').skip_while(|text| *text != "token");
         let token = fields.nth(2).unwrap();
-        assert_eq!(node.token_role(token, Linearizable).await, Ok(Role::Monitor));
-        assert_eq!(node.token_role(&format!("{token}\0"), Local).await, Ok(Role::None));
+        assert_eq!(
+            node.token_role(token, Linearizable).await,
+            Ok(Role::Monitor)
+        );
+        assert_eq!(
+            node.token_role(&format!("{token}\0"), Local).await,
+            Ok(Role::None)
+        );
         assert_eq!(node.key_role(&[7; 32], Local).await, Ok(Role::None));
         assert_eq!(node.write(&5).await, Ok(()));
         assert_eq!(node.read_at(Level::Follower, &()).await, Ok(5));
