@@ -257,6 +257,7 @@ post(struct sim_datagram *from, struct sim_host *to_host, const struct skein_end
     packet->destination = to->addr;
     packet->answers = from->has_peer;
     packet->bytes = bytes;
+    from->host->datagram_bytes += bytes;
     memcpy(packet->data, data, bytes);
     list_push_back(&net->packets, &packet->link);
     uint64_t latency_ns = sim_net_latency_ns(net, from->host->number, to_host->number);

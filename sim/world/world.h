@@ -116,9 +116,10 @@ struct sim_host {
     struct sim_world *world;
     uint32_t number; /* 1 ... */
     enum sim_host_state state;
-    uint64_t boot;       /* counts starts; late events of an earlier life are told by it */
-    uint64_t turns;      /* counts times that its code ran */
-    uint64_t sent_bytes; /* on streams, in all its lives */
+    uint64_t boot;           /* counts starts; late events of an earlier life are told by it */
+    uint64_t turns;          /* counts times that its code ran */
+    uint64_t sent_bytes;     /* on streams, in all its lives */
+    uint64_t datagram_bytes; /* likewise, without their headers */
     void *region;
     struct mem_arena *arena; /* while up */
     struct skein_shard *shard;

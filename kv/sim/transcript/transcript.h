@@ -56,7 +56,7 @@ struct transcript_connection {
 /* What trouble.c remembers of a machine. */
 struct transcript_machine {
     char failing_path[64];
-    uint64_t now_ns, turns, sent_bytes, writes, syncs; /* at the last "usage" */
+    uint64_t now_ns, turns, sent_bytes, datagram_bytes, writes, syncs; /* at the last "usage" */
 };
 
 /* Set the first group of fields, and zero the rest. */

@@ -278,11 +278,13 @@ show_usage(struct transcript *transcript, const struct transcript_words *words)
     struct transcript_machine *last = &transcript->machines[host->number - 1];
     transcript_print(transcript,
                      "ms=%" PRIu64 " turns=%" PRIu64 " sent=%" PRIu64 " writes=%" PRIu64
-                     " syncs=%" PRIu64 " memory=%zu",
+                     " syncs=%" PRIu64 " memory=%zu datagrams=%" PRIu64,
                      (uint64_t)((host->world->now_ns - last->now_ns) / MS_NS),
                      host->turns - last->turns, host->sent_bytes - last->sent_bytes,
                      disk->writes - last->writes, disk->syncs - last->syncs,
-                     host->arena ? arena_used_bytes(host->arena) : 0);
+                     host->arena ? arena_used_bytes(host->arena) : 0,
+                     host->datagram_bytes - last->datagram_bytes);
+    last->datagram_bytes = host->datagram_bytes;
     last->now_ns = host->world->now_ns;
     last->turns = host->turns;
     last->sent_bytes = host->sent_bytes;
