@@ -39,7 +39,7 @@ def megabytes_a_day(session: Session, hosts: dict[int, Any], *flags: str) -> flo
         before = [ip_bytes(host) for host in hosts.values()]
         time.sleep(COUNT_SECONDS)
         moved = max(ip_bytes(host) - count for host, count in zip(hosts.values(), before, strict=True))
-        if group.leader(1) != 1:
+        if group.info(1)["raft_role"] != "leader":
             raise Failed("the leader has changed while the cluster was idle")
     return moved * DAY_SECONDS / COUNT_SECONDS / 1e6
 
