@@ -100,6 +100,9 @@ bool peer_table_has_just_declined(const struct peer_table *table);
 
 /* ---- is it gone? ---- */
 
+/* replica_keep_alive_ns - how often what has not changed is reported to @node again. For this
+ * node's own number, it is the interval that this node would like. */
+uint64_t replica_keep_alive_ns(const struct replica *replica, uint32_t node);
 /* replica_lapse_ns - for how long a message or a report of @node shows that it is up. */
 uint64_t replica_lapse_ns(const struct replica *replica, uint32_t node);
 /* peer_table_is_gone - whether nothing has come from @node, on any path, for @gone_ns. A node that

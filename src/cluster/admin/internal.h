@@ -76,6 +76,8 @@ struct admin_report {
 
 struct admin_peers {
     struct admin_report reports[ADMIN_NODE_COUNT_MAX]; /* this node's too */
+    json_t *told; /* the last report that all members got, without its drifting figures */
+    uint64_t told_ns;
     json_t *news; /* on a data node: the messages that wait for admin_send_news */
     struct pending_table asks;
     struct skein_list inbox;
@@ -290,6 +292,8 @@ void admin_peers_main(void *admin);
 void admin_peers_deinit(struct admin_peers *peers);
 /* admin_broadcast - send {@kind: @value} to the other members. */
 void admin_broadcast(struct skein_admin *admin, const char *kind, json_t *value);
+/* admin_send_report - broadcast it, but spare quiet members a report that has no news. */
+void admin_send_report(struct skein_admin *admin, json_t *report);
 /* admin_relay - take a data node's broadcast, and send it on to the other members. */
 void admin_relay(struct skein_admin *admin, uint32_t node, json_t *message);
 /* admin_tell_leader - the same to the leader. **Returns** whether it was sent. */

@@ -2,7 +2,7 @@
 /*
  * Messages between the management layers of the members. Each is a JSON object:
  *
- *   {"report": {...}}                           a node's figures, once a second
+ *   {"report": {...}}                           a node's figures, once a second unless it is quiet
  *   {"event": {...}}                            something that only its sender can observe
  *   {"relayed": {"node": N, "message": {...}}}  one of these two, from a data node
  *   {"audit": {...}}                            a record of a witness, for the leader to replicate
@@ -12,6 +12,7 @@
 #include "cluster/admin/internal.h"
 #include "cluster/partition/transport/ask.h"
 #include "replica/membership/member_change.h"
+#include "replica/peer_table.h"
 
 #define INBOX_COUNT_MAX 1024
 #define PAUSE_NS (50 * MS_NS)
@@ -60,6 +61,48 @@ admin_broadcast(struct skein_admin *admin, const char *kind, json_t *value)
             (void)!control_side_send(admin->replica, node, text.data, text.count);
     }
     wire_writer_deinit(&text);
+}
+
+/* A member that has just started, or whose own reports are missing, may lack the last report. One
+ * that is asleep must not keep the others talking. */
+static bool
+all_members_can_wait(const struct skein_admin *admin, uint64_t keep_alive_ns)
+{
+    struct member_list members;
+    member_list_read(admin->replica, &members);
+    for (uint32_t i = 0; i < members.count; i++) {
+        const uint32_t node = member_list_at(&members, i)->node;
+        if (node == admin->node || !detector_hears(admin->replica, node))
+            continue;
+        int64_t uptime_s = admin_integer(admin_report_of(admin, node, true), "uptime_seconds");
+        if (replica_keep_alive_ns(admin->replica, node) < keep_alive_ns ||
+            uptime_s < (int64_t)(keep_alive_ns / SECOND_NS))
+            return false;
+    }
+    return true;
+}
+
+void
+admin_send_report(struct skein_admin *admin, json_t *report)
+{
+    static const char *const drifting[] = {"uptime_seconds", "wall_ms", "memory_bytes",
+                                           "disk_free_bytes"};
+    struct admin_peers *peers = &admin->peers;
+    uint64_t keep_alive_ns =
+        admin->replica ? replica_keep_alive_ns(admin->replica, admin->node) : 0;
+    if (keep_alive_ns > SECOND_NS) {
+        json_t *steady = json_copy(report);
+        for (size_t i = 0; i < BASE_COUNT_OF(drifting); i++)
+            json_object_del(steady, drifting[i]);
+        bool has_news = !json_equal(steady, peers->told);
+        json_decref(peers->told);
+        peers->told = steady;
+        if (!has_news && skein_deadline_in(SECOND_NS) < peers->told_ns + keep_alive_ns &&
+            all_members_can_wait(admin, keep_alive_ns))
+            return;
+        peers->told_ns = skein_now_ns();
+    }
+    admin_broadcast(admin, "report", report);
 }
 
 bool
@@ -320,5 +363,6 @@ admin_peers_deinit(struct admin_peers *peers)
     skein_assert(peers->inbox_count == 0 && pending_is_empty(&peers->asks));
     for (size_t i = 0; i < BASE_COUNT_OF(peers->reports); i++)
         json_decref(peers->reports[i].value);
+    json_decref(peers->told);
     json_decref(peers->news);
 }

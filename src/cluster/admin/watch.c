@@ -229,7 +229,7 @@ admin_watch_main(void *arg)
         if (admin->replica)
             (void)roles_keep(admin->replica, false, skein_deadline_in(LOOK_NS));
         json_t *report = admin_make_report(admin, meter);
-        admin_broadcast(admin, "report", report);
+        admin_send_report(admin, report);
         admin_announce_crashes(admin, &watch.crashes, report);
         admin_keep_report(admin, admin->node, report);
         json_decref(report);
