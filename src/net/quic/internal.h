@@ -197,6 +197,7 @@ struct skein_quic_conn {
     struct skein_list starved;  /* streams that wait for the connection's credit */
     struct skein_list incoming; /* streams that were not accepted yet */
     size_t stream_count, stream_count_peak, held_stream_count, urgent_stream_count;
+    uint64_t asked_ns;          /* the first message to this relay since it was last heard, or 0 */
     uint64_t last_used_ns;      /* when a stream was last closed */
     struct skein_waitq changed; /* incoming streams, the stream limit, the end */
     struct skein_waitq roomier; /* writers that wait for the connection's buffer space */

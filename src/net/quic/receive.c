@@ -89,6 +89,7 @@ quic_conn_receive(struct skein_quic_conn *conn, const struct quic_route *from, c
     if (route.relayed && (!conn->dialed || conn->route.relay == 0))
         conn->route.relay = route.relay;
     bool same_route = quic_route_equal(&route, &conn->route);
+    conn->asked_ns = 0;
     if (conn->punch && same_route) {
         conn->punch->unanswered_count = 0;
         conn->punch->is_suspect = false;

@@ -75,6 +75,8 @@ send_through(struct quic_relay_client *relay, enum relay_kind kind,
     uint8_t header[RELAY_HEADER_BYTES] = {(uint8_t)kind};
     memcpy(header + 1, to->bytes, sizeof(to->bytes));
     struct iovec iov[] = {{header, sizeof(header)}, {(void *)(uintptr_t)body, count}};
+    if (relay->conn && relay->conn->asked_ns == 0)
+        relay->conn->asked_ns = skein_now_ns();
     return relay->conn && quic_datagram_sendv(relay->conn, iov, 2) == 0;
 }
 
@@ -248,7 +250,14 @@ serve(struct quic_relay_client *relay)
     for (;;) {
         if (skein_now_ns() >= look_ns)
             look_ns = tend_fallback(relay);
-        ssize_t count = skein_quic_datagram_recv(relay->conn, message, sizeof(message), look_ns);
+        /* A quiet connection times out late, so it also ends when the relay ignores a message. */
+        uint64_t wake_ns = look_ns, asked_ns = relay->conn->asked_ns;
+        if (relay->quic->quiet_ns) {
+            if (asked_ns && skein_now_ns() >= asked_ns + IDLE_NS_MIN)
+                return;
+            wake_ns = MIN(look_ns, skein_deadline_in(SHORT_INTERVAL_NS));
+        }
+        ssize_t count = skein_quic_datagram_recv(relay->conn, message, sizeof(message), wake_ns);
         if (count < 0 && count != -SKEIN_ETOOBIG && count != -SKEIN_ETIMEDOUT)
             return;
         if (count < RELAY_HEADER_BYTES)

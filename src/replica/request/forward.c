@@ -163,7 +163,8 @@ forward_step(struct request *request, struct delivery_event event, struct bytes 
     struct bytes recalled = {0};
     bool lacks_reply =
         event.status == -SKEIN_EREPEATED || request->delivery.status == -SKEIN_EREPEATED;
-    if (lacks_reply && recall_reply(request, &recalled)) {
+    bool is_recalled = lacks_reply && recall_reply(request, &recalled);
+    if (is_recalled) {
         event = (struct delivery_event){DELIVERY_ON_REPLY, request->attempt.id};
         reply = recalled;
     }
@@ -177,8 +178,8 @@ forward_step(struct request *request, struct delivery_event event, struct bytes 
         inquiry_begin(request);
         break;
     case DELIVERY_FINISH:
-        /* A late result may find it anywhere, but it is not this replica that has answered. */
-        request->state = REQUEST_FORWARDED;
+        /* A late result may find it anywhere, and the state says which replica has answered. */
+        request->state = is_recalled ? REQUEST_QUEUED : REQUEST_FORWARDED;
         request_finish(request->replica, request, request->delivery.status, reply.data,
                        reply.count);
     }
