@@ -6,7 +6,7 @@ draw_page = custom_target('draw_page', input: 'draw/draw_page.html', output: 'dr
   command: [find_program('../tools/text-to-c'), 'sim_draw_page', '@INPUT@'], capture: true)
 sim_world_lib = static_library('skein_sim_world', draw_page, 'draw/draw.c',
   'world/backend.c', 'world/backend_file.c', 'world/disk.c', 'world/disk_audit.c', 'world/disk_crash.c', 'world/disk_names.c', 'world/disk_watch.c', 'world/net.c',
-  'world/nat.c', 'world/net_datagram.c', 'world/net_options.c', 'world/marks.c', 'hunt/coverage.c', 'hunt/guide.c', 'hunt/hunt.c',
+  'world/nat.c', 'world/net_datagram.c', 'world/net_line.c', 'world/net_options.c', 'world/marks.c', 'hunt/coverage.c', 'hunt/guide.c', 'hunt/hunt.c',
   'runner/runner.c', 'runner/loop.c', 'runner/repeat.c', 'runner/shrinker.c',
   'world/judge.c', 'world/raft_judge.c', 'world/heap.c', 'world/net_stream.c', 'world/queue.c', 'world/setting_text.c', 'world/trace.c', 'world/world.c',
   include_directories: inc, dependencies: [core, obs])
@@ -15,7 +15,7 @@ sim_world = declare_dependency(link_with: sim_world_lib, include_directories: in
 
 # What users get: their own programs on simulated machines (skein/sim.h).
 sim_user_lib = static_library('skein_sim_user', 'user/user.c', 'user/user_faults.c', 'user/user_log.c', 'user/user_main.c', 'user/user_marks.c', 'user/user_settings.c',
-  'user/user_direct.c', 'user/user_draw.c', 'user/user_setup.c',
+  'user/user_direct.c', 'user/user_network.c', 'user/user_draw.c', 'user/user_setup.c',
   'libc/clock.c', 'libc/entropy.c', 'libc/escape.c', 'libc/hooks.c', 'libc/life.c', 'libc/linkage.c', 'libc/report.c',
   'program/command.c', 'program/elf_file.c', 'program/files.c', 'program/image.c', 'program/output.c',
   'program/process.c', 'program/signals.c',

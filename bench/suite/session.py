@@ -122,10 +122,10 @@ class Session:
 
     def target(self, what: str, ratios: list[float], floor: float | None, goal: float,
                at_most: bool = False) -> None:
-        """Printed by the command, and not part of the page. A line without a floor needs `at_most`
-        if less is better."""
+        """Printed by the command, and not part of the page. A line needs `at_most` if less is
+        better and its floor does not show that."""
         self.result.targets.append({"what": what, "ratios": ratios, "floor": floor, "goal": goal,
-                                    "at_most": at_most if floor is None else goal < floor})
+                                    "at_most": at_most or (floor is not None and goal < floor)})
 
 
 def output(*words: object, statuses: Sequence[int] = (0,), env: dict[str, str] | None = None,

@@ -287,6 +287,58 @@ void skein_sim_fill_disk(struct skein_sim *sim, uint32_t node, bool is_full);
  * random fault of the clock sets it anew. */
 void skein_sim_shift_clock(struct skein_sim *sim, uint32_t node, int64_t offset_ns);
 
+/* ---- home networks ---- */
+
+/*
+ * These are directed faults too. Here @node may also be SKEIN_SIM_WORKLOAD.
+ *
+ * A machine's line has a rate and a queue in each direction, as a modem has. All that the machine
+ * sends or receives shares them, so one bulk transfer delays everything else. A datagram that finds
+ * a queue full is dropped, and a stream waits.
+ */
+struct skein_sim_line {
+    size_t struct_bytes;
+    uint64_t up_bits_per_second, down_bits_per_second; /* at least 1000; 0 means no limit */
+    uint64_t queue_ns; /* the longest wait in either queue; 0 means 2 s */
+};
+
+#define SKEIN_SIM_LINE_INIT                    \
+    {                                          \
+        sizeof(struct skein_sim_line), 0, 0, 0 \
+    }
+
+/* skein_sim_set_line - connect the machine by @line from now on. NULL removes the limits. */
+void skein_sim_set_line(struct skein_sim *sim, uint32_t node, const struct skein_sim_line *line);
+
+/*
+ * A router translates the addresses of datagrams (NAT, RFC 4787). It lets one in only from an
+ * address and port to which a machine behind it has sent lately. Machines behind the same router
+ * reach each other at their own addresses. TCP is not translated.
+ */
+struct skein_sim_router {
+    size_t struct_bytes;
+    bool is_symmetric; /* each destination gets another public port, which defeats hole punching */
+    uint16_t closed_tcp_port; /* connections from outside to this port get no answer; 0: none */
+    uint64_t idle_ns; /* a mapping ends this long after its last outgoing datagram; 0 means 30 s */
+};
+
+#define SKEIN_SIM_ROUTER_INIT                        \
+    {                                                \
+        sizeof(struct skein_sim_router), false, 0, 0 \
+    }
+#define SKEIN_SIM_ROUTERS_MAX 255
+
+/* skein_sim_add_router - add a router with no machine behind it. A run can have up to
+ * SKEIN_SIM_ROUTERS_MAX. **Returns** its number, from 1. */
+uint32_t skein_sim_add_router(struct skein_sim *sim, const struct skein_sim_router *router);
+
+/* skein_sim_move - carry the machine behind @router. With 0 it is public, as all are at first. */
+void skein_sim_move(struct skein_sim *sim, uint32_t node, uint32_t router);
+
+/* skein_sim_reset_router - make @router forget its mappings, as a restart does. With
+ * @changes_address it also gets another public address. */
+void skein_sim_reset_router(struct skein_sim *sim, uint32_t router, bool changes_address);
+
 /* ---- marks and fault points ---- */
 
 /*

@@ -134,10 +134,12 @@ struct sim_plan {
     bool gentle;            /* there are only spells, so no pop may fail (oracle_excuses.c) */
     bool stranded;          /* a gentle run ends with a follower that is left behind */
     uint32_t job_bytes_max; /* of workload_consumers.c; 0: there are no such jobs */
-    uint32_t loaded_per_mille;   /* of the paths for high load are always on */
-    uint32_t strike_per_mille;   /* of the marks are targets of faults */
-    uint32_t strike_after_count; /* of contended transactions, a fault comes; 0: none does */
-    uint64_t layout_gap_ns_max;  /* between two of the operator's changes to the map */
+    uint32_t loaded_per_mille;     /* of the paths for high load are always on */
+    uint32_t strike_per_mille;     /* of the marks are targets of faults */
+    uint32_t strike_after_count;   /* of contended transactions, a fault comes; 0: none does */
+    uint64_t layout_gap_ns_max;    /* between two of the operator's changes to the map */
+    bool lines, copies;            /* nodes have slow lines (lines.h) */
+    uint64_t line_bits_per_second; /* of their uplinks */
     uint64_t tick_ns;
     uint32_t election_ticks;
     uint64_t segment_bytes, checkpoint_log_bytes, keep_log_bytes, append_bytes_max;
@@ -319,6 +321,7 @@ struct sim_cluster {
     uint64_t member_changes;
     struct sim_keys keys;
     struct sim_routers *routers; /* NULL: every node is public */
+    struct sim_lines *lines;     /* NULL: every line is fast */
     struct sim_event upgrade_event;
     struct prng upgrade_random;
     uint32_t bootstrapped; /* nodes that have been members, a bit each */

@@ -32,6 +32,7 @@ static const char *const careless[] = {"loaded=50%", "leaks=on|--shuffle", NULL}
 /* LMDB holds writes back while it flushes, and reads ahead on helper threads. These waits can add
  * up to more than oracle_calm.c allows a reply. */
 static const char *const calm[] = {"transactions=on|partitions=on", "--quiesce", NULL};
+static const char *const copies[] = {"routers=on", "leases=on", "leaks=on|lmdb=50%", NULL};
 static const char *const gentle[] = {"leases=on", "leaks=on|--shuffle|--quiesce|lmdb=50%", NULL};
 
 const struct sim_kind sim_kinds[] = {
@@ -78,6 +79,7 @@ const struct sim_kind sim_kinds[] = {
     {"growth", 8, 6000, "--partitions --seconds 90 split-bytes=500 fault-gap-ms=20000", NULL},
     {"many-clients", 4, 4000, "--clients 128 --seconds 10", NULL},
     {"large", 10, 4000, "large=on", NULL},
+    {"copies", 15, 800, "copies=on", copies},
     {"long", 3, 6000, "--seconds 600", NULL},
     {"raft", 130, 200, "--world raft", NULL, 64},
     {"log", 50, 200, "--world log", NULL, 32},

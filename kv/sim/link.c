@@ -6,7 +6,7 @@
 #include "base/crc32c.h"
 #include "skein/fiber.h"
 #include "replica/wire/envelope.h"
-#include "sim/world/net.h"
+#include "sim/world/net_line.h"
 #include "skein/error.h"
 
 /* A message on its way; the world's memory. */
@@ -402,11 +402,14 @@ send_message(struct replica_link *base, uint32_t node, struct bytes message)
     sim_trace_event(&links->world->trace, from, name_of(message), node,
                     crc32c(0, message.data, message.count), links->sent);
     if (sim_net_blocked(links->world->net, from, node) ||
+        sim_line_is_full(links->world->net, from, node) ||
         sim_chance(links->world, links->loss_per_mille) ||
         (links->loses && links->loses(links->owner, from, node, message))) {
         lose(links, from, node);
     } else {
-        struct mail *mail = post(links, from, from, node, message, delay_of(links, from, node));
+        uint64_t line_ns = sim_line_carry(links->world->net, from, node, message.count, true);
+        struct mail *mail =
+            post(links, from, from, node, message, line_ns + delay_of(links, from, node));
         mail->proof = copy_proof(proof);
         if (links->keeps_replies)
             keep_if_reply(links, mail);

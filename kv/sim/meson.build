@@ -15,7 +15,7 @@ transcript_sources += [files('inspection.c'), custom_target('inspection_text', i
   output: 'inspection_text.c', command: [find_program('../../tools/text-to-c'), 'sim_inspection_text', '@INPUT@'],
   capture: true)]
 sim_lib = static_library('skein_sim', commands_sources, transcript_sources,
-  'cold.c', 'dense.c', 'kinds.c', 'transactions/crowd.c', 'transactions/abandoned.c',
+  'cold.c', 'dense.c', 'kinds.c', 'lines.c', 'transactions/crowd.c', 'transactions/abandoned.c',
   'faults_midway.c', 'node_discovery.c', 'replicas.c', 'routers.c', 'sites.c', 'transactions/clock.c', 'transactions/delivery.c', 'transactions/flicker.c',
   'operator/backup.c', 'operator/shipping.c', 'operator/careless.c', 'operator/careless_check.c',
   'operator/large.c', 'operator/layout.c', 'operator/ledger.c', 'operator/operator.c', 'operator/recover.c', 'operator/undo.c', 'operator/upkeep.c',

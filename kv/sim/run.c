@@ -9,6 +9,7 @@
 #include "kv/sim/commands/commands.h"
 #include "kv/sim/faults.h"
 #include "kv/sim/inspection.h"
+#include "kv/sim/lines.h"
 #include "kv/sim/routers.h"
 #include "sim/small/small.h"
 #include "kv/sim/transactions/transactions.h"
@@ -303,6 +304,7 @@ draw_plan(struct sim_plan *plan, const struct sim_run_options *options, struct p
     plan->recycles = prng_chance(random, 1, 3);
     plan->upgrade = draw_upgrade(plan);
     plan->balance_load = draw_balance(plan);
+    sim_lines_draw(plan);
     draw_features(plan, options);
     sim_spells_draw(plan, options->everything);
     apply_options(plan, options);
@@ -321,7 +323,7 @@ draw_groups(struct sim_plan *plan, const struct sim_run_options *options)
         plan->group_count = (uint32_t)pick(&random, counts, BASE_COUNT_OF(counts));
     if ((plan->partitions || plan->dense) && plan->group_count > 3) /* each becomes a partition */
         plan->group_count = 3;
-    if ((plan->dense && plan->partitions) || plan->large)
+    if ((plan->dense && plan->partitions) || plan->large || plan->copies)
         plan->group_count = 1;
     bool quiesce = prng_chance(&random, 1, 4);
     uint32_t ticks = (uint32_t)prng_range(&random, 2, 12);
@@ -378,6 +380,7 @@ open_cluster(struct sim_cluster *cluster, const struct sim_run_options *options)
         sim_members_open(cluster);
     sim_workload_start(cluster);
     sim_operator_start(cluster);
+    sim_lines_open(cluster);
     sim_oracle_start(cluster);
 }
 
@@ -390,15 +393,18 @@ run_until(struct sim_cluster *cluster, uint64_t until_ns)
                       cluster->world.event_count_max);
 }
 
-/* A large run lasts as long as its operator's tasks, which have their own limits. */
+/* A large run lasts as long as its operator's tasks, and a run with copies as long as its copy.
+ * Both have their own limits. */
 static void
 run_safety(struct sim_cluster *cluster)
 {
     const struct sim_plan *plan = &cluster->plan;
-    run_until(cluster, SIM_TIME_START + (plan->large ? SECOND_NS : plan->safety_ns));
-    while (plan->large && cluster->verdict == SIM_PASSED && sim_operator_is_busy(cluster))
+    bool has_tasks = plan->large || plan->copies;
+    run_until(cluster, SIM_TIME_START + (has_tasks ? SECOND_NS : plan->safety_ns));
+    while (has_tasks && cluster->verdict == SIM_PASSED &&
+           (sim_operator_is_busy(cluster) || sim_lines_is_copying(cluster)))
         run_until(cluster, cluster->world.now_ns + SECOND_NS);
-    if (plan->large)
+    if (has_tasks)
         cluster->plan.safety_ns = cluster->world.now_ns - SIM_TIME_START;
 }
 
@@ -552,6 +558,7 @@ collect_features(const struct sim_cluster *cluster, struct sim_run_result *resul
                     {"discovery", plan->discovery},
                     {"keys", plan->keys},
                     {"routers", plan->routers},
+                    {"lines", cluster->lines != NULL},
                     {"upgrade", plan->upgrade},
                     {"lmdb", plan->lmdb_per_mille > 0},
                     {"transactions", plan->transactions},
@@ -656,7 +663,7 @@ run_cluster(const struct sim_run_options *options, struct sim_run_result *out_re
     run_safety(&cluster);
     sim_dense_calm_down(&cluster.plan);
     if (cluster.verdict == SIM_PASSED &&
-        (cluster.admin || cluster.plan.calm || cluster.plan.gentle))
+        (cluster.admin || cluster.plan.copies || cluster.plan.calm || cluster.plan.gentle))
         run_calm(&cluster);
     else if (cluster.verdict == SIM_PASSED)
         run_liveness(&cluster);
@@ -686,6 +693,7 @@ run_cluster(const struct sim_run_options *options, struct sim_run_result *out_re
     sim_upgrade_close(&cluster);
     sim_keys_close(&cluster);
     sim_routers_close(&cluster);
+    sim_lines_close(&cluster);
     sim_members_close(&cluster);
     sim_oracle_close(&cluster);
     sim_links_forget(&cluster.links);

@@ -5,6 +5,7 @@
 #include <stddef.h>
 #include <string.h>
 
+#include "kv/sim/lines.h"
 #include "skein/error.h"
 #include "skein/quic.h"
 
@@ -62,6 +63,12 @@ static const struct row rows[] = {
      "with dense and --partitions: split all the time, and strike at each step"},
     {"large", KIND_SWITCH, IN_PLAN(large), 0, 1, 1,
      "no faults, but copies that outlast every timeout, on nodes that are 70 % full"},
+    {"lines", KIND_SWITCH, IN_PLAN(lines), 0, 1, 1,
+     "during the faults, one node at a time has a slow line with a long queue"},
+    {"copies", KIND_SWITCH, IN_PLAN(copies), 0, 1, 1,
+     "no faults, but a refill, a catch-up or a backup on slow lines, which must disturb nobody"},
+    {"line-kbit", KIND_NUMBER, IN_PLAN(line_bits_per_second), 100, 10000000, 1000,
+     "a second, of a slow line's uplink"},
     {"layout-gap-ms", KIND_NUMBER, IN_PLAN(layout_gap_ns_max), 20, 60000, MS_NS,
      "between two of the operator's changes to the map, at most"},
     {"fault-gap-ms", KIND_NUMBER, IN_PLAN(fault_gap_ns_max), 20, 60000, MS_NS,
@@ -308,6 +315,12 @@ sim_settings_apply(const struct sim_settings *settings, struct sim_plan *plan)
             store(plan, &rows[item->row], item->value * rows[item->row].unit);
         else
             store(plan, &rows[item->row], item->value);
+    }
+    if (plan->copies) {
+        bool has_routers = plan->routers;
+        make_calm(plan);
+        sim_lines_fit_copies(plan);
+        plan->routers = has_routers;
     }
     if (plan->calm || plan->large)
         make_calm(plan);

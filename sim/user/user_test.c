@@ -19,6 +19,7 @@
 #include "skein/file.h"
 #include "skein/listener.h"
 #include "skein/memory.h"
+#include "skein/net.h"
 #include "skein/shard.h"
 #include "skein/sim.h"
 
@@ -489,6 +490,82 @@ marks_are_counted_and_some_seeds_fire_points(void **state)
     assert_non_null(strstr(report, "no seed reached:\n  test.fired_when_calm\n"));
 }
 
+#define ECHO_PORT 7
+
+static int
+open_port(uint32_t node)
+{
+    const struct skein_endpoint local = {.addr = skein_sim_addr(node, ECHO_PORT)};
+    return skein_datagram_open(&local, NULL, NULL);
+}
+
+static int
+echo_node(struct skein_sim *sim, uint32_t node, void *arg)
+{
+    char data[1000];
+    int handle = open_port(node);
+    for (;;) {
+        struct skein_datagram message = {.iov = &(struct iovec){data, sizeof data}, .iov_count = 1};
+        int rc = skein_datagram_recv(handle, &message, 1, SKEIN_NEVER);
+        if (rc < 0 || (rc = skein_datagram_send(handle, &message, 1, SKEIN_NEVER)) < 0)
+            return rc;
+    }
+}
+
+/* Sends @count datagrams to node 1 at once. **Returns** how many come back. */
+static int
+count_echoes(int handle, int count)
+{
+    char data[1000] = "";
+    struct skein_datagram message = {.iov = &(struct iovec){data, sizeof data},
+                                     .iov_count = 1,
+                                     .has_addr = true,
+                                     .addr = skein_sim_addr(1, ECHO_PORT)};
+    int echo_count = 0;
+    for (int i = 0; i < count; i++)
+        (void)!skein_datagram_send(handle, &message, 1, SKEIN_NEVER);
+    while (skein_datagram_recv(handle, &message, 1, skein_deadline_in(SECOND_NS)) > 0)
+        echo_count++;
+    return echo_count;
+}
+
+static int
+at_home(struct skein_sim *sim, void *arg)
+{
+    int *counts = arg, handle = open_port(4);
+    struct skein_sim_line line = SKEIN_SIM_LINE_INIT;
+    const struct skein_sim_router options = SKEIN_SIM_ROUTER_INIT;
+    (void)skein_sleep(skein_deadline_in(SECOND_NS));
+    line.up_bits_per_second = 500000;
+    skein_sim_set_line(sim, SKEIN_SIM_WORKLOAD, &line);
+    counts[0] = count_echoes(handle, 200);
+    skein_sim_set_line(sim, SKEIN_SIM_WORKLOAD, NULL);
+    uint32_t router = skein_sim_add_router(sim, &options);
+    skein_sim_move(sim, 1, router);
+    counts[1] = count_echoes(handle, 1);
+    skein_sim_move(sim, 1, 0);
+    skein_sim_move(sim, SKEIN_SIM_WORKLOAD, router);
+    skein_sim_reset_router(sim, router, true);
+    counts[2] = count_echoes(handle, 150);
+    return 0;
+}
+
+static void
+lines_and_routers_drop_datagrams(void **state)
+{
+    struct skein_sim_options options = options_of(at_home);
+    struct skein_sim_result result;
+    int counts[3];
+    options.node_main = echo_node;
+    options.faults = 0;
+    options.arg = counts;
+    assert_int_equal(skein_sim_run(&options, &result), 0);
+    assert_int_equal(result.verdict, SKEIN_SIM_PASSED);
+    assert_in_range(counts[0], 120, 125); /* the queue holds 125,000 bytes */
+    assert_int_equal(counts[1], 0);
+    assert_int_equal(counts[2], 150);
+}
+
 int
 main(void)
 {
@@ -503,6 +580,7 @@ main(void)
         cmocka_unit_test(a_plan_is_read),
         cmocka_unit_test(marks_are_counted_and_some_seeds_fire_points),
         cmocka_unit_test(disks_and_memory_fail),
+        cmocka_unit_test(lines_and_routers_drop_datagrams),
     };
     return cmocka_run_group_tests_name("sim/user", tests, NULL, NULL);
 }

@@ -43,6 +43,12 @@ sim_nat_add_router(struct sim_net *net, const struct sim_router_options *options
     return number;
 }
 
+uint32_t
+sim_nat_router_count(const struct sim_net *net)
+{
+    return net->nat ? net->nat->router_count : 0;
+}
+
 void
 sim_nat_place(struct sim_net *net, uint32_t host, uint32_t router)
 {

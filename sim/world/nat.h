@@ -22,6 +22,7 @@ struct sim_router_options {
 
 /* sim_nat_add_router - **Returns** its number, from 1. There can be one for each host. */
 uint32_t sim_nat_add_router(struct sim_net *net, const struct sim_router_options *options);
+uint32_t sim_nat_router_count(const struct sim_net *net);
 /* sim_nat_place - put @host behind @router. With 0 it is public, as all hosts are at first. */
 void sim_nat_place(struct sim_net *net, uint32_t host, uint32_t router);
 uint32_t sim_nat_router_of(const struct sim_net *net, uint32_t host);

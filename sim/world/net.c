@@ -53,6 +53,7 @@ sim_net_close(struct sim_net *net)
     datagram_net_close(net);
     skein_assert(list_is_empty(&net->listeners));
     mem_free(net->nat);
+    mem_free(net->lines);
     mem_free(net);
 }
 

@@ -4,6 +4,7 @@
 
 #include "sim/world/nat.h"
 #include "sim/world/net_internal.h"
+#include "sim/world/net_line.h"
 #include "skein/error.h"
 
 #define DATAGRAM_BYTES_MAX 65507
@@ -259,7 +260,8 @@ post(struct sim_datagram *from, struct sim_host *to_host, const struct skein_end
     packet->bytes = bytes;
     memcpy(packet->data, data, bytes);
     list_push_back(&net->packets, &packet->link);
-    uint64_t latency_ns = sim_net_latency_ns(net, from->host->number, to_host->number);
+    uint64_t latency_ns = sim_net_latency_ns(net, from->host->number, to_host->number) +
+                          sim_line_carry(net, from->host->number, to_host->number, bytes, false);
     sim_event_at(net->world, &packet->event, net->world->now_ns + latency_ns);
     return packet;
 }
@@ -273,7 +275,8 @@ post_to_all(struct sim_datagram *from, const struct skein_endpoint *to, const ui
     if (!to->is_unix && is_group(&to->addr)) {
         list_for_each (link, &net->datagrams) {
             struct sim_datagram *socket = LIST_ENTRY(link, struct sim_datagram, link);
-            if (!has_name(socket, to) || !in_group(socket, &to->addr))
+            if (!has_name(socket, to) || !in_group(socket, &to->addr) ||
+                sim_line_is_full(net, from->host->number, socket->host->number))
                 continue;
             struct sim_packet *packet = post(from, socket->host, to, data, bytes);
             while (find_ranked(net, socket->host, to, packet->rank) != socket)
@@ -286,6 +289,8 @@ post_to_all(struct sim_datagram *from, const struct skein_endpoint *to, const ui
     struct sim_host *host =
         to->is_unix ? from->host : nat_route(net, from->host, &source, &destination);
     for (int i = 0; host && i < 2; i++) {
+        if (sim_line_is_full(net, from->host->number, host->number))
+            break;
         struct sim_packet *packet = post(from, host, to, data, bytes);
         if (host == from->host)
             break;

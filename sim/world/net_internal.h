@@ -102,6 +102,7 @@ struct sim_net {
     struct skein_list listeners, conns, datagrams;
     struct skein_list packets; /* on the way */
     struct sim_nat *nat;       /* NULL while there are no routers */
+    struct sim_line *lines;    /* by host; NULL while there are none */
     uint16_t next_port;
     uint16_t mistaken_port; /* see sim_net_mistaken_port */
     bool blocked[SIM_MACHINE_MAX + 1][SIM_MACHINE_MAX + 1];

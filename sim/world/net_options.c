@@ -2,6 +2,7 @@
 #include <errno.h>
 
 #include "core/backend/socket_call.h"
+#include "core/backend/socket_unacked.h"
 #include "sim/world/net_internal.h"
 
 static int
@@ -70,6 +71,18 @@ keep_refusals(struct sim_op *sop)
     return 0;
 }
 
+/* A segment counts as acknowledged when it arrives. */
+static int
+get_unacked(struct sim_op *sop)
+{
+    const struct sim_handle *found =
+        sim_handle_get(&sop->host->backend, sop->op->handle, SIM_HANDLE_END);
+    if (!found || found->end->is_unix)
+        return -EOPNOTSUPP;
+    sop->op->options->value = (int64_t)found->end->out_bytes;
+    return found->end->reset ? -ENOTCONN : 0;
+}
+
 void
 options_submit(struct sim_op *sop)
 {
@@ -82,6 +95,8 @@ options_submit(struct sim_op *sop)
         rc = keep_refusals(sop);
     else if (sop->op->kind == BACKEND_SET_OPTIONS)
         rc = set(options, sop->op);
+    else if (sop->op->options->name == SOCKET_UNACKED_BYTES)
+        rc = get_unacked(sop);
     else
         rc = get(options, sop->op->options);
     sim_op_finish(sop, rc, CALL_NS);

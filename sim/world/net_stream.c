@@ -2,7 +2,9 @@
 #include <errno.h>
 #include <string.h>
 
+#include "base/amount.h"
 #include "sim/world/net_internal.h"
+#include "sim/world/net_line.h"
 
 static void on_arrival(struct sim_event *event);
 static void on_keepalive(struct sim_event *event);
@@ -54,8 +56,9 @@ push_segment(struct sim_end *end, enum segment_kind kind, struct segment *segmen
     if (!segment)
         segment = mem_zalloc(sizeof(*segment));
     segment->kind = kind;
-    segment->at_ns =
-        net->world->now_ns + sim_net_latency_ns(net, end->host->number, end->peer->host->number);
+    uint32_t from = end->host->number, to = end->peer->host->number;
+    segment->at_ns = net->world->now_ns + sim_net_latency_ns(net, from, to) +
+                     sim_line_carry(net, from, to, segment->bytes, true);
     if (segment->at_ns < end->last_at_ns)
         segment->at_ns = end->last_at_ns;
     end->last_at_ns = segment->at_ns;
@@ -149,8 +152,13 @@ static size_t
 window_left(const struct sim_end *end)
 {
     size_t used = end->out_bytes + (end->peer->rx_count - end->peer->rx_at);
-    size_t window_bytes = end->conn->net->options.window_bytes;
-    return used < window_bytes ? window_bytes - used : 0;
+    const struct sim_net *net = end->conn->net;
+    uint32_t from = end->host->number, to = end->peer->host->number;
+    /* Each arrival makes the sender try again, so one segment may always be on its way. */
+    if (end->out_bytes > 0 && sim_line_is_full(net, from, to))
+        return 0;
+    return amount_min(amount_less(net->options.window_bytes, used),
+                      sim_line_segment_bytes_max(net, from, to));
 }
 
 /* As much of it as the window and chance allow is on its way; @space > 0. */

@@ -14,6 +14,7 @@
 #include "skein/fiber.h"
 #include "skein/socket.h"
 #include "sim/world/nat.h"
+#include "sim/world/net_line.h"
 #include "sim/world/world.h"
 #include "skein/error.h"
 
@@ -222,12 +223,35 @@ a_router_lets_only_answers_in(void **state)
     }
 }
 
+/* Either the client's uplink or the server's downlink has 1 Mbit/s. */
+static void
+a_stream_fills_the_queue_of_a_slow_line(void **state)
+{
+    for (uint32_t host = 1; host <= 2; host++) {
+        struct fixture fixture;
+        open_fixture(&fixture, 6);
+        const struct sim_line_options line = {.up_bits_per_second = host == 2 ? 1000000 : 1000,
+                                              .down_bits_per_second = host == 1 ? 1000000 : 1000,
+                                              .queue_ns = SECOND_NS};
+        sim_line_set(fixture.world.net, host, &line);
+        sim_host_start(fixture.server);
+        run_for(&fixture, SECOND_NS);
+        sim_host_start(fixture.client);
+        run_for(&fixture, 10 * SECOND_NS);
+        assert_true(fixture.order_ok);
+        assert_in_range(fixture.received_bytes, 1150000, 1250000);
+        assert_in_range(sim_line_carry(fixture.world.net, 2, 1, 0, false), 900 * MS_NS, 1100 * MS_NS);
+        sim_world_close(&fixture.world);
+    }
+}
+
 int
 main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(nobody_listens),
         cmocka_unit_test(no_way_to_connect),
+        cmocka_unit_test(a_stream_fills_the_queue_of_a_slow_line),
         cmocka_unit_test(a_router_lets_only_answers_in),
         cmocka_unit_test(bytes_arrive_in_order_and_a_seed_repeats),
         cmocka_unit_test(a_partition_stalls_and_then_breaks),

@@ -1,12 +1,22 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "base/link_window.h"
 
+#include "base/amount.h"
 #include "base/assert.h"
+#include "base/units.h"
 
-/* Below this, the time of a round is mostly work, which a larger window does not shorten. */
-#define LOCAL_NS UINT64_C(4000000)
-/* However long the link is, a round stays well within the timeouts of its users. */
-#define ROUND_NS_MAX UINT64_C(2000000000)
+/* Below this, the time of a batch is mostly work, which a larger batch does not shorten. */
+#define LOCAL_NS (4 * MS_NS)
+/* However long the link is, a batch stays well within the timeouts of its users. */
+#define BATCH_NS_MAX (1500 * MS_NS)
+/* The queue that a flow aims at. It is well below the 100 ms after which a peer counts as silent.
+ * On a long path it is half a round trip instead, which timeouts there allow for. */
+#define TARGET_NS (40 * MS_NS)
+/* A round trip that exceeds the aim by this much is more than a busy receiver's noise. */
+#define OVERLOAD_NS (200 * MS_NS)
+/* This takes 65 ms at 500 kbit/s. With smaller pieces, headers would take a notable share. */
+#define PIECE_BYTES_MIN (UINT64_C(4) << 10)
+#define EPOCH_NS (10 * SECOND_NS)
 
 struct link_window
 link_window_of(uint64_t bytes_min, uint64_t bytes_max)
@@ -15,31 +25,159 @@ link_window_of(uint64_t bytes_min, uint64_t bytes_max)
     return (struct link_window){.bytes = bytes_min, .bytes_min = bytes_min, .bytes_max = bytes_max};
 }
 
+/* Keeps a round trip in the range in which the products below cannot overflow. */
 static uint64_t
-half_of(const struct link_window *window)
+bounded(uint64_t round_ns)
 {
-    return window->bytes / 2 > window->bytes_min ? window->bytes / 2 : window->bytes_min;
+    return amount_max(1, amount_min(round_ns, 60 * SECOND_NS));
 }
 
+static void
+keep_least(uint64_t *least_ns, uint64_t round_ns)
+{
+    if (*least_ns == 0 || round_ns < *least_ns)
+        *least_ns = round_ns;
+}
+
+/* The path has delivered the bytes that were in flight with @piece in @round_ns. The change is
+ * relative to the window of that time, so all answers of one round trip together at most double or
+ * halve it. */
+static void
+adjust(struct link_window *window, const struct link_piece *piece, uint64_t round_ns,
+       uint64_t aim_ns)
+{
+    uint64_t bytes = piece->flight_bytes * aim_ns / round_ns;
+    if (round_ns >= aim_ns) {
+        bytes = amount_min(window->bytes, amount_max(bytes, piece->window_bytes / 2));
+    } else {
+        /* Slow start: there is hardly a queue yet. */
+        if (round_ns - window->round_ns_min < (aim_ns - window->round_ns_min) / 4)
+            bytes = amount_max(bytes, 2 * (uint64_t)piece->flight_bytes);
+        bytes = amount_max(window->bytes, amount_min(bytes, 2 * (uint64_t)piece->window_bytes));
+    }
+    window->bytes = amount_max(window->bytes_min, amount_min(bytes, window->bytes_max));
+}
+
+/* The line is idle while a batch's answer travels, so batches need a longer queue to fill it. */
 void
 link_window_note(struct link_window *window, uint64_t bytes, uint64_t round_ns)
 {
-    if (window->round_ns_min == 0 || round_ns < window->round_ns_min)
-        window->round_ns_min = round_ns > 0 ? round_ns : 1;
-    if (round_ns > 3 * window->round_ns_min || round_ns > ROUND_NS_MAX) {
-        window->bytes = half_of(window);
-        return;
+    const struct link_piece batch = {.flight_bytes = (uint32_t)amount_min(bytes, window->bytes_max),
+                                     .window_bytes = (uint32_t)window->bytes};
+    round_ns = bounded(round_ns);
+    keep_least(&window->round_ns_min, round_ns);
+    uint64_t aim_ns = window->round_ns_min;
+    if (aim_ns >= LOCAL_NS)
+        aim_ns = amount_min(aim_ns * 5 / 2, BATCH_NS_MAX);
+    adjust(window, &batch, round_ns, aim_ns);
+}
+
+/* ---- flows ---- */
+
+void
+link_flow_restart(struct link_flow *flow)
+{
+    flow->window = (struct link_window){0};
+    flow->first = flow->count = 0;
+    flow->flight_bytes = 0;
+}
+
+/*
+ * A flow that begins behind another's queue takes that queue for the length of the path, and a path
+ * may really become longer. So each epoch measures it anew. Epochs follow the clock, so that all
+ * flows of a node empty the line at the same moment.
+ */
+static void
+follow_epoch(struct link_flow *flow, uint64_t now_ns)
+{
+    uint64_t epoch = now_ns / EPOCH_NS;
+    bool was_idle = flow->count == 0 && epoch > flow->epoch + 1;
+    if (flow->window.bytes == 0 || was_idle) {
+        flow->window = link_window_of(PIECE_BYTES_MIN, LINK_FLOW_BYTES_MAX);
+        flow->window.bytes = 2 * PIECE_BYTES_MIN;
+        flow->phase = LINK_FLOW_SENDING;
+        flow->epoch_round_ns_min = 0;
+    } else if (epoch != flow->epoch && flow->phase == LINK_FLOW_SENDING) {
+        flow->phase = LINK_FLOW_DRAINING;
     }
-    /* A round that left the window half empty says nothing about a larger one. */
-    if (window->round_ns_min >= LOCAL_NS && round_ns < 2 * window->round_ns_min &&
-        round_ns < ROUND_NS_MAX / 2 && bytes > window->bytes / 2)
-        window->bytes =
-            2 * window->bytes < window->bytes_max ? 2 * window->bytes : window->bytes_max;
+    flow->epoch = epoch;
+}
+
+uint64_t
+link_flow_next_bytes(struct link_flow *flow, uint64_t now_ns)
+{
+    follow_epoch(flow, now_ns);
+    if (flow->phase != LINK_FLOW_SENDING)
+        return flow->count == 0 ? PIECE_BYTES_MIN : 0;
+    uint64_t bytes = amount_max(PIECE_BYTES_MIN, flow->window.bytes / 4);
+    bool is_full = flow->flight_bytes + bytes / 2 > flow->window.bytes;
+    return is_full || flow->count == LINK_FLOW_PIECES_MAX ? 0 : bytes;
+}
+
+uint64_t
+link_flow_round_bytes(struct link_flow *flow, uint64_t now_ns)
+{
+    skein_assert(flow->count == 0);
+    follow_epoch(flow, now_ns);
+    return flow->phase == LINK_FLOW_SENDING ? flow->window.bytes : PIECE_BYTES_MIN;
 }
 
 void
-link_window_lose(struct link_window *window)
+link_flow_send(struct link_flow *flow, uint64_t end, uint64_t bytes, uint64_t now_ns)
 {
-    window->bytes_max = half_of(window);
-    window->bytes = window->bytes_min;
+    skein_assert(flow->count < LINK_FLOW_PIECES_MAX);
+    if (flow->window.bytes == 0) /* it was restarted while the sender fetched the piece */
+        follow_epoch(flow, now_ns);
+    if (flow->phase == LINK_FLOW_DRAINING && flow->count == 0)
+        flow->phase = LINK_FLOW_MEASURING;
+    bytes = amount_min(bytes, LINK_FLOW_BYTES_MAX);
+    flow->flight_bytes += bytes;
+    flow->pieces[(flow->first + flow->count++) % LINK_FLOW_PIECES_MAX] =
+        (struct link_piece){.end = end,
+                            .sent_ns = now_ns,
+                            .bytes = (uint32_t)bytes,
+                            .flight_bytes = (uint32_t)flow->flight_bytes,
+                            .window_bytes = (uint32_t)flow->window.bytes};
+}
+
+static void
+note_round(struct link_flow *flow, const struct link_piece *piece, uint64_t round_ns)
+{
+    struct link_window *window = &flow->window;
+    if (flow->phase == LINK_FLOW_MEASURING) {
+        window->round_ns_min = flow->epoch_round_ns_min;
+        flow->epoch_round_ns_min = 0;
+    }
+    keep_least(&window->round_ns_min, round_ns);
+    keep_least(&flow->epoch_round_ns_min, round_ns);
+    uint64_t aim_ns = window->round_ns_min + amount_max(TARGET_NS, window->round_ns_min / 2);
+    /* A busy receiver answers late however little it gets, and must not be starved for that. A
+     * quarter of what the line has carried within the aim cannot be the cause of a queue. */
+    if (round_ns < aim_ns)
+        window->bytes_min =
+            amount_max(window->bytes_min, amount_min(piece->flight_bytes, piece->window_bytes) / 4);
+    else if (round_ns > aim_ns + OVERLOAD_NS)
+        window->bytes_min = amount_max(PIECE_BYTES_MIN, window->bytes_min / 2);
+    /* After the pause, the whole window would enter the queue at once. */
+    if (flow->phase == LINK_FLOW_MEASURING)
+        window->bytes = amount_max(window->bytes_min, window->bytes / 2);
+    else
+        adjust(window, piece, round_ns, aim_ns);
+}
+
+void
+link_flow_ack(struct link_flow *flow, uint64_t position, uint64_t now_ns)
+{
+    while (flow->count > 0 && flow->pieces[flow->first].end <= position) {
+        const struct link_piece *piece = &flow->pieces[flow->first];
+        /* On a slow line, a few bytes would set a time that no full piece can match. */
+        if (now_ns != 0 && piece->flight_bytes >= PIECE_BYTES_MIN / 2)
+            note_round(flow, piece, bounded(amount_less(now_ns, piece->sent_ns)));
+        if (flow->phase == LINK_FLOW_MEASURING)
+            flow->phase = LINK_FLOW_SENDING;
+        flow->flight_bytes -= piece->bytes;
+        flow->first = (flow->first + 1) % LINK_FLOW_PIECES_MAX;
+        flow->count--;
+    }
+    skein_assert(flow->count > 0 || flow->flight_bytes == 0);
 }

@@ -141,6 +141,7 @@ struct raft_progress {
     struct raft_inflights inflights;
     int64_t credit_bytes; /* raft_pace_learners: what may be sent now, and was paced so far */
     uint64_t paced_bytes;
+    struct link_flow *catch_up; /* raft/catch_up.h; NULL until it has needed committed entries */
 };
 
 void raft_progress_become_probe(struct raft_progress *p);
@@ -247,6 +248,7 @@ struct raft {
     struct raft_snapshot restored; /* to be written with the next append; index 0: none */
     uint32_t pace_tick_bytes;      /* these two: raft_pace_learners */
     uint64_t pace_bytes_max;
+    uint64_t answer_ns;                           /* raft_time_answer; 0: never told */
     struct raft_progress peers[RAFT_MEMBERS_MAX]; /* beside config.ids; a leader's */
 
     enum raft_ballot ballots[RAFT_MEMBERS_MAX]; /* beside config.ids */

@@ -8,6 +8,7 @@
 #include "kv/server/conn.h"
 #include "kv/server/local.h"
 #include "resp/resp.h"
+#include "replica/link/bulk.h"
 #include "replica/snapshot/backup.h"
 #include "skein/error.h"
 
@@ -69,21 +70,27 @@ kv_server_is_partitioned(const struct kv_server *server)
     return !server->options.replica || server->layout->epoch > 0;
 }
 
+struct download {
+    struct kv_conn *conn;
+    struct bulk_writer writer;
+};
+
 static int
 put(void *arg, const void *data, size_t count)
 {
-    struct kv_conn *conn = arg;
-    return skein_stream_write(conn->stream, data, count,
-                              skein_deadline_in(conn->server->options.send_timeout_ns));
+    struct download *download = arg;
+    return bulk_write(&download->writer, download->conn->stream, data, count,
+                      download->conn->server->options.send_timeout_ns);
 }
 
 static int
 send_pieces(struct kv_conn *conn, bool is_stale, bool is_announced)
 {
     struct kv_server *server = conn->server;
+    struct download download = {conn};
     struct backup_pieces pieces = {.sink = {.write = backup_pieces_write, .is_stale = is_stale},
                                    .put = put,
-                                   .arg = conn,
+                                   .arg = &download,
                                    .is_announced = is_announced};
     char why[512] = "";
     int rc = conn_output_flush(conn);
@@ -101,7 +108,7 @@ send_pieces(struct kv_conn *conn, bool is_stale, bool is_announced)
 /* Without PIECES, the reply is one bulk string. */
 struct string {
     struct backup_sink sink;
-    struct kv_conn *conn;
+    struct download download;
     bool has_begun;
 };
 
@@ -113,25 +120,25 @@ write_string(struct backup_sink *sink, const void *data, size_t count)
     int rc = 0;
     if (count == 0)
         return 0;
-    if (!string->has_begun && (rc = conn_output_flush(string->conn)) == 0)
-        rc = put(string->conn, length,
+    if (!string->has_begun && (rc = conn_output_flush(string->download.conn)) == 0)
+        rc = put(&string->download, length,
                  (size_t)snprintf(length, sizeof length, "$%" PRIu64 "\r\n", sink->expected_bytes));
     string->has_begun = true;
-    return rc < 0 ? rc : put(string->conn, data, count);
+    return rc < 0 ? rc : put(&string->download, data, count);
 }
 
 static int
 send_string(struct kv_conn *conn, bool is_stale)
 {
     struct string string = {{.write = write_string, .is_stale = is_stale, .needs_length = true},
-                            conn};
+                            {conn}};
     char why[512];
     int rc = -SKEIN_EMOVED;
     if (!kv_server_is_partitioned(conn->server))
         rc = replica_backup_send(conn->server->options.replica, &string.sink, SKEIN_NEVER, why);
     /* Once the length has been sent, an error can only end the connection. */
     if (string.has_begun)
-        return rc < 0 ? rc : put(conn, "\r\n", 2);
+        return rc < 0 ? rc : put(&string.download, "\r\n", 2);
     if (rc != -SKEIN_EMOVED) {
         kv_reply_errorf(conn_buffer_out(conn), "ERR %s", why);
         return 0;

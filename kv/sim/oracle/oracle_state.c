@@ -15,7 +15,8 @@ is_due(const struct oracle_view *view, uint64_t applied)
 {
     struct summed *summed = &view->known->summed[view->number - 1];
     uint64_t sample = view->oracle->sample_count;
-    if (sample % (view->cluster->plan.large ? LARGE_EVERY : CHECKSUM_EVERY) != 0)
+    bool is_large = view->cluster->plan.large || view->cluster->plan.copies;
+    if (sample % (is_large ? LARGE_EVERY : CHECKSUM_EVERY) != 0)
         return false;
     if (summed->boot == view->life && summed->applied == applied &&
         sample - summed->sample < AGAIN_EVERY)

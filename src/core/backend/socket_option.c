@@ -6,11 +6,13 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/ioctl.h>
 
 #include "base/have.h"
 #include "core/backend/descriptor.h"
 #include "core/backend/socket_call.h"
 #include "core/backend/socket_health.h"
+#include "core/backend/socket_unacked.h"
 
 /* An option that this system lacks fails with -EOPNOTSUPP. */
 #define ABSENT (-1)
@@ -177,6 +179,24 @@ get_health(int fd, int64_t *out_value)
 }
 #endif
 
+#ifdef __linux__
+/* The count of a connection that has been reset stays as it was, but its peer's name is gone. */
+static int
+get_unacked(int fd, int64_t *out_bytes)
+{
+    union plain_sockaddr peer;
+    socklen_t peer_bytes = sizeof peer;
+    int bytes = 0;
+    if (getpeername(fd, (struct sockaddr *)&peer, &peer_bytes) < 0 ||
+        ioctl(fd, TIOCOUTQ, &bytes) < 0)
+        return -errno;
+    if (((struct sockaddr *)&peer)->sa_family == AF_UNIX)
+        return -EOPNOTSUPP;
+    *out_bytes = bytes;
+    return 0;
+}
+#endif
+
 int
 socket_option_get(int fd, struct skein_socket_option *option)
 {
@@ -184,6 +204,8 @@ socket_option_get(int fd, struct skein_socket_option *option)
 #ifdef __linux__
     if (option->name == SOCKET_HEALTH)
         return get_health(fd, &option->value);
+    if (option->name == SOCKET_UNACKED_BYTES)
+        return get_unacked(fd, &option->value);
 #endif
     if ((unsigned)option->name >= SKEIN_SOCKET_OPTION_COUNT)
         return -SKEIN_EINVALID;

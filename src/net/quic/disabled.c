@@ -8,6 +8,7 @@
 #include "net/quic/admission.h"
 #include "net/quic/refusal.h"
 #include "net/quic/relay.h"
+#include "net/quic/unacked.h"
 #include "skein/quic.h"
 
 int
@@ -115,6 +116,12 @@ skein_quic_stream_accept(struct skein_quic_conn *conn, struct skein_stream **out
                          uint64_t deadline_ns)
 {
     skein_unreachable();
+}
+
+int64_t
+quic_stream_unacked_bytes(struct skein_stream *stream)
+{
+    return -EOPNOTSUPP;
 }
 
 void

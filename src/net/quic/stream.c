@@ -2,6 +2,7 @@
 /* A QUIC stream as the program sees it. */
 #include "net/quic/internal.h"
 #include "core/owner.h"
+#include "net/quic/unacked.h"
 
 static const struct skein_stream_ops stream_ops;
 
@@ -242,6 +243,15 @@ skein_quic_stream_accept(struct skein_quic_conn *conn, struct skein_stream **out
     *out_stream =
         &LIST_ENTRY(list_pop_front(&conn->incoming), struct quic_stream, incoming_link)->base;
     return 0;
+}
+
+int64_t
+quic_stream_unacked_bytes(struct skein_stream *base)
+{
+    if (base->ops != &stream_ops)
+        return -EOPNOTSUPP;
+    const struct quic_stream *stream = stream_of(base);
+    return stream->out_error ? stream->out_error : (int64_t)stream->out.bytes;
 }
 
 void

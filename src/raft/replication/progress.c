@@ -10,6 +10,8 @@ change_state(struct raft_progress *p, enum raft_progress_state state)
     p->pending_snapshot = 0;
     p->inflights.start = p->inflights.count = 0;
     p->inflights.bytes = 0;
+    mem_free(p->catch_up);
+    p->catch_up = NULL;
 }
 
 void
@@ -138,5 +140,6 @@ void
 raft_progress_deinit(struct raft_progress *p)
 {
     mem_free(p->inflights.slots);
+    mem_free(p->catch_up);
     *p = (struct raft_progress){0};
 }

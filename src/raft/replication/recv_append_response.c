@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include <skein/error.h>
 
+#include "base/link_window.h"
 #include "base/sometimes.h"
 #include "raft/internal.h"
 
@@ -52,6 +53,8 @@ on_accepted(struct raft *raft, struct raft_progress *p, const struct raft_messag
         break;
     case RAFT_REPLICATE:
         raft_inflights_free_to(&p->inflights, m->index);
+        if (p->catch_up)
+            link_flow_ack(p->catch_up, m->index, raft->answer_ns);
         break;
     }
     if (raft_maybe_commit(raft)) {

@@ -1,8 +1,14 @@
 /* SPDX-License-Identifier: Apache-2.0 */
+#include "base/amount.h"
+#include "base/link_window.h"
 #include "base/mem.h"
 #include "base/mutation.h"
 #include "base/sometimes.h"
+#include "raft/catch_up.h"
 #include "raft/internal.h"
+
+/* A probe is repeated at each heartbeat until it is answered, so it carries little. */
+#define PROBE_BYTES_MAX 1024u
 
 static void
 put(struct raft_messages *list, struct raft_message message)
@@ -181,11 +187,40 @@ raft_pace_append(struct raft *raft, uint64_t bytes)
             raft->peers[i].credit_bytes += (int64_t)bytes;
 }
 
+void
+raft_time_answer(struct raft *raft, uint64_t now_ns)
+{
+    raft->answer_ns = now_ns;
+}
+
+/* A witness gets no data, so its appends are small. */
+static bool
+is_catching_up(const struct raft *raft, const struct raft_progress *p)
+{
+    return raft->answer_ns != 0 && p->state == RAFT_REPLICATE && p->next <= raft->log.commit &&
+           !p->witness;
+}
+
+static uint64_t
+probe_room_for(const struct raft *raft, const struct raft_progress *p)
+{
+    if (!raft->options.caller_catches_up || p->witness || p->next > raft_log_last(&raft->log))
+        return UINT64_MAX;
+    return raft_log_at(&raft->log, p->next)->data.count > PROBE_BYTES_MAX ? 0 : PROBE_BYTES_MAX;
+}
+
 /* How many bytes of entries the next append may carry. */
 static uint64_t
-room_for(const struct raft *raft, const struct raft_progress *p)
+room_for(const struct raft *raft, struct raft_progress *p)
 {
     uint64_t bytes = raft->options.append_bytes_max;
+    if (p->state == RAFT_PROBE)
+        return amount_min(bytes, probe_room_for(raft, p));
+    if (is_catching_up(raft, p)) {
+        if (!p->catch_up)
+            p->catch_up = mem_zalloc(sizeof *p->catch_up);
+        bytes = amount_min(bytes, link_flow_next_bytes(p->catch_up, raft->answer_ns));
+    }
     if (!is_paced(raft, p))
         return bytes;
     /* The first tick's credit is advanced, so that a short log does not wait for it. */
@@ -208,7 +243,10 @@ send_append(struct raft *raft, struct raft_progress *p, bool even_empty)
     uint64_t room = room_for(raft, p);
     /* A probe need not carry entries. Without them it leaves a follower's stale tail in place. */
     bool has_room = room && !raft_inflights_full(&p->inflights, &raft->options);
-    if (p->state == RAFT_PROBE ? !(even_empty && buggify("raft.empty_probe")) : has_room)
+    if (p->state == RAFT_PROBE)
+        has_room = (room || !raft->options.caller_catches_up) &&
+                   !(even_empty && buggify("raft.empty_probe"));
+    if (has_room)
         entries = raft_log_copy(&raft->log, p->next, end_for(raft, p), room, &count);
     if (!count && !even_empty)
         return false;
@@ -226,6 +264,8 @@ send_append(struct raft *raft, struct raft_progress *p, bool even_empty)
                                           .entry_count = count});
     if (is_paced(raft, p))
         p->credit_bytes -= (int64_t)bytes;
+    if (count > 0 && is_catching_up(raft, p))
+        link_flow_send(p->catch_up, previous + count, bytes, raft->answer_ns);
     raft_progress_sent(p, count, bytes, &raft->options);
     p->sent_commit = raft->log.commit;
     return true;

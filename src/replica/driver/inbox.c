@@ -2,6 +2,7 @@
 /* Messages from the link. */
 #include "base/mem.h"
 #include "base/mutation.h"
+#include "raft/catch_up.h"
 #include "raft/codec.h"
 #include "replica/apply/snapshot_receive.h"
 #include "replica/audit.h"
@@ -209,6 +210,18 @@ note_heartbeat_response(struct replica *replica, uint32_t from, struct raft_mess
 }
 
 static void
+note_append_response(struct replica *replica, uint32_t from, const struct raft_message *response)
+{
+    const struct peer *peer = host_peer(replica->host, from);
+    if (peer)
+        raft_time_answer(replica->raft, peer->heard_ns);
+    if (!response->reject)
+        deferred_append_on_accepted(replica, from, response->index);
+    if (replica->hold.transfer_count > 0)
+        snapshot_send_on_response(replica, from, response);
+}
+
+static void
 step_raft(struct replica *replica, uint32_t from, struct bytes frame, struct bytes body)
 {
     struct host *host = replica->host;
@@ -229,10 +242,8 @@ step_raft(struct replica *replica, uint32_t from, struct bytes frame, struct byt
     /* A follower that answers reads needs each entry on its disk by the time of the commit. */
     if (genuine && message.type == RAFT_READ_INDEX)
         deferred_append_hurry(replica, from);
-    if (genuine && message.type == RAFT_APPEND_RESPONSE && !message.reject)
-        deferred_append_on_accepted(replica, from, message.index);
-    if (genuine && message.type == RAFT_APPEND_RESPONSE && replica->hold.transfer_count > 0)
-        snapshot_send_on_response(replica, from, &message);
+    if (genuine && message.type == RAFT_APPEND_RESPONSE)
+        note_append_response(replica, from, &message);
     if (genuine && message.type == RAFT_PRE_VOTE) {
         beat_probe_leader(replica);
         silence_on_pre_vote(replica);

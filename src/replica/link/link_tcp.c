@@ -7,6 +7,7 @@
 #include "base/mem.h"
 #include "net/addr.h"
 #include "net/listen.h"
+#include "replica/link/bulk.h"
 #include "replica/link/pulse_internal.h"
 #include "replica/membership/indexes.h"
 #include "replica/membership/roster.h"
@@ -128,6 +129,7 @@ put(struct link_tcp_lane *lane, struct bytes message)
     struct link_tcp_message *slot = &lane->queue[lane->count++];
     link_frame_header(slot->header, message.data, message.count);
     slot->payload = bytes_ref(message);
+    slot->is_bulk = false;
     lane->bytes += cost;
     skein_wake_all(&lane->wake);
     return 0;
@@ -173,6 +175,21 @@ tcp_send(struct replica_link *link, uint32_t node, struct bytes message)
     return out ? put(&out->main, message) : -SKEIN_ENOTFOUND;
 }
 
+int
+link_send_bulk(struct replica_link *link, uint32_t node, struct bytes message)
+{
+    struct link_tcp *tcp = link_tcp_of(link);
+    struct link_tcp_outbound *out = tcp ? choose(tcp, node, channel_of(message)) : NULL;
+    if (!out)
+        return link->ops->send(link, node, message);
+    int rc = put(&out->main, message);
+    if (rc == 0) {
+        out->main.queue[out->main.count - 1].is_bulk = true;
+        out->main.bulk_count++;
+    }
+    return rc;
+}
+
 /* Over TLS each channel is a TCP connection, and one that is used in only one direction costs a
  * bare ACK for each message. So Raft's short messages share that of the appends while nothing is
  * queued there. */
@@ -196,7 +213,8 @@ tcp_send_ahead(struct replica_link *link, uint32_t node, struct bytes message)
     struct link_tcp_outbound *out = choose_ahead(of_link(link), node, message);
     if (!out)
         return -SKEIN_ENOTFOUND;
-    bool busy = out->channel == LINK_PLAIN && out->main.bytes > LINK_TCP_UNSENT_BYTES &&
+    bool busy = out->channel == LINK_PLAIN &&
+                (out->main.bytes > LINK_TCP_UNSENT_BYTES || out->main.bulk_count > 0) &&
                 link_tcp_standby(out);
     return put(busy ? &out->ahead : &out->main, message);
 }

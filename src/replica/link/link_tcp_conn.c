@@ -23,6 +23,7 @@ link_tcp_conn_deinit(struct link_tcp_conn *conn)
 {
     link_frame_parser_deinit(&conn->parser);
     mem_free(conn->buffer);
+    mem_free(conn->bulk);
 }
 
 /* Who has lost its power, or is cut off, answers nothing and does not say that it is gone: without

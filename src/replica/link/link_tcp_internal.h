@@ -31,6 +31,7 @@
 
 struct link_tcp_message {
     uint8_t header[LINK_FRAME_HEADER_BYTES];
+    bool is_bulk; /* link_send_bulk */
     struct bytes payload;
 };
 
@@ -47,7 +48,8 @@ struct link_tcp_conn {
     struct skein_public_key key; /* that the peer has proved; all zero on plaintext */
     struct link_frame_parser parser;
     uint8_t *buffer;
-    bool hung_up; /* link_is_hang_up, of a read or a write */
+    struct bulk_writer *bulk; /* NULL until it has carried a bulk message */
+    bool hung_up;             /* link_is_hang_up, of a read or a write */
 };
 
 /* What is queued for a peer, and a fiber that writes it. */
@@ -57,7 +59,8 @@ struct link_tcp_lane {
     struct link_tcp_message *queue;
     size_t count;
     size_t capacity;
-    uint64_t bytes; /* with those that are being sent */
+    uint64_t bytes;      /* with those that are being sent */
+    uint32_t bulk_count; /* likewise */
     struct skein_waitq wake;
 };
 

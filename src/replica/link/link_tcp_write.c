@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The sending half: what is queued for a peer goes by whichever connection carries. */
 #include "base/mem.h"
+#include "replica/link/bulk.h"
 #include "replica/link/link_tcp_internal.h"
 #include "skein/error.h"
 #include "skein/fiber.h"
@@ -38,16 +39,40 @@ add_message(struct sending *sending, const struct link_tcp_message *message, siz
 }
 
 static int
-send_batch(struct link_tcp *tcp, struct skein_stream *stream, struct link_tcp_message *batch,
-           size_t count)
+send_bulk(struct link_tcp_conn *conn, const struct link_tcp_message *message)
 {
+    if (!conn->bulk)
+        conn->bulk = mem_zalloc(sizeof *conn->bulk);
+    int rc = bulk_write(conn->bulk, conn->stream, message->header, LINK_FRAME_HEADER_BYTES,
+                        LINK_TCP_SEND_NS);
+    if (rc == 0)
+        rc = bulk_write(conn->bulk, conn->stream, message->payload.data, message->payload.count,
+                        LINK_TCP_SEND_NS);
+    if (rc == 0) {
+        conn->tcp->stats.sent++;
+        conn->tcp->stats.sent_bytes += LINK_FRAME_HEADER_BYTES + message->payload.count;
+    }
+    return rc;
+}
+
+static int
+send_batch(struct link_tcp_conn *conn, struct link_tcp_message *batch, size_t count)
+{
+    struct link_tcp *tcp = conn->tcp;
     size_t sent = 0; /* of the payload of the message at @at */
     for (size_t at = 0; at < count;) {
+        if (batch[at].is_bulk) {
+            int rc = send_bulk(conn, &batch[at++]);
+            if (rc < 0)
+                return rc;
+            continue;
+        }
         struct sending sending = {.iov_count = 0};
         size_t first = at;
-        while (at < count && sending.iov_count < 2 * BATCH_MAX - 1 && sending.bytes < SEND_BYTES)
+        while (at < count && !batch[at].is_bulk && sending.iov_count < 2 * BATCH_MAX - 1 &&
+               sending.bytes < SEND_BYTES)
             at += add_message(&sending, &batch[at], &sent);
-        int rc = skein_stream_writev(stream, sending.iov, sending.iov_count,
+        int rc = skein_stream_writev(conn->stream, sending.iov, sending.iov_count,
                                      skein_deadline_in(LINK_TCP_SEND_NS));
         if (rc < 0)
             return rc;
@@ -82,7 +107,7 @@ send_by(struct link_tcp_lane *lane, struct link_tcp_message *batch, size_t count
         return 0;
     }
     lane->writing = conn;
-    rc = send_batch(out->tcp, conn->stream, batch, count);
+    rc = send_batch(conn, batch, count);
     lane->writing = NULL;
     conn->hung_up |= link_is_hang_up(rc);
     if (rc < 0 && (out->dialled == conn || out->accepted == conn))
@@ -115,8 +140,10 @@ link_tcp_write(void *arg)
         rc = send_by(lane, batch, taken_count);
         skein_assert(lane->bytes >= taken_bytes && taken_count <= batch_capacity);
         lane->bytes -= taken_bytes;
-        for (size_t i = 0; i < taken_count; i++)
+        for (size_t i = 0; i < taken_count; i++) {
+            lane->bulk_count -= batch[i].is_bulk;
             bytes_unref(&batch[i].payload);
+        }
     }
     mem_free(batch);
     lane->out->live_count--;

@@ -2,21 +2,26 @@
 #include "replica/send/outbox.h"
 
 #include "base/spare.h"
+#include "replica/link/bulk.h"
 #include "replica/membership/indexes.h"
 #include "replica/send/deferred_append.h"
 #include "replica/state/replica.h"
 #include "skein/shard.h"
 #include "skein/timer.h"
 
+/* A flow cannot divide an entry, and one of this size takes a quarter of a second at 500 kbit/s. */
+#define BULK_ENTRY_BYTES (16u << 10)
+
 static int
-send_message(struct host *host, uint32_t node, struct wire_writer *out, bool ahead)
+send_message(struct host *host, uint32_t node, struct wire_writer *out,
+             int (*send)(struct replica_link *link, uint32_t node, struct bytes message))
 {
     const struct replica_link_ops *ops = host->link->ops;
     struct bytes message = ops->copies ? bytes_borrow(out->data, out->count) : spare_take(out);
     struct peer *peer = host_peer(host, node);
     if (peer)
         peer->sent_ns = skein_coarse_now_ns();
-    int rc = (ahead ? ops->send_ahead : ops->send)(host->link, node, message);
+    int rc = send(host->link, node, message);
     bytes_unref(&message);
     out->count = 0;
     if (out->capacity > ENVELOPE_FORWARD_BYTES_MAX * 2)
@@ -27,13 +32,13 @@ send_message(struct host *host, uint32_t node, struct wire_writer *out, bool ahe
 int
 outbox_send_writer(struct host *host, uint32_t node, struct wire_writer *out)
 {
-    return send_message(host, node, out, false);
+    return send_message(host, node, out, host->link->ops->send);
 }
 
 int
 outbox_send_ahead(struct host *host, uint32_t node, struct wire_writer *out)
 {
-    return send_message(host, node, out, true);
+    return send_message(host, node, out, host->link->ops->send_ahead);
 }
 
 static void
@@ -70,6 +75,23 @@ outbox_due_ns(const struct host *host)
     return due_ns;
 }
 
+/* No client waits for entries that are committed already. */
+static bool
+is_catch_up(const struct raft_message *message)
+{
+    return message->entry_count > 0 && message->entries[0].index <= message->commit;
+}
+
+static bool
+is_bulk(const struct raft_message *message)
+{
+    for (size_t i = 0; i < message->entry_count && message->entries[i].index <= message->commit;
+         i++)
+        if (message->entries[i].data.count > BULK_ENTRY_BYTES)
+            return true;
+    return false;
+}
+
 /* A heartbeat behind a value that takes longer than an election timeout would depose its leader: so
  * entries have messages of their own, and others go past them. */
 void
@@ -83,7 +105,8 @@ outbox_send_raft(struct replica *replica, const struct raft_message *message)
         deferred_append_replaces(replica, peer, message, skein_now_ns()))
         return;
     struct wire_writer *out = message->type == RAFT_APPEND ? &peer->appends : &peer->signs;
-    if (out->count > ENVELOPE_RAFT_BYTES_MAX)
+    bool yields = is_bulk(message);
+    if (out->count > ENVELOPE_RAFT_BYTES_MAX || yields)
         flush_peer(host, peer);
     size_t entry_bytes = 0;
     for (size_t i = 0; i < message->entry_count; i++)
@@ -93,9 +116,14 @@ outbox_send_raft(struct replica *replica, const struct raft_message *message)
         peer->lost = true;
         return;
     }
+    /* Its congestion control would take the delay for a queue. */
+    if (is_catch_up(message))
+        deferred_append_hurry(replica, peer->node);
     if (message->type == RAFT_APPEND)
         deferred_append_on_append(replica, peer, message, skein_now_ns());
     if (out->count == 0)
         envelope_begin_raft(out, host->identity.map.cluster);
     envelope_add_raft(out, replica->group, message);
+    if (yields && send_message(host, peer->node, out, link_send_bulk) < 0)
+        peer->lost = true;
 }

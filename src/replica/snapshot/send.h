@@ -7,11 +7,9 @@
 #include "replica/snapshot/state_stream.h"
 #include "replica/snapshot/transfer.h"
 #include "replica/state/replica.h"
+#include "replica/timeouts.h"
 
 /* The inside of a transfer to one peer. Each part belongs to the file named above it. */
-
-/* A transfer fails if the follower is silent for this long. */
-#define SEND_SILENCE_NS (20000 * MS_NS)
 
 struct snapshot_send;
 
@@ -56,7 +54,7 @@ int witness_open_snapshot(struct replica *replica, uint32_t node,
 enum send_phase {
     SEND_PROBING,   /* asking how much of the file the follower already has */
     SEND_STREAMING, /* sending a window of chunks ahead of the acknowledgements */
-    SEND_STALLED    /* an acknowledgement timed out; asking where to continue */
+    SEND_STALLED    /* an acknowledgement is overdue; asking whether anything was lost */
 };
 
 struct snapshot_chunks {
@@ -64,14 +62,8 @@ struct snapshot_chunks {
     enum send_phase phase;
     uint64_t resumed;     /* the offset at which this transfer began */
     uint64_t acked, sent; /* bytes of the file */
-    uint64_t told;        /* what the receiver had when it was last heard */
     uint64_t heard_ns;
-    struct link_window window;
-    /* One chunk at a time is timed, for the window. */
-    struct {
-        uint64_t end; /* its offset; 0: none is */
-        uint64_t sent_ns, unacked_bytes;
-    } timed;
+    struct link_flow flow;
     enum envelope_ack_state state; /* ENVELOPE_ACK_MORE until the follower's final answer */
     bool silent;                   /* counted in host->sends.silent */
 };
@@ -90,7 +82,10 @@ struct follower_log {
     uint64_t confirmed_ns; /* when it last said so */
     bool has_answered;
     bool lacks_position; /* it has rejected the entry at snapshot_send_position */
-    bool takes_no_log;   /* it needs a snapshot first */
+    /* The last entry that was sent, while the follower is being asked whether it has it; or 0. */
+    uint64_t asked_index;
+    bool lacks_asked;
+    bool takes_no_log; /* it needs a snapshot first */
 };
 
 /* snapshot_tail_ask - find out how much of the log the follower has.
@@ -125,6 +120,10 @@ struct snapshot_send {
 /* snapshot_send_is_wanted - whether this node still leads in the transfer's term, or the peer still
  * asks for its copy, and this node is not stopping. */
 bool snapshot_send_is_wanted(const struct snapshot_send *send);
+/* snapshot_send_timeout_ns - how long a wait of this @kind for the peer lasts. */
+uint64_t snapshot_send_timeout_ns(const struct snapshot_send *send, enum timeout kind);
+/* snapshot_send_silence_ns - a transfer fails if the peer is silent for this long. */
+uint64_t snapshot_send_silence_ns(const struct snapshot_send *send);
 /* snapshot_send_position - the index above which the follower will need the entries. */
 uint64_t snapshot_send_position(const struct snapshot_send *send);
 

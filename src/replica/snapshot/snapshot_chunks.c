@@ -4,27 +4,28 @@
  *
  *   PROBING -> STREAMING <-> STALLED, until the follower reports the file complete or failed
  *
- * Invariant: a follower that does not answer is sent only probes, which are chunks without data.
+ * Invariants:
+ * - A follower that does not answer is sent only probes, which are chunks without data.
+ * - Bytes are sent again only if the follower has said that it lacks them. A probe travels behind
+ *   the chunks, so its answer tells a lost chunk from one that was merely late.
  *
  * The sender stores nothing. If either side crashes, the follower keeps the partial file, and the
  * next transfer of the same file resumes from its end.
  */
 #include <string.h>
 
+#include "base/amount.h"
 #include "base/sometimes.h"
-#include "core/backoff.h"
 #include "replica/send/outbox.h"
 #include "replica/snapshot/log_hold.h"
 #include "replica/snapshot/send.h"
 #include "skein/shard.h"
 
 #define RATE_LOOK_NS (1000 * MS_NS)
-/* The timeout for an acknowledgement. It doubles after each expiry, up to the maximum. */
-#define ACK_NS_MIN (500 * MS_NS)
-#define ACK_NS_MAX (4000 * MS_NS)
-/* The chunks that may be unacknowledged at a time. */
-#define WINDOW_CHUNKS_MIN 4u
-#define WINDOW_CHUNKS_MAX (REPLICA_CHUNKS_PENDING / 2)
+/* The wait for an acknowledgement doubles after each expiry, so many times. */
+#define DOUBLING_COUNT_MAX 3u
+
+_Static_assert(LINK_FLOW_PIECES_MAX <= REPLICA_CHUNKS_PENDING / 2, "the follower keeps them all");
 
 /* Sends @count bytes, or a probe if @count is 0. **Returns** false if the link refuses it. */
 static bool
@@ -78,16 +79,16 @@ snapshot_throttle(struct host *host, uint64_t count)
     return rc;
 }
 
-/* Sends the next chunk. **Returns** its size; 0 at the end, or if the link's queue is full; or an
- * error. */
+/* Sends the next chunk, of up to @bytes_max. **Returns** its size; 0 at the end, or if the link's
+ * queue is full; or an error. */
 static ssize_t
-send_chunk(struct snapshot_send *send)
+send_chunk(struct snapshot_send *send, uint64_t bytes_max, uint64_t begun_ns)
 {
     struct snapshot_chunks *chunks = &send->chunks;
     struct bytes chunk = {0};
-    uint64_t at = chunks->sent, begun_ns = skein_now_ns();
+    uint64_t at = chunks->sent;
     int rc = snapshot_source_read(&send->source, at, chunks->acked, &chunk);
-    size_t count = chunk.count;
+    size_t count = amount_min(chunk.count, bytes_max);
     if (rc < 0 || count == 0)
         return rc;
     rc = snapshot_throttle(send->replica->host, count);
@@ -102,12 +103,7 @@ send_chunk(struct snapshot_send *send)
     if (!put_chunk(send, chunk.data, count))
         return 0;
     chunks->sent += count;
-    /* Only a chunk with most of the window ahead of it shows whether that makes a queue. */
-    if (chunks->timed.end == 0 && chunks->sent - chunks->acked > chunks->window.bytes / 2) {
-        chunks->timed.end = chunks->sent;
-        chunks->timed.sent_ns = now_ns;
-        chunks->timed.unacked_bytes = chunks->sent - chunks->acked;
-    }
+    link_flow_send(&chunks->flow, chunks->sent, count, now_ns);
     return (ssize_t)count;
 }
 
@@ -124,43 +120,37 @@ set_silent(struct snapshot_send *send, bool silent)
     chunks->silent = silent;
 }
 
-/* Waits for an acknowledgement. After a timeout, rewinds to the last acknowledged byte. */
+/* Waits for an answer, after @expiry_count timeouts in a row. */
 static int
-wait_for_ack(struct snapshot_send *send, uint64_t *wait_ns)
+wait_for_ack(struct snapshot_send *send, uint32_t *expiry_count)
 {
     struct snapshot_chunks *chunks = &send->chunks;
-    uint64_t acked = chunks->acked;
-    bool was_probing = chunks->phase == SEND_PROBING;
     if (chunks->state != ENVELOPE_ACK_MORE)
         return 0;
-    int rc = skein_wait(&send->wake, skein_deadline_in(*wait_ns + 3 * chunks->window.round_ns_min));
+    uint64_t wait_ns = snapshot_send_timeout_ns(send, TIMEOUT_EXCHANGE)
+                       << amount_min(*expiry_count, DOUBLING_COUNT_MAX);
+    uint64_t acked = chunks->acked;
+    enum send_phase phase = chunks->phase;
+    int rc = skein_wait(&send->wake, skein_deadline_in(wait_ns));
     if (rc == -SKEIN_ECANCELED)
         return rc;
-    if (rc == 0 || chunks->acked != acked || (was_probing && chunks->phase != SEND_PROBING))
+    if (rc == 0 || chunks->acked != acked || chunks->phase != phase)
         return 0;
     set_silent(send, true);
     if (chunks->phase == SEND_STREAMING) {
         sometimes("snapshot.send_stalled");
         chunks->phase = SEND_STALLED;
-        /* A follower before release 0.5.0 holds only eight chunks. */
-        if (chunks->window.bytes > chunks->window.bytes_min)
-            link_window_lose(&chunks->window);
     }
-    chunks->timed.end = 0;
-    /* Trust the follower's latest report, even if it is lower: a crash may have cost it data. */
-    if (chunks->acked > chunks->told)
-        chunks->acked = chunks->told;
-    chunks->sent = chunks->acked;
-    *wait_ns = backoff_doubled(*wait_ns, 1, ACK_NS_MAX);
-    return skein_now_ns() - chunks->heard_ns < SEND_SILENCE_NS ? 0 : -SKEIN_ETIMEDOUT;
+    ++*expiry_count;
+    bool is_gone = skein_now_ns() - chunks->heard_ns >= snapshot_send_silence_ns(send);
+    return is_gone ? -SKEIN_ETIMEDOUT : 0;
 }
 
 static int
 stream(struct snapshot_send *send)
 {
     struct snapshot_chunks *chunks = &send->chunks;
-    uint64_t chunk = send->source.chunk_bytes, wait_ns = ACK_NS_MIN;
-    chunks->window = link_window_of(WINDOW_CHUNKS_MIN * chunk, WINDOW_CHUNKS_MAX * chunk);
+    uint32_t expiry_count = 0;
     while (chunks->state == ENVELOPE_ACK_MORE) {
         if (!snapshot_send_is_wanted(send)) {
             sometimes("snapshot.sender_deposed");
@@ -170,22 +160,21 @@ stream(struct snapshot_send *send)
         if (send->source.end == UINT64_MAX && !send->is_copy &&
             log_hold_has_lost(send->replica, send->snapshot.index))
             return -SKEIN_ENOTFOUND;
-        uint64_t acked = chunks->acked;
+        uint64_t acked = chunks->acked, now_ns = skein_now_ns(), bytes = 0;
         bool was_probing = chunks->phase == SEND_PROBING;
-        bool asks = chunks->phase != SEND_STREAMING;
-        bool room = !asks && chunks->sent < send->source.end &&
-                    chunks->sent - chunks->acked < chunks->window.bytes;
-        ssize_t sent = room ? send_chunk(send) : 0;
-        if (asks)
+        if (chunks->phase != SEND_STREAMING)
             (void)put_chunk(send, NULL, 0);
+        else if (chunks->sent < send->source.end)
+            bytes = link_flow_next_bytes(&chunks->flow, now_ns);
+        ssize_t sent = bytes > 0 ? send_chunk(send, bytes, now_ns) : 0;
         if (sent == 0)
-            sent = wait_for_ack(send, &wait_ns);
+            sent = wait_for_ack(send, &expiry_count);
         if (sent < 0)
             return (int)sent;
         progress_reach(&send->task, chunks->acked);
         /* Progress resets the timeout here, because answers also arrive while send_chunk pauses. */
         if (chunks->acked > acked || (was_probing && chunks->phase != SEND_PROBING))
-            wait_ns = ACK_NS_MIN;
+            expiry_count = 0;
     }
     return chunks->state == ENVELOPE_ACK_WHOLE ? 0 : -SKEIN_ECORRUPT;
 }
@@ -204,30 +193,47 @@ snapshot_chunks_send(struct snapshot_send *send)
 }
 
 static void
+advance(struct snapshot_chunks *chunks, uint64_t offset)
+{
+    chunks->acked = offset;
+    chunks->sent = amount_max(chunks->sent, offset);
+    link_flow_ack(&chunks->flow, offset, chunks->heard_ns);
+}
+
+/* The answer to a probe, or the first one of a follower that has restarted. */
+static void
+resume(struct snapshot_chunks *chunks, uint64_t offset)
+{
+    /* While chunks flow, the answer is to a repeated probe, which they were sent after. A follower
+     * that reports less than it has acknowledged has lost data in a crash. */
+    uint64_t due = chunks->phase == SEND_STREAMING ? chunks->acked : chunks->sent;
+    if (chunks->phase == SEND_PROBING)
+        chunks->resumed = offset;
+    if (offset < due) {
+        sometimes("snapshot.chunks_resent");
+        chunks->sent = offset;
+        link_flow_restart(&chunks->flow);
+    }
+    chunks->phase = SEND_STREAMING;
+    advance(chunks, offset);
+}
+
+static void
 take_ack(struct snapshot_send *send, const struct envelope_ack *ack)
 {
     struct snapshot_chunks *chunks = &send->chunks;
     switch (ack->state) {
     case ENVELOPE_ACK_MORE:
-        chunks->told = ack->offset;
         if (chunks->phase == SEND_PROBING || ack->offset <= chunks->acked)
             return;
+        advance(chunks, ack->offset);
+        /* Nothing more is sent until the fate of all chunks before the probe is known. */
+        if (chunks->phase == SEND_STALLED && chunks->acked < chunks->sent)
+            return;
         chunks->phase = SEND_STREAMING;
-        chunks->acked = ack->offset;
-        if (chunks->sent < chunks->acked)
-            chunks->sent = chunks->acked;
-        if (chunks->timed.end != 0 && chunks->acked >= chunks->timed.end) {
-            link_window_note(&chunks->window, chunks->timed.unacked_bytes,
-                             chunks->heard_ns - chunks->timed.sent_ns);
-            chunks->timed.end = 0;
-        }
         break;
     case ENVELOPE_ACK_RESUME:
-        if (chunks->phase == SEND_PROBING)
-            chunks->resumed = ack->offset;
-        chunks->phase = SEND_STREAMING;
-        chunks->acked = chunks->sent = chunks->told = ack->offset;
-        chunks->timed.end = 0;
+        resume(chunks, ack->offset);
         break;
     case ENVELOPE_ACK_WHOLE:
     case ENVELOPE_ACK_FAILED:

@@ -20,6 +20,7 @@
 #include "core/backoff.h"
 #include "raft/inspect.h"
 #include "replica/membership/indexes.h"
+#include "replica/peer_table.h"
 #include "replica/send/outbox.h"
 #include "replica/snapshot/log_hold.h"
 #include "replica/snapshot/send.h"
@@ -33,7 +34,6 @@
 #define REFUSED_NS_MAX (30000 * MS_NS)
 /* The entries after a snapshot stay in memory for this long after the transfer. */
 #define CATCHUP_NS (30000 * MS_NS)
-#define COPY_GAP_NS (1000 * MS_NS)
 /* Sizes that differ by less than this part count as equal. */
 #define MARGIN_DIVISOR 8u
 
@@ -49,6 +49,21 @@ snapshot_send_is_wanted(const struct snapshot_send *send)
         return replica_is_leader(replica);
     return !quarantine_is_unfit(replica) && quarantine_peer_is_unfit(replica, send->node) &&
            view->quarantine.wants_copy;
+}
+
+uint64_t
+snapshot_send_timeout_ns(const struct snapshot_send *send, enum timeout kind)
+{
+    const struct replica_options *options = &send->replica->host->options;
+    return timeout_for(kind, options->tick_ns * options->election_ticks,
+                       peer_table_round_trip_ns(replica_peer_table(send->replica), send->node));
+}
+
+/* It outlasts the link's own wait for a connection that is stuck, and the dialing of the next. */
+uint64_t
+snapshot_send_silence_ns(const struct snapshot_send *send)
+{
+    return 2 * snapshot_send_timeout_ns(send, TIMEOUT_ABANDON);
 }
 
 uint64_t
@@ -380,7 +395,8 @@ snapshot_send_copy(struct replica *replica, uint32_t node, uint64_t beyond_index
     int place = members_find(replica, node);
     /* After a success, requests that were sent before its end may still arrive. */
     if (place < 0 || (view->send && view->send->succeeded_ns &&
-                      skein_now_ns() - view->send->succeeded_ns < COPY_GAP_NS))
+                      skein_now_ns() - view->send->succeeded_ns <
+                          snapshot_send_timeout_ns(view->send, TIMEOUT_ANSWER)))
         return;
     struct snapshot_send *send =
         begin(replica, replica->config.ids[place], raft_term(replica->raft));

@@ -4,8 +4,10 @@
  * snapshot. This file reads them from the log on disk and sends them as ordinary appends. Raft sees
  * the follower's answers too, and takes over at the first entry that it has in memory.
  *
- * Invariant: only applied entries are sent this way. They are committed, so they cannot conflict
- * with what any leader sends. If the sender crashes, the next leader continues from its own log.
+ * Invariants:
+ * - Only applied entries are sent this way. They are committed, so they cannot conflict with what
+ *   any leader sends. If the sender crashes, the next leader continues from its own log.
+ * - Entries are sent again only if the follower has rejected an empty append that followed them.
  */
 #include <inttypes.h>
 
@@ -19,32 +21,22 @@
 #include "skein/shard.h"
 
 #define MESSAGE_BYTES ((uint64_t)1 << 20)
-#define WINDOW_BYTES_MIN ((uint64_t)4 << 20)
-#define WINDOW_BYTES_MAX ((uint64_t)16 << 20)
-/* How often the follower's answers are polled. */
-#define LOOK_NS (2 * MS_NS)
-/* Without progress, entries are resent after this long. */
-#define AGAIN_NS (1000 * MS_NS)
-/* The first question is small, so it is repeated at each tick, for this long. */
-#define ASK_NS (2000 * MS_NS)
+/* About what an entry takes in a message, beside its data. */
+#define ENTRY_HEAD_BYTES 32u
+/* Raft's own progress wakes nobody, so it is polled. */
+#define LOOK_NS (10 * MS_NS)
 
 struct tail {
     struct snapshot_send *send;
     struct replica *replica;
     uint64_t index, term; /* of the entry that precedes `run` */
     struct wal_group_recovery run;
-    size_t accepted, sent;              /* how many entries of `run` */
-    uint64_t in_flight_bytes;           /* sent and not yet accepted */
-    uint64_t match, moved_ns, again_ns; /* the match index, its last advance, and the last resend */
-    uint64_t asked_ns;                  /* whether it is still there */
-    bool is_resending;                  /* one message at a time, until one is accepted */
-    uint64_t count, bytes;              /* of the entries that were sent */
-    struct link_window window;
-    /* One message at a time is timed, for the window. */
-    struct {
-        uint64_t index; /* of its last entry; 0: none is */
-        uint64_t sent_ns, in_flight_bytes;
-    } timed;
+    size_t accepted, sent;    /* how many entries of `run` */
+    uint64_t match, moved_ns; /* the match index, and its last advance */
+    uint64_t asked_ns;        /* when the follower was last asked what it has; 0: never */
+    bool is_resending;        /* one message at a time, until one is accepted */
+    uint64_t count, bytes;    /* of the entries that were sent */
+    struct link_flow flow;
 };
 
 /* ---- what the follower has ---- */
@@ -63,9 +55,12 @@ snapshot_send_on_response(struct replica *replica, uint32_t from,
     if (message->reject && message->context != RAFT_CONTEXT_NEEDS_SNAPSHOT) {
         if (message->context == 0 && message->index == snapshot_send_position(send))
             follower->lacks_position = true;
+        if (message->context == 0 && follower->asked_index != 0 &&
+            message->index == follower->asked_index)
+            follower->lacks_asked = true;
         return;
     }
-    if (!follower->has_answered)
+    if (!follower->has_answered || (!message->reject && follower->index < message->index))
         skein_wake_all(&send->wake);
     follower->has_answered = true;
     follower->takes_no_log = message->reject;
@@ -93,7 +88,7 @@ send_append(const struct snapshot_send *send, struct raft_message message)
 int
 snapshot_tail_ask(struct snapshot_send *send)
 {
-    uint64_t until_ns = skein_deadline_in(ASK_NS);
+    uint64_t until_ns = skein_deadline_in(snapshot_send_timeout_ns(send, TIMEOUT_COMMIT));
     while (snapshot_send_is_wanted(send) && !skein_cancelled()) {
         if (send->follower.has_answered)
             return 0;
@@ -136,25 +131,29 @@ read_run(struct tail *tail, uint64_t index, uint64_t first_in_memory)
     tail->index = index - skipped;
     tail->term = term;
     tail->accepted = tail->sent = skipped;
-    tail->in_flight_bytes = tail->timed.index = 0;
     int rc = wal_read(tail->replica->host->wal, tail->replica->log_group, tail->index + 1, run);
     while (rc == 0 && run->entry_count > 0 &&
            run->entries[run->entry_count - 1].index >= first_in_memory)
         bytes_unref(&run->entries[--run->entry_count].data);
-    tail->moved_ns = tail->again_ns = skein_now_ns(); /* our disk is not the follower's silence */
+    tail->moved_ns = skein_now_ns(); /* our disk is not the follower's silence */
     return rc == 0 && run->entry_count == 0 ? -SKEIN_ENOTFOUND : rc;
 }
 
 /* ---- sending ---- */
 
 static void
-send_one(struct tail *tail, uint64_t commit)
+send_one(struct tail *tail, uint64_t commit, uint64_t bytes_max)
 {
     const struct raft_entry *entries = tail->run.entries + tail->sent;
     size_t left = tail->run.entry_count - tail->sent, count = 0;
     uint64_t bytes = 0;
-    while (count < left && (count == 0 || bytes + entries[count].data.count <= MESSAGE_BYTES))
-        bytes += entries[count++].data.count;
+    for (; count < left; count++) {
+        uint64_t size = entries[count].data.count + ENTRY_HEAD_BYTES;
+        if (count > 0 && bytes + size > amount_min(bytes_max, MESSAGE_BYTES))
+            break;
+        bytes += size;
+        tail->bytes += entries[count].data.count;
+    }
     skein_assert(count > 0 && entries[count - 1].index <= commit);
     send_append(tail->send,
                 (struct raft_message){.index = entries[0].index - 1,
@@ -162,41 +161,35 @@ send_one(struct tail *tail, uint64_t commit)
                                       .commit = commit,
                                       .entries = (struct raft_entry *)(uintptr_t)entries,
                                       .entry_count = count});
-    tail->bytes += bytes;
     tail->sent += count;
-    tail->in_flight_bytes += bytes;
     tail->count += count;
-    if (tail->timed.index == 0) {
-        tail->timed.index = entries[count - 1].index;
-        tail->timed.sent_ns = skein_now_ns();
-        tail->timed.in_flight_bytes = tail->in_flight_bytes;
-    }
+    link_flow_send(&tail->flow, entries[count - 1].index, bytes, skein_now_ns());
 }
 
 /* Advances the window past the entries that the follower has accepted. */
 static void
-note_accepted(struct tail *tail, uint64_t match, uint64_t now_ns)
+note_accepted(struct tail *tail, uint64_t now_ns)
 {
-    if (match > tail->match) {
-        tail->match = match;
+    struct follower_log *follower = &tail->send->follower;
+    if (follower->index > tail->match) {
+        tail->match = follower->index;
         tail->is_resending = false;
-        tail->moved_ns = tail->again_ns = now_ns;
+        tail->moved_ns = now_ns;
     }
-    if (tail->timed.index != 0 && match >= tail->timed.index) {
-        link_window_note(&tail->window, tail->timed.in_flight_bytes, now_ns - tail->timed.sent_ns);
-        tail->timed.index = 0;
+    if (tail->match >= follower->asked_index) {
+        follower->asked_index = 0;
+        follower->lacks_asked = false;
     }
+    link_flow_ack(&tail->flow, tail->match, now_ns);
     for (; tail->accepted < tail->run.entry_count; tail->accepted++) {
         const struct raft_entry *entry = &tail->run.entries[tail->accepted];
-        if (entry->index > match)
+        if (entry->index > tail->match)
             break;
         progress_add(&tail->send->task, entry->data.count);
-        if (tail->accepted < tail->sent)
-            tail->in_flight_bytes -= entry->data.count;
-        else
-            tail->sent++; /* it had arrived before a resend, or Raft has sent it */
     }
-    skein_assert(tail->accepted < tail->sent || tail->in_flight_bytes == 0);
+    /* They had arrived before a resend, or Raft has sent them. */
+    tail->sent = amount_max(tail->sent, tail->accepted);
+    skein_assert(tail->accepted < tail->sent || tail->flow.count == 0);
 }
 
 /* The follower has yet to confirm the snapshot, or that it has the entry @index. */
@@ -216,31 +209,50 @@ ask_position(struct tail *tail, uint64_t index, const struct raft_status *status
     return rc;
 }
 
+/* Whether the follower has neither advanced nor been asked for a while. */
+static bool
+is_overdue(const struct tail *tail, uint64_t now_ns)
+{
+    return amount_less(now_ns, amount_max(tail->moved_ns, tail->asked_ns)) >=
+           snapshot_send_timeout_ns(tail->send, TIMEOUT_ANSWER);
+}
+
+static void
+ask_for(struct tail *tail, uint64_t index)
+{
+    uint64_t term = known_term(tail, index);
+    if (term != 0)
+        send_append(tail->send, (struct raft_message){.index = index, .log_term = term});
+}
+
 static int
 send_some(struct tail *tail, const struct raft_status *status, uint64_t now_ns)
 {
-    uint64_t position = snapshot_send_position(tail->send);
-    bool again = tail->again_ns == 0 || now_ns - tail->again_ns >= AGAIN_NS;
-    int rc = 0;
-    if (again)
-        tail->again_ns = now_ns;
+    struct follower_log *follower = &tail->send->follower;
+    uint64_t position = snapshot_send_position(tail->send), bytes;
     /* Raft's own probes are rejected too while a snapshot is unconfirmed. */
-    if (tail->send->follower.lacks_position && tail->match >= tail->send->snapshot.index)
+    if (follower->lacks_position && tail->match >= tail->send->snapshot.index)
         return -SKEIN_ENOTFOUND;
-    if (tail->match < position)
-        return again ? ask_position(tail, position, status) : 0;
-    if (tail->accepted == tail->run.entry_count) {
-        rc = read_run(tail, position, status->first_index);
-    } else if (again) {
+    if (tail->match < position) {
+        if (tail->asked_ns != 0 && !is_overdue(tail, now_ns))
+            return 0;
+        tail->asked_ns = now_ns;
+        return ask_position(tail, position, status);
+    }
+    int rc =
+        tail->accepted == tail->run.entry_count ? read_run(tail, position, status->first_index) : 0;
+    if (follower->lacks_asked) {
         sometimes("snapshot.tail_resent");
+        follower->asked_index = 0;
+        follower->lacks_asked = false;
         tail->is_resending = true;
         tail->sent = tail->accepted;
-        tail->in_flight_bytes = tail->timed.index = 0;
-        link_window_lose(&tail->window);
+        link_flow_restart(&tail->flow);
     }
-    while (rc == 0 && tail->sent < tail->run.entry_count &&
-           tail->in_flight_bytes < (tail->is_resending ? 1 : tail->window.bytes))
-        send_one(tail, status->hard_state.commit);
+    while (rc == 0 && tail->sent < tail->run.entry_count && follower->asked_index == 0 &&
+           !(tail->is_resending && tail->flow.count > 0) &&
+           (bytes = link_flow_next_bytes(&tail->flow, now_ns)) > 0)
+        send_one(tail, status->hard_state.commit, bytes);
     return rc;
 }
 
@@ -250,16 +262,19 @@ send_some(struct tail *tail, const struct raft_status *status, uint64_t now_ns)
 static bool
 keeps_waiting(struct tail *tail, uint64_t now_ns)
 {
-    const struct snapshot_send *send = tail->send;
-    if (now_ns - amount_max(tail->moved_ns, tail->asked_ns) >= AGAIN_NS / 2) {
-        uint64_t term = known_term(tail, tail->match);
+    struct snapshot_send *send = tail->send;
+    if (is_overdue(tail, now_ns)) {
         tail->asked_ns = now_ns;
-        if (term != 0)
-            send_append(send, (struct raft_message){.index = tail->match, .log_term = term});
+        ask_for(tail, tail->match);
+        if (tail->sent > tail->accepted) {
+            send->follower.asked_index = tail->run.entries[tail->sent - 1].index;
+            ask_for(tail, send->follower.asked_index);
+        }
     }
-    if (now_ns - tail->moved_ns < SEND_SILENCE_NS)
+    uint64_t silence_ns = snapshot_send_silence_ns(send);
+    if (amount_less(now_ns, tail->moved_ns) < silence_ns)
         return true;
-    return now_ns - send->follower.confirmed_ns < SEND_SILENCE_NS &&
+    return amount_less(now_ns, send->follower.confirmed_ns) < silence_ns &&
            !quarantine_peer_is_unfit(tail->replica, send->node);
 }
 
@@ -277,19 +292,19 @@ follow(struct tail *tail)
         if (!snapshot_send_is_wanted(tail->send) ||
             !raft_status_peer(&status, tail->send->message.to))
             return -SKEIN_ECANCELED;
-        note_accepted(tail, tail->send->follower.index, now_ns);
+        note_accepted(tail, now_ns);
         bool core_has_next =
             tail->match + 1 >= status.first_index && !tail->send->follower.takes_no_log;
         if (core_has_next && target == 0 && tail->count > 0)
             target = status.last_index;
         if (core_has_next && tail->match >= target)
             return 0;
+        if (!core_has_next && (rc = send_some(tail, &status, now_ns)) < 0)
+            return rc;
         if (!keeps_waiting(tail, now_ns))
             return -SKEIN_ETIMEDOUT;
-        if (!core_has_next)
-            rc = send_some(tail, &status, now_ns);
-        if (rc == 0)
-            rc = skein_sleep(skein_deadline_in(LOOK_NS));
+        if (skein_wait(&tail->send->wake, skein_deadline_in(LOOK_NS)) == -SKEIN_ECANCELED)
+            rc = -SKEIN_ECANCELED;
     }
     return rc;
 }
@@ -306,9 +321,9 @@ snapshot_tail_send(struct snapshot_send *send)
                         .term = send->snapshot.term,
                         .match = send->follower.index,
                         .moved_ns = begun_ns,
-                        .again_ns = has_snapshot ? begun_ns : 0,
-                        .window = link_window_of(WINDOW_BYTES_MIN, WINDOW_BYTES_MAX)};
-    send->follower.lacks_position = false;
+                        .asked_ns = has_snapshot ? begun_ns : 0};
+    send->follower.lacks_position = send->follower.lacks_asked = false;
+    send->follower.asked_index = 0;
     progress_phase(&send->task, "sending the log",
                    log_hold_bytes_after(replica, snapshot_send_position(send)));
     int rc = follow(&tail);

@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The API and the dashboard over HTTP. */
+#include <errno.h>
 #include <inttypes.h>
 #include <stdio.h>
 
@@ -12,6 +13,7 @@
 #include "http/server/server.h"
 #include "http/text.h"
 #include "net/addr.h"
+#include "replica/link/bulk.h"
 #include "replica/membership/member_change.h"
 #include "skein/http.h"
 #include "skein/net.h"
@@ -201,10 +203,30 @@ read_credentials(struct admin_call *call, struct skein_http_exchange *x)
 
 /* ---- responses ---- */
 
+struct download {
+    struct skein_http_exchange *x;
+    struct bulk_writer writer;
+};
+
 static int
-put(void *x, const void *data, size_t count)
+put(void *arg, const void *data, size_t count)
 {
-    return skein_http_write(x, data, count, SKEIN_NEVER);
+    struct download *download = arg;
+    for (size_t at = 0; at < count;) {
+        struct skein_stream *stream = download->x->ops->transport(download->x);
+        if (!stream)
+            return -ENOTCONN;
+        ssize_t bytes = bulk_writer_await(&download->writer, stream, count - at,
+                                          skein_deadline_in(ADMIN_WRITE_NS));
+        if (bytes < 0)
+            return (int)bytes;
+        int rc =
+            skein_http_write(download->x, (const uint8_t *)data + at, (size_t)bytes, SKEIN_NEVER);
+        if (rc < 0)
+            return rc;
+        at += (size_t)bytes;
+    }
+    return 0;
 }
 
 static int
@@ -223,7 +245,7 @@ respond(struct admin_call *call, struct skein_http_exchange *x)
     snprintf(length, sizeof(length), "%" PRIu64, call->file_bytes);
     skein_http_set_header(x, "Content-Type", call->content_type);
     skein_http_set_header(x, "Content-Length", call->produce ? NULL : length);
-    return admin_send_result(call, put, x);
+    return admin_send_result(call, put, &(struct download){x});
 }
 
 /* False, with the result set, for a request that a web page may not make. */

@@ -12,6 +12,7 @@
 #include <inttypes.h>
 
 #include "cluster/admin/internal.h"
+#include "replica/link/bulk.h"
 
 /* The members share the endpoint's 256 connections, and must always find room. */
 #define CONNECTION_COUNT_MAX 96
@@ -37,6 +38,7 @@ struct exchange {
     struct skein_stream *stream;
     struct skein_stream_reader reader;
     struct wire_writer value;
+    struct bulk_writer writer;
     char buffer[ADMIN_REQUEST_BYTES_MAX];
 };
 
@@ -44,6 +46,13 @@ static int
 put(void *stream, const void *data, size_t count)
 {
     return skein_stream_write(stream, data, count, skein_deadline_in(ADMIN_WRITE_NS));
+}
+
+static int
+put_backup(void *arg, const void *data, size_t count)
+{
+    struct exchange *exchange = arg;
+    return bulk_write(&exchange->writer, exchange->stream, data, count, ADMIN_WRITE_NS);
 }
 
 /* One line; an empty one is a sign of life. */
@@ -134,6 +143,14 @@ run(struct admin_call *call, struct exchange *exchange, const json_t *request)
     return true;
 }
 
+static int
+send_body(struct admin_call *call, struct exchange *exchange)
+{
+    if (call->file < 0 && !call->produce)
+        return admin_send_result(call, put, exchange->stream);
+    return admin_send_result(call, put_backup, exchange);
+}
+
 static void
 serve_stream(void *arg)
 {
@@ -148,7 +165,7 @@ serve_stream(void *arg)
         uint64_t bytes = call.file < 0 ? call.bytes.count : call.file_bytes;
         if (put_head(stream, call.status, call.content_type, call.produce ? -1 : (int64_t)bytes) <
                 0 ||
-            admin_send_result(&call, put, stream) < 0)
+            send_body(&call, exchange) < 0)
             skein_quic_stream_reset(stream);
     }
     skein_stream_close(stream);

@@ -70,9 +70,9 @@ struct transfer_source {
     uint64_t id, asked_ns;
     /* The bytes that are not acknowledged begin at `offset`. A READ was given the first of them. */
     struct wire_writer waiting;
-    uint64_t offset, given_ns;
+    uint64_t offset;
     size_t given_bytes;
-    struct link_window window;
+    struct link_flow flow;
     bool is_prepared, is_wanted, is_read, finished, closed;
     int failure;
 };

@@ -50,6 +50,14 @@ await_reader(struct transfer_source *source)
     return source->pin && !source->finished ? state_pin_check(source->pin, source->offset) : 0;
 }
 
+/* How much to have ready for the next READ. */
+static size_t
+ahead_bytes(const struct transfer_source *source)
+{
+    return amount_max(TRANSFER_PIECE_BYTES,
+                      amount_min(source->flow.window.bytes, WINDOW_BYTES_MAX));
+}
+
 int
 transfer_offer(struct transfer_source *source, const void *data, size_t count)
 {
@@ -60,7 +68,7 @@ transfer_offer(struct transfer_source *source, const void *data, size_t count)
         rc = replica_backup_pause(source->replica, bytes);
         wire_put_raw(&source->waiting, (const uint8_t *)data + at, rc == 0 ? bytes : 0);
         skein_wake_all(&source->sources->changed);
-        while (rc == 0 && source->waiting.count - source->given_bytes >= source->window.bytes)
+        while (rc == 0 && source->waiting.count - source->given_bytes >= ahead_bytes(source))
             rc = await_reader(source);
     }
     return rc;
@@ -165,13 +173,11 @@ serve_open(struct transfer_sources *sources, struct partition_shard *shard, uint
     if (!has_room(sources, replica))
         return -SKEIN_EBUSY;
     struct transfer_source *source = mem_zalloc(sources->ops->bytes);
-    *source =
-        (struct transfer_source){.replica = replica,
-                                 .request = request,
-                                 .sources = sources,
-                                 .asked_ns = skein_now_ns(),
-                                 .window = link_window_of(TRANSFER_PIECE_BYTES, WINDOW_BYTES_MAX),
-                                 .is_wanted = op != TRANSFER_PREPARE};
+    *source = (struct transfer_source){.replica = replica,
+                                       .request = request,
+                                       .sources = sources,
+                                       .asked_ns = skein_now_ns(),
+                                       .is_wanted = op != TRANSFER_PREPARE};
     skein_entropy(&source->id, sizeof source->id);
     if (partition_spawn(shard, id, "export", source_main, source) < 0) {
         source_free(source);
@@ -202,7 +208,7 @@ read_piece(struct transfer_source *source, uint64_t offset, struct wire_writer *
     source->is_read = true;
     struct wire_writer *waiting = &source->waiting;
     if (source->given_bytes > 0 && offset == source->offset + source->given_bytes) {
-        link_window_note(&source->window, source->given_bytes, skein_now_ns() - source->given_ns);
+        link_flow_ack(&source->flow, offset, skein_now_ns());
         waiting->count -= source->given_bytes;
         memmove(waiting->data, waiting->data + source->given_bytes, waiting->count);
         source->offset = offset;
@@ -215,8 +221,11 @@ read_piece(struct transfer_source *source, uint64_t offset, struct wire_writer *
         return -SKEIN_EAGAIN;
     /* A repeated READ gets the same bytes, because either reply may be the one that arrives. */
     if (source->given_bytes == 0) {
-        source->given_bytes = waiting->count < WINDOW_BYTES_MAX ? waiting->count : WINDOW_BYTES_MAX;
-        source->given_ns = skein_now_ns();
+        uint64_t now_ns = skein_now_ns(), bytes = link_flow_round_bytes(&source->flow, now_ns);
+        source->given_bytes = amount_min(waiting->count, amount_min(bytes, WINDOW_BYTES_MAX));
+        if (source->given_bytes > 0)
+            link_flow_send(&source->flow, offset + source->given_bytes, source->given_bytes,
+                           now_ns);
     }
     source->closed |= ends;
     skein_wake_all(&source->sources->changed);

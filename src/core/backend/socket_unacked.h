@@ -1,0 +1,12 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#ifndef CORE_SOCKET_UNACKED_H
+#define CORE_SOCKET_UNACKED_H
+
+#include "skein/net.h"
+
+/* A private option to get: the bytes that were written to a TCP socket, and that the peer has not
+ * acknowledged yet. It fails once the connection is broken. Only Linux and the simulator have it.
+ */
+#define SOCKET_UNACKED_BYTES ((enum skein_socket_option_name)1010)
+
+#endif
