@@ -47,7 +47,7 @@ def refill(server: BehindNats, hosts: dict[int, Any]) -> Run:
     target, bystander = (node for node in NODES if node != leader)
 
     def term() -> int:
-        return max(int(group.info(node, "raft")["term"]) for node in (leader, bystander))
+        return max(int(group.info(node, "skein")["term"]) for node in (leader, bystander))
 
     def copied_bytes() -> int:
         """The other follower gets the same heartbeats and writes, which are no part of the copy."""

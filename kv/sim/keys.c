@@ -150,7 +150,8 @@ on_look(struct sim_event *event)
         sim_violation(cluster, SIM_SAFETY, "a key that no member has was admitted");
     if (leader)
         check_tickets(cluster, leader);
-    if (leader && cluster->world.now_ns >= cluster->keys.next_rotation_ns) {
+    if (leader && !cluster->plan.copies &&
+        cluster->world.now_ns >= cluster->keys.next_rotation_ns) {
         const struct roster members = *members_roster(leader);
         cluster->keys.next_rotation_ns =
             cluster->world.now_ns + sim_draw(&cluster->world, 0, 2 * SECOND_NS);

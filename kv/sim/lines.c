@@ -16,12 +16,14 @@
 #define STEP_NS (50 * MS_NS)
 #define SETTLE_NS (4 * SECOND_NS)
 #define PATIENCE_NS (120 * SECOND_NS)
-#define DATA_BYTES 1500000u
+#define WRITE_GAP_NS (100 * MS_NS)
+#define DATA_BYTES 1000000u
 
 /* What the judges allow. The bytes include all headers, also those of a relay's second QUIC. */
 #define SENT_PERCENT_MAX 130u
-#define QUEUE_NS_MAX (400 * MS_NS)
-#define LINE_PERCENT_MIN 30u
+#define QUEUE_NS_MAX (250 * MS_NS)
+#define WRITE_NS_MAX (500 * MS_NS)
+#define LINE_PERCENT_MIN 40u
 
 enum task { TASK_REFILL, TASK_CATCH_UP, TASK_BACKUP, TASK_COUNT };
 
@@ -45,7 +47,7 @@ struct sim_lines {
     struct sim_host *host;
     /* The bystander gets the same heartbeats and new entries as the target, but no copy. */
     struct sim_node *leader, *target, *bystander;
-    uint64_t term;
+    uint64_t term, write_ns_max;
     uint32_t value_bytes;
     struct sim_line_options line; /* of the target among faults; with copies, only its delay */
 };
@@ -70,8 +72,8 @@ sim_lines_fit_copies(struct sim_plan *plan)
     plan->link_tcp = true;
     plan->calm = plan->large = plan->partitions = plan->upkeep = plan->history = false;
     plan->witness = plan->discovery = plan->transactions = false;
-    plan->client_count = 3;
-    plan->think_ns_max = 600 * MS_NS;
+    plan->node_count = plan->founder_count = plan->client_count = 3;
+    plan->think_ns_max = 200 * MS_NS;
     plan->tick_ns = 50 * MS_NS;
     plan->election_ticks = 10;
     plan->command_timeout_ns = plan->client_timeout_ns = 5 * SECOND_NS;
@@ -188,16 +190,45 @@ back_up(struct kv_client *client)
     return rc;
 }
 
+/* Writes through a follower during the copy, which crosses the leader's queue twice. */
+static void
+write_meanwhile(void *arg)
+{
+    struct sim_lines *lines = arg;
+    struct kv_client *client = NULL;
+    const struct kv_arg argv[] = {word("INCR"), word("meanwhile")};
+    const struct skein_addr addr = sim_host_addr(lines->bystander->host->number, SIM_CLIENT_PORT);
+    bool is_ok;
+    int rc = kv_client_connect(&client, &addr, skein_deadline_in(PATIENCE_NS));
+    while (rc == 0 && lines->stage != STAGE_DONE) {
+        uint64_t begun_ns = skein_now_ns();
+        kv_client_send(client, argv, BASE_COUNT_OF(argv));
+        rc = receive(client, &is_ok);
+        if (lines->stage == STAGE_COPYING)
+            lines->write_ns_max = amount_max(lines->write_ns_max, skein_now_ns() - begun_ns);
+        (void)!skein_sleep(skein_deadline_in(WRITE_GAP_NS));
+    }
+    if (rc < 0)
+        sim_violation(lines->cluster, SIM_LIVENESS, "during %s, a write gets the error %s",
+                      task_names[lines->task], skein_error_name(rc));
+    if (client)
+        kv_client_close(client);
+}
+
 static int
 client_main(void *arg)
 {
     struct sim_lines *lines = arg;
     struct kv_client *client = NULL;
+    struct skein_scope scope;
+    skein_scope_init(&scope);
     await_stage(lines, STAGE_FILLING);
     const struct skein_addr addr = sim_host_addr(lines->leader->host->number, SIM_CLIENT_PORT);
     int rc = kv_client_connect(&client, &addr, skein_deadline_in(PATIENCE_NS));
     if (rc == 0 && (rc = fill(lines, client)) == 0)
         enter(lines, STAGE_SETTLING);
+    if (rc == 0)
+        rc = skein_spawn(&scope, "writer", write_meanwhile, lines, SKEIN_STACK_SMALL);
     if (rc == 0 && lines->task == TASK_BACKUP) {
         await_stage(lines, STAGE_COPYING);
         rc = back_up(client);
@@ -208,6 +239,7 @@ client_main(void *arg)
                       task_names[lines->task], skein_error_name(rc));
     if (client)
         kv_client_close(client);
+    skein_scope_join(&scope);
     return skein_sleep(SKEIN_NEVER);
 }
 
@@ -257,7 +289,7 @@ has_caught_up(const struct sim_lines *lines)
 {
     const struct replica *own = sim_node_group(lines->target, 0);
     return own && own->phase == REPLICA_RUNNING && replica_machine_is_whole(own) &&
-           own->applied_index + 5 >= sim_node_group(lines->leader, 0)->applied_index;
+           own->applied_index + 3 >= sim_node_group(lines->leader, 0)->applied_index;
 }
 
 static void
@@ -274,14 +306,20 @@ judge_copy(struct sim_lines *lines)
         bytes = amount_less(sim_line_stats(net, lines->target->host->number)->received_bytes,
                             sim_line_stats(net, lines->bystander->host->number)->received_bytes);
     sim_trace_text(&cluster->world.trace, 0, "copy",
-                   "%s of values of %u bytes at %" PRIu64 " kbit/s and %" PRIu64 " ms: %" PRIu64
-                   " %% sent in %" PRIu64 " ms, with a queue of up to %" PRIu64 " ms",
+                   "%s of %u-byte values at %" PRIu64 " kbit/s and %" PRIu64 " ms: %" PRIu64
+                   " %% sent in %" PRIu64 " ms; queue %" PRIu64 " ms, write %" PRIu64 " ms",
                    name, lines->value_bytes, rate / 1000, 4 * lines->line.delay_ns / MS_NS,
-                   bytes * 100 / DATA_BYTES, took_ns / MS_NS, wait_ns / MS_NS);
+                   bytes * 100 / DATA_BYTES, took_ns / MS_NS, wait_ns / MS_NS,
+                   lines->write_ns_max / MS_NS);
+    /* A path through a relay is longer, and one datagram in a hundred is lost on each part. */
+    uint64_t factor = cluster->plan.routers ? 2 : 1;
+    if (lines->write_ns_max > factor * WRITE_NS_MAX)
+        sim_violation(cluster, SIM_LIVENESS, "during %s, a write takes %" PRIu64 " ms", name,
+                      lines->write_ns_max / MS_NS);
     if (bytes * 100 > (uint64_t)DATA_BYTES * SENT_PERCENT_MAX)
         sim_violation(cluster, SIM_LIVENESS, "%s of %u bytes sends %" PRIu64, name, DATA_BYTES,
                       bytes);
-    if (wait_ns > QUEUE_NS_MAX)
+    if (wait_ns > factor * QUEUE_NS_MAX)
         sim_violation(cluster, SIM_LIVENESS, "%s makes the line's queue %" PRIu64 " ms long", name,
                       wait_ns / MS_NS);
     /* An emptied node stays down for a while, and must then be admitted. */
@@ -300,6 +338,7 @@ watch_copy(struct sim_lines *lines)
                       task_names[lines->task], lines->leader->host->number);
     } else if (lines->task == TASK_BACKUP ? lines->stage == STAGE_COPIED : has_caught_up(lines)) {
         judge_copy(lines);
+        lift_lines(cluster);
         enter(lines, STAGE_DONE);
     }
 }
@@ -331,7 +370,7 @@ on_copy_step(struct sim_event *event)
 static void
 open_copies(struct sim_lines *lines)
 {
-    static const uint32_t sizes[] = {1500, 10000, 100000};
+    static const uint32_t sizes[] = {2500, 10000, 100000};
     struct sim_cluster *cluster = lines->cluster;
     lines->task = (enum task)(cluster->plan.seed % TASK_COUNT);
     lines->value_bytes = sizes[prng_below(&lines->random, BASE_COUNT_OF(sizes))];
@@ -365,7 +404,7 @@ sim_lines_open(struct sim_cluster *cluster)
 bool
 sim_lines_is_copying(const struct sim_cluster *cluster)
 {
-    return cluster->plan.copies && cluster->lines->stage != STAGE_DONE;
+    return cluster->plan.copies && (!cluster->lines || cluster->lines->stage != STAGE_DONE);
 }
 
 void

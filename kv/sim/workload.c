@@ -6,6 +6,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "kv/sim/lines.h"
 #include "kv/sim/commands/commands.h"
 #include "kv/sim/transactions/transactions.h"
 #include "skein/error.h"
@@ -482,6 +483,9 @@ clients_main(void *arg)
 {
     struct sim_cluster *cluster = arg;
     struct skein_scope scope;
+    /* These clients alone would overload the slowest lines. They check the copy afterwards. */
+    while (sim_lines_is_copying(cluster))
+        (void)!skein_sleep(skein_deadline_in(100 * MS_NS));
     skein_scope_init(&scope);
     for (uint32_t i = 0; i < cluster->plan.client_count; i++) {
         int rc =

@@ -240,7 +240,8 @@ a_stream_fills_the_queue_of_a_slow_line(void **state)
         run_for(&fixture, 10 * SECOND_NS);
         assert_true(fixture.order_ok);
         assert_in_range(fixture.received_bytes, 1150000, 1250000);
-        assert_in_range(sim_line_carry(fixture.world.net, 2, 1, 0, false), 900 * MS_NS, 1100 * MS_NS);
+        assert_in_range(sim_line_carry(fixture.world.net, 2, 1, 0, false), 900 * MS_NS,
+                        1100 * MS_NS);
         sim_world_close(&fixture.world);
     }
 }

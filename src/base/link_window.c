@@ -14,8 +14,10 @@
 #define TARGET_NS (40 * MS_NS)
 /* A round trip that exceeds the aim by this much is more than a busy receiver's noise. */
 #define OVERLOAD_NS (200 * MS_NS)
-/* This takes 65 ms at 500 kbit/s. With smaller pieces, headers would take a notable share. */
-#define PIECE_BYTES_MIN (UINT64_C(4) << 10)
+/* This takes 33 ms at 500 kbit/s, and so fits the target on the slowest lines. */
+#define PIECE_BYTES_MIN (UINT64_C(2) << 10)
+/* Headers take a notable share of a smaller piece. */
+#define PIECE_BYTES_THRIFTY (UINT64_C(4) << 10)
 #define EPOCH_NS (10 * SECOND_NS)
 
 struct link_window
@@ -109,7 +111,8 @@ link_flow_next_bytes(struct link_flow *flow, uint64_t now_ns)
     follow_epoch(flow, now_ns);
     if (flow->phase != LINK_FLOW_SENDING)
         return flow->count == 0 ? PIECE_BYTES_MIN : 0;
-    uint64_t bytes = amount_max(PIECE_BYTES_MIN, flow->window.bytes / 4);
+    uint64_t bytes = amount_max(PIECE_BYTES_THRIFTY, flow->window.bytes / 4);
+    bytes = amount_max(PIECE_BYTES_MIN, amount_min(bytes, flow->window.bytes / 2));
     bool is_full = flow->flight_bytes + bytes / 2 > flow->window.bytes;
     return is_full || flow->count == LINK_FLOW_PIECES_MAX ? 0 : bytes;
 }

@@ -122,7 +122,8 @@ test_flow_starts_quickly_on_a_lan(void **state)
     assert_true(line.used_percent >= 85);
 }
 
-/* Each newcomer takes the others' queue for the path, which must not add up in the course of time. */
+/* Each newcomer takes the others' queue for the path, which must not add up in the course of time.
+ */
 static void
 test_latecomers(void **state)
 {

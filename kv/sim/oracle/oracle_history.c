@@ -30,6 +30,8 @@ sim_oracle_history(struct sim_cluster *cluster, FILE *report)
     /* Each partition has outages of its own, so only the calm phase counts then. */
     if (sim_plan_has_operator(&cluster->plan))
         least = SIM_CALM_OPS * cluster->plan.client_count / 2;
+    if (cluster->plan.copies) /* the clients begin after the copy */
+        least = SIM_CALM_OPS * cluster->plan.client_count / 2;
     if (cluster->plan.transactions) /* they take turns from this history */
         least /= 2;
     if (checked < least)

@@ -129,6 +129,8 @@ wait_for_ack(struct snapshot_send *send, uint32_t *expiry_count)
         return 0;
     uint64_t wait_ns = snapshot_send_timeout_ns(send, TIMEOUT_EXCHANGE)
                        << amount_min(*expiry_count, DOUBLING_COUNT_MAX);
+    /* The answer to an earlier probe must arrive before the next stall, or it would show a loss. */
+    wait_ns += 2 * chunks->flow.window.round_ns_min;
     uint64_t acked = chunks->acked;
     enum send_phase phase = chunks->phase;
     int rc = skein_wait(&send->wake, skein_deadline_in(wait_ns));
@@ -161,7 +163,6 @@ stream(struct snapshot_send *send)
             log_hold_has_lost(send->replica, send->snapshot.index))
             return -SKEIN_ENOTFOUND;
         uint64_t acked = chunks->acked, now_ns = skein_now_ns(), bytes = 0;
-        bool was_probing = chunks->phase == SEND_PROBING;
         if (chunks->phase != SEND_STREAMING)
             (void)put_chunk(send, NULL, 0);
         else if (chunks->sent < send->source.end)
@@ -172,8 +173,9 @@ stream(struct snapshot_send *send)
         if (sent < 0)
             return (int)sent;
         progress_reach(&send->task, chunks->acked);
-        /* Progress resets the timeout here, because answers also arrive while send_chunk pauses. */
-        if (chunks->acked > acked || (was_probing && chunks->phase != SEND_PROBING))
+        /* Progress resets the timeout here, because answers also arrive while send_chunk pauses.
+         * It stays long until a round trip is known, as in Karn's algorithm. */
+        if (chunks->acked > acked && chunks->flow.window.round_ns_min != 0)
             expiry_count = 0;
     }
     return chunks->state == ENVELOPE_ACK_WHOLE ? 0 : -SKEIN_ECORRUPT;

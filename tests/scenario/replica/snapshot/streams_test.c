@@ -23,6 +23,7 @@ static struct run {
     uint32_t leader, follower, third, id_count;
     uint64_t chunk_bytes, append_bytes; /* sent to the follower */
     uint64_t silent_from;               /* no chunk arrives after so many bytes */
+    bool awaits_status;                 /* of the follower, which decides what it is sent */
     bool drops_entries;                 /* as the follower does with a long backlog */
 } t;
 
@@ -30,6 +31,10 @@ static bool
 passes(uint32_t from, uint32_t to, struct bytes message)
 {
     struct envelope_chunk chunk;
+    if (from == t.follower && to == t.leader && message.data[0] == ENVELOPE_STATUS_MSG)
+        t.awaits_status = false;
+    if (from == t.follower && t.awaits_status && message.data[0] == ENVELOPE_RAFT)
+        return false;
     if (to == t.follower && message.data[0] == ENVELOPE_RAFT && message.count >= ENTRY_BYTES) {
         t.append_bytes += message.count;
         return !t.drops_entries;
@@ -168,7 +173,7 @@ REPLICA_SCENARIO(unreadable_log, 3)
 
 /* ---- streams ---- */
 
-/* The stream stands still in its middle. */
+/* The stream stands still before the window reaches its end. */
 static void
 begin_stream(struct test_cluster *cluster, bool empties)
 {
@@ -177,7 +182,8 @@ begin_stream(struct test_cluster *cluster, bool empties)
     write_entries(30);
     if (empties)
         test_empty(cluster, t.follower);
-    t.silent_from = 20 * CHUNK_BYTES;
+    t.silent_from = 6 * CHUNK_BYTES;
+    t.awaits_status = true;
     fixture_start(cluster, t.follower);
     fixture_await(cluster, has_sent, t.silent_from);
     write_entries(5);

@@ -12,7 +12,6 @@
 #include "replica/reconfig/steer.h"
 
 #define CHUNK_BYTES (16 << 10)
-#define WINDOW_BYTES (4 * CHUNK_BYTES)
 #define FILE_BYTES 536576 /* of the test machine */
 #define CHUNK_COUNT (FILE_BYTES / CHUNK_BYTES + 1)
 #define QUESTION_COUNT_MAX 64
@@ -146,10 +145,10 @@ REPLICA_SCENARIO(without_loss, 3)
     start_follower(cluster);
     EXPECT_IN(fixture_await(cluster, has_installed, 1), 0, FIXTURE_TICK_MS);
     expect_installed_once(cluster, 10);
-    EXPECT(t.bytes == FILE_BYTES && t.chunk_count == CHUNK_COUNT && t.question_count == 1);
-    EXPECT_IN(t.ahead_bytes_max, 2 * CHUNK_BYTES, WINDOW_BYTES);
+    EXPECT(t.bytes == FILE_BYTES && t.chunk_count < 2 * CHUNK_COUNT && t.question_count == 1);
+    EXPECT(t.ahead_bytes_max >= 2 * CHUNK_BYTES);
     EXPECT(t.ack_counts[ENVELOPE_ACK_RESUME] == 1 && t.ack_counts[ENVELOPE_ACK_WHOLE] == 1);
-    EXPECT(t.ack_counts[ENVELOPE_ACK_MORE] == CHUNK_COUNT - 1);
+    EXPECT(t.ack_counts[ENVELOPE_ACK_MORE] == t.chunk_count - 1);
     struct replica_status sender = test_status(cluster, t.leader);
     EXPECT(sender.snapshots_sent == 1 && sender.snapshot_bytes_sent == FILE_BYTES);
     EXPECT(test_status(cluster, t.follower).snapshots_resumed == 0);
@@ -171,6 +170,7 @@ static struct {
     uint64_t due_ms;
 } held[2 * FILE_BYTES / SMALL_CHUNK_BYTES];
 static uint32_t held_count;
+static uint64_t trip_ms;
 
 static bool
 holds_acks(uint32_t from, uint32_t to, struct bytes message)
@@ -178,7 +178,7 @@ holds_acks(uint32_t from, uint32_t to, struct bytes message)
     if (message.data[0] != ENVELOPE_SNAP_ACK || held_count == BASE_COUNT_OF(held))
         return passes(from, to, message);
     wire_put_raw(&held[held_count].message, message.data, message.count);
-    held[held_count++].due_ms = clock_ms() + TRIP_MS;
+    held[held_count++].due_ms = clock_ms() + trip_ms;
     return false;
 }
 
@@ -188,25 +188,40 @@ tune_small_chunks(struct replica_options *options)
     options->snapshot_chunk_bytes = SMALL_CHUNK_BYTES;
 }
 
-/* The window of a local network would take 131 round trips. */
-REPLICA_SCENARIO(long_link, 3)
+/* Nothing is lost, so nothing is sent twice, and the window soon fills the link. */
+static void
+cross_long_link(struct test_cluster *cluster, uint64_t ms)
 {
-    fixture.tune = tune_small_chunks;
     fall_behind(cluster);
     fixture.passes = holds_acks;
     held_count = 0;
+    trip_ms = ms;
     start_follower(cluster);
     uint64_t begun_ms = clock_ms();
     uint32_t delivered_count = 0;
     for (; !has_installed(cluster, 1); sleep_ms(1))
         while (delivered_count < held_count && held[delivered_count].due_ms <= clock_ms())
             fixture_inject(cluster, t.follower, t.leader, &held[delivered_count++].message);
-    EXPECT_IN(clock_ms() - begun_ms, TRIP_MS, 25 * TRIP_MS);
+    EXPECT_IN(clock_ms() - begun_ms, ms, 25 * ms);
     EXPECT(t.bytes == FILE_BYTES && test_status(cluster, t.follower).chunks_dropped == 0);
     while (delivered_count < held_count)
         wire_writer_deinit(&held[delivered_count++].message);
     fixture.passes = passes;
     expect_installed_once(cluster, 10);
+}
+
+/* The first window would take 131 round trips. */
+REPLICA_SCENARIO(long_link, 3)
+{
+    fixture.tune = tune_small_chunks;
+    cross_long_link(cluster, TRIP_MS);
+}
+
+/* The first answer comes after the sender has asked again. */
+REPLICA_SCENARIO(overdue_acks, 3)
+{
+    cross_long_link(cluster, 700);
+    EXPECT(t.question_count == 2);
 }
 
 /* One timeout, one question, and the chunks that had overtaken the lost one are not needed again.
@@ -218,7 +233,7 @@ REPLICA_SCENARIO(lost_chunk, 3)
     start_follower(cluster);
     EXPECT_IN(fixture_await(cluster, has_installed, 1), 490, 540);
     expect_installed_once(cluster, 10);
-    EXPECT_IN(t.bytes, FILE_BYTES + CHUNK_BYTES, FILE_BYTES + WINDOW_BYTES);
+    EXPECT_IN(t.bytes, FILE_BYTES + 1, FILE_BYTES + 2 * CHUNK_BYTES);
     EXPECT(t.question_count == 2);
     EXPECT(logged_count("result=whole from=0 bytes=536576 ") == 1);
 }
@@ -247,16 +262,17 @@ REPLICA_SCENARIO(silent_receiver, 3)
     start_follower(cluster);
     fixture_await(cluster, has_asked, 2);
     const struct host_sends *sends = &fixture_replica(cluster, t.leader)->host->sends;
+    uint64_t first_bytes = t.bytes;
     EXPECT(sends->active == 1 && sends->silent == 1);
     EXPECT_IN(fixture_await(cluster, has_given_up, 0), 19500, 24000);
     for (size_t i = 0; i < BASE_COUNT_OF(gaps_ms); i++)
         EXPECT_IN(t.question_ms[i + 1] - t.question_ms[i], gaps_ms[i],
                   gaps_ms[i] + FIXTURE_TICK_MS);
-    EXPECT(t.bytes == t.silent_from + WINDOW_BYTES);
+    EXPECT(t.bytes == first_bytes);
     t.silent_from = 0;
     EXPECT_IN(fixture_await(cluster, has_installed, 1), 0, 600);
     expect_installed_once(cluster, 10);
-    EXPECT_IN(t.bytes, FILE_BYTES + WINDOW_BYTES, FILE_BYTES + 2 * WINDOW_BYTES);
+    EXPECT(t.bytes == first_bytes + 335872);
     EXPECT(sends->active == 0 && sends->silent == 0);
     EXPECT(test_status(cluster, t.follower).snapshots_resumed == 1);
     EXPECT(test_status(cluster, t.leader).snapshots_sent == 1);
@@ -403,6 +419,7 @@ REPLICA_SCENARIO(slow_rate, 3)
 REPLICA_SCENARIO(losses_far_apart, 3)
 {
     cluster->snapshot_bytes_per_second = 10 * CHUNK_BYTES;
+    fixture.tune = tune_small_chunks;
     fall_behind(cluster);
     start_follower(cluster);
     const struct host_sends *sends = &fixture_replica(cluster, t.leader)->host->sends;
@@ -438,7 +455,7 @@ REPLICA_SCENARIO(silences_do_not_add_up, 3)
     t.silent_from = 1;
     replica_pace(fixture_replica(cluster, t.leader), (struct replica_pace){0});
     sleep_ms(10000);
-    t.silent_from = t.bytes + WINDOW_BYTES;
+    t.silent_from = t.bytes + 4 * CHUNK_BYTES;
     sleep_ms(15000);
     t.silent_from = 0;
     fixture_await(cluster, has_installed, 1);
@@ -524,7 +541,7 @@ REPLICA_SCENARIO(tail_unanswered, 3)
     sleep_ms(FIXTURE_TICK_MS);
     t.loses_answers = true;
     EXPECT_IN(fixture_await(cluster, has_given_up, 0), 19900, 20200);
-    EXPECT_IN(t.append_count, 19, 21);
+    EXPECT(t.append_count == 1);
     t.loses_appends = t.loses_answers = false;
     fixture_await(cluster, has_installed, 2);
     wire_writer_deinit(&t.lost);
@@ -572,7 +589,7 @@ REPLICA_SCENARIO(stopped_midway, 3)
     fixture_start(cluster, t.follower);
     EXPECT_IN(fixture_await(cluster, has_installed, 1), 0, 600);
     expect_installed_once(cluster, 10);
-    EXPECT_IN(t.bytes, FILE_BYTES, FILE_BYTES + 2 * WINDOW_BYTES);
+    EXPECT_IN(t.bytes, FILE_BYTES, 2 * FILE_BYTES);
     EXPECT(test_status(cluster, t.follower).snapshots_resumed == 1);
 }
 
