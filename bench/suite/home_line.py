@@ -34,12 +34,12 @@ def received_bytes(host: Any) -> int:
 
 
 def fill(server: BehindNats, value_count: int) -> None:
-    """Writing each key twice makes the log longer than the state, so that a snapshot is sent."""
+    """The log is dropped afterwards, so that an emptied node needs a snapshot."""
     values = random.Random(0)
-    for n in range(2 * value_count):
-        server.call("SET", f"key:{n % value_count}", values.randbytes(VALUE_BYTES))
+    for n in range(value_count):
+        server.call("SET", f"key:{n}", values.randbytes(VALUE_BYTES))
     for node in NODES:
-        server.call("SAVE", node=node)
+        server.call("SKEIN", "API", "compact-log", node=node)
 
 
 def refill(server: BehindNats, hosts: dict[int, Any]) -> Run:

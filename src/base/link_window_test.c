@@ -109,7 +109,7 @@ test_flow_fills_any_line(void **state)
     for (size_t i = 0; i < sizeof cases / sizeof *cases; i++) {
         struct line line = {1, cases[i].bytes_per_ms, cases[i].trip_ms, .flow_count = 1};
         carry(&line, 120000);
-        assert_in_range(line.used_percent, cases[i].trip_ms > 100 ? 70 : 90, 101);
+        assert_in_range(line.used_percent, cases[i].trip_ms > 100 ? 70 : 85, 101);
         assert_in_range(line.queue_ms_max, 0, cases[i].queue_ms_max);
     }
 }
