@@ -6,7 +6,7 @@
 #include <string.h>
 
 #include "base/amount.h"
-#include "src/db/redis/client.h"
+#include "db/redis/client.h"
 #include "kv/sim/cluster.h"
 #include "replica/white_box.h"
 #include "sim/world/net_line.h"
