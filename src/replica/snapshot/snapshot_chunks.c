@@ -127,7 +127,7 @@ wait_for_ack(struct snapshot_send *send, uint32_t *expiry_count)
     struct snapshot_chunks *chunks = &send->chunks;
     if (chunks->state != ENVELOPE_ACK_MORE)
         return 0;
-    uint64_t wait_ns = snapshot_send_timeout_ns(send, TIMEOUT_EXCHANGE)
+    uint64_t wait_ns = (snapshot_send_timeout_ns(send, TIMEOUT_ANSWER) / 2)
                        << amount_min(*expiry_count, DOUBLING_COUNT_MAX);
     /* The answer to an earlier probe must arrive before the next stall, or it would show a loss. */
     wait_ns += 2 * chunks->flow.window.round_ns_min;
