@@ -9,8 +9,8 @@
 #include "skein/shard.h"
 #include "skein/timer.h"
 
-/* A flow cannot divide an entry, and one of this size takes a quarter of a second at 500 kbit/s. */
-#define BULK_ENTRY_BYTES (16u << 10)
+/* A flow cannot divide an entry, and a longer one would exceed its target on the slowest lines. */
+#define BULK_ENTRY_BYTES (4u << 10)
 
 static int
 send_message(struct host *host, uint32_t node, struct wire_writer *out,
