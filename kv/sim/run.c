@@ -307,7 +307,9 @@ draw_plan(struct sim_plan *plan, const struct sim_run_options *options, struct p
     sim_lines_draw(plan);
     draw_features(plan, options);
     sim_spells_draw(plan, options->everything);
+    sim_distances_draw(plan, options);
     apply_options(plan, options);
+    sim_distances_fit(plan);
 }
 
 /* From a stream of their own: with one group the run is the one that it was before there could be
@@ -382,6 +384,7 @@ open_cluster(struct sim_cluster *cluster, const struct sim_run_options *options)
     sim_operator_start(cluster);
     sim_lines_open(cluster);
     sim_oracle_start(cluster);
+    sim_distances_start(cluster);
 }
 
 static void
@@ -411,8 +414,10 @@ run_safety(struct sim_cluster *cluster)
 static bool
 have_clients_recovered(const struct sim_cluster *cluster)
 {
-    return !sim_workload_stuck_client(cluster, SIM_CALM_OPS) &&
-           !sim_workload_unwritten_client(cluster) && !sim_operator_is_busy(cluster);
+    /* A distant client completes fewer operations in the same time. */
+    uint64_t count = SIM_CALM_OPS * SECOND_NS / sim_stretch_ns(&cluster->plan, SECOND_NS);
+    return !sim_workload_stuck_client(cluster, count) && !sim_workload_unwritten_client(cluster) &&
+           !sim_operator_is_busy(cluster);
 }
 
 static void
@@ -461,7 +466,7 @@ run_calm(struct sim_cluster *cluster)
     sim_faults_stop(cluster);
     sim_faults_heal_all(cluster);
     sim_workload_mark(cluster);
-    run_healed(cluster, SIM_PROGRESS_NS + recovery_ns, true);
+    run_healed(cluster, sim_stretch_ns(&cluster->plan, SIM_PROGRESS_NS) + recovery_ns, true);
     sim_oracle_all_wrote(cluster, cluster->healed_ns);
     run_healed(cluster, cluster->plan.liveness_ns + recovery_ns, true);
 }
@@ -470,7 +475,8 @@ run_calm(struct sim_cluster *cluster)
 static void
 run_liveness(struct sim_cluster *cluster)
 {
-    bool may_end_early = cluster->plan.seed % LONG_LIVENESS_EVERY != 0 || cluster->plan.dense;
+    bool may_end_early = cluster->plan.seed % LONG_LIVENESS_EVERY != 0 || cluster->plan.dense ||
+                         cluster->plan.distant;
     uint32_t majority = UINT32_MAX;
     sim_faults_stop(cluster);
     /* The majority is unknown while the members change, a bootstrap needs all founders, and nodes
@@ -482,11 +488,12 @@ run_liveness(struct sim_cluster *cluster)
         sim_faults_heal_all(cluster);
     else
         majority = sim_faults_heal_majority(cluster);
-    for (uint64_t end_ns = SETTLE_NS; end_ns <= cluster->plan.liveness_ns; end_ns += SETTLE_NS) {
+    uint64_t settle_ns = sim_stretch_ns(&cluster->plan, SETTLE_NS);
+    for (uint64_t end_ns = settle_ns; end_ns <= cluster->plan.liveness_ns; end_ns += settle_ns) {
         sim_workload_mark(cluster);
         run_healed(cluster, end_ns, may_end_early);
         sim_oracle_progress(cluster, majority);
-        if (end_ns >= SIM_PROGRESS_NS)
+        if (end_ns >= sim_stretch_ns(&cluster->plan, SIM_PROGRESS_NS))
             sim_oracle_all_wrote(cluster, end_ns);
         if (cluster->healed_ns < end_ns)
             return;
@@ -497,8 +504,10 @@ static void
 run_convergence(struct sim_cluster *cluster)
 {
     /* A longer run has written more keys, and each is read once more. */
-    uint64_t longer_ns = cluster->plan.liveness_ns - PHASE_SECONDS * SECOND_NS;
-    uint64_t until_ns = cluster->world.now_ns + CONVERGE_NS + longer_ns / 4;
+    uint64_t longer_ns =
+        cluster->plan.liveness_ns - sim_stretch_ns(&cluster->plan, PHASE_SECONDS * SECOND_NS);
+    uint64_t until_ns =
+        cluster->world.now_ns + sim_stretch_ns(&cluster->plan, CONVERGE_NS) + longer_ns / 4;
     sim_faults_heal_all(cluster);
     sim_members_stop(cluster);
     sim_workload_stop(cluster);
@@ -564,6 +573,9 @@ collect_features(const struct sim_cluster *cluster, struct sim_run_result *resul
                     {"transactions", plan->transactions},
                     {"commands", plan->commands},
                     {"gentle", plan->gentle},
+                    {"calm", plan->calm},
+                    {"distant", plan->distant},
+                    {"quic", plan->quic},
                     {"tcp", plan->link_tcp}};
     size_t at = 0;
     for (size_t i = 0; i < BASE_COUNT_OF(features); i++)
@@ -633,7 +645,7 @@ collect(struct sim_cluster *cluster, struct sim_run_result *result)
 static void
 run_shutdown(struct sim_cluster *cluster)
 {
-    uint64_t until_ns = cluster->world.now_ns + SHUTDOWN_NS;
+    uint64_t until_ns = cluster->world.now_ns + sim_stretch_ns(&cluster->plan, SHUTDOWN_NS);
     uint32_t running = 1;
     while (running && cluster->verdict == SIM_PASSED && cluster->world.now_ns < until_ns) {
         running = 0;
@@ -690,6 +702,7 @@ run_cluster(const struct sim_run_options *options, struct sim_run_result *out_re
     if (options->history)
         skein_linear_write(cluster.history, options->history);
     sim_sites_stop();
+    sim_distances_stop(&cluster);
     sim_upgrade_close(&cluster);
     sim_keys_close(&cluster);
     sim_routers_close(&cluster);
