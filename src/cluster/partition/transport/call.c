@@ -107,9 +107,9 @@ take_status(const struct partition_shard *shard, struct attempt *attempt, uint64
         event.type = DELIVERY_ON_END;
     } else if (status == -SKEIN_EREPEATED && !call->home) {
         /* An earlier attempt may still bring the reply, and look() ends the wait for that. */
-        const struct replica_options *options = shard ? &shard->part_replica_options : NULL;
-        uint64_t election_ns = options ? options->election_ticks * options->tick_ns : 0;
-        uint64_t wait_ns = timeout_for(TIMEOUT_FAILOVER, election_ns, 0);
+        const struct replica_options *options = &shard->part_replica_options;
+        uint64_t wait_ns =
+            timeout_for(TIMEOUT_FAILOVER, options->election_ticks * options->tick_ns, 0);
         attempt->until_ns = amount_min(skein_deadline_in(wait_ns), attempt->deadline_ns);
         skein_wake_all(attempt->wake);
     } else if (status < 0 && !has_one_attempt(call)) {
