@@ -152,7 +152,8 @@ on_look(struct sim_event *event)
         check_tickets(cluster, leader);
         sim_routers_check_members(cluster, members_roster(leader), leader->applied_index);
     }
-    if (leader && cluster->world.now_ns >= cluster->keys.next_rotation_ns) {
+    if (leader && !cluster->plan.copies &&
+        cluster->world.now_ns >= cluster->keys.next_rotation_ns) {
         const struct roster members = *members_roster(leader);
         cluster->keys.next_rotation_ns =
             cluster->world.now_ns +
