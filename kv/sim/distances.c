@@ -45,7 +45,8 @@ stays_on_lan(const struct sim_plan *plan, const struct sim_run_options *options)
     for (size_t i = 0; i < BASE_COUNT_OF(names); i++)
         if (sim_settings_have(&options->settings, names[i]))
             return true;
-    return set.dense || set.large || set.gentle || set.calm || options->faults_off != 0;
+    return set.dense || set.large || set.copies || set.gentle || set.calm ||
+           options->faults_off != 0;
 }
 
 void

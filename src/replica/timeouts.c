@@ -14,6 +14,14 @@
 #define ROUND_TRIPS_PER_ELECTION 5u
 /* Opening a connection with TLS takes three, and a barrier at a follower up to four more. */
 #define ROUND_TRIPS_PER_UNIT 8u
+/* Home routers forget a UDP mapping after 30 s, which leaves time to repeat a lost packet. */
+#define QUIET_KEEP_ALIVE_NS (15 * SECOND_NS)
+
+uint64_t
+timeout_keep_alive_ns(uint64_t tick_ns)
+{
+    return tick_ns >= SECOND_NS ? QUIET_KEEP_ALIVE_NS : SECOND_NS;
+}
 
 static uint64_t
 near_unit_ns(uint64_t election_ns)

@@ -69,4 +69,8 @@ uint64_t timeouts_deadline(struct timeouts timeouts, enum timeout kind);
  * the other's normal delays for failures. */
 bool timeouts_differ_much(uint64_t election_ns, uint64_t other_election_ns);
 
+/* timeout_keep_alive_ns - how often an idle node repeats its status and keeps its paths open. That
+ * is once a second, unless a heartbeat interval of a second or more asks for a quiet cluster. */
+uint64_t timeout_keep_alive_ns(uint64_t tick_ns);
+
 #endif

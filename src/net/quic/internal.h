@@ -124,6 +124,7 @@ struct skein_quic {
     size_t relay_count;
     struct skein_waitq relay_tried;
     uint64_t silence_ns; /* quic_relay_set_silence, or 0 */
+    uint64_t quiet_ns;   /* quic_relay_set_keep_alive, or 0 if that is at most a second */
     uint32_t id_tag;     /* quic_relay_only_dial, or 0 */
     bool serves_relay;
     struct quic_tunnels *tunnels; /* tunnel.h; NULL before the first */
@@ -196,6 +197,7 @@ struct skein_quic_conn {
     struct skein_list starved;  /* streams that wait for the connection's credit */
     struct skein_list incoming; /* streams that were not accepted yet */
     size_t stream_count, stream_count_peak, held_stream_count, urgent_stream_count;
+    uint64_t asked_ns;          /* the first message to this relay since it was last heard, or 0 */
     uint64_t last_used_ns;      /* when a stream was last closed */
     struct skein_waitq changed; /* incoming streams, the stream limit, the end */
     struct skein_waitq roomier; /* writers that wait for the connection's buffer space */

@@ -55,6 +55,7 @@ struct link_tcp_options {
     const struct replica_relays *relays;
     const char *data_dir; /* where a link with relays keeps its peers' addresses; may be NULL */
     uint64_t election_ns; /* the election timeout; 0: the link has no table of peers */
+    uint64_t tick_ns;     /* the heartbeat interval, for timeout_keep_alive_ns */
 };
 
 /* link_tcp_open - everything is copied; nothing happens before start (which gives -EADDRINUSE).
