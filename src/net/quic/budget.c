@@ -139,14 +139,15 @@ library_free(void *memory, void *arg)
     mem_free(allocation);
 }
 
+/* ngtcp2 0.12 fails its own assertions in several places if it gets no memory. Its requests are
+ * small, and quic_budget_is_exceeded bounds their sum, so they are treated like our own records. */
 static void *
 library_malloc(size_t bytes, void *arg)
 {
     struct skein_quic_conn *conn = arg;
-    struct allocation *allocation =
-        bytes < SIZE_MAX / 2 ? mem_try_alloc(sizeof(*allocation) + bytes) : NULL;
-    if (!allocation)
+    if (bytes >= SIZE_MAX / 2)
         return NULL;
+    struct allocation *allocation = mem_alloc(sizeof(*allocation) + bytes);
     *allocation = (struct allocation){.bytes = bytes};
     list_push_back(&conn->allocations, &allocation->link);
     conn->library_bytes += bytes;
