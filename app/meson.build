@@ -21,7 +21,7 @@ app_sources += files('bucket/age.c', 'bucket/cluster.c', 'bucket/cmd_backup.c', 
   'bucket/restore.c', 'bucket/settings.c', 'bucket/work.c', 'history/cmd_undo.c', 'history/left_out.c',
   'history/places.c')
 app_sources += files('dev/cmd_dev.c', 'dev/log.c', 'dev/node.c', 'dev/screen.c', 'dev/status.c')
-app_sources += files('history/cmd_history.c', 'history/bursts.c', 'history/damage.c',
+app_sources += files('history/cmd_history.c', 'history/bursts.c', 'history/companions.c', 'history/damage.c',
   'history/list.c', 'history/save.c', 'history/source.c', 'history/suspect.c', 'history/writes.c')
 app_sources += files('log/check.c', 'log/cmd_log.c')
 app_sources += files('manage/call.c', 'manage/cmd_api.c', 'manage/cmd_events.c', 'manage/cmd_top.c',

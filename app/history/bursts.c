@@ -5,7 +5,8 @@
  *
  * 1. Each family is judged against its own usual rate. Its spikes are bursts. The rest is routine
  *    if it goes on for most of the time or keeps hitting the same keys, and otherwise it forms
- *    bursts between its pauses.
+ *    bursts between its pauses. Hot keys do not count when the routine is searched for spikes
+ *    once more, so that they cannot hide a mass.
  * 2. Families with few writes are pooled by command and judged again, because one mistake may hit
  *    keys of many kinds.
  * 3. Bursts of one command that begin and end together are one burst.
@@ -26,15 +27,8 @@
 #define TICK_COUNT_MAX ((size_t)1 << 19)
 #define LONGER_TICK_STEPS 5u
 
-#define STEADY_SECONDS 4u
 /* A second with so many times its family's median stands out. */
 #define SPIKE_FACTOR 3u
-/* A write of so many keys is not of the same family as a write of one. */
-#define BULK_KEYS 10u
-/* A long pause ends a burst. A short one ends it if the same keys follow, and also sets off a
- * stray write at its edge. */
-#define LONG_PAUSE_MS 900u
-#define SHORT_PAUSE_MS 200u
 
 #define ORDER_OF(a, b) (((a) > (b)) - ((a) < (b)))
 
@@ -83,8 +77,11 @@ join(struct burst *burst, const struct burst *other)
     burst->last_ms = amount_max(burst->last_ms, other->last_ms);
     burst->key_count += other->key_count;
     burst->repeat_count += other->repeat_count;
+    burst->quick_count += other->quick_count;
+    burst->hot_count += other->hot_count;
     burst->db_mask |= other->db_mask;
     burst->creates |= other->creates;
+    burst->is_in_transaction |= other->is_in_transaction;
     burst->is_mixed |= other->is_mixed;
 }
 
@@ -125,8 +122,8 @@ command_hash(const struct row *row)
     return crc32c(row->flushes + 2u * row->is_transaction, row->name, strlen(row->name));
 }
 
-static uint32_t
-stem_hash(const struct row *row)
+uint32_t
+row_stem(const struct row *row)
 {
     return key_stem(row->db, row->key, row->key_bytes);
 }
@@ -137,7 +134,7 @@ row_family(const struct row *row)
 {
     if (row->flushes || (row->is_transaction && is_bulk(row)))
         return command_hash(row) ^ row->db;
-    return command_hash(row) * 31 + 2 * stem_hash(row) + is_bulk(row);
+    return command_hash(row) * 31 + 2 * row_stem(row) + is_bulk(row);
 }
 
 /* ---- counting ---- */
@@ -203,7 +200,17 @@ bursts_add(struct bursts *bursts, const struct row *row)
     if (2 * bursts->ticks.count >= bursts->slot_count)
         grow_table(bursts);
     count_tick(bursts, (struct burst){*row, row->time_ms, row->key_count, row->repeat_count,
-                                      row->db_mask, row->creates, .family = row_family(row)});
+                                      row->quick_count, row->db_mask, row->creates,
+                                      row->is_transaction, .family = row_family(row)});
+}
+
+void
+bursts_note_hot(struct bursts *bursts, uint32_t family, uint64_t time_ms)
+{
+    const struct burst tick = {.first.time_ms = time_ms, .family = family & family_mask(bursts)};
+    uint32_t number = bursts->slot_count ? *find_slot(bursts, &tick) : 0;
+    if (number)
+        bursts->ticks.list[number - 1].hot_count++;
 }
 
 /* ---- one family or pool ---- */
@@ -213,8 +220,18 @@ struct pool {
     struct bursts *bursts;
     struct burst *ticks;
     size_t count;
-    bool is_final; /* it will not be pooled again */
+    bool is_final;    /* it will not be pooled again */
+    bool counts_cold; /* only the first write of each key counts, and none of a hot key */
 };
+
+static uint64_t
+weight_at(const struct pool *pool, size_t at)
+{
+    const struct burst *tick = &pool->ticks[at];
+    if (!pool->counts_cold)
+        return tick->key_count;
+    return tick->label ? 0 : amount_less(tick->key_count, tick->repeat_count + tick->hot_count);
+}
 
 static uint64_t
 second_of(const struct burst *tick)
@@ -228,14 +245,21 @@ pause_before(const struct burst *tick)
     return amount_less(tick->first.time_ms, tick[-1].last_ms);
 }
 
+/* Many writes of a few keys are no mass. */
+static uint64_t
+distinct_count(const struct burst *burst)
+{
+    return burst->key_count - burst->quick_count;
+}
+
 static bool
 is_large(const struct burst *ticks, size_t count)
 {
     uint64_t sum = 0;
     for (size_t i = 0, oldest = 0; i < count && sum < MANY_KEYS; i++) {
-        sum += ticks[i].key_count;
+        sum += distinct_count(&ticks[i]);
         while (ticks[oldest].first.time_ms + 1000 < ticks[i].first.time_ms)
-            sum -= ticks[oldest++].key_count;
+            sum -= distinct_count(&ticks[oldest++]);
     }
     return sum >= MANY_KEYS || ticks[0].first.flushes;
 }
@@ -268,7 +292,7 @@ sum_second(const struct pool *pool, size_t at, uint64_t *out_sum)
     size_t end = at;
     for (*out_sum = 0;
          end < pool->count && second_of(&pool->ticks[end]) == second_of(&pool->ticks[at]); end++)
-        *out_sum += pool->ticks[end].key_count;
+        *out_sum += weight_at(pool, end);
     return end;
 }
 
@@ -286,13 +310,26 @@ find_usual(const struct pool *pool)
         end = sum_second(pool, at, &sums[usual.second_count]);
         peaks[usual.second_count] = 0;
         for (size_t i = at; i < end; i++)
-            peaks[usual.second_count] =
-                amount_max(peaks[usual.second_count], pool->ticks[i].key_count);
+            peaks[usual.second_count] = amount_max(peaks[usual.second_count], weight_at(pool, i));
     }
     usual.per_second = median(sums, usual.second_count);
     usual.per_tick = median(peaks, usual.second_count);
     mem_free(sums);
     return usual;
+}
+
+/* A mass may pass over its keys several times. **Returns** the last tick that goes on from @last
+ * without a pause, or @last if they go on for as long as routine writes do. */
+static size_t
+end_of_repeats(const struct pool *pool, size_t last)
+{
+    const struct burst *ticks = pool->ticks;
+    size_t at = last;
+    while (at + 1 < pool->count && !ticks[at + 1].label && ticks[at + 1].repeat_count > 0 &&
+           pause_before(&ticks[at + 1]) < SHORT_PAUSE_MS)
+        if (second_of(&ticks[++at]) >= second_of(&ticks[last]) + STEADY_SECONDS - 1)
+            return last;
+    return at;
 }
 
 /* The spike lies in the ticks from @at to @end, but may begin and end in the seconds around them.
@@ -302,9 +339,9 @@ take_spike(struct pool *pool, size_t at, size_t end, uint64_t level)
 {
     struct burst *ticks = pool->ticks;
     size_t first = at, last = end - 1;
-    while (first < end && (ticks[first].key_count <= level || ticks[first].label))
+    while (first < end && (weight_at(pool, first) <= level || ticks[first].label))
         first++;
-    while (last > first && ticks[last].key_count <= level)
+    while (last > first && weight_at(pool, last) <= level)
         last--;
     if (first == end) { /* it is as even as the routine */
         for (first = at; first < end && ticks[first].label;)
@@ -315,17 +352,26 @@ take_spike(struct pool *pool, size_t at, size_t end, uint64_t level)
         return;
     for (size_t i = first; i-- > 0 && !ticks[i].label &&
                            ticks[i].last_ms + SHORT_PAUSE_MS > ticks[first].first.time_ms;)
-        first = ticks[i].key_count > level ? i : first;
-    for (size_t i = last + 1;
-         i < pool->count && ticks[i].first.time_ms < ticks[last].last_ms + SHORT_PAUSE_MS; i++)
-        last = ticks[i].key_count > level ? i : last;
+        first = weight_at(pool, i) > level ? i : first;
+    for (size_t i = last + 1; i < pool->count && !ticks[i].label &&
+                              ticks[i].first.time_ms < ticks[last].last_ms + SHORT_PAUSE_MS;
+         i++)
+        last = weight_at(pool, i) > level ? i : last;
+    if (pool->counts_cold)
+        last = end_of_repeats(pool, last);
     if (first > 0 && !ticks[first - 1].label && pause_before(&ticks[first]) < TICK_MS)
         first--;
-    if (last + 1 < pool->count && pause_before(&ticks[last + 1]) < TICK_MS)
+    if (last + 1 < pool->count && !ticks[last + 1].label &&
+        pause_before(&ticks[last + 1]) < TICK_MS)
         last++;
+    for (size_t i = first; i < last; i++) /* a spike that was taken before may lie in between */
+        last = ticks[i + 1].label ? i : last;
     struct burst spike = label_ticks(pool->bursts, ticks + first, last + 1 - first);
-    spike.is_mixed = true;
-    append(&pool->bursts->large, &spike);
+    spike.is_mixed = !pool->counts_cold || spike.hot_count > 0 ||
+                     (first > 0 && pause_before(&ticks[first]) < LONG_PAUSE_MS) ||
+                     (last + 1 < pool->count && pause_before(&ticks[last + 1]) < LONG_PAUSE_MS);
+    append(distinct_count(&spike) < BULK_KEYS ? &pool->bursts->small : &pool->bursts->large,
+           &spike);
 }
 
 static void
@@ -347,10 +393,9 @@ take_spikes(struct pool *pool, const struct usual *usual)
         take_spike(pool, begin, pool->count, 2 * usual->per_tick);
 }
 
-static bool
-take_routine(struct pool *pool, const struct usual *usual)
+static struct burst
+sum_unlabelled(const struct pool *pool)
 {
-    struct bursts *bursts = pool->bursts;
     struct burst all = {0};
     for (const struct burst *tick = pool->ticks; tick < pool->ticks + pool->count; tick++) {
         if (!tick->label && all.key_count == 0)
@@ -358,10 +403,23 @@ take_routine(struct pool *pool, const struct usual *usual)
         else if (!tick->label)
             join(&all, tick);
     }
+    return all;
+}
+
+static bool
+take_routine(struct pool *pool, const struct usual *usual)
+{
+    struct bursts *bursts = pool->bursts;
+    struct burst all = sum_unlabelled(pool);
     bool is_steady = usual->second_count >= STEADY_SECONDS &&
                      usual->second_count > (bursts->last_second - bursts->first_second) * 3 / 4;
     if (!is_steady && all.repeat_count <= all.key_count * 3 / 4)
         return false;
+    pool->counts_cold = true;
+    const struct usual cold =
+        usual->second_count >= STEADY_SECONDS ? find_usual(pool) : (struct usual){0};
+    take_spikes(pool, &cold);
+    all = sum_unlabelled(pool);
     all.label = ++bursts->label_count;
     for (size_t i = 0; i < pool->count; i++)
         pool->ticks[i].label = pool->ticks[i].label ? pool->ticks[i].label : all.label;
@@ -378,7 +436,7 @@ is_stray(const struct burst *tick, uint64_t pause_ms, uint64_t average_count)
 }
 
 static void
-take_run(struct pool *pool, struct burst *ticks, size_t count, struct burst_list *small)
+take_run(struct pool *pool, struct burst *ticks, size_t count)
 {
     uint64_t sum = 0;
     for (size_t i = 0; i < count; i++)
@@ -392,18 +450,19 @@ take_run(struct pool *pool, struct burst *ticks, size_t count, struct burst_list
     if (!stands_out && !pool->is_final)
         return;
     const struct burst run = label_ticks(pool->bursts, ticks, count);
-    append(stands_out ? &pool->bursts->large : small, &run);
+    append(stands_out ? &pool->bursts->large : &pool->bursts->small, &run);
 }
 
 static bool
 begins_run(const struct burst *tick)
 {
-    bool repeats = 2 * tick->repeat_count > tick->key_count;
+    bool follows_hot_key = 16 * distinct_count(tick - 1) < tick[-1].key_count;
+    bool repeats = 2 * tick->repeat_count > tick->key_count || follows_hot_key;
     return tick->label || pause_before(tick) >= (repeats ? SHORT_PAUSE_MS : LONG_PAUSE_MS);
 }
 
 static void
-judge_pool(struct pool *pool, struct burst_list *small)
+judge_pool(struct pool *pool)
 {
     struct burst *ticks = pool->ticks;
     if (!ticks[0].first.flushes) {
@@ -417,14 +476,14 @@ judge_pool(struct pool *pool, struct burst_list *small)
         for (end = at + 1; !ticks[at].label && end < pool->count && !begins_run(&ticks[end]);)
             end++;
         if (!ticks[at].label)
-            take_run(pool, ticks + at, end - at, small);
+            take_run(pool, ticks + at, end - at);
     }
 }
 
 /* ---- all families ---- */
 
 static void
-judge_pools(struct bursts *bursts, bool is_final, struct burst_list *small)
+judge_pools(struct bursts *bursts, bool is_final)
 {
     struct burst *ticks = bursts->ticks.list;
     sort(&bursts->ticks, compare_pools);
@@ -432,7 +491,7 @@ judge_pools(struct bursts *bursts, bool is_final, struct burst_list *small)
         for (end = at + 1; end < bursts->ticks.count && ticks[end].pool == ticks[at].pool;)
             end++;
         if (!ticks[at].label)
-            judge_pool(&(struct pool){bursts, ticks + at, end - at, is_final}, small);
+            judge_pool(&(struct pool){bursts, ticks + at, end - at, is_final});
     }
 }
 
@@ -452,11 +511,15 @@ belong_together(const struct burst *a, const struct burst *b)
     uint64_t from_ms = amount_max(x->time_ms, y->time_ms);
     uint64_t until_ms = amount_min(a->last_ms, b->last_ms);
     uint64_t longer_ms = amount_max(a->last_ms - x->time_ms, b->last_ms - y->time_ms);
-    bool is_alike =
-        stem_hash(x) == stem_hash(y) && x->harm == y->harm && !x->flushes && !y->flushes;
+    bool is_alike = row_stem(x) == row_stem(y) && x->harm == y->harm && !x->flushes && !y->flushes;
     if (is_alike && (x->is_transaction || y->is_transaction) && may_be_in_transaction(x) &&
         may_be_in_transaction(y))
         return from_ms < until_ms + LONG_PAUSE_MS;
+    /* The rest of that pipeline runs as single commands, before the transactions and among them. */
+    if (x->is_transaction && is_bulk(x) && !y->is_transaction && row_stem(x) == row_stem(y) &&
+        strcmp(x->name, y->name) == 0)
+        return b->last_ms <= a->last_ms && b->last_ms + SHORT_PAUSE_MS > x->time_ms &&
+               y->time_ms + LONG_PAUSE_MS > x->time_ms;
     if (command_hash(x) != command_hash(y))
         return false;
     if (is_alike && is_bulk(x) != is_bulk(y))
@@ -484,12 +547,12 @@ absorb(struct burst_list *large, size_t count, const struct burst *other, uint32
 void
 bursts_judge(struct bursts *bursts)
 {
-    struct burst_list small = {0}, *large = &bursts->large;
+    struct burst_list *small = &bursts->small, *large = &bursts->large;
     struct burst *ticks = bursts->ticks.list;
-    judge_pools(bursts, false, &small);
+    judge_pools(bursts, false);
     for (size_t i = 0; i < bursts->ticks.count; i++)
         ticks[i].pool = ticks[i].label ? 0 : command_hash(&ticks[i].first) | 1;
-    judge_pools(bursts, true, &small);
+    judge_pools(bursts, true);
 
     uint32_t *labels = mem_zalloc((bursts->label_count + 1) * sizeof *labels);
     size_t count = 0;
@@ -498,14 +561,17 @@ bursts_judge(struct bursts *bursts)
         if (!absorb(large, count, &large->list[i], labels))
             large->list[count++] = large->list[i];
     large->count = count;
-    for (size_t i = 0; i < small.count; i++)
-        (void)absorb(large, count, &small.list[i], labels);
+    count = 0;
+    for (size_t i = 0; i < small->count; i++)
+        if (!absorb(large, large->count, &small->list[i], labels))
+            small->list[count++] = small->list[i];
+    small->count = count;
+    sort(small, compare_beginnings);
     for (size_t i = 0; i < bursts->ticks.count; i++)
         ticks[i].label = labels[ticks[i].label] ? labels[ticks[i].label] : ticks[i].label;
     sort(large, compare_beginnings);
     sort(&bursts->routine, compare_beginnings);
     mem_free(labels);
-    mem_free(small.list);
 }
 
 void
@@ -514,39 +580,51 @@ bursts_deinit(struct bursts *bursts)
     mem_free(bursts->ticks.list);
     mem_free(bursts->slots);
     mem_free(bursts->large.list);
+    mem_free(bursts->small.list);
     mem_free(bursts->routine.list);
     *bursts = (struct bursts){0};
 }
 
 /* ---- the members of a burst ---- */
 
-struct burst_members
-bursts_members(const struct bursts *bursts, const struct burst *burst)
+void
+burst_members_add(struct burst_members *members, const struct bursts *bursts,
+                  const struct burst *burst)
 {
-    struct burst_members members = {.family_mask = family_mask(bursts)};
-    size_t capacity = 0, count = 0;
+    size_t begin = members->count, end = begin;
+    members->family_mask = family_mask(bursts);
     for (size_t i = 0; i < bursts->ticks.count; i++) {
         const struct burst *tick = &bursts->ticks.list[i];
         const struct burst_span spans[] = {{tick->family, tick->first.time_ms, tick->last_ms},
                                            {tick->first.identity, 0, INT64_MAX}};
         for (size_t k = 0; tick->label == burst->label && k <= tick->first.is_transaction; k++) {
-            mem_grow(&members.spans, &capacity, count, sizeof *spans);
-            members.spans[count++] = spans[k];
+            mem_grow(&members->spans, &members->capacity, end, sizeof *spans);
+            members->spans[end++] = spans[k];
         }
     }
-    skein_assert(count > 0);
-    qsort(members.spans, count, sizeof *members.spans, compare_numbers);
-    members.count = 1;
-    for (const struct burst_span *span = members.spans; span < members.spans + count; span++) {
-        struct burst_span *last = &members.spans[members.count - 1];
+    skein_assert(end > begin);
+    qsort(members->spans + begin, end - begin, sizeof *members->spans, compare_numbers);
+    members->count++;
+    for (const struct burst_span *span = members->spans + begin; span < members->spans + end;
+         span++) {
+        struct burst_span *last = &members->spans[members->count - 1];
         if (span->key != last->key) {
-            members.spans[members.count++] = *span;
+            members->spans[members->count++] = *span;
             continue;
         }
         last->from_ms = amount_min(last->from_ms, span->from_ms);
         last->until_ms = amount_max(last->until_ms, span->until_ms);
     }
-    return members;
+    qsort(members->spans, members->count, sizeof *members->spans, compare_numbers);
+}
+
+void
+burst_members_add_family(struct burst_members *members, struct burst_span span)
+{
+    span.key &= members->family_mask;
+    mem_grow(&members->spans, &members->capacity, members->count, sizeof span);
+    members->spans[members->count++] = span;
+    qsort(members->spans, members->count, sizeof span, compare_numbers);
 }
 
 bool
@@ -556,8 +634,11 @@ burst_has(const struct burst_members *members, const struct row *row, uint64_t s
     for (size_t i = 0; members->count > 0 && i <= row->is_transaction; i++) {
         const struct burst_span *span =
             bsearch(&keys[i], members->spans, members->count, sizeof *span, compare_numbers);
-        if (span && row->time_ms >= span->from_ms && row->time_ms <= span->until_ms + slack_ms)
-            return true;
+        while (span && span > members->spans && span[-1].key == keys[i])
+            span--;
+        for (; span && span < members->spans + members->count && span->key == keys[i]; span++)
+            if (row->time_ms >= span->from_ms && row->time_ms <= span->until_ms + slack_ms)
+                return true;
     }
     return false;
 }

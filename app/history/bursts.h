@@ -10,6 +10,14 @@
 
 /* So many keys in a second make a burst large. */
 #define MANY_KEYS 100u
+/* Writes that go on for so long may be the application's ordinary work. */
+#define STEADY_SECONDS 4u
+/* A write of so many keys is not of the same family as a write of one. */
+#define BULK_KEYS 10u
+/* A long pause ends a burst. A short one ends it if the same keys follow, and also sets off a
+ * stray write at its edge. */
+#define LONG_PAUSE_MS 900u
+#define SHORT_PAUSE_MS 200u
 #define KEY_SHOWN_BYTES 120u
 
 /* What a write has done to existing keys, in ascending order of gravity. */
@@ -29,6 +37,8 @@ struct row {
     /* Only a replay knows these. */
     bool creates;
     uint32_t repeat_count; /* of its keys, those that a similar write has just changed */
+    uint32_t quick_count;  /* of those, the ones that it changed within SHORT_PAUSE_MS */
+    uint32_t new_count;    /* of its keys, those that a similar write has just created */
     uint32_t touched_count, db_mask;
 
     uint8_t key_bytes;
@@ -50,19 +60,22 @@ row_is_large(const struct row *row)
 
 /* key_stem - equal for the keys of a database that begin alike. */
 uint32_t key_stem(uint8_t db, const uint8_t *key, size_t bytes);
+uint32_t row_stem(const struct row *row);
 /* row_family - equal for the writes of one command and similar size, on keys that begin alike. */
 uint32_t row_family(const struct row *row);
 
 /* Writes that belong together. */
 struct burst {
     struct row first;
-    uint64_t last_ms, key_count, repeat_count;
+    uint64_t last_ms, key_count, repeat_count, quick_count;
     uint32_t db_mask;
     bool creates;
+    bool is_in_transaction; /* at least in part */
     bool is_mixed; /* it stands out of routine writes of its kind, and may include a few of them */
     uint32_t family;
-    uint32_t pool;  /* the family, or the one with which it is judged */
-    uint32_t label; /* of the burst that it belongs to; 0: none */
+    uint32_t pool;      /* the family, or the one with which it is judged */
+    uint32_t label;     /* of the burst that it belongs to; 0: none */
+    uint64_t hot_count; /* of the keys that are no repeats, those that are then hit for seconds */
 };
 
 struct burst_list {
@@ -75,9 +88,9 @@ struct bursts {
     struct burst_list ticks; /* a family's writes in one short interval */
     uint32_t *slots;         /* a hash table of their numbers, counted from 1 */
     size_t slot_count;
-    unsigned coarseness;                /* it grows to bound the number of ticks */
-    uint64_t first_second, last_second; /* of all writes */
-    struct burst_list large, routine;   /* the results, in the order of time */
+    unsigned coarseness;                     /* it grows to bound the number of ticks */
+    uint64_t first_second, last_second;      /* of all writes */
+    struct burst_list large, small, routine; /* the results, in the order of time */
     uint32_t label_count;
 };
 
@@ -85,20 +98,24 @@ struct bursts {
 void bursts_see(struct bursts *bursts, uint64_t time_ms);
 /* bursts_add - in any order. */
 void bursts_add(struct bursts *bursts, const struct row *row);
+/* bursts_note_hot - the write of @family at that time was the first of many on its key. */
+void bursts_note_hot(struct bursts *bursts, uint32_t family, uint64_t time_ms);
 /* bursts_judge - set the results, once. */
 void bursts_judge(struct bursts *bursts);
 void bursts_deinit(struct bursts *bursts);
 
-/* Recognizes the writes of one burst in another replay. */
+/* Recognizes the writes of some bursts in another replay. It begins zeroed. */
 struct burst_members {
     struct burst_span {
         uint64_t key; /* a family, or the identity of a transaction */
         uint64_t from_ms, until_ms;
     } * spans; /* sorted by key. **Ownership**: mem_free. */
-    size_t count;
+    size_t count, capacity;
     uint32_t family_mask;
 };
-struct burst_members bursts_members(const struct bursts *bursts, const struct burst *burst);
+void burst_members_add(struct burst_members *members, const struct bursts *bursts,
+                       const struct burst *burst);
+void burst_members_add_family(struct burst_members *members, struct burst_span span);
 /* burst_has - @slack_ms extends the burst's end. */
 bool burst_has(const struct burst_members *members, const struct row *row, uint64_t slack_ms);
 

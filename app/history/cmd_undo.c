@@ -97,7 +97,8 @@ static const struct flags_command undo_command = {
         "writes. The mistake is the write ID, or else the last mass deletion, overwrite or\n"
         "EXPIRE; with --keep, only writes that made keys vanish are suspects. --exact puts back\n"
         "the keys that the mistake changed, and with --at TIME those of all writes from then on,\n"
-        "or up to --until. Without --exact, all selected keys go back to that moment.\n"
+        "or up to --until. Without --exact, a mass deletion is suspected first, and all\n"
+        "selected keys go back to that moment.\n"
         "\n"
         "It shows how many keys would change, asks before it writes any, and names those that it\n"
         "has not put back. It deletes no key. TMPDIR needs free space of four times the data,\n"
@@ -227,7 +228,9 @@ advise_earlier(const struct undo *undo)
     const struct burst *earlier = &undo->mistake.earlier;
     const struct bucket_text until = time_text(undo->mistake.searched_ms);
     uint32_t db = undo->search.db < 0 ? KV_DB_COUNT : (uint32_t)undo->search.db;
-    if (!undo->mistake.has_earlier)
+    /* It may have turned out to be a companion of the mistake. */
+    if (!undo->mistake.has_earlier ||
+        (undo->exact && burst_has(&undo->mistake.members, &earlier->first, 0)))
         return;
     advise(undo, stdout,
            earlier->first.harm == HARM_DELETES
@@ -296,8 +299,8 @@ refuse_unfound(const struct undo *undo)
         1,
         "no write stands out, so nothing was changed. Give the ID of the wrong write, its "
         "--key, or a time with --at%s%s",
-        undo->search.wants_vanished
-            ? "; --exact without --keep also lists writes other than deletions"
+        undo->keep || (!undo->exact && !undo->replace)
+            ? "; --exact without --keep also takes writes other than deletions"
             : "",
         undo->shipped ? "; --until looks at an earlier day" : "; --shipped looks further back");
 }
@@ -485,6 +488,22 @@ is_confirmed(struct undo *undo)
     return undo->keep || undo->replace || strcmp(answer.text, "yes") == 0;
 }
 
+/* Clients have gone on writing while the question was open. None of that is part of the mistake. */
+static int
+catch_up(struct undo *undo)
+{
+    char why[512] = "";
+    if (undo->yes || !undo->is_by_key || undo->shipped)
+        return 0;
+    if (undo->mistake.has_all_writes)
+        undo->mistake.until_ms =
+            amount_min(undo->mistake.until_ms, undo->damage.visitor.seen_until_ms);
+    damage_deinit(&undo->damage);
+    (void)!skein_file_unlink(undo->pieces.text, 0);
+    int rc = fetch_recent(undo, why);
+    return rc < 0 ? history_failed(undo, rc, why) : find_damage(undo);
+}
+
 static int
 put_back(struct undo *undo)
 {
@@ -493,7 +512,9 @@ put_back(struct undo *undo)
     if (!is_confirmed(undo))
         return tool_error(1, "not confirmed, so nothing was changed; in a script, give --yes, with "
                              "--exact, --keep or --replace");
-    int status = load(undo, false);
+    int status = catch_up(undo);
+    if (status == 0)
+        status = load(undo, false);
     if (status == 0)
         printf("done. The history stays held, in case more keys are missing, and then expires by "
                "itself.\n");
@@ -528,8 +549,10 @@ run_in(void *arg, const char *work)
         .listing = &undo->listing,
         .dir = undo->replay.text,
         .db = undo->db < KV_DB_COUNT ? (int)undo->db : -1,
-        .wants_vanished = undo->keep || (undo->listing.key && !undo->replace && !undo->exact),
+        .wants_vanished = undo->keep || ((undo->listing.key || undo->listing.pattern) &&
+                                         !undo->replace && !undo->exact),
         .goes_back = !undo->is_by_key,
+        .takes_changes = undo->keep || undo->replace,
         .given = undo->at ? &undo->given : NULL};
     limits_raise_descriptors(); /* each partition that is replayed on disk keeps files open */
     setenv("TMPDIR", work, 1);

@@ -7,10 +7,12 @@
  * - A key's old value is the one just before the mistake reached that key, and not the one before
  *   the mistake began, so the other clients' writes in between are kept.
  * - If the mistake changed only a key's expiry, later writes that leave that expiry alone count as
- *   part of the old value.
+ *   part of the old value. That needs a wrong expiry by which to recognize the key, so it does not
+ *   hold after a PERSIST.
  * - A key may be in the file several times, and its record names the value that counts.
  */
 #include <stdio.h>
+#include <stdlib.h>
 
 #include "app/history/mistake.h"
 #include "base/amount.h"
@@ -24,10 +26,16 @@
 #define FLUSH_BYTES ((size_t)256 << 10)
 /* A burst is delimited by the keys that it has harmed, so it may create some more after its end. */
 #define CREATION_SLACK_MS 100u
+/* A node computes the digest of a value in one step, so a larger one is never overwritten. */
+#define COMPARED_BYTES_MAX ((size_t)16 << 20)
+/* Each replay may find the next command of a wrong loop. */
+#define COMPANION_ROUNDS_MAX 8u
 
 struct record {
     uint64_t offset; /* at which the old value begins in the file */
     uint64_t old_expiry_ms;
+    uint64_t unsaved_write;    /* the identity of the last one, if the file lacks its result */
+    uint64_t early_count;      /* write_count, if it was created as the mistake began; or 0 */
     struct kv_key_state wrong; /* just after the mistake */
     bool is_created, exists;
     struct snapshot_guard guard;
@@ -124,6 +132,7 @@ save_value(struct damage *damage, struct keyspace *keys, const struct kv_change 
     struct keyspace_entry entry;
     uint8_t selected = keys->db;
     keys->db = change->db;
+    record->unsaved_write = 0;
     record->offset = damage->file_bytes + damage->writer.out.count;
     if (damage->path && kv_keyspace_get(keys, change->key, &entry)) {
         const struct keyspace_item item = {.key = change->key,
@@ -172,11 +181,11 @@ keeps_value(const struct kv_write *write, const struct kv_change *change)
 }
 
 static struct kv_probe
-probe_of(struct keyspace *keys, uint8_t db, struct kv_arg key)
+probe_of(struct keyspace *keys, uint8_t db, struct kv_arg key, size_t bytes_max)
 {
     uint8_t selected = keys->db;
     keys->db = db;
-    const struct kv_probe probe = kv_probe_of(keys, key);
+    const struct kv_probe probe = kv_probe_of(keys, key, bytes_max);
     keys->db = selected;
     return probe;
 }
@@ -194,19 +203,45 @@ on_wrong_change(void *arg, const struct kv_write *write, const struct kv_change 
     bool keeps_expiry = change->before.expiry_ms == change->after.expiry_ms;
     if (!is_known && keeps_expiry && keeps_value(write, change))
         return;
-    /* What looks like a creation by the mistake may be the last of the writes that preceded it. */
-    bool is_first = !is_known || record.guard.is_superseded ||
-                    (record.is_created && !damage->mistake->has_all_writes);
+    /* A client's value is free of the mistake only if the mistake had left nothing to build on. */
+    bool is_first = !is_known || (record.guard.is_superseded && record.wrong.type == KV_NONE);
+    /* The mistake's first millisecond may also have the last of the writes that filled the keys. */
+    is_first |= is_known && record.early_count != 0 &&
+                record.early_count + FOLLOW_WRITES < damage->write_count;
     if (is_first) {
         record = (struct record){.old_expiry_ms = change->before.expiry_ms,
                                  .is_created = change->before.type == KV_NONE,
                                  .guard.has_only_expiry = true};
         save_value(damage, write->before, change, &record);
     }
-    record.guard.has_only_expiry &= !keeps_expiry && keeps_value(write, change);
+    bool is_early = record.is_created && !damage->mistake->has_all_writes &&
+                    write->time_ms <= damage->mistake->first.time_ms;
+    record.early_count = is_first && is_early ? damage->write_count : 0;
+    record.guard.has_only_expiry &=
+        !keeps_expiry && change->after.expiry_ms != 0 && keeps_value(write, change);
     record.guard.left.expiry_ms = change->after.expiry_ms;
     record.wrong = change->after;
     put_record(damage, &record);
+}
+
+static int
+compare_identities(const void *left, const void *right)
+{
+    const uint64_t *a = left, *b = right;
+    return (*a > *b) - (*a < *b);
+}
+
+/* To save a large value after each write would take too long. It is saved at the end of the
+ * history, or if it has expired by then, in another replay that knows its last write. */
+static bool
+saves_after(const struct damage *damage, const struct kv_write *write,
+            const struct kv_change *change)
+{
+    if (damage->sorted_count > 0 &&
+        bsearch(&write->identity, damage->last_writes, damage->sorted_count, sizeof write->identity,
+                compare_identities))
+        return true;
+    return !probe_of(write->after, change->db, change->key, FLUSH_BYTES).is_length;
 }
 
 static void
@@ -220,10 +255,9 @@ on_other_change(void *arg, const struct kv_write *write, const struct kv_change 
     if (change->before.type == KV_NONE || change->after.type == KV_NONE ||
         change->after.expiry_ms != guard->left.expiry_ms)
         guard->has_only_expiry = false;
-    /* To save a large value after each write would take too long. Its expiry is still put back. */
-    guard->is_superseded |=
-        !guard->has_only_expiry || probe_of(write->after, change->db, change->key).is_length;
-    if (!guard->is_superseded)
+    guard->is_superseded |= !guard->has_only_expiry;
+    record.unsaved_write = guard->is_superseded ? 0 : write->identity;
+    if (!guard->is_superseded && saves_after(damage, write, change))
         save_value(damage, write->after, change, &record);
     put_record(damage, &record);
 }
@@ -262,7 +296,9 @@ on_write(struct kv_write_visitor *visitor, const struct kv_write *write)
     const struct mistake *mistake = damage->mistake;
     if (damage->failure)
         return;
-    if (write->before && mistake_has(mistake, damage->search, write, 0)) {
+    bool is_wrong = write->before && mistake_has(mistake, damage->search, write, 0);
+    companions_see(damage->companions, write, is_wrong);
+    if (is_wrong) {
         damage->write_count++;
         kv_write_each_change(write, on_wrong_change, damage);
     } else if (write->before && mistake_has(mistake, damage->search, write, CREATION_SLACK_MS)) {
@@ -277,6 +313,8 @@ on_begin(struct kv_write_visitor *visitor)
 {
     struct damage *damage = BASE_CONTAINER_OF(visitor, struct damage, visitor);
     damage->index->ops->clear(damage->index);
+    companions_begin(damage->companions);
+    damage->last_write_count = damage->sorted_count;
     damage->write_count = damage->file_bytes = damage->writer.checksum = 0;
     damage->writer.out.count = 0;
     damage->file_db = -1;
@@ -297,9 +335,18 @@ on_end(struct kv_write_visitor *visitor, struct keyspace *const *by_slot, char o
     struct record record;
     struct kv_arg key;
     for (damage->row_key.count = 0; next_record(damage, &key, &record);) {
-        const struct kv_probe left = probe_of(by_slot[kv_slot(key)], damage->row_key.data[0], key);
+        struct keyspace *keys = by_slot[kv_slot(key)];
+        const struct kv_change change = {damage->row_key.data[0], key};
+        const struct kv_probe left = probe_of(keys, change.db, key, COMPARED_BYTES_MAX);
+        if (left.type == KV_NONE && record.unsaved_write) {
+            mem_grow(&damage->last_writes, &damage->last_write_capacity, damage->last_write_count,
+                     sizeof *damage->last_writes);
+            damage->last_writes[damage->last_write_count++] = record.unsaved_write;
+        }
         if (left.type == KV_NONE)
             continue;
+        if (record.unsaved_write)
+            save_value(damage, keys, &change, &record);
         record.exists = true;
         record.guard.left = left;
         put_record(damage, &record);
@@ -314,25 +361,22 @@ on_end(struct kv_write_visitor *visitor, struct keyspace *const *by_slot, char o
     return 0;
 }
 
-int
-damage_find(struct damage *damage, char out_why[512])
+static int
+replay(struct damage *damage, char out_why[512])
 {
     const struct mistake *mistake = damage->mistake;
     const char *history = damage->search->listing->history;
     /* The parts of a transaction have the times of their own partitions. */
     uint64_t skew_ms = mistake->first.is_transaction ? HISTORY_SKEW_MS : 0;
     uint64_t from_ms = amount_less(mistake->from_ms, skew_ms);
-    damage->visitor = (struct kv_write_visitor){
-        from_ms,  from_ms,  mistake->until_ms + skew_ms + CREATION_SLACK_MS,
-        on_begin, on_write, on_end};
-    damage->writer = (struct rdb_writer){.flush = flush, .flush_bytes = FLUSH_BYTES};
-    damage->handle = -1;
-    int rc = snapshot_open_scratch(&damage->scratch, 1, out_why);
-    if (rc < 0)
-        return rc;
-    damage->index = kv_machine_keys(damage->scratch.machines[0])->table;
+    damage->visitor = (struct kv_write_visitor){amount_less(from_ms, FOLLOW_MS),
+                                                from_ms,
+                                                mistake->until_ms + skew_ms + CREATION_SLACK_MS,
+                                                on_begin,
+                                                on_write,
+                                                on_end};
     struct moment until = {MOMENT_LATEST};
-    rc = kv_writes_replay(history, &until, damage->search->dir, &damage->visitor, out_why);
+    int rc = kv_writes_replay(history, &until, damage->search->dir, &damage->visitor, out_why);
     /* A gap may lie between the mistake and the end of the history. */
     if ((rc < 0 || damage->visitor.seen_from_ms > mistake->from_ms) && !damage->failure) {
         until = (struct moment){MOMENT_TIME, mistake->searched_ms};
@@ -349,9 +393,42 @@ damage_find(struct damage *damage, char out_why[512])
     return -SKEIN_ENOTFOUND;
 }
 
+int
+damage_find(struct damage *damage, char out_why[512])
+{
+    damage->writer = (struct rdb_writer){.flush = flush, .flush_bytes = FLUSH_BYTES};
+    damage->handle = -1;
+    int rc = snapshot_open_scratch(&damage->scratch, 1, out_why);
+    if (rc < 0)
+        return rc;
+    damage->index = kv_machine_keys(damage->scratch.machines[0])->table;
+    damage->companions = companions_open(damage->mistake, damage->search);
+    rc = replay(damage, out_why);
+    for (unsigned round = 0; rc == 0 && damage->path && companions_adopt(damage->companions);
+         round++) {
+        if (round == COMPANION_ROUNDS_MAX) {
+            snprintf(out_why, 512,
+                     "too many kinds of writes go with the mistake to tell which belong to it; "
+                     "give its times with --at and --until");
+            return -SKEIN_EREFUSED;
+        }
+        rc = replay(damage, out_why);
+    }
+    if (rc < 0 || !damage->path || damage->last_write_count == 0)
+        return rc;
+    damage->sorted_count = damage->last_write_count;
+    qsort(damage->last_writes, damage->sorted_count, sizeof *damage->last_writes,
+          compare_identities);
+    return replay(damage, out_why);
+}
+
 void
 damage_deinit(struct damage *damage)
 {
+    companions_close(damage->companions);
+    mem_free(damage->last_writes);
+    damage->companions = NULL;
+    damage->last_writes = NULL;
     if (damage->index && damage->handle >= 0)
         skein_close(damage->handle);
     kv_scratch_close(&damage->scratch);

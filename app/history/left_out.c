@@ -13,9 +13,9 @@ static const struct {
 } kinds[] = {
     [LEFT_OUT_DIFFERENT] = {"kept, but differs", "kept although they differ from their old values"},
     [LEFT_OUT_UNCOMPARED] = {"kept, and may differ",
-                             "kept, and too large to compare with their old values"},
+                             "kept, and too large to compare (--replace overwrites them)"},
     [LEFT_OUT_REMOVED] = {"left absent",
-                          "left absent, because a client has written them since the mistake"},
+                          "left absent, because they were written or removed since the mistake"},
     [LEFT_OUT_EXPIRED] = {"kept, but should have expired",
                           "kept although their old values have expired"},
     [LEFT_OUT_CREATED] = {"created by the mistake", "created by the mistake, and not deleted"},

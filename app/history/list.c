@@ -100,7 +100,7 @@ lister_add(struct lister *lister, struct row *row)
     bool is_after = listing->around_ms && row->time_ms >= listing->around_ms;
     row->order = lister->found_count++;
     add_row(is_after ? &lister->after : &lister->before, row, side_count_max(listing), !is_after);
-    if (row->harm != HARM_NONE)
+    if (row->harm != HARM_NONE && (row->new_count == 0 || row->new_count < row->key_count))
         bursts_add(&lister->bursts, row);
 }
 

@@ -8,6 +8,10 @@
 
 /* The two replays of skein undo (docs/design/0086-history.md). Everything here suspends. */
 
+/* Writes of one key that are so close together may be the steps of one operation. */
+#define FOLLOW_MS 100u
+#define FOLLOW_WRITES 4u
+
 /* ---- suspect.c: which writes were the mistake ---- */
 
 struct mistake_search {
@@ -16,6 +20,7 @@ struct mistake_search {
     int db;                                /* the only one that matters, or -1 */
     bool wants_vanished;                   /* only writes that made keys vanish are suspects */
     bool goes_back;             /* the state before the mistake is wanted, and not only its keys */
+    bool takes_changes;         /* with `goes_back`: any mass will do, if there is no deletion */
     const struct moment *given; /* the write that the operator has named; may be NULL */
 };
 
@@ -40,14 +45,28 @@ int mistake_find(const struct mistake_search *search, struct mistake *out_mistak
  */
 bool mistake_has(const struct mistake *mistake, const struct mistake_search *search,
                  const struct kv_write *write, uint64_t slack_ms);
+/* mistake_row_of - enough of @write for row_family. */
+struct row mistake_row_of(const struct mistake_search *search, const struct kv_write *write);
 bool mistake_selects(const struct mistake_search *search, uint8_t db, struct kv_arg key);
+
+/* ---- companions.c: the other commands that the mistake sent for each key ---- */
+
+struct companions;
+struct companions *companions_open(struct mistake *mistake, const struct mistake_search *search);
+void companions_close(struct companions *companions);
+/* companions_begin - a replay begins. */
+void companions_begin(struct companions *companions);
+void companions_see(struct companions *companions, const struct kv_write *write, bool is_wrong);
+/* companions_adopt - add those that go with most of the mistake's keys to the mistake,
+ * and print them. **Returns** whether there were any. */
+bool companions_adopt(struct companions *companions);
 
 /* ---- damage.c: which keys they have changed ---- */
 
 /* Set the first three, and zero the rest. */
 struct damage {
     const struct mistake_search *search;
-    const struct mistake *mistake;
+    struct mistake *mistake; /* it gains its companions */
     /* An RDB file for each key's value before the mistake; NULL if only names are wanted. */
     const char *path;
 
@@ -60,6 +79,10 @@ struct damage {
     uint64_t file_bytes;
     int file_db;
     uint64_t write_count;
+    struct companions *companions;
+    /* The identities of the last writes to large keys that then expired; the first are sorted. */
+    uint64_t *last_writes;
+    size_t last_write_count, sorted_count, last_write_capacity;
 };
 
 /* damage_find - replay the history again. **Returns** as replay_backup. Call damage_deinit in

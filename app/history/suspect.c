@@ -11,18 +11,18 @@
 #define RECENT_COUNT ((size_t)1 << 16)
 /* A key that similar writes change again within this time is one that the application works on. */
 #define REPEAT_MS 5000u
-/* An expiry that follows a write of its key so closely is part of that write. */
-#define FOLLOW_MS 100u
-#define FOLLOW_WRITES 4u
-/* Going back takes in the earlier deletions that are no further apart. */
+/* The batches of one mistake are no further apart. */
 #define CHAIN_MS 2000u
 #define EDGE_MS 1000u
+#define SIMILAR_COUNT_MAX 10u
 
 /* The last write of a key. Keys share these, so it may have been forgotten. */
 struct recent {
     uint64_t key_hash, time_ms, write_number;
     uint32_t family;
     bool sets_expiry;
+    bool is_new;       /* the key is being created, in several steps */
+    uint64_t since_ms; /* when `family` began to hit it; 0 once it counts as hot */
 };
 
 struct survey {
@@ -84,6 +84,12 @@ describe(const struct mistake_search *search, const struct kv_write *write)
     return describing;
 }
 
+struct row
+mistake_row_of(const struct mistake_search *search, const struct kv_write *write)
+{
+    return describe(search, write).row;
+}
+
 bool
 mistake_has(const struct mistake *mistake, const struct mistake_search *search,
             const struct kv_write *write, uint64_t slack_ms)
@@ -138,21 +144,38 @@ rate_change(void *arg, const struct kv_write *write, const struct kv_change *cha
     struct recent *recent = &survey->recent[hash % RECENT_COUNT];
     uint64_t age_ms =
         recent->key_hash == hash ? amount_less(write->time_ms, recent->time_ms) : UINT64_MAX;
-    bool follows_write = age_ms <= FOLLOW_MS && !recent->sets_expiry &&
-                         recent->write_number + FOLLOW_WRITES >= survey->write_number;
-    enum harm harm = harm_of(survey, change, follows_write);
+    bool follows =
+        age_ms <= FOLLOW_MS && recent->write_number + FOLLOW_WRITES >= survey->write_number;
+    enum harm harm = harm_of(survey, change, follows && !recent->sets_expiry);
+    bool repeats = age_ms <= REPEAT_MS && recent->family == describing->family;
+    bool is_small = row->touched_count < BULK_KEYS;
+    bool is_new = is_small && follows && recent->is_new && harm != HARM_DELETES;
+    uint64_t since_ms = recent->since_ms;
     row->creates |= change->before.type == KV_NONE;
     if (harm != HARM_NONE) {
         row->key_count++;
-        row->repeat_count += age_ms <= REPEAT_MS && recent->family == describing->family;
+        row->repeat_count += repeats;
+        row->quick_count += repeats && age_ms < SHORT_PAUSE_MS;
+        row->new_count += is_new;
+        since_ms = repeats ? since_ms : write->time_ms;
+        if (since_ms != 0 && write->time_ms >= since_ms + (STEADY_SECONDS - 1) * UINT64_C(1000)) {
+            bursts_note_hot(&survey->lister.bursts, describing->family, since_ms);
+            since_ms = 0;
+        }
         row->harm = harm > row->harm ? harm : row->harm;
         row->db_mask |= 1u << change->db;
     }
     /* A lock is deleted again and again, although it is created in between. */
     if (harm != HARM_NONE || age_ms > REPEAT_MS)
-        recent->family = harm != HARM_NONE ? describing->family : 0;
-    *recent = (struct recent){hash, write->time_ms, survey->write_number, recent->family,
-                              change->after.expiry_ms != change->before.expiry_ms};
+        recent->family = harm != HARM_NONE && !is_new ? describing->family : 0;
+    *recent = (struct recent){
+        hash,
+        write->time_ms,
+        survey->write_number,
+        recent->family,
+        change->after.expiry_ms != change->before.expiry_ms,
+        is_new || (is_small && change->before.type == KV_NONE && age_ms > FOLLOW_MS),
+        since_ms};
 }
 
 static bool
@@ -204,40 +227,87 @@ choose_write(const struct row *row, struct mistake *mistake)
     mistake->may_create = row->creates || row->is_transaction;
 }
 
-/* Going back to before the last of several deletions in a row would leave a part of the mistake. */
-static struct burst
-widen(const struct burst_list *large, size_t *at)
+/* Whether @later is the next batch of the same mistake. Going back to before the last of several
+ * deletions would leave a part of it. A mass that hits the same keys again is another mistake. */
+static bool
+continues(const struct mistake_search *search, const struct burst *earlier,
+          const struct burst *later)
 {
-    struct burst all = large->list[*at];
-    for (; *at > 0; --*at) {
-        const struct burst *earlier = &large->list[*at - 1];
-        if (earlier->first.harm != HARM_DELETES || all.first.harm != HARM_DELETES ||
-            earlier->first.flushes != all.first.flushes ||
-            earlier->last_ms + (all.first.flushes ? EDGE_MS : CHAIN_MS) < all.first.time_ms)
-            break;
-        all.first = earlier->first;
-        all.key_count += earlier->key_count;
-        all.db_mask |= earlier->db_mask;
+    const struct row *a = &earlier->first, *b = &later->first;
+    if (earlier->last_ms + (b->flushes ? EDGE_MS : CHAIN_MS) < b->time_ms)
+        return false;
+    if (search->goes_back)
+        return !search->given && a->harm == HARM_DELETES && b->harm == HARM_DELETES &&
+               a->flushes == b->flushes;
+    return earlier->family == later->family && !b->flushes &&
+           later->key_count - later->repeat_count >= MANY_KEYS;
+}
+
+/* The large burst at @at with its other batches: the later ones if it is given, or else the earlier
+ * ones. @members, which may be NULL, gains their writes. */
+static struct burst
+chain(const struct survey *survey, size_t at, struct burst_members *members)
+{
+    const struct bursts *bursts = &survey->lister.bursts;
+    const struct burst *list = bursts->large.list, *edge = &list[at];
+    bool is_forward = survey->search->given != NULL;
+    struct burst all = *edge;
+    if (members)
+        burst_members_add(members, bursts, edge);
+    while (is_forward ? ++at < bursts->large.count : at-- > 0) {
+        if (!continues(survey->search, is_forward ? edge : &list[at],
+                       is_forward ? &list[at] : edge))
+            continue;
+        edge = &list[at];
+        all.first = is_forward ? all.first : edge->first;
+        all.last_ms = amount_max(all.last_ms, edge->last_ms);
+        all.key_count += edge->key_count;
+        all.repeat_count += edge->repeat_count;
+        all.db_mask |= edge->db_mask;
+        all.creates |= edge->creates;
+        all.is_mixed |= edge->is_mixed;
+        if (members)
+            burst_members_add(members, bursts, edge);
     }
     return all;
+}
+
+static bool
+is_part(const struct mistake *mistake, const struct burst *burst)
+{
+    return burst_has(&mistake->members, &burst->first, 0);
 }
 
 static struct burst
 choose_burst(const struct survey *survey, size_t at, struct mistake *mistake)
 {
-    const struct bursts *bursts = &survey->lister.bursts;
-    const struct burst *own = &bursts->large.list[at];
-    const struct burst burst =
-        survey->search->goes_back && !survey->search->given ? widen(&bursts->large, &at) : *own;
+    const struct burst_list *large = &survey->lister.bursts.large;
+    const struct burst burst = chain(survey, at, &mistake->members);
+    bool wants_deletion = survey->search->goes_back && burst.first.harm == HARM_DELETES;
     choose_write(&burst.first, mistake);
     mistake->until_ms = burst.last_ms;
-    mistake->members = bursts_members(bursts, own);
     mistake->db_mask = burst.db_mask;
     mistake->may_create = burst.creates || !burst.first.flushes;
-    mistake->has_earlier = at > 0 && !survey->search->given;
-    if (mistake->has_earlier)
-        mistake->earlier = bursts->large.list[at - 1];
+    while (!survey->search->given && !mistake->has_earlier && at-- > 0) {
+        if (is_part(mistake, &large->list[at]) ||
+            (wants_deletion && large->list[at].first.harm != HARM_DELETES))
+            continue;
+        mistake->has_earlier = true;
+        mistake->earlier = chain(survey, at, NULL);
+    }
     return burst;
+}
+
+/* **Returns** the number of the large burst that is suspected, or SIZE_MAX. Without --exact that is
+ * the last deletion, which scripts and habits from earlier releases rely on. */
+static size_t
+find_last(const struct survey *survey)
+{
+    const struct burst_list *large = &survey->lister.bursts.large;
+    for (size_t i = large->count; i-- > 0;)
+        if (!survey->search->goes_back || large->list[i].first.harm == HARM_DELETES)
+            return i;
+    return survey->search->takes_changes && large->count > 0 ? large->count - 1 : SIZE_MAX;
 }
 
 /* An application deletes single keys all the time, so one of those must be asked for. Among several
@@ -255,12 +325,75 @@ choose(const struct survey *survey, struct mistake *mistake)
                 return choose_burst(survey, i, mistake);
         if (survey->has_given)
             choose_write(&survey->given, mistake);
-    } else if (large->count > 0 && !listing->key) {
-        return choose_burst(survey, large->count - 1, mistake);
+    } else if (find_last(survey) != SIZE_MAX && !listing->key) {
+        return choose_burst(survey, find_last(survey), mistake);
     } else if ((listing->key && last->count > 0) || (listing->pattern && last->count == 1)) {
         choose_write(&last->list[last->count - 1], mistake);
     }
     return (struct burst){0};
+}
+
+/* A pause does not prove that a mistake has ended, nor its brevity that it has gone on. */
+static void
+print_batches(const struct survey *survey, const struct mistake *mistake,
+              const struct burst *chosen)
+{
+    const struct bursts *bursts = &survey->lister.bursts;
+    size_t part_count = 0, other_count = 0;
+    for (size_t i = 0; i < bursts->large.count; i++)
+        part_count += is_part(mistake, &bursts->large.list[i]);
+    if (part_count > 1)
+        printf("It has %zu batches, which may not all be wrong. The ID of a later batch leaves out "
+               "those before it, and --until those after a time.\n",
+               part_count);
+    for (size_t i = bursts->large.count + bursts->small.count; i-- > 0;) {
+        bool is_large = i >= bursts->small.count;
+        const struct burst *other =
+            is_large ? &bursts->large.list[i - bursts->small.count] : &bursts->small.list[i];
+        bool is_near = other->last_ms + CHAIN_MS >= mistake->from_ms &&
+                       other->first.time_ms <= mistake->until_ms + CHAIN_MS;
+        /* A transaction hides its commands, so any write on such keys may be of the same kind. */
+        bool has_transaction = chosen->is_in_transaction || other->is_in_transaction;
+        bool is_similar =
+            other->family == chosen->family ||
+            (is_near && row_stem(&other->first) == row_stem(&chosen->first) && has_transaction);
+        if (!is_similar || is_part(mistake, other) || (!is_large && !is_near))
+            continue;
+        if (other_count == 0)
+            printf("These similar writes may be wrong too, but are NOT included; --at with an ID, "
+                   "or with a time and --until, takes them back:\n");
+        if (other_count++ < SIMILAR_COUNT_MAX)
+            row_print(&other->first, other);
+    }
+    if (other_count > SIMILAR_COUNT_MAX)
+        printf("... and %zu more\n", other_count - SIMILAR_COUNT_MAX);
+}
+
+/* A mistake that lasts for most of the history looks like the application's ordinary work. */
+static void
+print_new_routine(const struct survey *survey, const struct mistake *mistake)
+{
+    const struct burst_list *routine = &survey->lister.bursts.routine;
+    for (size_t i = 0; !survey->search->given && i < routine->count; i++) {
+        const struct burst *other = &routine->list[i];
+        if (other->first.time_ms <= mistake->from_ms ||
+            other->key_count - other->repeat_count < MANY_KEYS)
+            continue;
+        printf("These writes began LATER, and count as routine. If they are the mistake, give "
+               "their times with --at and --until:\n");
+        row_print(&other->first, other);
+    }
+}
+
+static void
+print_later(const struct survey *survey, const struct mistake *mistake)
+{
+    const struct burst_list *large = &survey->lister.bursts.large;
+    if (survey->search->given || large->count == 0 ||
+        large->list[large->count - 1].first.time_ms <= mistake->until_ms)
+        return;
+    printf("If the mistake was this LATER change instead, --exact takes back only that:\n");
+    row_print(&large->list[large->count - 1].first, &large->list[large->count - 1]);
 }
 
 static void
@@ -278,8 +411,13 @@ print_choice(const struct survey *survey, const struct mistake *mistake, const s
                    ? " and the similar ones that follow it"
                    : "");
     row_print(&mistake->first, burst->key_count ? burst : NULL);
-    if (survey->search->goes_back)
+    if (survey->search->goes_back) {
+        print_later(survey, mistake);
         return;
+    }
+    if (burst->key_count && !burst->first.flushes)
+        print_batches(survey, mistake, burst);
+    print_new_routine(survey, mistake);
     if (burst->is_mixed)
         printf("The application makes such writes too, and those until %s are included.\n",
                moment_format_time(mistake->until_ms, time));

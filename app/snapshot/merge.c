@@ -124,11 +124,16 @@ run_batch(struct merge *merge, pipeline_reply_fn *on_reply)
     return sum;
 }
 
+/* A key that has vanished since the history was fetched may have been evicted, but it may as well
+ * have been deleted on purpose. */
 static enum key_state
 state_of_absent(const struct merge *merge, const struct merge_key *key)
 {
-    return key->guard.is_superseded && merge->existing != SNAPSHOT_REPLACE ? KEY_REMOVED
-                                                                           : KEY_ABSENT;
+    const struct snapshot_guard *guard = &key->guard;
+    bool has_vanished = guard->left.type != KV_NONE && !staging_has_expired(&guard->left);
+    if (merge->existing != SNAPSHOT_REPLACE && (guard->is_superseded || has_vanished))
+        return KEY_REMOVED;
+    return KEY_ABSENT;
 }
 
 static bool
@@ -197,6 +202,10 @@ find_wrong_values(struct merge *merge)
         if ((key->state != KEY_PRESENT && key->state != KEY_SAME_EXPIRY) ||
             key->guard.is_superseded || key->guard.left.type == KV_NONE)
             continue;
+        if (key->guard.left.is_length) { /* nothing would show a later write of the same length */
+            key->state = KEY_SAME_EXPIRY;
+            continue;
+        }
         if (merge->writes && !key->is_large) { /* the write makes the same comparison */
             key->state = KEY_WRONG;
             continue;
@@ -267,7 +276,7 @@ on_written(struct pipeline *pipeline, uint32_t index, const struct kv_reply *rep
     bool is_guarded = reply->type == KV_REPLY_INTEGER;
     bool exists = reply->type == KV_REPLY_NULL || pipeline_has_code(reply, "BUSYKEY ");
     key->is_due = is_guarded && reply->integer == GUARDED_ABSENT;
-    if (key->is_due) /* its wrong expiry has just passed, or it was evicted */
+    if (key->is_due) /* its wrong expiry has just passed, or it was removed */
         key->state = state_of_absent(merge_of(pipeline), key);
     /* A client was faster, unless this is a repetition that has met its own write. */
     if ((exists || (is_guarded && reply->integer == GUARDED_DIFFERS)) && pipeline->give_up_ns == 0)
@@ -379,8 +388,9 @@ merge_large(struct merge *merge, struct keyspace *keys, struct kv_arg name)
         keys, name, merge->name, merge->existing == SNAPSHOT_REPLACE || key->state == KEY_WRONG,
         key->state == KEY_WRONG ? &key->guard.left : NULL};
     if (merge->writes && key->is_due && is_written(merge, key->state)) {
-        if (!staging_write(&merge->pipeline, merge->load, &staged))
-            key->state = KEY_PRESENT;
+        enum guarded_reply outcome = staging_write(&merge->pipeline, merge->load, &staged);
+        if (outcome != GUARDED_DONE)
+            key->state = outcome == GUARDED_ABSENT ? KEY_REMOVED : KEY_PRESENT;
     } else if (merge->writes) { /* an interrupted load may have left it */
         pipeline_add(&merge->pipeline,
                      (struct kv_arg[]){PIPELINE_WORD("DEL"), staging_name(merge->name, text)}, 2);

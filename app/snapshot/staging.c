@@ -62,6 +62,12 @@ staging_name(struct kv_arg name, char out[STAGING_NAME_BYTES])
     }
 }
 
+bool
+staging_has_expired(const struct kv_probe *probe)
+{
+    return probe->expiry_ms != 0 && probe->expiry_ms <= skein_wall_ns() / MS_NS;
+}
+
 void
 staging_add_guarded(struct pipeline *pipeline, struct kv_arg name, const struct kv_arg *other,
                     const struct kv_probe *probe, const struct kv_arg *argv, uint32_t argc)
@@ -74,6 +80,7 @@ staging_add_guarded(struct pipeline *pipeline, struct kv_arg name, const struct 
         "if type(v) == 'table' or redis.sha1hex(v) ~= ARGV[3] then return 0 end end "
         "if ARGV[4] then redis.call(unpack(ARGV, 4)) end return 1";
     char expiry[24], digest[2 * SHA1_BYTES + 1];
+    skein_assert(!probe->is_length);
     for (size_t i = 0; i < SHA1_BYTES; i++)
         snprintf(digest + 2 * i, 3, "%02x", probe->digest[i]);
     struct kv_arg all[GUARDED_ARGC_MAX] = {
@@ -261,15 +268,15 @@ attempt(struct building *building)
     if (building->pipeline->failure || building->is_lost)
         return;
     rename_staged(building, key->probe, key->replaces);
-    if (building->outcome == GUARDED_ABSENT && !building->pipeline->failure)
+    if (building->outcome == GUARDED_ABSENT && !building->pipeline->failure &&
+        staging_has_expired(key->probe))
         rename_staged(building, NULL, false);
     /* A repetition of the rename finds no such key too, so the next attempt may meet this one. */
-    uint64_t expiry_ms = building->whole.expiry_ms;
-    if (expiry_ms != 0 && expiry_ms <= skein_wall_ns() / MS_NS)
+    if (staging_has_expired(&building->whole))
         building->is_lost = false;
 }
 
-bool
+enum guarded_reply
 staging_write(struct pipeline *pipeline, const struct snapshot_load *load,
               const struct staged_key *key)
 {
@@ -279,14 +286,14 @@ staging_write(struct pipeline *pipeline, const struct snapshot_load *load,
                                 pipeline,
                                 load,
                                 key,
-                                kv_probe_of(key->keys, key->key),
+                                kv_probe_of(key->keys, key->key, RENEWAL_BYTES),
                                 staging_name(key->name, text)};
     (void)kv_keyspace_get(key->keys, key->key, &entry);
     building.has_expiring_fields = entry.field_expiry_ms != 0;
     kv_keyspace_entry_deinit(&entry);
     pipeline_flush(pipeline);
     if (pipeline->failure || building.whole.type == KV_NONE) /* the reader reports the latter */
-        return true;
+        return GUARDED_DONE;
     pipeline->reply_arg = &building;
     unsigned loss_count = 0;
     do {
@@ -302,5 +309,5 @@ staging_write(struct pipeline *pipeline, const struct snapshot_load *load,
         pipeline->failure = -SKEIN_EREFUSED;
     }
     remove_staged(&building);
-    return building.outcome != GUARDED_DIFFERS;
+    return (enum guarded_reply)building.outcome;
 }

@@ -15,6 +15,9 @@ struct kv_arg staging_name(struct kv_arg name, char out[STAGING_NAME_BYTES]);
 /* The replies to a guarded command. */
 enum guarded_reply { GUARDED_ABSENT = -2, GUARDED_DIFFERS = 0, GUARDED_DONE = 1 };
 
+/* staging_has_expired - whether the expiry in @probe explains why its key is absent. */
+bool staging_has_expired(const struct kv_probe *probe);
+
 /* staging_add_guarded - add a script that runs @argv only if @name exists, has the expiry of
  * @probe, and unless the probe's type is KV_NONE has its value. With @argc 0 it only compares.
  * @other is a second key of the command, or NULL. */
@@ -30,8 +33,8 @@ struct staged_key {
 };
 
 /* staging_write - write a large key, whole or not at all. Suspends, and leaves a failure in
- * @pipeline. **Returns** false if the cluster's own key has stayed. */
-bool staging_write(struct pipeline *pipeline, const struct snapshot_load *load,
-                   const struct staged_key *key);
+ * @pipeline. **Returns** GUARDED_DONE unless the cluster's own key, or its absence, has stayed. */
+enum guarded_reply staging_write(struct pipeline *pipeline, const struct snapshot_load *load,
+                                 const struct staged_key *key);
 
 #endif

@@ -494,14 +494,13 @@ length_of(struct keyspace *keys, struct kv_arg key, const struct keyspace_entry 
 }
 
 struct kv_probe
-kv_probe_of(struct keyspace *keys, struct kv_arg key)
+kv_probe_of(struct keyspace *keys, struct kv_arg key, size_t bytes_max)
 {
-    struct rdb_writer writer = {.flush = stop, .flush_bytes = COMMAND_BYTES, .is_bounded = true};
+    struct rdb_writer writer = {.flush = stop, .flush_bytes = bytes_max, .is_bounded = true};
     struct keyspace_entry entry;
-    char digits[24];
     if (!kv_keyspace_get(keys, key, &entry))
         return (struct kv_probe){KV_NONE};
-    struct kv_probe probe = {entry.type, entry.value_bytes > COMMAND_BYTES, entry.expiry_ms,
+    struct kv_probe probe = {entry.type, entry.value_bytes > bytes_max, entry.expiry_ms,
                              length_of(keys, key, &entry)};
     struct kv_arg reply = {entry.value, entry.value_bytes};
     if (entry.type != KV_STRING) {
@@ -510,10 +509,7 @@ kv_probe_of(struct keyspace *keys, struct kv_arg key)
         probe.is_length = !rdb_goes_on(&writer);
         reply = (struct kv_arg){writer.out.data, writer.out.count};
     }
-    if (probe.is_length)
-        sha1(digits, (size_t)snprintf(digits, sizeof digits, "%" PRIu64, probe.length),
-             probe.digest);
-    else
+    if (!probe.is_length)
         sha1(reply.data, reply.count, probe.digest);
     wire_writer_deinit(&writer.out);
     kv_keyspace_entry_deinit(&entry);

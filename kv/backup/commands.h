@@ -28,13 +28,13 @@ kv_command_is_signed(struct kv_arg name)
 /* What a server can be asked about a key, to tell whether it has a certain value. */
 struct kv_probe {
     uint8_t type;   /* enum kv_type */
-    bool is_length; /* only the length is compared, because the value is large */
+    bool is_length; /* the value is too large for a digest */
     uint64_t expiry_ms;
     uint64_t length;
-    uint8_t digest[SHA1_BYTES]; /* of the reply, or of its digits */
+    uint8_t digest[SHA1_BYTES]; /* of the reply */
 };
-/* kv_probe_of - its type is KV_NONE if @key is absent. */
-struct kv_probe kv_probe_of(struct keyspace *keys, struct kv_arg key);
+/* kv_probe_of - its type is KV_NONE if @key is absent. It has a digest up to @bytes_max. */
+struct kv_probe kv_probe_of(struct keyspace *keys, struct kv_arg key, size_t bytes_max);
 /* kv_probe_command - the name of the command to send, whose only argument is the key. */
 const char *kv_probe_command(const struct kv_probe *probe);
 

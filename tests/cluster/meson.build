@@ -178,10 +178,12 @@ if jansson.found() and have_quic
   test('history/undo', find_program('undo_test.py'),
     args: [skein_exe, 'times', 'packed', 'sample', 'wrong_writes', 'limits', 'long_hold', 'stopped', 'repair'],
     suite: 'program', timeout: 600)
-  test('history/exact', find_program('undo_exact_test.py'), args: [skein_exe, 'choice', 'expiry', 'report'],
+  test('history/exact', find_program('undo_exact_test.py'), args: [skein_exe, 'choice', 'expiry', 'report',
+      'later', 'released', 'backup'],
     suite: ['program', 'long'], timeout: 600)
   test('history/exact_full', find_program('undo_exact_test.py'),
-    args: [skein_exe, 'twice', 'whole', 'killed', 'routine', 'split'], suite: ['program', 'full'], timeout: 600)
+    args: [skein_exe, 'twice', 'whole', 'killed', 'routine', 'split', 'loops', 'partitioned_loops', 'large', 'cache',
+      'hot', 'paced'], suite: ['program', 'full'], timeout: 900)
   test('history/seeds', find_program('undo_seeds_test.py'), args: [skein_exe, '0', '10'],
     suite: ['program', 'long'], timeout: 600)
   test('history/seeds_full', find_program('undo_seeds_test.py'), args: [skein_exe, '0', '500'],

@@ -5,11 +5,13 @@
     undo_exact_test.py SKEIN CASE...
 """
 import contextlib
+import json
 import os
 import pathlib
 import random
 import re
 import shlex
+import signal
 import socket
 import subprocess
 import sys
@@ -233,6 +235,191 @@ def case_split():
         client.pipeline(["SET user:9 a", "APPEND user:9 b", "DEL user:10"])
         undo(store, "--exact", "--at", moment, says="added 1, replaced 1")
         assert client("MGET user:9 user:10") == ["right", "right"]
+
+
+def undo_asking(store, meanwhile, *words, answer=b"yes"):
+    """Calls `meanwhile` while the question is open."""
+    with subprocess.Popen([SKEIN, "undo", *words, "--connect", store.address(1)], env=ENVIRONMENT,
+                          stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=subprocess.STDOUT) as tool:
+        output = b""
+        while b"Type " not in output:
+            part = os.read(tool.stdout.fileno(), 65536)
+            assert part, output
+            output += part
+        meanwhile()
+        output = tool.communicate(answer + b"\n")[0].decode()
+    assert tool.returncode == 0, output
+    return output
+
+
+def each(keys, *texts):
+    """The commands of a loop over `keys`, in which K stands for the key."""
+    return [[key if word == "K" else word for word in text.split()] for key in keys for text in texts]
+
+
+def named(prefix, count=150):
+    return [f"{prefix}:{n}" for n in range(count)]
+
+
+def check_loops(store, client, keys, new):
+    """A wrong loop sends several commands for each key, and creates the keys in `new`."""
+    for fill, *loop in (["HSET K a 1 b 2", "HSET K a bad", "HSET K b bad"],
+                        ["HSET K a 1", *(f"HSET K {field} bad" for field in "abcde")],
+                        ["HSET K a 1", "HSET K a bad", "EXPIRE K 900"],
+                        ["RPUSH K a", "DEL K", "RPUSH K bad", "EXPIRE K 900"],
+                        ["SET K 1", "SET K bad", "APPEND K !"]):
+        client("FLUSHALL")
+        client.pipeline(each(keys, fill))
+        right = client.pipeline(each(keys, "DUMP K", "TTL K"))
+        skein(store, "backup", "erase", "--yes")
+        until(lambda: store.api(1, "GET", "history")["from_ms"], "the history begins again")
+        client.pipeline(each(keys[:100] + new + keys[100:], *loop))
+        client("SET", keys[0], "later")
+        output = undo(store, "--exact", says=f"replaced {len(keys) - 1}, kept 1")
+        assert f"not deleted: {len(new)}" in output and "EARLIER" not in output, output
+        assert client("GET", keys[0]) == "later" and client.pipeline(each(keys[1:], "DUMP K", "TTL K")) == right[2:]
+        assert len(set(client.pipeline(each(new, "DUMP K"))) - {None, right[0]}) == 1
+
+
+def case_loops():
+    with started() as (store, client):
+        check_loops(store, client, named("h"), named("h", 160)[150:])
+
+
+def case_partitioned_loops():
+    """The names are binary, too."""
+    keys = [b"\xff\0:%d\n\"" % n for n in range(310)]
+    with started("--partitions", 3, "--replicas", 1) as (store, client):
+        check_loops(store, client, keys[:300], keys[300:])
+
+
+def case_later():
+    """A client writes after the mistake, or while the question is open."""
+    with started() as (store, client):
+        client.pipeline(each(named("p"), "SET K old EX 600") + each(named("s"), "SET K old"))
+        client.pipeline([*each(named("p"), "PERSIST K"), "SET p:1 new"])
+        output = undo_asking(store, lambda: client("SET p:2 new"), "--exact")
+        assert 'differs: "p:1"' in output and 'differs: "p:2"' in output, output
+        assert client.pipeline(["TTL p:1", "TTL p:2"]) == [-1, -1] and client("TTL p:3") > 0
+
+        client.pipeline(each(named("s"), "SET K bad"))
+        output = undo_asking(store, lambda: client("DEL s:1"), "--exact")
+        assert 'left absent: "s:1"' in output and client("MGET s:1 s:2") == [None, "old"], output
+
+        moment = f"@{time.time() + 0.002:.3f}"
+        until(lambda: time.time() > float(moment[1:]) + 0.002)
+        client.pipeline(["DEL s:2 s:3", "SET s:4 bad"])
+        undo_asking(store, lambda: client.pipeline(["SET s:2 new", "DEL s:2", "SET s:4 new"]), "--exact", "--at", moment)
+        assert client("MGET s:2 s:3 s:4") == [None, "old", "new"]
+
+
+def case_released():
+    """Without --exact, a deletion is the suspect, as it was in release 0.7.0."""
+    with started() as (store, client):
+        client.pipeline(each(named("u") + named("cfg"), "SET K old"))
+        client.pipeline(each(named("cfg"), "SET K new"))
+        undo(store, "--dry-run", status=1, says="no write stands out")
+        undo(store, "--replace", "--dry-run", says="would add 0, replace 150")
+        client.pipeline(each(named("u"), "DEL K"))
+        time.sleep(0.01)
+        client.pipeline(each(named("cfg"), "APPEND K er"))
+        for flags in ([], ["--replace"]):
+            assert "LATER change" in undo(store, *flags, "--dry-run", says="would add 150")
+        undo_asking(store, lambda: None, answer=b"keep")
+        assert client("MGET u:0 cfg:0") == ["old", "newer"]
+
+
+def case_large():
+    """A later write leaves the length of a large key as it was, or meets its wrong expiry."""
+    with started() as (store, client):
+        for fill, mistake, later, read in (
+                (["HSET", "big", *(word for n, item in enumerate(ITEMS) for word in (n, item))], "HDEL big 0",
+                 "HSET big 1 later", "HGET big 1"),
+                (["RPUSH", "big", *ITEMS], "LPOP big", "LSET big 1 later", "LINDEX big 1"),
+                (["SET", "big", "".join(ITEMS)], "APPEND big !", "SETRANGE big 900000 later", "GETRANGE big 900000 900004")):
+            client.pipeline(["DEL big", fill])
+            right = client("DUMP big")
+            client(mistake)
+            undo(store, "--exact", "--key", "big", says="replaced 1")
+            assert client("DUMP big") == right
+            # These writes come after the last look at the history.
+            for write, answer, label in ((later, "later", "kept, but differs"), ("DEL big", None, "left absent")):
+                client.pipeline(["DEL big", fill, mistake])
+                with interrupting(store, lambda write=write: client(write) is None) as address:
+                    undo(store, "--exact", "--key", "big", "--connect", address, status=int(not answer), says=f'{label}: "big"')
+                assert (client(read) or None) == answer and client("KEYS skein-loading:*") == []
+
+        client("RPUSH", "q", *ITEMS)
+        time.sleep(0.2)  # an expiry that follows at once is part of that write
+        client.pipeline(["PEXPIRE q 300", "RPUSH q a", "RPUSH q b"])
+        until(lambda: not client("EXISTS q"), "the key expires")
+        undo(store, "--exact", "--key", "q", "--keep", says="added 1")
+        assert client.pipeline(["LLEN q", "LINDEX q -1", "TTL q"]) == [len(ITEMS) + 2, "b", -1]
+
+        client.pipeline(["SET huge right", "SETRANGE huge 20000000 wrong"])
+        undo(store, "--exact", "--key", "huge", says='may differ: "huge"')
+        undo(store, "--exact", "--key", "huge", "--replace", says="replaced 1")
+        assert client("GET huge") == "right"
+
+
+def case_cache():
+    """A store that evicts gives scripts little memory, so it cannot compare a large value."""
+    with started("--maxmemory", "16M", "--maxmemory-policy", "allkeys-lru") as (store, client):
+        client.pipeline([["RPUSH", "big", *ITEMS * 3], "LPOP big", "SET text right", "SETRANGE text 3000000 wrong"])
+        for key in ("big", "text"):
+            output = undo(store, "--exact", "--key", key)
+            assert "replaced 1" in output or f'differ: "{key}"' in output, output
+            undo(store, "--exact", "--key", key, "--replace")
+        assert client.pipeline(["LLEN big", "GET text"]) == [3 * len(ITEMS), "right"]
+
+
+def case_hot():
+    """The application keeps hitting one key of the kind that the mistake overwrites."""
+    with started() as (store, client):
+        client.pipeline(each(USERS + named("job"), "SET K right") + each(named("job"), "DEL K"))
+        client("SET user:9999 0")
+        time.sleep(0.2)
+        client.pipeline([f"SET user:9999 {n}" for n in range(2000)])
+        time.sleep(1)
+        client.pipeline(each(USERS, "SET K wrong"))
+        undo(store, "--exact", says="added 0, replaced 300")
+        assert set(client("MGET", *USERS)) == {"right"} and client("GET user:9999") == "1999"
+
+
+def case_paced():
+    """A script deletes keys in batches, with pauses."""
+    with started() as (store, client):
+        keys = named("user", 490)
+        client.pipeline(each(keys, "SET K right"))
+        time.sleep(3)  # what goes on for most of the history is routine
+        for at in range(0, len(keys), 150):
+            time.sleep(0.95)
+            client.pipeline([["EVAL", "return redis.call('DEL', KEYS[1])", 1, key] for key in keys[at:at + 150]])
+        output = undo(store, "--exact")
+        # On a busy machine a pause may be so long that it ends the mistake, but then the rest is named.
+        assert "added 450" in output and "3 batches" in output or "An EARLIER large deletion" in output, output
+        assert "NOT included" in output and client("EXISTS", *keys[300:450]) == 150, output
+
+
+def case_backup():
+    """skein backup reads the history of a stopped node, and erases that of a running one."""
+    with started() as (store, client):
+        client.pipeline(["SET secret classified", "DEL secret", "SET last 1"])
+        listed = json.loads(skein(store, "history", "list", "--json", "--key", "secret"))["writes"]
+        save = ["backup", "save", store.dir / "old.snap", "--at", f"before {listed[-1]['id']}"]
+        store.kill(1, signal.SIGTERM)
+        store.run(*save, "--history", store.dir / "1")
+        assert "only save FILE" in store.run("backup", "list", "--history", store.dir / "1", status=64).stderr
+        store.start(1)
+        store.await_ready(1)
+        skein(store, "backup", "erase", status=64)
+        skein(store, *save)
+        skein(store, "backup", "erase", "--yes", says="backups")
+        until(lambda: store.api(1, "GET", "history")["from_ms"], "the history begins again")
+        skein(store, *save, status=1)
+        skein(store, "backup", "load", store.dir / "old.snap", "--keep", says="added 1")
+        with store.client(1) as again:
+            assert again("GET secret") == "classified"
 
 
 for case in sys.argv[2:]:
