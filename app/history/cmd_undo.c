@@ -299,7 +299,7 @@ refuse_unfound(const struct undo *undo)
         1,
         "no write stands out, so nothing was changed. Give the ID of the wrong write, its "
         "--key, or a time with --at%s%s",
-        undo->keep || (!undo->exact && !undo->replace)
+        undo->keep || !undo->exact
             ? "; --exact without --keep also takes writes other than deletions"
             : "",
         undo->shipped ? "; --until looks at an earlier day" : "; --shipped looks further back");
@@ -552,7 +552,7 @@ run_in(void *arg, const char *work)
         .wants_vanished = undo->keep || ((undo->listing.key || undo->listing.pattern) &&
                                          !undo->replace && !undo->exact),
         .goes_back = !undo->is_by_key,
-        .takes_changes = undo->keep || undo->replace,
+        .takes_any_loss = undo->keep,
         .given = undo->at ? &undo->given : NULL};
     limits_raise_descriptors(); /* each partition that is replayed on disk keeps files open */
     setenv("TMPDIR", work, 1);

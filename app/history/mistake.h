@@ -20,7 +20,7 @@ struct mistake_search {
     int db;                                /* the only one that matters, or -1 */
     bool wants_vanished;                   /* only writes that made keys vanish are suspects */
     bool goes_back;             /* the state before the mistake is wanted, and not only its keys */
-    bool takes_changes;         /* with `goes_back`: any mass will do, if there is no deletion */
+    bool takes_any_loss;        /* with `goes_back`: any mass will do, if there is no deletion */
     const struct moment *given; /* the write that the operator has named; may be NULL */
 };
 

@@ -227,6 +227,17 @@ choose_write(const struct row *row, struct mistake *mistake)
     mistake->may_create = row->creates || row->is_transaction;
 }
 
+/* Without --exact, undo suspects what release 0.7.0 did, because scripts and habits rely on it. */
+static bool
+is_plain_deletion(const struct row *row)
+{
+    static const char *const names[] = {"del", "unlink", "getdel", "delex", "delifeq", "script"};
+    bool is_named = row->flushes || row->within;
+    for (size_t i = 0; i < BASE_COUNT_OF(names); i++)
+        is_named |= strcmp(row->name, names[i]) == 0;
+    return is_named && row->harm == HARM_DELETES;
+}
+
 /* Whether @later is the next batch of the same mistake. Going back to before the last of several
  * deletions would leave a part of it. A mass that hits the same keys again is another mistake. */
 static bool
@@ -237,8 +248,8 @@ continues(const struct mistake_search *search, const struct burst *earlier,
     if (earlier->last_ms + (b->flushes ? EDGE_MS : CHAIN_MS) < b->time_ms)
         return false;
     if (search->goes_back)
-        return !search->given && a->harm == HARM_DELETES && b->harm == HARM_DELETES &&
-               a->flushes == b->flushes;
+        return !search->given && is_plain_deletion(a) && is_plain_deletion(b) &&
+               a->flushes == b->flushes && earlier->last_ms / 1000 + 1 >= b->time_ms / 1000;
     return earlier->family == later->family && !b->flushes &&
            later->key_count - later->repeat_count >= MANY_KEYS;
 }
@@ -283,14 +294,14 @@ choose_burst(const struct survey *survey, size_t at, struct mistake *mistake)
 {
     const struct burst_list *large = &survey->lister.bursts.large;
     const struct burst burst = chain(survey, at, &mistake->members);
-    bool wants_deletion = survey->search->goes_back && burst.first.harm == HARM_DELETES;
+    bool wants_deletion = survey->search->goes_back && is_plain_deletion(&burst.first);
     choose_write(&burst.first, mistake);
     mistake->until_ms = burst.last_ms;
     mistake->db_mask = burst.db_mask;
     mistake->may_create = burst.creates || !burst.first.flushes;
     while (!survey->search->given && !mistake->has_earlier && at-- > 0) {
         if (is_part(mistake, &large->list[at]) ||
-            (wants_deletion && large->list[at].first.harm != HARM_DELETES))
+            (wants_deletion && !is_plain_deletion(&large->list[at].first)))
             continue;
         mistake->has_earlier = true;
         mistake->earlier = chain(survey, at, NULL);
@@ -298,16 +309,15 @@ choose_burst(const struct survey *survey, size_t at, struct mistake *mistake)
     return burst;
 }
 
-/* **Returns** the number of the large burst that is suspected, or SIZE_MAX. Without --exact that is
- * the last deletion, which scripts and habits from earlier releases rely on. */
+/* **Returns** the number of the large burst that is suspected, or SIZE_MAX. */
 static size_t
 find_last(const struct survey *survey)
 {
     const struct burst_list *large = &survey->lister.bursts.large;
     for (size_t i = large->count; i-- > 0;)
-        if (!survey->search->goes_back || large->list[i].first.harm == HARM_DELETES)
+        if (!survey->search->goes_back || is_plain_deletion(&large->list[i].first))
             return i;
-    return survey->search->takes_changes && large->count > 0 ? large->count - 1 : SIZE_MAX;
+    return survey->search->takes_any_loss && large->count > 0 ? large->count - 1 : SIZE_MAX;
 }
 
 /* An application deletes single keys all the time, so one of those must be asked for. Among several

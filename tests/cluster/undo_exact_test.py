@@ -318,11 +318,11 @@ def case_released():
     with started() as (store, client):
         client.pipeline(each(named("u") + named("cfg"), "SET K old"))
         client.pipeline(each(named("cfg"), "SET K new"))
-        undo(store, "--dry-run", status=1, says="no write stands out")
-        undo(store, "--replace", "--dry-run", says="would add 0, replace 150")
+        for flags in ([], ["--replace"]):
+            assert "--exact" in undo(store, *flags, status=1, says="no write stands out")
         client.pipeline(each(named("u"), "DEL K"))
         time.sleep(0.01)
-        client.pipeline(each(named("cfg"), "APPEND K er"))
+        client.pipeline(each(named("cfg"), "APPEND K er") + each(named("tmp"), "SET K 1") + each(named("tmp"), "PEXPIREAT K 1"))
         for flags in ([], ["--replace"]):
             assert "LATER change" in undo(store, *flags, "--dry-run", says="would add 150")
         undo_asking(store, lambda: None, answer=b"keep")
