@@ -15,6 +15,7 @@
 #include <stdlib.h>
 
 #include "app/history/mistake.h"
+#include "app/snapshot/staging.h"
 #include "base/amount.h"
 #include "base/units.h"
 #include "disk/explain.h"
@@ -34,9 +35,10 @@
 struct record {
     uint64_t offset; /* at which the old value begins in the file */
     uint64_t old_expiry_ms;
-    uint64_t unsaved_write;    /* the identity of the last one, if the file lacks its result */
-    uint64_t early_count;      /* write_count, if it was created as the mistake began; or 0 */
-    struct kv_key_state wrong; /* just after the mistake */
+    uint64_t unsaved_write;      /* the identity of the last one, if the file lacks its result */
+    uint64_t early_count;        /* write_count, if it was created as the mistake began; or 0 */
+    struct kv_key_state wrong;   /* just after the mistake */
+    struct kv_probe wrong_probe; /* likewise, but only with has_gap */
     bool is_created, exists;
     struct snapshot_guard guard;
 };
@@ -221,6 +223,8 @@ on_wrong_change(void *arg, const struct kv_write *write, const struct kv_change 
         !keeps_expiry && change->after.expiry_ms != 0 && keeps_value(write, change);
     record.guard.left.expiry_ms = change->after.expiry_ms;
     record.wrong = change->after;
+    if (damage->has_gap)
+        record.wrong_probe = probe_of(write->after, change->db, change->key, FLUSH_BYTES);
     put_record(damage, &record);
 }
 
@@ -328,6 +332,19 @@ on_begin(struct kv_write_visitor *visitor)
     rdb_write_head(&damage->writer);
 }
 
+/* Whether a key that is now @left may have been written in a gap of the history. */
+static bool
+may_have_changed(const struct record *record, const struct kv_probe *left)
+{
+    const struct kv_probe *wrong = &record->wrong_probe;
+    if (left->type == KV_NONE)
+        return wrong->type != KV_NONE && !staging_has_expired(wrong);
+    if (left->type != wrong->type || left->expiry_ms != wrong->expiry_ms)
+        return true;
+    return !record->guard.has_only_expiry &&
+           (wrong->is_length || memcmp(left->digest, wrong->digest, SHA1_BYTES) != 0);
+}
+
 static int
 on_end(struct kv_write_visitor *visitor, struct keyspace *const *by_slot, char out_why[512])
 {
@@ -338,6 +355,12 @@ on_end(struct kv_write_visitor *visitor, struct keyspace *const *by_slot, char o
         struct keyspace *keys = by_slot[kv_slot(key)];
         const struct kv_change change = {damage->row_key.data[0], key};
         const struct kv_probe left = probe_of(keys, change.db, key, COMPARED_BYTES_MAX);
+        if (damage->has_gap && may_have_changed(&record, &left)) {
+            record.guard.is_superseded = true;
+            record.guard.has_only_expiry = false;
+            record.unsaved_write = 0;
+            put_record(damage, &record);
+        }
         if (left.type == KV_NONE && record.unsaved_write) {
             mem_grow(&damage->last_writes, &damage->last_write_capacity, damage->last_write_count,
                      sizeof *damage->last_writes);
@@ -345,7 +368,7 @@ on_end(struct kv_write_visitor *visitor, struct keyspace *const *by_slot, char o
         }
         if (left.type == KV_NONE)
             continue;
-        if (record.unsaved_write)
+        if (record.unsaved_write || (damage->has_gap && record.guard.has_only_expiry))
             save_value(damage, keys, &change, &record);
         record.exists = true;
         record.guard.left = left;
@@ -404,6 +427,13 @@ damage_find(struct damage *damage, char out_why[512])
     damage->index = kv_machine_keys(damage->scratch.machines[0])->table;
     damage->companions = companions_open(damage->mistake, damage->search);
     rc = replay(damage, out_why);
+    damage->has_gap = damage->visitor.gap_until_ms > damage->mistake->from_ms;
+    if (rc == 0 && damage->path && damage->has_gap) {
+        printf("The history lacks some writes just after a split. Keys that differ from what the "
+               "mistake left are kept, but a key that was written and deleted again then would "
+               "return.\n");
+        rc = replay(damage, out_why);
+    }
     for (unsigned round = 0; rc == 0 && damage->path && companions_adopt(damage->companions);
          round++) {
         if (round == COMPANION_ROUNDS_MAX) {

@@ -79,6 +79,7 @@ struct damage {
     uint64_t file_bytes;
     int file_db;
     uint64_t write_count;
+    bool has_gap; /* after the mistake, so that some later writes are not seen */
     struct companions *companions;
     /* The identities of the last writes to large keys that then expired; the first are sorted. */
     uint64_t *last_writes;

@@ -226,7 +226,8 @@ def case_split():
         store.ctl("rebalance", "--partitions", 3, "--replicas", 1)
         store.settled()
         client.pipeline([["SET", key, "later"] for key in USERS[:5]])
-        undo(store, "--exact", says="added 145")
+        # These may be missing from the history, if a new partition has no checkpoint yet.
+        undo(store, "--exact", says="added 145, replaced 0, kept 5")
         client("FLUSHALL")
         undo(store, "--exact", says="added 300")
         assert client("MGET", *USERS) == ["later"] * 5 + ["right"] * 295
