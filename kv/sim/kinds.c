@@ -32,6 +32,7 @@ static const char *const careless[] = {"loaded=50%", "leaks=on|--shuffle", NULL}
 /* LMDB holds writes back while it flushes, and reads ahead on helper threads. These waits can add
  * up to more than oracle_calm.c allows a reply. */
 static const char *const calm[] = {"transactions=on|partitions=on", "--quiesce", NULL};
+static const char *const copies[] = {"routers=on", "leases=on", "leaks=on|lmdb=50%", NULL};
 static const char *const gentle[] = {"leases=on", "leaks=on|--shuffle|--quiesce|lmdb=50%", NULL};
 
 const struct sim_kind sim_kinds[] = {
@@ -73,11 +74,14 @@ const struct sim_kind sim_kinds[] = {
     {"witness", 10, 1500, "--everything witness=on members=off", general},
     {"careless", 25, 2500, "careless=on", careless},
     {"calm", 15, 600, "--seconds 14 calm=on leaks=on", calm},
+    {"distant", 20, 600, "--everything distant=on", general},
+    {"distant-calm", 25, 500, "--seconds 14 distant=on calm=on", calm},
     {"gentle", 15, 500, "gentle=on", gentle},
     {"gentle-partitions", 40, 1500, "--partitions gentle=on", gentle},
     {"growth", 8, 6000, "--partitions --seconds 90 split-bytes=500 fault-gap-ms=20000", NULL},
     {"many-clients", 4, 4000, "--clients 128 --seconds 10", NULL},
     {"large", 10, 4000, "large=on", NULL},
+    {"copies", 15, 800, "copies=on", copies},
     {"long", 3, 6000, "--seconds 600", NULL},
     {"raft", 130, 200, "--world raft", NULL, 64},
     {"log", 50, 200, "--world log", NULL, 32},

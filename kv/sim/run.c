@@ -9,6 +9,7 @@
 #include "kv/sim/commands/commands.h"
 #include "kv/sim/faults.h"
 #include "kv/sim/inspection.h"
+#include "kv/sim/lines.h"
 #include "kv/sim/routers.h"
 #include "sim/small/small.h"
 #include "kv/sim/transactions/transactions.h"
@@ -303,9 +304,12 @@ draw_plan(struct sim_plan *plan, const struct sim_run_options *options, struct p
     plan->recycles = prng_chance(random, 1, 3);
     plan->upgrade = draw_upgrade(plan);
     plan->balance_load = draw_balance(plan);
+    sim_lines_draw(plan);
     draw_features(plan, options);
     sim_spells_draw(plan, options->everything);
+    sim_distances_draw(plan, options);
     apply_options(plan, options);
+    sim_distances_fit(plan);
 }
 
 /* From a stream of their own: with one group the run is the one that it was before there could be
@@ -321,7 +325,7 @@ draw_groups(struct sim_plan *plan, const struct sim_run_options *options)
         plan->group_count = (uint32_t)pick(&random, counts, BASE_COUNT_OF(counts));
     if ((plan->partitions || plan->dense) && plan->group_count > 3) /* each becomes a partition */
         plan->group_count = 3;
-    if ((plan->dense && plan->partitions) || plan->large)
+    if ((plan->dense && plan->partitions) || plan->large || plan->copies)
         plan->group_count = 1;
     bool quiesce = prng_chance(&random, 1, 4);
     uint32_t ticks = (uint32_t)prng_range(&random, 2, 12);
@@ -378,7 +382,9 @@ open_cluster(struct sim_cluster *cluster, const struct sim_run_options *options)
         sim_members_open(cluster);
     sim_workload_start(cluster);
     sim_operator_start(cluster);
+    sim_lines_open(cluster);
     sim_oracle_start(cluster);
+    sim_distances_start(cluster);
 }
 
 static void
@@ -390,23 +396,28 @@ run_until(struct sim_cluster *cluster, uint64_t until_ns)
                       cluster->world.event_count_max);
 }
 
-/* A large run lasts as long as its operator's tasks, which have their own limits. */
+/* A large run lasts as long as its operator's tasks, and a run with copies as long as its copy.
+ * Both have their own limits. */
 static void
 run_safety(struct sim_cluster *cluster)
 {
     const struct sim_plan *plan = &cluster->plan;
-    run_until(cluster, SIM_TIME_START + (plan->large ? SECOND_NS : plan->safety_ns));
-    while (plan->large && cluster->verdict == SIM_PASSED && sim_operator_is_busy(cluster))
+    bool has_tasks = plan->large || plan->copies;
+    run_until(cluster, SIM_TIME_START + (has_tasks ? SECOND_NS : plan->safety_ns));
+    while (has_tasks && cluster->verdict == SIM_PASSED &&
+           (sim_operator_is_busy(cluster) || sim_lines_is_copying(cluster)))
         run_until(cluster, cluster->world.now_ns + SECOND_NS);
-    if (plan->large)
+    if (has_tasks)
         cluster->plan.safety_ns = cluster->world.now_ns - SIM_TIME_START;
 }
 
 static bool
 have_clients_recovered(const struct sim_cluster *cluster)
 {
-    return !sim_workload_stuck_client(cluster, SIM_CALM_OPS) &&
-           !sim_workload_unwritten_client(cluster) && !sim_operator_is_busy(cluster);
+    /* A distant client completes fewer operations in the same time. */
+    uint64_t count = SIM_CALM_OPS * SECOND_NS / sim_stretch_ns(&cluster->plan, SECOND_NS);
+    return !sim_workload_stuck_client(cluster, count) && !sim_workload_unwritten_client(cluster) &&
+           !sim_operator_is_busy(cluster);
 }
 
 static void
@@ -455,7 +466,7 @@ run_calm(struct sim_cluster *cluster)
     sim_faults_stop(cluster);
     sim_faults_heal_all(cluster);
     sim_workload_mark(cluster);
-    run_healed(cluster, SIM_PROGRESS_NS + recovery_ns, true);
+    run_healed(cluster, sim_stretch_ns(&cluster->plan, SIM_PROGRESS_NS) + recovery_ns, true);
     sim_oracle_all_wrote(cluster, cluster->healed_ns);
     run_healed(cluster, cluster->plan.liveness_ns + recovery_ns, true);
 }
@@ -464,7 +475,8 @@ run_calm(struct sim_cluster *cluster)
 static void
 run_liveness(struct sim_cluster *cluster)
 {
-    bool may_end_early = cluster->plan.seed % LONG_LIVENESS_EVERY != 0 || cluster->plan.dense;
+    bool may_end_early = cluster->plan.seed % LONG_LIVENESS_EVERY != 0 || cluster->plan.dense ||
+                         cluster->plan.distant;
     uint32_t majority = UINT32_MAX;
     sim_faults_stop(cluster);
     /* The majority is unknown while the members change, a bootstrap needs all founders, and nodes
@@ -476,11 +488,12 @@ run_liveness(struct sim_cluster *cluster)
         sim_faults_heal_all(cluster);
     else
         majority = sim_faults_heal_majority(cluster);
-    for (uint64_t end_ns = SETTLE_NS; end_ns <= cluster->plan.liveness_ns; end_ns += SETTLE_NS) {
+    uint64_t settle_ns = sim_stretch_ns(&cluster->plan, SETTLE_NS);
+    for (uint64_t end_ns = settle_ns; end_ns <= cluster->plan.liveness_ns; end_ns += settle_ns) {
         sim_workload_mark(cluster);
         run_healed(cluster, end_ns, may_end_early);
         sim_oracle_progress(cluster, majority);
-        if (end_ns >= SIM_PROGRESS_NS)
+        if (end_ns >= sim_stretch_ns(&cluster->plan, SIM_PROGRESS_NS))
             sim_oracle_all_wrote(cluster, end_ns);
         if (cluster->healed_ns < end_ns)
             return;
@@ -491,8 +504,10 @@ static void
 run_convergence(struct sim_cluster *cluster)
 {
     /* A longer run has written more keys, and each is read once more. */
-    uint64_t longer_ns = cluster->plan.liveness_ns - PHASE_SECONDS * SECOND_NS;
-    uint64_t until_ns = cluster->world.now_ns + CONVERGE_NS + longer_ns / 4;
+    uint64_t longer_ns =
+        cluster->plan.liveness_ns - sim_stretch_ns(&cluster->plan, PHASE_SECONDS * SECOND_NS);
+    uint64_t until_ns =
+        cluster->world.now_ns + sim_stretch_ns(&cluster->plan, CONVERGE_NS) + longer_ns / 4;
     sim_faults_heal_all(cluster);
     sim_members_stop(cluster);
     sim_workload_stop(cluster);
@@ -552,11 +567,15 @@ collect_features(const struct sim_cluster *cluster, struct sim_run_result *resul
                     {"discovery", plan->discovery},
                     {"keys", plan->keys},
                     {"routers", plan->routers},
+                    {"lines", cluster->lines != NULL},
                     {"upgrade", plan->upgrade},
                     {"lmdb", plan->lmdb_per_mille > 0},
                     {"transactions", plan->transactions},
                     {"commands", plan->commands},
                     {"gentle", plan->gentle},
+                    {"calm", plan->calm},
+                    {"distant", plan->distant},
+                    {"quic", plan->quic},
                     {"tcp", plan->link_tcp}};
     size_t at = 0;
     for (size_t i = 0; i < BASE_COUNT_OF(features); i++)
@@ -626,7 +645,7 @@ collect(struct sim_cluster *cluster, struct sim_run_result *result)
 static void
 run_shutdown(struct sim_cluster *cluster)
 {
-    uint64_t until_ns = cluster->world.now_ns + SHUTDOWN_NS;
+    uint64_t until_ns = cluster->world.now_ns + sim_stretch_ns(&cluster->plan, SHUTDOWN_NS);
     uint32_t running = 1;
     while (running && cluster->verdict == SIM_PASSED && cluster->world.now_ns < until_ns) {
         running = 0;
@@ -656,7 +675,7 @@ run_cluster(const struct sim_run_options *options, struct sim_run_result *out_re
     run_safety(&cluster);
     sim_dense_calm_down(&cluster.plan);
     if (cluster.verdict == SIM_PASSED &&
-        (cluster.admin || cluster.plan.calm || cluster.plan.gentle))
+        (cluster.admin || cluster.plan.copies || cluster.plan.calm || cluster.plan.gentle))
         run_calm(&cluster);
     else if (cluster.verdict == SIM_PASSED)
         run_liveness(&cluster);
@@ -683,9 +702,11 @@ run_cluster(const struct sim_run_options *options, struct sim_run_result *out_re
     if (options->history)
         skein_linear_write(cluster.history, options->history);
     sim_sites_stop();
+    sim_distances_stop(&cluster);
     sim_upgrade_close(&cluster);
     sim_keys_close(&cluster);
     sim_routers_close(&cluster);
+    sim_lines_close(&cluster);
     sim_members_close(&cluster);
     sim_oracle_close(&cluster);
     sim_links_forget(&cluster.links);

@@ -5,6 +5,7 @@
 #include <stddef.h>
 #include <string.h>
 
+#include "kv/sim/lines.h"
 #include "skein/error.h"
 #include "skein/quic.h"
 
@@ -62,6 +63,12 @@ static const struct row rows[] = {
      "with dense and --partitions: split all the time, and strike at each step"},
     {"large", KIND_SWITCH, IN_PLAN(large), 0, 1, 1,
      "no faults, but copies that outlast every timeout, on nodes that are 70 % full"},
+    {"lines", KIND_SWITCH, IN_PLAN(lines), 0, 1, 1,
+     "during the faults, one node at a time has a slow line with a long queue"},
+    {"copies", KIND_SWITCH, IN_PLAN(copies), 0, 1, 1,
+     "no faults, but a refill, a catch-up or a backup on slow lines, which must disturb nobody"},
+    {"line-kbit", KIND_NUMBER, IN_PLAN(line_bits_per_second), 100, 10000000, 1000,
+     "a second, of a slow line's uplink"},
     {"layout-gap-ms", KIND_NUMBER, IN_PLAN(layout_gap_ns_max), 20, 60000, MS_NS,
      "between two of the operator's changes to the map, at most"},
     {"fault-gap-ms", KIND_NUMBER, IN_PLAN(fault_gap_ns_max), 20, 60000, MS_NS,
@@ -72,6 +79,14 @@ static const struct row rows[] = {
      "of a message, the most (shapes with tails go beyond)"},
     {"latency-shape", KIND_SHAPE, IN_PLAN(latency_shape), 0, SIM_NET_SHAPE_COUNT - 1, 1,
      "uniform, fixed, exponential, heavy or two-peaks"},
+    {"distant", KIND_SWITCH, IN_PLAN(distant), 0, 1, 1,
+     "each pair of nodes has its own round trip, and the election timeout suits the longest"},
+    {"round-trip-ms", KIND_NUMBER, IN_PLAN(round_trip_ns_max), 1, 1000, MS_NS,
+     "with distant: between two nodes, at most"},
+    {"firewall", KIND_SWITCH, IN_PLAN(firewall), 0, 1, 1,
+     "with distant: the protocol that the link does not use is dropped"},
+    {"quic", KIND_SWITCH, IN_PLAN(quic), 0, 1, 1,
+     "nodes talk QUIC; keys goes with it; ends discovery"},
     {"piece-bytes", KIND_NUMBER, IN_PLAN(piece_bytes_max), 1, 65536, 1,
      "of a stream that arrive at once, at most"},
     {"tcp", KIND_SWITCH, IN_PLAN(link_tcp), 0, 1, 1,
@@ -309,6 +324,12 @@ sim_settings_apply(const struct sim_settings *settings, struct sim_plan *plan)
         else
             store(plan, &rows[item->row], item->value);
     }
+    if (plan->copies) {
+        bool has_routers = plan->routers;
+        make_calm(plan);
+        sim_lines_fit_copies(plan);
+        plan->routers = has_routers;
+    }
     if (plan->calm || plan->large)
         make_calm(plan);
     if (plan->gentle)
@@ -327,14 +348,14 @@ sim_settings_apply(const struct sim_settings *settings, struct sim_plan *plan)
     }
     /* Careless operators and the final inspection of the API name the nodes by their addresses. */
     char libraries[SKEIN_QUIC_LIBRARIES_BYTES];
-    if (plan->routers && (plan->careless || plan->api || !sim_discovery_is_built() ||
-                          !skein_quic_libraries(libraries)[0]))
-        plan->routers = false;
-    plan->keys |= plan->routers;
-    plan->discovery &= !plan->routers;
+    bool has_quic = sim_discovery_is_built() && skein_quic_libraries(libraries)[0];
+    plan->routers &= has_quic && !plan->careless && !plan->api;
+    plan->quic &= has_quic;
+    plan->keys |= plan->routers || plan->quic;
+    plan->discovery &= !plan->routers && !plan->quic;
     /* Partitions and gossip share the real link's port, and only connections have versions. */
-    bool needs_tcp =
-        plan->partitions || plan->discovery || plan->careless || plan->history || plan->routers;
+    bool needs_tcp = plan->partitions || plan->discovery || plan->careless || plan->history ||
+                     plan->routers || plan->quic || (plan->distant && plan->calm);
     plan->discovery &= sim_discovery_is_built();
     if (plan->discovery) {
         plan->replaces = plan->members && !plan->partitions;
@@ -348,6 +369,15 @@ sim_settings_apply(const struct sim_settings *settings, struct sim_plan *plan)
     plan->commands |= plan->api;
     if (plan->latency_ns_max < plan->latency_ns_min)
         plan->latency_ns_max = plan->latency_ns_min;
+}
+
+bool
+sim_settings_have(const struct sim_settings *settings, const char *name)
+{
+    for (uint32_t i = 0; i < settings->count; i++)
+        if (strcmp(name_of(settings->items[i].row), name) == 0)
+            return true;
+    return false;
 }
 
 bool

@@ -4,6 +4,7 @@
 
 #include "sim/world/nat.h"
 #include "sim/world/net_internal.h"
+#include "sim/world/net_line.h"
 #include "skein/error.h"
 
 #define DATAGRAM_BYTES_MAX 65507
@@ -219,7 +220,7 @@ on_arrival(struct sim_event *event)
     struct skein_endpoint name = packet->to;
     name.addr = packet->destination;
     struct sim_datagram *socket = find_ranked(net, packet->to_host, &name, packet->rank);
-    bool lost = from != to && (sim_net_blocked(net, from, to) ||
+    bool lost = from != to && (net_drops(net, from, to, false) ||
                                sim_chance(net->world, net->options.loss_per_mille));
     sim_trace_event(&net->world->trace, from, "net.datagram", to, packet->bytes, lost);
     if (!lost && !socket) {
@@ -257,9 +258,11 @@ post(struct sim_datagram *from, struct sim_host *to_host, const struct skein_end
     packet->destination = to->addr;
     packet->answers = from->has_peer;
     packet->bytes = bytes;
+    from->host->datagram_bytes += bytes;
     memcpy(packet->data, data, bytes);
     list_push_back(&net->packets, &packet->link);
-    uint64_t latency_ns = sim_net_latency_ns(net, from->host->number, to_host->number);
+    uint64_t latency_ns = sim_net_latency_ns(net, from->host->number, to_host->number) +
+                          sim_line_carry(net, from->host->number, to_host->number, bytes, false);
     sim_event_at(net->world, &packet->event, net->world->now_ns + latency_ns);
     return packet;
 }
@@ -273,7 +276,8 @@ post_to_all(struct sim_datagram *from, const struct skein_endpoint *to, const ui
     if (!to->is_unix && is_group(&to->addr)) {
         list_for_each (link, &net->datagrams) {
             struct sim_datagram *socket = LIST_ENTRY(link, struct sim_datagram, link);
-            if (!has_name(socket, to) || !in_group(socket, &to->addr))
+            if (!has_name(socket, to) || !in_group(socket, &to->addr) ||
+                sim_line_is_full(net, from->host->number, socket->host->number))
                 continue;
             struct sim_packet *packet = post(from, socket->host, to, data, bytes);
             while (find_ranked(net, socket->host, to, packet->rank) != socket)
@@ -286,6 +290,8 @@ post_to_all(struct sim_datagram *from, const struct skein_endpoint *to, const ui
     struct sim_host *host =
         to->is_unix ? from->host : nat_route(net, from->host, &source, &destination);
     for (int i = 0; host && i < 2; i++) {
+        if (sim_line_is_full(net, from->host->number, host->number))
+            break;
         struct sim_packet *packet = post(from, host, to, data, bytes);
         if (host == from->host)
             break;

@@ -197,6 +197,7 @@ open_link(struct node_settings *settings, char out_why[512])
     link.listen = settings->peer_listen.port ? &settings->peer_listen : NULL;
     link.awaits_members = !settings->discovery.discover; /* gossip has looked already */
     link.loopback_only = !settings->allow_plaintext;
+    link.tick_ns = replica->tick_ns;
     link.election_ns = replica->tick_ns * replica->election_ticks;
     node_keys_apply(settings, &link);
     node_discovery_apply(&settings->discovery, &link);
@@ -285,7 +286,7 @@ open_admin(struct node *node, char out_why[512])
     options.trust_network = node_trusts_network(settings);
     options.loopback_peers_only = !settings->allow_plaintext;
     options.backup_dir = settings->admin.backup_dir;
-    options.timeout_ns = settings->command_timeout_ns;
+    options.timeout_ns = node_command_timeout_ns(settings);
     options.config = settings->config;
     int rc = node->service->manage(node, &options, out_why);
     if (rc == 0 && node->admin && node->files[0])
