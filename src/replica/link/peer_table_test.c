@@ -332,8 +332,8 @@ authenticate_pings(void *arg)
         struct keyed_node *node = &nodes[i];
         skein_assert(skein_key_generate(&node->key) == 0);
         node->secure = link_secure_open(&(struct link_tcp_options){.key = &node->key});
-        skein_assert(link_secure_start(node->secure, &loopback, &(struct link_secure_handler){0}) ==
-                     0);
+        skein_assert(
+            link_secure_start(node->secure, &loopback, 0, &(struct link_secure_handler){0}) == 0);
         /* A busy machine must not make a handshake time out. */
         node->table = peer_table_open(i == 1 ? 1 : 2, "test", 60 * SECOND_NS, node->secure, true);
     }
