@@ -8,6 +8,7 @@
 #include "base/amount.h"
 #include "db/redis/client.h"
 #include "kv/sim/cluster.h"
+#include "kv/sim/routers.h"
 #include "replica/white_box.h"
 #include "sim/world/net_line.h"
 
@@ -24,6 +25,9 @@
 #define QUEUE_NS_MAX (250 * MS_NS)
 #define WRITE_NS_MAX (500 * MS_NS)
 #define LINE_PERCENT_MIN 40u
+/* A restarted node needs this long for its handshakes through a relay on a slow line. */
+#define HANDSHAKES_NS (5 * SECOND_NS)
+#define HANDSHAKES_WRITE_NS_MAX (2 * SECOND_NS)
 
 enum task { TASK_REFILL, TASK_CATCH_UP, TASK_BACKUP, TASK_COUNT };
 
@@ -190,6 +194,15 @@ back_up(struct kv_client *client)
     return rc;
 }
 
+/* If the leader is the only relay, the handshakes of the restarted node with both other nodes cross
+ * its line. They are not bulk data, and fill 500 kbit/s for a few seconds. */
+static bool
+relays_handshakes(const struct sim_lines *lines, uint64_t at_ns)
+{
+    return lines->task == TASK_CATCH_UP && sim_routers_is_only_relay(lines->leader) &&
+           at_ns < lines->stage_ns + HANDSHAKES_NS;
+}
+
 /* Writes through a follower during the copy, which crosses the leader's queue twice. */
 static void
 write_meanwhile(void *arg)
@@ -204,8 +217,11 @@ write_meanwhile(void *arg)
         uint64_t begun_ns = skein_now_ns();
         kv_client_send(client, argv, BASE_COUNT_OF(argv));
         rc = receive(client, &is_ok);
-        if (lines->stage == STAGE_COPYING)
-            lines->write_ns_max = amount_max(lines->write_ns_max, skein_now_ns() - begun_ns);
+        uint64_t took_ns = skein_now_ns() - begun_ns;
+        bool is_excused = took_ns <= HANDSHAKES_WRITE_NS_MAX &&
+                          relays_handshakes(lines, lines->cluster->world.now_ns - took_ns);
+        if (lines->stage == STAGE_COPYING && !is_excused)
+            lines->write_ns_max = amount_max(lines->write_ns_max, took_ns);
         (void)!skein_sleep(skein_deadline_in(WRITE_GAP_NS));
     }
     if (rc < 0)
