@@ -7,6 +7,8 @@
 #include "kv/sim/oracle/oracle.h"
 
 #define PAUSE_NS_MAX (6 * SECOND_NS)
+/* The zones go round by the number of the node (kv/sim/node.c). */
+#define ZONE_COUNT 3u
 
 /* A Raft group that one more failure would stop. It has no padding, and is compared as a whole. */
 struct weakness {
@@ -60,14 +62,42 @@ find_weakness(struct sim_node *judge)
     return found;
 }
 
+/* The operator may attach a read replica to the last node of a zone that is not drained. That
+ * zone then cannot get a voter, and health is right to say so. */
+static bool
+has_zone_with_only_reader(const struct partition_map *map)
+{
+    for (uint32_t i = 0; map && i < map->count; i++) {
+        const struct partition *partition = &map->partitions[i];
+        uint32_t voting = 0, reading = 0;
+        for (uint32_t k = 0; k < partition->holder_count; k++) {
+            const struct partition_holder *holder = &partition->holders[k];
+            uint32_t zone = 1u << holder->node % ZONE_COUNT;
+            voting |= holder->role == PARTITION_VOTER ? zone : 0;
+            reading |= holder->role == PARTITION_LEARNER ? zone : 0;
+        }
+        if (reading & ~voting)
+            return true;
+    }
+    return false;
+}
+
 static void
 expect_ok(struct sim_node *node, const struct health *health)
 {
-    const json_t *worst = json_array_get(health->problems, 0);
-    if (health->figures.worst != HEALTH_NOTICE)
+    for (size_t i = 0; i < json_array_size(health->problems); i++) {
+        const json_t *problem = json_array_get(health->problems, i);
+        const char *severity = json_string_value(json_object_get(problem, "severity"));
+        const char *code = json_string_value(json_object_get(problem, "code"));
+        if (strcmp(severity, "notice") == 0 ||
+            (strcmp(code, "zone_majority") == 0 && has_zone_with_only_reader(sim_node_map(node))))
+            continue;
         sim_violation(node->cluster, SIM_LIVENESS,
                       "without any fault, node %u calls the cluster %s: %s", node->host->number,
-                      health_verdict(health), json_string_value(json_object_get(worst, "message")));
+                      health_verdict(health),
+                      json_string_value(json_object_get(problem, "message")));
+        return;
+    }
 }
 
 /* Judging takes time, so only a weakness that lasts throughout counts. A notice may say that the
