@@ -47,16 +47,30 @@ bool
 ship_range_has(const struct ship_range *range, const struct ship_piece *piece)
 {
     return piece->kind == SHIP_LOG && range->first_number <= piece->number &&
-           piece->number <= range->last_number &&
+           piece->number <= range->last_number && piece->from_ms <= range->until_ms &&
            (piece->number > range->base.number || piece->until_ms > range->base.until_ms);
 }
 
+/* Whether @log, which @range does not reach, follows a later backup that got a used number. It then
+ * belongs to the next chain, and shows no loss. The `start` of that chain may have expired. */
+static bool
+is_of_next_chain(const struct ship_timeline *timeline, const struct ship_range *range,
+                 const struct ship_piece *log)
+{
+    for (const struct ship_piece *backup = timeline->pieces; backup->number < log->number; backup++)
+        if ((backup->kind == SHIP_START ||
+             (backup->kind == SHIP_BASE && backup->number <= range->base.number)) &&
+            range->until_ms < backup->until_ms && backup->until_ms <= log->until_ms)
+            return true;
+    return false;
+}
+
 /* Finds how far the logs from @first_number on continue the backup, by their times. **Returns** the
- * number of the first log that begins after that, or 0 if there is none. */
+ * number of the chain's first log that begins after that, or 0 if there is none. */
 static uint64_t
 measure_range(const struct ship_timeline *timeline, struct ship_range *range, uint64_t first_number)
 {
-    const struct ship_range allowed = {range->base, first_number, range->last_number};
+    const struct ship_range allowed = {range->base, first_number, range->last_number, UINT64_MAX};
     uint64_t unreached_number = 0;
     range->first_number = range->base.number + 1;
     range->until_ms = range->base.until_ms;
@@ -65,7 +79,7 @@ measure_range(const struct ship_timeline *timeline, struct ship_range *range, ui
         if (!ship_range_has(&allowed, log))
             continue;
         if (log->from_ms > range->until_ms) {
-            if (unreached_number == 0)
+            if (unreached_number == 0 && !is_of_next_chain(timeline, range, log))
                 unreached_number = log->number;
         } else if (log->until_ms > range->until_ms) {
             range->first_number = amount_min(range->first_number, log->number);
@@ -198,12 +212,24 @@ ship_timeline_judge(struct ship_timeline *timeline)
     follow_head(&walk);
 }
 
+/* Whether @range has a backup of the chain before, whose number the last chain has used again. */
+static bool
+is_left_behind(const struct ship_timeline *timeline, const struct ship_range *range)
+{
+    for (const struct ship_range *other = timeline->ranges; other < range; other++)
+        if (other->base.until_ms > range->until_ms && other->last_number >= range->last_number)
+            return true;
+    return false;
+}
+
 const struct ship_range *
 ship_timeline_present(const struct ship_timeline *timeline)
 {
     if (timeline->range_count == 0)
         return NULL;
     const struct ship_range *range = &timeline->ranges[timeline->range_count - 1];
+    while (is_left_behind(timeline, range))
+        range--;
     if (range->last_number < timeline->last_number ||
         range->until_ms < timeline->head.last.until_ms)
         return NULL;

@@ -98,10 +98,48 @@ check_start_with_used_number(void **state)
                                         PIECE(4, SHIP_BASE, 38, 41),  PIECE(5, SHIP_LOG, 60, 70)};
     struct ship_inventory inventory = inventory_of(pieces, BASE_COUNT_OF(pieces));
     assert_true(count_chosen(&inventory, 25) > 0 && count_chosen(&inventory, 35) > 0);
-    assert_true(count_chosen(&inventory, 43) < 0);
+    assert_int_equal(count_chosen(&inventory, 43), -SKEIN_ENOTFOUND);
+    assert_int_equal(inventory.timelines->hole_count, 0);
+    assert_int_equal(ship_timeline_present(inventory.timelines)->base.number, 3);
     assert_int_equal(count_expired(&inventory, 35), 0);
     (void)count_expired(&inventory, 55);
     assert_true(count_chosen(&inventory, 55) > 0 && count_chosen(&inventory, 70) > 0);
+    ship_inventory_deinit(&inventory);
+}
+
+/* Both chains have a log with number 4. Only a log that is really lost counts as missing. */
+static void
+check_logs_of_two_chains(void **state)
+{
+    struct ship_piece pieces[] = {PIECE(1, SHIP_START, 1, 10),  PIECE(2, SHIP_LOG, 10, 20),
+                                  PIECE(3, SHIP_START, 45, 50), PIECE(3, SHIP_LOG, 20, 30),
+                                  PIECE(4, SHIP_LOG, 30, 40),   PIECE(4, SHIP_LOG, 50, 60),
+                                  PIECE(5, SHIP_LOG, 60, 70)};
+    struct ship_inventory inventory = inventory_of(pieces, BASE_COUNT_OF(pieces));
+    assert_int_equal(inventory.timelines->hole_count, 0);
+    assert_int_equal(count_chosen(&inventory, 40), 4);
+    ship_inventory_deinit(&inventory);
+
+    pieces[6].from_ms = 65 * MINUTE_MS;
+    inventory = inventory_of(pieces, BASE_COUNT_OF(pieces));
+    assert_int_equal(count_chosen(&inventory, 68), -SKEIN_ECORRUPT);
+    assert_null(ship_timeline_present(inventory.timelines));
+    ship_inventory_deinit(&inventory);
+}
+
+/* A backup of the chain before outlives the start that has used its numbers again. */
+static void
+check_backup_left_behind(void **state)
+{
+    const struct ship_piece pieces[] = {PIECE(3, SHIP_START, 45, 50), PIECE(4, SHIP_LOG, 50, 60),
+                                        PIECE(4, SHIP_BASE, 58, 61),  PIECE(5, SHIP_LOG, 30, 40),
+                                        PIECE(5, SHIP_LOG, 60, 70),   PIECE(5, SHIP_BASE, 38, 41),
+                                        PIECE(6, SHIP_LOG, 70, 80)};
+    struct ship_inventory inventory = inventory_of(pieces, BASE_COUNT_OF(pieces));
+    assert_int_equal(count_expired(&inventory, 65), 2);
+    assert_int_equal(inventory.timelines->hole_count, 0);
+    assert_int_equal(ship_timeline_present(inventory.timelines)->base.number, 4);
+    assert_true(count_chosen(&inventory, 80) > 0);
     ship_inventory_deinit(&inventory);
 }
 
@@ -135,6 +173,8 @@ main(void)
     const struct CMUnitTest tests[] = {cmocka_unit_test(check_loss_behind_leftover),
                                        cmocka_unit_test(check_logs_that_overtake_a_backup),
                                        cmocka_unit_test(check_start_with_used_number),
+                                       cmocka_unit_test(check_logs_of_two_chains),
+                                       cmocka_unit_test(check_backup_left_behind),
                                        cmocka_unit_test(check_ancestors_go_in_order),
                                        cmocka_unit_test(check_clock_that_went_back_between_chains)};
     return cmocka_run_group_tests(tests, NULL, NULL);
