@@ -64,6 +64,16 @@ earliest_ms(const struct look *look)
     return from_ms;
 }
 
+/* A late write may have put an old cursor back, which does not know the newest keys. */
+static void
+name_present_keys(const struct shipper *shipper, const struct look *look, char out[SHIP_KEYS_BYTES])
+{
+    struct ship_timeline timeline = *look->timeline;
+    if (strcmp(look->id, shipper->chain.timeline) == 0)
+        timeline.head = shipper->chain.head;
+    ship_range_keys(&timeline, look->present, UINT64_MAX, out);
+}
+
 static void
 tell_contents(struct shipper *shipper, const struct look *look, uint64_t expired_ms)
 {
@@ -71,7 +81,7 @@ tell_contents(struct shipper *shipper, const struct look *look, uint64_t expired
     struct ship_contents contents = {look->id, earliest_ms(look), expired_ms, SHIP_LOST_NEWEST};
     if (timeline && look->present) {
         contents.loss = timeline->hole_count > 0 ? SHIP_LOST_OLDER : SHIP_LOST_NONE;
-        ship_range_keys(timeline, look->present, UINT64_MAX, contents.keys);
+        name_present_keys(shipper, look, contents.keys);
     }
     if (timeline && strcmp(look->id, shipper->chain.timeline) == 0)
         note_last_gap(&shipper->maintenance, timeline);
@@ -122,12 +132,9 @@ static bool
 needs_other_key(const struct shipper *shipper, const struct look *look)
 {
     const char *key = shipper->options->key;
-    struct ship_timeline timeline = *look->timeline;
     char keys[SHIP_KEYS_BYTES];
-    /* The stored cursor may be older than ours. */
-    timeline.head = shipper->chain.head;
-    ship_range_keys(&timeline, look->present, UINT64_MAX, keys);
-    return strcmp(ship_head_key(&timeline.head, &look->present->base), key) != 0 ||
+    name_present_keys(shipper, look, keys);
+    return strcmp(ship_head_key(&shipper->chain.head, &look->present->base), key) != 0 ||
            (keys[0] && strcmp(keys, key) != 0);
 }
 
