@@ -142,7 +142,9 @@ direction_main(void *arg)
     struct msg_gather gather = {0};
     struct skein_msg batch[BATCH_COUNT];
     int result = 0;
-    while (result == 0 && !skein_cancelled()) {
+    /* What has gathered would have left by now, so it is forwarded even if the proxy is stopped. */
+    size_t gathered_count = 0;
+    while (result == 0 && (!skein_cancelled() || gathered_count > 0)) {
         int count = skein_msg_recv_batch(direction->from, batch, BATCH_COUNT, SKEIN_NEVER);
         /* A socket that has left its pool may still have replies to send. */
         if (count == -SKEIN_EEOF && sends(direction->from))
@@ -154,8 +156,11 @@ direction_main(void *arg)
         result = forward_batch(direction, batch, count);
         uint64_t until_ns = count_for_gathering(direction, &gather, batch, count);
         skein_msg_release(batch, (size_t)count);
-        if (until_ns != 0 && result == 0)
+        gathered_count -= msg_min(gathered_count, (size_t)count);
+        if (until_ns != 0 && result == 0 && !skein_cancelled()) {
             skein_sleep(until_ns);
+            gathered_count = direction->from->inbox.count;
+        }
     }
     if (proxy->result == 0)
         proxy->result = result;

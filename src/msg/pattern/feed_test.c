@@ -285,6 +285,61 @@ a_publisher_that_dials_again_keeps_its_order(void)
     chain_close(&chain);
 }
 
+static void
+stoppable_proxy_main(void *arg)
+{
+    struct proxy *proxy = arg;
+    MUST_BE(skein_msg_proxy(proxy->xsub, proxy->xpub, NULL, SKEIN_NEVER), -SKEIN_ECANCELED);
+}
+
+/* **Returns** whether the proxy holds back some of the @count publications that it has received. */
+static bool
+is_gathering(const struct proxy *proxy, uint32_t count)
+{
+    /* The last pause gives a proxy that does not gather its turn. */
+    for (bool has_all = false; !has_all;) {
+        has_all = msg_test_stats(proxy->xsub).traffic.received_count == count;
+        MUST_BE(skein_sleep(skein_deadline_in(1000000)), 0);
+        skein_yield();
+    }
+    return msg_test_stats(proxy->xsub).traffic.recv_queue_bytes > 0;
+}
+
+/* A machine that is too busy for a dense feed only shows that nothing is lost without gathering. */
+static void
+a_stopped_proxy_forwards_what_has_gathered(void)
+{
+    struct chain chain;
+    struct skein_msg_socket *subs[4];
+    chain_open(&chain, 0, NULL, NULL);
+    struct proxy proxy = {msg_test_dial(SKEIN_MSG_XSUB, NULL, chain.url, SKEIN_MSG_DIALECT_MSG),
+                          msg_test_open(SKEIN_MSG_XPUB, NULL)};
+    MUST_BE(skein_msg_set(proxy.xpub, SKEIN_MSG_GATHER_NS, 100000000, NULL), 0);
+    chain.url = msg_test_listen(proxy.xpub, TCP, NULL);
+    skein_scope_init(&proxy.scope);
+    MUST_BE(skein_spawn(&proxy.scope, "proxy", stoppable_proxy_main, &proxy, SKEIN_STACK_LARGE), 0);
+    MUST_BE(skein_msg_wait_subscribed(proxy.xsub, msg_test_soon()), 0);
+    for (size_t i = 0; i < BASE_COUNT_OF(subs); i++)
+        subs[i] = settled_subscriber(&chain, "p.*");
+    uint32_t count = 0;
+    uint64_t until_ns = skein_deadline_in(UINT64_C(4000000000));
+    do {
+        count++;
+        MUST_BE(skein_msg_publish(chain.pub, "p.0", &count, sizeof(count), msg_test_soon()), 0);
+    } while (!is_gathering(&proxy, count) && skein_now_ns() < until_ns);
+    skein_scope_cancel(&proxy.scope);
+    skein_scope_join(&proxy.scope);
+    MUST_BE(msg_test_stats(proxy.xsub).traffic.recv_queue_bytes, 0);
+    for (size_t i = 0; i < BASE_COUNT_OF(subs); i++) {
+        for (uint32_t number = 0; number < count; number++)
+            MUST_BE(expect_number(subs[i], number), 0);
+        msg_test_abort(subs[i]);
+    }
+    msg_test_abort(proxy.xpub);
+    msg_test_abort(proxy.xsub);
+    chain_close(&chain);
+}
+
 static int
 all_cases(void *arg)
 {
@@ -302,6 +357,7 @@ all_cases(void *arg)
     }
     values_beyond_the_budget_are_a_gap();
     a_publisher_that_dials_again_keeps_its_order();
+    a_stopped_proxy_forwards_what_has_gathered();
     a_proxy_keeps_the_values_of_a_publisher_that_has_finished(SKEIN_MSG_DIALECT_MSG);
     a_proxy_keeps_the_values_of_a_publisher_that_has_finished(SKEIN_MSG_DIALECT_ZMTP);
     return 0;
