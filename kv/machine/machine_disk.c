@@ -89,6 +89,7 @@ struct warming {
     struct machine decoder; /* a copy, because other fibers decode commands during a read */
     struct bytes keys[WARM_KEYS_MAX];
     size_t count;
+    bool is_cancelled;
     struct wire_writer room; /* of the keys' bytes */
     size_t at[WARM_KEYS_MAX];
 };
@@ -99,7 +100,7 @@ read_keys(struct warming *warming)
     const struct keyspace *keys = &warming->machine->keys;
     for (size_t i = 0; i < warming->count; i++)
         warming->keys[i].data = warming->room.data + warming->at[i];
-    if (!keys->loading && !skein_cancelled())
+    if (!keys->loading && !warming->is_cancelled)
         keys->table->ops->disk->warm(keys->table, warming->keys, warming->count);
     warming->count = warming->room.count = 0;
 }
@@ -114,6 +115,7 @@ add_key(void *owner, const struct keyspace *keys, struct kv_arg key)
         read_keys(warming);
         store_pulse_beat(0);
         skein_yield(); /* keys that are all in memory suspend nothing */
+        warming->is_cancelled = skein_cancelled();
     }
     warming->at[warming->count] = warming->room.count;
     size_t room = KEYSPACE_KEY_HEAD_BYTES_MAX + key.count;
@@ -130,6 +132,7 @@ kv_warm_named_keys(struct machine *machine, const struct bytes *batches, size_t 
     warming->decoder.argv = NULL;
     warming->decoder.argv_capacity = 0;
     warming->count = 0;
+    warming->is_cancelled = false;
     warming->room = (struct wire_writer){0};
     kv_machine_each_key(&warming->decoder, batches, count, add_key, warming);
     read_keys(warming);
