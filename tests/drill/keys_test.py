@@ -271,9 +271,9 @@ def packets_of_dev(c, *flags):
         if packet[9] == socket.IPPROTO_TCP and (payload := packet[20 + packet[32] // 16 * 4 :]):
             streams.setdefault(frozenset([packet[20:22], packet[22:24]]), []).append(payload)
     # The failure detector has TCP connections of its own, which carry no data (design note 0098).
-    # After its hello, it sends only a greeting byte and zeros.
+    # After its hello, it sends only a greeting byte and zeros, or with keys a handshake and HMACs.
     data_streams = sum(any(b"KIEGUEST\x80" not in payload and len(set(payload)) > 2 for payload in stream)
-                       for stream in streams.values())
+                       for stream in streams.values() if b"KIEGUEST\x81" not in stream[0])
     return found, udp, data_streams
 
 

@@ -420,6 +420,7 @@ NODE_SCENARIO(protocols_admit_nodes_and_roles)
     open_site(4, "--node 4 --key /guest --peers 4=%s@10.0.0.1:7104", text_of(&guest_key));
     expect_dials(1, 2);
     EXPECT_IS(skein_node_link(sites[1].node, 2), SKEIN_NODE_LINK_DIRECT);
+    EXPECT_IS(skein_node_peer_timeout_ns(sites[1].node), 1000000000);
     EXPECT_IS(skein_node_link(sites[1].node, 1), SKEIN_NODE_LINK_DOWN);
     EXPECT_IS(skein_node_link(sites[1].node, 4), SKEIN_NODE_LINK_DOWN);
     EXPECT_IS(skein_node_connect(sites[1].node, 2, OPEN, &conn, in_ms(5000)), -SKEIN_EPROTO);

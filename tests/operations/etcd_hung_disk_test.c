@@ -70,7 +70,8 @@ open_watch(struct clients *clients, uint64_t deadline_ns)
 static int
 workload_main(struct skein_sim *sim, void *record)
 {
-    struct clients clients = {.sim = sim, .record = record, .node_count = NODE_COUNT, .seen = 1};
+    struct clients clients = {
+        .sim = sim, .record = record, .node_count = NODE_COUNT, .seen = 1, .stretch = 1};
     for (uint32_t i = 0; i < NODE_COUNT; i++) {
         char target[32], why[SKEIN_WHY_BYTES];
         snprintf(target, sizeof(target), "10.0.0.%u:%d", i + 1, CLIENT_PORT);

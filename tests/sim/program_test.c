@@ -330,7 +330,7 @@ direct_faults(void)
         CHECK(ms_to_relay() < 50);
     }
     skein_sim_slow(sim, 1, 2, 700 * MS_NS);
-    CHECK(ms_to_relay() / 100 == 7);
+    CHECK(ms_to_relay() / 100 == 14); /* once to connect, and once for the request */
     skein_sim_heal(sim, 1, 2);
     skein_sim_pause(sim, 2, 1500 * MS_NS);
     CHECK(ms_to_relay() / 100 == 15);
