@@ -552,7 +552,7 @@ run_in(void *arg, const char *work)
         .wants_vanished = undo->keep || ((undo->listing.key || undo->listing.pattern) &&
                                          !undo->replace && !undo->exact),
         .goes_back = !undo->is_by_key,
-        .takes_any_loss = undo->keep,
+        .takes_any_loss = undo->keep || undo->replace,
         .given = undo->at ? &undo->given : NULL};
     limits_raise_descriptors(); /* each partition that is replayed on disk keeps files open */
     setenv("TMPDIR", work, 1);

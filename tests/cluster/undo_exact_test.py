@@ -319,8 +319,8 @@ def case_released():
     with started() as (store, client):
         client.pipeline(each(named("u") + named("cfg"), "SET K old"))
         client.pipeline(each(named("cfg"), "SET K new"))
-        for flags in ([], ["--replace"]):
-            assert "--exact" in undo(store, *flags, status=1, says="no write stands out")
+        assert "--exact" in undo(store, status=1, says="no write stands out")
+        undo(store, "--replace", "--dry-run", says="replace 150")
         client.pipeline(each(named("u"), "DEL K"))
         time.sleep(0.01)
         client.pipeline(each(named("cfg"), "APPEND K er") + each(named("tmp"), "SET K 1") + each(named("tmp"), "PEXPIREAT K 1"))
