@@ -11,4 +11,7 @@ if build_tests
     suite: 'unit', protocol: 'exitcode')
   test('shipping/inventory', executable('shipping_inventory_test', 'inventory_test.c', dependencies: [shipping, cmocka]),
     suite: 'unit', protocol: 'exitcode')
+  test('shipping/maintenance',
+    executable('shipping_maintenance_test', 'maintenance_test.c', dependencies: [shipping, cmocka]),
+    suite: 'unit', protocol: 'exitcode')
 endif
