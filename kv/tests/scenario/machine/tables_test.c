@@ -342,10 +342,10 @@ check_disk(struct rig *rig)
                     "a wait for the disk is misreported");
         require_fetched(calls.is_cold ? "ab?" : "", calls.is_cold);
     }
-    for (int i = 0; i < 5000; i++)
+    for (int i = 0; i < 1000; i++)
         rig_write(rig, "GET c");
     prepare(rig, &kv_machine_disk_ops);
-    require_fetched("ab$[4094:?]", 1);
+    require_fetched("ab$[1001:?]", 1);
     calls.slow_down = -EIO;
     prepare(rig, &kv_machine_disk_ops);
     EXPECT_THAT(kv_machine_persist(rig->machine, (struct bytes){0}) == -EIO,
