@@ -5,6 +5,7 @@
 #include "base/mutation.h"
 #include "base/units.h"
 #include "kv/server/lag.h"
+#include "kv/server/timeouts.h"
 #include "skein/error.h"
 #include "skein/timer.h"
 
@@ -48,9 +49,16 @@ kv_block_session_return(struct kv_blocked *blocked, const struct kv_block_sessio
 bool
 kv_block_may_learn_outcome(struct kv_server *server, uint16_t slot, uint64_t begun_ns)
 {
-    return !server->stopping && skein_now_ns() < begun_ns + DOUBT_NS &&
-           skein_sleep(skein_deadline_in(DOUBT_PAUSE_NS)) == 0 &&
-           (kv_leader_is_known(server, slot) || kv_leader_answers(server, slot));
+    /* With slow disks, even a planned change of the leader leaves none for seconds. */
+    uint64_t election_end_ns = timeouts_deadline(kv_server_timeouts(server), TIMEOUT_FAILOVER);
+    while (!server->stopping && skein_now_ns() < begun_ns + DOUBT_NS &&
+           skein_sleep(skein_deadline_in(DOUBT_PAUSE_NS)) == 0) {
+        if (kv_leader_is_known(server, slot) || kv_leader_answers(server, slot))
+            return true;
+        if (skein_now_ns() >= election_end_ns)
+            break;
+    }
+    return false;
 }
 
 /* A call that had to send its write twice reports a refusal as unknown. A new call reports it. */
