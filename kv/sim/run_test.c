@@ -137,6 +137,18 @@ distance_and_firewalls_are_no_faults(void **state)
         .seconds = 14, .group_count = 1, .client_count = 1);
 }
 
+/* If opening a session takes a round trip for each partition, clients give up and ask again. */
+static void
+sessions_open_on_many_distant_partitions(void **state)
+{
+    struct sim_run_result result = RUN("partitions=on,distant=on,round-trip-ms=700,"
+                                       "transactions=off,commands=off,lines=off,quic=off",
+                                       .seed = 1, .seconds = 40, .group_count = 16,
+                                       .client_count = 2, .faults_off = NO_FAULTS);
+    assert_true(result.group_count >= 16);
+    assert_true(result.once_ops > 0 && result.once_attempts < 10 * result.once_ops);
+}
+
 static void
 all_sizes_of_a_cluster_serve(void **state)
 {
@@ -565,6 +577,7 @@ main(void)
         cmocka_unit_test(the_trace_costs_no_event),
         cmocka_unit_test(seeds_pass_and_much_happens),
         cmocka_unit_test(distance_and_firewalls_are_no_faults),
+        cmocka_unit_test(sessions_open_on_many_distant_partitions),
         cmocka_unit_test(all_sizes_of_a_cluster_serve),
         cmocka_unit_test(groups_are_drawn_and_sleep),
         cmocka_unit_test(members_change),

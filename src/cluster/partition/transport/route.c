@@ -1,8 +1,15 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Calls that follow the map: for one key, for all keys, and for sessions. */
+#include "base/amount.h"
 #include "cluster/partition/internal.h"
+#include "cluster/partition/timeouts.h"
 #include "replica/audit.h"
 #include "replica/session/sessions.h"
+
+#define LAN_ROUND_TRIP_NS_MAX (20 * MS_NS)
+/* One round trip for each partition. A change of a session needs up to four, and should end well
+ * within a command's timeout. */
+#define IN_TURN_NS_MAX (500 * MS_NS)
 
 static const struct partition_map *
 map_of(const struct partition_shard *shard)
@@ -55,32 +62,45 @@ partition_route(struct partition_shard *shard, struct bytes key, struct replica_
     return call->status;
 }
 
-/* Calls @step for the partitions in turn, and again by a newer map when it returns -SKEIN_EMOVED.
- * Partitions never merge, so the start of the next range is the start of a partition in any map. */
+/* Consecutive partitions, copied because the map may change while they are called. */
+struct batch {
+    struct partition *partitions;
+    uint32_t count;
+    uint32_t done_count; /* so many from the first on need no further call */
+};
+
+/* Calls @step for up to @width partitions at a time, and again by a newer map for those that it has
+ * not done when it returns -SKEIN_EMOVED. Partitions never merge, so the start of a range is the
+ * start of a partition in any later map. */
 static int
-walk(struct partition_shard *shard,
-     int (*step)(struct partition_shard *shard, struct partition partition, void *arg,
+walk(struct partition_shard *shard, uint32_t width,
+     int (*step)(struct partition_shard *shard, struct batch *batch, void *arg,
                  uint64_t deadline_ns),
      void *arg, uint64_t deadline_ns)
 {
-    int rc = await_first_map(shard, deadline_ns);
-    if (rc < 0)
-        return rc;
+    struct partition *partitions = mem_alloc(width * sizeof(*partitions));
     struct partition_bound at = map_of(shard)->partitions[0].start;
-    for (;;) {
-        const struct partition *partition = partition_map_owner(map_of(shard), &at);
-        struct skein_partition_range range = partition_range(map_of(shard), partition);
+    int rc = 0;
+    for (bool is_last = false; rc == 0 && !is_last;) {
+        struct batch batch = {partitions};
         uint32_t epoch = map_of(shard)->epoch;
-        rc = step(shard, *partition, arg, deadline_ns);
-        if (rc == -SKEIN_EMOVED)
-            rc = partition_await_map(shard, epoch, deadline_ns);
-        else if (range.endless)
-            return rc;
-        else
+        while (batch.count < width && !is_last) {
+            const struct partition *partition = partition_map_owner(map_of(shard), &at);
+            struct skein_partition_range range = partition_range(map_of(shard), partition);
+            partitions[batch.count++] = *partition;
             at = range.end;
-        if (rc < 0)
-            return rc;
+            is_last = range.endless;
+        }
+        rc = step(shard, &batch, arg, deadline_ns);
+        if (rc == -SKEIN_EMOVED) {
+            skein_assert(batch.done_count < batch.count);
+            at = partitions[batch.done_count].start;
+            is_last = false;
+            rc = partition_await_map(shard, epoch, deadline_ns);
+        }
     }
+    mem_free(partitions);
+    return rc;
 }
 
 struct visit {
@@ -90,10 +110,11 @@ struct visit {
 };
 
 static int
-visit_one(struct partition_shard *shard, struct partition partition, void *arg,
-          uint64_t deadline_ns)
+visit_one(struct partition_shard *shard, struct batch *batch, void *arg, uint64_t deadline_ns)
 {
     const struct visit *visit = arg;
+    const struct partition partition = batch->partitions[0];
+    skein_assert(batch->count == 1);
     struct partition_call one = call_for(shard, partition.id, visit->call);
     one.call.generation = partition.generation;
     int rc = partition.pruning ? -SKEIN_EMOVED : call_one(shard, &one, deadline_ns);
@@ -108,25 +129,65 @@ int
 partition_route_all(struct partition_shard *shard, const struct replica_call *call,
                     void (*visit)(void *arg, struct bytes reply), void *arg, uint64_t deadline_ns)
 {
-    return walk(shard, visit_one, &(struct visit){call, visit, arg}, deadline_ns);
+    int rc = await_first_map(shard, deadline_ns);
+    return rc < 0 ? rc : walk(shard, 1, visit_one, &(struct visit){call, visit, arg}, deadline_ns);
+}
+
+/* Makes the @calls for the batch's first `done_count` partitions. That count then ends before the
+ * first that failed. **Returns** that one's status, or @rc if none did. */
+static int
+call_batch(struct partition_shard *shard, struct batch *batch, struct partition_call *calls, int rc,
+           uint64_t deadline_ns)
+{
+    partition_call_all(shard, calls, batch->done_count, deadline_ns);
+    for (uint32_t i = batch->done_count; i-- > 0;) {
+        struct replica_call *call = &calls[i].call;
+        struct wire_reader in = wire_reader_of(call->reply.data, call->reply.count);
+        if (call->status == 0 && calls[i].op == PARTITION_GENERATION &&
+            wire_get_u32(&in) != batch->partitions[i].generation)
+            call->status = -SKEIN_EMOVED;
+        bytes_unref(&call->reply);
+        if (call->status < 0) {
+            rc = call->status;
+            batch->done_count = i;
+        }
+    }
+    return rc;
 }
 
 /* A child inherits what precedes the fence, so the generation must still be the map's afterwards.
- */
+ * Opening or closing a session a second time changes nothing. */
 static int
-change_session(struct partition_shard *shard, struct partition partition, void *arg,
-               uint64_t deadline_ns)
+change_session(struct partition_shard *shard, struct batch *batch, void *arg, uint64_t deadline_ns)
 {
-    struct partition_call change = call_for(shard, partition.id, arg);
-    struct partition_call probe = {PARTITION_GENERATION, partition.id, 0, {.kind = REPLICA_READ}};
-    int rc = call_one(shard, &change, deadline_ns);
-    bytes_unref(&change.call.reply);
-    if (rc < 0 || (rc = call_one(shard, &probe, deadline_ns)) < 0)
-        return rc;
-    struct wire_reader in = wire_reader_of(probe.call.reply.data, probe.call.reply.count);
-    rc = wire_get_u32(&in) == partition.generation ? 0 : -SKEIN_EMOVED;
-    bytes_unref(&probe.call.reply);
+    struct partition_call *calls = mem_alloc(batch->count * sizeof(*calls));
+    batch->done_count = batch->count;
+    for (uint32_t i = 0; i < batch->count; i++)
+        calls[i] = call_for(shard, batch->partitions[i].id, arg);
+    int rc = call_batch(shard, batch, calls, 0, deadline_ns);
+    if (batch->done_count > 0 && (rc == 0 || rc == -SKEIN_EMOVED)) {
+        for (uint32_t i = 0; i < batch->done_count; i++)
+            calls[i] = (struct partition_call){
+                PARTITION_GENERATION, batch->partitions[i].id, 0, {.kind = REPLICA_READ}};
+        rc = call_batch(shard, batch, calls, rc, deadline_ns);
+    }
+    mem_free(calls);
     return rc;
+}
+
+/* Going in turn avoids a burst of entries, but distant partitions would take too long that way. */
+static int
+change_everywhere(struct partition_shard *shard, struct replica_call *call, uint64_t deadline_ns)
+{
+    int rc = await_first_map(shard, deadline_ns);
+    if (rc < 0)
+        return rc;
+    struct timeouts timeouts = partition_timeouts(shard);
+    /* What exceeds the fifth of an election timeout that the manual allows is a full queue. */
+    uint64_t round_trip_ns = amount_min(timeouts.round_trip_ns, timeouts.election_ns / 5);
+    uint32_t count = map_of(shard)->count;
+    bool is_far = round_trip_ns > LAN_ROUND_TRIP_NS_MAX && count * round_trip_ns > IN_TURN_NS_MAX;
+    return walk(shard, is_far ? count : 1, change_session, call, deadline_ns);
 }
 
 int
@@ -141,7 +202,7 @@ partition_session_open(struct partition_shard *shard, uint64_t ttl_ms, uint64_t 
     wire_store(ttl, ttl_ms, sizeof ttl);
     while (call.session == 0)
         skein_entropy(&call.session, sizeof call.session);
-    int rc = walk(shard, change_session, &call, deadline_ns);
+    int rc = change_everywhere(shard, &call, deadline_ns);
     if (rc == 0)
         *out_session = call.session;
     return rc;
@@ -152,5 +213,5 @@ partition_session_close(struct partition_shard *shard, uint64_t session, uint64_
 {
     struct replica_call call = {
         .kind = REPLICA_WRITE, .session = session, .sequence = SESSIONS_CLOSE};
-    return session ? walk(shard, change_session, &call, deadline_ns) : -SKEIN_EINVALID;
+    return session ? change_everywhere(shard, &call, deadline_ns) : -SKEIN_EINVALID;
 }
