@@ -149,6 +149,14 @@ sessions_open_on_many_distant_partitions(void **state)
     assert_true(result.once_ops > 0 && result.once_attempts < 10 * result.once_ops);
 }
 
+/* The leader changes just as the deadline of a pop passes, and every sync takes 2 s. */
+static void
+a_pop_outwaits_a_slow_election(void **state)
+{
+    RUN("gentle=on,stranded=off,job-bytes=2000", .seed = 82, .seconds = 30, .node_count = 3,
+        .group_count = 1, .client_count = 1);
+}
+
 static void
 all_sizes_of_a_cluster_serve(void **state)
 {
@@ -578,6 +586,7 @@ main(void)
         cmocka_unit_test(seeds_pass_and_much_happens),
         cmocka_unit_test(distance_and_firewalls_are_no_faults),
         cmocka_unit_test(sessions_open_on_many_distant_partitions),
+        cmocka_unit_test(a_pop_outwaits_a_slow_election),
         cmocka_unit_test(all_sizes_of_a_cluster_serve),
         cmocka_unit_test(groups_are_drawn_and_sleep),
         cmocka_unit_test(members_change),
