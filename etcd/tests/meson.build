@@ -9,8 +9,9 @@ foreach name, more : {'import': 'etcd', 'clients': [], 'kubernetes': [], 'compar
 endforeach
 test('etcd/gateway', find_program('gateway_test.py'), args: skein_etcd_exe, suite: 'program', timeout: 180)
 test('etcd/sim', skein_etcd_exe, args: ['sim', '--seeds', '7'], suite: 'unit', timeout: 300)
+# The run ends with its nodes still up, and a sanitizer would report what jansson holds for them.
 test('etcd/hung_disk', executable('etcd_hung_disk_test', '../../tests/operations/etcd_hung_disk_test.c',
-  dependencies: [etcd_sim, sim_user]), suite: 'unit', timeout: 120)
+  dependencies: [etcd_sim, sim_user]), suite: ['unit', 'unsanitized'], timeout: 120)
 test('etcd/nodes', find_program('nodes_test.py'), args: [skein_etcd_exe, skein_exe],
   suite: 'program', timeout: 180)
 test('etcd/operations', find_program('operations_test.py'), args: [skein_etcd_exe, skein_exe],
