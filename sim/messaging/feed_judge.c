@@ -118,6 +118,8 @@ reception_judge(struct reception *reception, const struct skein_msg *message)
         judge_first(reception, id, topic);
     else if (feed.log[id].socket_count == feed.log[last].socket_count)
         judge_next(reception, id, topic);
+    else /* the second publisher gives each filter its own last value */
+        reception->topics[topic].repeat_count = 0;
     /* Last values come oldest first, so one publisher's topics are in order among each other. */
     if (reception->has_flags && reception->filter_count == 1 && !feed.has_own_caches &&
         reception->is_exact && is_undisturbed() && reception->flag_count == 0)
