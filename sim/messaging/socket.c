@@ -5,6 +5,7 @@
 #include <string.h>
 
 #include "base/assert.h"
+#include "msg/peer.h"
 #include "sim/messaging/topology.h"
 
 #define LOOK_NS (250 * MS_NS)
@@ -55,6 +56,15 @@ machine_of(const char *address)
     return 0;
 }
 
+/* A full receive queue stops reading until half of it is taken. Neither heartbeats nor the end of
+ * the stream pass meanwhile, and the simulator's TCP cannot be asked in their place. */
+static bool
+is_stopped_by_full_queue(const struct watched *watched, const struct skein_msg_peer_info *info)
+{
+    const struct msg_peer *peer = msg_peer_find(watched->socket, info->peer);
+    return peer->paused && info->traffic.recv_queue_bytes > peer->recv_bytes_max / 2;
+}
+
 /* A silent Skein peer is given up after three heartbeats and at most one more. Behind a backlog
  * that takes as long as with the default heartbeat, and only a vanished process counts. */
 static void
@@ -68,7 +78,7 @@ judge_peer(void *arg, const struct skein_msg_peer_info *info)
         watched->peers[slot].peer = info->peer;
         watched->peers[slot].seen_ns = now_ns;
     }
-    if (!info->extended || machine == 0)
+    if (!info->extended || machine == 0 || is_stopped_by_full_queue(watched, info))
         return;
     bool is_gone = run.boot_ns[machine] > watched->peers[slot].seen_ns;
     uint64_t silent_since_ns = is_gone ? run.boot_ns[machine] : run.alive_ns[machine];
