@@ -5,6 +5,7 @@
  */
 #include <stdio.h>
 
+#include "base/amount.h"
 #include "cluster/shipping/internal.h"
 
 /* Beyond both, replaying the logs would take much longer than reading a backup. */
@@ -96,6 +97,17 @@ look_deinit(struct look *look)
     *look = (struct look){0};
 }
 
+/* The cluster's time, as far as the chain shows it. A shipper that continues an old cursor is
+ * behind the stored logs. By its time, what a failed removal has left would be kept, and seem
+ * damaged. */
+static uint64_t
+chain_end_ms(const struct look *look)
+{
+    const struct ship_timeline *timeline = ship_inventory_find(&look->inventory, look->id);
+    const struct ship_range *present = timeline ? ship_timeline_present(timeline) : NULL;
+    return amount_max(look->until_ms, present ? present->until_ms : 0);
+}
+
 static int
 take_look(struct shipper *shipper, bool warns, struct look *look)
 {
@@ -113,9 +125,7 @@ take_look(struct shipper *shipper, bool warns, struct look *look)
         return rc;
     note_orphans(&shipper->maintenance, look);
     /* Neither this machine's clock nor the cluster's can remove anything alone. */
-    uint64_t now_ms = skein_wall_ns() / MS_NS;
-    if (last.until_ms < now_ms)
-        now_ms = last.until_ms;
+    uint64_t now_ms = amount_min(skein_wall_ns() / MS_NS, chain_end_ms(look));
     const struct ship_retention retention = {
         now_ms > options->keep_ms ? now_ms - options->keep_ms : 0, options->keep_count};
     ship_expire(&look->inventory, look->id, retention, &look->expired);
