@@ -95,14 +95,19 @@ def furnish(flags=SMALL):
     sh("mount -t tmpfs none /var/lib")
 
 
-def follow(steps, network="10.9.0."):
-    name_server(*(f"--host-record=db{i}.test,{network}{10 + i}" for i in (1, 2, 3, 4)))
-    for i in (1, 2, 3, 4):
+def prepare_machines(count=4, network="10.9.0.", flags=SMALL):
+    numbers = range(1, count + 1)
+    name_server(*(f"--host-record=db{i}.test,{network}{10 + i}" for i in numbers))
+    for i in numbers:
         Node(i, [], program=["true"])
         if ":" in network:
             sh(f"ip -n n{i} address add {network}{10 + i}/64 dev eth nodad")
-    furnish()
+    furnish(flags)
     pathlib.Path("rclone.conf").write_text(f"[offsite]\ntype = alias\nremote = {os.getcwd()}\n")
+
+
+def follow(steps, network="10.9.0."):
+    prepare_machines(network=network)
     if len(sys.argv) > 3:
         pathlib.Path("bin/skein-etcd").symlink_to(ETCD)
     subprocess.run(["bash", "-c", STEPS + steps, "-", TOP], check=True, timeout=550)

@@ -22,6 +22,10 @@ test('cluster/guide', guide_test, args: [skein_exe, 'life'], suite: ['program', 
 test('cluster/guide_ipv6', guide_test, args: [skein_exe, 'ipv6'], suite: ['program', 'full'], timeout: 600)
 test('cluster/guide_older', guide_test, args: [skein_exe, 'older'], suite: ['program', 'full'],
   timeout: 600)
+foreach page : ['recovery', 'undo', 'crashes', 'full', 'disks', 'lost_majority', 'lost_cluster', 'partitions']
+  test('cluster/emergency_' + page, find_program('emergency_test.py'), args: [skein_exe, page],
+    suite: ['program', 'full', 'unsanitized'], timeout: 600)
+endforeach
 if is_variable('skein_etcd_exe')
   test('cluster/guide_etcd', guide_test, args: [skein_exe, 'etcd', skein_etcd_exe],
     suite: ['program', 'full'], timeout: 600)
