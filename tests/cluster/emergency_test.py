@@ -29,7 +29,7 @@ KEYS = {f"user:{i}": f"value-{i}" for i in range(200)}
 # What systemd does for a node that fails.
 SUPERVISE = """#!/bin/sh
 trap 'kill $child; wait; exit' TERM
-while :; do "$@" & child=$!; wait $child && exit; sleep 0.1; done
+while :; do "$@" & child=$!; echo $child >/run/child-of-$$; wait $child && exit; sleep 0.1; done
 """
 
 
@@ -99,7 +99,8 @@ def systemctl(action, *nodes):
 def process_of(node):
     """The node itself, which may run under a supervisor."""
     pid = pathlib.Path(f"/run/skein@{node}.pid").read_text().strip()
-    return int(pathlib.Path(f"/proc/{pid}/task/{pid}/children").read_text() or pid)
+    child = pathlib.Path(f"/run/child-of-{pid}")
+    return int(child.read_text() if child.exists() else pid)
 
 
 def kill(*nodes):
@@ -154,7 +155,7 @@ def test_recovery():
     write({"large": os.urandom(2 << 20).hex()})
     shell("skein cluster set snapshot-bytes-per-second 1K")
     for node in (1, 3):
-        shell(f"skein api take-snapshot --connect db{node}:7201; skein api compact-log --connect db{node}:7201")
+        shell(f"skein api compact-log --connect db{node}:7201")
     kill(2)
     shutil.rmtree(data(2))
     shell(start_node)
