@@ -74,7 +74,7 @@ soak: configure-tests deps-fuzz deps-soak  ## the long forms for SOAK_SECONDS=14
 	@ninja -C $(BUILD) $(NINJA_QUIET)
 	@tools/soak --build $(BUILD) $(SOAK_SECONDS)
 
-bench: deps-bench build  ## measure beside the peers and write docs/performance.md (BENCH="--form full", or sections)
+bench: deps-bench build  ## measure beside the peers and write docs/performance.md (BENCH=page, or other sections)
 	@bench/run --build $(BUILD) $(BENCH)
 
 fuzz: deps-build deps-fuzz  ## fuzz every decoder for 60 s (FUZZ_SECONDS=60)

@@ -52,6 +52,7 @@ if build_tests
   test('docs', find_program('docs/docs_test.py'), suite: 'unsanitized')
   test('docs_commands', find_program('docs/commands_test.py'), suite: 'unsanitized')
   test('docs_store', find_program('docs/store_test.py'), suite: 'unsanitized')
+  test('docs_performance', find_program('docs/performance_test.py'), suite: 'unsanitized')
   test('manual', find_program('docs/manual_test.py'), args: meson.project_build_root(),
     depends: installable, suite: ['program', 'long', 'unsanitized'], timeout: 900)
   test('layers', find_program('tools/layers_test.sh'), args: files('../tools/check-layers'),

@@ -1,2 +1,2 @@
 # SPDX-License-Identifier: Apache-2.0
-"""The sections of bench/run. Each is a function whose docstring is its method on the page."""
+"""The sections of bench/run. Each is a function whose docstring is its method in the report."""

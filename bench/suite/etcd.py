@@ -14,6 +14,7 @@ from .session import ROOT, Failed, Run, Session, estimate, mean, output, ratios
 
 KEY = b"skein-bench"
 RANGE = b"\x0a%c%s" % (len(KEY), KEY)
+ELECTION_MS = 1000  # its default
 PUT = RANGE + b"\x12\x80\x02" + b"v" * 256
 
 
@@ -41,7 +42,7 @@ def cluster(session: Session, launcher: Any = peers.Measured) -> Iterator[Server
                 f"--listen-client-urls={urls[n]}", f"--advertise-client-urls={urls[n]}",
                 f"--listen-peer-urls={urls[100 + n]}", f"--initial-advertise-peer-urls={urls[100 + n]}",
                 "--initial-cluster=" + ",".join(f"n{m}={urls[100 + m]}" for m in (1, 2, 3)),
-                f"--quota-backend-bytes={8 << 30}"])
+                f"--quota-backend-bytes={8 << 30}", f"--election-timeout={ELECTION_MS}"])
         peers.until(lambda: "OK" in etcdctl(group, "put", KEY.decode(), "v" * 256), "etcd serves")
         yield Server("etcd", session, group)
 
@@ -67,9 +68,10 @@ def load(server: Server, writes: bool, outstanding: int) -> Run:
 
 
 def etcd(session: Session) -> None:
-    """Skein and etcd {version} have three nodes each, and sync every write on a majority. Values have
-    256 bytes and reads are linearizable. Skein gets 100,000 random keys, and etcd one repeated key
-    from `h2load`. Reads come first, because etcd reads more slowly after a burst of writes."""
+    """Skein and etcd {version} have three nodes each, and sync every write on a majority. Values have 256
+    bytes and reads are linearizable. Skein gets 100,000 random keys, and etcd one repeated key from `h2load`.
+
+    Reads come first, because etcd reads more slowly after a burst of writes."""
     with servers.skein(session, 3, ()) as ours, cluster(session) as peer:
         ours.warm()
         rows = session.table("command", "etcd, per second", "Skein's rate, to etcd's", "etcd, CPU us")

@@ -20,7 +20,7 @@ from . import etcd, servers
 from .relays import CLONE_NEWNS
 from .replication import NODES, on_ethernet
 from .servers import Server, peers
-from .session import Run, Runs, Session, Skipped, number, spread
+from .session import Run, Runs, Session, Skipped, number, output, spread
 
 lan: Any = importlib.import_module("harness.lan")
 OnLan = lan.on_lan(peers.Measured)
@@ -29,7 +29,9 @@ DATA_NODE = 4
 KILL, HANG, CUT = "the leader is killed", "the leader hangs", "the link to the leader is cut"
 REMOTE = "a partition's leader hangs, and the client's node has no replica"
 TARGETS = {HANG: (1000, 150), CUT: (1500, 300), REMOTE: (1200, 200)}
-TURNS, KILL_TURNS, ETCD_TURNS = 10, 5, 2
+PRODUCTION = "--preset", "production"
+# etcd's pauses are of two kinds: an election, or a request that waits for its own timeout.
+TURNS, KILL_TURNS, ETCD_TURNS = 10, 5, 5
 # A node takes a shorter silence for a false alarm, and becomes more patient.
 FAULT_SECONDS_MIN = 1.2
 # This is longer than etcd's own limit for a request.
@@ -37,8 +39,8 @@ PAUSE_SECONDS_MAX = 8
 
 
 @contextmanager
-def cluster(session: Session, transport: str = "") -> Iterator[Server]:
-    with OnLan(session.program("skein"), 0, "--allow-plaintext") as group:
+def cluster(session: Session, *flags: str, transport: str = "") -> Iterator[Server]:
+    with OnLan(session.program("skein"), 0, "--allow-plaintext", *flags) as group:
         group.count, group.keyed = len(NODES), bool(transport)
         for node in NODES:
             group.start(node, *["--peer-transport", transport.lower()] * group.keyed)
@@ -147,6 +149,24 @@ def cells(runs: Runs | None) -> list[str]:
             f"{sum(run['errors'] > 0 for run in runs)} of {len(runs)}"]
 
 
+def election_ms(session: Session, *flags: str) -> int:
+    options = json.loads(output(session.program("skein"), "config", "show", "--json", *flags))
+    return int(options["tick-ms"]["value"]) * int(options["election-ticks"]["value"])
+
+
+def summarize(session: Session, ours: dict[str, Runs], production: dict[str, Runs], theirs: dict[str, Runs]) -> None:
+    """The README's table. A pause depends on the election timeout, so each row states its own."""
+    session.result.values.update(default_ms=election_ms(session), production_ms=election_ms(session, *PRODUCTION),
+                                 etcd_ms=etcd.ELECTION_MS)
+    values = session.result.values
+    systems = [("Skein", values["default_ms"], ours),
+               ("Skein with the preset `production`", values["production_ms"], production),
+               (f"etcd {values['version']}", values["etcd_ms"], theirs)]
+    session.result.summary = [["pause of writes, ms", "election timeout, ms", KILL, HANG]]
+    session.result.summary += [[name, f"{timeout_ms:,}", cells(pauses[KILL])[0], cells(pauses[HANG])[0]]
+                               for name, timeout_ms, pauses in systems]
+
+
 def compare_pauses(session: Session) -> None:
     def turns(server: Server, fault: str, count: int) -> Runs:
         return [measure_pause(server, fault) for _ in range(count if session.form.is_real else 1)]
@@ -158,19 +178,27 @@ def compare_pauses(session: Session) -> None:
     with cluster(session) as server:
         ours = {KILL: turns(server, KILL, KILL_TURNS)}
     for transport in "TLS", "QUIC":
-        with cluster(session, transport) as server:
-            ours[f"the same, with {transport} between the nodes"] = turns(server, KILL, KILL_TURNS)
+        with cluster(session, transport=transport) as server:
+            ours[f"the leader is killed, with {transport} between the nodes"] = turns(server, KILL, KILL_TURNS)
     for fault, (floor, goal) in TARGETS.items():
         with cluster(session) as server:
             if fault == REMOTE:
                 partition(server.group)
             ours[fault] = turns(server, fault, TURNS)
         session.target(f"pause in ms: {fault.split(',')[0]}", [run["ms"] for run in ours[fault]], floor, goal)
+    production = {}
+    for fault, count in (KILL, KILL_TURNS), (HANG, TURNS):
+        with cluster(session, *PRODUCTION) as server:
+            production[fault] = turns(server, fault, count)
     with etcd.cluster(session, OnLan) as server:
         theirs = {fault: turns(server, fault, ETCD_TURNS) for fault in (KILL, HANG, CUT)}
-    session.result.runs += [ours, theirs]
+    session.result.runs += [ours, production, theirs]
     rows = session.table("fault", "Skein's pause, ms", "turns with an error", "etcd's pause, ms", "turns with an error")
-    rows += [[fault, *cells(runs), *cells(theirs.get(fault))] for fault, runs in ours.items()]
+    for fault, runs in ours.items():
+        rows.append([fault, *cells(runs), *cells(theirs.get(fault))])
+        if fault in production:
+            rows.append(["the same, with the preset `production`", *cells(production[fault]), *cells(None)])
+    summarize(session, ours, production, theirs)
 
 
 def idle_percent(server: Server) -> float:
@@ -193,10 +221,12 @@ def measure_idle(session: Session) -> None:
 
 
 def failover(session: Session) -> None:
-    """One connection writes through a healthy follower. It has no timeout and never reconnects, and its
-    pause is the longest time between two successful writes. A turn ends after a pause of 8 s. Skein and
-    etcd {version} have three nodes with their default settings, each in its own network namespace. The last
-    row has four nodes and 8 partitions."""
+    """One connection writes through a healthy follower. It has no timeout and never reconnects, and its pause
+    is the longest time between two successful writes. Skein and etcd {version} have three nodes each, but the
+    last row has four nodes and 8 partitions. The election timeout is {default_ms:,} ms for Skein,
+    {production_ms:,} ms with the preset `production`, and {etcd_ms:,} ms for etcd.
+
+    Each node has its own network namespace, and a turn ends after a pause of 8 s."""
     session.program("skein")
     etcd.find_etcd(session)  # building it needs the network
     with ProcessPoolExecutor(1, multiprocessing.get_context("fork")) as child:

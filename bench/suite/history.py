@@ -52,7 +52,7 @@ def replays(session: Session) -> None:
 
 def history(session: Session) -> None:
     """Three nodes take SETs of 256 bytes on 100,000 keys from 50 clients with 16 outstanding commands
-    each, with the default [history](store/undo.md) and with `--history-ms 0`. The history is compressed,
+    each, with the default history and with `--history-ms 0`. The history is compressed,
     so equal values are its best case and random ones its worst. In the second table
     `skein snapshot save --at latest` fetches writes of random values, replays them, and writes the backup."""
     rows = session.table("SET 50x16", "rate with history, to that without", "CPU per command, ratio")

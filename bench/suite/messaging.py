@@ -249,20 +249,20 @@ def measure_feed(session: Session, system: str) -> Run:
 
 
 def feed(session: Session) -> None:
-    """A publisher sends 20,000 messages of 64 bytes a second, evenly spaced, through a proxy to ten
-    subscribers. All twelve are processes, and the subscribers have a core of their own. The table
-    has the CPU time for one publication and its delay from publisher to subscriber, in
-    microseconds. By default Skein lets such a feed [gather](library/messaging.md#dense-feeds) for
-    1 ms, for which libzmq has no option. The bare sockets only move the bytes, with one thread in
-    each process."""
+    """A publisher sends 20,000 messages of 64 bytes a second through a proxy to ten subscribers. The table
+    has the CPU time for one publication and its delay, in microseconds. By default Skein lets such a feed
+    gather for 1 ms, for which libzmq has no option.
+
+    The messages are evenly spaced. All twelve parties are processes, and the subscribers have a core of their
+    own. The bare sockets only move the bytes, with one thread in each process."""
     runs = session.turns(list(FEEDS), lambda system: measure_feed(session, system))
     parts = "publisher", "proxy", "subscribers"
     rows = session.table("", *parts, "all, to libzmq", "median delay", "p99")
     for system, (title, *_) in FEEDS.items():
         factors = ratios(runs[system], runs["libzmq"], "cpu_us")
-        rows.append([title, *(median(runs[system], part) for part in parts),
-                     "" if system == "libzmq" else spread(factors),
-                     median(runs[system], "p50_us"), median(runs[system], "p99_us")])
+        rows.append([title, *(mean(runs[system], part) for part in parts),
+                     "" if system == "libzmq" else estimate(factors),
+                     mean(runs[system], "p50_us"), mean(runs[system], "p99_us")])
         if system == "threads":
             session.target(f"CPU of a feed to libzmq, {title}", factors, 0.8, 0.5)
 

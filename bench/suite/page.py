@@ -1,24 +1,23 @@
 # SPDX-License-Identifier: Apache-2.0
-"""Writes results into the marked blocks of the performance pages and the README, and draws the plot."""
+"""Writes the report of all results, and from one whole run the manual's page, its plot and the README."""
 
 import html
-import json
 import math
 import re
 import statistics
 import textwrap
-from collections import Counter
 from pathlib import Path
 from typing import Any
 
-from .session import Failed, Result, margin, number
+from .session import MARGIN_MAX, Failed, Result, estimate, is_tie, margin
 
-PAGES = "docs/performance.md", "docs/performance-details.md"
+PAGE, PLOT = "docs/performance.md", "docs/performance.svg"
+# The sections of `bench/run page`. The page has the first paragraph and the first table of each.
+SECTIONS = ["valkey", "secure-setup", "applications", "memory", "etcd", "failover", "home-line", "rust",
+            "fibers", "threads", "feed", "http"]
 BLOCK = re.compile(r"<!-- bench: (\S+) -->\n\n(.*?)\n\n<!-- end -->", re.DOTALL)
-THIS_RUN = "Unless a section says otherwise, its figures are from "
-ANOTHER_RUN = "The figures of this section are from "
-AHEAD, BEHIND, INK = "#1b7f79", "#c2603f", "#2c3340"
-ROW_HEIGHT, LABEL_WIDTH, PLOT_WIDTH = 22, 370, 420
+AHEAD, BEHIND, TIE, INK = "#1b7f79", "#c2603f", "#9aa1ad", "#2c3340"
+ROW_HEIGHT, LABEL_WIDTH, PLOT_WIDTH, VALUE_WIDTH = 22, 370, 420, 110
 
 
 def wrapped(text: str) -> str:
@@ -30,26 +29,47 @@ def markdown(rows: list[list[str]]) -> str:
     return "\n".join([lines[0], "|---" * len(rows[0]) + "|", *lines[1:]])
 
 
-def block(name: str, result: Result, machine: str) -> str:
-    parts = [f"    bench/run {name}", wrapped(result.method.format(**result.values)),
-             *map(markdown, result.tables)]
-    if result.machine != machine:
-        parts.append(wrapped(ANOTHER_RUN + result.machine))
-    # The bars stay with their table, so that the plot agrees with a page of which a part was rerun.
-    for bar in result.headlines:
-        parts.append(f"<!-- plot: {json.dumps(bar | {'ratios': [round(r, 3) for r in bar['ratios']]})} -->")
-    return "\n\n".join(parts)
+def paragraphs(result: Result) -> list[str]:
+    return [wrapped(text) for text in result.method.format(**result.values).split("\n\n")]
+
+
+def block(name: str, result: Result) -> str:
+    return "\n\n".join([f"    bench/run {name}", paragraphs(result)[0], markdown(result.tables[0])])
+
+
+def report(results: dict[str, Result]) -> str:
+    """Every paragraph and table of every section, whichever run it is from."""
+    parts = ["# Benchmark results", f"The method is described in `{PAGE}`."]
+    for name, result in results.items():
+        parts += [f"## {name}", *paragraphs(result), *map(markdown, result.tables),
+                  wrapped(f"These figures are from {result.machine}")]
+    return "\n\n".join(parts) + "\n"
 
 
 def with_blocks(text: str, blocks: dict[str, str]) -> str:
-    return BLOCK.sub(lambda old: f"<!-- bench: {old[1]} -->\n\n{blocks.get(old[1], old[2])}\n\n<!-- end -->", text)
+    return BLOCK.sub(lambda old: f"<!-- bench: {old[1]} -->\n\n{blocks[old[1]]}\n\n<!-- end -->", text)
+
+
+def headlines_of(results: dict[str, Result]) -> list[dict[str, Any]]:
+    """Those of one peer stand together."""
+    headlines = [headline for result in results.values() for headline in result.headlines]
+    peers = [headline["peer"] for headline in headlines]
+    return sorted(headlines, key=lambda headline: peers.index(headline["peer"]))
+
+
+def imprecise(results: dict[str, Result]) -> list[str]:
+    """A warning for each of the README's ratios whose margin is too wide."""
+    return [f"the margin of {headline['what']} beside {headline['peer']} is {margin(headline['ratios']):.1%}, which "
+            f"is above {MARGIN_MAX:.0%}; run `bench/run {name}` again, in the short form and on a quiet machine"
+            for name, result in results.items() for headline in result.headlines
+            if margin(headline["ratios"]) > MARGIN_MAX]
 
 
 def plot(headlines: list[dict[str, Any]]) -> str:
     """Bars that grow from 1 on a logarithmic scale, so that half and double are equally long."""
     values = [ratio for headline in headlines for ratio in headline["ratios"]]
     low, high = math.floor(math.log2(min(*values, 0.5))), math.ceil(math.log2(max(*values, 2)))
-    bottom, width = 50 + ROW_HEIGHT * len(headlines), LABEL_WIDTH + PLOT_WIDTH + 50
+    bottom, width = 50 + ROW_HEIGHT * len(headlines), LABEL_WIDTH + PLOT_WIDTH + VALUE_WIDTH
 
     def x(ratio: float) -> float:
         return round(LABEL_WIDTH + PLOT_WIDTH * (math.log2(ratio) - low) / (high - low), 1)
@@ -70,53 +90,44 @@ def plot(headlines: list[dict[str, Any]]) -> str:
             parts.append(f'<text x="12" y="{y + 12}" font-weight="bold">{html.escape(headline["peer"])}</text>')
         parts.append(f'<text x="110" y="{y + 12}">{html.escape(headline["what"])}</text>'
                      f'<rect x="{x(min(middle, 1))}" y="{y}" width="{abs(x(middle) - x(1)):.1f}" height="16" '
-                     f'fill="{AHEAD if middle >= 1 else BEHIND}"/>'
+                     f'fill="{TIE if is_tie(ratios) else AHEAD if middle >= 1 else BEHIND}"/>'
                      f'<path d="M{x(least)} {y + 8}H{x(most)}" stroke="{INK}"/>'
-                     f'<text x="{x(max(most, 1)) + 6}" y="{y + 12}">{number(middle)}</text>')
+                     f'<text x="{x(max(most, 1)) + 6}" y="{y + 12}">{estimate(ratios)}</text>')
     return "\n".join([*parts, "</svg>", ""])
 
 
 def summary(headlines: list[dict[str, Any]]) -> str:
-    by_peer: dict[str, list[tuple[float, str]]] = {}
-    for headline in headlines:
-        by_peer.setdefault(headline["peer"], []).append((statistics.geometric_mean(headline["ratios"]), headline["what"]))
+    by_peer: dict[str, list[dict[str, Any]]] = {}
+    for headline in sorted(headlines, key=lambda headline: statistics.geometric_mean(headline["ratios"])):
+        by_peer.setdefault(headline["peer"], []).append(headline)
     rows = [["Skein's rate, divided by that of", "lowest", "highest"]]
-    for peer, cases in by_peer.items():
-        lowest, highest = (f"{number(ratio)} ({what})" for ratio, what in (min(cases), max(cases)))
-        rows.append([peer, lowest, highest if len(cases) > 1 else ""])
+    for peer in dict.fromkeys(headline["peer"] for headline in headlines):
+        cells = [f"{estimate(case['ratios'])} for {case['what']}" for case in by_peer[peer]]
+        rows.append([peer, cells[0], cells[-1] if len(cells) > 1 else ""])
     return markdown(rows)
 
 
-def overview(headlines: list[dict[str, Any]]) -> str:
-    """The page's first sentence, with the range of the summary's first row."""
-    peer = headlines[0]["peer"]
-    values = [statistics.geometric_mean(headline["ratios"]) for headline in headlines if headline["peer"] == peer]
-    return wrapped(f"Three Skein nodes that share a machine and sync every write reach {number(min(values))} to "
-                   f"{number(max(values))} times the rate of {peer} that does the same. That range covers single "
-                   "commands, the secure set-up and three applications.")
+def obstacle(results: dict[str, Result]) -> str:
+    """Why these results cannot make the page, or nothing. The page never mixes machines or forms."""
+    if missing := [name for name in SECTIONS if name not in results]:
+        return f"there is no result for {', '.join(missing)}"
+    first = results[SECTIONS[0]].machine
+    if others := [name for name in SECTIONS if results[name].machine != first]:
+        return f"the machine, the build or the form of {', '.join(others)} is not that of {SECTIONS[0]}"
+    return ""
 
 
 def write(results: dict[str, Result], source: Path, target: Path) -> None:
-    """`source` is the top of a tree. A section without a result keeps its figures, and their origin."""
-    pages = {name: (source / name).read_text() for name in (*PAGES, "README.md")}
-    blocks = {name: body for page in PAGES for name, body in BLOCK.findall(pages[page])}
-    if missing := set(results) - set(blocks):
-        raise Failed(f"the pages have no block for {', '.join(missing)}")
-    earlier = " ".join(blocks["machine"].split()).removeprefix(THIS_RUN)
-    kept = [name for name, body in blocks.items()
-            if name not in results and "|---" in body and ANOTHER_RUN.strip() not in body]
-    origins = [result.machine for result in results.values()] + [earlier] * len(kept)
-    machine = Counter(origins).most_common(1)[0][0]
-    if earlier != machine:
-        for name in kept:
-            blocks[name] += "\n\n" + wrapped(ANOTHER_RUN + earlier)
-    blocks |= {name: block(name, result, machine) for name, result in results.items()}
-    bars = [json.loads(bar) for bar in re.findall(r"^<!-- plot: (.*) -->$", "\n".join(blocks.values()), re.MULTILINE)]
-    peers = [bar["peer"] for bar in bars]
-    bars.sort(key=lambda bar: peers.index(bar["peer"]))
-    blocks |= {"machine": wrapped(THIS_RUN + machine), "summary": summary(bars), "overview": overview(bars)}
-    pages = {name: with_blocks(text, blocks) for name, text in pages.items()}
+    """`source` is the top of a tree, and `target` gets its page, plot and README with new figures."""
+    if reason := obstacle(results):
+        raise Failed(reason)
+    results = {name: results[name] for name in SECTIONS}
+    headlines = headlines_of(results)
+    blocks = {name: block(name, result) for name, result in results.items()}
+    blocks |= {"machine": wrapped(f"All figures are from {results[SECTIONS[0]].machine}"),
+               "summary": summary(headlines), "pauses": markdown(results["failover"].summary)}
+    files = {name: with_blocks((source / name).read_text(), blocks) for name in (PAGE, "README.md")}
     (target / "docs").mkdir(parents=True, exist_ok=True)
-    for name, text in (pages | {"docs/performance.svg": plot(bars)}).items():
+    for name, text in (files | {PLOT: plot(headlines)}).items():
         (target / name).write_text(text)
         print(f"wrote {target / name}")

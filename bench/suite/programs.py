@@ -24,7 +24,7 @@ def matches(pattern: str, text: str) -> list[list[str]]:
 
 def log(session: Session) -> None:
     """The log is compared with fio doing the same durable writes. fio has its default small pages,
-    while the log writes from a [huge page](design/0001-decisions.md#huge-pages).
+    while the log writes from a huge page.
     The Raft core runs three nodes in one process without a disk, on entries of 256 bytes that
     are encoded in batches of 16."""
     form = session.form

@@ -29,9 +29,9 @@ def take_turns(session: Session, setups: dict[str, Server], *words: str) -> dict
 
 
 def secure_setup(session: Session) -> None:
-    """Three nodes run on the files of `skein setup`, with TLS for clients and peers, the production
-    preset and the user `app`. They ship no backups. The one {peer} has TLS and such a user too. The
-    load is that of the comparison with Valkey."""
+    """The same load runs on three nodes from `skein setup`, with TLS for clients and peers, the preset
+    `production` and the user `app`, but without shipping backups. The one {peer} has TLS and such a user
+    too."""
     release = session.release(LAST_RELEASE)
     with secure.skein(session) as ours, secure.valkey(session) as peer, secure.skein(session, release) as old:
         rows = session.table("command", "Skein, per second", peer.name, "ratio", "busiest node, CPU us", peer.name)
@@ -47,13 +47,15 @@ def secure_setup(session: Session) -> None:
 
 
 def applications(session: Session) -> None:
-    """200 connections use the leader of three nodes with default settings, one {peer} that syncs every
-    write, or three Valkeys. The rate limiter runs a script on one of 100 keys, four calls at a time. A job of
-    200 bytes is pushed, moved to a second list, and removed and counted in a `MULTI`. A request for sessions
-    reads two of 20,000 values of 500 bytes, prolongs one and replaces one. Each job or request is one pipeline.
-    The second table has the CPU time of the busiest process for one request, in microseconds, also with the
-    connections spread over all nodes. Its last column divides one Valkey's time by that of the spread
-    load, which predicts the ratio of their rates if each process had a machine with one core."""
+    """200 connections use the same servers as in the first comparison. The rate limiter runs a script on one
+    of 100 keys. A job is pushed, moved to a second list, and removed in a `MULTI`. A request for sessions
+    reads two values, prolongs one and replaces one. Each job or request is one pipeline.
+
+    The peer is {peer}. The rate limiter sends four calls at a time, a job has 200 bytes, and there are 20,000
+    sessions of 500 bytes. The second table has the CPU time of the busiest process for one request, in
+    microseconds, also with the connections spread over all nodes. Its last column divides one Valkey's time
+    by that of the spread load, which predicts the ratio of their rates if each process had a machine with one
+    core."""
     release = session.release(LAST_RELEASE)
     with (servers.skein(session, 3, ()) as ours, servers.valkey(session) as peer,
           servers.skein(session, 3, (), release) as old, servers.replicated_valkey(session) as replicated):
@@ -67,7 +69,7 @@ def applications(session: Session) -> None:
             for server in setups.values():  # the first requests create the keys
                 if not server.is_spread:
                     server.load(*words)
-            runs = session.precise_turns(list(setups), lambda name: setups[name].load(*words))
+            runs = session.precise_turns(list(setups), lambda name: setups[name].load(*words), also="replicated")
             rates, predicted = ratios(runs["ours"], runs["peer"]), ratios(runs["peer"], runs["spread"], "busiest_us")
             session.headline(what, f"one {peer.name}", rates)
             rate_rows.append([what, mean(runs["ours"]), mean(runs["peer"]), estimate(rates),

@@ -12,7 +12,7 @@ from pathlib import Path
 from typing import Any
 
 from .servers import peers
-from .session import ROOT, Failed, Run, Session, Skipped, cpu_seconds, median, output, ratios, spread
+from .session import ROOT, Failed, Run, Session, Skipped, cpu_seconds, estimate, mean, output, ratios
 
 NODES = 1, 2, 3
 OPENRAFT_RUST_MIN = 1, 88
@@ -67,11 +67,12 @@ def write_on_leader(group: Any, seconds: float) -> Run | None:
 
 
 def rust(session: Session) -> None:
-    """Three nodes count names of 16 bytes, and sync every write. 256 writers in the leader's process
-    each wait for their own counter, so no client's port hides the cost of the binding. They are fibers
-    in C, and tokio tasks in Rust. openraft 0.10.2 has the log store raft-log 0.4.6, pipelined appends
-    over TCP, and no snapshots. Each node has one shard, or one tokio worker, or both. CPU is that of
-    all three nodes."""
+    """Three nodes keep counters and sync every write. The 256 writers run in the leader's process, so that no
+    network hides the cost of the binding. openraft 0.10.2 has the log store raft-log 0.4.6, pipelined appends
+    over TCP, and no snapshots. CPU is that of all three nodes.
+
+    Each writer waits for its own counter, whose name has 16 bytes. The writers are fibers in C, and tokio
+    tasks in Rust. Each node has one shard, or one tokio worker, or both."""
     programs = build_programs(session)
     commands = {RUST: skein_node(programs / "skein_counters"), C: skein_node(session.program("bench/bench_counters"))}
     commands |= {name: openraft_node(programs / "openraft_counters", wait) for name, wait in WAIT_US.items()}
@@ -92,7 +93,7 @@ def rust(session: Session) -> None:
         runs = session.turns(list(groups), measure)
     rows = session.table("service", "writes per second", "CPU us", "Rust's rate, to this")
     for name, own in runs.items():
-        rows.append([name, median(own), median(own, "cpu_us"), "" if name == RUST else spread(ratios(runs[RUST], own))])
+        rows.append([name, mean(own), mean(own, "cpu_us"), "" if name == RUST else estimate(ratios(runs[RUST], own))])
     faster = max(WAIT_US, key=lambda name: sum(run["per_sec"] for run in runs[name]))
     session.target("a service in Rust, to C", ratios(runs[RUST], runs[C]), 0.7, 0.95)
     session.target("a service in Rust, to openraft", ratios(runs[RUST], runs[faster]), None, 3)

@@ -18,7 +18,7 @@ CACHE = Path(os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache") / "skei
 CPUS = sorted(os.sched_getaffinity(0))
 COMMAND_SECONDS_MAX = 1800
 # The README's ratios: the margin of error that they need, and what may be spent on it.
-MARGIN_MAX, PRECISE_TURNS_MAX, PRECISE_STRETCH = 0.1, 30, 2
+MARGIN_MAX, PRECISE_TURNS_MAX, PRECISE_STRETCH = 0.15, 30, 2
 
 Run = dict[str, float]
 Runs = list[Run]
@@ -50,13 +50,14 @@ FORMS = {"full": Form(5, 7, 7, 2), "short": Form(1, 5, 3, 0.3), "quick": Form(0.
 
 @dataclass
 class Result:
-    """One section's part of the page. It is saved as JSON."""
+    """One section's part of the report. It is saved as JSON."""
 
     method: str = ""
     machine: str = ""
     values: dict[str, Any] = field(default_factory=dict)  # for the {names} in the method
     tables: list[list[list[str]]] = field(default_factory=list)  # each begins with its header
     headlines: list[dict[str, Any]] = field(default_factory=list)
+    summary: list[list[str]] = field(default_factory=list)  # a table for the README
     targets: list[dict[str, Any]] = field(default_factory=list)
     runs: list[dict[str, Runs]] = field(default_factory=list)
 
@@ -94,16 +95,18 @@ class Session:
         self.result.runs.append({str(name): own for name, own in runs.items()})
         return runs
 
-    def precise_turns(self, names: Sequence[Name], measure: Callable[[Name], Run]) -> dict[Name, Runs]:
-        """Longer turns, until the ratio of the first two names' rates is known to within MARGIN_MAX.
-        Only the scatter ends them, never the ratio's value. Print them with `mean` and `estimate`."""
+    def precise_turns(self, names: Sequence[Name], measure: Callable[[Name], Run],
+                      also: Name | None = None) -> dict[Name, Runs]:
+        """Longer turns, until the ratio of the first name's rate to the second's is known to within
+        MARGIN_MAX, and likewise its ratio to `also` if that is among the names. Only the scatter ends the
+        turns, never a ratio's value. Print them with `mean` and `estimate`."""
         usual = self.form
         if not usual.is_precise:
             return self.turns(names, measure)
 
         def is_precise(runs: dict[Name, Runs]) -> bool:
-            rates = ratios(runs[names[0]], runs[names[1]])
-            return len(rates) >= usual.repeats and margin(rates) <= MARGIN_MAX
+            ours, peers = runs[names[0]], [runs[name] for name in names if name in (names[1], also)]
+            return len(ours) >= usual.repeats and all(margin(ratios(ours, peer)) <= MARGIN_MAX for peer in peers)
 
         self.form = replace(usual, seconds=usual.seconds * PRECISE_STRETCH,
                             scale=usual.scale * PRECISE_STRETCH, long_repeats=PRECISE_TURNS_MAX)
@@ -203,6 +206,13 @@ def margin(values: list[float]) -> float:
     return math.expm1(student * statistics.stdev(map(math.log, values)) / math.sqrt(len(values)))
 
 
-def estimate(values: list[float]) -> str:
-    text = number(statistics.geometric_mean(values))
-    return f"{text} ±{100 * margin(values):.0f} %" if len(values) > 1 else text
+def is_tie(ratios: list[float]) -> bool:
+    """Whether the margin includes 1, so that the turns do not show which side is ahead."""
+    return len(ratios) > 1 and abs(math.log(statistics.geometric_mean(ratios))) <= math.log1p(margin(ratios))
+
+
+def estimate(ratios: list[float]) -> str:
+    text = number(statistics.geometric_mean(ratios))
+    if len(ratios) > 1:
+        text += f" ±{100 * margin(ratios):.0f} %"
+    return text + " (tie)" * is_tie(ratios)

@@ -39,15 +39,15 @@ def bare_chain(session: Session) -> Run:
 
 
 def valkey(session: Session) -> None:
-    """Three nodes with default settings, beside one {peer} with `appendfsync always` and no replica.
-    `skein bench` sends random values of 256 bytes to 100,000 random keys of the leader, as clients x
-    outstanding commands. Skein's reads are linearizable. The bare loop answers without parsing or
-    storing anything, which shows the limit of the generator and the kernel. For one client it is a
-    chain of four processes that only sync and forward, and its rate is that of its median. The
-    three Valkeys are a primary and two replicas that all sync every write. Their clients end each pipeline
-    with `WAIT 1 0` and `WAITAOF 1 1 0`, and so wait for two disks, as Skein's do. Without the `WAIT`, a lone
-    client waits up to a second for each write. The second table has the CPU time for one
-    command, in microseconds."""
+    """Three nodes with default settings run beside one {peer} with `appendfsync always`, and beside a primary
+    with two replicas, whose clients wait for two disks with `WAITAOF`. The clients use the leader, and
+    100,000 random keys with random values of 256 bytes. Skein's reads are linearizable. The bare loop answers
+    without parsing or storing anything, which shows the limit of the machine.
+
+    For one client the bare loop is a chain of four processes that only sync and forward, and its rate is that
+    of its median. The clients of the three Valkeys end each pipeline with `WAIT 1 0` and `WAITAOF 1 1 0`.
+    Without the `WAIT`, a lone client waits up to a second for each write. The second table has the CPU time
+    for one command, in microseconds."""
     release = session.release(LAST_RELEASE)
     with (servers.skein(session, 3, ()) as ours, servers.valkey(session) as peer, servers.bare(session) as loop,
           servers.skein(session, 3, (), release) as old, servers.replicated_valkey(session) as replicated):
@@ -66,7 +66,7 @@ def valkey(session: Session) -> None:
                 sent = [word.replace("{random-body}", "{body}") if name == "bare" else word for word in words]
                 return setups[name].load(*sent, *shape(clients, outstanding), seconds=seconds)
 
-            runs = session.precise_turns(list(setups if words is SET else readers), measure)
+            runs = session.precise_turns(list(setups if words is SET else readers), measure, also="replicated")
             what, rates = f"{words[0]} {clients}x{outstanding}", ratios(runs["ours"], runs["peer"])
             session.headline(what, f"one {peer.name}", rates)
             rows.append([what, mean(runs["ours"]), mean(runs["peer"]), estimate(rates),
@@ -107,16 +107,14 @@ def types(session: Session) -> None:
                 setups[name].settle()
                 return run
 
-            is_headline = what in ("SADD", "ZADD")
-            runs = session.precise_turns(list(setups), measure) if is_headline else session.turns(list(setups), measure)
+            runs = session.turns(list(setups), measure)
             rates, costs = ratios(runs["three"], runs["peer"]), ratios(runs["one"], runs["peer"], "cpu_us")
             rows.append([what, mean(runs["three"]), mean(runs["peer"]), estimate(rates),
                          mean(runs["one"], "cpu_us"), mean(runs["peer"], "cpu_us"), estimate(costs)])
             if what in ("LPUSH", "HSET", "SADD", "ZADD"):
                 session.target(f"three nodes to {peer.name}, {what} 50x16", rates, 0.6, 1.0)
-            if is_headline:
+            if what in ("SADD", "ZADD"):
                 session.target(f"one node to {peer.name}, CPU per {what}", costs, 1.2, 0.8)
-                session.headline(f"{what} 50x16", f"one {peer.name}", rates)
 
 
 def memory(session: Session) -> None:
