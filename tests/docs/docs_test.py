@@ -1,7 +1,8 @@
 #!/usr/bin/env python3
 # SPDX-License-Identifier: Apache-2.0
 """Goal: a reader finds every page from the manual's index, and every link leads to a page and heading
-that exist. A listing after <!-- from: FILE --> is an exact excerpt of that file."""
+that exist. A listing after <!-- from: FILE --> is an exact excerpt of that file. A page that only says
+where it has moved keeps released links working, and needs no place in an index."""
 import pathlib
 import re
 import sys
@@ -33,6 +34,7 @@ for index, pattern in (("docs/README.md", "docs/[st]*/*.md"), ("docs/README.md",
                        ("docs/README.md", "docs/*/README.md"), ("docs/library/README.md", "docs/library/[a-z]*.md"),
                        ("docs/design/README.md", "docs/design/0*.md")):
     listed = {path for _, path, _ in links(TOP / index)}
-    faults += [f"{index} lacks {page.relative_to(TOP)}" for page in TOP.glob(pattern) if page not in listed]
+    faults += [f"{index} lacks {page.relative_to(TOP)}" for page in TOP.glob(pattern)
+               if page not in listed and "\nThis page has moved to [" not in page.read_text()]
 print(*faults, f"{len(faults)} faults", sep="\n")
 sys.exit(bool(faults))
