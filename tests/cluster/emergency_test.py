@@ -16,6 +16,7 @@ import signal
 import ssl
 import subprocess
 import sys
+import time
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1]))
 from harness import Client, until
@@ -30,6 +31,19 @@ KEYS = {f"user:{i}": f"value-{i}" for i in range(200)}
 SUPERVISE = """#!/bin/sh
 trap 'kill $child; wait; exit' TERM
 while :; do "$@" & child=$!; echo $child >/run/child-of-$$; wait $child && exit; sleep 0.1; done
+"""
+CA_SETTINGS = f"""[ca]
+certificate = {ADMIN}/ca.pem
+private_key = {ADMIN}/ca.key
+database = issued
+new_certs_dir = .
+rand_serial = yes
+unique_subject = no
+default_md = default
+copy_extensions = copy
+policy = names
+[names]
+commonName = supplied
 """
 
 
@@ -140,8 +154,29 @@ def start():
     write(KEYS)
 
 
+def expire_certificates():
+    """Gives the running nodes certificates that last a few seconds, because they load no expired one."""
+    pathlib.Path("ca.conf").write_text(CA_SETTINGS)
+    pathlib.Path("issued").touch()
+    for node in (1, 2, 3):
+        secrets, served = ADMIN / f"{node}.secrets", f"/run/credentials/skein@{node}.service/secret_tls.pem"
+        sh(f"openssl req -new -key {secrets}/tls.key -subj /CN=db{node} -addext subjectAltName=DNS:db{node} -out csr")
+
+        def has_expired(node=node, secrets=secrets, served=served):
+            end = time.strftime("%y%m%d%H%M%SZ", time.gmtime(time.time() + 3))
+            sh(f"openssl ca -batch -notext -config ca.conf -name ca -in csr -enddate {end} -out {secrets}/tls.pem")
+            shutil.copy(secrets / "tls.pem", served)
+            time.sleep(4)
+            try:
+                ask(node, "PING")
+            except ssl.SSLCertVerificationError as error:
+                return "expired" in str(error)
+            return False
+        until(has_expired, f"the certificate of db{node} has expired")
+
+
 def test_recovery():
-    look, start_node, raise_rate, fetch_password, move_data = blocks("recovery.md")
+    look, start_node, raise_rate, renew, fetch_password, move_data = blocks("recovery.md")
     prepare()
     start()
     kill(2)
@@ -163,6 +198,11 @@ def test_recovery():
     shell(raise_rate)
     await_health()
     expect(2)
+
+    expire_certificates()
+    shell(renew)
+    await_health()
+    expect(1)
 
     shutil.copy(ADMIN / "ca.pem", "ca.pem")
     shutil.rmtree(ADMIN)
@@ -255,7 +295,10 @@ def change_memory(node, old, new):
         for span in re.findall(r"^(\w+)-(\w+) rw-p", pathlib.Path(f"/proc/{pid}/maps").read_text(), re.M):
             begin, end = (int(address, 16) for address in span)
             for offset in range(begin, end, 1 << 20):
-                piece = os.pread(memory.fileno(), min(1 << 20, end - offset), offset)
+                try:
+                    piece = os.pread(memory.fileno(), min(1 << 20, end - offset), offset)
+                except OSError:
+                    continue  # a stack's guard page, or a mapping that has just gone
                 for found in re.finditer(old, piece):
                     os.pwrite(memory.fileno(), new, offset + found.start())
 
