@@ -226,20 +226,21 @@ def test_undo():
 def halt_all(name):
     """Commits a transaction, and restarts the nodes with too little memory to apply it again."""
     with connect(1) as client:
-        commands = [("SETRANGE", f"big-{i}", 15_000_000, "x") for i in range(30)]
-        assert client.pipeline(["MULTI", *commands, ("SET", name, "yes"), "EXEC"])[-1][-1] == "OK"
+        commands = [("SETRANGE", f"big-{i}", 15_000_000, "x") for i in range(14)]
+        reply = client.pipeline(["MULTI", *commands, ("SET", name, "yes"), "EXEC"])[-1]
+        assert reply[-1] == "OK", reply
     for node in (1, 2, 3):
         expect(node, {name: "yes"})
     kill(1, 2, 3)
-    run_under("supervise prlimit --core=0 --data=300000000:")
+    run_under("supervise prlimit --core=0 --data=200000000:")
     systemctl("start", 1, 2, 3)
-    await_status("(?s)(fatal entry.*){3}")
+    await_status("(?s)" + "".join(f"(?=.*node {node} has halted)" for node in (1, 2, 3)))
     run_under("")
 
 
 def test_crashes():
     shut_out, retry, recover = blocks("crashes.md")
-    prepare(flags=[*SMALL, "--checkpoint-log-bytes", "1G", "--history-ms", "0"])
+    prepare(flags=[*SMALL, "--checkpoint-log-bytes", "1G", "--history-ms", "0", "--command-timeout-ms", "60000"])
     run_under(f"supervise prlimit --core=0 env LD_PRELOAD={library('fatal_sinh')}")
     start()
     assert ask(1, "ACL", "SETUSER", "shop", "on", ">secret", "~*", "+@all") == "OK"
@@ -252,14 +253,16 @@ def test_crashes():
 
     await_health()
     halt_all("left out")
-    printed(shell(recover), 'setrange "big-29"')
+    printed(shell(recover), 'setrange "big-13"')
     expect(2, KEYS | {"left out": None})
 
     await_health()
     halt_all("retried")
     for node in (1, 2, 3):
         sh(f"prlimit --pid {process_of(node)} --data=unlimited:")
-    shell(retry)
+    # The command can exit with 1 if the nodes are busy with the entry before they have answered it.
+    # They never retry by themselves after crashes, so the keys show that it has worked.
+    shell(retry, check=False)
     expect(2, KEYS | {"retried": "yes"})
 
 

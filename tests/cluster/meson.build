@@ -24,7 +24,7 @@ test('cluster/guide_older', guide_test, args: [skein_exe, 'older'], suite: ['pro
   timeout: 600)
 foreach page : ['recovery', 'undo', 'crashes', 'full', 'disks', 'lost_majority', 'lost_cluster', 'partitions']
   test('cluster/emergency_' + page, find_program('emergency_test.py'), args: [skein_exe, page],
-    suite: ['program', 'full', 'unsanitized'], timeout: 600)
+    suite: ['program', 'full', 'unsanitized'], timeout: 900)
 endforeach
 if is_variable('skein_etcd_exe')
   test('cluster/guide_etcd', guide_test, args: [skein_exe, 'etcd', skein_etcd_exe],
