@@ -9,4 +9,6 @@ sim_small = declare_dependency(link_with: sim_small_lib, dependencies: [sim_worl
 if build_tests
   test('sim/small', executable('sim_small_test', 'small_test.c', dependencies: sim_small),
     suite: 'unit', timeout: 300)
+  test('sim/replay', executable('sim_replay_test', 'replay_test.c', dependencies: sim_small),
+    suite: 'unit')
 endif

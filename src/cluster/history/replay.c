@@ -9,6 +9,7 @@
  *    write in between away from the keys, so nothing else is needed.
  * 2. That includes a transaction that a base contains but has already forgotten. The other
  *    participants had committed it before, so they go on to their COMMIT, which a look ahead finds.
+ *    A look ahead that finds nothing counts only if their entries go far enough.
  * 3. Each partition of the root's map has one track, and both agree on the completed splits.
  * 4. No track goes back behind its base, or skips an entry.
  *
@@ -17,6 +18,7 @@
 #include <inttypes.h>
 #include <stdio.h>
 
+#include "base/amount.h"
 #include "base/escape.h"
 #include "base/mutation.h"
 #include "base/sometimes.h"
@@ -86,6 +88,20 @@ find_write(struct replaying *replaying)
 }
 
 /* ---- looking ahead ---- */
+
+/* A look through @track has come to the end of its entries. That proves nothing unless they include
+ * all that happened before the base of @other: they go well beyond it, or end at a later mark. */
+static void
+require_entries_before(struct replaying *replaying, const struct track *track,
+                       const struct track *other)
+{
+    uint64_t base_ms = amount_min(other->start.base->block.time_ms, replaying->result->time_ms);
+    if (other != track && track->start.marked_ms < base_ms &&
+        track->start.reach_ms < base_ms + HISTORY_SKEW_MS)
+        refuse(replaying, track->partition,
+               "may lack what another partition's checkpoint already contains, because its "
+               "history has a gap or ends there");
+}
 
 /* This holds after a recovery too, because the records that it lost have numbers beyond its base.
  */
@@ -157,6 +173,9 @@ look_ahead(struct replaying *replaying, struct track *track)
     }
     if (rc < 0 && rc != -SKEIN_EEOF)
         replaying->failure = rc;
+    for (size_t i = 0; rc == -SKEIN_EEOF && i < replaying->track_count; i++)
+        if (replaying->tracks[i]->base_number > 0)
+            require_entries_before(replaying, track, replaying->tracks[i]);
     archive_reader_deinit(&reader);
 }
 
@@ -197,6 +216,8 @@ look_for_fence(struct replaying *replaying, struct track *track)
     }
     if (rc < 0 && rc != -SKEIN_EEOF)
         replaying->failure = rc;
+    if (rc == -SKEIN_EEOF)
+        require_entries_before(replaying, track, replaying->tracks[0]);
     archive_reader_deinit(&reader);
 }
 

@@ -12,9 +12,11 @@
 #include <inttypes.h>
 #include <stdio.h>
 
+#include "base/amount.h"
+
 /* How far the entries after a base lead. */
 struct reach {
-    uint64_t next_index, time_ms;
+    uint64_t next_index, time_ms, marked_ms;
     const struct archive_item *last;  /* that it has used */
     const struct archive_item *after; /* the first beyond a gap; may be NULL */
     bool is_enough;
@@ -55,8 +57,9 @@ follow(const struct archive_chain *chain, const struct archive_item *base,
             continue;
         }
         reach.is_enough |= mark->block.time_ms >= wish->time_ms;
-        reach.time_ms = mark->block.time_ms > reach.time_ms ? mark->block.time_ms : reach.time_ms;
+        reach.marked_ms = amount_max(reach.marked_ms, mark->block.time_ms);
     }
+    reach.time_ms = amount_max(reach.time_ms, reach.marked_ms);
     if (wish->write_index)
         reach.is_enough = reach.next_index > wish->write_index;
     return reach;
@@ -137,6 +140,8 @@ start_choose(const struct archive *archive, const struct start_wish *wish, struc
                 is_better(base, out_start->base, wish->time_ms - wish->lead_ms)) {
                 out_start->chain = chain;
                 out_start->base = base;
+                out_start->reach_ms = reach.time_ms;
+                out_start->marked_ms = reach.after ? 0 : reach.marked_ms;
             }
         }
         baseless = has_base ? baseless : chain.first;

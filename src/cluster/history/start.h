@@ -20,6 +20,8 @@ struct start_wish {
 struct start {
     struct archive_chain chain;
     const struct archive_item *base;
+    uint64_t reach_ms;     /* the latest time of the entries and marks that follow the base */
+    uint64_t marked_ms;    /* that of the marks alone; 0 if the entries end at a gap */
     bool has_other_chains; /* so the partition was recovered at some time */
 };
 
