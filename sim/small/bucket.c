@@ -77,8 +77,9 @@ begin_call(struct place *place)
         bucket->not_found_count--;
         return NOT_FOUND;
     }
-    if (skein_random() % 1000 >= bucket->fault_per_mille)
-        return SUCCEEDS;
+    uint64_t dice = skein_random() % 1000;
+    if (dice >= bucket->fault_per_mille)
+        return dice < bucket->fault_per_mille + bucket->late_per_mille ? ARRIVES_LATE : SUCCEEDS;
     enum fate fate = (enum fate)(FAILS + skein_random() % (FATE_COUNT - FAILS));
     if (fate == NOT_FOUND)
         bucket->not_found_count = (uint32_t)(skein_random() % NOT_FOUND_CALLS_MAX);

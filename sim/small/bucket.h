@@ -24,6 +24,7 @@ struct sim_bucket {
     /* The content of a local file. **Ownership**: the caller's. */
     struct bytes (*load)(const char *path);
     uint32_t fault_per_mille;
+    uint32_t late_per_mille;  /* of the other calls, which arrive or list late as well */
     bool lists_late;          /* a faulty listing may succeed without the newest files */
     uint32_t hidden_count;    /* files that such listings have left out; the owner may reset it */
     uint32_t not_found_count; /* of the next calls, which the gateway answers by itself */

@@ -501,14 +501,20 @@ shipper_main(void *arg)
     found_cluster();
     if (small_one_in(3))
         *wall_offset_ns = ((int64_t)small_draw(0, 2 * KEEP_MS) - (int64_t)KEEP_MS) * (int64_t)MS_NS;
-    for (uint32_t left = small_one_in(16) ? LIFE_COUNT_MAX : 10; left > 0; left--) {
+    /* Numbers are used twice where shippers follow each other quickly while the store is late. */
+    bool is_restless = small_one_in(2);
+    uint32_t life_count = is_restless || small_one_in(16) ? LIFE_COUNT_MAX : 10;
+    for (uint32_t left = life_count; left > 0; left--) {
+        uint64_t life_ms_max = small_one_in(is_restless ? 12 : 2) ? 10 * MINUTE_MS : MINUTE_MS;
+        if (is_restless)
+            world.bucket.late_per_mille = SMALL_PICK(0, 200, 500);
         world.forbids_removal = small_one_in(10);
         if (skein_random() % 10 == 0)
             world.options.key = keys[skein_random() % BASE_COUNT_OF(keys)];
         world.options.is_once = skein_random() % 5 == 0;
-        live(skein_random() % (skein_random() % 2 ? MINUTE_MS : 10 * MINUTE_MS), true);
+        live(skein_random() % life_ms_max, true);
     }
-    world.bucket.fault_per_mille = 0;
+    world.bucket.fault_per_mille = world.bucket.late_per_mille = 0;
     world.down_until_ms = 0;
     world.options.key = "last";
     world.options.is_once = world.forbids_removal = false;

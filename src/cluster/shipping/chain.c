@@ -226,7 +226,7 @@ adopt(struct ship_chain *chain, struct ship_timeline *timeline)
     chain->from_ms = 0;
     for (size_t i = 0; i < timeline->range_count; i++) {
         const struct ship_range *range = &timeline->ranges[i];
-        if (range->last_number == timeline->last_number &&
+        if (ship_range_is_present(timeline, range) &&
             (chain->from_ms == 0 || range->base.from_ms < chain->from_ms))
             chain->from_ms = range->base.from_ms;
     }

@@ -3,7 +3,9 @@
  * Decides which backups and pieces are removed.
  *
  * Invariants:
- * - A time from `oldest_ms` on that could be restored before can still be restored.
+ * - A time from `oldest_ms` on that could be restored before can still be restored. A timeline is
+ *   cut at a backup that begins by then, and reaches as far as any before it. No range depends on a
+ *   piece before its backup, so it does not matter which of those pieces a removal leaves behind.
  * - The newest `count_min` backups stay, and at least one.
  * - A timeline stays whole unless the current cluster descends from it. It may be all that is left
  *   of a lost cluster, whose nodes have founded an empty one.
@@ -13,7 +15,11 @@
 #include <stdlib.h>
 
 #include "base/mutation.h"
+#include "base/units.h"
 #include "cluster/shipping/inventory.h"
+
+/* A range that ends so long after the last piece comes from a clock that has been set back. */
+#define AHEAD_MS_MAX HOUR_MS
 
 static bool
 is_among_newest(const struct ship_inventory *inventory, const struct ship_range *range,
@@ -26,24 +32,11 @@ is_among_newest(const struct ship_inventory *inventory, const struct ship_range 
     return newer_count < count || newer_count == 0;
 }
 
-/* Whether the backups from @number on need none of the logs up to that number. */
 static bool
-may_cut_at(const struct ship_timeline *timeline, uint64_t number)
-{
-    for (size_t i = 0; i < timeline->range_count; i++)
-        if (timeline->ranges[i].base.number >= number && timeline->ranges[i].first_number <= number)
-            return false;
-    return true;
-}
-
-/* Whether a backup before @range leads to a later time that must stay. Where a shipper has used
- * numbers twice, a backup of the chain before can have a higher number than the next chain's. */
-static bool
-is_outreached(const struct ship_timeline *timeline, const struct ship_range *range,
-              uint64_t oldest_ms)
+is_outreached(const struct ship_timeline *timeline, const struct ship_range *range)
 {
     for (const struct ship_range *other = timeline->ranges; other < range; other++)
-        if (other->base.until_ms > range->until_ms && other->until_ms >= oldest_ms)
+        if (other->until_ms > range->until_ms && other->until_ms < timeline->end_ms + AHEAD_MS_MAX)
             return true;
     return false;
 }
@@ -58,8 +51,7 @@ first_kept(const struct ship_inventory *inventory, const struct ship_timeline *t
         const struct ship_range *range = &timeline->ranges[i];
         if (range->base.from_ms > retention.oldest_ms)
             return mutation_on(MUTATION_SHIP_EXPIRES_NEEDED) ? range->base.number : number;
-        if (may_cut_at(timeline, range->base.number) &&
-            !is_outreached(timeline, range, retention.oldest_ms))
+        if (!is_outreached(timeline, range))
             number = range->base.number;
         if (is_among_newest(inventory, range, retention.count_min))
             return number;
@@ -107,6 +99,20 @@ ship_expire(struct ship_inventory *inventory, const char *current, struct ship_r
     }
     for (size_t i = 0; i < inventory->count; i++)
         ship_timeline_judge(&inventory->timelines[i]);
+}
+
+bool
+ship_has_lost(const struct ship_timeline *timeline, uint64_t oldest_ms)
+{
+    if (timeline->hole_count == 0)
+        return false;
+    uint64_t number = timeline->holes[timeline->hole_count - 1].last_number;
+    for (size_t i = 0; i < timeline->range_count; i++) {
+        const struct ship_piece *base = &timeline->ranges[i].base;
+        if (base->number >= number && base->from_ms <= oldest_ms)
+            return false;
+    }
+    return true;
 }
 
 static int

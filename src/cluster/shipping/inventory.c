@@ -15,10 +15,21 @@
 
 /* ---- judging ---- */
 
+/*
+ * A shipper that sees an old cursor or a late listing uses numbers again, so the numbers and the
+ * times of the pieces can run against each other. Two things hold all the same:
+ *
+ * - A log has a higher number than the piece that it continues, and begins no later than that ends.
+ * - No number is skipped, except by a numbering that has begun again.
+ *
+ * So a backup is continued by the logs with higher numbers, as far as their times join and no
+ * number is missing. A range thus never depends on a piece before its backup.
+ */
+
 struct walk {
     struct ship_timeline *timeline;
-    size_t ended_count; /* of ranges; the others belong to the chain that is being followed */
-    uint64_t reach_ms;  /* of that chain */
+    size_t ended_count; /* of ranges; no number is missing since the backups of the others */
+    uint64_t reach_ms;  /* of the pieces so far */
 };
 
 static uint64_t
@@ -46,90 +57,54 @@ add_hole(struct ship_timeline *timeline, struct ship_hole hole)
 bool
 ship_range_has(const struct ship_range *range, const struct ship_piece *piece)
 {
-    return piece->kind == SHIP_LOG && range->first_number <= piece->number &&
-           piece->number <= range->last_number && piece->from_ms <= range->until_ms &&
-           (piece->number > range->base.number || piece->until_ms > range->base.until_ms);
+    return piece->kind == SHIP_LOG && range->base.number < piece->number &&
+           piece->number <= range->last_number && piece->from_ms <= range->until_ms;
 }
 
-/* Whether @log, which @range does not reach, follows a later backup that got a used number. It then
- * belongs to the next chain, and shows no loss. The `start` of that chain may have expired. */
-static bool
-is_of_next_chain(const struct ship_timeline *timeline, const struct ship_range *range,
-                 const struct ship_piece *log)
+static void
+measure_range(const struct ship_timeline *timeline, struct ship_range *range)
 {
-    for (const struct ship_piece *backup = timeline->pieces; backup->number < log->number; backup++)
-        if ((backup->kind == SHIP_START ||
-             (backup->kind == SHIP_BASE && backup->number <= range->base.number)) &&
-            range->until_ms < backup->until_ms && backup->until_ms <= log->until_ms)
-            return true;
-    return false;
-}
-
-/* Finds how far the logs from @first_number on continue the backup, by their times. **Returns** the
- * number of the chain's first log that begins after that, or 0 if there is none. */
-static uint64_t
-measure_range(const struct ship_timeline *timeline, struct ship_range *range, uint64_t first_number)
-{
-    const struct ship_range allowed = {range->base, first_number, range->last_number, UINT64_MAX};
-    uint64_t unreached_number = 0;
-    range->first_number = range->base.number + 1;
     range->until_ms = range->base.until_ms;
     for (size_t i = 0; i < timeline->piece_count; i++) {
+        const struct ship_piece *piece = &timeline->pieces[i];
+        if (ship_range_has(range, piece))
+            range->until_ms = later(range->until_ms, piece->until_ms);
+        /* While a partition has no leader, the ends stand still, and join even across a gap. */
+        if (piece->kind == SHIP_START && piece->number > range->base.number &&
+            piece->until_ms <= range->until_ms && range->until_ms < piece->from_ms)
+            range->last_number = amount_min(range->last_number, piece->number - 1);
+    }
+}
+
+/* Consecutive numbers prove too little, because a shorter log may be left over with the number of
+ * one that is lost. The log after it then continues no backup. */
+static void
+find_unreached_logs(struct ship_timeline *timeline)
+{
+    uint64_t named_ms = 0;
+    for (size_t i = 0; i < timeline->piece_count; i++) {
         const struct ship_piece *log = &timeline->pieces[i];
-        if (!ship_range_has(&allowed, log))
-            continue;
-        if (log->from_ms > range->until_ms) {
-            if (unreached_number == 0 && !is_of_next_chain(timeline, range, log))
-                unreached_number = log->number;
-        } else if (log->until_ms > range->until_ms) {
-            range->first_number = amount_min(range->first_number, log->number);
-            range->until_ms = log->until_ms;
-            unreached_number = 0;
+        uint64_t reach_ms = 0;
+        for (size_t k = 0; log->kind == SHIP_LOG && k < timeline->range_count; k++) {
+            const struct ship_range *range = &timeline->ranges[k];
+            if (range->base.number < log->number && log->number <= range->last_number)
+                reach_ms = later(reach_ms, range->until_ms);
         }
-    }
-    return unreached_number;
-}
-
-/* A shipper that saw an old cursor and a late listing has given @start a number that the chain
- * before it had used. That chain's last logs end before @start does, unlike those that follow it.
- * **Returns** the number of the last of them that leads on from @until_ms. */
-static uint64_t
-last_before_start(const struct ship_timeline *timeline, const struct ship_piece *start,
-                  uint64_t until_ms)
-{
-    uint64_t number = timeline->last_number;
-    for (const struct ship_piece *log = start;
-         log < timeline->pieces + timeline->piece_count && log->number <= number + 1; log++) {
-        if (log->kind != SHIP_LOG || log->from_ms > until_ms || log->until_ms > start->until_ms)
+        if (reach_ms == 0 || reach_ms == named_ms || log->from_ms <= reach_ms)
             continue;
-        number = log->number;
-        until_ms = later(until_ms, log->until_ms);
+        add_hole(timeline, (struct ship_hole){log->number - 1, log->number - 1, reach_ms});
+        named_ms = reach_ms;
     }
-    return number;
-}
-
-/* Consecutive numbers prove too little. A shorter log may be left over with the number of one that
- * is lost, and a shipper that saw an old cursor and a late listing has used numbers again. */
-static void
-end_range(struct ship_timeline *timeline, struct ship_range *range, uint64_t last_number)
-{
-    range->last_number = last_number;
-    if (measure_range(timeline, range, range->base.number) == 0)
-        return;
-    /* Lower numbers count only now, because a clock may have gone back between two chains. */
-    uint64_t unreached_number = measure_range(timeline, range, 0);
-    if (unreached_number == 0)
-        return;
-    uint64_t lost_number = amount_max(unreached_number - 1, range->base.number);
-    range->last_number = lost_number;
-    add_hole(timeline, (struct ship_hole){lost_number, lost_number, range->until_ms});
 }
 
 static void
-end_chain(struct walk *walk, uint64_t last_number)
+end_ranges(struct walk *walk)
 {
-    for (; walk->ended_count < walk->timeline->range_count; walk->ended_count++)
-        end_range(walk->timeline, &walk->timeline->ranges[walk->ended_count], last_number);
+    struct ship_timeline *timeline = walk->timeline;
+    for (; walk->ended_count < timeline->range_count; walk->ended_count++) {
+        timeline->ranges[walk->ended_count].last_number = timeline->last_number;
+        measure_range(timeline, &timeline->ranges[walk->ended_count]);
+    }
 }
 
 static void
@@ -143,12 +118,12 @@ follow(struct walk *walk, const struct ship_piece *piece)
     if (is_link && needed == timeline->reused_number &&
         (piece->kind == SHIP_START || piece->from_ms <= walk->reach_ms))
         has_hole = false;
-    if (has_hole)
-        end_chain(walk, timeline->last_number);
-    else if (piece->kind == SHIP_START)
-        end_chain(walk, last_before_start(timeline, piece, walk->reach_ms));
-    if (has_hole)
+    if (has_hole) {
+        end_ranges(walk);
         add_hole(timeline, (struct ship_hole){timeline->last_number + 1, needed, walk->reach_ms});
+    }
+    if (is_link)
+        timeline->end_ms = piece->until_ms;
     if (is_link || has_hole)
         walk->reach_ms = later(walk->reach_ms, piece->until_ms);
     timeline->last_number = piece->number;
@@ -162,19 +137,6 @@ follow(struct walk *walk, const struct ship_piece *piece)
     timeline->ranges[timeline->range_count++] = (struct ship_range){*piece};
 }
 
-/* The late upload of a shipper whose successor could continue the old chain after all. */
-static bool
-is_stray_start(const struct ship_timeline *timeline, size_t at)
-{
-    const struct ship_piece *start = &timeline->pieces[at];
-    const struct ship_piece *end = timeline->pieces + timeline->piece_count;
-    for (const struct ship_piece *next = start + 1; next < end && next->number == start->number;
-         next++)
-        if (start->kind == SHIP_START && next->kind == SHIP_LOG && next->until_ms > start->until_ms)
-            return true;
-    return false;
-}
-
 /* Only the cursor shows that the last pieces have gone. */
 static void
 follow_head(struct walk *walk)
@@ -182,6 +144,7 @@ follow_head(struct walk *walk)
     struct ship_timeline *timeline = walk->timeline;
     const struct ship_piece *last = &timeline->head.last;
     uint64_t first_number = timeline->last_number + 1;
+    timeline->end_ms = later(timeline->end_ms, last->until_ms);
     if (last->number == timeline->last_number && last->until_ms > walk->reach_ms)
         first_number = last->number;
     if (first_number > last->number)
@@ -199,41 +162,32 @@ ship_timeline_judge(struct ship_timeline *timeline)
     struct walk walk = {timeline, 0, first->until_ms};
     timeline->range_count = timeline->hole_count = 0;
     timeline->from_ms = first->from_ms;
-    timeline->begun_ms = timeline->until_ms = first->until_ms;
+    timeline->begun_ms = timeline->until_ms = timeline->end_ms = first->until_ms;
     timeline->last_number = first->number;
     if (first->kind == SHIP_LOG)
         add_hole(timeline, (struct ship_hole){0, first->number, first->from_ms});
     else if (timeline->piece_count == 0 && first->number > 0)
         add_hole(timeline, (struct ship_hole){first->number, first->number, first->from_ms});
     for (size_t i = 0; i < timeline->piece_count; i++)
-        if (!is_stray_start(timeline, i))
-            follow(&walk, &timeline->pieces[i]);
-    end_chain(&walk, timeline->last_number);
+        follow(&walk, &timeline->pieces[i]);
+    end_ranges(&walk);
+    find_unreached_logs(timeline);
     follow_head(&walk);
 }
 
-/* Whether @range has a backup of the chain before, whose number the last chain has used again. */
-static bool
-is_left_behind(const struct ship_timeline *timeline, const struct ship_range *range)
+bool
+ship_range_is_present(const struct ship_timeline *timeline, const struct ship_range *range)
 {
-    for (const struct ship_range *other = timeline->ranges; other < range; other++)
-        if (other->base.until_ms > range->until_ms && other->last_number >= range->last_number)
-            return true;
-    return false;
+    return range->last_number == timeline->last_number && range->until_ms >= timeline->end_ms;
 }
 
 const struct ship_range *
 ship_timeline_present(const struct ship_timeline *timeline)
 {
-    if (timeline->range_count == 0)
-        return NULL;
-    const struct ship_range *range = &timeline->ranges[timeline->range_count - 1];
-    while (is_left_behind(timeline, range))
-        range--;
-    if (range->last_number < timeline->last_number ||
-        range->until_ms < timeline->head.last.until_ms)
-        return NULL;
-    return range;
+    for (size_t i = timeline->range_count; i-- > 0;)
+        if (ship_range_is_present(timeline, &timeline->ranges[i]))
+            return &timeline->ranges[i];
+    return NULL;
 }
 
 /* ---- reading ---- */

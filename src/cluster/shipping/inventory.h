@@ -17,8 +17,7 @@
 /* A backup, and the logs that continue it. */
 struct ship_range {
     struct ship_piece base;
-    /* Of its logs. The first is above the backup's, unless a shipper has used numbers twice. */
-    uint64_t first_number, last_number;
+    uint64_t last_number; /* none is missing from the backup's up to this one */
     uint64_t until_ms;
 };
 
@@ -44,6 +43,7 @@ struct ship_timeline {
     size_t hole_count, hole_capacity;
     uint64_t from_ms, until_ms; /* of all its pieces, restorable or not */
     uint64_t begun_ms;          /* when its first piece was made */
+    uint64_t end_ms;            /* of its last log or start, or of its cursor if that is later */
     uint64_t last_number;
 };
 
@@ -72,7 +72,9 @@ void ship_inventory_deinit(struct ship_inventory *inventory);
 void ship_timeline_judge(struct ship_timeline *timeline);
 /* ship_range_has - whether @piece is one of the logs that continue the backup of @range. */
 bool ship_range_has(const struct ship_range *range, const struct ship_piece *piece);
-/* ship_timeline_present - the newest range, or NULL if none reaches the last piece. */
+/* ship_range_is_present - whether @range reaches the last piece. */
+bool ship_range_is_present(const struct ship_timeline *timeline, const struct ship_range *range);
+/* ship_timeline_present - the last such range, or NULL. */
 const struct ship_range *ship_timeline_present(const struct ship_timeline *timeline);
 
 /* ---- periods.c ---- */
@@ -121,6 +123,8 @@ struct ship_retention {
  * timeline @current always stays, and only that one and its ancestors lose pieces. */
 void ship_expire(struct ship_inventory *inventory, const char *current,
                  struct ship_retention retention, struct place_files *out_paths);
+/* ship_has_lost - whether a piece is missing that no removal by @oldest_ms can have taken. */
+bool ship_has_lost(const struct ship_timeline *timeline, uint64_t oldest_ms);
 /* ship_select_backups - the nightly backups among @files, the oldest first. */
 void ship_select_backups(const struct place_files *files, struct place_files *out_backups);
 /* ship_has_shrunk - whether @later is known to have at most half the size of @earlier. */

@@ -143,6 +143,49 @@ check_backup_left_behind(void **state)
     ship_inventory_deinit(&inventory);
 }
 
+/* A shipper that saw neither start has gone on with the first chain, and with their numbers. */
+static void
+check_starts_against_their_times(void **state)
+{
+    const struct ship_piece pieces[] = {PIECE(1, SHIP_START, 1, 10), PIECE(2, SHIP_START, 45, 50),
+                                        PIECE(2, SHIP_LOG, 10, 20),  PIECE(3, SHIP_START, 30, 35),
+                                        PIECE(3, SHIP_LOG, 20, 55),  PIECE(4, SHIP_LOG, 55, 60)};
+    struct ship_inventory inventory = inventory_of(pieces, BASE_COUNT_OF(pieces));
+    assert_int_equal(inventory.timelines->hole_count, 0);
+    assert_int_equal(ship_timeline_present(inventory.timelines)->base.number, 1);
+    assert_int_equal(count_expired(&inventory, 52), 0);
+    for (uint64_t minute = 1; minute <= 60; minute++)
+        assert_true(count_chosen(&inventory, minute) > 0);
+    ship_inventory_deinit(&inventory);
+}
+
+static void
+check_every_partial_removal(void **state)
+{
+    const struct ship_piece pieces[] = {PIECE(1, SHIP_START, 1, 10), PIECE(2, SHIP_LOG, 10, 20),
+                                        PIECE(2, SHIP_BASE, 18, 21), PIECE(3, SHIP_START, 25, 26),
+                                        PIECE(3, SHIP_LOG, 20, 30),  PIECE(4, SHIP_LOG, 30, 40),
+                                        PIECE(4, SHIP_BASE, 38, 41), PIECE(5, SHIP_LOG, 40, 50)};
+    const size_t expired_count = 6;
+    for (unsigned gone_mask = 0; gone_mask < 1u << expired_count; gone_mask++) {
+        struct ship_piece left[BASE_COUNT_OF(pieces)];
+        size_t count = 0;
+        for (size_t i = 0; i < BASE_COUNT_OF(pieces); i++)
+            if (!(gone_mask >> i & 1))
+                left[count++] = pieces[i];
+        struct ship_inventory inventory = inventory_of(left, count);
+        const struct ship_timeline *timeline = inventory.timelines;
+        assert_false(ship_has_lost(timeline, 39 * MINUTE_MS));
+        assert_int_equal(ship_has_lost(timeline, 0), timeline->hole_count > 0);
+        assert_int_equal(count_chosen(&inventory, 45), 2);
+        (void)count_expired(&inventory, 19); /* the retention has been raised */
+        assert_int_equal(count_chosen(&inventory, 45), 2);
+        (void)count_expired(&inventory, 39);
+        assert_int_equal(timeline->piece_count, 2);
+        ship_inventory_deinit(&inventory);
+    }
+}
+
 /* A removal may fail for any of its files, so it never takes a cursor that leads to others. */
 static void
 check_ancestors_go_in_order(void **state)
@@ -175,6 +218,8 @@ main(void)
                                        cmocka_unit_test(check_start_with_used_number),
                                        cmocka_unit_test(check_logs_of_two_chains),
                                        cmocka_unit_test(check_backup_left_behind),
+                                       cmocka_unit_test(check_starts_against_their_times),
+                                       cmocka_unit_test(check_every_partial_removal),
                                        cmocka_unit_test(check_ancestors_go_in_order),
                                        cmocka_unit_test(check_clock_that_went_back_between_chains)};
     return cmocka_run_group_tests(tests, NULL, NULL);

@@ -65,24 +65,14 @@ earliest_ms(const struct look *look)
     return from_ms;
 }
 
-/* A late write may have put an old cursor back, which does not know the newest keys. */
-static void
-name_present_keys(const struct shipper *shipper, const struct look *look, char out[SHIP_KEYS_BYTES])
-{
-    struct ship_timeline timeline = *look->timeline;
-    if (strcmp(look->id, shipper->chain.timeline) == 0)
-        timeline.head = shipper->chain.head;
-    ship_range_keys(&timeline, look->present, UINT64_MAX, out);
-}
-
 static void
 tell_contents(struct shipper *shipper, const struct look *look, uint64_t expired_ms)
 {
     const struct ship_timeline *timeline = look->timeline;
     struct ship_contents contents = {look->id, earliest_ms(look), expired_ms, SHIP_LOST_NEWEST};
     if (timeline && look->present) {
-        contents.loss = timeline->hole_count > 0 ? SHIP_LOST_OLDER : SHIP_LOST_NONE;
-        name_present_keys(shipper, look, contents.keys);
+        contents.loss = ship_has_lost(timeline, expired_ms) ? SHIP_LOST_OLDER : SHIP_LOST_NONE;
+        ship_range_keys(timeline, look->present, UINT64_MAX, contents.keys);
     }
     if (timeline && strcmp(look->id, shipper->chain.timeline) == 0)
         note_last_gap(&shipper->maintenance, timeline);
@@ -97,42 +87,40 @@ look_deinit(struct look *look)
     *look = (struct look){0};
 }
 
-/* The cluster's time, as far as the chain shows it. A shipper that continues an old cursor is
- * behind the stored logs. By its time, what a failed removal has left would be kept, and seem
- * damaged. */
-static uint64_t
-chain_end_ms(const struct look *look)
-{
-    const struct ship_timeline *timeline = ship_inventory_find(&look->inventory, look->id);
-    const struct ship_range *present = timeline ? ship_timeline_present(timeline) : NULL;
-    return amount_max(look->until_ms, present ? present->until_ms : 0);
-}
-
 static int
 take_look(struct shipper *shipper, bool warns, struct look *look)
 {
     const struct ship_options *options = shipper->options;
-    const struct ship_piece last = shipper->chain.head.last;
+    struct ship_head head = shipper->chain.head;
+    head.cursor = (struct history_cursor){0}; /* the chain goes on owning it */
     look_deinit(look);
     if (!shipper->chain.timeline[0])
         return -SKEIN_EAGAIN;
     memcpy(look->id, shipper->chain.timeline, sizeof look->id);
-    look->until_ms = last.until_ms;
+    look->until_ms = head.last.until_ms;
     int rc = ship_inventory_read(shipper->place, warns, &look->inventory);
     if (rc == 0)
         rc = ship_inventory_seek(shipper->place, look->id, &look->inventory);
     if (rc < 0)
         return rc;
+    struct ship_timeline *timeline = ship_inventory_find(&look->inventory, look->id);
+    /* The stored cursor may be an old one that a late write has put back. */
+    if (timeline) {
+        ship_head_deinit(&timeline->head);
+        timeline->head = head;
+        ship_timeline_judge(timeline);
+    }
     note_orphans(&shipper->maintenance, look);
-    /* Neither this machine's clock nor the cluster's can remove anything alone. */
-    uint64_t now_ms = amount_min(skein_wall_ns() / MS_NS, chain_end_ms(look));
+    /* Neither this machine's clock nor the cluster's can remove anything alone. The cluster's is
+     * taken from all pieces, so that it does not go back for a shipper that has an old cursor. */
+    uint64_t now_ms =
+        amount_min(skein_wall_ns() / MS_NS, timeline ? timeline->until_ms : look->until_ms);
     const struct ship_retention retention = {
         now_ms > options->keep_ms ? now_ms - options->keep_ms : 0, options->keep_count};
     ship_expire(&look->inventory, look->id, retention, &look->expired);
-    look->timeline = ship_inventory_find(&look->inventory, look->id);
-    if (look->timeline && look->timeline->last_number >= last.number)
-        look->present = ship_timeline_present(look->timeline);
-    if (look->timeline && last.number <= look->timeline->reused_number)
+    look->timeline = timeline;
+    look->present = timeline ? ship_timeline_present(timeline) : NULL;
+    if (timeline && head.last.number <= timeline->reused_number)
         shipper->chain.must_relist = true;
     tell_contents(shipper, look, retention.oldest_ms);
     return 0;
@@ -143,8 +131,8 @@ needs_other_key(const struct shipper *shipper, const struct look *look)
 {
     const char *key = shipper->options->key;
     char keys[SHIP_KEYS_BYTES];
-    name_present_keys(shipper, look, keys);
-    return strcmp(ship_head_key(&shipper->chain.head, &look->present->base), key) != 0 ||
+    ship_range_keys(look->timeline, look->present, UINT64_MAX, keys);
+    return strcmp(ship_head_key(&look->timeline->head, &look->present->base), key) != 0 ||
            (keys[0] && strcmp(keys, key) != 0);
 }
 
