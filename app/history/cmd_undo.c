@@ -206,9 +206,11 @@ static void
 advise_retry(const struct undo *undo)
 {
     const struct bucket_text until = time_text(undo->mistake.searched_ms);
-    bool has_at = undo->exact || !undo->is_by_key;
+    /* If "replace" was only the answer to the question, --key would then find another write. */
+    bool searches_key = undo->is_by_key && !undo->exact && !undo->replace;
     advise(undo, stderr, "skein undo: to try again with the same keys and values, run",
-           has_at ? undo->moment.text : NULL, undo->is_by_key ? until.text : NULL, undo->db);
+           searches_key ? NULL : undo->moment.text, searches_key || undo->exact ? until.text : NULL,
+           undo->db);
 }
 
 /* Going back in the other databases too would undo the changes that were rightly made there. A
