@@ -88,6 +88,13 @@ bool delivery_takes_reply(const struct delivery *delivery, uint64_t attempt, int
  * its origin must raise the serial (replica/order.h). */
 bool delivery_is_abandoned(const struct delivery *delivery);
 
+/* delivery_is_repeatable - whether it may be sent again whatever became of its earlier attempts. */
+static inline bool
+delivery_is_repeatable(const struct delivery *delivery)
+{
+    return delivery->kind != DELIVERY_ONCE;
+}
+
 /* delivery_is_doubtful - whether an attempt that is no longer awaited may still change the data. */
 static inline bool
 delivery_is_doubtful(const struct delivery *delivery)

@@ -51,7 +51,7 @@ finish_proposal(struct replica *replica, struct proposal *proposal, int status)
     while (!list_is_empty(&proposal->requests)) {
         struct request *request = LIST_ENTRY(proposal->requests.next, struct request, link);
         skein_assert(request->state == REQUEST_PROPOSED);
-        if (request_repeatable(request) && request->origin == 0)
+        if (delivery_is_repeatable(&request->delivery) && request->origin == 0)
             request_repeat(replica, request);
         else if (status == -SKEIN_ENOLEADER && !request->keeps_stamp)
             request_requeue(replica, request); /* another entry has taken its place */
@@ -127,7 +127,9 @@ answer_inquiry(struct replica *replica, struct bytes command, struct request *wa
     struct wire_writer *out = &replica->host->reply;
     if (!waiter)
         return;
-    outcomes_answer(replica, inquiry_body(command), out);
+    outcomes_answer(
+        replica,
+        bytes_borrow(command.data + SESSIONS_HEAD_BYTES, command.count - SESSIONS_HEAD_BYTES), out);
     request_finish(replica, waiter, 0, out->data, out->count);
     out->count = 0;
 }

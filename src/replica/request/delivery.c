@@ -57,9 +57,9 @@ distrust(struct delivery *delivery, enum delivery_event_type type)
     delivery->is_reply_lost |= type == DELIVERY_ON_LOST;
     if (type == DELIVERY_ON_TICK && !delivery->is_reply_lost)
         return DELIVERY_WAIT;
-    if (delivery->kind != DELIVERY_ONCE && delivery->form != DELIVERY_INERT)
+    if (delivery_is_repeatable(delivery) && delivery->form != DELIVERY_INERT)
         delivery->has_open_attempt = true;
-    if (delivery->kind != DELIVERY_ONCE || delivery->form == DELIVERY_INERT ||
+    if (delivery_is_repeatable(delivery) || delivery->form == DELIVERY_INERT ||
         mutation_on(MUTATION_FORWARD_RESENT))
         return send_again(delivery, -SKEIN_ENOLEADER);
     if (delivery->state == DELIVERY_INQUIRING)
@@ -144,7 +144,7 @@ delivery_step(struct delivery *delivery, struct delivery_event event)
         return send_again(delivery, event.status);
     case DELIVERY_ON_BROKEN:
         /* The reply may come on the next connection, which is a blind write's only hope. */
-        if (delivery->kind != DELIVERY_ONCE || delivery->form != DELIVERY_BLIND)
+        if (delivery_is_repeatable(delivery) || delivery->form != DELIVERY_BLIND)
             delivery->is_reply_lost = true;
         return DELIVERY_WAIT;
     case DELIVERY_ON_ANSWER:

@@ -80,7 +80,7 @@ note_attempt(struct request *request, const struct peer *peer, uint64_t id)
     list_push_back(bucket(host, id), &request->attempt.link);
     if (peer->token == 0)
         sent.form = DELIVERY_INERT;
-    else if (request->stamp.number && !request_repeatable(request))
+    else if (request->stamp.number && !delivery_is_repeatable(&request->delivery))
         sent.form = request->inquiry.index ? DELIVERY_NUMBERED : DELIVERY_RELAYED;
     (void)delivery_step(&request->delivery, sent);
 }
@@ -118,7 +118,7 @@ forward_request(struct replica *replica, struct request *request, uint32_t leade
     }
     /* Only the stamp's own process can raise its serial. The caller may wait on another shard. */
     struct order_origin *origin = order_origin_of(replica);
-    if (!request_repeatable(request) && request->stamp.origin == origin->id &&
+    if (!delivery_is_repeatable(&request->delivery) && request->stamp.origin == origin->id &&
         request->stamp.number == 0 && (request->inquiry.index = outcome_index(replica)) != 0)
         request->stamp.number = order_next_number(origin);
     item.stamp = request->stamp;
@@ -224,7 +224,8 @@ take_reply(const struct request_attempt *attempt, const struct envelope_reply *r
         forward_long_on_piece(attempt, reply->reply);
         return;
     }
-    bool is_target_unfit = event.status == -SKEIN_EUNKNOWN && request_repeatable(request);
+    bool is_target_unfit =
+        event.status == -SKEIN_EUNKNOWN && delivery_is_repeatable(&request->delivery);
     sometimes_if(is_target_unfit && request->in_session, "forward.repeated_in_doubt");
     if (reply->outcome == ENVELOPE_STALE && reply->reply.count == 8)
         order_learn_term(replica, wire_load(reply->reply.data, 8));
@@ -326,7 +327,7 @@ forward_retry_reads(struct replica *replica, uint32_t leader)
         forward_forget_token(replica->host, peer);
     list_for_each_safe (link, &replica->forwarded) {
         struct request *request = LIST_ENTRY(link, struct request, link);
-        if (request->attempt.target != leader && request_repeatable(request))
+        if (request->attempt.target != leader && delivery_is_repeatable(&request->delivery))
             forward_report(request, DELIVERY_ON_LOST);
     }
 }
@@ -338,7 +339,7 @@ forward_lost(struct replica *replica, uint32_t node)
     bool may_be_full = replica->host->link->ops->connected(replica->host->link, node);
     list_for_each_safe (link, &replica->forwarded) {
         struct request *request = LIST_ENTRY(link, struct request, link);
-        bool goes_at_once = request_repeatable(request) && !request->is_inquiry;
+        bool goes_at_once = delivery_is_repeatable(&request->delivery) && !request->is_inquiry;
         if (request->attempt.target != node)
             continue;
         if (may_be_full)

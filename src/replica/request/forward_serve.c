@@ -15,7 +15,6 @@
 #include "replica/request/window.h"
 #include "replica/send/outbox.h"
 #include "skein/shard.h"
-#include "replica/control.h"
 #include "replica/state/replica.h"
 #include "skein/error.h"
 #include "skein/timer.h"
@@ -159,8 +158,6 @@ take_request(struct replica *replica, struct peer *peer, const struct envelope_i
         .kind = is_read ? REPLICA_READ : REPLICA_WRITE,
         .level = item->kind == ENVELOPE_LEASE_READ ? REPLICA_LEASE : REPLICA_LINEARIZABLE,
         .in_session = item->kind == ENVELOPE_SESSION_WRITE,
-        .is_control = item->kind == ENVELOPE_SESSION_WRITE && control_is(item->command),
-        .is_inquiry = item->kind == ENVELOPE_SESSION_WRITE && inquiry_is(item->command),
         .is_unconfirmed = item->kind == ENVELOPE_UNCONFIRMED_READ,
         .generation = item->generation,
         .command = bytes_ref(item->command),
@@ -173,7 +170,6 @@ take_request(struct replica *replica, struct peer *peer, const struct envelope_i
         .origin_id = item->id};
     timing_begin(request, item->trace);
     request_enqueue(replica, request);
-    list_push_back(&replica->remotes, &request->remote_link);
     if (item->command.count > host->options.command_bytes_max ||
         host->requests.pending_bytes > host->options.pending_bytes_max)
         request_finish(replica, request, -SKEIN_EBUSY, NULL, 0);

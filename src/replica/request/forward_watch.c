@@ -148,12 +148,6 @@ inquiry_is(struct bytes command)
     return control_is(command) && wire_load(command.data + 8, 8) == CONTROL_INQUIRY;
 }
 
-struct bytes
-inquiry_body(struct bytes command)
-{
-    return bytes_borrow(command.data + SESSIONS_HEAD_BYTES, command.count - SESSIONS_HEAD_BYTES);
-}
-
 /* A failure may come from a walk over the write's own list, and causes no action. */
 static void
 on_answer(void *arg, int status, struct bytes answer, const struct trace_stages *stages)
@@ -195,8 +189,6 @@ inquiry_begin(struct request *write)
     *request = (struct request){.replica = replica,
                                 .kind = REPLICA_WRITE,
                                 .in_session = true,
-                                .is_control = true,
-                                .is_inquiry = true,
                                 .command = sessions_encode(0, CONTROL_INQUIRY, body, sizeof body),
                                 .deadline_ns = write->deadline_ns,
                                 .on_done = on_answer,
@@ -204,7 +196,6 @@ inquiry_begin(struct request *write)
     write->inquiry.request = request;
     timing_begin(request, NULL);
     request_enqueue(replica, request);
-    list_push_back(&replica->remotes, &request->remote_link);
     replica_signal(replica);
 }
 

@@ -68,10 +68,8 @@ is_there(const struct replica *replica, const struct peer *peer, uint64_t now_ns
     /* The followers of an idle partition hardly ever hear each other. */
     if (may_guess(replica) && replica->host->options.is_partition)
         return has_way(replica, peer->node);
-    if (may_guess(replica))
-        return relay_is_heard(replica, peer, now_ns);
     /* A follower says nothing but its status to another, and commands must not wait for that. */
-    if (relay_asks(replica, peer->node))
+    if (may_guess(replica) || relay_asks(replica, peer->node))
         return relay_is_heard(replica, peer, now_ns);
     return now_ns - peer->heard_ns < timeout_ns(replica) && has_way(replica, peer->node);
 }

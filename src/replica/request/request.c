@@ -35,13 +35,6 @@ may_come_late(const struct request *request)
     return request->in_session && (request->is_inquiry || txn_is_request(request->command));
 }
 
-static int
-end_delivery(struct request *request, int status)
-{
-    (void)delivery_step(&request->delivery, (struct delivery_event){DELIVERY_ON_END, 0, status});
-    return request->delivery.status;
-}
-
 static void
 leave(struct replica *replica, struct request *request, int status)
 {
@@ -87,7 +80,8 @@ request_finish(struct replica *replica, struct request *request, int status, con
         status = request->kind == REPLICA_READ ? -SKEIN_EBUSY : -SKEIN_EUNKNOWN;
         reply_bytes = 0;
     }
-    status = end_delivery(request, status);
+    (void)delivery_step(&request->delivery, (struct delivery_event){DELIVERY_ON_END, 0, status});
+    status = request->delivery.status;
     if (audit_is_on() && audit_end(request, status, bytes_borrow(reply, reply_bytes))) {
         request_repeat(replica, request);
         return;
@@ -120,11 +114,15 @@ void
 request_enqueue(struct replica *replica, struct request *request)
 {
     skein_assert(request->replica == replica && request->state == REQUEST_QUEUED);
+    request->is_control = request->in_session && control_is(request->command);
+    request->is_inquiry = request->in_session && inquiry_is(request->command);
     if (request->kind == REPLICA_READ || request->is_inquiry)
         request->delivery.kind = DELIVERY_HARMLESS;
     else if (request->in_session && !request->is_control)
         request->delivery.kind = DELIVERY_IN_SESSION;
     list_push_back(&replica->queue, &request->link);
+    if (request->on_done || request->origin != 0)
+        list_push_back(&replica->remotes, &request->remote_link);
     replica->host->requests.pending_bytes += cost(request);
     if (audit_is_on())
         audit_begin(request);
@@ -149,7 +147,7 @@ request_requeue(struct replica *replica, struct request *request)
 void
 request_repeat(struct replica *replica, struct request *request)
 {
-    skein_assert(request_repeatable(request));
+    skein_assert(delivery_is_repeatable(&request->delivery));
     request->delivery = (struct delivery){request->delivery.kind, .has_open_attempt = true};
     request_requeue(replica, request);
 }
@@ -176,8 +174,6 @@ request_admit_writes(struct replica *replica)
         if (request->kind != REPLICA_WRITE || request->admitted_term == own.term)
             continue;
         request->admitted_term = own.term;
-        if (request->is_inquiry)
-            outcomes_admit(replica, inquiry_body(request->command));
         if (!request->keeps_stamp) {
             /* A caller on this shard takes its write out of the queue when it gives up. The write
              * can still be abandoned in the log, where reads do not see it yet. */
@@ -276,18 +272,6 @@ request_expire(struct replica *replica, uint64_t now_ns)
     }
 }
 
-/* The submitter gives up: at its deadline or because it was cancelled. */
-static int
-abandon(struct replica *replica, struct request *request, int why)
-{
-    int status = end_delivery(
-        request, why == -SKEIN_ECANCELED ? why : latest_status(request, -SKEIN_ENOLEADER));
-    if (audit_is_on())
-        (void)audit_end(request, status, (struct bytes){0});
-    leave(replica, request, status);
-    return status;
-}
-
 static int
 admit(struct replica *replica, const struct request *request)
 {
@@ -347,14 +331,13 @@ end_timing(struct request *request, int status)
         *slowest = stages;
 }
 
-/* A paused driver may be using the request, or its place in a list. */
+/* A paused driver may be using @request or its place in a list. NULL stands for any request. */
 static void
-await_pause(struct request *request)
+await_pause(struct host *host, const struct request *request)
 {
-    struct pause *pause = &request->replica->host->pause;
     skein_shield(true);
-    while (request->state != REQUEST_DONE && pause->is_active)
-        (void)!skein_wait(&pause->ended, SKEIN_NEVER);
+    while (host->pause.is_active && (!request || request->state != REQUEST_DONE))
+        (void)!skein_wait(&host->pause.ended, SKEIN_NEVER);
     skein_shield(false);
 }
 
@@ -366,15 +349,17 @@ await(struct request *request, int rc, struct bytes *out_reply)
     while (request->state != REQUEST_DONE && rc == 0)
         rc = skein_wait(&request->done, request->deadline_ns);
     if (rc < 0)
-        await_pause(request);
-    int status =
-        request->state == REQUEST_DONE ? request->status : abandon(request->replica, request, rc);
-    end_timing(request, status);
+        await_pause(host, request);
+    if (request->state != REQUEST_DONE) {
+        rc = rc == -SKEIN_ECANCELED ? rc : latest_status(request, -SKEIN_ENOLEADER);
+        request_finish(request->replica, request, rc, NULL, 0);
+    }
+    end_timing(request, request->status);
     if (--host->requests.local_count == 0)
         skein_wake_all(&host->requests.idle_wake);
-    if (status == 0)
+    if (request->status == 0)
         *out_reply = request->reply;
-    return status;
+    return request->status;
 }
 
 static int
@@ -432,12 +417,7 @@ int
 control_submit(struct replica *replica, enum control_kind kind, struct bytes body,
                uint64_t deadline_ns, struct bytes *out_reply)
 {
-    struct request request = {.kind = REPLICA_WRITE,
-                              .in_session = true,
-                              .is_control = true,
-                              .command = sessions_encode(0, kind, body.data, body.count),
-                              .deadline_ns = deadline_ns};
-    return execute(replica, &request, out_reply);
+    return execute_in_session(replica, 0, kind, body, deadline_ns, out_reply);
 }
 
 int
@@ -466,8 +446,6 @@ request_of(const struct replica_call *call, uint64_t deadline_ns)
                             .prefers_local = call->prefers_local,
                             .generation = call->generation,
                             .in_session = in_session,
-                            .is_control = is_control,
-                            .is_inquiry = is_control && call->sequence == CONTROL_INQUIRY,
                             .keeps_stamp = call->stamp != NULL,
                             .stamp = call->stamp ? *call->stamp : (struct order_stamp){0},
                             .command = !in_session ? bytes_ref(call->command)
@@ -509,22 +487,15 @@ replica_start(const struct replica_call *call, uint64_t deadline_ns, replica_don
     request->on_done = done;
     request->done_arg = arg;
     int rc = begin(call->replica, request);
-    if (rc < 0) {
+    if (rc < 0)
         mem_free(request);
-        return rc;
-    }
-    list_push_back(&call->replica->remotes, &request->remote_link);
-    return 0;
+    return rc;
 }
 
 void
 replica_end_started(struct replica *replica)
 {
-    struct pause *pause = &replica->host->pause;
-    skein_shield(true);
-    while (pause->is_active)
-        (void)!skein_wait(&pause->ended, SKEIN_NEVER);
-    skein_shield(false);
+    await_pause(replica->host, NULL);
     list_for_each_safe (link, &replica->remotes) {
         struct request *request = LIST_ENTRY(link, struct request, remote_link);
         if (request->on_done)
@@ -547,22 +518,20 @@ replica_submit_all(struct replica_call *calls, uint32_t count, uint64_t deadline
     replica_submit_any(calls, count, deadline_ns);
 }
 
-/* Opens or closes @session in every group. The first failure. */
+/* Opens or closes @session in each of @groups. **Returns** the first failure. */
 static int
-in_all_groups(struct replica *any, uint64_t session, uint64_t sequence, struct bytes command,
-              uint64_t deadline_ns)
+change_session(struct replica *const *groups, uint32_t count, uint64_t session, uint64_t sequence,
+               struct bytes command, uint64_t deadline_ns)
 {
-    struct host *host = any->host;
-    struct replica_call *calls = mem_zalloc(host->group_count * sizeof(*calls));
+    if (session == 0)
+        return -SKEIN_EINVALID;
+    struct replica_call *calls = mem_alloc(count * sizeof(*calls));
     int rc = 0;
-    for (uint32_t i = 0; i < host->group_count; i++)
-        calls[i] = (struct replica_call){.replica = host->groups[i],
-                                         .kind = REPLICA_WRITE,
-                                         .session = session,
-                                         .sequence = sequence,
-                                         .command = command};
-    replica_submit_any(calls, host->group_count, deadline_ns);
-    for (uint32_t i = 0; i < host->group_count; i++) {
+    for (uint32_t i = 0; i < count; i++)
+        calls[i] = (struct replica_call){groups[i], REPLICA_WRITE, .session = session,
+                                         .sequence = sequence, .command = command};
+    replica_submit_any(calls, count, deadline_ns);
+    for (uint32_t i = 0; i < count; i++) {
         bytes_unref(&calls[i].reply);
         rc = rc < 0 ? rc : calls[i].status;
     }
@@ -570,64 +539,47 @@ in_all_groups(struct replica *any, uint64_t session, uint64_t sequence, struct b
     return rc;
 }
 
-static uint64_t
-draw_session(void)
-{
-    uint64_t session = 0;
-    while (session == 0)
-        skein_entropy(&session, sizeof session);
-    return session;
-}
-
-int
-replica_session_open_all(struct replica *any, uint64_t ttl_ms, uint64_t deadline_ns,
-                         uint64_t *out_session)
+static int
+open_session(struct replica *const *groups, uint32_t count, uint64_t ttl_ms, uint64_t deadline_ns,
+             uint64_t *out_session)
 {
     uint8_t ttl[8];
-    uint64_t session = draw_session();
+    uint64_t id = 0;
     if (ttl_ms < SESSIONS_TTL_MS_MIN || ttl_ms > SESSIONS_TTL_MS_MAX)
         return -SKEIN_EINVALID;
+    while (id == 0)
+        skein_entropy(&id, sizeof id);
     wire_store(ttl, ttl_ms, 8);
-    int rc = in_all_groups(any, session, SESSIONS_OPEN, bytes_borrow(ttl, 8), deadline_ns);
+    int rc = change_session(groups, count, id, SESSIONS_OPEN, bytes_borrow(ttl, 8), deadline_ns);
     if (rc == 0)
-        *out_session = session;
+        *out_session = id;
     return rc;
-}
-
-int
-replica_session_close_all(struct replica *any, uint64_t session, uint64_t deadline_ns)
-{
-    return session == 0
-               ? -SKEIN_EINVALID
-               : in_all_groups(any, session, SESSIONS_CLOSE, (struct bytes){0}, deadline_ns);
 }
 
 int
 replica_session_open(struct replica *replica, uint64_t ttl_ms, uint64_t deadline_ns,
                      uint64_t *out_session)
 {
-    uint8_t ttl[8];
-    uint64_t session = draw_session();
-    struct bytes reply = {0};
-    if (ttl_ms < SESSIONS_TTL_MS_MIN || ttl_ms > SESSIONS_TTL_MS_MAX)
-        return -SKEIN_EINVALID;
-    wire_store(ttl, ttl_ms, 8);
-    int rc = execute_in_session(replica, session, SESSIONS_OPEN, bytes_borrow(ttl, 8), deadline_ns,
-                                &reply);
-    bytes_unref(&reply);
-    if (rc == 0)
-        *out_session = session;
-    return rc;
+    return open_session(&replica, 1, ttl_ms, deadline_ns, out_session);
 }
 
 int
 replica_session_close(struct replica *replica, uint64_t session, uint64_t deadline_ns)
 {
-    struct bytes reply = {0};
-    if (session == 0)
-        return -SKEIN_EINVALID;
-    int rc = execute_in_session(replica, session, SESSIONS_CLOSE, (struct bytes){0}, deadline_ns,
-                                &reply);
-    bytes_unref(&reply);
-    return rc;
+    return change_session(&replica, 1, session, SESSIONS_CLOSE, (struct bytes){0}, deadline_ns);
+}
+
+int
+replica_session_open_all(struct replica *any, uint64_t ttl_ms, uint64_t deadline_ns,
+                         uint64_t *out_session)
+{
+    return open_session(any->host->groups, any->host->group_count, ttl_ms, deadline_ns,
+                        out_session);
+}
+
+int
+replica_session_close_all(struct replica *any, uint64_t session, uint64_t deadline_ns)
+{
+    return change_session(any->host->groups, any->host->group_count, session, SESSIONS_CLOSE,
+                          (struct bytes){0}, deadline_ns);
 }

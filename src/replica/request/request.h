@@ -24,8 +24,7 @@
  *     |  +---- certainly not executed (refused or void), or repeatable: reads, writes in sessions
  *     +--deadline--> -SKEIN_ENOLEADER
  *
- * A local request lies on its submitter's stack, which leaves it only through request_finish or
- * request_abandon.
+ * A local request lies on its submitter's stack. Every request ends in request_finish.
  */
 
 #define REPLICA_REQUEST_BYTES 256u /* what a request costs beside its command */
@@ -130,17 +129,8 @@ struct proposal {
  * freed. */
 void request_finish(struct replica *replica, struct request *request, int status, const void *reply,
                     size_t reply_bytes);
-/* request_repeatable - may be executed again whatever became of it: a read, a write in a
- * session, or an inquiry. */
-static inline bool
-request_repeatable(const struct request *request)
-{
-    return request->delivery.kind != DELIVERY_ONCE;
-}
 /* inquiry_is - whether @command, which is marked as being in a session, is an inquiry. */
 bool inquiry_is(struct bytes command);
-/* inquiry_body - a view of such a command without its head. */
-struct bytes inquiry_body(struct bytes command);
 /* request_enqueue - a new one, of this node or another; it counts as pending until it ends. */
 void request_enqueue(struct replica *replica, struct request *request);
 /* request_requeue - certainly not executed, or repeatable: back to the queue. */

@@ -44,8 +44,7 @@ struct outcome_dropped {
 };
 
 struct inquiry {
-    struct order_stamp stamp;
-    uint64_t index;
+    uint64_t origin, number, index;
 };
 
 static size_t
@@ -236,30 +235,9 @@ outcome_inquire(struct order_origin *origin, struct order_stamp stamp, uint64_t 
         order_abandon(origin, stamp);
     audit_act(AUDIT_ACT_DOUBTS, NULL, &stamp, origin->serial);
     wire_store(out_body, stamp.origin, 8);
-    wire_store(out_body + 8, stamp.serial, 8);
+    wire_store(out_body + 8, stamp.serial, 8); /* only a leader of release 0.7.0 reads this */
     wire_store(out_body + 16, stamp.number, 8);
     wire_store(out_body + 24, index, 8);
-}
-
-static bool
-decode(struct bytes body, struct inquiry *out_inquiry)
-{
-    struct wire_reader in = wire_reader_of(body.data, body.count);
-    *out_inquiry = (struct inquiry){.stamp.origin = wire_get_u64(&in)};
-    out_inquiry->stamp.serial = wire_get_u64(&in);
-    out_inquiry->stamp.number = wire_get_u64(&in);
-    out_inquiry->index = wire_get_u64(&in);
-    return wire_done(&in);
-}
-
-void
-outcomes_admit(struct replica *replica, struct bytes body)
-{
-    struct inquiry inquiry;
-    if (!decode(body, &inquiry) || mutation_on(MUTATION_OUTCOME_UNFENCED))
-        return;
-    inquiry.stamp.serial++;
-    (void)order_take_serial(replica, inquiry.stamp);
 }
 
 /* The search runs backward, and ends with the block in which the group was at the inquiry's index.
@@ -276,7 +254,7 @@ find(const struct outcome_queue *queue, uint32_t group, const struct inquiry *in
             at += record_bytes(record->reply_bytes);
             if (record->group != group)
                 continue;
-            if (record->number == inquiry->stamp.number && record->origin == inquiry->stamp.origin)
+            if (record->number == inquiry->number && record->origin == inquiry->origin)
                 return record;
             is_last |= record->index <= inquiry->index;
         }
@@ -289,12 +267,12 @@ static bool
 is_complete(struct replica *replica, const struct inquiry *inquiry)
 {
     const struct outcome_dropped *dropped =
-        find_dropped(&replica->host->driver->outcomes, inquiry->stamp.origin);
+        find_dropped(&replica->host->driver->outcomes, inquiry->origin);
     follow_epoch(replica);
     if (inquiry->index < replica->outcomes.missed_index &&
         !mutation_on(MUTATION_OUTCOME_MISSED_IS_VOID))
         return false;
-    return !dropped || inquiry->stamp.number > dropped->number ||
+    return !dropped || inquiry->number > dropped->number ||
            mutation_on(MUTATION_OUTCOME_DROPPED_IS_VOID);
 }
 
@@ -315,13 +293,14 @@ void
 outcomes_answer(struct replica *replica, struct bytes body, struct wire_writer *out)
 {
     struct outcomes *outcomes = &replica->host->driver->outcomes;
-    struct inquiry inquiry;
     replica->outcomes.inquiry_count++;
     simulate_loss(outcomes);
-    if (!decode(body, &inquiry)) {
+    if (body.count != OUTCOME_INQUIRY_BYTES) {
         wire_put_u8(out, OUTCOME_UNDECIDED);
         return;
     }
+    const struct inquiry inquiry = {wire_load(body.data, 8), wire_load(body.data + 16, 8),
+                                    wire_load(body.data + 24, 8)};
     const struct record *record = find(&outcomes->records, replica_number(replica), &inquiry);
     if (!record) {
         wire_put_u8(out, is_complete(replica, &inquiry) ? OUTCOME_VOID : OUTCOME_UNDECIDED);

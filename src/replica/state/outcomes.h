@@ -41,8 +41,6 @@ void outcomes_record(struct replica *replica, struct order_stamp stamp, uint32_t
 /* outcomes_skip - @replica has reached its applied index without recording the entries. */
 void outcomes_skip(struct replica *replica);
 
-/* outcomes_admit - on a leader, before it appends the inquiry @body: shut out its write. */
-void outcomes_admit(struct replica *replica, struct bytes body);
 /* outcomes_answer - append the answer to the inquiry @body, which @replica is applying. */
 void outcomes_answer(struct replica *replica, struct bytes body, struct wire_writer *out);
 

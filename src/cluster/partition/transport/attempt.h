@@ -44,12 +44,6 @@ call_is_inquiry(const struct partition_call *call)
            call->call.kind == REPLICA_WRITE;
 }
 
-static inline bool
-call_is_repeatable(const struct attempt *attempt)
-{
-    return attempt->delivery.kind != DELIVERY_ONCE;
-}
-
 /* ---- call.c ---- */
 
 /* call_step - give @event to the delivery, and wake the caller if there is something to do.

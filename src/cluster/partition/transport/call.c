@@ -201,8 +201,8 @@ put_stamp(struct partition_shard *shard, struct attempt *attempt, uint8_t *head,
     if (!needs_stamp(attempt->call))
         return 0;
     /* This node's own replica numbers a write if it has to forward it. */
-    bool needs_index =
-        !call_is_repeatable(attempt) && attempt->node != shard->node && !attempt->call->node;
+    bool needs_index = !delivery_is_repeatable(&attempt->delivery) &&
+                       attempt->node != shard->node && !attempt->call->node;
     uint64_t valid_ns = hint->index ? HINT_NS : OLDER_HINT_NS;
     attempt->is_question =
         needs_index && (!hint->learned_ns || now_ns >= hint->learned_ns + valid_ns);
@@ -300,8 +300,8 @@ send_call(struct partition_shard *shard, struct attempt *attempt, uint64_t now_n
 {
     const struct partition_call *outer = attempt->call;
     call_choose(shard, attempt, now_ns);
-    bool is_only_attempt =
-        !call_is_repeatable(attempt) || (outer->op == PARTITION_SERVE && !outer->node);
+    bool is_only_attempt = !delivery_is_repeatable(&attempt->delivery) ||
+                           (outer->op == PARTITION_SERVE && !outer->node);
     if (attempt->node && is_only_attempt && mesh_reach(shard, attempt->node, now_ns) == PEER_ASKED)
         return;
     attempt->trace = trace_may_be_on() ? skein_trace_current() : NULL;
@@ -311,7 +311,7 @@ send_call(struct partition_shard *shard, struct attempt *attempt, uint64_t now_n
     else
         refuse(shard, attempt, -SKEIN_ENOLEADER);
     /* A mute node is chosen only if there is no other, so a repetition would just add load. */
-    if (attempt->next == DELIVERY_WAIT && call_is_repeatable(attempt) &&
+    if (attempt->next == DELIVERY_WAIT && delivery_is_repeatable(&attempt->delivery) &&
         attempt->node != shard->node && mesh_is_mute(shard, attempt->node, now_ns))
         attempt->trusted_until_ns = SKEIN_NEVER;
 }
@@ -344,7 +344,7 @@ begin(struct partition_shard *shard, struct attempt *attempt, uint64_t now_ns, u
                                : attempt->patience_ns
                                      << (attempt->count < 16 ? attempt->count / 2 : 8);
     patience_ns += call->call.command.count * PEER_PATH_NS_PER_BYTE;
-    bool is_brief = call_is_repeatable(attempt) && call->op != PARTITION_SERVE;
+    bool is_brief = delivery_is_repeatable(&attempt->delivery) && call->op != PARTITION_SERVE;
     attempt->until_ns =
         is_brief && patience_ns < deadline_ns - now_ns ? now_ns + patience_ns : deadline_ns;
     call->call.replica = local_replica(shard, attempt);
@@ -353,7 +353,7 @@ begin(struct partition_shard *shard, struct attempt *attempt, uint64_t now_ns, u
         reach = call_reaches_leader(shard, call->call.replica, now_ns);
     if (!may_call(shard, call)) {
         refuse(shard, attempt, -SKEIN_ENOLEADER);
-    } else if (reach == PEER_ASKED && !call_is_repeatable(attempt)) {
+    } else if (reach == PEER_ASKED && !delivery_is_repeatable(&attempt->delivery)) {
         attempt->node = replica_leader(call->call.replica);
     } else if (call->call.replica && reach != PEER_SILENT && !call_is_long(shard, &call->call)) {
         attempt->is_local = true;
@@ -589,7 +589,9 @@ look(struct partition_shard *shard, struct attempt *attempt, uint64_t now_ns, ui
         if (now_ns < attempt->until_ns)
             look_ns = amount_min(call_watch(shard, attempt, now_ns), attempt->until_ns);
         else
-            call_report(attempt, call_is_repeatable(attempt) ? DELIVERY_ON_LOST : DELIVERY_ON_END,
+            call_report(attempt,
+                        delivery_is_repeatable(&attempt->delivery) ? DELIVERY_ON_LOST
+                                                                   : DELIVERY_ON_END,
                         -SKEIN_ENOLEADER);
     }
     if (attempt->next == DELIVERY_SEND && now_ns < deadline_ns)

@@ -157,7 +157,7 @@ choose(struct partition_shard *shard, const struct choices *choices, const struc
             return node;
         suspect = suspect ? suspect : node;
     }
-    return suspect || !call_is_repeatable(attempt) ? suspect : silent;
+    return suspect || !delivery_is_repeatable(&attempt->delivery) ? suspect : silent;
 }
 
 /* Whether a read first tries this node's replica on another shard. That replica needs its link to

@@ -131,7 +131,7 @@ call_inquire(struct partition_shard *shard, struct attempt *attempts, uint32_t c
         if (!attempt->asked_id)
             continue;
         /* The calls below are repeatable, so they cannot lead here again. */
-        skein_assert(!call_is_repeatable(attempt));
+        skein_assert(!delivery_is_repeatable(&attempt->delivery));
         attempt->next = DELIVERY_WAIT;
         calls = calls ? calls : mem_alloc(count * sizeof *calls);
         calls[asked_count++] = call_of(shard, attempt);
