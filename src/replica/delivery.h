@@ -33,7 +33,7 @@ enum delivery_state {
     DELIVERY_IDLE,
     DELIVERY_AWAITING,
     DELIVERY_INQUIRING, /* here and in the next state, the attempt's reply still counts */
-    DELIVERY_UNDECIDED, /* with -SKEIN_EREPEATED, only a result can still improve on that */
+    DELIVERY_UNDECIDED, /* an inquiry was undecided, or a repetition got -SKEIN_EREPEATED */
     DELIVERY_DONE
 };
 
@@ -42,10 +42,10 @@ struct delivery {
     enum delivery_kind kind;
     enum delivery_state state;
     enum delivery_form form;  /* of the last attempt */
-    int status;               /* the caller's once it is done, and before that the last refusal */
+    int status;               /* the last refusal, and in the end the status for the caller */
     uint64_t attempt;         /* the id of the last one */
-    uint32_t suspicion_count; /* of the targets that it has not waited for (replica/peer_path.h) */
-    bool has_open_attempt;    /* it no longer waits for an attempt that may be executed */
+    uint32_t suspicion_count; /* how often it has given up on a target (replica/peer_path.h) */
+    bool has_open_attempt;    /* an attempt that is no longer awaited may still be executed */
     bool is_reply_lost;       /* of the last attempt */
 };
 
@@ -55,11 +55,11 @@ enum delivery_event_type {
     DELIVERY_ON_REPLY,     /* the status is 0, -SKEIN_EUNKNOWN or a final refusal */
     DELIVERY_ON_REDIRECT,  /* a refusal that another target, form or time may avoid */
     DELIVERY_ON_LOST,      /* no reply is to be expected */
-    DELIVERY_ON_BROKEN,    /* the connection broke, which is acted on at the next of these three */
+    DELIVERY_ON_BROKEN,    /* the connection broke; the next of the three below acts on that */
     DELIVERY_ON_TICK,      /* nothing else is known against the target */
-    DELIVERY_ON_SUSPECTED, /* it is deposed or mute, but may still reply */
-    DELIVERY_ON_GONE,      /* it has been so for too long */
-    DELIVERY_ON_ANSWER,    /* to the inquiry, or with a negative status the inquiry has failed */
+    DELIVERY_ON_SUSPECTED, /* the target is deposed or mute, but may still reply */
+    DELIVERY_ON_GONE,      /* the target has been suspected for too long */
+    DELIVERY_ON_ANSWER,    /* the inquiry has ended; a negative status means that it failed */
     DELIVERY_ON_END        /* the deadline, or any other end with this status, in any state */
 };
 

@@ -49,10 +49,12 @@ check_inquiry(const struct rules_act *act, const struct request *request)
     struct wire_reader in = wire_reader_of(request->command.data, request->command.count);
     (void)wire_get_raw(&in, SESSIONS_HEAD_BYTES);
     uint64_t origin = wire_get_u64(&in);
-    (void)wire_get_u64(&in); /* the serial */
+    uint64_t serial = wire_get_u64(&in);
     uint64_t number = wire_get_u64(&in);
     uint64_t index = wire_get_u64(&in);
     uint64_t next_index = rules_get(act, KEY(FACT_SENT_BEFORE, act->log->key, origin, number));
+    if (request->stamp.origin != origin || request->stamp.serial <= serial)
+        rules_broken(act, "the stamp of an inquiry does not shut out its write");
     if (next_index > 0 && index >= next_index && !rules_was_recovered(act, act->log->partition))
         rules_broken(act, "an inquiry skips index %" PRIu64 ", which could hold its write", index);
 }

@@ -12,7 +12,7 @@ is_waiting(const struct delivery *delivery)
     return delivery->state != DELIVERY_IDLE && delivery->state != DELIVERY_DONE;
 }
 
-/* Its write is applied, but the target has not kept the reply, which may still come otherwise. */
+/* The target has applied the write and lost its reply, but an earlier attempt may bring that. */
 static bool
 awaits_result(const struct delivery *delivery)
 {
@@ -23,13 +23,14 @@ awaits_result(const struct delivery *delivery)
 static enum delivery_action
 finish(struct delivery *delivery, int status)
 {
+    skein_assert(status <= 0);
     bool is_definite = status < 0 && status != -SKEIN_ECANCELED && status != -SKEIN_EREPEATED;
     delivery->status = is_definite && delivery_is_doubtful(delivery) ? -SKEIN_EUNKNOWN : status;
     delivery->state = DELIVERY_DONE;
     return DELIVERY_FINISH;
 }
 
-/* The awaited attempt, if there is one, is left without an answer. */
+/* Finishes without a reply to the awaited attempt, which may therefore still be executed. */
 static enum delivery_action
 end(struct delivery *delivery, int status)
 {
@@ -50,7 +51,7 @@ send_again(struct delivery *delivery, int status)
     return DELIVERY_SEND;
 }
 
-/* The target is no longer trusted to reply. Evidence may be false, so it never decides safety. */
+/* The target may never reply. That suspicion can be false, so no rule may depend on it. */
 static enum delivery_action
 distrust(struct delivery *delivery, enum delivery_event_type type)
 {
@@ -118,6 +119,10 @@ delivery_takes_reply(const struct delivery *delivery, uint64_t attempt, int stat
 enum delivery_action
 delivery_step(struct delivery *delivery, struct delivery_event event)
 {
+    bool is_plain = !delivery_is_repeatable(delivery);
+    skein_assert(!is_plain || !delivery->has_open_attempt || delivery->state == DELIVERY_DONE);
+    skein_assert(is_plain || delivery->state != DELIVERY_INQUIRING);
+    skein_assert(!awaits_result(delivery) || delivery->has_open_attempt);
     if (event.type == DELIVERY_ON_SENT)
         return on_sent(delivery, event);
     if (event.type == DELIVERY_ON_END)

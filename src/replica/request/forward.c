@@ -32,8 +32,7 @@ flush_peer(struct host *host, struct peer *peer)
 {
     if (peer->forwards.count == 0)
         return;
-    /* When the link refuses the message nothing has left: but it is kept simple, the attempts wait
-     * as if it were lost, and reads are begun again by forward_lost. */
+    /* A message that the link refuses is treated like one that was lost with its connection. */
     if (outbox_send_writer(host, peer->node, &peer->forwards) < 0)
         peer->lost = true;
 }
@@ -48,7 +47,7 @@ kind_of(const struct request *request)
     return request->in_session ? ENVELOPE_SESSION_WRITE : ENVELOPE_WRITE;
 }
 
-/* A message without a token is not read, so a text in it would be sent in vain. */
+/* The peer ignores a message without a token, and would not cache the texts in it. */
 static void
 add_item(struct peer *peer, const struct request *request, struct envelope_forward *item)
 {
@@ -65,12 +64,13 @@ add_item(struct peer *peer, const struct request *request, struct envelope_forwa
         wire_writer_deinit(&packed);
 }
 
-/* A late result most likely belongs to the first attempt that was left open, so that one stays. */
+/* The first unanswered attempt stays in the table, as it is the likeliest to bring a result. */
 static void
 note_attempt(struct request *request, const struct peer *peer, uint64_t id)
 {
     struct host *host = request->replica->host;
     struct delivery_event sent = {DELIVERY_ON_SENT, id, .form = DELIVERY_BLIND};
+    skein_assert(id > request->attempt.id && (!request->inquiry.index || request->stamp.number));
     list_remove(&request->attempt.link);
     if (request->delivery.has_open_attempt && request->attempt.id && !request->open_attempt.id) {
         request->open_attempt = request->attempt;
@@ -178,7 +178,7 @@ forward_step(struct request *request, struct delivery_event event, struct bytes 
         inquiry_begin(request);
         break;
     case DELIVERY_FINISH:
-        /* A late result may find it anywhere, and the state says which replica has answered. */
+        /* A late result finds it in any state. The new state says which replica has answered. */
         request->state = is_recalled ? REQUEST_QUEUED : REQUEST_FORWARDED;
         request_finish(request->replica, request, request->delivery.status, reply.data,
                        reply.count);
@@ -189,6 +189,7 @@ forward_step(struct request *request, struct delivery_event event, struct bytes 
 void
 forward_report(struct request *request, enum delivery_event_type type)
 {
+    skein_assert(request->state == REQUEST_FORWARDED);
     forward_step(request, (struct delivery_event){type, request->attempt.id}, (struct bytes){0});
 }
 
@@ -217,6 +218,7 @@ take_reply(const struct request_attempt *attempt, const struct envelope_reply *r
     struct request *request = attempt->request;
     struct replica *replica = request->replica;
     struct delivery_event event = {DELIVERY_ON_REPLY, reply->id, forward_statuses[reply->outcome]};
+    skein_assert(attempt == &request->attempt || attempt == &request->open_attempt);
     if (!delivery_takes_reply(&request->delivery, reply->id, event.status))
         return;
     memcpy(request->timing.leader_us, reply->stage_us, sizeof(reply->stage_us));
@@ -259,9 +261,9 @@ take_reply(const struct request_attempt *attempt, const struct envelope_reply *r
 }
 
 /*
- * The peer's process does not take the token in @reply and names @token instead (0: it does not
- * know us, begin anew). What was sent with no token has had no effect; what was sent with another
- * went to a former process. A late repeat of such an answer finds nothing that it applies to.
+ * The peer has rejected the token in @reply, and names @token instead. Attempts without a token had
+ * no effect, and those with another token went to an earlier process, so neither will get a reply.
+ * A late duplicate of this answer matches no attempt.
  */
 static void
 take_token(struct host *host, struct peer *peer, const struct envelope_reply *reply, uint64_t token)
@@ -349,8 +351,8 @@ forward_lost(struct replica *replica, uint32_t node)
 }
 
 /*
- * Behind the next connection may be another process, which would refuse the token, and what carried
- * it would be of unknown outcome. What carries none is without effect, and is handed on again.
+ * The next connection may reach a new process. That would reject the old token, and leave the
+ * outcome of the attempt unknown. An attempt without a token has no effect, and is just sent again.
  */
 void
 forward_forget_token(struct host *host, struct peer *peer)

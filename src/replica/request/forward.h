@@ -17,19 +17,18 @@ void forward_on_request(struct host *host, uint32_t from, struct bytes message);
 void forward_flush_replies(struct host *host);
 
 /* ---- forward.c: this node is the origin ---- */
-/* forward_request - into the message for the leader's node. False: there is no way to it now. */
+/* forward_request - add @request to the next message for @leader. False if it is not connected. */
 bool forward_request(struct replica *replica, struct request *request, uint32_t leader);
 /* forward_step - give @event to the request's delivery, and carry out its action. That may end the
  * request, with @reply. */
 void forward_step(struct request *request, struct delivery_event event, struct bytes reply);
 /* forward_report - the same for what has become of its last attempt, or of that one's target. */
 void forward_report(struct request *request, enum delivery_event_type type);
-/* forward_retry_reads - reads handed to others than @leader start again. */
+/* forward_retry_reads - repeat the repeatable requests that went to a node other than @leader. */
 void forward_retry_reads(struct replica *replica, uint32_t leader);
 /* forward_lost - the link to @node broke: reads start again, and writes are reviewed later. */
 void forward_lost(struct replica *replica, uint32_t node);
-/* forward_forget_token - the link to @peer broke: what is forwarded to it from now on carries no
- * token until it has named one. */
+/* forward_forget_token - send @peer no token until it has named one again. */
 void forward_forget_token(struct host *host, struct peer *peer);
 
 /* ---- forward_watch.c: a reply is overdue ---- */
@@ -45,7 +44,7 @@ void forward_tick(struct replica *replica, uint64_t now_ns);
 void forward_turn(struct replica *replica);
 /* inquiry_begin - the inquiry is a request of its own, and @write stays forwarded meanwhile. */
 void inquiry_begin(struct request *write);
-/* inquiry_end - @request is not forwarded any more, if it ever was. */
+/* inquiry_end - drop the number that this replica gave @request, and any inquiry about it. */
 void inquiry_end(struct request *request);
 
 /* ---- forward_serve.c: this node leads, or is believed to ---- */

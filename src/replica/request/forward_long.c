@@ -26,7 +26,7 @@
 /* Of all replies that a host keeps, beside the first. */
 #define KEPT_BYTES_MAX (UINT64_C(1) << 30)
 
-/* On the leader it is being fetched, and on the origin assembled. */
+/* A reply that the leader is sending, or that the origin is assembling. */
 struct long_reply {
     struct skein_list link;
     uint32_t node;
@@ -94,6 +94,7 @@ static bool
 send_piece(struct host *host, struct long_reply *one, uint64_t token)
 {
     struct wire_writer piece = {0}, out = {0};
+    skein_assert(one->done_bytes < one->total_bytes);
     uint64_t left = one->total_bytes - one->done_bytes;
     size_t count = left < PIECE_BYTES ? left : PIECE_BYTES;
     wire_put_u64(&piece, one->done_bytes);
@@ -109,8 +110,7 @@ send_piece(struct host *host, struct long_reply *one, uint64_t token)
     return is_sent;
 }
 
-/* The origin has the reply up to @offset. Sending ahead leaves half of the link's queue to others.
- */
+/* The origin has the reply up to @offset. Half of the link's queue is left to other messages. */
 static void
 send_from(struct host *host, struct long_reply *one, uint64_t offset, uint64_t token)
 {

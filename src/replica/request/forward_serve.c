@@ -1,10 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * This node leads, or an origin believes so: commands that were handed to it.
+ * The receiving side of the link: requests that other nodes have forwarded to this one.
  *
- * A token names a pair of processes, the origin's and this one. Only a message that carries it is
- * looked at, and of each id only the first copy, whatever this node's role is at that time: a late
- * repeat is never executed, and never answered with "not applied" either.
+ * A token identifies a pair of processes, the origin's and this one. Messages without that token
+ * are not executed. Only the first copy of each id is taken, whatever this node's role is, so a
+ * late duplicate is neither executed nor answered with "not applied".
  */
 #include "base/mem.h"
 #include "base/mutation.h"
@@ -60,7 +60,7 @@ void
 forward_answer(struct host *host, struct request *request, int status, const void *reply,
                size_t reply_bytes)
 {
-    skein_assert(request->origin != 0);
+    skein_assert(request->origin != 0 && request->state == REQUEST_DONE);
     struct peer *peer = host_peer(host, request->origin);
     struct trace_stages stages =
         timing_end(request, status, request->timing.trace ? skein_now_ns() : skein_coarse_now_ns());
@@ -135,7 +135,7 @@ say_token(struct host *host, struct peer *peer, uint64_t session, uint64_t rejec
     flush_peer(host, peer);
 }
 
-/* Whoever follows a leader hands on to it what comes from others (relay.h). */
+/* A follower relays the requests of other nodes to its leader (relay.h). */
 static bool
 may_take(const struct replica *replica, const struct peer *from)
 {
@@ -191,8 +191,8 @@ forward_on_request(struct host *host, uint32_t from, struct bytes message)
     if (rc < 0 || !peer)
         return;
     struct session *session = find_session(peer, items.session);
-    /* Also for a token of another process of this node: its session would never begin otherwise.
-     * What carries that token is refused all the same. */
+    /* The session begins even if the message has a token from before this node's restart, or the
+     * origin would never get a new token. The message itself is refused below. */
     if (!session)
         session = begin_session(peer, items.session);
     if (session->token != items.token) {

@@ -14,7 +14,7 @@
 #include "replica/state/replica.h"
 #include "skein/shard.h"
 
-/* Every release answers a wrong token at once. */
+/* A probe is an empty message with a wrong token, which every release answers at once. */
 static void
 send_probe(void *owner, uint32_t node)
 {
@@ -148,13 +148,14 @@ inquiry_is(struct bytes command)
     return control_is(command) && wire_load(command.data + 8, 8) == CONTROL_INQUIRY;
 }
 
-/* A failure may come from a walk over the write's own list, and causes no action. */
+/* A failed inquiry must cause no action, because the caller may be walking the write's list. */
 static void
 on_answer(void *arg, int status, struct bytes answer, const struct trace_stages *stages)
 {
     struct request *write = arg;
     if (!write)
         return;
+    skein_assert(write->state == REQUEST_FORWARDED && write->inquiry.request);
     struct host *host = write->replica->host;
     const struct peer *target = host_peer(host, write->attempt.target);
     struct asked_write asked = {write->stamp, write->command, write->timing.sent_ns,

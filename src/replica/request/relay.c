@@ -42,7 +42,7 @@ relay_is_mute(const struct replica *replica, uint32_t node, uint64_t now_ns)
     return peer_path_is_silent(&path, now_ns);
 }
 
-/* Whether a wrong choice costs only time, because the outcome of a write can be found out. */
+/* Whether a bad relay costs only time, because an inquiry can settle a write that it loses. */
 static bool
 may_guess(const struct replica *replica)
 {
@@ -68,13 +68,13 @@ is_there(const struct replica *replica, const struct peer *peer, uint64_t now_ns
     /* The followers of an idle partition hardly ever hear each other. */
     if (may_guess(replica) && replica->host->options.is_partition)
         return has_way(replica, peer->node);
-    /* A follower says nothing but its status to another, and commands must not wait for that. */
+    /* Followers send each other only their status, so allow for the gap between two of those. */
     if (may_guess(replica) || relay_asks(replica, peer->node))
         return relay_is_heard(replica, peer, now_ns);
     return now_ns - peer->heard_ns < timeout_ns(replica) && has_way(replica, peer->node);
 }
 
-/* The first one behind the last that is there. */
+/* Round robin: the available peer with the next higher number after the last relay. */
 static uint32_t
 choose(const struct replica *replica, uint32_t leader, uint64_t now_ns)
 {

@@ -27,8 +27,8 @@ cost(const struct request *request)
     return request->command.count + REPLICA_REQUEST_BYTES;
 }
 
-/* A transaction's locks keep its place, and its protocol allows for late requests. An inquiry
- * changes nothing. */
+/* Whether the request is harmless after a later write of its origin. A transaction is ordered by
+ * its locks, and an inquiry changes nothing. */
 static bool
 may_come_late(const struct request *request)
 {
@@ -114,6 +114,7 @@ void
 request_enqueue(struct replica *replica, struct request *request)
 {
     skein_assert(request->replica == replica && request->state == REQUEST_QUEUED);
+    skein_assert(!request->in_session || request->kind == REPLICA_WRITE);
     request->is_control = request->in_session && control_is(request->command);
     request->is_inquiry = request->in_session && inquiry_is(request->command);
     if (request->kind == REPLICA_READ || request->is_inquiry)
@@ -164,7 +165,7 @@ is_in_order(struct replica *replica, const struct request *request, uint64_t ter
     return is_latest && request->stamp.term == term;
 }
 
-/* A write is judged once at its place, so that those behind it cannot make it stale. */
+/* Each write is checked once in a term, so that later writes in the queue cannot make it stale. */
 void
 request_admit_writes(struct replica *replica)
 {
@@ -231,7 +232,7 @@ request_send_away(struct replica *replica)
 {
     list_for_each_safe (link, &replica->queue) {
         struct request *request = LIST_ENTRY(link, struct request, link);
-        /* Another node's goes back to it: without an answer its outcome would be unknown there. */
+        /* Another node's request is refused, or its origin could not know the outcome. */
         int status = request->origin ? -SKEIN_ENOTLEADER : latest_status(request, -SKEIN_ECLOSED);
         request_finish(replica, request, status, NULL, 0);
     }
@@ -292,7 +293,7 @@ admit(struct replica *replica, const struct request *request)
     return 0;
 }
 
-/* @request: kind, command and deadline are set; the command's reference goes. 0: it is queued. */
+/* Queues @request, or refuses it. **Ownership**: it takes the reference to the command. */
 static int
 begin(struct replica *replica, struct request *request)
 {
@@ -341,7 +342,7 @@ await_pause(struct host *host, const struct request *request)
     skein_shield(false);
 }
 
-/* What became of @request, which begin has queued. @rc: 0, or why it is not waited for. */
+/* Waits for a queued @request until its deadline, or gives it up at once if @rc is an error. */
 static int
 await(struct request *request, int rc, struct bytes *out_reply)
 {
@@ -355,6 +356,7 @@ await(struct request *request, int rc, struct bytes *out_reply)
         request_finish(request->replica, request, rc, NULL, 0);
     }
     end_timing(request, request->status);
+    skein_assert(request->state == REQUEST_DONE && host->requests.local_count > 0);
     if (--host->requests.local_count == 0)
         skein_wake_all(&host->requests.idle_wake);
     if (request->status == 0)
@@ -470,7 +472,7 @@ replica_submit_any(struct replica_call *calls, uint32_t count, uint64_t deadline
             continue;
         calls[i].status = await(&requests[i], rc, &calls[i].reply);
         calls[i].is_doubtful |= delivery_is_doubtful(&requests[i].delivery);
-        /* A cancellation is said once, and is for all of them. */
+        /* Only one wait reports a cancellation, which ends the remaining calls too. */
         if (calls[i].status == -SKEIN_ECANCELED)
             rc = -SKEIN_ECANCELED;
     }

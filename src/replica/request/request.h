@@ -65,7 +65,7 @@ struct request {
     enum replica_level level; /* of a read */
     uint64_t stale_ns;
     bool in_session;     /* a write, its command as sessions_encode makes it */
-    bool is_control;     /* marked as in_session, but in none (replica/control.h) */
+    bool is_control;     /* it is in_session with the id 0 (replica/control.h) */
     bool is_inquiry;     /* a control command that changes nothing (replica/outcome.h) */
     bool is_barrier;     /* a read that asks the machine nothing */
     bool is_unconfirmed; /* as in replica_call */
@@ -106,7 +106,7 @@ struct request {
         struct request *request; /* while one runs */
     } inquiry;
 
-    /* the submitter's; with on_done nobody waits, and it is one of replica.remotes */
+    /* for the submitter; with on_done no fiber waits, and the request is in replica.remotes */
     replica_done_fn *on_done;
     void *done_arg;
     struct skein_waitq done;
@@ -131,22 +131,21 @@ void request_finish(struct replica *replica, struct request *request, int status
                     size_t reply_bytes);
 /* inquiry_is - whether @command, which is marked as being in a session, is an inquiry. */
 bool inquiry_is(struct bytes command);
-/* request_enqueue - a new one, of this node or another; it counts as pending until it ends. */
+/* request_enqueue - classify and queue a new request. It counts as pending until it ends. */
 void request_enqueue(struct replica *replica, struct request *request);
-/* request_requeue - certainly not executed, or repeatable: back to the queue. */
+/* request_requeue - queue a request again that was certainly not executed, or is repeatable. */
 void request_requeue(struct replica *replica, struct request *request);
-/* request_repeat - a repeatable one that was proposed here may have been executed: once more. */
+/* request_repeat - the same for a repeatable request that was proposed here, and may have run. */
 void request_repeat(struct replica *replica, struct request *request);
-/* request_finish_all - every request; queued ones with @queued_status, writes in flight are
- * unknown. */
+/* request_finish_all - end all requests with @queued_status, but writes in flight as unknown. */
 void request_finish_all(struct replica *replica, int queued_status);
 /* request_admit_writes - on a leader: refuse the queued writes that may have been abandoned and
  * overtaken (replica/order.h). The others must enter the log in the order of the queue. */
 void request_admit_writes(struct replica *replica);
-/* request_send_away - queued ones, by a node that was removed: another one carries them out. */
+/* request_send_away - refuse the queued requests, because this node was removed. */
 void request_send_away(struct replica *replica);
-/* request_expire - remote requests whose deadline has passed, or that their origin can take
- * further. */
+/* request_expire - end the remote requests whose deadline has passed, and those that their origin
+ * has a better chance to deliver. */
 void request_expire(struct replica *replica, uint64_t now_ns);
 
 #endif

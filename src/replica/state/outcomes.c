@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Every forwarded write is recorded and hardly any is looked up, so the records are only appended
- * to blocks, and an inquiry searches those. */
+/* Every numbered write is recorded but few are looked up, so records are appended to blocks without
+ * an index. Invariant: if a replica has executed a write after its missed_index, then `records` has
+ * that write, or `dropped` has a number of its origin that is at least as high. */
 #include "replica/state/outcomes.h"
 
 #include "base/audit_act.h"
@@ -56,7 +57,7 @@ record_bytes(uint32_t reply_bytes)
 
 /* ---- dropping ---- */
 
-/* An origin moves up whenever it is found, so the processes that have ended sink to the end. */
+/* Each hit moves the entry halfway to the front, so that running processes are found quickly. */
 static struct outcome_dropped *
 find_dropped(struct outcomes *outcomes, uint64_t origin)
 {
@@ -80,6 +81,7 @@ note_dropped(struct outcomes *outcomes, uint64_t origin, uint64_t number)
             known->number = number;
         return;
     }
+    skein_assert(number != 0 && outcomes->dropped_count <= ORIGINS_MAX);
     if (outcomes->dropped_count == ORIGINS_MAX) {
         outcomes->dropped_count = 0;
         outcomes->epoch++;
@@ -92,6 +94,7 @@ note_dropped(struct outcomes *outcomes, uint64_t origin, uint64_t number)
 static void
 drop_oldest(struct outcomes *outcomes, struct outcome_queue *queue)
 {
+    skein_assert(!list_is_empty(&queue->blocks));
     struct block *block = LIST_ENTRY(list_pop_front(&queue->blocks), struct block, link);
     for (size_t at = 0; queue == &outcomes->records && at < block->used_bytes;) {
         const struct record *record = (const void *)(block->data + at);
@@ -101,6 +104,7 @@ drop_oldest(struct outcomes *outcomes, struct outcome_queue *queue)
     skein_assert(block->used_bytes <= block->capacity_bytes &&
                  queue->bytes >= block->capacity_bytes);
     queue->bytes -= block->capacity_bytes;
+    skein_assert((queue->bytes == 0) == list_is_empty(&queue->blocks));
     mem_free(block);
 }
 
@@ -145,12 +149,13 @@ outcomes_skip(struct replica *replica)
     replica->outcomes.missed_index = replica->applied_index;
 }
 
-/* A new epoch has forgotten what was dropped, which may include part of the current entry. */
+/* Once `dropped` was emptied, no write up to and including the current entry can be called void. */
 static void
 follow_epoch(struct replica *replica)
 {
     if (replica->outcomes.epoch == replica->host->driver->outcomes.epoch)
         return;
+    skein_assert(replica->outcomes.epoch < replica->host->driver->outcomes.epoch);
     replica->outcomes.epoch = replica->host->driver->outcomes.epoch;
     replica->outcomes.missed_index = replica->applied_index + 1;
 }
@@ -184,6 +189,7 @@ static bool
 append(struct replica *replica, struct outcome_queue *queue, struct order_stamp stamp,
        const struct bytes *reply)
 {
+    skein_assert(!reply || reply->count <= OUTCOME_REPLY_BYTES_MAX);
     uint32_t reply_bytes = reply ? (uint32_t)reply->count : NO_REPLY;
     size_t bytes = record_bytes(reply_bytes);
     struct block *block = queue->bytes ? LIST_ENTRY(queue->blocks.prev, struct block, link) : NULL;
@@ -240,8 +246,7 @@ outcome_inquire(struct order_origin *origin, struct order_stamp stamp, uint64_t 
     wire_store(out_body + 24, index, 8);
 }
 
-/* The search runs backward, and ends with the block in which the group was at the inquiry's index.
- */
+/* Searches from the newest block back to one with a record that precedes the write. */
 static const struct record *
 find(const struct outcome_queue *queue, uint32_t group, const struct inquiry *inquiry)
 {
@@ -252,6 +257,7 @@ find(const struct outcome_queue *queue, uint32_t group, const struct inquiry *in
         for (size_t at = 0; at < block->used_bytes;) {
             const struct record *record = (const void *)(block->data + at);
             at += record_bytes(record->reply_bytes);
+            skein_assert(at <= block->used_bytes);
             if (record->group != group)
                 continue;
             if (record->number == inquiry->number && record->origin == inquiry->origin)
@@ -310,6 +316,7 @@ outcomes_answer(struct replica *replica, struct bytes body, struct wire_writer *
     }
     if (record->reply_bytes == NO_REPLY)
         record = find(&outcomes->long_replies, replica_number(replica), &inquiry);
+    skein_assert(!record || record->reply_bytes != NO_REPLY);
     wire_put_u8(out, record ? OUTCOME_APPLIED : OUTCOME_UNDECIDED);
     if (record)
         wire_put_raw(out, record->reply, record->reply_bytes);
@@ -320,10 +327,10 @@ may_be_poison(const struct asked_write *write, const struct peer_table *table,
               const struct replica_options *options)
 {
     const struct replica_machine_ops *ops = options->machine_ops;
-    /* Any peer counts, because the target may have been a relay. */
+    /* A crash of any peer counts, because the target may have relayed the write to that peer. */
     if (peer_table_has_heard_crash(table, write->sent_ns))
         return true;
-    /* Otherwise only a write that a leader runs before it logs it can have been at fault. */
+    /* Without such news, only a write that the leader executes before logging it is suspect. */
     if (write->leader == write->target || !ops || !ops->resolver)
         return false;
     bool has_hung_shard = write->unanswered_count > peer_path_patience_ticks(options) &&

@@ -29,7 +29,7 @@ struct attempt {
     enum texts_form texts_form;
     uint64_t index;            /* the outcome_index before it, if it has a number */
     uint64_t asked_id;         /* the attempt that a running inquiry is about, or 0 */
-    uint64_t trusted_until_ns; /* its node is not suspected earlier */
+    uint64_t trusted_until_ns; /* its node is not suspected before then */
     bool is_long;              /* the other side has said that it is still working */
     struct {
         struct bytes_buf *buf;

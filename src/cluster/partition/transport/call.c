@@ -184,8 +184,8 @@ needs_stamp(const struct partition_call *call)
     return call->op == PARTITION_SUBMIT && call->call.kind == REPLICA_WRITE;
 }
 
-/* An inquiry has the number 0. A node without numbers drops that form, and would take any other
- * for a command of its machine. */
+/* An inquiry is sent as a numbered call with the number 0. Release 0.6.0 drops such a call, whereas
+ * it would pass an unnumbered inquiry to its state machine. */
 static bool
 is_numbered(const struct partition_shard *shard, const struct attempt *attempt, uint32_t node)
 {
@@ -221,8 +221,7 @@ put_stamp(struct partition_shard *shard, struct attempt *attempt, uint8_t *head,
     return ORDER_STAMP_BYTES + 8;
 }
 
-/* Packs @command if it has texts. A node that is not known to take them is asked for the next time.
- */
+/* Packs the texts of @command. If the node is not known to take texts, it is only asked. */
 static bool
 pack(struct partition_shard *shard, const struct attempt *attempt, struct bytes command,
      struct wire_writer *out)
@@ -254,6 +253,7 @@ transmit(struct partition_shard *shard, struct attempt *attempt, uint64_t now_ns
     size_t head_bytes = CALL_HEAD_BYTES;
     /* The other side gives up a little earlier, so that it can still say "not applied". */
     uint64_t left_ns = attempt->until_ns - now_ns;
+    skein_assert(attempt->node != 0 && now_ns < attempt->until_ns);
     if (!pending_is_open(&attempt->pending))
         pending_add(&shard->calls, &attempt->pending);
     uint64_t id = attempt->pending.id | (uint64_t)attempt->message_count++ << MESSAGE_SHIFT;
@@ -432,7 +432,7 @@ call_on_reply(struct partition_shard *shard, const struct mesh_head *head, struc
     mesh_on_answer(shard, head->from, id == 0);
     int status = -(int)wire_load(body.data + 8, 2);
     struct attempt *attempt = find_attempt(shard, head, body, status);
-    /* The second ends the pieces of an attempt whose reply a later one has replaced. */
+    /* -SKEIN_ETOOBIG follows each reply in pieces, and must not end a later reply that is open. */
     if (!attempt || (status == -SKEIN_ETOOBIG && attempt->pieces.buf))
         return;
     uint32_t leader = (uint32_t)wire_load(body.data + 10, 2);
@@ -663,8 +663,8 @@ audit_calls(const struct partition_call *calls, uint32_t count, bool have_ended)
     }
 }
 
-/* A fault of the network seldom fails just one call of several. Most rounds are spared, so that
- * work goes on. */
+/* The simulated network seldom fails just one call of several, so this does. It spares most calls,
+ * so that clients make progress. */
 static __attribute__((cold, noinline)) void
 simulate_lost_reply(struct partition_call *calls, uint32_t count)
 {
@@ -676,13 +676,14 @@ simulate_lost_reply(struct partition_call *calls, uint32_t count)
         calls[at].call.kind == REPLICA_READ ? -SKEIN_ENOLEADER : -SKEIN_EUNKNOWN;
 }
 
-/* A local replica looks after what it has forwarded, and a transaction's requests may come late. */
+/* The serial is not raised for a transaction, or for a write that a local replica has stamped. */
 static void
 end_call(const struct partition_shard *shard, struct attempt *attempt, int rc)
 {
     struct replica_call *call = &attempt->call->call;
     if (attempt->next != DELIVERY_FINISH)
         call_report(attempt, DELIVERY_ON_END, rc < 0 ? rc : attempt->delivery.status);
+    skein_assert(!pending_is_open(&attempt->pending) && !attempt->pieces.buf);
     call->status = attempt->delivery.status;
     call->is_doubtful |= delivery_is_doubtful(&attempt->delivery);
     if (!attempt->stamp.origin || call->session == TXN_SESSION)

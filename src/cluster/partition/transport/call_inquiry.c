@@ -26,7 +26,7 @@ call_watch(struct partition_shard *shard, struct attempt *attempt, uint64_t now_
 {
     const struct replica_options *options = &shard->part_replica_options;
     uint64_t next_ns = SKEIN_NEVER;
-    /* No other node could answer the first, and this node's replica watches the second. */
+    /* A call to a named node has no alternative, and this node's replica watches its own. */
     if (attempt->call->node || attempt->node == shard->node)
         return SKEIN_NEVER;
     /* A long read has notices of its own, and too much to lose by a false suspicion. */

@@ -61,7 +61,7 @@ reply(const struct served *served, int status, struct bytes body)
     bool is_write = served->call.call.kind == REPLICA_WRITE;
     if (body.count > MESH_MESSAGE_BYTES_MAX - MESH_HEAD_BYTES - sizeof head) {
         send_pieces(served, to, body);
-        /* Only a caller that has not got them all still waits for this. */
+        /* A caller that has received all pieces ignores this status. */
         status = is_write ? -SKEIN_EUNKNOWN : -SKEIN_ETOOBIG;
     }
     if (status == -SKEIN_ECANCELED)
@@ -163,6 +163,7 @@ finish(struct served *served)
 {
     skein_assert(served->shard->served_count > 0);
     served->shard->served_count--;
+    skein_assert(!served->part_replica || served->part_replica->user_count > 0);
     if (served->part_replica)
         served->part_replica->user_count--;
     bytes_unref(&served->call.call.reply);
