@@ -588,11 +588,8 @@ look(struct partition_shard *shard, struct attempt *attempt, uint64_t now_ns, ui
     if (attempt->next == DELIVERY_WAIT) {
         if (now_ns < attempt->until_ns)
             look_ns = amount_min(call_watch(shard, attempt, now_ns), attempt->until_ns);
-        else
-            call_report(attempt,
-                        delivery_is_repeatable(&attempt->delivery) ? DELIVERY_ON_LOST
-                                                                   : DELIVERY_ON_END,
-                        -SKEIN_ENOLEADER);
+        else if (delivery_is_repeatable(&attempt->delivery)) /* any other is at its deadline */
+            call_report(attempt, DELIVERY_ON_LOST, 0);
     }
     if (attempt->next == DELIVERY_SEND && now_ns < deadline_ns)
         return amount_min(attempt->retry_ns, deadline_ns);

@@ -159,8 +159,9 @@ execute(struct served *served, struct wire_writer *out)
 }
 
 static void
-finish(struct served *served)
+finish(struct served *served, int status, struct bytes body)
 {
+    reply(served, status, body);
     skein_assert(served->shard->served_count > 0);
     served->shard->served_count--;
     skein_assert(!served->part_replica || served->part_replica->user_count > 0);
@@ -175,8 +176,7 @@ static void
 reply_main(void *arg)
 {
     struct served *served = arg;
-    reply(served, 0, served->call.call.reply);
-    finish(served);
+    finish(served, 0, served->call.call.reply);
 }
 
 static void
@@ -191,8 +191,7 @@ on_done(void *arg, int status, struct bytes body, const struct trace_stages *sta
             return;
         status = served->call.call.kind == REPLICA_WRITE ? -SKEIN_EUNKNOWN : -SKEIN_EBUSY;
     }
-    reply(served, status, status == 0 ? body : (struct bytes){0});
-    finish(served);
+    finish(served, status, status == 0 ? body : (struct bytes){0});
 }
 
 static void
@@ -208,9 +207,8 @@ serve_main(void *arg)
     int status = execute(served, &out);
     trace_watch_stages(NULL);
     skein_span_end(&span, status);
-    reply(served, status, call->reply.count ? call->reply : bytes_borrow(out.data, out.count));
+    finish(served, status, call->reply.count ? call->reply : bytes_borrow(out.data, out.count));
     wire_writer_deinit(&out);
-    finish(served);
 }
 
 static bool
@@ -332,8 +330,6 @@ serve_on_call(struct partition_shard *shard, const struct mesh_head *head, struc
     else if (rc == 0 && skein_spawn_at(SKEIN_PRIORITY_CRITICAL, served->scope, "partition-call",
                                        serve_main, served, SKEIN_STACK_LARGE) < 0)
         rc = -SKEIN_EBUSY;
-    if (rc < 0) {
-        reply(served, rc, (struct bytes){0});
-        finish(served);
-    }
+    if (rc < 0)
+        finish(served, rc, (struct bytes){0});
 }
