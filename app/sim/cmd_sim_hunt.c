@@ -14,8 +14,7 @@ has_cluster_flags(const struct sim_flags *flags)
     return flags->nodes || flags->groups || flags->seconds || flags->clients ||
            flags->fault_steps || flags->history || flags->html || flags->faults || flags->plan ||
            flags->scenario || flags->shuffle || flags->shrink || flags->members ||
-           flags->partitions || flags->everything || flags->quiesce ||
-           flags->store != KV_STORE_MEMORY;
+           flags->partitions || flags->quiesce || flags->store != KV_STORE_MEMORY;
 }
 
 /* A hunt chooses what these flags say, or cannot give what they ask for. */
@@ -36,7 +35,7 @@ refuse(const char *flag, const char *why)
 const struct small_world *
 cmd_sim_world(const struct sim_flags *flags)
 {
-    if (has_cluster_flags(flags) || flags->set) {
+    if (has_cluster_flags(flags) || flags->everything || flags->set) {
         (void)refuse("--world",
                      "a world takes only --seed, --seeds, --start, --jobs, --first, "
                      "--json, --trace, --log and --mutation; leave the other options out");
@@ -84,8 +83,12 @@ are_usable(const struct sim_flags *flags)
     if (flags->world)
         return refuse("--world", "to hunt in one world, name it with --kinds");
     if (has_foreign_flags(flags))
-        return refuse("--hunt", "a hunt takes only --cpu-seconds, --kinds, --set, --start, --jobs, "
-                                "--first, --marks and --mutation; leave the other options out");
+        return refuse("--hunt", "a hunt takes only --cpu-seconds, --kinds, --everything, --set, "
+                                "--start, --jobs, --first, --marks and --mutation; leave the other "
+                                "options out");
+    if (flags->everything && flags->kinds)
+        return refuse("--everything", "in a hunt this means --kinds everything; leave it out, and "
+                                      "add that kind to --kinds");
     if (!flags->set)
         return true;
     if (sim_settings_list(&settings, flags->set, why) < 0)
@@ -102,7 +105,7 @@ cmd_sim_hunt(const struct sim_flags *flags)
     char words[SIM_HUNT_WORDS_BYTES_MAX];
     if (!are_usable(flags))
         return FLAGS_EXIT_USAGE;
-    if (!sim_kinds_select(flags->kinds, kinds)) {
+    if (!sim_kinds_select(flags->everything ? "everything" : flags->kinds, kinds)) {
         fprintf(stderr, "skein sim: --kinds %.128s: no such kind; the kinds are:", flags->kinds);
         for (uint32_t i = 0; i < sim_kind_count; i++)
             fprintf(stderr, " %s", sim_kinds[i].name);

@@ -79,6 +79,8 @@ def command_lines(cluster):
         "sim --seed 1 --start 5": "seed runs one seed, and --start applies to many",
         "sim --hunt 1 --partitions": "a hunt takes only",
         "sim --hunt 1 --kinds dense,nothing": "no such kind; the kinds are: dense",
+        "sim --hunt 1 --everything --kinds dense": "add that kind to --kinds",
+        "sim --world raft --everything": "a world takes only",
         "sim --world nothing": "no such world; there are: raft",
         "sim --world raft --nodes 3": "a world takes only",
         "sim --hunt 1 --world raft": "name it with --kinds",
@@ -194,6 +196,8 @@ def the_simulator(_):
     hunt = skein("sim --hunt 1000 --first --jobs 1 --start 1 --kinds plain --set think-ms=10000", status=2).stdout
     reason, replay = (re.search(f"^{start}(.+)", hunt, re.M)[1] for start in (r"FAILED \([^)]*\)", "  replay: skein "))
     assert reason in skein(replay, status=2).stdout
+    hunt = skein("sim --hunt 1000 --first --jobs 1 --start 1 --everything --set think-ms=10000", status=2).stdout
+    assert re.search("^  replay: skein sim .*--everything", hunt, re.M), hunt
     # The kernel ends this run after its second of processor time.
     crashed = run("prlimit", "--core=0", "--cpu=1", SKEIN, "sim", "--seed", 1, "--seconds", 3000, status=3).stdout
     assert "seed 1: crashed: ended by signal" in crashed and "replay: skein sim --seed 1 --seconds 3000\n" in crashed
