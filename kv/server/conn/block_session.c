@@ -4,6 +4,7 @@
 #include "base/mem.h"
 #include "base/mutation.h"
 #include "base/units.h"
+#include "cluster/partition/node.h"
 #include "kv/server/lag.h"
 #include "kv/server/timeouts.h"
 #include "skein/error.h"
@@ -101,4 +102,33 @@ kv_block_session_settle(struct kv_server *server, struct kv_slots slots,
         return -SKEIN_ECANCELED;
     }
     return was_applied ? 0 : -SKEIN_ECANCELED;
+}
+
+/* A follower passes the repetition to the leader, and adds the reply if the leader lacks it. */
+int
+kv_block_session_recover(struct kv_server *server, uint16_t slot, struct replica_call *attempt)
+{
+    const struct kv_part *part = kv_layout_owner(server->layout, slot);
+    const struct partition *found =
+        server->layout->epoch
+            ? partition_map_find(partition_shard_map(server->partitions), part->id)
+            : NULL;
+    if (!found)
+        return -SKEIN_EREPEATED;
+    const struct partition partition = *found; /* the map may change during the calls */
+    struct replica_call copy = *attempt;
+    int rc = -SKEIN_EREPEATED;
+    skein_assert(attempt->session != 0 && attempt->reply.count == 0);
+    copy.generation = part->generation;
+    skein_shield(true);
+    for (uint32_t i = 0; i < partition.holder_count && rc < 0 && !server->stopping; i++) {
+        struct partition_call call = {PARTITION_SUBMIT, partition.id, partition.holders[i].node,
+                                      copy};
+        partition_call_all(server->partitions, &call, 1,
+                           skein_deadline_in(server->options.command_timeout_ns));
+        attempt->reply = call.call.reply;
+        rc = call.call.status == 0 ? 0 : -SKEIN_EREPEATED;
+    }
+    skein_shield(false);
+    return rc;
 }

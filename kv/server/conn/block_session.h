@@ -27,4 +27,10 @@ int kv_block_session_settle(struct kv_server *server, struct kv_slots slots,
                             struct replica_call *attempt, struct bytes leave,
                             uint64_t deadline_ns) SKEIN_MUST_CHECK;
 
+/* kv_block_session_recover - @attempt has ended with -SKEIN_EREPEATED, so repeat it through each
+ * replica of the partition of @slot, until one still holds its reply. Suspends, even if cancelled.
+ * **Returns** 0: @attempt has its reply; -SKEIN_EREPEATED. */
+int kv_block_session_recover(struct kv_server *server, uint16_t slot,
+                             struct replica_call *attempt) SKEIN_MUST_CHECK;
+
 #endif

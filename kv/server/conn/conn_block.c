@@ -327,6 +327,8 @@ submit_once(struct kv_block *block, struct bytes *out_reply)
         rc = ask_again(block, &call, deadline_ns);
     while (rc == -SKEIN_EUNKNOWN && kv_block_may_learn_outcome(server, block->slots.first, now_ns))
         rc = ask_again(block, &call, skein_deadline_in(server->options.command_timeout_ns));
+    if (rc == -SKEIN_EREPEATED)
+        rc = kv_block_session_recover(server, block->slots.first, &call);
     server->clients.waiting_count--;
     *out_reply = call.reply;
     kv_server_metrics_batch(server, true, skein_coarse_now_ns() - now_ns);
