@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Every forwarded write is recorded and hardly any is looked up, so the records are only appended
- * to blocks, and an inquiry searches those. */
+/* Every numbered write is recorded but few are looked up, so records are appended to blocks without
+ * an index. Invariant: if a replica has executed a write after its missed_index, then `records` has
+ * that write, or `dropped` has a number of its origin that is at least as high. */
 #include "replica/state/outcomes.h"
 
 #include "base/audit_act.h"
@@ -44,8 +45,7 @@ struct outcome_dropped {
 };
 
 struct inquiry {
-    struct order_stamp stamp;
-    uint64_t index;
+    uint64_t origin, number, index;
 };
 
 static size_t
@@ -57,7 +57,7 @@ record_bytes(uint32_t reply_bytes)
 
 /* ---- dropping ---- */
 
-/* An origin moves up whenever it is found, so the processes that have ended sink to the end. */
+/* Each hit moves the entry halfway to the front, so that running processes are found quickly. */
 static struct outcome_dropped *
 find_dropped(struct outcomes *outcomes, uint64_t origin)
 {
@@ -81,6 +81,7 @@ note_dropped(struct outcomes *outcomes, uint64_t origin, uint64_t number)
             known->number = number;
         return;
     }
+    skein_assert(number != 0 && outcomes->dropped_count <= ORIGINS_MAX);
     if (outcomes->dropped_count == ORIGINS_MAX) {
         outcomes->dropped_count = 0;
         outcomes->epoch++;
@@ -93,6 +94,7 @@ note_dropped(struct outcomes *outcomes, uint64_t origin, uint64_t number)
 static void
 drop_oldest(struct outcomes *outcomes, struct outcome_queue *queue)
 {
+    skein_assert(!list_is_empty(&queue->blocks));
     struct block *block = LIST_ENTRY(list_pop_front(&queue->blocks), struct block, link);
     for (size_t at = 0; queue == &outcomes->records && at < block->used_bytes;) {
         const struct record *record = (const void *)(block->data + at);
@@ -102,6 +104,7 @@ drop_oldest(struct outcomes *outcomes, struct outcome_queue *queue)
     skein_assert(block->used_bytes <= block->capacity_bytes &&
                  queue->bytes >= block->capacity_bytes);
     queue->bytes -= block->capacity_bytes;
+    skein_assert((queue->bytes == 0) == list_is_empty(&queue->blocks));
     mem_free(block);
 }
 
@@ -146,12 +149,13 @@ outcomes_skip(struct replica *replica)
     replica->outcomes.missed_index = replica->applied_index;
 }
 
-/* A new epoch has forgotten what was dropped, which may include part of the current entry. */
+/* Once `dropped` was emptied, no write up to and including the current entry can be called void. */
 static void
 follow_epoch(struct replica *replica)
 {
     if (replica->outcomes.epoch == replica->host->driver->outcomes.epoch)
         return;
+    skein_assert(replica->outcomes.epoch < replica->host->driver->outcomes.epoch);
     replica->outcomes.epoch = replica->host->driver->outcomes.epoch;
     replica->outcomes.missed_index = replica->applied_index + 1;
 }
@@ -185,6 +189,7 @@ static bool
 append(struct replica *replica, struct outcome_queue *queue, struct order_stamp stamp,
        const struct bytes *reply)
 {
+    skein_assert(!reply || reply->count <= OUTCOME_REPLY_BYTES_MAX);
     uint32_t reply_bytes = reply ? (uint32_t)reply->count : NO_REPLY;
     size_t bytes = record_bytes(reply_bytes);
     struct block *block = queue->bytes ? LIST_ENTRY(queue->blocks.prev, struct block, link) : NULL;
@@ -236,34 +241,12 @@ outcome_inquire(struct order_origin *origin, struct order_stamp stamp, uint64_t 
         order_abandon(origin, stamp);
     audit_act(AUDIT_ACT_DOUBTS, NULL, &stamp, origin->serial);
     wire_store(out_body, stamp.origin, 8);
-    wire_store(out_body + 8, stamp.serial, 8);
+    wire_store(out_body + 8, stamp.serial, 8); /* only a leader of release 0.7.0 reads this */
     wire_store(out_body + 16, stamp.number, 8);
     wire_store(out_body + 24, index, 8);
 }
 
-static bool
-decode(struct bytes body, struct inquiry *out_inquiry)
-{
-    struct wire_reader in = wire_reader_of(body.data, body.count);
-    *out_inquiry = (struct inquiry){.stamp.origin = wire_get_u64(&in)};
-    out_inquiry->stamp.serial = wire_get_u64(&in);
-    out_inquiry->stamp.number = wire_get_u64(&in);
-    out_inquiry->index = wire_get_u64(&in);
-    return wire_done(&in);
-}
-
-void
-outcomes_admit(struct replica *replica, struct bytes body)
-{
-    struct inquiry inquiry;
-    if (!decode(body, &inquiry) || mutation_on(MUTATION_OUTCOME_UNFENCED))
-        return;
-    inquiry.stamp.serial++;
-    (void)order_take_serial(replica, inquiry.stamp);
-}
-
-/* The search runs backward, and ends with the block in which the group was at the inquiry's index.
- */
+/* Searches from the newest block back to one with a record that precedes the write. */
 static const struct record *
 find(const struct outcome_queue *queue, uint32_t group, const struct inquiry *inquiry)
 {
@@ -274,9 +257,10 @@ find(const struct outcome_queue *queue, uint32_t group, const struct inquiry *in
         for (size_t at = 0; at < block->used_bytes;) {
             const struct record *record = (const void *)(block->data + at);
             at += record_bytes(record->reply_bytes);
+            skein_assert(at <= block->used_bytes);
             if (record->group != group)
                 continue;
-            if (record->number == inquiry->stamp.number && record->origin == inquiry->stamp.origin)
+            if (record->number == inquiry->number && record->origin == inquiry->origin)
                 return record;
             is_last |= record->index <= inquiry->index;
         }
@@ -289,12 +273,12 @@ static bool
 is_complete(struct replica *replica, const struct inquiry *inquiry)
 {
     const struct outcome_dropped *dropped =
-        find_dropped(&replica->host->driver->outcomes, inquiry->stamp.origin);
+        find_dropped(&replica->host->driver->outcomes, inquiry->origin);
     follow_epoch(replica);
     if (inquiry->index < replica->outcomes.missed_index &&
         !mutation_on(MUTATION_OUTCOME_MISSED_IS_VOID))
         return false;
-    return !dropped || inquiry->stamp.number > dropped->number ||
+    return !dropped || inquiry->number > dropped->number ||
            mutation_on(MUTATION_OUTCOME_DROPPED_IS_VOID);
 }
 
@@ -315,13 +299,14 @@ void
 outcomes_answer(struct replica *replica, struct bytes body, struct wire_writer *out)
 {
     struct outcomes *outcomes = &replica->host->driver->outcomes;
-    struct inquiry inquiry;
     replica->outcomes.inquiry_count++;
     simulate_loss(outcomes);
-    if (!decode(body, &inquiry)) {
+    if (body.count != OUTCOME_INQUIRY_BYTES) {
         wire_put_u8(out, OUTCOME_UNDECIDED);
         return;
     }
+    const struct inquiry inquiry = {wire_load(body.data, 8), wire_load(body.data + 16, 8),
+                                    wire_load(body.data + 24, 8)};
     const struct record *record = find(&outcomes->records, replica_number(replica), &inquiry);
     if (!record) {
         wire_put_u8(out, is_complete(replica, &inquiry) ? OUTCOME_VOID : OUTCOME_UNDECIDED);
@@ -331,6 +316,7 @@ outcomes_answer(struct replica *replica, struct bytes body, struct wire_writer *
     }
     if (record->reply_bytes == NO_REPLY)
         record = find(&outcomes->long_replies, replica_number(replica), &inquiry);
+    skein_assert(!record || record->reply_bytes != NO_REPLY);
     wire_put_u8(out, record ? OUTCOME_APPLIED : OUTCOME_UNDECIDED);
     if (record)
         wire_put_raw(out, record->reply, record->reply_bytes);
@@ -341,10 +327,10 @@ may_be_poison(const struct asked_write *write, const struct peer_table *table,
               const struct replica_options *options)
 {
     const struct replica_machine_ops *ops = options->machine_ops;
-    /* Any peer counts, because the target may have been a relay. */
+    /* A crash of any peer counts, because the target may have relayed the write to that peer. */
     if (peer_table_has_heard_crash(table, write->sent_ns))
         return true;
-    /* Otherwise only a write that a leader runs before it logs it can have been at fault. */
+    /* Without such news, only a write that the leader executes before logging it is suspect. */
     if (write->leader == write->target || !ops || !ops->resolver)
         return false;
     bool has_hung_shard = write->unanswered_count > peer_path_patience_ticks(options) &&

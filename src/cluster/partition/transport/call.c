@@ -184,8 +184,8 @@ needs_stamp(const struct partition_call *call)
     return call->op == PARTITION_SUBMIT && call->call.kind == REPLICA_WRITE;
 }
 
-/* An inquiry has the number 0. A node without numbers drops that form, and would take any other
- * for a command of its machine. */
+/* An inquiry is sent as a numbered call with the number 0. Release 0.6.0 drops such a call, whereas
+ * it would pass an unnumbered inquiry to its state machine. */
 static bool
 is_numbered(const struct partition_shard *shard, const struct attempt *attempt, uint32_t node)
 {
@@ -201,8 +201,8 @@ put_stamp(struct partition_shard *shard, struct attempt *attempt, uint8_t *head,
     if (!needs_stamp(attempt->call))
         return 0;
     /* This node's own replica numbers a write if it has to forward it. */
-    bool needs_index =
-        !call_is_repeatable(attempt) && attempt->node != shard->node && !attempt->call->node;
+    bool needs_index = !delivery_is_repeatable(&attempt->delivery) &&
+                       attempt->node != shard->node && !attempt->call->node;
     uint64_t valid_ns = hint->index ? HINT_NS : OLDER_HINT_NS;
     attempt->is_question =
         needs_index && (!hint->learned_ns || now_ns >= hint->learned_ns + valid_ns);
@@ -221,8 +221,7 @@ put_stamp(struct partition_shard *shard, struct attempt *attempt, uint8_t *head,
     return ORDER_STAMP_BYTES + 8;
 }
 
-/* Packs @command if it has texts. A node that is not known to take them is asked for the next time.
- */
+/* Packs the texts of @command. If the node is not known to take texts, it is only asked. */
 static bool
 pack(struct partition_shard *shard, const struct attempt *attempt, struct bytes command,
      struct wire_writer *out)
@@ -254,6 +253,7 @@ transmit(struct partition_shard *shard, struct attempt *attempt, uint64_t now_ns
     size_t head_bytes = CALL_HEAD_BYTES;
     /* The other side gives up a little earlier, so that it can still say "not applied". */
     uint64_t left_ns = attempt->until_ns - now_ns;
+    skein_assert(attempt->node != 0 && now_ns < attempt->until_ns);
     if (!pending_is_open(&attempt->pending))
         pending_add(&shard->calls, &attempt->pending);
     uint64_t id = attempt->pending.id | (uint64_t)attempt->message_count++ << MESSAGE_SHIFT;
@@ -300,8 +300,8 @@ send_call(struct partition_shard *shard, struct attempt *attempt, uint64_t now_n
 {
     const struct partition_call *outer = attempt->call;
     call_choose(shard, attempt, now_ns);
-    bool is_only_attempt =
-        !call_is_repeatable(attempt) || (outer->op == PARTITION_SERVE && !outer->node);
+    bool is_only_attempt = !delivery_is_repeatable(&attempt->delivery) ||
+                           (outer->op == PARTITION_SERVE && !outer->node);
     if (attempt->node && is_only_attempt && mesh_reach(shard, attempt->node, now_ns) == PEER_ASKED)
         return;
     attempt->trace = trace_may_be_on() ? skein_trace_current() : NULL;
@@ -311,7 +311,7 @@ send_call(struct partition_shard *shard, struct attempt *attempt, uint64_t now_n
     else
         refuse(shard, attempt, -SKEIN_ENOLEADER);
     /* A mute node is chosen only if there is no other, so a repetition would just add load. */
-    if (attempt->next == DELIVERY_WAIT && call_is_repeatable(attempt) &&
+    if (attempt->next == DELIVERY_WAIT && delivery_is_repeatable(&attempt->delivery) &&
         attempt->node != shard->node && mesh_is_mute(shard, attempt->node, now_ns))
         attempt->trusted_until_ns = SKEIN_NEVER;
 }
@@ -344,7 +344,7 @@ begin(struct partition_shard *shard, struct attempt *attempt, uint64_t now_ns, u
                                : attempt->patience_ns
                                      << (attempt->count < 16 ? attempt->count / 2 : 8);
     patience_ns += call->call.command.count * PEER_PATH_NS_PER_BYTE;
-    bool is_brief = call_is_repeatable(attempt) && call->op != PARTITION_SERVE;
+    bool is_brief = delivery_is_repeatable(&attempt->delivery) && call->op != PARTITION_SERVE;
     attempt->until_ns =
         is_brief && patience_ns < deadline_ns - now_ns ? now_ns + patience_ns : deadline_ns;
     call->call.replica = local_replica(shard, attempt);
@@ -353,7 +353,7 @@ begin(struct partition_shard *shard, struct attempt *attempt, uint64_t now_ns, u
         reach = call_reaches_leader(shard, call->call.replica, now_ns);
     if (!may_call(shard, call)) {
         refuse(shard, attempt, -SKEIN_ENOLEADER);
-    } else if (reach == PEER_ASKED && !call_is_repeatable(attempt)) {
+    } else if (reach == PEER_ASKED && !delivery_is_repeatable(&attempt->delivery)) {
         attempt->node = replica_leader(call->call.replica);
     } else if (call->call.replica && reach != PEER_SILENT && !call_is_long(shard, &call->call)) {
         attempt->is_local = true;
@@ -432,7 +432,7 @@ call_on_reply(struct partition_shard *shard, const struct mesh_head *head, struc
     mesh_on_answer(shard, head->from, id == 0);
     int status = -(int)wire_load(body.data + 8, 2);
     struct attempt *attempt = find_attempt(shard, head, body, status);
-    /* The second ends the pieces of an attempt whose reply a later one has replaced. */
+    /* -SKEIN_ETOOBIG follows each reply in pieces, and must not end a later reply that is open. */
     if (!attempt || (status == -SKEIN_ETOOBIG && attempt->pieces.buf))
         return;
     uint32_t leader = (uint32_t)wire_load(body.data + 10, 2);
@@ -588,9 +588,8 @@ look(struct partition_shard *shard, struct attempt *attempt, uint64_t now_ns, ui
     if (attempt->next == DELIVERY_WAIT) {
         if (now_ns < attempt->until_ns)
             look_ns = amount_min(call_watch(shard, attempt, now_ns), attempt->until_ns);
-        else
-            call_report(attempt, call_is_repeatable(attempt) ? DELIVERY_ON_LOST : DELIVERY_ON_END,
-                        -SKEIN_ENOLEADER);
+        else if (delivery_is_repeatable(&attempt->delivery)) /* any other is at its deadline */
+            call_report(attempt, DELIVERY_ON_LOST, 0);
     }
     if (attempt->next == DELIVERY_SEND && now_ns < deadline_ns)
         return amount_min(attempt->retry_ns, deadline_ns);
@@ -661,8 +660,8 @@ audit_calls(const struct partition_call *calls, uint32_t count, bool have_ended)
     }
 }
 
-/* A fault of the network seldom fails just one call of several. Most rounds are spared, so that
- * work goes on. */
+/* The simulated network seldom fails just one call of several, so this does. It spares most calls,
+ * so that clients make progress. */
 static __attribute__((cold, noinline)) void
 simulate_lost_reply(struct partition_call *calls, uint32_t count)
 {
@@ -674,13 +673,14 @@ simulate_lost_reply(struct partition_call *calls, uint32_t count)
         calls[at].call.kind == REPLICA_READ ? -SKEIN_ENOLEADER : -SKEIN_EUNKNOWN;
 }
 
-/* A local replica looks after what it has forwarded, and a transaction's requests may come late. */
+/* The serial is not raised for a transaction, or for a write that a local replica has stamped. */
 static void
 end_call(const struct partition_shard *shard, struct attempt *attempt, int rc)
 {
     struct replica_call *call = &attempt->call->call;
     if (attempt->next != DELIVERY_FINISH)
         call_report(attempt, DELIVERY_ON_END, rc < 0 ? rc : attempt->delivery.status);
+    skein_assert(!pending_is_open(&attempt->pending) && !attempt->pieces.buf);
     call->status = attempt->delivery.status;
     call->is_doubtful |= delivery_is_doubtful(&attempt->delivery);
     if (!attempt->stamp.origin || call->session == TXN_SESSION)
