@@ -12,6 +12,7 @@
 #include "disk/wal/wal_shared.h"
 #include "obs/log.h"
 #include "obs/metric.h"
+#include "replica/peer_keys.h"
 #include "replica/peer_table.h"
 #include "skein/file.h"
 
@@ -156,6 +157,8 @@ partition_install(struct partition_shard *shard, struct bytes encoded)
             (void)mesh_connected(shard, map->nodes[i].peer.node);
     partition_map_unref(shard->map);
     shard->map = map;
+    if (shard->index == 0)
+        peer_table_review_keys(link_peer_table(options->link));
     mesh_redial(shard, 0);
     part_replicas_follow_map(shard);
     skein_wake_all(&shard->map_changed);

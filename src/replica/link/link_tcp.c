@@ -4,6 +4,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "base/amount.h"
 #include "base/mem.h"
 #include "net/addr.h"
 #include "net/listen.h"
@@ -338,6 +339,7 @@ tcp_drop_peer(struct replica_link *link, uint32_t node)
         if (out)
             drop_outbound(out);
     }
+    peer_table_review_keys(of_link(link)->peer_table);
 }
 
 static bool
@@ -396,6 +398,7 @@ tcp_set_peer(struct replica_link *link, const struct replica_peer *peer)
         return 0;
     for (enum link_channel channel = LINK_PLAIN; channel < LINK_CHANNEL_END && rc == 0; channel++)
         rc = set_channel(tcp, peer, channel);
+    peer_table_review_keys(tcp->peer_table);
     return rc == 0 && !choose(tcp, peer->node, LINK_CONTROL) ? -SKEIN_EIDENTITY : rc;
 }
 
@@ -488,6 +491,35 @@ take_relays(struct link_tcp *tcp, const struct link_tcp_options *options)
         tcp->self = (struct replica_peer){.addr.port = own ? own->addr.port : 0};
 }
 
+/* Data nodes are no peers of the link, so only the partitions know their keys. */
+static bool
+is_key_listed(void *owner, const struct skein_public_key *key)
+{
+    const struct link_tcp *tcp = owner;
+    return link_tcp_knows_key(owner, key) || (tcp->guest && tcp->guest->knows_key(tcp->guest, key));
+}
+
+static void
+open_peer_table(struct link_tcp *tcp, uint64_t election_ns)
+{
+    /* Relayed traffic can take another path than pings would. */
+    bool has_pings = tcp->relaying.relays.count == 0;
+    tcp->peer_table =
+        peer_table_open(tcp->node, tcp->cluster_name, election_ns, tcp->secure, has_pings);
+    tcp->peer_table->is_key_listed = is_key_listed;
+    tcp->peer_table->owner = tcp;
+}
+
+/* A member that dials this node needs its longest pause and a handshake to be heard. Nothing has
+ * been measured yet, so only the election timeout shows how far away the members may be. */
+static uint64_t
+await_members_ns(const struct link_tcp_options *options)
+{
+    uint64_t near_ns = options->key ? LINK_TCP_REDIAL_KEYED_NS : LINK_TCP_REDIAL_NS;
+    uint64_t far_ns = timeout_for(TIMEOUT_ANSWER, options->election_ns, 0);
+    return amount_max(near_ns, amount_min(far_ns, LINK_TCP_HELLO_NS));
+}
+
 int
 link_tcp_open(struct replica_link **out_link, const struct link_tcp_options *options)
 {
@@ -523,13 +555,11 @@ link_tcp_open(struct replica_link **out_link, const struct link_tcp_options *opt
         tcp->secure = link_secure_open(options);
         tcp->base.keys = link_secure_keys(tcp->secure);
     }
-    /* Relayed traffic can take another path than pings would. */
     if (options->election_ns != 0)
-        tcp->peer_table = peer_table_open(tcp->node, tcp->cluster_name, options->election_ns,
-                                          tcp->secure, tcp->relaying.relays.count == 0);
+        open_peer_table(tcp, options->election_ns);
     /* Plaintext on loopback is for development, where a quick first start is worth more. */
     if (options->awaits_members && (options->key || !net_addr_is_loopback(&tcp->self.addr)))
-        tcp->base.await_members_ns = options->key ? LINK_TCP_REDIAL_KEYED_NS : LINK_TCP_REDIAL_NS;
+        tcp->base.await_members_ns = await_members_ns(options);
     skein_scope_init(&tcp->scope);
     list_init(&tcp->inbounds);
     list_init(&tcp->outbounds);

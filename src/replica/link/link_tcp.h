@@ -73,7 +73,7 @@ struct link_guest {
     /* It owns @handle, on which nothing after @frame has been read if the dialler waits for an
      * answer. */
     void (*on_connection)(struct link_guest *guest, int handle, struct bytes frame);
-    /* The same for a QUIC stream. Only a link with relays calls this and the next. */
+    /* The same for a QUIC stream. Only a link with relays calls this. */
     void (*on_stream)(struct link_guest *guest, struct skein_stream *stream, struct bytes frame);
     /* Whether @key is that of a node which is no peer of the link. Must not suspend. */
     bool (*knows_key)(struct link_guest *guest, const struct skein_public_key *key);

@@ -8,6 +8,7 @@
 #include "core/io/echo.h"
 #include "replica/link/link_secure.h"
 #include "replica/link/ping_meter.h"
+#include "replica/peer_keys.h"
 #include "replica/peer_table.h"
 #include "skein/fiber.h"
 
@@ -36,8 +37,9 @@ struct peer_entry {
     _Atomic uint64_t outage_ns, unreliable_until_ns;
 
     /* The notices of a crash. */
-    atomic_bool has_key, has_proved_key; /* the second on a connection for pings that it dialled */
-    atomic_bool lacks_keyed_pings;       /* it has last accepted only PING_PLAINTEXT */
+    atomic_bool has_key;           /* never cleared, so a removed peer cannot use plaintext */
+    atomic_bool has_proved_key;    /* on a connection for pings that the peer has dialled */
+    atomic_bool lacks_keyed_pings; /* the peer accepted only PING_PLAINTEXT at the last attempt */
     atomic_int handle;        /* of the connection; -1 without one, or while it carries an alarm */
     struct echo_record alarm; /* constant while `handle` is not -1 */
 
@@ -64,6 +66,10 @@ struct peer_table {
 
     bool is_closed;
     struct link_secure *secure; /* NULL without a key */
+    /* Whether the cluster still lists @key. It must not suspend. If it is NULL, every key that a
+     * peer has proved stays valid. */
+    bool (*is_key_listed)(void *owner, const struct skein_public_key *key);
+    void *owner;
     struct skein_scope fibers;
     struct echo *echo;
 };
@@ -76,6 +82,8 @@ struct peer_table *peer_table_open(uint32_t node, const char *cluster_name, uint
 void peer_table_close(struct peer_table *table);
 /* peer_table_find - on any shard. **Returns** NULL if @table is, or @node was never connected. */
 struct peer_entry *peer_table_find(const struct peer_table *table, uint32_t node);
+/* peer_entry_is_revoked - whether @peer has a key that the cluster no longer lists. */
+bool peer_entry_is_revoked(const struct peer_entry *peer);
 
 /* ---- ping_handshake.c; both suspend, and need a large stack with keys ---- */
 /* ping_greet - open the protocol on @handle. @out_seal is empty after PING_PLAINTEXT.

@@ -1,5 +1,11 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The table of peers, and the way to it from every shard. */
+/*
+ * The table of peers. These invariants let every shard use it without a lock:
+ *
+ * - Only the link's shard adds entries, and it frees none while the table is in use.
+ * - Other shards touch only an entry's atomic fields, and post all other work to the link's shard.
+ * - Only a peer's ping fiber starts a verdict of silence. Any shard may end one.
+ */
 #include "replica/link/peer_entry.h"
 
 #include "base/amount.h"
@@ -12,7 +18,7 @@
 
 /* All shards read an entry's cache line, so a time in it is renewed only when it is this old. */
 #define GRAIN_NS (2 * MS_NS)
-/* A peer that could not be connected to is left alone for this long, unless it is met again. */
+/* After giving up on a peer, do not dial it for this long unless another path connects to it. */
 #define RETRY_NS (30 * SECOND_NS)
 /* Dormant partitions repeat a complaint only every ten seconds. */
 #define RECENT_NS (11 * SECOND_NS)
@@ -89,6 +95,7 @@ struct errand {
 static struct peer_entry *
 add_peer(struct peer_table *table, uint32_t node)
 {
+    skein_assert(node != table->node && !peer_table_find(table, node));
     struct peer_entry *peer = mem_zalloc(sizeof *peer);
     peer->table = table;
     peer->node = node;
@@ -100,17 +107,50 @@ add_peer(struct peer_table *table, uint32_t node)
     return peer;
 }
 
-/* While a cluster migrates to keys, a pair also has plaintext connections. They unset no key. */
+/* The peer has to open a new connection for pings, and so has this node. */
+static void
+close_connections(struct peer_entry *peer)
+{
+    peer->must_redial = true;
+    atomic_store(&peer->has_proved_key, false);
+    echo_drop(peer->table->echo, peer->node);
+}
+
+bool
+peer_entry_is_revoked(const struct peer_entry *peer)
+{
+    const struct peer_table *table = peer->table;
+    skein_assert(skein_shard_index() == table->shard);
+    if (!atomic_load(&peer->has_key) || !table->is_key_listed)
+        return false;
+    return !table->is_key_listed(table->owner, &peer->key);
+}
+
+void
+peer_table_review_keys(struct peer_table *table)
+{
+    for (uint32_t i = 0; table && i < PEER_TABLE_BUCKETS; i++) {
+        for (struct peer_entry *peer = atomic_load(&table->buckets[i]); peer; peer = peer->next) {
+            bool has_connection =
+                atomic_load(&peer->has_proved_key) || atomic_load(&peer->handle) >= 0;
+            if (!has_connection || !peer_entry_is_revoked(peer))
+                continue;
+            close_connections(peer);
+            skein_wake_all(&peer->wake);
+        }
+    }
+}
+
+/* While a cluster migrates to keys, two nodes also have plaintext connections. Those report no key,
+ * and must not erase the one that is known. */
 static void
 take_key(struct peer_entry *peer, const struct skein_public_key *key)
 {
     if (!replica_key_is_set(key) || !peer->table->secure || skein_public_key_equal(&peer->key, key))
         return;
     peer->key = *key;
-    peer->must_redial = true;
     atomic_store(&peer->has_key, true);
-    atomic_store(&peer->has_proved_key, false);
-    echo_drop(peer->table->echo, peer->node);
+    close_connections(peer);
 }
 
 static void
@@ -135,6 +175,7 @@ carry_out(const struct errand *errand)
 {
     struct peer_table *table = errand->table;
     struct peer_entry *peer = peer_table_find(table, errand->node);
+    skein_assert(skein_shard_index() == table->shard);
     if (table->is_closed)
         return;
     if (!peer)
@@ -302,7 +343,8 @@ find_pinged(const struct peer_table *table, uint32_t node)
     return peer;
 }
 
-/* The ping has not left yet, or the table's shard is busy. The count then begins anew. */
+/* Whether the ping has not been sent yet, or the table's shard is too busy to judge it. In both
+ * cases the wait for an answer starts again, so the published times are out of date. */
 static bool
 is_held_up(const struct peer_entry *peer, uint64_t now_ns)
 {
@@ -339,7 +381,8 @@ peer_table_await(struct peer_table *table, uint32_t node, uint64_t since_ns)
         return SKEIN_NEVER;
     uint64_t now_ns = skein_now_ns();
     since_ns = amount_max(since_ns, atomic_load(&peer->answered_ns));
-    /* A node that is heard is probably just slow, but it may be unable to hear this one. */
+    /* Other messages from the peer postpone the ping, because the peer is probably just slow. They
+     * do so only briefly, because it may be unable to hear this node. */
     since_ns = amount_min(amount_max(since_ns, atomic_load(&peer->heard_ns)),
                           since_ns + 4 * table->period_ns);
     /* No reply is overdue before a round trip has passed. */
@@ -405,7 +448,7 @@ peer_table_may_lead(const struct peer_table *table, uint32_t node)
 {
     if (peer_table_is_silent(table, node))
         return false;
-    /* If this node is the unreliable one, all its peers look so to it. */
+    /* While this node is itself unreliable, all peers seem unreliable to it, so that is ignored. */
     return !peer_table_is_unreliable(table, node) ||
            skein_now_ns() < peer_table_declines_until_ns(table);
 }

@@ -1,9 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
  * Goal: the meter adapts its threshold and finds only persistent trouble, and on the kernel's
- * sockets pings are answered while the shard is blocked. With keys, strangers and forged records
- * have no effect. The times of whole clusters are checked by silence.txt and sickness.txt in
- * tests/scenario/replica/peer.
+ * sockets pings are answered while the shard is blocked. With keys, strangers, removed nodes and
+ * forged records have no effect. The times of whole clusters are checked by silence.txt and
+ * sickness.txt in tests/scenario/replica/peer.
  */
 #include <errno.h>
 #include <netinet/in.h>
@@ -19,6 +19,7 @@
 #include "net/identity/digest.h"
 #include "replica/link/peer_entry.h"
 #include "skein/shard.h"
+#include "skein/stream.h"
 #include "tests/support/kernel_backend.h"
 #include "tests/support/ports.h"
 
@@ -230,6 +231,111 @@ lose_pings(void *arg)
     return 0;
 }
 
+/* ---- node 1 dials a fake node 2 ---- */
+
+static struct fake_peer {
+    struct skein_addr addr;
+    int listener;
+    struct skein_scope scope;
+    struct peer_table *table;
+    void (*serve)(int handle, enum ping_protocol protocol);
+    uint32_t keyed_count, plaintext_count, ping_count;
+    uint64_t answered_ns;
+} fake;
+
+static void
+fake_main(void *arg)
+{
+    uint8_t frame[LINK_FRAME_HEADER_BYTES + 17];
+    int handle;
+    while ((handle = skein_socket_accept(fake.listener, &(struct skein_addr){0}, SKEIN_NEVER)) >=
+           0) {
+        if (skein_socket_recv(handle, frame, sizeof frame, SKEIN_NEVER) == sizeof frame)
+            fake.serve(handle, frame[LINK_FRAME_HEADER_BYTES + 8]);
+        skein_close(handle);
+    }
+}
+
+static void
+fake_open(void (*serve)(int handle, enum ping_protocol protocol), struct link_secure *secure,
+          const struct skein_public_key *key)
+{
+    fake = (struct fake_peer){.addr.ip = {[10] = 0xff, 0xff, 127, 0, 0, 1}, .serve = serve};
+    fake.table = peer_table_open(1, "test", TIMEOUT_NS, secure, true);
+    fake.listener = skein_socket_listen(&fake.addr, 8);
+    skein_assert(skein_socket_local_addr(fake.listener, &fake.addr) == 0);
+    skein_scope_init(&fake.scope);
+    skein_assert(skein_spawn(&fake.scope, "fake", fake_main, NULL, SKEIN_STACK_SMALL) == 0);
+    peer_table_on_connected(fake.table, 2, &fake.addr, key);
+}
+
+static void
+fake_pause(void)
+{
+    if (!peer_table_find(fake.table, 2)->has_fiber) /* a busy machine has made it give up */
+        peer_table_on_connected(fake.table, 2, &fake.addr, NULL);
+    skein_assert(skein_sleep(skein_deadline_in(MS_NS)) == 0);
+}
+
+static void
+fake_close(void)
+{
+    peer_table_close(fake.table);
+    skein_scope_cancel(&fake.scope);
+    skein_scope_join(&fake.scope);
+    skein_close(fake.listener);
+}
+
+#define FAR_NS (300 * MS_NS)
+
+/* It answers one ping, after blocking the shard that it shares with the observer. It does so three
+ * times, because the observer may be sending a ping instead of waiting during one of them. */
+static void
+answer_after_stalls(int handle, enum ping_protocol protocol)
+{
+    uint8_t byte;
+    if (skein_socket_send(handle, "", 1, SKEIN_NEVER) < 0 ||
+        skein_socket_recv(handle, &byte, 1, SKEIN_NEVER) != 1)
+        return;
+    for (int i = 0; i < 3; i++) {
+        (void)!skein_sleep(skein_deadline_in(MS_NS));
+        for (int ms = 0; ms < 80; ms++)
+            usleep(1000);
+    }
+    peer_table_on_round_trip(fake.table, 2, FAR_NS);
+    peer_table_on_round_trip(fake.table, 2, FAR_NS);
+    fake.answered_ns = atomic_load(&peer_table_find(fake.table, 2)->answered_ns);
+    (void)!skein_socket_send(handle, "", 1, SKEIN_NEVER);
+    while (skein_socket_recv(handle, &byte, 1, SKEIN_NEVER) > 0)
+        continue;
+}
+
+static int
+stall_while_pinging(void *arg)
+{
+    fake_open(answer_after_stalls, NULL, NULL);
+    const struct peer_entry *peer = peer_table_find(fake.table, 2);
+    while (fake.answered_ns == 0 || atomic_load(&peer->answered_ns) == fake.answered_ns)
+        fake_pause();
+    skein_assert(peer_table_round_trip_ns(fake.table, 2) == FAR_NS);
+    fake_close();
+    return 0;
+}
+
+static void
+refuse_keys_like_0_7_0(int handle, enum ping_protocol protocol)
+{
+    uint8_t byte;
+    if (protocol == PING_KEYED) {
+        fake.keyed_count++;
+        return;
+    }
+    fake.plaintext_count++;
+    (void)!skein_socket_send(handle, "", 1, SKEIN_NEVER);
+    while (skein_socket_recv(handle, &byte, 1, SKEIN_NEVER) > 0)
+        fake.ping_count++;
+}
+
 /* ---- with keys: node 2 dials node 1 ---- */
 
 struct keyed_node {
@@ -240,6 +346,13 @@ struct keyed_node {
 
 static struct keyed_node nodes[3]; /* a stranger who poses as node 2, and the nodes 1 and 2 */
 static int keyed_listener;
+static bool is_removed; /* node 2 */
+
+static bool
+is_key_listed(void *owner, const struct skein_public_key *key)
+{
+    return !is_removed;
+}
 
 static void
 accept_one(void *arg)
@@ -285,6 +398,66 @@ expect_answer(int handle, const struct echo_seal *seal, uint64_t number)
     skein_assert(echo_record_equal(&answer, &expected));
 }
 
+/* The bytes of a connection that proves the right key, but was opened for another protocol. */
+static void
+expect_splice_refused(void)
+{
+    static const char other_protocol[48] = "the first bytes that the link sends in TLS";
+    char frame[LINK_FRAME_HEADER_BYTES + 18] = "", byte;
+    struct skein_scope scope;
+    struct skein_addr addr;
+    memcpy(frame + LINK_FRAME_HEADER_BYTES, "KIEGUEST\x81\2\0\1\0test", 18);
+    skein_scope_init(&scope);
+    skein_assert(skein_socket_local_addr(keyed_listener, &addr) == 0);
+    skein_assert(skein_spawn(&scope, "accept", accept_one, NULL, SKEIN_STACK_LARGE) == 0);
+    int handle = skein_socket_connect(&addr, SKEIN_NEVER);
+    skein_assert(skein_socket_send(handle, frame, sizeof frame - 1, SKEIN_NEVER) == 0);
+    skein_assert(skein_socket_recv(handle, &byte, 1, SKEIN_NEVER) == 1);
+    struct skein_stream *stream = skein_stream_from_socket(handle);
+    skein_assert(
+        link_secure_connect(nodes[2].secure, &nodes[1].key.public_key, &stream, SKEIN_NEVER) == 0);
+    skein_assert(skein_stream_read_all(stream, &byte, 1, SKEIN_NEVER) == 0);
+    skein_assert(skein_stream_write(stream, other_protocol, 48, SKEIN_NEVER) == 0);
+    skein_assert(skein_socket_recv(handle, &byte, 1, SKEIN_NEVER) <= 0); /* no greeting */
+    skein_stream_close(stream);
+    skein_scope_join(&scope);
+}
+
+static void
+try_removed_node(void)
+{
+    struct peer_table *table = nodes[1].table;
+    struct echo_seal seal;
+    table->is_key_listed = is_key_listed;
+    int handle = dial_as(&nodes[2], PING_KEYED, &seal);
+    peer_table_review_keys(table);
+    expect_answer(handle, &seal, 0);
+    is_removed = true;
+    peer_table_review_keys(table);
+    expect_closed(handle);
+    skein_assert(dial_as(&nodes[2], PING_KEYED, &seal) < 0);
+    skein_assert(dial_as(&nodes[2], PING_PLAINTEXT, &seal) < 0);
+    is_removed = false; /* it is added again */
+}
+
+/* Node 2 has proved its key to node 1, and is then rolled back to release 0.7.0. */
+static void
+try_rolled_back_peer(void)
+{
+    fake_open(refuse_keys_like_0_7_0, nodes[1].secure, &nodes[2].key.public_key);
+    atomic_store(&peer_table_find(fake.table, 2)->has_proved_key, true);
+    skein_assert(!peer_table_could_miss_crash(fake.table, 2));
+    while (!peer_table_could_miss_crash(fake.table, 2))
+        fake_pause();
+    /* A new connection on another path may mean an upgrade, so keys are offered again. */
+    uint32_t keyed_count = fake.keyed_count;
+    peer_table_on_connected(fake.table, 2, &fake.addr, NULL);
+    while (fake.keyed_count == keyed_count)
+        fake_pause();
+    skein_assert(fake.plaintext_count > 0 && fake.ping_count == 0);
+    fake_close();
+}
+
 static void
 try_strangers_and_forgeries(void *arg)
 {
@@ -295,6 +468,7 @@ try_strangers_and_forgeries(void *arg)
     skein_assert(!peer_table_could_miss_crash(nodes[1].table, 2));
     skein_assert(dial_as(&nodes[0], PING_PLAINTEXT, &earlier) < 0);
     skein_assert(dial_as(&nodes[0], PING_KEYED, &earlier) < 0);
+    expect_splice_refused();
     expect_answer(handle, &seal, 1); /* it was not displaced */
     send_record(handle, &seal, ECHO_PING, 1);
     expect_closed(handle);
@@ -315,9 +489,13 @@ try_strangers_and_forgeries(void *arg)
     send_record(handle, &seal, ECHO_ALARM, 0);
     expect_closed(handle);
 
+    try_removed_node();
+    try_rolled_back_peer();
+
     /* A key that was replaced loses its connection. */
     handle = dial_as(&nodes[2], PING_KEYED, &seal);
     peer_table_on_connected(nodes[1].table, 2, NULL, &nodes[0].key.public_key);
+    skein_assert(peer_table_could_miss_crash(nodes[1].table, 2));
     expect_closed(handle);
     skein_assert(dial_as(&nodes[2], PING_KEYED, &seal) < 0);
 }
@@ -380,6 +558,12 @@ test_only_an_answer_ends_silence(void **state)
 }
 
 static void
+test_a_stall_is_no_sample(void **state)
+{
+    run_on_shard(stall_while_pinging);
+}
+
+static void
 test_strangers_and_forgeries(void **state)
 {
     if (!digest_available())
@@ -396,6 +580,7 @@ main(void)
                                        cmocka_unit_test(test_losses),
                                        cmocka_unit_test(test_answers_beside_a_blocked_shard),
                                        cmocka_unit_test(test_only_an_answer_ends_silence),
+                                       cmocka_unit_test(test_a_stall_is_no_sample),
                                        cmocka_unit_test(test_strangers_and_forgeries)};
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

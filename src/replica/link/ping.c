@@ -3,6 +3,9 @@
  * The fiber that pings one peer. Only an unanswered ping on an established connection makes a peer
  * silent, and only while no other path completes a round trip. A failure to connect merely prolongs
  * that verdict, and for a limited time.
+ *
+ * On one connection the answers come in the order of the pings, and never outnumber them. If the
+ * peer has a key, only answers that are sealed with a secret agreed under that key count.
  */
 #include "replica/link/peer_entry.h"
 
@@ -37,8 +40,8 @@ struct line {
 
     /* The current wait. */
     uint64_t begun_ns, threshold_ns;
-    uint64_t waited_ns; /* while this shard was running */
-    bool has_stalled;   /* this shard has, so the wait measures nothing */
+    uint64_t waited_ns; /* it counts only the time in which this shard was running */
+    bool has_stalled;   /* this shard stalled during the wait, which is therefore no sample */
 };
 
 static bool
@@ -122,6 +125,7 @@ await_echoes(struct line *line, uint64_t count, uint64_t wait_ns)
     uint64_t begun_ns = skein_now_ns();
     uint8_t data[256];
     int rc = 0;
+    skein_assert(count <= line->sent_count && line->echoed_count <= line->sent_count);
     while (rc == 0 && line->echoed_count < count) {
         ssize_t n = skein_socket_recv(line->handle, data, sizeof data, begun_ns + wait_ns);
         if (n > 0)
@@ -170,6 +174,7 @@ judge(const struct line *line)
 {
     struct peer_entry *peer = line->peer;
     uint64_t now_ns = skein_now_ns(), silent_ns = unanswered_ns(line);
+    skein_assert(atomic_load(&peer->is_connected) && line->echoed_count < line->sent_count);
     ping_meter_on_wait(&peer->meter, outage_ns(line), now_ns);
     publish_meter(peer);
     if (silent_ns >= line->threshold_ns && !is_silent(peer)) {
@@ -194,7 +199,7 @@ ping_until_answered(struct line *line)
     line->has_stalled = false;
     while ((rc = ping_once(line, first)) == -SKEIN_ETIMEDOUT && !peer->must_redial) {
         judge(line);
-        /* After a cut, TCP's back-off would delay the answer for as long again. */
+        /* Dial again, because after a cut TCP's back-off would double the length of the outage. */
         if (outage_ns(line) >=
             amount_max(PING_TIMEOUTS_MAX * table->timeout_ns, line->threshold_ns))
             return rc;
@@ -202,7 +207,10 @@ ping_until_answered(struct line *line)
     if (rc < 0)
         return rc;
     sometimes_if(is_silent(peer), "pulse.silent_peer_answers");
-    /* After a stall the answers come together, whereas distance delays each by the same time. */
+    /* Tell a stall of the peer from distance. After a stall all answers arrive together, whereas a
+     * distant peer's arrive one period apart. So each answer that is already here shortens the
+     * sample of the round trip by one period. */
+    skein_assert(line->echoed_count >= first);
     uint64_t waited_ns = line->waited_ns;
     rc = await_echoes(line, line->sent_count, LAST_LOOK_NS);
     uint64_t stalled_ns = amount_min(waited_ns, (line->echoed_count - first) * table->period_ns);
@@ -270,6 +278,7 @@ static int
 use_connection(struct line *line, bool is_trusted)
 {
     struct peer_entry *peer = line->peer;
+    skein_assert(atomic_load(&peer->handle) == -1 && !atomic_load(&peer->is_connected));
     link_watch(line->handle);
     peer->alarm = echo_record(&line->seal, ECHO_ALARM, 0);
     atomic_store(&peer->handle, line->handle);
@@ -310,7 +319,11 @@ connect_once(struct peer_entry *peer, bool *out_was_accepted)
     struct line line = {.peer = peer};
     bool has_key = replica_key_is_set(&key), is_trusted = true;
     uint64_t round_trip_ns = 0;
+    *out_was_accepted = false;
+    if (peer_entry_is_revoked(peer))
+        return -SKEIN_EIDENTITY;
     int rc = dial(&line, has_key ? PING_KEYED : PING_PLAINTEXT, &round_trip_ns);
+    /* A peer that hangs up before TLS has begun may be of release 0.7.0. */
     if (rc == -SKEIN_EEOF && has_key && !line.seal.mac) {
         is_trusted = false;
         rc = dial(&line, PING_PLAINTEXT, &round_trip_ns);
@@ -319,9 +332,13 @@ connect_once(struct peer_entry *peer, bool *out_was_accepted)
     if (rc < 0)
         return rc;
     atomic_store(&peer->lacks_keyed_pings, !is_trusted);
-    if (is_trusted && skein_public_key_equal(&key, &peer->key)) {
-        /* This sample may include this shard's own work, so it counts only until the first answer.
-         */
+    skein_assert((line.seal.mac != NULL) == (has_key && is_trusted));
+    /* The handshake has suspended, so the key may have been revoked or replaced meanwhile. */
+    if (peer_entry_is_revoked(peer)) {
+        peer->must_redial = true;
+    } else if (is_trusted && skein_public_key_equal(&key, &peer->key)) {
+        /* The time to connect fills both samples of the round trip. It may include this shard's
+         * own work, but the lower sample counts, so the first answer to a ping corrects it. */
         note_answer(peer, 0, round_trip_ns);
         note_answer(peer, 0, round_trip_ns);
         if (memcmp(addr.ip, peer->addr.ip, sizeof addr.ip) == 0 && addr.port == peer->addr.port)
@@ -344,6 +361,7 @@ ping_main(void *arg)
 {
     struct peer_entry *peer = arg;
     uint64_t since_ns = skein_now_ns();
+    skein_assert(peer->table->has_pings && peer->addr.port != 0);
     do {
         bool was_accepted;
         if (peer->must_redial)
@@ -359,7 +377,8 @@ ping_main(void *arg)
             continue;
         if (rc == -ECONNREFUSED)
             break;
-        /* A peer hangs up until it has connected to this node too, and an older one always does. */
+        /* A peer refuses pings until it has connected to this node too, and release 0.6.0 always
+         * refuses them. So the pause grows, unless a verdict of silence is waiting to be ended. */
         uint64_t pause_ns = peer->table->period_ns;
         if (!is_silent(peer))
             pause_ns += skein_now_ns() - since_ns;

@@ -13,7 +13,8 @@
  * in turn, which keeps TLS from reading ahead into the bytes that follow it.
  *
  * A node accepts only the key that it has itself verified on another connection to that peer, and
- * accepts no plaintext once it has. So a stranger's connection never reaches the thread.
+ * only while the cluster lists that key. Once it knows a key, it accepts no plaintext from that
+ * peer. So the connection of a stranger or of a removed node never reaches the thread.
  */
 #include "replica/link/peer_entry.h"
 
@@ -156,7 +157,7 @@ has_proved_key(const struct peer_entry *peer, struct skein_stream *stream)
 {
     struct skein_identity identity;
     skein_stream_identity(stream, &identity);
-    return identity.kind == SKEIN_IDENTITY_KEY &&
+    return identity.kind == SKEIN_IDENTITY_KEY && !peer_entry_is_revoked(peer) &&
            memcmp(identity.key, peer->key.bytes, sizeof peer->key.bytes) == 0;
 }
 
@@ -182,7 +183,7 @@ receive_secret(const struct peer_entry *peer, int handle, struct echo_seal *out_
         rc = -SKEIN_EPROTO;
     if (rc == 0)
         rc = skein_stream_read_all(stream, out_seal->secret, sizeof out_seal->secret, deadline_ns);
-    /* The peer's key may have been replaced during these waits. */
+    /* The peer's key may have been replaced or revoked during these waits. */
     if (rc == 0 && !has_proved_key(peer, stream))
         rc = -SKEIN_EIDENTITY;
     take_back(&lent, stream);
@@ -209,16 +210,18 @@ void
 ping_accept(struct peer_table *table, int handle, struct bytes hello)
 {
     struct echo_seal seal = {0};
-    link_watch(handle); /* it may suspend, so it comes before the peer's key is looked at */
+    link_watch(handle); /* it may suspend, so it must precede the checks of the key */
     struct peer_entry *peer = read_hello(table, hello);
     if (!peer || (atomic_load(&peer->has_key) && receive_secret(peer, handle, &seal) < 0)) {
         skein_close(handle);
         return;
     }
+    skein_assert((seal.mac != NULL) == atomic_load(&peer->has_key));
     if (seal.mac)
         atomic_store(&peer->has_proved_key, true);
     const struct skein_public_key key = peer->key;
     echo_adopt(table->echo, peer->node, handle, &seal);
-    if (!skein_public_key_equal(&key, &peer->key))
+    /* The handover suspends, so a change of the key during it would have missed this socket. */
+    if (!skein_public_key_equal(&key, &peer->key) || peer_entry_is_revoked(peer))
         echo_drop(table->echo, peer->node);
 }
