@@ -7,9 +7,11 @@
 #include "replica/session/sessions.h"
 
 #define LAN_ROUND_TRIP_NS_MAX (20 * MS_NS)
-/* One round trip for each partition. A change of a session needs up to four, and should end well
- * within a command's timeout. */
+/* Partitions are called in turn only if one round trip to each adds up to no more than this. A call
+ * needs up to four round trips, and all calls should end well within a command's timeout. */
 #define IN_TURN_NS_MAX (500 * MS_NS)
+/* This limits the replies of a read of all partitions that are in memory at once. */
+#define READ_COUNT_MAX 64u
 
 static const struct partition_map *
 map_of(const struct partition_shard *shard)
@@ -92,6 +94,7 @@ walk(struct partition_shard *shard, uint32_t width,
             is_last = range.endless;
         }
         rc = step(shard, &batch, arg, deadline_ns);
+        skein_assert(rc < 0 || batch.done_count == batch.count);
         if (rc == -SKEIN_EMOVED) {
             skein_assert(batch.done_count < batch.count);
             at = partitions[batch.done_count].start;
@@ -103,26 +106,53 @@ walk(struct partition_shard *shard, uint32_t width,
     return rc;
 }
 
+/* How many partitions to call at once. Calling them in turn avoids a burst of work, but distant
+ * partitions would take too long that way. */
+static uint32_t
+choose_width(struct partition_shard *shard)
+{
+    struct timeouts timeouts = partition_timeouts(shard);
+    /* The manual allows a round trip of a fifth of the election timeout. A longer one is taken to
+     * be the delay of a full queue, which more calls at once would only make worse. */
+    uint64_t round_trip_ns = amount_min(timeouts.round_trip_ns, timeouts.election_ns / 5);
+    uint32_t count = map_of(shard)->count;
+    bool is_far = round_trip_ns > LAN_ROUND_TRIP_NS_MAX && count * round_trip_ns > IN_TURN_NS_MAX;
+    return is_far ? count : 1;
+}
+
 struct visit {
     const struct replica_call *call;
     void (*visit)(void *arg, struct bytes reply);
     void *arg;
 };
 
+/* Replies are visited in the order of the ranges. Those after the first failure are dropped, and
+ * read again by the next step, so that every key is covered exactly once. */
 static int
-visit_one(struct partition_shard *shard, struct batch *batch, void *arg, uint64_t deadline_ns)
+visit_batch(struct partition_shard *shard, struct batch *batch, void *arg, uint64_t deadline_ns)
 {
     const struct visit *visit = arg;
-    const struct partition partition = batch->partitions[0];
-    skein_assert(batch->count == 1);
-    struct partition_call one = call_for(shard, partition.id, visit->call);
-    one.call.generation = partition.generation;
-    int rc = partition.pruning ? -SKEIN_EMOVED : call_one(shard, &one, deadline_ns);
-    if (rc == 0) {
-        visit->visit(visit->arg, one.call.reply);
-        bytes_unref(&one.call.reply);
+    struct partition_call *calls = mem_alloc(batch->count * sizeof(*calls));
+    uint32_t count = 0;
+    int rc = 0;
+    /* A partition that is pruning still holds keys of its child, so it cannot be read yet. */
+    for (; count < batch->count && !batch->partitions[count].pruning; count++) {
+        calls[count] = call_for(shard, batch->partitions[count].id, visit->call);
+        calls[count].call.generation = batch->partitions[count].generation;
     }
-    return rc;
+    if (count > 0)
+        partition_call_all(shard, calls, count, deadline_ns);
+    for (uint32_t i = 0; i < count; i++) {
+        if (rc == 0)
+            rc = calls[i].call.status;
+        if (rc == 0) {
+            visit->visit(visit->arg, calls[i].call.reply);
+            batch->done_count++;
+        }
+        bytes_unref(&calls[i].call.reply);
+    }
+    mem_free(calls);
+    return rc == 0 && count < batch->count ? -SKEIN_EMOVED : rc;
 }
 
 int
@@ -130,7 +160,11 @@ partition_route_all(struct partition_shard *shard, const struct replica_call *ca
                     void (*visit)(void *arg, struct bytes reply), void *arg, uint64_t deadline_ns)
 {
     int rc = await_first_map(shard, deadline_ns);
-    return rc < 0 ? rc : walk(shard, 1, visit_one, &(struct visit){call, visit, arg}, deadline_ns);
+    if (rc < 0)
+        return rc;
+    skein_assert(call->kind == REPLICA_READ); /* because a partition may be called twice */
+    uint32_t width = amount_min(choose_width(shard), READ_COUNT_MAX);
+    return walk(shard, width, visit_batch, &(struct visit){call, visit, arg}, deadline_ns);
 }
 
 /* Makes the @calls for the batch's first `done_count` partitions. That count then ends before the
@@ -175,19 +209,13 @@ change_session(struct partition_shard *shard, struct batch *batch, void *arg, ui
     return rc;
 }
 
-/* Going in turn avoids a burst of entries, but distant partitions would take too long that way. */
 static int
 change_everywhere(struct partition_shard *shard, struct replica_call *call, uint64_t deadline_ns)
 {
     int rc = await_first_map(shard, deadline_ns);
     if (rc < 0)
         return rc;
-    struct timeouts timeouts = partition_timeouts(shard);
-    /* What exceeds the fifth of an election timeout that the manual allows is a full queue. */
-    uint64_t round_trip_ns = amount_min(timeouts.round_trip_ns, timeouts.election_ns / 5);
-    uint32_t count = map_of(shard)->count;
-    bool is_far = round_trip_ns > LAN_ROUND_TRIP_NS_MAX && count * round_trip_ns > IN_TURN_NS_MAX;
-    return walk(shard, is_far ? count : 1, change_session, call, deadline_ns);
+    return walk(shard, choose_width(shard), change_session, call, deadline_ns);
 }
 
 int

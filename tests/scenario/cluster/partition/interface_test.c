@@ -301,6 +301,26 @@ PARTITION_SCENARIO(split_ranges, {0}, SKEIN_PARTITION_RANGES)
     EXPECT(logged_count("split aborted") == 0);
 }
 
+#define FAR_COUNT 24u
+#define HOP_MS 20u
+
+/* In turn, the partitions would take at least one round trip each. */
+PARTITION_SCENARIO(read_distant_partitions_at_once, {3, 0, FAR_COUNT})
+{
+    struct sim_net_options *net = sim_net_options(t.sim->world.net);
+    struct parts near = {0}, far = {0};
+    const uint8_t query = SIM_COUNTERS_PRESENT;
+    while (t.status.partition_count < FAR_COUNT)
+        (void)settle(ROOT_COUNT);
+    EXPECT(skein_partitions_read_all(t.node, &query, 1, note_part, &near, soon()) == 0);
+    net->latency_ns_min = net->latency_ns_max = HOP_MS * MS_NS;
+    sleep_ms(130000); /* an idle peer's round trip is sampled once a minute */
+    uint64_t begun_ns = skein_now_ns();
+    EXPECT(skein_partitions_read_all(t.node, &query, 1, note_part, &far, soon()) == 0);
+    EXPECT(ms_since(begun_ns) < FAR_COUNT * HOP_MS);
+    EXPECT(far.count == FAR_COUNT && memcmp(near.present, far.present, sizeof far.present) == 0);
+}
+
 static bool
 drop_nothing(void *machine, const struct skein_partition_range *keep)
 {
