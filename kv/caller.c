@@ -5,15 +5,17 @@
 #include <inttypes.h>
 #include <stdio.h>
 
+#include "base/amount.h"
 #include "base/units.h"
 #include "core/backoff.h"
 #include "db/redis/internal.h"
 #include "net/addr.h"
+#include "replica/timeouts.h"
 
-#define CONNECT_NS (400 * MS_NS)
-/* A node that is silent for so long may be frozen, so another is tried. The time doubles once all
- * were tried, because then it is the command that takes long. */
-#define SILENCE_NS (2000 * MS_NS)
+/* The first attempt to connect is short, so that a node which is down costs little. The limit
+ * doubles after each timeout, because the nodes may be far away instead. */
+#define CONNECT_NS_MIN (400 * MS_NS)
+#define CONNECT_NS_MAX (4 * CONNECT_NS_MIN)
 
 struct kv_caller {
     struct skein_redis *redis;
@@ -21,11 +23,36 @@ struct kv_caller {
     enum replica_level level;
     bool has_level; /* else the server's default applies */
     uint64_t stale_ms;
+    uint64_t connect_ns;    /* the limit of the next attempt to connect */
+    uint64_t round_trip_ns; /* the time that the last connection took to open */
     uint32_t connect_count; /* during this call */
     uint32_t refused_count; /* connections in a row */
     int refusal;            /* of the last node, if all have refused and none ever had a command */
     char why[256];
 };
+
+/* A node that is silent for this long may be frozen, so the caller tries another node. */
+static uint64_t
+silence_ns(const struct kv_caller *caller)
+{
+    return timeout_for(TIMEOUT_COMMIT, 0, caller->round_trip_ns);
+}
+
+/* **Returns** a connected socket, or an error. */
+static int
+dial(struct kv_caller *caller, const struct skein_addr *addr, uint64_t deadline_ns)
+{
+    uint64_t begun_ns = skein_now_ns();
+    int handle = skein_socket_connect(addr, redis_soon(deadline_ns, caller->connect_ns));
+    if (handle >= 0) {
+        caller->round_trip_ns = amount_min(skein_now_ns() - begun_ns, caller->connect_ns);
+        caller->connect_ns = amount_max(CONNECT_NS_MIN, 2 * caller->round_trip_ns);
+    } else if (handle == -SKEIN_ETIMEDOUT) {
+        caller->connect_ns *= 2;
+    }
+    caller->connect_ns = amount_min(caller->connect_ns, CONNECT_NS_MAX);
+    return handle;
+}
 
 static int
 set_level(const struct kv_caller *caller, struct redis_wire *wire, struct skein_redis_reply *reply,
@@ -55,7 +82,8 @@ connect_node(void *arg, const struct redis_node *node, struct redis_wire *wire,
     snprintf(text, sizeof(text), strchr(node->host, ':') ? "[%s]:%u" : "%s:%u", node->host,
              node->port);
     int rc = net_addr_parse(text, &addr, why);
-    if (rc == 0 && (rc = skein_socket_connect(&addr, redis_soon(deadline_ns, CONNECT_NS))) >= 0) {
+    if (rc == 0 && (rc = dial(caller, &addr, deadline_ns)) >= 0) {
+        deadline_ns = redis_soon(deadline_ns, silence_ns(caller));
         wire->stream = skein_stream_from_socket(rc);
         rc = caller->prepare ? caller->prepare(&wire->stream, &addr, deadline_ns) : 0;
     }
@@ -68,8 +96,9 @@ connect_node(void *arg, const struct redis_node *node, struct redis_wire *wire,
     if (rc < 0)
         return redis_fail(reply, rc == -SKEIN_ECANCELED ? rc : -SKEIN_ECLOSED, "%s",
                           skein_error_text(rc));
+    /* The limit doubles once all nodes were tried, because then the command itself is slow. */
     redis->options.silence_ns = backoff_doubled(
-        SILENCE_NS, caller->connect_count++ / (uint32_t)redis->node_count, SKEIN_NEVER);
+        silence_ns(caller), caller->connect_count++ / (uint32_t)redis->node_count, SKEIN_NEVER);
     return caller->has_level ? set_level(caller, wire, reply, deadline_ns) : 0;
 }
 
@@ -79,9 +108,11 @@ kv_caller_open(struct kv_caller **out_caller, const struct skein_addr *addrs, ui
 {
     struct skein_redis_options options = SKEIN_REDIS_OPTIONS_INIT;
     skein_assert(count >= 1 && count <= KV_CALLER_NODES_MAX);
-    options.connect_ns = CONNECT_NS + SILENCE_NS;
+    /* This is only the upper limit. connect_node sets a shorter one that suits the distance. */
+    options.connect_ns = CONNECT_NS_MAX + timeout_for(TIMEOUT_COMMIT, 0, CONNECT_NS_MAX);
     options.retry_ns = SKEIN_NEVER;
     struct kv_caller *caller = mem_zalloc(sizeof(*caller));
+    caller->connect_ns = CONNECT_NS_MIN;
     caller->redis = redis_new(&options);
     caller->redis->connect = connect_node;
     caller->redis->connect_arg = caller;
@@ -138,7 +169,7 @@ kv_caller_call(struct kv_caller *caller, const struct kv_arg *argv, uint32_t arg
     struct skein_redis_reply reply;
     for (uint32_t i = 0; i < argc; i++)
         args[i] = (struct skein_redis_arg){argv[i].data, argv[i].count};
-    caller->redis->options.silence_ns = SILENCE_NS;
+    caller->redis->options.silence_ns = silence_ns(caller);
     caller->connect_count = 0;
     caller->refusal = 0;
     int rc = skein_redis_call(caller->redis, args, argc, &reply, deadline_ns);

@@ -82,15 +82,17 @@ barrier_main(void *arg)
     skein_wake_all(&watch->barrier_ended);
 }
 
+/* The replica has been behind since its barrier began at @barrier_ns. Counting from then keeps the
+ * manual's promise between distant nodes too, where it takes several seconds to notice. */
 static void
-serve_clients(struct watch *watch)
+serve_clients(struct watch *watch, uint64_t barrier_ns)
 {
     struct kv_server *server = watch->server;
     uint64_t now_ns = skein_now_ns();
     list_for_each (link, &server->clients.open)
         kv_conn_give_turn(LIST_ENTRY(link, struct kv_conn, link));
     if (watch->behind_since_ns == 0)
-        watch->behind_since_ns = now_ns;
+        watch->behind_since_ns = barrier_ns;
     if (now_ns - watch->behind_since_ns >= SUBSCRIBERS_NS) {
         kv_pubsub_report_gap(server);
         watch->behind_since_ns = now_ns;
@@ -105,6 +107,7 @@ check(struct watch *watch)
     uint16_t slot = server->layout->parts[watch->group].slots.first;
     struct skein_scope scope;
     skein_scope_init(&scope);
+    uint64_t barrier_ns = skein_now_ns();
     watch->is_barrier_open = true;
     if (skein_spawn(&scope, "lag barrier", barrier_main, watch, SKEIN_STACK_SMALL) < 0)
         return;
@@ -113,7 +116,7 @@ check(struct watch *watch)
            skein_wait(&watch->barrier_ended, skein_deadline_in(pause_ns)) == -SKEIN_ETIMEDOUT &&
            has_dependent_clients(server) && kv_leader_answers(server, slot) &&
            watch->is_barrier_open) {
-        serve_clients(watch);
+        serve_clients(watch, barrier_ns);
         pause_ns = TURN_NS + server->blocked.count * TURN_NS_PER_CLIENT;
     }
     skein_scope_cancel(&scope);

@@ -87,6 +87,7 @@ node_discovery_open(struct node *node, char out_why[512])
                     .witness = replica->witness},
         .data_dir = replica->data_dir,
         .machine_ops = node->service->files,
+        .election_ns = replica->election_ticks * replica->tick_ns,
         .peer_port = settings->peer_listen.port,
         .voter_count = cluster->expect_count,
         .live_voter_count = &cluster->voter_count,

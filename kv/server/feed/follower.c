@@ -17,7 +17,8 @@
 #define NARROW_NS_PER_SUBSCRIPTION (MS_NS / 4)
 #define FLUSH_HOLD_NS (100 * MS_NS)
 #define IDLE_NS (5000 * MS_NS)
-/* The manual promises 30 s, which include noticing the failure and, for the second, IDLE_NS. */
+/* The manual promises 30 s, so these do not grow with the distance. UNREACHED_NS leaves room for
+ * IDLE_NS and for one request to fail, which takes 5 s at a round trip of 700 ms. */
 #define CUT_OFF_NS (29000 * MS_NS)
 #define UNREACHED_NS (20000 * MS_NS)
 

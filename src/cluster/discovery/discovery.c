@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "cluster/discovery/discovery.h"
 
+#include "base/amount.h"
 #include "cluster/discovery/mdns.h"
 #include "cluster/discovery/source.h"
 #include "cluster/node/node.h"
@@ -10,7 +11,11 @@
 
 #define EAGER_NS SECOND_NS
 #define CALM_NS (10 * SECOND_NS)
-#define EXCHANGE_NS (3 * SECOND_NS)
+#define FIND_NS (3 * SECOND_NS)
+/* An exchange of states takes four round trips: for TCP, TLS, the admission and the states. A probe
+ * interval is at least three, so these limits apply to twice that interval. */
+#define EXCHANGE_NS_MIN (3 * SECOND_NS)
+#define EXCHANGE_NS_MAX (10 * SECOND_NS)
 #define HINTS_MAX 16u
 #define CONTACTS_MAX (3 * SKEIN_CLUSTER_FOUND_MAX + HINTS_MAX)
 #define PEERS_FILE "peers"
@@ -38,6 +43,7 @@ struct discovery {
     struct skein_dns *dns, *own_dns;
     struct mdns *mdns;
     struct skein_waitq wake;
+    uint64_t exchange_ns; /* the time that a contact gets to answer */
 
     struct contacts contacts, next;
     bool is_complete; /* every source answered in the last round */
@@ -117,6 +123,8 @@ discovery_open(struct skein_cluster *cluster, const struct skein_cluster_options
     discovery->find = options->find;
     discovery->arg = options->arg;
     discovery->dns = options->dns;
+    discovery->exchange_ns =
+        amount_min(amount_max(2 * options->probe_ns, EXCHANGE_NS_MIN), EXCHANGE_NS_MAX);
     skein_waitq_init(&discovery->wake);
     int rc = options->discover ? sources_parse(options->discover, &discovery->sources, out_why) : 0;
     if (rc < 0)
@@ -221,7 +229,7 @@ ask_sources(struct discovery *discovery)
     add_contacts(discovery, found.addrs, found.count, found.listed_count);
     if (discovery->find) {
         found = (struct skein_cluster_found){0};
-        int own = discovery->find(discovery->arg, &found, skein_deadline_in(EXCHANGE_NS));
+        int own = discovery->find(discovery->arg, &found, skein_deadline_in(FIND_NS));
         add_contacts(discovery, found.addrs, own < 0 ? 0 : found.count, found.listed_count);
         if (rc == 0 && own < 0) {
             rc = own;
@@ -250,8 +258,8 @@ greet(void *arg)
     struct contact *contact = arg;
     struct skein_public_key id;
     char text[NET_ADDR_TEXT_BYTES];
-    int rc =
-        cluster_exchange(contact->cluster, &contact->addr, &id, skein_deadline_in(EXCHANGE_NS));
+    uint64_t deadline_ns = skein_deadline_in(contact->cluster->discovery->exchange_ns);
+    int rc = cluster_exchange(contact->cluster, &contact->addr, &id, deadline_ns);
     if (rc == 0) {
         contact->id = id;
         contact->answered = true;

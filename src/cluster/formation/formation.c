@@ -7,6 +7,8 @@
 #include "cluster/formation/placement.h"
 
 #define RESEND_NS (200 * MS_NS)
+/* An attempt needs two round trips, and gets a random time of one to three of these. Most attempts
+ * are therefore long enough at a round trip of 700 ms, and one that is not is repeated. */
 #define ATTEMPT_NS (1000 * MS_NS)
 /* A ballot is a round number above this many bits of the proposer's id. */
 #define ID_BITS 40

@@ -7,7 +7,11 @@
 #include "skein/fiber.h"
 #include "skein/shard.h"
 
-#define ELECTION_NS UINT64_C(2500000000)
+/* The nodes hold each survey for up to TIMEOUT_COMMIT while a partition lacks a leader. Two surveys
+ * therefore outlast an election at the cluster's own distance, which this side does not know. */
+#define SURVEY_COUNT_MIN 2u
+/* A replica that is still starting holds no survey, so it gets at least this long. */
+#define STARTING_NS UINT64_C(2500000000)
 #define PAUSE_NS UINT64_C(250000000)
 
 static uint64_t
@@ -101,21 +105,29 @@ has_leader(const struct history_survey *survey, uint32_t partition)
     return false;
 }
 
+static bool
+have_all_leaders(const struct history_survey *survey)
+{
+    for (size_t i = 0; i < survey->partition_count; i++)
+        if (!has_leader(survey, survey->partitions[i]))
+            return false;
+    return true;
+}
+
 /* Surveys until every partition has a leader, or has had the time to elect one. */
 static int
 survey_after_elections(struct fetcher *fetcher)
 {
-    uint64_t deadline_ns = skein_deadline_in(ELECTION_NS);
-    const struct history_survey *survey = &fetcher->survey;
-    int rc;
-    while ((rc = fetcher_survey(fetcher)) == 0 && skein_now_ns() < deadline_ns) {
-        size_t at = 0;
-        while (at < survey->partition_count && has_leader(survey, survey->partitions[at]))
-            at++;
-        if (at == survey->partition_count || (rc = skein_sleep(skein_deadline_in(PAUSE_NS))) < 0)
-            break;
+    uint64_t deadline_ns = skein_deadline_in(STARTING_NS);
+    for (uint32_t count = 1;; count++) {
+        int rc = fetcher_survey(fetcher);
+        if (rc < 0 || have_all_leaders(&fetcher->survey))
+            return rc;
+        if (count >= SURVEY_COUNT_MIN && skein_now_ns() >= deadline_ns)
+            return 0;
+        if ((rc = skein_sleep(skein_deadline_in(PAUSE_NS))) < 0)
+            return rc;
     }
-    return rc;
 }
 
 static struct leaderless

@@ -4,6 +4,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "base/amount.h"
 #include "cluster/recovery/internal.h"
 #include "net/addr.h"
 #include "obs/log.h"
@@ -11,11 +12,14 @@
 #include "replica/peer/claim.h"
 #include "replica/reconfig/steer.h"
 #include "replica/recovery/quorum_rescue.h"
+#include "replica/timeouts.h"
 #include "skein/file.h"
 
 #define ASSIGNMENT_FILE "seat"
 #define CLUSTER_TAG ",cluster="
 #define TURN_NS (SECOND_NS / 4)
+/* This is enough for any round trip on earth, however long the election timeout is. */
+#define PROBE_NS_MAX (3 * SECOND_NS)
 
 static const char *const stage_tags[] = {[STAGE_STANDBY] = "raft=standby",
                                          [STAGE_ASSIGNED] = "raft=seated",
@@ -287,6 +291,10 @@ reconciler_open(struct reconciler **out_reconciler, const struct reconciler_opti
     struct reconciler *reconciler = mem_zalloc(sizeof *reconciler);
     reconciler->options = *options;
     cluster.data_dir = dir;
+    /* Gossip starts before any round trip is measured. Like a barrier, a probe may involve a third
+     * node. */
+    cluster.probe_ns =
+        amount_min(timeout_for(TIMEOUT_BARRIER, options->election_ns, 0), PROBE_NS_MAX);
     int rc = skein_cluster_open(&reconciler->cluster, &cluster, out_why);
     if (rc == 0 && is_first)
         begin_as_first(reconciler, &identity);

@@ -35,9 +35,10 @@ void assignment_encode(struct wire_writer *out, const struct assignment *assignm
 bool assignment_decode(struct bytes data, struct assignment *out_assignment) SKEIN_MUST_CHECK;
 
 struct reconciler_options {
-    struct skein_cluster_options cluster; /* its data_dir and tags are set here */
+    struct skein_cluster_options cluster; /* its data_dir, probe_ns and tags are set here */
     const char *data_dir;                 /* the replica's; borrowed */
     const struct replica_machine_ops *machine_ops;
+    uint64_t election_ns; /* the replica's election timeout, which gossip's timing follows */
     uint16_t peer_port;
     uint32_t kept_node;   /* the number that its replicas of partitions need; 0: any */
     uint32_t voter_count; /* 0: as many as there were founders */
