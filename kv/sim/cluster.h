@@ -136,6 +136,7 @@ struct sim_plan {
     bool stranded;          /* a gentle run ends with a follower that is left behind */
     bool distant;           /* the nodes are far apart (distances.h) */
     bool firewall;          /* it drops the protocol that their link does not use */
+    bool outage;            /* a calm run has one fault, and is judged before and after it */
     bool quic;              /* that link is QUIC, between nodes that have addresses */
     uint64_t round_trip_ns_max;    /* between two distant nodes; 0 on a LAN */
     uint32_t job_bytes_max;        /* of workload_consumers.c; 0: there are no such jobs */

@@ -19,6 +19,14 @@
 #define DEFAULT_ELECTION_NS (500 * MS_NS)
 #define DEFAULT_COMMAND_TIMEOUT_NS (5 * SECOND_NS)
 #define FORMING_NS (3 * SECOND_NS)
+#define FORMED_NS (4 * SECOND_NS)
+/* Nodes with discovery must first find each other, and agree on the founders. */
+#define DISCOVERY_NS (8 * SECOND_NS)
+/* An outage lasts this many election timeouts at most. */
+#define OUTAGE_ELECTIONS_MAX 4u
+/* The link may need this long to notice a healed network, and distant nodes then need more. */
+#define REDIAL_NS (12 * SECOND_NS)
+#define CATCH_UP_NS (2 * SECOND_NS)
 /* Transactions across partitions take turns on the workload's few keys. Each holds its locks for
  * several round trips, so as the manual says, a client must allow for those ahead of it. */
 #define CONTENTION_FACTOR 4u
@@ -29,6 +37,24 @@ uint64_t
 sim_stretch_ns(const struct sim_plan *plan, uint64_t lan_ns)
 {
     return lan_ns * (1 + plan->round_trip_ns_max / (100 * MS_NS));
+}
+
+uint64_t
+sim_formed_ns(const struct sim_plan *plan)
+{
+    return sim_stretch_ns(plan, FORMED_NS) + (plan->discovery ? DISCOVERY_NS : 0);
+}
+
+static uint64_t
+outage_ns_max(const struct sim_plan *plan)
+{
+    return OUTAGE_ELECTIONS_MAX * plan->tick_ns * plan->election_ticks;
+}
+
+static uint64_t
+recovery_ns(const struct sim_plan *plan)
+{
+    return REDIAL_NS + sim_stretch_ns(plan, CATCH_UP_NS);
 }
 
 /* ---- the plan ---- */
@@ -59,7 +85,7 @@ sim_distances_draw(struct sim_plan *plan, const struct sim_run_options *options)
     uint64_t at = 1 + prng_below(&random, BASE_COUNT_OF(limits_ms) - 1);
     uint64_t round_trip_ns = prng_range(&random, limits_ms[at - 1], limits_ms[at]) * MS_NS;
     bool is_calm = prng_chance(&random, 1, 3), has_quic = prng_chance(&random, 1, 3);
-    bool has_firewall = prng_chance(&random, 2, 3);
+    bool has_firewall = prng_chance(&random, 2, 3), has_outage = prng_chance(&random, 1, 2);
     struct sim_plan set = *plan;
     set.distant = is_drawn;
     sim_settings_apply(&options->settings, &set);
@@ -68,15 +94,12 @@ sim_distances_draw(struct sim_plan *plan, const struct sim_run_options *options)
     plan->distant = true;
     plan->round_trip_ns_max = round_trip_ns;
     plan->firewall = has_firewall;
+    plan->outage = has_outage;
     /* A run that asks for a feature gets it, although a calm one would go without. */
     plan->calm = is_calm && options->everything && !options->members &&
                  !sim_settings_exclude_gentle(&options->settings);
     set = *plan;
     sim_settings_apply(&options->settings, &set);
-    /* A witness refuses clients, and gossip takes longer to form a cluster than a calm run allows.
-     */
-    if (set.calm)
-        plan->witness = plan->discovery = set.discovery = false;
     /* Encryption is expensive, so a run with faults gets QUIC only in place of TLS. */
     plan->quic = has_quic && !set.discovery && (set.calm || (set.keys && set.link_tcp));
 }
@@ -102,8 +125,10 @@ advise_election_timeout(struct sim_plan *plan)
 void
 sim_distances_fit(struct sim_plan *plan)
 {
+    plan->outage &= plan->distant && plan->calm;
     if (!plan->distant) {
         plan->round_trip_ns_max = 0;
+        plan->safety_ns += plan->calm ? sim_formed_ns(plan) - FORMED_NS : 0;
         return;
     }
     advise_election_timeout(plan);
@@ -121,8 +146,13 @@ sim_distances_fit(struct sim_plan *plan)
         plan->client_timeout_ns = amount_max(plan->client_timeout_ns, command_ns);
     }
     /* A simulated second costs the same at any distance, so the run only gets more time to form its
-     * cluster, and has fewer faults. */
-    plan->safety_ns += sim_stretch_ns(plan, FORMING_NS) - FORMING_NS;
+     * cluster, and has fewer faults. A calm run is judged for as long as on a LAN. */
+    if (plan->calm)
+        plan->safety_ns += sim_formed_ns(plan) - FORMED_NS;
+    else
+        plan->safety_ns += sim_stretch_ns(plan, FORMING_NS) - FORMING_NS;
+    if (plan->outage)
+        plan->safety_ns += outage_ns_max(plan) + recovery_ns(plan);
     plan->faults_from_ns += (sim_stretch_ns(plan, FORMING_NS) - FORMING_NS) / 3;
     plan->liveness_ns = sim_stretch_ns(plan, plan->liveness_ns);
     plan->fault_gap_ns_max = sim_stretch_ns(plan, plan->fault_gap_ns_max);
@@ -214,13 +244,79 @@ on_hiccup(struct sim_event *event)
                  cluster->world.now_ns + prng_range(random, election_ns, 4 * election_ns));
 }
 
+/* ---- the outage ---- */
+
+bool
+sim_outage_has_begun(const struct sim_cluster *cluster)
+{
+    return cluster->world.now_ns >= cluster->distances.outage_ns;
+}
+
+/* The victim is the root's leader in about half of the runs, and any founder in the others. */
+static void
+begin_outage(struct sim_cluster *cluster, uint64_t length_ns)
+{
+    struct prng *random = &cluster->distances.random;
+    uint32_t count = cluster->plan.founder_count;
+    struct sim_node *victim = sim_leader_of(cluster, 0);
+    if (!victim || prng_chance(random, 1, 2))
+        victim = &cluster->nodes[prng_below(random, count)];
+    uint32_t number = victim->host->number, neighbour = 1 + number % count;
+    enum { CRASH, POWER_LOSS, HANG, ISOLATE, DEAFEN, MUTE, CUT_LINK, KIND_COUNT } kind;
+    kind = prng_below(random, KIND_COUNT);
+    sim_trace_text(&cluster->world.trace, number, "outage", "kind %d for %" PRIu64 " ms", (int)kind,
+                   (uint64_t)(length_ns / MS_NS));
+    if (kind == CRASH || kind == POWER_LOSS) {
+        sim_node_crash(victim, kind == POWER_LOSS, length_ns);
+    } else if (kind == HANG) {
+        sim_host_pause(victim->host, length_ns);
+    } else if (kind != CUT_LINK) {
+        sim_faults_isolate(cluster, number, kind != MUTE, kind != DEAFEN);
+    } else if (neighbour != number) {
+        sim_net_block(cluster->world.net, number, neighbour, true);
+        sim_net_block(cluster->world.net, neighbour, number, true);
+    }
+}
+
+static void
+on_outage(struct sim_event *event)
+{
+    struct sim_cluster *cluster = event->owner;
+    const struct sim_distances *distances = &cluster->distances;
+    if (cluster->world.now_ns >= distances->healed_ns) {
+        sim_net_heal(cluster->world.net);
+        return;
+    }
+    begin_outage(cluster, distances->healed_ns - cluster->world.now_ns);
+    sim_event_at(&cluster->world, event, distances->healed_ns);
+}
+
+/* It begins in the first part of the time that is judged, so that some of that time follows it. */
+static void
+schedule_outage(struct sim_cluster *cluster)
+{
+    struct sim_distances *distances = &cluster->distances;
+    const struct sim_plan *plan = &cluster->plan;
+    uint64_t formed_ns = sim_formed_ns(plan);
+    uint64_t judged_ns =
+        amount_less(plan->safety_ns, formed_ns + outage_ns_max(plan) + recovery_ns(plan));
+    distances->outage_ns =
+        SIM_TIME_START + formed_ns + prng_range(&distances->random, 0, judged_ns / 2);
+    distances->healed_ns =
+        distances->outage_ns + prng_range(&distances->random, MS_NS, outage_ns_max(plan));
+    distances->recovered_ns = distances->healed_ns + recovery_ns(plan);
+    sim_event_at(&cluster->world, &distances->outage_event, distances->outage_ns);
+}
+
 void
 sim_distances_start(struct sim_cluster *cluster)
 {
     struct sim_distances *distances = &cluster->distances;
     const struct sim_plan *plan = &cluster->plan;
     *distances = (struct sim_distances){.firewall_event = {.fire = on_firewall, .owner = cluster},
-                                        .hiccup_event = {.fire = on_hiccup, .owner = cluster}};
+                                        .hiccup_event = {.fire = on_hiccup, .owner = cluster},
+                                        .outage_event = {.fire = on_outage, .owner = cluster}};
+    distances->outage_ns = distances->healed_ns = distances->recovered_ns = SKEIN_NEVER;
     prng_init(&distances->random, ~(plan->seed ^ DISTANCES_SEED));
     if (!plan->distant)
         return;
@@ -234,6 +330,8 @@ sim_distances_start(struct sim_cluster *cluster)
         return;
     sim_net_options(cluster->world.net)->loss_per_mille = 0;
     sim_event_at(&cluster->world, &distances->hiccup_event, SIM_TIME_START + SECOND_NS);
+    if (plan->outage)
+        schedule_outage(cluster);
 }
 
 void
@@ -241,4 +339,5 @@ sim_distances_stop(struct sim_cluster *cluster)
 {
     sim_event_cancel(&cluster->world, &cluster->distances.firewall_event);
     sim_event_cancel(&cluster->world, &cluster->distances.hiccup_event);
+    sim_event_cancel(&cluster->world, &cluster->distances.outage_event);
 }

@@ -11,6 +11,9 @@
  * firewall may drop the protocol that their link does not use. Clients stay beside their nodes.
  *
  * None of this is a fault, so oracle_calm.c judges a distant run without faults like any other.
+ * Such a run may also have one outage. The judge pauses for the outage and a time to recover, and
+ * then finds any false verdict or detour that has outlived its cause.
+ *
  * The draws have a random stream of their own, so a seed that stays on the LAN is not affected.
  */
 
@@ -20,7 +23,8 @@ struct sim_run_options;
 
 struct sim_distances {
     struct prng random;
-    struct sim_event firewall_event, hiccup_event;
+    struct sim_event firewall_event, hiccup_event, outage_event;
+    uint64_t outage_ns, healed_ns, recovered_ns; /* all SKEIN_NEVER without an outage */
 };
 
 /* sim_distances_draw - the plan's longest round trip and what goes with it, before settings. */
@@ -30,6 +34,11 @@ void sim_distances_fit(struct sim_plan *plan);
 /* sim_distances_start - once all hosts exist. */
 void sim_distances_start(struct sim_cluster *cluster);
 void sim_distances_stop(struct sim_cluster *cluster);
+
+/* sim_formed_ns - how long after its start a cluster without faults has formed and settled. */
+uint64_t sim_formed_ns(const struct sim_plan *plan);
+/* sim_outage_has_begun - whether the one fault of a calm run has struck. */
+bool sim_outage_has_begun(const struct sim_cluster *cluster);
 
 /* sim_stretch_ns - the time that clients, operators and judges allow in this run for what takes
  * @lan_ns on a LAN. It is deliberately not derived from the product's timeouts. */

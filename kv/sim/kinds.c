@@ -32,6 +32,8 @@ static const char *const careless[] = {"loaded=50%", "leaks=on|--shuffle", NULL}
 /* LMDB holds writes back while it flushes, and reads ahead on helper threads. These waits can add
  * up to more than oracle_calm.c allows a reply. */
 static const char *const calm[] = {"transactions=on|partitions=on", "--quiesce", NULL};
+static const char *const distant_calm[] = {"transactions=on|partitions=on", "--quiesce",
+                                           "witness=on|discovery=on", NULL};
 static const char *const copies[] = {"routers=on", "leases=on", "leaks=on|lmdb=50%", NULL};
 static const char *const gentle[] = {"leases=on", "leaks=on|--shuffle|--quiesce|lmdb=50%", NULL};
 
@@ -75,7 +77,7 @@ const struct sim_kind sim_kinds[] = {
     {"careless", 25, 2500, "careless=on", careless},
     {"calm", 15, 600, "--seconds 14 calm=on leaks=on", calm},
     {"distant", 20, 600, "--everything distant=on", general},
-    {"distant-calm", 25, 500, "--seconds 14 distant=on calm=on", calm},
+    {"distant-calm", 25, 500, "--seconds 14 distant=on calm=on", distant_calm},
     {"gentle", 15, 500, "gentle=on", gentle},
     {"gentle-partitions", 40, 1500, "--partitions gentle=on", gentle},
     {"growth", 8, 6000, "--partitions --seconds 90 split-bytes=500 fault-gap-ms=20000", NULL},

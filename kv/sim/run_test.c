@@ -137,6 +137,15 @@ distance_and_firewalls_are_no_faults(void **state)
         .seconds = 14, .group_count = 1, .client_count = 1);
 }
 
+static void
+a_cluster_is_calm_again_after_an_outage(void **state)
+{
+    RUN("distant=on,calm=on,outage=on,witness=on,quic=off,round-trip-ms=200", .seed = 1,
+        .seconds = 8, .group_count = 1, .client_count = 1);
+    RUN("distant=on,calm=on,outage=off,discovery=on,round-trip-ms=700", .seed = 2, .seconds = 8,
+        .group_count = 1, .client_count = 1);
+}
+
 /* If opening a session takes a round trip for each partition, clients give up and ask again. */
 static void
 sessions_open_on_many_distant_partitions(void **state)
@@ -585,6 +594,7 @@ main(void)
         cmocka_unit_test(the_trace_costs_no_event),
         cmocka_unit_test(seeds_pass_and_much_happens),
         cmocka_unit_test(distance_and_firewalls_are_no_faults),
+        cmocka_unit_test(a_cluster_is_calm_again_after_an_outage),
         cmocka_unit_test(sessions_open_on_many_distant_partitions),
         cmocka_unit_test(a_pop_outwaits_a_slow_election),
         cmocka_unit_test(all_sizes_of_a_cluster_serve),

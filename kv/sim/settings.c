@@ -85,6 +85,8 @@ static const struct row rows[] = {
      "with distant: between two nodes, at most"},
     {"firewall", KIND_SWITCH, IN_PLAN(firewall), 0, 1, 1,
      "with distant: the protocol that the link does not use is dropped"},
+    {"outage", KIND_SWITCH, IN_PLAN(outage), 0, 1, 1,
+     "with distant and calm: one fault, after which the cluster must become calm again"},
     {"quic", KIND_SWITCH, IN_PLAN(quic), 0, 1, 1,
      "nodes talk QUIC; keys goes with it; ends discovery"},
     {"piece-bytes", KIND_NUMBER, IN_PLAN(piece_bytes_max), 1, 65536, 1,

@@ -18,7 +18,7 @@ static bool
 are_faults_on(void *owner)
 {
     const struct sim_cluster *cluster = owner;
-    return cluster->faults_on && !cluster->plan.calm;
+    return cluster->faults_on && (!cluster->plan.calm || sim_outage_has_begun(cluster));
 }
 
 /* Executes the skipped write on a scratch copy, at the time that its log entry would have got. A

@@ -3,7 +3,8 @@
  * Under faults a timeout or an election hides a lost wake-up or a dropped message. With calm=on
  * there are none, so nothing excuses an error, a warning, an election or a wait for the next tick.
  * While the operator changes the partition map, only errors and long waits count. Between distant
- * nodes a reply may take any time within the command's timeout.
+ * nodes a reply may take any time within the command's timeout. If the run has an outage
+ * (distances.h), nothing that overlaps the outage or the recovery from it is judged.
  */
 #include "kv/sim/oracle/oracle.h"
 
@@ -11,7 +12,6 @@
 
 #include "cluster/partition/map/map.h"
 
-#define FORMED_NS (4 * SECOND_NS)
 #define SETTLED_NS (2 * SECOND_NS)
 /* Shorter than any tick. */
 #define REPLY_NS (15 * MS_NS)
@@ -46,12 +46,15 @@ oracle_calm_note_map(struct sim_cluster *cluster)
     oracle->leaders_digest = leaders_digest;
 }
 
+/* Whether nothing has gone wrong from @since_ns until now. */
 static bool
 is_watched(const struct sim_cluster *cluster, uint64_t since_ns)
 {
-    return cluster->plan.calm &&
-           since_ns > SIM_TIME_START + sim_stretch_ns(&cluster->plan, FORMED_NS) &&
-           !cluster->workload_stopping;
+    if (!cluster->plan.calm || cluster->workload_stopping)
+        return false;
+    if (sim_outage_has_begun(cluster))
+        return since_ns > cluster->distances.recovered_ns;
+    return since_ns > SIM_TIME_START + sim_formed_ns(&cluster->plan);
 }
 
 bool
@@ -63,9 +66,16 @@ oracle_is_calm(const struct sim_cluster *cluster)
 
 /* The traces of a retry, a probe or a timeout; NULL if there are none. */
 static const char *
-waste_of(const struct replica *replica)
+waste_of(const struct oracle_view *view)
 {
+    const struct replica *replica = view->replica;
     const struct host *host = replica->host;
+    /* Only the next request clears the flag, which may date from before the first election. */
+    if (replica->relay.active && !list_is_empty(&replica->forwarded))
+        return "goes around its leader";
+    /* The remaining traces are counters, which keep what an outage has caused. */
+    if (sim_outage_has_begun(view->cluster))
+        return NULL;
     if (host->counters.inbox_dropped || host->counters.chunks_dropped ||
         replica->counters.chunks_dropped)
         return "has dropped a message";
@@ -74,9 +84,6 @@ waste_of(const struct replica *replica)
     if (replica->counters.repairs || replica->counters.scrub_findings ||
         replica->checkpoint.failures)
         return "has trouble with its files";
-    /* Only the next request clears the flag, which may date from before the first election. */
-    if (replica->relay.active && !list_is_empty(&replica->forwarded))
-        return "goes around its leader";
     for (uint32_t i = 0; i < host->peer_count; i++)
         if (replica->views[i].send_refusals)
             return "has had a snapshot refused";
@@ -107,9 +114,8 @@ oracle_calm(const struct oracle_view *view)
     if (oracle_is_calm(view->cluster) && view->status.role != RAFT_LEADER &&
         view->status.role != RAFT_FOLLOWER)
         oracle_violation(view, "without any fault, node %u campaigns", view->number);
-    if (oracle_is_calm(view->cluster) && waste_of(view->replica))
-        oracle_violation(view, "without any fault, node %u %s", view->number,
-                         waste_of(view->replica));
+    if (oracle_is_calm(view->cluster) && waste_of(view))
+        oracle_violation(view, "without any fault, node %u %s", view->number, waste_of(view));
 }
 
 /* These block, or wait for an edition that is raised at its first use. */
@@ -127,6 +133,13 @@ is_for_lack_of_room(struct bytes error)
            (memcmp(error.data, "OOM ", 4) == 0 || memcmp(error.data, "NOSP", 4) == 0);
 }
 
+/* The clients do not know which node is the witness, and it rightly sends them away. */
+static bool
+is_from_witness(const struct sim_cluster *cluster, struct bytes error)
+{
+    return cluster->plan.witness && error.count > 8 && memcmp(error.data, "WITNESS ", 8) == 0;
+}
+
 void
 sim_oracle_reply(struct sim_cluster *cluster, struct kv_arg command, uint64_t sent_ns,
                  struct bytes error)
@@ -140,7 +153,7 @@ sim_oracle_reply(struct sim_cluster *cluster, struct kv_arg command, uint64_t se
                       (int)command.count, (const char *)command.data, (int)error.count,
                       (const char *)error.data);
     oracle_excuse_unknown(cluster, command, sent_ns, error);
-    if (!is_watched(cluster, sent_ns))
+    if (!is_watched(cluster, sent_ns) || is_from_witness(cluster, error))
         return;
     if (error.count > 0)
         sim_violation(cluster, SIM_LIVENESS, "without any fault, %.*s gets the error %.*s",
