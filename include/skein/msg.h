@@ -250,9 +250,10 @@ struct skein_msg_options {
      * Budgets. A larger incoming message ends its connection. A full receive queue stops reading,
      * which slows the sender down. An empty queue always takes one message, so a budget can be
      * exceeded by one message for each peer. Replies are limited by the socket's budgets only, and
-     * a peer whose replies exceed its own send budget is read from only at growing intervals. A
-     * message above 64 KiB counts against recv_bytes_max from its first byte. A peer that stops in
-     * the middle of one for heartbeat_timeout_ns is disconnected if others wait for that memory.
+     * a peer whose replies exceed its own send budget is not read from, except that a ROUTER reads
+     * from a DEALER at intervals. A message above 64 KiB counts against recv_bytes_max from its
+     * first byte. A peer that stops in the middle of one for heartbeat_timeout_ns is disconnected
+     * if others wait for that memory.
      */
     size_t message_bytes_max;   /* also after decompression; 16 MiB; at most 1 GiB */
     size_t peer_send_bytes_max; /* 4 MiB */

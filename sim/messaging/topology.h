@@ -11,7 +11,7 @@
 /*
  * Random topologies of messaging sockets. A seed draws a feed, a pool of workers or a mesh, and
  * places its actors on machines. What they send and receive goes into ledgers outside the
- * simulation, which survive crashes. Only the public interface is used.
+ * simulation, which survive crashes. The actors use only the public interface.
  *
  * A judge excuses a loss only for a cause that has occurred. Half of the seeds therefore have no
  * faults, but still have slow peers and peers that come and go.

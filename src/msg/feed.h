@@ -112,6 +112,10 @@ struct msg_relay {
     /* When a publisher was last lost, or a message of a lost one may have been sent. A subscriber
      * that has connected since knows only what follows the interruption, and needs no flag. */
     uint64_t interrupted_ns;
+
+    /* Of both sockets. */
+    size_t gathering_count; /* proxies that hold publications back to gather them */
+    bool is_about_to_close; /* no proxy may begin another pause */
 };
 
 #endif

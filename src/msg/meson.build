@@ -99,7 +99,7 @@ if build_tests
   test('msg/inproc', executable('msg_inproc_test', 'transport/inproc_test.c',
     dependencies: [msg, cmocka]), suite: ['unit', 'threads'], protocol: 'exitcode', timeout: 120)
   foreach t : ['pattern/feed', 'pattern/leftover', 'pattern/pool', 'pattern/router',
-      'peer/refusal', 'api/proxy', 'transport/address']
+      'peer/refusal', 'peer/throttle', 'api/proxy', 'transport/address']
     test('msg/' + fs.name(t), executable('msg_' + fs.name(t) + '_test', t + '_test.c',
       dependencies: [msg, cmocka]), suite: 'unit', protocol: 'exitcode', timeout: 120)
   endforeach

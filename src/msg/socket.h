@@ -36,6 +36,7 @@ struct msg_shard {
     uint64_t serial; /* of the latest subscription at a proxy (pattern/fetch.c) */
     struct msg_buffers *buffers;
     struct skein_list inproc_listeners;
+    struct skein_waitq gathering; /* the proxies that pause to let publications gather */
 };
 
 /* The unread messages of one sender, as a ring. */
@@ -280,6 +281,10 @@ bool msg_endpoint_is_connected(const struct skein_msg_socket *socket, int number
 
 /* msg_endpoint_close_by - skein_msg_endpoint_close, lingering until @deadline_ns. */
 int msg_endpoint_close_by(struct skein_msg_socket *socket, int number, uint64_t deadline_ns);
+
+/* msg_proxy_before_close - have the proxies of @socket forward what they have gathered. This may
+ * suspend, even if @deadline_ns has passed. */
+void msg_proxy_before_close(struct skein_msg_socket *socket, uint64_t deadline_ns);
 
 /* msg_socket_yield - let the writers run, unless the deadline is SKEIN_MSG_NOW. */
 void msg_socket_yield(struct skein_msg_socket *socket, uint64_t deadline_ns);

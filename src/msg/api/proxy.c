@@ -6,6 +6,8 @@
 #include "msg/stats.h"
 
 #define BATCH_COUNT 64
+/* How long closing waits for gathered publications. Only a full queue under BLOCK delays them. */
+#define GATHERED_WAIT_NS SECOND_NS
 
 struct proxy {
     struct skein_msg_socket *capture;
@@ -135,6 +137,48 @@ count_for_gathering(const struct direction *direction, struct msg_gather *gather
 }
 
 static void
+end_gathering(const struct direction *direction)
+{
+    struct skein_msg_socket *sockets[] = {direction->from, direction->to};
+    for (size_t i = 0; i < BASE_COUNT_OF(sockets); i++) {
+        skein_assert(sockets[i]->relay.gathering_count > 0);
+        sockets[i]->relay.gathering_count--;
+        if (sockets[i]->relay.is_about_to_close)
+            skein_wake_all(&sockets[i]->changed);
+    }
+}
+
+/* **Returns** how many publications have arrived during the pause. Unless that is 0, the caller
+ * forwards them and then calls end_gathering. */
+static size_t
+pause_to_gather(const struct direction *direction, uint64_t until_ns)
+{
+    struct skein_msg_socket *from = direction->from, *to = direction->to;
+    if (skein_cancelled() || from->relay.is_about_to_close || to->relay.is_about_to_close)
+        return 0;
+    from->relay.gathering_count++;
+    to->relay.gathering_count++;
+    (void)!skein_wait(&from->shared->gathering, until_ns);
+    if (from->inbox.count == 0)
+        end_gathering(direction);
+    return from->inbox.count;
+}
+
+void
+msg_proxy_before_close(struct skein_msg_socket *socket, uint64_t deadline_ns)
+{
+    socket->relay.is_about_to_close = true;
+    if (socket->relay.gathering_count == 0)
+        return;
+    deadline_ns = msg_min(deadline_ns, skein_deadline_in(GATHERED_WAIT_NS));
+    skein_wake_all(&socket->shared->gathering);
+    skein_yield();
+    int rc = 0;
+    while (rc == 0 && socket->relay.gathering_count > 0)
+        rc = msg_socket_wait(socket, &socket->changed, deadline_ns);
+}
+
+static void
 direction_main(void *arg)
 {
     const struct direction *direction = arg;
@@ -142,7 +186,7 @@ direction_main(void *arg)
     struct msg_gather gather = {0};
     struct skein_msg batch[BATCH_COUNT];
     int result = 0;
-    /* What has gathered would have left by now, so it is forwarded even if the proxy is stopped. */
+    /* Without the pause these would have been sent, so even a stopped proxy forwards them. */
     size_t gathered_count = 0;
     while (result == 0 && (!skein_cancelled() || gathered_count > 0)) {
         int count = skein_msg_recv_batch(direction->from, batch, BATCH_COUNT, SKEIN_NEVER);
@@ -156,12 +200,14 @@ direction_main(void *arg)
         result = forward_batch(direction, batch, count);
         uint64_t until_ns = count_for_gathering(direction, &gather, batch, count);
         skein_msg_release(batch, (size_t)count);
+        if (gathered_count > 0 && gathered_count <= (size_t)count)
+            end_gathering(direction);
         gathered_count -= msg_min(gathered_count, (size_t)count);
-        if (until_ns != 0 && result == 0 && !skein_cancelled()) {
-            skein_sleep(until_ns);
-            gathered_count = direction->from->inbox.count;
-        }
+        if (until_ns != 0 && result == 0 && gathered_count == 0)
+            gathered_count = pause_to_gather(direction, until_ns);
     }
+    if (gathered_count > 0)
+        end_gathering(direction);
     if (proxy->result == 0)
         proxy->result = result;
     skein_wake_all(&proxy->ended);

@@ -94,6 +94,7 @@ shared_acquire(struct skein_shard *shard)
         shard->msg = mem_zalloc(sizeof(*shard->msg));
         shard->msg->buffers = msg_buffers_open();
         list_init(&shard->msg->inproc_listeners);
+        skein_waitq_init(&shard->msg->gathering);
     }
     shard->msg->socket_count++;
     shard->msg->opened_count++;
@@ -466,7 +467,9 @@ skein_msg_close(struct skein_msg_socket *socket, uint64_t deadline_ns,
     if (!socket)
         return 0;
     OWNER_CHECK(socket->shard);
-    USAGE_REQUIRE(!socket->closing, "the socket is already being closed; close it once");
+    USAGE_REQUIRE(!socket->relay.is_about_to_close,
+                  "the socket is already being closed; close it once");
+    msg_proxy_before_close(socket, deadline_ns);
     socket->closing = true;
     dismiss_callers(socket);
     msg_worker_on_close(socket);

@@ -305,9 +305,11 @@ is_gathering(const struct proxy *proxy, uint32_t count)
     return msg_test_stats(proxy->xsub).traffic.recv_queue_bytes > 0;
 }
 
+enum stop { STOP_CANCEL, STOP_CLOSE_XSUB, STOP_CLOSE_XPUB };
+
 /* A machine that is too busy for a dense feed only shows that nothing is lost without gathering. */
 static void
-a_stopped_proxy_forwards_what_has_gathered(void)
+a_stopped_proxy_forwards_what_has_gathered(enum stop stop)
 {
     struct chain chain;
     struct skein_msg_socket *subs[4];
@@ -317,26 +319,41 @@ a_stopped_proxy_forwards_what_has_gathered(void)
     MUST_BE(skein_msg_set(proxy.xpub, SKEIN_MSG_GATHER_NS, 100000000, NULL), 0);
     chain.url = msg_test_listen(proxy.xpub, TCP, NULL);
     skein_scope_init(&proxy.scope);
-    MUST_BE(skein_spawn(&proxy.scope, "proxy", stoppable_proxy_main, &proxy, SKEIN_STACK_LARGE), 0);
+    MUST_BE(skein_spawn(&proxy.scope, "proxy",
+                        stop == STOP_CANCEL ? stoppable_proxy_main : proxy_main, &proxy,
+                        SKEIN_STACK_LARGE),
+            0);
     MUST_BE(skein_msg_wait_subscribed(proxy.xsub, msg_test_soon()), 0);
-    for (size_t i = 0; i < BASE_COUNT_OF(subs); i++)
-        subs[i] = settled_subscriber(&chain, "p.*");
+    for (size_t i = 0; i < BASE_COUNT_OF(subs); i++) {
+        /* With the default budget, so that closing need not wait for the test to receive. */
+        subs[i] = msg_test_dial(SKEIN_MSG_SUB, NULL, chain.url, SKEIN_MSG_DIALECT_MSG);
+        MUST_BE(skein_msg_subscribe(subs[i], "p.*", 3), 0);
+        MUST_BE(skein_msg_wait_subscribed(subs[i], msg_test_soon()), 0);
+    }
     uint32_t count = 0;
     uint64_t until_ns = skein_deadline_in(UINT64_C(4000000000));
     do {
         count++;
         MUST_BE(skein_msg_publish(chain.pub, "p.0", &count, sizeof(count), msg_test_soon()), 0);
     } while (!is_gathering(&proxy, count) && skein_now_ns() < until_ns);
-    skein_scope_cancel(&proxy.scope);
+    if (stop == STOP_CANCEL)
+        skein_scope_cancel(&proxy.scope);
+    else
+        msg_test_close(stop == STOP_CLOSE_XSUB ? proxy.xsub : proxy.xpub);
     skein_scope_join(&proxy.scope);
-    MUST_BE(msg_test_stats(proxy.xsub).traffic.recv_queue_bytes, 0);
+    if (stop == STOP_CLOSE_XSUB)
+        MUST_BE(skein_msg_publish(proxy.xpub, "p.0", "later", 5, msg_test_soon()), 0);
     for (size_t i = 0; i < BASE_COUNT_OF(subs); i++) {
         for (uint32_t number = 0; number < count; number++)
             MUST_BE(expect_number(subs[i], number), 0);
+        if (stop == STOP_CLOSE_XSUB)
+            expect(subs[i], "later", SKEIN_MSG_RECONNECTED);
         msg_test_abort(subs[i]);
     }
-    msg_test_abort(proxy.xpub);
-    msg_test_abort(proxy.xsub);
+    if (stop != STOP_CLOSE_XPUB)
+        msg_test_abort(proxy.xpub);
+    if (stop != STOP_CLOSE_XSUB)
+        msg_test_abort(proxy.xsub);
     chain_close(&chain);
 }
 
@@ -357,7 +374,8 @@ all_cases(void *arg)
     }
     values_beyond_the_budget_are_a_gap();
     a_publisher_that_dials_again_keeps_its_order();
-    a_stopped_proxy_forwards_what_has_gathered();
+    for (enum stop stop = STOP_CANCEL; stop <= STOP_CLOSE_XPUB; stop++)
+        a_stopped_proxy_forwards_what_has_gathered(stop);
     a_proxy_keeps_the_values_of_a_publisher_that_has_finished(SKEIN_MSG_DIALECT_MSG);
     a_proxy_keeps_the_values_of_a_publisher_that_has_finished(SKEIN_MSG_DIALECT_ZMTP);
     return 0;

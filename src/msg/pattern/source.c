@@ -311,13 +311,31 @@ msg_sources_link(struct skein_msg_socket *socket, struct skein_msg_socket *pub)
     msg_sources_catch_up(socket);
 }
 
+/* The closing XSUB has discarded its unforwarded publications, and gets no later ones. If the XPUB
+ * is used again, its subscribers have to learn that. */
+static void
+flag_end_of_source(struct skein_msg_socket *socket)
+{
+    const struct skein_msg_socket *pub = socket->relay.downstream;
+    note_interruption(socket, 0);
+    for (size_t i = pub->peers.count; !pub->closing && i-- > 0;) {
+        struct msg_peer *subscriber = pub->peers.ready[i];
+        if (subscriber->subscriber.subscriptions.count == 0)
+            continue;
+        msg_backlog_note_missed(subscriber, (struct msg_missed){.reconnected = true});
+        msg_peer_wake_writer(subscriber);
+    }
+}
+
 /* Unless the XSUB closes, the next proxy goes on where this one has stopped. */
 void
 msg_sources_unlink(struct skein_msg_socket *socket)
 {
     struct skein_msg_socket *pub = socket->relay.downstream;
-    if (socket->closing)
+    if (socket->closing) {
         forget(socket, 0, 0);
+        flag_end_of_source(socket);
+    }
     socket->relay.downstream = NULL;
     if (pub->relay.upstream != socket)
         return;

@@ -28,6 +28,7 @@
 /* See wait_for_writer. */
 #define STALL_NS (100 * MS_NS)
 #define RAISE_COUNT_MAX 24
+#define PROGRESS_RAISE_COUNT_MAX 4
 
 static size_t
 unread_bytes(const struct msg_input *input)
@@ -350,16 +351,22 @@ read_inproc(struct msg_peer *peer)
 }
 
 /*
- * A throttled peer that takes nothing may itself be waiting to send, as a worker does with its
- * result. Both sides would then wait forever, so reading goes on until the queue has grown by
- * another quarter of the budget. The wait doubles each time, so that the replies to a client that
- * never reads grow only with the logarithm of the time.
+ * A ROUTER's throttled DEALER may be a worker that waits to send a result before it takes the next
+ * job, and then both sides would wait forever. So when no write has completed for a while, reading
+ * resumes until the send queue has grown by another quarter of the budget.
+ *
+ * That wait doubles each time, so the queue of a client that never reads grows only with the
+ * logarithm of the time. A completed write shows that the peer is not stuck, and limits the next
+ * wait to 1.6 s. It does not reset the wait, because a client on a slow link would then be granted
+ * more after each write and never be throttled.
  */
 static void
 wait_for_writer(struct msg_peer *peer)
 {
     struct msg_throttle *throttle = &peer->throttle;
     size_t budget = peer->socket->options.peer_send_bytes_max;
+    if (peer->wrote_ns >= throttle->raised_ns && throttle->raise_count > PROGRESS_RAISE_COUNT_MAX)
+        throttle->raise_count = PROGRESS_RAISE_COUNT_MAX;
     uint64_t due_ns =
         msg_max(peer->wrote_ns, throttle->raised_ns) + (STALL_NS << throttle->raise_count);
     if (skein_now_ns() < due_ns) {
@@ -368,7 +375,7 @@ wait_for_writer(struct msg_peer *peer)
     }
     sometimes("msg.throttle_raised");
     throttle->extra_bytes = peer->traffic.send_queue_bytes - budget + budget / 4 + 1;
-    throttle->raised_ns = skein_now_ns();
+    throttle->raised_ns = skein_coarse_now_ns();
     throttle->raise_count += throttle->raise_count < RAISE_COUNT_MAX;
 }
 
@@ -383,7 +390,8 @@ wait_for_budget(struct msg_peer *peer)
             pause_on(peer, &socket->changed, SKEIN_NEVER);
     } else if (socket->stats.traffic.recv_queue_bytes >= socket->partials.inbox_bytes_max) {
         pause_on(peer, &socket->inbox.drained, SKEIN_NEVER);
-    } else if (msg_peer_is_throttled(peer) && peer->traffic.recv_queue_bytes == 0) {
+    } else if (peer->role == ROLE_PLAIN && msg_peer_is_throttled(peer) &&
+               peer->traffic.recv_queue_bytes == 0) {
         wait_for_writer(peer);
     } else {
         pause_on(peer, &peer->resumed, SKEIN_NEVER);

@@ -1,0 +1,134 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Goal: a client that never reads cannot make its queue of replies grow much, and a worker whose
+ * queue of jobs keeps growing is still read from at short intervals. Time is virtual. */
+#include "tests/support/clock_cases.h"
+
+#include "tests/support/msg_fixture.h"
+
+#define BUDGET_BYTES ((size_t)64 << 10)
+
+static const struct skein_msg_options small = {.peer_send_bytes_max = BUDGET_BYTES,
+                                               .peer_recv_bytes_max = 2048};
+static const char padding[16 << 10];
+
+static struct {
+    struct skein_msg_socket *server, *dealer;
+    struct skein_scope scope;
+    uint64_t dealer_id;
+} pair;
+
+static void
+pair_open(enum skein_msg_pattern pattern)
+{
+    pair.server = msg_test_open(pattern, &small);
+    const char *url = msg_test_listen(pair.server, "inproc://throttle", NULL);
+    pair.dealer = msg_test_dial(SKEIN_MSG_DEALER, &small, url, SKEIN_MSG_DIALECT_MSG);
+}
+
+static void
+spawn(void (*main)(void *arg))
+{
+    MUST_BE(skein_spawn(&pair.scope, "party", main, NULL, SKEIN_STACK_LARGE), 0);
+}
+
+static void
+flood_main(void *arg)
+{
+    while (skein_msg_send(pair.dealer, padding, 1024, SKEIN_NEVER) == 0)
+        continue;
+}
+
+static void
+echo_main(void *arg)
+{
+    for (struct skein_msg request; skein_msg_recv(pair.server, &request, SKEIN_NEVER) == 0;) {
+        MUST_BE(skein_msg_reply(pair.server, &request, &request, SKEIN_NEVER), 0);
+        skein_msg_release(&request, 1);
+    }
+}
+
+/* **Returns** the size of the server's send queue after an hour. */
+static uint64_t
+queue_of_stuck_client(enum skein_msg_pattern pattern)
+{
+    pair_open(pattern);
+    spawn(flood_main);
+    spawn(echo_main);
+    sleep_ms(3600000);
+    EXPECT(msg_test_stats(pair.server).peer_count == 1);
+    return msg_test_stats(pair.server).traffic.send_queue_bytes;
+}
+
+static void
+a_replier_keeps_a_stuck_client_at_its_budget(void)
+{
+    EXPECT(queue_of_stuck_client(SKEIN_MSG_REP) < BUDGET_BYTES + BUDGET_BYTES / 8);
+}
+
+static void
+a_router_keeps_a_stuck_client_within_a_few_budgets(void)
+{
+    EXPECT(queue_of_stuck_client(SKEIN_MSG_ROUTER) < 8 * BUDGET_BYTES);
+}
+
+static void
+jobs_main(void *arg)
+{
+    struct skein_msg job = skein_msg_of(padding, sizeof(padding));
+    job.peer = pair.dealer_id;
+    while (sleep_ms(200))
+        MUST_BE(skein_msg_send_batch(pair.server, &job, 1, SKEIN_NEVER), 1);
+}
+
+static void
+worker_main(void *arg)
+{
+    for (struct skein_msg job; skein_msg_recv(pair.dealer, &job, SKEIN_NEVER) == 0;) {
+        skein_msg_release(&job, 1);
+        if (!sleep_ms(300) ||
+            skein_msg_send(pair.dealer, padding, sizeof(padding), SKEIN_NEVER) < 0)
+            return;
+    }
+}
+
+static void
+a_worker_with_a_growing_backlog_is_read_regularly(void)
+{
+    pair_open(SKEIN_MSG_ROUTER);
+    msg_test_send(pair.dealer, "ready");
+    struct skein_msg result = msg_test_recv(pair.server);
+    pair.dealer_id = result.peer;
+    skein_msg_release(&result, 1);
+    spawn(jobs_main);
+    spawn(worker_main);
+    uint64_t longest_ms = 0;
+    for (unsigned i = 0; i < 400; i++) {
+        result = msg_test_recv(pair.server);
+        skein_msg_release(&result, 1);
+        uint64_t waited_ms = lap_ms();
+        longest_ms = waited_ms > longest_ms ? waited_ms : longest_ms;
+    }
+    /* The worker first fills the connection with results, which takes about 7 s. */
+    EXPECT(longest_ms < 10000);
+    EXPECT(msg_test_stats(pair.server).traffic.send_queue_bytes > 16 * BUDGET_BYTES);
+}
+
+static void
+around(clock_case_fn *body)
+{
+    skein_scope_init(&pair.scope);
+    body();
+    skein_scope_cancel(&pair.scope);
+    skein_scope_join(&pair.scope);
+    msg_test_abort(pair.dealer);
+    msg_test_abort(pair.server);
+}
+
+int
+main(void)
+{
+    clock_case_fn *cases[] = {a_replier_keeps_a_stuck_client_at_its_budget,
+                              a_router_keeps_a_stuck_client_within_a_few_budgets,
+                              a_worker_with_a_growing_backlog_is_read_regularly};
+    return CLOCK_CASES_RUN(cases, around);
+}
