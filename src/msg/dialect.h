@@ -11,8 +11,10 @@ struct msg_outgoing {
     const struct skein_msg *message;
     size_t queued_bytes; /* an upper bound of its size in a send queue */
     uint64_t stamp_us;
-    uint64_t deadline_ns; /* that travels with it in the msg dialect, or 0 */
-    uint32_t id;          /* of a request; the bytes at `route`; a publication's audience */
+    uint64_t deadline_ns; /* sent along with the message in the msg dialect, or 0 */
+    /* A request's id, the size of `route` in a reply, or a publication's FEED_AUDIENCE_MASK
+     * flags. */
+    uint32_t id;
     bool is_error;        /* an error reply */
     bool compress_tried;  /* the body is compressed once for all peers */
     const uint8_t *route; /* of a reply in SP and ZMTP */
@@ -55,8 +57,8 @@ msg_outgoing_deinit(struct msg_outgoing *out)
     msg_unref(&out->compressed);
 }
 
-/* msg_topic_is_separate - false for a message that arrived in one piece, topic first, so that
- * forwarding it does not repeat the topic. */
+/* msg_topic_is_separate - whether the topic is sent as a part of its own. It is not if the body
+ * already starts with the topic, because forwarding would then repeat the topic. */
 static inline bool
 msg_topic_is_separate(const struct skein_msg *message)
 {
@@ -141,7 +143,8 @@ int msg_native_greet(struct msg_peer *peer) SKEIN_MUST_CHECK;
 int msg_sp_greet(struct msg_peer *peer, const uint8_t *first, uint64_t deadline_ns);
 int msg_zmtp_greet(struct msg_peer *peer, const uint8_t *first, uint64_t deadline_ns);
 
-/* msg_native_put_clock - tell a worker this side's time, by which it converts deadlines. */
+/* msg_native_put_clock - send this side's time to a worker, which needs it to convert deadlines to
+ * its own clock. */
 void msg_native_put_clock(struct msg_peer *peer);
 
 /* Subscription changes, at a SUB. */

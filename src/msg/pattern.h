@@ -6,8 +6,8 @@
 #include "msg/refusal.h"
 #include "msg/dialect.h"
 
-/* What the patterns do with messages, whatever the dialect. A `message` is the inbox's next slot.
- */
+/* What the patterns do with messages, in any dialect. A handler's `message` argument is the inbox
+ * slot that the decoder has filled, and that the handler commits or refuses. */
 
 /* ---- request.c: REQ and SURVEYOR ---- */
 
@@ -83,11 +83,12 @@ void msg_raw_on_peer_end(struct msg_peer *peer);
 /* msg_xpub_on_filter - report a subscription that has begun or ended. A PUB ignores it. */
 void msg_xpub_on_filter(struct msg_peer *peer, bool add, enum topic_kind kind, const void *filter,
                         size_t count);
-/* msg_xpub_ask_again - in a proxy, repeat a filter's prefix to the publishers, so that its latest
- * subscriber gets their last values or their refusal too. */
+/* msg_xpub_ask_again - in a proxy, send a filter's prefix to the publishers again, so that the new
+ * subscriber also gets their last values or their refusal. */
 void msg_xpub_ask_again(struct skein_msg_socket *socket, enum topic_kind kind,
                         struct skein_bytes filter);
-/* msg_xpub_link - from now on, give subscriptions to @xsub at once, starting with the unread. */
+/* msg_xpub_link - pass the subscriptions in the XPUB's inbox to @xsub, and from now on pass each
+ * new one as soon as it arrives. */
 void msg_xpub_link(struct skein_msg_socket *socket, struct skein_msg_socket *xsub);
 void msg_xpub_on_peer_end(struct msg_peer *peer);
 int msg_xsub_send(struct skein_msg_socket *socket, struct msg_outgoing *out) SKEIN_MUST_CHECK;
@@ -97,7 +98,8 @@ void msg_xsub_on_refusal(struct skein_msg_socket *socket, enum msg_refusal reaso
 
 /* ---- last_value.c: the latest publication of each topic ---- */
 
-/* The cached values that one or more filters match, each once. It starts with only `socket` set. */
+/* Collects the cached values that one or more filters match, without duplicates. Initialize it with
+ * only `socket` set. */
 struct msg_search {
     struct skein_msg_socket *socket;
     struct msg_entry **found;
@@ -108,19 +110,22 @@ struct msg_search {
 /* msg_last_values_put - take over @entry as the latest value of its topic. */
 void msg_last_values_put(struct skein_msg_socket *socket, struct msg_entry *entry,
                          const struct msg_audience *audience);
-/* msg_last_values_retire - take over an entry that lives only while subscribers wait for it. */
+/* msg_last_values_retire - take over an entry that is not in the cache. It is freed as soon as no
+ * subscriber has it queued. */
 void msg_last_values_retire(struct skein_msg_socket *socket, struct msg_entry *entry);
-/* msg_last_values_unref - one subscriber fewer waits for @entry. */
+/* msg_last_values_unref - drop one subscriber's reference to @entry. */
 void msg_last_values_unref(struct skein_msg_socket *socket, struct msg_entry *entry);
 /* msg_last_values_enforce_budget - drop waiting values if they keep too much memory alive. */
 void msg_last_values_enforce_budget(struct skein_msg_socket *socket);
-/* msg_last_values_find - add the values of @filter that the subscription @serial has not got. */
+/* msg_last_values_find - add to @search the cached values that match @filter, except those that the
+ * subscription with this @serial has already received. */
 void msg_last_values_find(struct msg_search *search, enum topic_kind kind,
                           struct skein_bytes filter, uint64_t serial);
 /* msg_last_values_send - end the search, and queue its values for @peer, oldest first. */
 void msg_last_values_send(struct msg_search *search, struct msg_peer *peer);
-/* msg_last_values_forget_source - forget the values of the publisher @key, or with 0 of all, that
- * were cached after @after_serial. **Returns** the serial of the latest value. */
+/* msg_last_values_forget_source - delete the values of the publisher @key that were cached after
+ * @after_serial. A @key of 0 means all of a proxy's publishers. **Returns** the serial of the
+ * cache's latest value. */
 uint64_t msg_last_values_forget_source(struct skein_msg_socket *socket, uint64_t key,
                                        uint64_t after_serial);
 /* msg_last_values_forget_uncovered - forget the values of @prefix that @sub no longer receives. */
@@ -135,7 +140,8 @@ int msg_publish(struct skein_msg_socket *socket, struct msg_outgoing *out,
 /* msg_publish_for - msg_publish for some of the subscriptions, in a proxy. */
 int msg_publish_for(struct skein_msg_socket *socket, struct msg_outgoing *out,
                     const struct msg_audience *audience, uint64_t deadline_ns) SKEIN_MUST_CHECK;
-/* msg_publisher_admits - whether a matching peer gets @message. If not, that has been counted. */
+/* msg_publisher_admits - whether a matching peer is connected and authorized to get @message. If it
+ * is not, the drop is counted. */
 bool msg_publisher_admits(struct msg_peer *peer, const struct skein_msg *message);
 /* msg_broadcast_wait - under the blocking policy, wait until every peer has room. */
 int msg_broadcast_wait(struct skein_msg_socket *socket, const struct msg_outgoing *out,
@@ -181,13 +187,15 @@ void msg_sources_link(struct skein_msg_socket *socket, struct skein_msg_socket *
 void msg_sources_unlink(struct skein_msg_socket *socket);
 /* msg_sources_answer - whether a connected publisher answers fetches. */
 bool msg_sources_answer(const struct skein_msg_socket *socket);
-/* msg_sources_catch_up - act on the answers that no unforwarded message precedes. */
+/* msg_sources_catch_up - settle the fetches that are answered, if the publications that preceded
+ * the answer have all been forwarded. */
 void msg_sources_catch_up(struct skein_msg_socket *socket);
 /* msg_source_forward - publish a received message. **Returns** 0, or as msg_publish. */
 int msg_source_forward(struct skein_msg_socket *socket, struct skein_msg *message) SKEIN_MUST_CHECK;
 /* msg_source_stamp - note in an arriving publication which subscriptions it is for. */
 void msg_source_stamp(const struct msg_peer *peer, struct skein_msg *message);
-/* msg_source_forget - the cached values of this publisher may be outdated. */
+/* msg_source_forget - delete this publisher's values from the proxy's cache, because they may be
+ * outdated. */
 void msg_source_forget(struct msg_peer *peer);
 void msg_source_before_write(struct msg_peer *peer);
 void msg_source_on_frame(struct msg_peer *peer, uint32_t flags, struct skein_bytes body);
@@ -202,11 +210,13 @@ void msg_backlog_offer(struct msg_peer *peer, struct msg_outgoing *out);
 void msg_backlog_refill(struct msg_peer *peer);
 /* msg_backlog_note_missed - flag the next message that is queued for a subscriber. */
 void msg_backlog_note_missed(struct msg_peer *peer, struct msg_missed missed);
-/* msg_backlog_add_value - queue a last value with its audience, or without one FEED_DONE. */
+/* msg_backlog_add_value - queue the last value @entry with its audience @flags. If @entry is NULL,
+ * queue a FEED_DONE frame. */
 void msg_backlog_add_value(struct msg_peer *peer, struct msg_entry *entry, unsigned flags);
 /* msg_backlog_drop_values - replace the waiting values by gaps. This may fail the peer. */
 void msg_backlog_drop_values(struct msg_peer *peer);
-/* msg_backlog_clear_values - for a peer that has ended. **Returns** how many were waiting. */
+/* msg_backlog_clear_values - release the last values that are queued for a peer that has ended.
+ * **Returns** how many there were. */
 size_t msg_backlog_clear_values(struct msg_peer *peer);
 
 /* ---- balance.c: giving work to a pool ---- */
@@ -216,14 +226,16 @@ struct msg_peer *msg_balance_next_peer(struct skein_msg_socket *socket, size_t b
 /* msg_balance_send - msg_peer_send for work that expires at @deadline_ns, unless that is 0. */
 int msg_balance_send(struct msg_peer *peer, struct msg_outgoing *out,
                      uint64_t deadline_ns) SKEIN_MUST_CHECK;
-/* msg_balance_resume - a worker of the socket @arg may have room again. */
+/* msg_balance_resume - retry the waiting sends of the socket @arg, because a worker may be
+ * available again. */
 void msg_balance_resume(void *arg);
 void msg_balance_on_report(struct msg_peer *peer, const uint8_t *body);
 void msg_balance_on_leave(struct msg_peer *peer);
 
 /* ---- worker.c: taking work in a pool ---- */
 
-/* msg_worker_on_return - the application asks for more, so it has finished what it took. */
+/* msg_worker_on_return - report the messages that the application has taken as finished, because it
+ * is asking for more. */
 void msg_worker_on_return(struct skein_msg_socket *socket);
 /* msg_worker_on_taken - **Returns** false for an expired message, which has been released. */
 bool msg_worker_on_taken(struct skein_msg_socket *socket, struct skein_msg *message);

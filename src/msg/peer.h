@@ -41,8 +41,8 @@ struct msg_input {
     size_t buffer_bytes;   /* of the next buffer */
     size_t reserved_bytes; /* of the socket's budget, for the large message at `at` */
     uint64_t read_ns;      /* when the messages that are being parsed arrived */
-    /* Where the body of the incomplete message starts, from `at`, if it ends the message and no
-     * decoder looks at it; else 0. */
+    /* The offset from `at` of the incomplete message's body, if that body can be read straight into
+     * the application's buffer: nothing follows it, and it needs no decoding. Otherwise 0. */
     size_t body_offset;
     bool has_tried_target; /* for this message (peer/target.h) */
     size_t repeat_count;   /* reads in a row that ended with a message of the same size */
@@ -51,7 +51,8 @@ struct msg_input {
     size_t run_count, run_capacity, run_bytes;
 };
 
-/* Equal latencies in a row are recorded together, because a turn of the shard has one time. */
+/* Consecutive equal latencies are recorded together. They are common, because all messages in one
+ * turn of the event loop have the same timestamp. */
 struct msg_latency_run {
     uint64_t value_ns, count;
     struct skein_histogram *histogram;
@@ -71,10 +72,10 @@ struct msg_control {
     bool takes_feeds;    /* the peer reads FEED frames, and answers a fetch */
     bool reports_work;   /* the peer reads DEADLINE frames, and sends reports if it is asked to */
     bool pulses;         /* while the peer is busy, its kernel sends keepalives (peer/watch.c) */
-    bool is_busy;        /* this side has said that, and sends no heartbeats */
-    bool has_paused;     /* the reader, since the last heartbeat */
+    bool is_busy;        /* this side has sent STATUS_BUSY, and sends no heartbeats */
+    bool has_paused;     /* the reader has paused since the last heartbeat */
     bool peer_is_busy;
-    bool takes_last_word; /* the peer is a Skein socket, and has not refused this side */
+    bool takes_last_word; /* it may be sent a final REFUSAL: it is Skein, and has sent none */
     unsigned told_mask;   /* 1 << reason, for the refusals that the peer was sent */
     int filter_error;     /* why the publisher last refused a subscription */
     bool status_due;      /* the writer sends a status frame first */
@@ -112,10 +113,11 @@ struct msg_zmtp {
     size_t scanned_bytes, part_count;
 };
 
-/* What a ROUTER knows of a REQ's unanswered requests, to send to it without one at hand. */
+/* What a ROUTER remembers of a REQ's unanswered requests, so that a plain send, which has no
+ * request to take the envelope from, can serve as the reply. */
 struct msg_asked {
     uint64_t count;
-    bool is_known; /* a reply can have only the envelope below */
+    bool is_known; /* the envelope below is the only one that a reply can need */
     uint32_t route_bytes_or_id;
     uint8_t route[96];
 };
@@ -139,7 +141,7 @@ struct msg_peer {
     bool extended;
     bool writing, shut_down;
     bool within_frame; /* what was written may end in the middle of a frame */
-    bool dismissed;    /* by the application, which thereby drops its queue */
+    bool dismissed;    /* by skein_msg_disconnect, so its queue goes to no other peer */
     bool paused;       /* the reader waits for a budget */
     bool throttled;    /* it is not read from while its send queue is full */
     bool is_held;      /* it is not read from before its sender's earlier connection has ended */
@@ -207,8 +209,8 @@ int msg_peer_ready(struct msg_peer *peer) SKEIN_MUST_CHECK;
 int msg_peer_fail(struct msg_peer *peer, int error, const char *format, ...)
     __attribute__((format(printf, 3, 4), cold));
 
-/* msg_peer_check_count - fail a connection for which the socket has no place. **Returns** as
- * msg_peer_meet. */
+/* msg_peer_check_count - fail the connection if the socket already has peer_count_max peers.
+ * **Returns** as msg_peer_meet. */
 int msg_peer_check_count(struct msg_peer *peer) SKEIN_MUST_CHECK;
 
 /* msg_peer_note_error - make @why, with the peer's address, the socket's last error. */
@@ -333,8 +335,9 @@ msg_peer_has_room(const struct msg_peer *peer, size_t bytes)
     return peer->traffic.send_queue_bytes == 0;
 }
 
-/* Of all peers together. A full batch for each of a thousand subscribers would not fit the cache of
- * buffers, and fresh memory costs more than the additional writes. */
+/* How much a sender queues for all peers together before it yields. A full batch for each of a
+ * thousand subscribers would not fit the buffer cache, and allocating fresh memory costs more than
+ * the additional writes. */
 #define MSG_BURST_BYTES_MAX ((size_t)14 << 20)
 
 /* msg_peer_count_burst - ask the sender to yield after each batch, even one that was dropped. */
@@ -387,8 +390,9 @@ msg_peer_append(struct msg_peer *peer, size_t head_bytes, const struct skein_byt
     return head;
 }
 
-/* msg_peer_reserve - queue a frame that is no message, for the caller to fill. **Returns** NULL if
- * the peer cannot be written to; without memory it fails. */
+/* msg_peer_reserve - queue space for a frame that does not count as a message, for the caller to
+ * fill. **Returns** NULL if the peer cannot be written to, or if there is no memory, which fails
+ * the peer. */
 uint8_t *msg_peer_reserve(struct msg_peer *peer, size_t bytes);
 
 #endif

@@ -11,7 +11,7 @@
 /* The flags of a WORK frame. */
 #define WORK_REPORT 1u /* from a worker: the body has its finished and skipped messages */
 #define WORK_LEAVE 2u  /* from a worker: send no more */
-#define WORK_LAST 4u   /* the answer to that, after the last message */
+#define WORK_LAST 4u   /* the sender's answer to WORK_LEAVE, after its last message */
 #define WORK_REPORT_BYTES 16
 #define DEADLINE_BYTES 16
 
@@ -29,14 +29,14 @@ struct msg_worker {
 struct msg_clock_offset {
     int64_t ns, window_ns;
     uint64_t window_start_ns; /* 0 before the first sample */
-    bool has_paused;          /* the reader, so that the window's samples may all be late */
+    bool has_paused;          /* the reader has paused, so this window's samples may all be late */
 };
 
 /* What a worker knows of one sender. */
 struct msg_sender {
     bool wants_reports, takes_leave;
-    bool is_awaited; /* it may send more, also after this worker has left */
-    bool is_muted;   /* it cannot be told that, so it is not read from */
+    bool is_awaited; /* it may still send work, so leaving has to wait for it */
+    bool is_muted;   /* it does not know WORK_LEAVE, so a leaving worker stops reading from it */
     bool report_due;
     uint64_t held_count; /* taken since the application last asked for more */
     uint64_t skipped_count;
@@ -47,13 +47,13 @@ struct msg_sender {
 
 struct msg_pool {
     /* Of a sender. */
-    bool chooses;             /* its peers do not simply take turns */
+    bool chooses;             /* balance.c picks the peer, instead of plain round robin */
     struct skein_timer timer; /* for writing off requests that were never answered */
 
     /* Of a worker. */
-    bool is_worker; /* it has to look at each message that is taken */
+    bool is_worker; /* each received message passes through worker.c */
     bool is_leaving;
-    bool is_pumped; /* it serves threads, and their pump knows when they ask for more */
+    bool is_pumped; /* it serves threads, so the receive pump reports finished work */
     size_t awaited_count;
     struct skein_list holders;
 };

@@ -39,7 +39,7 @@ struct msg_shard {
     struct skein_waitq gathering; /* the proxies that pause to let publications gather */
 };
 
-/* The unread messages of one sender, as a ring. */
+/* A lane is a ring buffer of one sender's unread messages. The inbox serves its lanes in turn. */
 struct msg_lane {
     struct skein_msg *slots;
     size_t first, count, capacity;
@@ -63,7 +63,7 @@ struct msg_inbox {
 /* The part of the receive budget that large, half-received messages hold (peer/reader.c). */
 struct msg_partials {
     size_t bytes;
-    size_t inbox_bytes_max;     /* what that leaves to the inbox */
+    size_t inbox_bytes_max;     /* the rest of the budget, which the inbox may use */
     struct msg_peer *overdrawn; /* the one peer that may exceed the limit */
     struct skein_waitq released;
 };
@@ -106,16 +106,17 @@ struct msg_requests {
 /* The send queues of connections that have ended, oldest messages first (pattern/leftover.c). */
 struct msg_leftovers {
     struct skein_list queues;
-    bool go_first; /* there are some, so new messages wait */
+    bool go_first; /* there are leftovers, and new messages wait until they are sent */
 };
 
-/* One period of lingering. Zeroed memory has not begun. */
+/* The state of waiting for peers while closing. All zeros means that the wait has not begun. */
 struct msg_linger {
     uint64_t until_ns;
     uint64_t written_count; /* of the socket, when until_ns was set */
 };
 
-/* What was written to and read from a connection that has ended, until both sides compare it. */
+/* The message counts of a connection that has ended. After a reconnect, both sides compare them to
+ * find out which messages were lost. */
 struct msg_ledger {
     uint64_t connection_id;
     uint64_t written_count, confirmed_count, read_count;
@@ -152,10 +153,11 @@ struct msg_last_values {
     struct topic_subscriber topics;
     uint64_t serial; /* the `tag` of the latest entry */
     uint32_t search_id;
-    size_t waiting_bytes; /* what subscribers' waiting values take beyond the cache */
+    size_t waiting_bytes; /* memory of the queued last values that the cache does not account for */
 };
 
-/* The reasons for which there was an event within the last second (peer/refusal.c). */
+/* The refusal reasons that were reported as events in the last second, to limit their rate
+ * (peer/refusal.c). */
 struct msg_recent_refusals {
     uint64_t until_ns;
     unsigned reason_mask;
@@ -179,7 +181,7 @@ struct skein_msg_socket {
     bool closing;
     bool yield_due; /* a batch is full, so the sender should let the writers run */
     size_t batch_bytes, burst_bytes;
-    size_t committed_bytes_max; /* of a send queue; what follows can still be dropped */
+    size_t committed_bytes_max; /* of a send queue; later messages wait in the backlog */
     size_t read_bytes_max;
     struct skein_msg_options options;    /* with the defaults filled in */
     struct msg_settings given, settings; /* without and with the defaults */
@@ -198,7 +200,7 @@ struct skein_msg_socket {
     struct msg_store cache;
     struct msg_store prefixes; /* XPUB: `id` is the number of subscriptions to each */
     uint64_t answered_ns;      /* raw DEALER: when a REP peer last answered */
-    uint64_t sweep_ns;         /* raw DEALER: from when an envelope may have expired */
+    uint64_t sweep_ns;         /* raw DEALER: when to look for expired envelopes */
     uint64_t stamp_us, stamp_at_ns;
 
     struct skein_waitq room;    /* a send queue has shrunk, or a peer has come or gone */
@@ -266,8 +268,9 @@ void msg_socket_note_error(struct skein_msg_socket *socket, const char *text);
 int msg_socket_wait(struct skein_msg_socket *socket, struct skein_waitq *queue,
                     uint64_t deadline_ns) SKEIN_MUST_CHECK;
 
-/* msg_linger_next - until when to wait before asking again; 0 if it is time to give up. The default
- * linger time starts over whenever a message has been written. */
+/* msg_linger_next - **Returns** the deadline of a closing socket's next wait, after which it calls
+ * this again; 0 if it should give up. The default linger time starts over whenever a message has
+ * been written. */
 uint64_t msg_linger_next(const struct skein_msg_socket *socket, struct msg_linger *linger,
                          uint64_t deadline_ns);
 

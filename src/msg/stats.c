@@ -218,7 +218,8 @@ static const struct skein_metric peer_drop_row = {"skein_msg_peer_dropped_total"
                                                   "Messages dropped, by reason.", SKEIN_COUNTER, 0,
                                                   sizeof(uint64_t)};
 
-/* The last of @labels is the reason. A registry that is full has counted the refusal. */
+/* The last of @labels is the drop reason. Errors are ignored, because a full registry counts the
+ * series that it refuses. */
 static void
 add_drops(const struct skein_msg_traffic *traffic, const struct skein_metric *row,
           struct skein_label *labels, size_t label_count)
@@ -305,7 +306,7 @@ msg_stats_count_unsendable(struct skein_msg_socket *socket, int error)
 {
     socket->stats.traffic.sent_count++;
     socket->stats.traffic.drop_counts[reason_of(error)]++;
-    /* A peer that is gone has had its own event. */
+    /* A missing peer needs no event here, because its disconnect was already reported. */
     if (error == -SKEIN_EINVALID)
         msg_refuse_own(socket, REFUSAL_MALFORMED,
                        "a message was dropped: its envelope is missing, or it is for a REQ that "

@@ -88,7 +88,8 @@ accept_main(void *arg)
         if (quiet_until_ns == 0)
             obs_log(OBS_WARN, "net", "cannot accept", "error=%s connections=%zu",
                     skein_error_name(rc), endpoint->socket->peers.count);
-        /* A connection that could not be accepted is still waiting, and fails on each attempt. */
+        /* A connection that could not be accepted stays in the kernel's queue and fails on each
+         * attempt, so report it only once a second. */
         if (was_accepted || skein_now_ns() >= quiet_until_ns) {
             quiet_until_ns = skein_deadline_in(SECOND_NS);
             endpoint->socket->stats.refused_count++;
@@ -194,7 +195,8 @@ check_peer_routing_id(const struct msg_endpoint *endpoint, char *out_why)
     return 0;
 }
 
-/* A mode that had no effect would leave the endpoint open to everybody. */
+/* Refuse ipc_mode for an abstract socket, because ignoring it would leave the endpoint open to
+ * every user. */
 static int
 check_ipc_mode(const struct msg_endpoint *endpoint, char *out_why)
 {

@@ -27,7 +27,7 @@ sends(const struct skein_msg_socket *socket)
            (socket->pattern != SKEIN_MSG_SUB || socket->relays_filters);
 }
 
-/* These keep state for each request, which a message does not carry to another socket. */
+/* These patterns keep state for each request, which a message cannot carry to another socket. */
 static bool
 is_stateful(const struct skein_msg_socket *socket)
 {
@@ -42,7 +42,8 @@ flows(const struct direction *direction)
     return msg_socket_receives(direction->from) && sends(direction->to);
 }
 
-/* Only PUB has a field for the topic. Other patterns get it as ZeroMQ has it: as the first part. */
+/* Only a PUB sends a message's `topic` field. For other patterns the topic becomes the first part,
+ * as in ZeroMQ. */
 static __attribute__((noinline)) int
 send_with_topic(struct skein_msg_socket *to, const struct skein_msg *message)
 {
@@ -213,7 +214,8 @@ direction_main(void *arg)
     skein_wake_all(&proxy->ended);
 }
 
-/* Notices the closing of a socket that no direction is waiting in. */
+/* Ends the proxy when a socket closes. The forwarding fibers notice that only if they are waiting
+ * on that socket. */
 static void
 watch_main(void *arg)
 {

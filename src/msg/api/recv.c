@@ -61,7 +61,8 @@ msg_lane_shrink(struct msg_lane *lane)
         mem_free(lane);
 }
 
-/* The end of a survey must follow its responses, and a cancellation at an XPUB its subscription. */
+/* Whether all peers share one lane. For example, the end of a survey must follow its responses, and
+ * an XPUB must receive a cancellation after its subscription. */
 static bool
 needs_one_order(const struct skein_msg_socket *socket)
 {
@@ -161,7 +162,7 @@ take_from(struct msg_lane *lane, struct skein_msg *out_messages, size_t count)
             msg_wake_all(&peer->resumed);
     }
     lane->count -= count;
-    /* Starting over keeps the slots that are in use in the processor's cache. */
+    /* Restart an empty ring at slot 0, so that the same few slots stay in the processor's cache. */
     lane->first = lane->count == 0 ? 0 : lane->first + count;
     return bytes;
 }

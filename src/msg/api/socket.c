@@ -204,7 +204,8 @@ choose_sizes(struct skein_msg_socket *socket)
 {
     const struct skein_msg_options *options = &socket->options;
     size_t budget = msg_min(options->peer_send_bytes_max, options->send_bytes_max / 2);
-    /* A healthy peer must get several batches before a policy applies. */
+    /* Keep a batch well below the budget, so that a healthy peer can queue several before the
+     * overflow policy applies. */
     socket->batch_bytes = msg_min(profiles[options->profile].batch_bytes, budget / 16);
     socket->read_bytes_max = profiles[options->profile].read_bytes;
     socket->committed_bytes_max = SIZE_MAX;
@@ -370,8 +371,8 @@ msg_socket_yield(struct skein_msg_socket *socket, uint64_t deadline_ns)
     if (deadline_ns == SKEIN_MSG_NOW)
         return;
     msg_socket_enter(socket);
-    /* Writes to many peers complete two turns after they start. Waiting for that lets the next
-     * burst reuse their buffers. */
+    /* With many peers, the writes complete two turns of the event loop after they start. Waiting
+     * for them lets the next burst reuse their buffers. */
     for (unsigned i = socket->peers.count > 16 ? 3 : 1; i > 0; i--)
         skein_yield();
     msg_socket_leave(socket);

@@ -1,11 +1,12 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * What waits for a slow peer. Encoded frames cannot be taken back, so the policies that drop older
- * messages keep only a short send queue, and whole messages in a backlog behind it.
+ * The messages that wait for a slow peer. Encoded frames cannot be removed from the send queue, so
+ * the policies that drop older messages keep that queue short, and hold later messages unencoded in
+ * a backlog.
  *
  * Last values wait in a second queue, as references to shared entries. They do not count against
- * the peer's budget, and are encoded only as fast as the peer reads. Positions merge the two queues
- * into one order, and a gap is recorded on the item that follows it.
+ * the peer's budget, and are encoded only as fast as the peer reads. Each item has a position, by
+ * which the two queues are merged into one order. A gap is recorded on the item that follows it.
  */
 #include <errno.h>
 
@@ -59,13 +60,14 @@ put_reconnected(struct msg_peer *peer)
         frame_store(body, skein_now_ns() - peer->socket->relay.interrupted_ns, FEED_AGE_BYTES);
 }
 
-/* A Skein subscriber sees the skipped sequence numbers. */
+/* Tells a Skein subscriber what it has missed. A gap is sent as skipped sequence numbers. */
 static void
 encode_missed(struct msg_peer *peer, struct msg_missed missed)
 {
     if (peer->role != ROLE_PUBLISH || !peer->extended)
         return;
-    /* An older subscriber has no frame for a reconnect, and a stuck one must not collect frames. */
+    /* A subscriber before 0.8.0 does not know the frame for a reconnect, and a stuck subscriber's
+     * queue must not grow with such frames. Both get a gap instead. */
     if (missed.reconnected && peer->control.takes_feeds &&
         peer->queue.bytes < peer->socket->options.peer_send_bytes_max)
         put_reconnected(peer);
@@ -180,7 +182,7 @@ msg_backlog_clear_values(struct msg_peer *peer)
     return entry_count;
 }
 
-/* What remains of the values at one position is one gap. */
+/* Dropped values at the same position are merged into one item that records their gap. */
 void
 msg_backlog_drop_values(struct msg_peer *peer)
 {
@@ -223,7 +225,7 @@ delete_entry(struct msg_peer *peer, struct msg_entry *entry)
     msg_store_delete(&peer->backlog, entry);
 }
 
-/* The gap goes to whatever follows @entry. That may be the message which is about to be pushed. */
+/* Records the gap on the item that follows @entry, or else for the next item that is queued. */
 static void
 drop_entry(struct msg_peer *peer, struct msg_entry *entry, enum skein_msg_drop reason)
 {
@@ -257,7 +259,8 @@ push(struct msg_peer *peer, const struct msg_outgoing *out, bool displaces)
         drop_entry(peer, old, SKEIN_MSG_DROP_REPLACED);
     while (displaces && peer->backlog.count > 0 && !msg_peer_has_room(peer, entry->bytes))
         drop_entry(peer, msg_store_oldest(&peer->backlog), SKEIN_MSG_DROP_OLDEST);
-    /* These policies promise the latest message, so it is kept even if it alone is too much. */
+    /* DROP_OLDEST and CONFLATE promise to deliver the latest message, so it is kept even if it
+     * alone exceeds the budget. */
     entry->message.tag = peer->feed.position++;
     entry->message.flags &= ~SKEIN_MSG_RECONNECTED;
     add_missed_before(entry, take_tail(peer));
@@ -272,11 +275,12 @@ msg_backlog_offer(struct msg_peer *peer, struct msg_outgoing *out)
     enum skein_msg_overflow policy = peer->socket->options.overflow;
     bool displaces =
         policy == SKEIN_MSG_OVERFLOW_DROP_OLDEST || policy == SKEIN_MSG_OVERFLOW_CONFLATE;
-    /* Under BLOCK every peer had room, but those before this one may have used up the shared
-     * budget. */
+    /* Under BLOCK, the sender has checked that every peer has space. The copies for earlier peers
+     * may since have used up the shared budget, but the message must not be dropped. */
     bool blocks = policy == SKEIN_MSG_OVERFLOW_BLOCK;
     if (msg_peer_has_backlog(peer) || displaces) {
-        /* Under the other policies, a backlog is what waits behind last values. */
+        /* The policies that keep older messages have a backlog only while last values are queued
+         * before it. */
         bool fits =
             blocks || peer->backlog.count == 0 || msg_peer_has_room(peer, out->queued_bytes);
         sometimes_if(peer->feed.values.entry_count > 0, "msg.publication_behind_last_values");
@@ -297,7 +301,8 @@ msg_backlog_offer(struct msg_peer *peer, struct msg_outgoing *out)
 
 /* ---- from the backlog to the send queue ---- */
 
-/* Encoding may fail the peer, which frees both queues, so the caller has taken @entry out. */
+/* The caller must have removed @entry from its queue, because encoding may fail the peer, which
+ * frees both queues. */
 static void
 encode_entry(struct msg_peer *peer, const struct msg_entry *entry, uint32_t id)
 {
@@ -325,7 +330,8 @@ encode_value(struct msg_peer *peer)
         encode_entry(peer, value.entry, value.flags);
         msg_last_values_unref(peer->socket, value.entry);
     } else if (value.flags == FEED_DONE) {
-        /* The drop that made it stale may lie behind this frame, so the next one says so too. */
+        /* If more is queued, the drop may come after this frame in the stream, so the next
+         * FEED_DONE must be flagged as stale too. */
         msg_control_put(peer, CONTROL_FEED, FEED_DONE | (feed->is_stale ? FEED_STALE : 0), 0);
         feed->is_stale &= msg_peer_has_backlog(peer);
         feed->is_fetching = false;

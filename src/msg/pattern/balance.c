@@ -3,9 +3,10 @@
  * The sender's side of a pool of workers: choosing the least busy worker, and sending deadlines.
  *
  * A job is outstanding until its worker reports it as finished. A request is outstanding until it
- * is answered or skipped, even after its timeout, or a hung worker would be given more each time.
- * A worker need not answer, though. So its requests are written off once they have all expired and
- * it has asked for more.
+ * is answered or skipped. It stays outstanding after its timeout, because a hung worker would
+ * otherwise get a new request after each timeout. A worker may also choose not to answer, so its
+ * requests are written off (no longer counted) once they have all expired and it has asked for
+ * more.
  */
 #include "base/sometimes.h"
 #include "msg/pattern.h"
@@ -16,7 +17,8 @@ static uint64_t
 write_off_ns(const struct msg_peer *peer)
 {
     const struct msg_worker *worker = &peer->worker;
-    if (!peer->control.reports_work) /* nothing tells a hung worker from one that gave no reply */
+    /* Without reports, a hung worker looks like one that chose not to reply. */
+    if (!peer->control.reports_work)
         return msg_after(worker->due_ns, peer->socket->options.heartbeat_timeout_ns);
     return worker->finished_count == peer->traffic.sent_count ? worker->due_ns : SKEIN_NEVER;
 }
@@ -34,8 +36,9 @@ outstanding_count(struct msg_peer *peer)
     return unanswered_count - worker->written_off_count;
 }
 
-/* Until a replier has answered the offer of extensions, it would get no deadline, and it may be a
- * hung process whose kernel has accepted the connection. */
+/* Under the pool's options, a replier gets no work before it has answered the offer of extensions.
+ * Until then it cannot be sent deadlines, and it may be a hung process whose kernel has accepted
+ * the connection. */
 static bool
 is_available(const struct msg_peer *peer, size_t bytes)
 {
@@ -57,7 +60,8 @@ msg_balance_next_peer(struct skein_msg_socket *socket, size_t bytes)
         struct msg_peer *peer = peers->ready[(peers->next + i) % peers->count];
         if (!is_available(peer, bytes))
             continue;
-        /* A peer of unknown load gets its turn, and whatever no other peer can take. */
+        /* A peer whose load is unknown is chosen in its round-robin turn, or if the peers before it
+         * are all at their limit. */
         if (count_max == 0 || (peer->role != ROLE_ASK && !peer->control.reports_work)) {
             best = best ? best : peer;
             break;

@@ -181,7 +181,8 @@ many_values_come_at_the_readers_pace(unsigned count, enum skein_msg_overflow ove
     chain_close(&chain);
 }
 
-/* The proxy cannot keep them all for a subscriber that does not read, and says so. */
+/* The proxy cannot keep all last values for a subscriber that does not read, and reports the
+ * dropped ones as a gap. */
 static void
 values_beyond_the_budget_are_a_gap(void)
 {
@@ -235,7 +236,8 @@ a_proxy_serves_no_outdated_value(unsigned count)
     chain_close(&chain);
 }
 
-/* Such a publisher has no cache that could answer, so the proxy's own has to. */
+/* A publisher that has closed cannot answer a fetch, so the proxy serves its values from its own
+ * cache. */
 static void
 a_proxy_keeps_the_values_of_a_publisher_that_has_finished(enum skein_msg_dialect dialect)
 {
@@ -296,7 +298,7 @@ stoppable_proxy_main(void *arg)
 static bool
 is_gathering(const struct proxy *proxy, uint32_t count)
 {
-    /* The last pause gives a proxy that does not gather its turn. */
+    /* The last sleep lets a proxy that is not gathering forward the publication. */
     for (bool has_all = false; !has_all;) {
         has_all = msg_test_stats(proxy->xsub).traffic.received_count == count;
         MUST_BE(skein_sleep(skein_deadline_in(1000000)), 0);
@@ -307,7 +309,8 @@ is_gathering(const struct proxy *proxy, uint32_t count)
 
 enum stop { STOP_CANCEL, STOP_CLOSE_XSUB, STOP_CLOSE_XPUB };
 
-/* A machine that is too busy for a dense feed only shows that nothing is lost without gathering. */
+/* On a machine that is too busy for a dense feed, the proxy never gathers. The test then only
+ * checks that nothing is lost. */
 static void
 a_stopped_proxy_forwards_what_has_gathered(enum stop stop)
 {

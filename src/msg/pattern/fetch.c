@@ -2,18 +2,20 @@
 /*
  * How a subscription takes effect at a publisher, also through a chain of proxies.
  *
- * A proxy numbers the subscriptions that it gets, and passes their prefixes on. Its publisher holds
- * them until the proxy sends a fetch. Then it applies them all at one point of its stream, sends
- * their last values, and says that it is done. Each publication is marked as being for the proxy's
- * subscriptions from before the fetch, for those of the fetch, or for both. So:
+ * A proxy gives each subscription a serial number, and passes its prefix on to the publisher. The
+ * publisher holds these subscriptions back until the proxy sends a "fetch" frame. It then applies
+ * them all at one point of its stream, sends their last values, and ends with FEED_DONE. Each
+ * publication has an audience: the proxy's subscriptions from before the fetch, those of the fetch,
+ * or both. This guarantees the following:
  *
  * - A subscriber gets a publisher's stream from the very point at which it got the last values.
  * - Last values reach only the subscriptions that asked for them, and a proxy need not store them.
  * - A subscription is acknowledged once every publisher has answered. It is then "settled".
  *
  * A connection has one fetch at a time, and the subscriptions that arrive meanwhile share the next.
- * A proxy in the middle of a chain gives one serial to a whole fetch, and answers it once that is
- * settled. This file is the publisher's side, and source.c is the proxy's.
+ * A proxy in the middle of a chain gives one serial to all subscriptions of a fetch, and answers
+ * the fetch once that serial is settled. This file is the publisher's side, and source.c is the
+ * proxy's.
  */
 #include <errno.h>
 #include <inttypes.h>
@@ -69,7 +71,8 @@ await_settling(struct msg_peer *peer, uint64_t serial)
         list_push_back(&peer->socket->relay.unsettled, &peer->feed.link);
 }
 
-/* A proxy repeats a filter to get its values again. **Returns** whether values are due. */
+/* **Returns** whether the peer should get the filter's last values. That is so for a new
+ * subscription, and for one that a proxy repeats on behalf of a new subscriber. */
 static bool
 subscribe(struct msg_peer *peer, enum topic_kind kind, struct skein_bytes filter, uint64_t serial)
 {
@@ -84,7 +87,8 @@ subscribe(struct msg_peer *peer, enum topic_kind kind, struct skein_bytes filter
     struct topic_subscription *item =
         topic_find(&socket->topics, &peer->subscriber, kind, filter.data, filter.count);
     item->ref_count = 1; /* msg-rs and ZeroMQ cancel once, however often they asked */
-    if (rc == 0 && !peer->feed.is_proxy) { /* an older proxy, which hopes to undo a refusal */
+    /* A proxy before 0.8.0 repeats a filter in case it was refused further upstream. */
+    if (rc == 0 && !peer->feed.is_proxy) {
         msg_xpub_ask_again(socket, kind, filter);
         return false;
     }
@@ -140,8 +144,8 @@ on_proxy_filter(struct msg_peer *peer, bool add, enum topic_kind kind, struct sk
     }
 }
 
-/* A subscriber that adds a filter and then cancels an overlapping one misses nothing in between.
- * So behind a proxy a cancellation waits until the subscriptions before it are settled. */
+/* A subscriber that adds a filter and then cancels an overlapping one must miss nothing in between.
+ * So a proxy postpones a cancellation until the peer's earlier subscriptions are settled. */
 void
 msg_publisher_on_filter(struct msg_peer *peer, bool add, enum topic_kind kind, const void *text,
                         size_t count)
@@ -234,7 +238,8 @@ msg_publisher_on_fetch(struct msg_peer *peer)
 
 /* ---- settling ---- */
 
-/* The proxy's own cache adds the topics of which a subscription has not got anything yet. */
+/* Sends values from the proxy's own cache, for the topics on which a newly settled subscription has
+ * received nothing from the publishers. */
 static void
 send_own_values(struct msg_peer *peer, uint64_t after, uint64_t until)
 {

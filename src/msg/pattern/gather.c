@@ -33,7 +33,7 @@ measure(struct msg_gather *gather, uint64_t window_ns, size_t batch_bytes, uint6
         return;
     gather->expected = gather->average = expected;
     if (gather->failure_count < FAILURE_COUNT_MAX)
-        gather->failure_count++; /* until a window has shown otherwise */
+        gather->failure_count++; /* reset by the first window in which the rate holds */
 }
 
 static void

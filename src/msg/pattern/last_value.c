@@ -1,10 +1,13 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
  * The last-value cache of a PUB: the latest message of each topic, for new subscriptions. An entry
- * lives on outside the cache while a subscriber waits for it (backlog.c).
+ * that leaves the cache stays allocated while it is queued for a subscriber (backlog.c).
  *
- * In an entry, `tag` counts up with each publication, `peer` is the key of its source, `serial` is
- * that of the latest subscription which got it, and `id` names the last search that found it.
+ * The cache uses these fields of an entry:
+ * - message.tag is a counter that grows with each cached publication.
+ * - message.peer is the key of the publisher behind a proxy, or 0 for the socket's own message.
+ * - serial is that of the latest subscription which has received the message.
+ * - id is that of the last search that found the entry, so that a search lists it only once.
  */
 #include <stdlib.h>
 
@@ -34,7 +37,7 @@ msg_last_values_retire(struct skein_msg_socket *socket, struct msg_entry *entry)
         msg_entry_close(entry);
 }
 
-/* The peer that has taken nothing for the longest time gives way. */
+/* Drops the queued values of the peer whose last write is the oldest, until the rest fit. */
 void
 msg_last_values_enforce_budget(struct skein_msg_socket *socket)
 {
@@ -164,7 +167,8 @@ msg_last_values_find(struct msg_search *search, enum topic_kind kind, struct ske
     }
     size_t prefix_bytes =
         kind == TOPIC_DOTTED ? topic_pattern_prefix(filter.data, filter.count) : filter.count;
-    /* Shorter topics count too, because a prefix may reach beyond one into the body. */
+    /* Also visit the topics that are shorter than the prefix, because a prefix filter may continue
+     * into the body. */
     topic_visit_related(&values->index, TOPIC_PREFIX, filter.data, prefix_bytes, consider, &visit);
 }
 
@@ -184,7 +188,8 @@ msg_last_values_send(struct msg_search *search, struct msg_peer *peer)
         qsort((void *)search->found, search->count, sizeof(struct msg_entry *), compare_age);
     for (size_t i = 0; i < search->count && peer->state == PEER_READY && !peer->socket->closing;
          i++) {
-        if (search->found[i]->message.peer != 0) /* its publisher may have left */
+        /* A forwarded value, whose publisher may have left. */
+        if (search->found[i]->message.peer != 0)
             peer->socket->relay.interrupted_ns = skein_now_ns();
         if (msg_publisher_admits(peer, &search->found[i]->message))
             msg_backlog_add_value(peer, search->found[i], flags);

@@ -200,7 +200,7 @@ msg_leftovers_keep(struct msg_peer *peer)
                               .sp_ipc = peer->sp_ipc,
                               .sp_hops = peer->sp_hops,
                               .encrypted = peer->zmtp && peer->zmtp->encrypted};
-    if (left->encrypted) { /* as the other side would read it */
+    if (left->encrypted) { /* decrypt the queue as the other side would */
         left->curve = peer->zmtp->curve;
         left->curve.is_server = !left->curve.is_server;
         left->curve.received_nonce = 0;
@@ -210,7 +210,8 @@ msg_leftovers_keep(struct msg_peer *peer)
     /* Any other leftovers were still waiting when this peer got its messages, so they are newer. */
     list_push_front(&socket->leftovers.queues, &left->link);
     socket->leftovers.go_first = true;
-    /* A closing socket has more for the other peers after all. */
+    /* A closing socket now has more to send to its other peers, so it must announce the close to
+     * them again afterwards. */
     for (size_t i = 0; socket->closing && i < socket->peers.count; i++)
         socket->peers.ready[i]->control.farewell_sent &= socket->peers.ready[i]->shut_down;
 }

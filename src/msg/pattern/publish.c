@@ -8,9 +8,11 @@
 #include "msg/pattern.h"
 #include "msg/pattern/gather.h"
 
-/* A publisher without subscribers still lets new connections in after this many messages. */
+/* A publisher without subscribers yields after this many messages, so that new connections can be
+ * accepted. */
 #define UNMATCHED_YIELD_COUNT 1024
-/* Fewer subscribers cost too little to be worth a delay. A proxy may stand for any number. */
+/* With fewer subscribers, gathering saves too little CPU time to justify its delay. A feed to a
+ * proxy may gather anyway, because a proxy can have any number of subscribers. */
 #define GATHER_PEER_COUNT_MIN 4
 
 static struct msg_peer *
@@ -172,8 +174,8 @@ add_value_to_matches(struct skein_msg_socket *socket, struct msg_entry *entry,
         struct msg_peer *peer = peer_of(socket->topics.matches[i]);
         unsigned flags = FEED_VALUE | (is_for_fetch(peer, audience) ? FEED_FOR_NEW : 0) |
                          (audience->after != 0 ? FEED_NOT_FOR_OLD : 0);
-        /* Each new subscription gets the value, as it would from the publisher. A proxy makes
-         * those copies itself. */
+        /* Each matching new subscription gets its own copy of the value, as it would from the
+         * publisher. A downstream proxy gets at most one, and makes the copies itself. */
         uint32_t copy_count = peer->subscriber.hit_count;
         if (peer->feed.is_proxy)
             copy_count = flags != (FEED_VALUE | FEED_NOT_FOR_OLD);

@@ -167,7 +167,8 @@ has_room_for_envelope(const struct skein_msg_socket *socket)
            socket->cache.bytes <= socket->options.send_bytes_max / 2;
 }
 
-/* Workers skip these requests. **Returns** when it is worth looking again. */
+/* Deletes the envelopes of expired requests, which workers skip without a reply. **Returns** the
+ * time for the next sweep. */
 static uint64_t
 sweep_expired_envelopes(struct skein_msg_socket *socket)
 {
@@ -182,8 +183,9 @@ sweep_expired_envelopes(struct skein_msg_socket *socket)
     return msg_max(next_ns, now_ns + SWEEP_NS);
 }
 
-/* A REP need not answer. When too many envelopes are kept and no reply has come for timeout_ns, the
- * oldest is given up. **Returns** 0 if there is room, or else when to look again. */
+/* A REP need not answer, so envelopes can pile up. If their limit is reached and no reply has come
+ * for timeout_ns, the oldest envelope is deleted. **Returns** 0 if another envelope can be kept, or
+ * else when to try again. */
 static uint64_t
 make_room_for_envelope(struct skein_msg_socket *socket)
 {

@@ -89,7 +89,8 @@ msg_xpub_ask_again(struct skein_msg_socket *socket, enum topic_kind kind, struct
                                                 : filter.count);
 }
 
-/* These subscriptions are in effect already, and only their last values are missing. */
+/* Fetches the last values for the subscriptions that were made while no proxy was running. The
+ * subscriptions themselves are already in effect. */
 static void
 ask_for_unasked(struct msg_peer *peer, uint64_t serial)
 {

@@ -42,7 +42,7 @@ find(const struct msg_requests *requests, uint32_t id)
     return request && request->id == id ? request : NULL;
 }
 
-/* Ids that differ in their low bits still differ with one bit more, so nothing collides. */
+/* Rehashing cannot collide: ids that differ under the old mask also differ under the wider one. */
 static void
 grow_table(struct msg_requests *requests)
 {
@@ -142,7 +142,7 @@ on_own_deadline(void *arg)
     expire(request->socket, request);
 }
 
-/* The timer is not moved when a reply arrives, so it often finds nothing to do. */
+/* A reply does not re-arm the timer, so this often finds that no request has expired. */
 static void
 on_usual_deadline(void *arg)
 {
@@ -205,7 +205,8 @@ may_keep(const struct skein_msg_socket *socket, size_t bytes)
            queued_bytes + sizeof(struct msg_entry) + bytes <= socket->options.send_bytes_max / 2;
 }
 
-/* Outcomes that nobody has taken count too, or they would pile up without a limit. */
+/* Outcomes that are still in the inbox count toward the limit, or they could pile up without
+ * bound. */
 static bool
 may_open(const struct skein_msg_socket *socket)
 {

@@ -1,10 +1,11 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * A proxy and its publishers: fetching (see fetch.c), and passing on what was missed.
+ * A proxy's side of its connections to publishers: fetching last values (see fetch.c), and telling
+ * subscribers about gaps and reconnects.
  *
  * The proxy's own cache keeps a value only while the next publication of its topic is sure to
- * arrive. It forgets a publisher's values when the connection breaks or has a gap, and the values
- * of a prefix when its last subscriber leaves.
+ * arrive. So it deletes a publisher's values when the connection breaks or has a gap, and the
+ * values of a prefix when that prefix loses its last subscriber.
  */
 #include "base/sometimes.h"
 #include "msg/pattern.h"
@@ -27,7 +28,8 @@ msg_sources_answer(const struct skein_msg_socket *socket)
 
 /* ---- outdated values ---- */
 
-/* @key 0 stands for all publishers. **Returns** the serial of the cache's latest value. */
+/* Deletes the cached values of the publisher @key, or of all publishers if @key is 0. **Returns**
+ * the serial of the cache's latest value. */
 static uint64_t
 forget(struct skein_msg_socket *socket, uint64_t key, uint64_t after_serial)
 {
@@ -57,7 +59,7 @@ note_interruption(const struct skein_msg_socket *socket, uint64_t age_ns)
         pub->relay.interrupted_ns = msg_max(pub->relay.interrupted_ns, now_ns - age_ns);
 }
 
-/* Nobody knows which topics were missed, so every subscriber is told. */
+/* The topics of the missed publications are unknown, so every subscriber gets the flag. */
 static void
 pass_on_missed(struct msg_peer *peer, const struct skein_msg *message)
 {
@@ -92,7 +94,7 @@ announce(struct msg_peer *peer)
     msg_peer_wake_writer(peer);
 }
 
-/* The writer asks, so that the subscriptions of one turn share a fetch. */
+/* The writer fiber sends the fetch, so that all subscriptions since it last ran share one. */
 void
 msg_source_before_write(struct msg_peer *peer)
 {
@@ -105,7 +107,8 @@ msg_source_before_write(struct msg_peer *peer)
     msg_control_put(peer, CONTROL_FEED, FEED_FETCH, 0);
 }
 
-/* Everything that precedes the answer to the fetch @serial has been forwarded. */
+/* Records that everything before the answer to the fetch @serial has been forwarded. **Returns**
+ * whether that is new. */
 static bool
 advance(struct msg_peer *peer, uint64_t serial)
 {
@@ -170,7 +173,9 @@ msg_source_on_frame(struct msg_peer *peer, uint32_t flags, struct skein_bytes bo
         msg_peer_wake_writer(peer);
 }
 
-/* The serials move on while the message waits in the inbox, so it takes them along. */
+/* Stores the publisher's current serials in the message, because they may advance while the message
+ * waits in the inbox. `tag` gets the upper serial, and route_bytes_or_id its distance from
+ * answered_serial. */
 void
 msg_source_stamp(const struct msg_peer *peer, struct skein_msg *message)
 {
@@ -219,7 +224,8 @@ msg_source_on_ready(struct msg_peer *peer)
         announce(peer);
 }
 
-/* A publisher that connected, published and closed has said its last word, and that stays. */
+/* The cached values stay valid if the publisher had dialed and has closed in good order, because it
+ * publishes nothing more. After any other disconnect they may be outdated. */
 void
 msg_source_on_stop(struct msg_peer *peer)
 {
@@ -278,7 +284,8 @@ msg_source_forward(struct skein_msg_socket *socket, struct skein_msg *message)
     }
     if (MSG_UNLIKELY(peer->state != PEER_READY))
         note_interruption(socket, 0);
-    /* The message has waited in the inbox, and something after it is known to be missing. */
+    /* While this message waited in the inbox, a later gap or disconnect became known. So the value
+     * that was just cached may be outdated. */
     if (MSG_UNLIKELY(peer->source.is_lost || peer->gap_count > 0))
         msg_source_forget(peer);
     if (MSG_UNLIKELY(pub->yield_due))
@@ -291,7 +298,7 @@ msg_sources_link(struct skein_msg_socket *socket, struct skein_msg_socket *pub)
 {
     struct msg_relay *relay = &socket->relay;
     relay->downstream = pub;
-    note_interruption(socket, 0); /* there may have been one while no proxy ran */
+    note_interruption(socket, 0); /* a publisher may have been lost while no proxy ran */
     if (relay->has_forgotten)
         forget(socket, 0, 0);
     relay->has_forgotten = false;

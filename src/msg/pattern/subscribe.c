@@ -5,8 +5,8 @@
 #include "base/usage.h"
 #include "msg/pattern.h"
 
-/* msg-rs never answers the offer of extensions. After this fraction of handshake_ns a silent
- * publisher is taken for it. */
+/* msg-rs never answers the offer of extensions. A publisher that is silent for this fraction of
+ * handshake_ns is assumed to be msg-rs. */
 #define OFFER_WAIT_DIVISOR 10
 
 struct filter {
@@ -178,7 +178,8 @@ msg_subscriber_on_unfiltered(struct msg_peer *peer, struct skein_msg *message, b
     struct skein_msg_socket *socket = peer->socket;
     struct skein_bytes topic = has_topic ? message->topic : message->body;
     topic_restrict(&socket->topics, 0, UINT64_MAX);
-    /* Where the topic has no end, a wildcard cannot be checked. */
+    /* If the topic is not delimited from the body, wildcards cannot be matched, and only the
+     * filters' prefixes are compared. */
     ptrdiff_t prefix_bytes =
         has_topic ? 0
                   : topic_longest_prefix(&socket->filters.prefix_index, topic.data, topic.count);

@@ -13,7 +13,7 @@
 #include "msg/peer/control.h"
 
 #define OFFSET_WINDOW_NS SECOND_NS
-/* Later times are nonsense, and would overflow the offset. */
+/* A peer's timestamps from this value on are invalid, and would overflow the offset. */
 #define CLOCK_NS_MAX ((uint64_t)1 << 62)
 
 static void
@@ -32,8 +32,8 @@ msg_worker_put_report(struct msg_peer *peer)
 {
     struct msg_sender *sender = &peer->sender;
     sender->report_due = false;
-    /* Counted from what was read, so that a message which was dropped on arrival is finished too.
-     */
+    /* Finished messages are those read minus those still open, so a message that was dropped on
+     * arrival also counts as finished. */
     uint64_t read_count = peer->control.read_count;
     uint64_t open_count = (peer->lane ? peer->lane->count : 0) + sender->held_count;
     uint8_t *body = msg_control_put(peer, CONTROL_WORK, WORK_REPORT, WORK_REPORT_BYTES);
@@ -83,9 +83,10 @@ msg_worker_on_taken(struct skein_msg_socket *socket, struct skein_msg *message)
 /* ---- deadlines ---- */
 
 /*
- * A deadline is on the sender's clock, so that its time in queues counts. A sample of the offset is
- * too large by its frame's delay, so the least is the best, and a deadline is never early. Old
- * samples expire because clocks drift, but not while this side is behind and all samples are late.
+ * Estimates the offset between the two clocks. A deadline is sent on the sender's clock, so that
+ * its time in queues counts. Each sample is too large by its frame's transit time, so the smallest
+ * sample is the best, and a converted deadline is never early. Old samples expire because clocks
+ * drift. They are kept if the reader has paused, because then all recent samples may be late.
  */
 static void
 add_sample(struct msg_clock_offset *offset, int64_t sample_ns, uint64_t now_ns)
@@ -169,7 +170,8 @@ msg_worker_on_peer_end(struct msg_peer *peer)
     msg_worker_set_awaited(peer, false);
 }
 
-/* Closing reads each connection to its end. */
+/* Resumes the peers that were muted by leaving, because closing reads each connection to its
+ * end. */
 void
 msg_worker_on_close(struct skein_msg_socket *socket)
 {

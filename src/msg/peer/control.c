@@ -28,12 +28,14 @@
 #define LEDGER_COUNT 256
 /* A peer cannot ask for more heartbeats than this. */
 #define HEARTBEAT_NS_MIN (10 * MS_NS)
-/* Closing a socket with unread input resets the connection and destroys what the kernel has not
- * sent. A peer that need not confirm anything gets this long to close its side first. */
+/* Closing a socket with unread input resets the connection and discards what the kernel has not
+ * sent. So even a peer whose confirmation is not awaited gets this long to close its side first. */
 #define FAREWELL_NS (250 * MS_NS)
-/* A shorter round trip is a local one, where a reset comes back before the write returns. */
+/* A shorter round trip means a local peer, whose reset arrives before the write returns. */
 #define REMOTE_RTT_NS (2 * MS_NS)
-/* A replaced connection is read until it has been silent for this long. */
+/* A connection that its dialer has replaced is read until it has been silent for this long. What
+ * arrives later is lost, which SKEIN_MSG_RECONNECTED on the new connection's first message
+ * reports. */
 #define REPLACED_NS (100 * MS_NS)
 
 uint8_t *
@@ -122,7 +124,8 @@ msg_control_on_end(struct msg_peer *peer)
 {
     struct skein_msg_socket *socket = peer->socket;
     struct msg_control *control = &peer->control;
-    /* nng may reset a WebSocket that was closed in good order, so that tells nothing. */
+    /* nng may reset a WebSocket that was closed in good order, so a reset does not indicate a
+     * loss. */
     if (peer->shut_down && peer->sp_websocket)
         control->confirmed_count = control->written_count;
     /* Each reply proves that a request has arrived, also before a status has counted it. */
@@ -134,7 +137,8 @@ msg_control_on_end(struct msg_peer *peer)
                               ? peer->in_flight_count
                               : control->written_count - control->confirmed_count;
     socket->stats.unconfirmed_count += open_count;
-    /* A request that was answered has arrived, so closing has no doubt about it. */
+    /* Closing reports only the unanswered requests as unconfirmed, because a reply proves
+     * arrival. */
     uint64_t doubtful_count = open_count;
     if (socket->pattern == SKEIN_MSG_REQ)
         doubtful_count =
@@ -214,8 +218,9 @@ may_drain_another(struct skein_msg_socket *socket)
     return count < socket->options.peer_count_max;
 }
 
-/* The dialer has given up its previous connection, which this side may not have noticed yet. A
- * subscriber reads what is still on its way, and the new connection waits for that. */
+/* The dialer has abandoned its previous connection, which this side may not have noticed yet. A
+ * subscriber still reads the publications that are in flight on it, and reads the new connection
+ * only afterwards, to keep their order. */
 static void
 on_reconnected(struct msg_peer *peer, uint64_t previous_id, uint64_t read_count)
 {
@@ -245,9 +250,12 @@ on_reconnected(struct msg_peer *peer, uint64_t previous_id, uint64_t read_count)
 
 /* ---- HELLO ---- */
 
-/* A busy peer is watched only through TCP (watch.c), which does not show a frozen process. That is
- * not enough for requests, nor for an application that has chosen a timeout. QUIC leaves nothing in
- * a kernel when it closes, so there heartbeats do no harm. */
+/*
+ * Whether the peer may stop its heartbeats while it is busy. It is then watched only through TCP
+ * (watch.c), which does not reveal a frozen process. That is not enough for requests, nor for an
+ * application that has chosen a heartbeat timeout. Over QUIC heartbeats are harmless, because a
+ * closed connection leaves no data in a kernel for them to destroy.
+ */
 static bool
 accepts_busy(const struct msg_peer *peer)
 {

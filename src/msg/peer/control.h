@@ -27,7 +27,8 @@ void msg_control_put_hello(struct msg_peer *peer);
 /* msg_control_on_frame - handle a FRAME_CONTROL. It fails the peer on bad input. */
 void msg_control_on_frame(struct msg_peer *peer, const struct frame *frame, const uint8_t *body);
 
-/* msg_control_send_status - have a Skein peer told what was read and applied so far. */
+/* msg_control_send_status - schedule a STATUS frame for a Skein peer, with the counts of messages
+ * read and subscriptions applied. */
 void msg_control_send_status(struct msg_peer *peer);
 
 /* msg_control_before_write - queue the control frames that are due. */
@@ -40,8 +41,8 @@ void msg_control_on_drained(struct msg_peer *peer);
 /* msg_control_on_pong - a peer without the extensions has answered a probe. */
 void msg_control_on_pong(struct msg_peer *peer);
 
-/* msg_control_on_behind - the reader has waited long for the application, and the peer takes that.
- */
+/* msg_control_on_behind - tell the peer that this side is busy and stops its heartbeats. The reader
+ * calls this after a long wait for the application, if the peer accepts STATUS_BUSY. */
 void msg_control_on_behind(struct msg_peer *peer);
 
 /* msg_control_on_eof - the peer has closed its side. Runs in the reader and may suspend. */
@@ -55,7 +56,8 @@ void msg_control_on_timer(void *arg);
 
 /* msg_control_on_end - count what the peer has not confirmed, and remember the connection. */
 void msg_control_on_end(struct msg_peer *peer);
-/* A broken connection has delivered its last message. Its dialer may have reconnected meanwhile. */
+/* msg_control_settle_late - a broken connection has been read to its end. If its dialer has already
+ * reconnected, exchange the final message counts over the new connection. */
 void msg_control_settle_late(struct msg_peer *ended);
 
 /* msg_control_resender_of - the remote_id of a recently ended peer that resends, or else 0. */

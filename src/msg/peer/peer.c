@@ -16,7 +16,8 @@
 
 /* A connection that lasted this long resets its dialer's backoff. */
 #define USEFUL_NS SECOND_NS
-/* How long a connection beyond peer_count_max has to show that it can be told so. */
+/* How long a connection beyond peer_count_max may take to send its first frame. That frame shows
+ * whether the peer understands a REFUSAL. */
 #define SURPLUS_NS SECOND_NS
 /* What an unread subscription takes in the inbox of an XPUB, with a filter of the usual size. */
 #define UNREAD_SUBSCRIPTION_BYTES ((uint64_t)256)
@@ -73,7 +74,8 @@ msg_peer_find(const struct skein_msg_socket *socket, uint64_t id)
     return peer && peer->id == id ? peer : NULL;
 }
 
-/* Other patterns do not wait, because their application may need the new connection to go on. */
+/* Only a SUB or a PULL waits for an earlier connection to end. With other patterns, the application
+ * may need the new connection to make progress. */
 bool
 msg_peer_has_predecessor(const struct msg_peer *peer)
 {
@@ -256,8 +258,9 @@ msg_peer_stop_sending(struct msg_peer *peer)
     table_remove(peer);
     if (peer->role == ROLE_SUBSCRIBE)
         msg_source_on_stop(peer);
-    /* A dialer reconnects only after it has read this connection to its end, and an application
-     * that waits to send takes nothing until then. The rest is no more than the kernel holds. */
+    /* Lift the peer's receive budget to avoid a deadlock: a dialer reconnects only after it has
+     * read this connection to its end, and an application that is blocked in a send receives
+     * nothing until then. The remaining data is at most what the kernel has buffered. */
     if (!peer->endpoint->place.listens &&
         (peer->socket->pattern == SKEIN_MSG_DEALER || peer->socket->pattern == SKEIN_MSG_PAIR))
         peer->recv_bytes_max = peer->socket->options.recv_bytes_max;
@@ -391,8 +394,9 @@ static size_t
 recv_bytes_max_of(const struct skein_msg_socket *socket)
 {
     const struct skein_msg_options *options = &socket->options;
-    /* Replies were asked for. Pausing them early could deadlock a caller that is still sending. And
-     * a paused peer's latest values would not replace the stale ones. */
+    /* Two cases use the socket's whole budget. Pausing a REQ's replies early could deadlock a
+     * caller that is still sending. Pausing a conflating socket would keep the latest values from
+     * replacing the stale ones. */
     if (socket->pattern == SKEIN_MSG_REQ || socket->inbox.common.conflates)
         return options->recv_bytes_max;
     /* Subscriptions take effect even at an XPUB whose application does not read them. */
@@ -403,8 +407,9 @@ recv_bytes_max_of(const struct skein_msg_socket *socket)
     return options->peer_recv_bytes_max;
 }
 
-/* The oldest handshake gives way. One accepted connection at a time may exceed the limit, because
- * only its first frame shows whether it can be told the reason. */
+/* At peer_count_max, closes the oldest unfinished handshake. One accepted connection at a time may
+ * exceed the limit, because only its first frame shows whether it can be sent the reason for its
+ * refusal. */
 static void
 make_place_for(struct msg_peer *peer)
 {

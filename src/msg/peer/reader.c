@@ -16,7 +16,8 @@
 
 #define BUFFER_BYTES_MIN ((size_t)1024)
 #define IDLE_NS (100 * MS_NS)
-/* From this size, reads end where a message is expected to, so no part of one has to be moved. */
+/* From this message size, a read stops at the expected end of a message, so that no partial message
+ * has to be copied to another buffer. */
 #define LARGE_BYTES ((size_t)8 << 10)
 #define LARGE_BUFFER_BYTES ((size_t)256 << 10)
 /* After this many bulk messages of one size, a read may take several at once. */
@@ -95,8 +96,9 @@ is_steady(const struct msg_peer *peer)
            !msg_target_is_expected(peer->socket);
 }
 
-/* What is read beyond a message may have to move to the next one's buffer. So the read ends just
- * behind a bulk message, far enough to see the next header. **Returns** as make_room. */
+/* Bytes that are read beyond a message may have to be copied to the next message's buffer. So the
+ * read ends just after a bulk message, far enough to include the next header. **Returns** as
+ * make_room. */
 static size_t
 make_room_for_bulk(struct msg_peer *peer)
 {
@@ -216,7 +218,7 @@ release_reservation(struct msg_peer *peer)
     if (list_is_empty(&partials->released.waiters))
         return;
     skein_wake_all(&partials->released);
-    skein_yield(); /* or this peer's next message would always come first */
+    skein_yield(); /* otherwise this peer's next message would always reserve first */
 }
 
 static void
@@ -238,7 +240,7 @@ pause_on(struct msg_peer *peer, struct skein_waitq *queue, uint64_t deadline_ns)
     peer->paused = false;
     peer->control.has_paused = peer->sender.offset.has_paused = true;
     peer->control.silent_ns = 0;
-    peer->control.heard_bytes = 0; /* the pause was no silence of the peer */
+    peer->control.heard_bytes = 0; /* the peer was not silent; this side did not read */
     if (rc < 0 && rc != -SKEIN_ETIMEDOUT)
         msg_peer_fail(peer, rc, NULL);
 }
@@ -323,8 +325,9 @@ read_stream(struct msg_peer *peer)
     return (size_t)n;
 }
 
-/* Parses the sender's own buffers. They end between frames or between a header and a large body,
- * except for the byte that told the dialect. */
+/* Takes over the sender's buffers without copying them. Such a buffer ends between two frames, or
+ * between a header and its large body. The exception is the first byte, which was read alone to
+ * detect the dialect. */
 static size_t
 read_inproc(struct msg_peer *peer)
 {
@@ -456,7 +459,8 @@ msg_reader_run(struct msg_peer *peer)
         peer->control.silent_ns = 0;
         peer->traffic.received_bytes += n;
         socket->stats.traffic.received_bytes += n;
-        if (socket->target.peer != peer) /* which has to be finished first */
+        /* msg_target_finish has to run before this fiber suspends. */
+        if (socket->target.peer != peer)
             msg_stats_sample(peer);
     }
     msg_input_drop_runs(&peer->input);

@@ -129,7 +129,8 @@ msg_refuse_subscription(struct msg_peer *peer, enum msg_refusal reason, struct s
     peer->socket->stats.denied_count++;
     peer->control.denied_count++;
     report(peer, "refused", reason, &filter, why);
-    tell(peer, reason | FLAG_SUBSCRIPTION, why, filter); /* each, so that a proxy can pass it on */
+    /* Every refused subscription is sent, so that a proxy can pass each on to its subscriber. */
+    tell(peer, reason | FLAG_SUBSCRIPTION, why, filter);
     msg_control_send_status(peer);
 }
 

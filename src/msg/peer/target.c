@@ -5,7 +5,7 @@
 
 /* How long a reader waits for the application's next buffer. */
 #define EXPECT_NS (50 * MS_NS)
-/* How long other messages wait for a body that has the target. */
+/* How long other messages wait for a body that is being read into the application's buffer. */
 #define PRIORITY_NS (100 * MS_NS)
 /* A read cannot be interrupted from outside, so it ends this often to look for a withdrawal. */
 #define SLICE_NS (10 * MS_NS)
@@ -50,7 +50,8 @@ msg_target_recv(struct skein_msg_socket *socket, void *data, size_t capacity,
     return target->is_filled ? 1 : rc;
 }
 
-/* No earlier message of the peer can be overtaken while this holds. */
+/* Whether the application's buffer can be claimed. No other message may be waiting, because the
+ * claiming message would overtake it. */
 static bool
 is_free(const struct skein_msg_socket *socket)
 {

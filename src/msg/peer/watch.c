@@ -1,14 +1,16 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Notices a vanished machine where heartbeats cannot: behind a backlog, and with other libraries.
+ * Detects a vanished machine where heartbeats cannot: when a backlog blocks them, and with peers of
+ * other libraries.
  *
  * A slow program and a dead machine are equally silent, but the slow program's kernel still
- * acknowledges. So this asks the local kernel whether TCP's retransmissions and probes go
- * unanswered. It sends no byte, which could make a closed peer discard its last messages.
+ * acknowledges segments. So this file asks the local kernel whether TCP's retransmissions and
+ * probes go unanswered. It sends no data, because that could make a peer that has closed its socket
+ * discard its last messages.
  *
- * TCP probes a full window ever more rarely, at last every two minutes. A busy Skein receiver
- * therefore has its kernel send a pulse, which is a keepalive each second. The sender relies on the
- * pulse only after it has seen it, because a relay that terminates TCP does not pass it on.
+ * TCP probes a full window at growing intervals, of up to two minutes. A busy Skein receiver
+ * therefore has its kernel send a keepalive each second, called the pulse. The sender relies on the
+ * pulse only after it has seen it, because a middlebox that terminates TCP does not pass it on.
  */
 #include "msg/peer/watch.h"
 
@@ -86,7 +88,8 @@ give_up(struct msg_peer *peer, int handle)
         msg_peer_fail(peer, -SKEIN_ETIMEDOUT, "the peer's machine has stopped answering");
         return;
     }
-    /* What has arrived is still delivered. The kernel then ends the connection behind it. */
+    /* The reader is paused, so keep the connection until the messages that have arrived are
+     * delivered. The timeout makes the kernel report an error after them. */
     msg_peer_note_error(peer, "the peer's machine has stopped answering");
     msg_peer_stop_sending(peer);
     (void)!skein_net_set(handle, SKEIN_SOCKET_USER_TIMEOUT_MS, 1);

@@ -4,7 +4,8 @@
 
 #include "msg/peer.h"
 
-/* msg_watch_start - have TCP asked whether the peer's machine still answers. Does not suspend. */
+/* msg_watch_start - start a fiber that checks TCP's state for a vanished machine, unless one is
+ * running. Does not suspend. */
 void msg_watch_start(struct msg_peer *peer);
 
 #endif

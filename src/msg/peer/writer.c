@@ -125,8 +125,8 @@ msg_writer_start(struct msg_peer *peer)
     if (peer->state > PEER_READY || peer->shut_down)
         return;
     int rc = skein_spawn(&peer->writer, "msg-writer", writer_main, peer, SKEIN_STACK_LARGE);
-    /* One publication starts the writers of all peers at once, which can take more stacks than a
-     * process may have. Most of them end with their first write, so the others can wait. */
+    /* One publication starts the writers of all peers at once, which can need more stacks than the
+     * process may have. Most writers end after their first write, so retry shortly. */
     if (rc < 0 && peer->state == PEER_READY) {
         msg_peer_note_error(peer, "writing is delayed, because there is no free fiber or stack");
         skein_timer_arm(&peer->writer_retry, skein_deadline_in(RETRY_NS));

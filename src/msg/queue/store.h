@@ -33,8 +33,8 @@ struct msg_store {
 
 /* msg_entry_open - a copy of @message that references large counted parts; NULL without memory. */
 struct msg_entry *msg_entry_open(const struct skein_msg *message);
-/* msg_entry_open_cached - the same for a cache, which outlasts the delivery. It copies what the
- * application has lent, or that would never come back. */
+/* msg_entry_open_cached - the same for an entry of a cache, which outlasts the delivery. It copies
+ * the buffers that the application has lent, because the cache might never give them back. */
 struct msg_entry *msg_entry_open_cached(const struct skein_msg *message);
 /* msg_entry_close - free an entry that is in no store. @entry may be NULL. */
 void msg_entry_close(struct msg_entry *entry);

@@ -14,13 +14,13 @@
 #include "msg/transport/fork.h"
 #include "skein/fiber.h"
 
-/* Every thread that waits in background_call occupies one. */
+/* The limit of concurrent calls. Each thread that waits in background_call uses one. */
 #define CALL_COUNT_MAX 4096
 
 struct background {
     pthread_t thread;
-    size_t ref_count;  /* keeps this struct */
-    size_t user_count; /* keeps the thread */
+    size_t ref_count;  /* this struct is freed at 0 */
+    size_t user_count; /* the thread is stopped at 0 */
     bool inherited;
     pthread_mutex_t start_lock;
     pthread_cond_t start_changed;

@@ -99,8 +99,8 @@ copy_bytes_max(const struct skein_msg *message)
     return bytes + (message->identity ? padded(sizeof(*message->identity)) : 0);
 }
 
-/* In place, because a view that is returned passes through the stack, and that stalls the
- * processor. */
+/* Updates @view in place, because returning the struct would pass it through the stack, which
+ * stalls the processor. */
 static inline void
 chunk_take_view(struct handoff_chunk *chunk, struct skein_bytes *view, bool is_lent)
 {

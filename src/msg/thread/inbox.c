@@ -33,13 +33,15 @@ skein_msgt_free(struct skein_msg *message)
 /* ---- reading ahead ---- */
 
 /*
- * Peers take turns in the socket, but what is in the inbox can no longer be overtaken. So the inbox
- * holds only what the threads take in about WINDOW_NS: fast threads get large batches, and a slow
- * one does not make a quiet peer wait behind the backlog of a busy peer.
+ * Sizes the read-ahead window. The socket serves its peers in turn, but the threads' inbox is first
+ * in, first out. So the inbox holds only what the threads take in about WINDOW_NS: fast threads get
+ * large batches, and with slow threads a quiet peer's message does not wait behind a busy peer's
+ * backlog.
  *
- * A thread that was idle or preempted only looks slow, and a small window would keep it so, because
- * each hand-over costs two switches of threads. So the window shrinks by at most half at a time,
- * and doubles if a thread @has_starved: it has emptied a full inbox while the socket had more.
+ * A thread that was idle or preempted only looks slow. A small window would then really slow it
+ * down, because each hand-over costs two thread switches. So the window shrinks by at most half at
+ * a time. It doubles if @has_starved, which means that a thread emptied a full inbox while the
+ * socket had more.
  */
 static void
 window_adapt(struct msgt_window *window, bool has_starved, uint64_t now_ns)
@@ -60,8 +62,8 @@ window_adapt(struct msgt_window *window, bool has_starved, uint64_t now_ns)
         window->count_max = WINDOW_COUNT_MIN;
 }
 
-/* Gives the threads what the pump has in hand, and decides whether the pump goes to sleep.
- * **Returns** how many more messages the inbox takes. */
+/* Moves the messages that the pump has copied into the threads' inbox, and decides whether the pump
+ * goes to sleep. **Returns** how many more messages fit in the inbox. */
 static size_t
 hand_over(struct skein_msgt *socket, bool *out_sleep)
 {
@@ -75,7 +77,8 @@ hand_over(struct skein_msgt *socket, bool *out_sleep)
     window->is_worker = socket->core->pool.is_worker;
     window->open &= !window->is_worker;
     window->has_left = msg_socket_has_left(socket->core);
-    /* A program that polls asks only once a message is there, so for it taking is finishing. */
+    /* A program that polls calls recv only when a message is ready, so it never asks for more in
+     * advance. Its messages therefore count as finished as soon as they are taken. */
     bool has_returned =
         window->has_returned || pump->lamp.exists || window->waiter_count > pump->queue.count;
     window->has_returned = false;
@@ -145,7 +148,8 @@ wake_for_return(void *arg)
         skein_wake_all(&socket->core->inbox.readable);
 }
 
-/* An empty inbox proves nothing while the pump is behind, so that wait has no deadline. */
+/* The timeout applies only once the pump has caught up. Before that, the socket may have messages
+ * although the threads' inbox is empty. */
 static int
 await_message(struct skein_msgt *socket, int timeout_ms)
 {
@@ -245,7 +249,8 @@ offer_on_shard(struct skein_msgt *socket, void *arg)
     return rc;
 }
 
-/* A small message that is waiting is not worth a visit to the shard. */
+/* Whether to offer the caller's buffer to the shard. That costs a thread switch, so a small message
+ * that is already in the inbox is copied instead. */
 static bool
 is_worth_offering(struct skein_msgt *socket, size_t capacity)
 {

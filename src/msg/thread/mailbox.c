@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Callbacks that only queue a notice, so that the background thread waits for no foreign lock. */
+/* A mailbox provides callbacks that only queue a notice for another thread. The background thread
+ * then never waits for a lock of the application, such as Python's GIL. */
 #include <string.h>
 
 #include "base/list.h"
@@ -21,7 +22,8 @@ struct skein_msgt_mailbox {
     struct entry *taken;
 };
 
-/* A ticket is the entry of its own release, so that releasing needs no memory. */
+/* A queued notice. A ticket is an entry too, which is queued when the ticket is released, so that
+ * releasing needs no allocation. */
 struct entry {
     struct skein_list link;
     struct skein_msgt_mailbox *mailbox;
@@ -74,7 +76,8 @@ skein_msgt_mailbox_ticket(struct skein_msgt_mailbox *mailbox, uint64_t tag)
     return ticket;
 }
 
-/* The taker may close the mailbox as soon as it has the last release, so the lock covers all. */
+/* Broadcasts while holding the lock, because the receiving thread may close the mailbox as soon as
+ * it sees the last ticket's release. */
 static void
 post(struct entry *entry)
 {

@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Sending: the threads' and the shard's ends of the outbox, and the spills of slow addressees. */
+/* Sending: the threads' and the shard's ends of the outbox, and the spill queues that keep a slow
+ * addressee from blocking the others. */
 #include <errno.h>
 #include <string.h>
 
@@ -13,8 +14,9 @@
 #define RETRY_NS 10000000
 /* All spills together hold at most this fraction of send_bytes_max. Beyond it the pump waits. */
 #define SPILLS_BUDGET_DIVISOR 4
-/* A lent body counts this fraction of its size. It takes no room in the outbox, and bodies that are
- * worth lending would else cost a switch of threads for every few messages. */
+/* A lent body counts toward the outbox's limit with only this fraction of its size. It uses no
+ * memory there, and counting large bodies in full would force a thread switch every few
+ * messages. */
 #define LENT_BYTES_DIVISOR 4
 /* A pump that lets publications gather is woken at this size, long before a sender has to wait. */
 #define GATHER_BYTES_MAX (MSGT_QUEUE_BYTES / 4)
@@ -29,8 +31,8 @@
 #define ANSWERING (MSGT_PATTERN(REP) | MSGT_PATTERN(RESPONDENT))
 #define ADDRESSING (ANSWERING | MSGT_PATTERN(ROUTER))
 
-/* What was in the outbox for one addressee when its queue filled up. A fiber sends it, and threads
- * with more for the same addressee wait until the spill is gone. */
+/* A spill holds the outbox's messages for one addressee whose send queue is full. A separate fiber
+ * sends them. Threads that send to the same addressee wait until the spill is empty. */
 struct spill {
     struct skein_list link;
     struct skein_msgt *socket;
@@ -62,8 +64,9 @@ spill_find(struct skein_msgt *socket, const struct skein_msg *message)
 
 /* ---- on the shard ---- */
 
-/* A reply follows its routing id to a new connection, but not to another user's. The socket cannot
- * check that, because it takes an identity for a reference to its own peer. */
+/* A reply may follow its routing id to a new connection, but only to one with the same
+ * authenticated identity. The check is made here, and the identity is then cleared, because the
+ * core socket would mistake this copy of it for a pointer into one of its peers. */
 static void
 forget_identity(struct skein_msgt *socket, struct skein_msg *reply)
 {
@@ -100,8 +103,8 @@ forward_once(struct skein_msgt *socket, struct handoff_record *record, uint64_t 
     return rc;
 }
 
-/* The sender was told that the message is queued, so it must end up sent or counted.
- * **Returns** 0 if it has; -SKEIN_EAGAIN; -SKEIN_ECANCELED. */
+/* The sending thread was told that the message is queued, so it must be either sent or counted as
+ * dropped. **Returns** 0 in both cases; -SKEIN_EAGAIN; -SKEIN_ECANCELED. */
 static int
 forward(struct skein_msgt *socket, struct handoff_record *record, uint64_t deadline_ns)
 {
@@ -169,7 +172,8 @@ spill_open(struct skein_msgt *socket, const struct skein_msg *message)
     return spill;
 }
 
-/* A spill copies a small message, whose record would keep the messages beside it in memory. */
+/* A small message is copied, because a reference would keep its whole chunk of other messages in
+ * memory. */
 static bool
 spill_push(struct spill *spill, struct handoff_record *record)
 {
@@ -221,7 +225,8 @@ forward_request(struct skein_msgt *socket, struct handoff_record *record)
             return rc;
     if (record->is_cancelled)
         return 0;
-    /* A send that must not wait does not let the writers run after each batch either. */
+    /* A send with SKEIN_MSG_NOW never yields, so yield here after each batch to let the writers
+     * run. */
     socket->unwritten_bytes += msg_payload_bytes(&record->message) + FRAME_DATA_HEADER_BYTES;
     if (rc == 0 && socket->unwritten_bytes >= core->batch_bytes) {
         socket->unwritten_bytes = 0;
@@ -360,9 +365,10 @@ has_room(struct skein_msgt *socket, const struct skein_msg *message)
 }
 
 /*
- * A callback that waits for a lock stops the background thread. The sender may hold that lock, as a
- * logger that writes to a socket does, so it must not wait for that thread in turn. While the
- * thread is stalled, messages therefore trickle in beyond the limit, which lets the sender unlock.
+ * Waits for space in the outbox, and avoids one deadlock. A callback that waits for a lock stops
+ * the background thread, and the sending thread may hold that lock, as a logger that writes to a
+ * socket does. So while the background thread is stalled, messages are slowly admitted beyond the
+ * limit, which lets the sender return and unlock.
  */
 static __attribute__((noinline)) int
 await_room(struct skein_msgt *socket, const struct skein_msg *message, int timeout_ms)
@@ -466,7 +472,8 @@ reply_to(struct skein_msgt *socket, const struct skein_msg *request, const struc
     struct handoff_record *record = BASE_CONTAINER_OF(request, struct handoff_record, message);
     if (record->receiver != socket)
         return -SKEIN_EINVALID;
-    /* One record serves as both: it has the request's address and the reply's contents. */
+    /* One message serves as both arguments of skein_msg_reply: it has the request's address and the
+     * reply's contents. */
     struct skein_msg both = *request;
     both.body = reply->body;
     both.parts = reply->parts;
@@ -480,7 +487,8 @@ reply_to(struct skein_msgt *socket, const struct skein_msg *request, const struc
         reply->body.count != request->body.count ||
         msg_payload_bytes(reply) < HANDOFF_LEND_BYTES_MIN || record->has_foreign_body)
         return enqueue(socket, &both, true, lender, timeout_ms);
-    /* The request lends its contents to an echo. */
+    /* The reply echoes the request's body, so it refers to the request's record instead of copying
+     * it. */
     handoff_ref(record);
     int rc =
         enqueue(socket, &both, true, &(struct handoff_lender){handoff_release, record}, timeout_ms);

@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* A proxy runs on the shard, and the receive pumps of its sockets stand aside meanwhile. */
+/* A proxy for threads runs on the background shard. The receive pumps of its sockets take no
+ * messages meanwhile. */
 #include "base/usage.h"
 #include "msg/socket.h"
 #include "msg/thread/socket.h"
@@ -9,7 +10,8 @@ struct arguments {
     uint64_t deadline_ns;
 };
 
-/* **Returns** false if the socket's messages could not all go to the proxy, in their order. */
+/* **Returns** false if the socket is already in a proxy, or if the threads' inbox has messages,
+ * which the proxy would skip. */
 static bool
 set_proxied(struct skein_msgt *socket, bool proxied)
 {

@@ -51,7 +51,8 @@ msgt_leave(struct skein_msgt *socket)
     pthread_mutex_unlock(&socket->lock);
 }
 
-/* Posting can wait for the shard, which may need the lock. */
+/* Releases the lock while posting, because posting can wait for the shard, which may need the
+ * lock. */
 void
 msgt_post(struct skein_msgt *socket, void (*fn)(void *arg), void *arg)
 {
@@ -164,7 +165,7 @@ nothing(void *arg)
     return 0;
 }
 
-/* Is called with the lock and no call in progress, and lets go of the lock. */
+/* The caller holds the lock, and no other call is in progress. This releases the lock. */
 static void
 retire(struct skein_msgt *socket)
 {
@@ -175,7 +176,7 @@ retire(struct skein_msgt *socket)
     pthread_mutex_unlock(&socket->lock);
     if (!background)
         return;
-    /* After this the last posts, which point into the socket, have run. */
+    /* Posts run in order, so after this empty call no pending post refers to the socket. */
     background_call_surely(background, nothing, NULL);
     background_leave(background);
 }
@@ -223,7 +224,7 @@ skein_msgt_open(struct skein_msgt **out_socket, enum skein_msg_pattern pattern,
 
 /* ---- closing ---- */
 
-/* When this is cancelled it stops waiting, and still closes. */
+/* If its fiber is cancelled, this stops waiting for the peers but still closes the socket. */
 static int
 close_on_shard(struct skein_msgt *socket, void *arg)
 {
@@ -331,7 +332,8 @@ int
 skein_msgt_close(struct skein_msgt *socket)
 {
     OBJECT_CHECK_OR_NULL(socket);
-    /* A fork's copy may have been made in the middle of a change, so it is left alone. */
+    /* In a forked child the socket may have been copied in the middle of a change, so it is not
+     * touched. */
     if (!socket || background_inherited(socket->background))
         return 0;
     USAGE_REQUIRE(

@@ -25,7 +25,7 @@
 #define MSGT_SILENT (MSGT_PATTERN(SUB) | MSGT_PATTERN(PULL))
 #define MSGT_DEAF (MSGT_PATTERN(PUB) | MSGT_PATTERN(PUSH))
 
-/* A descriptor that is readable for as long as a call would not block. */
+/* A "lamp" is a descriptor for poll. It is readable (lit) for as long as a call would not block. */
 struct msgt_lamp {
     struct wakeup wakeup;
     bool exists, lit;
@@ -35,7 +35,7 @@ struct msgt_pump {
     struct handoff queue;
     struct condition changed; /* threads wait here, for room or for messages */
     struct msgt_lamp lamp;
-    bool asleep;  /* the pump needs a post to go on */
+    bool asleep;  /* the pump sleeps until msgt_pump_wake */
     bool gathers; /* the send pump pauses, and needs a post only if the queue fills up */
     /* The rest belongs to the shard. */
     struct skein_waitq wake;
@@ -53,17 +53,18 @@ struct msgt_window {
     size_t count_max;
     size_t taken_count; /* by the threads, since period_ns */
     uint64_t period_ns;
-    /* Without it the pump takes a message only for a thread that waits. A socket that conflates
-     * never reads ahead, and no socket does before its first skein_msgt_recv or during a proxy. */
+    /* Whether the pump reads ahead. Otherwise it takes a message only for a waiting thread. It
+     * never reads ahead for a socket that conflates or is a worker, before the first
+     * skein_msgt_recv, or during a proxy. */
     bool open;
     bool conflates;
     bool is_worker;      /* of a pool, whose senders must know what the threads have really taken */
     bool has_returned;   /* a thread has asked for more since the pump last looked */
-    bool has_left;       /* the pool, and nothing more will come */
-    bool proxied;        /* the pump keeps away from the socket */
+    bool has_left;       /* the socket has left its pool, and nothing more will come */
+    bool proxied;        /* a proxy receives from the socket, so the pump does not */
     size_t waiter_count; /* threads in skein_msgt_recv */
     bool has_waiting;    /* when the pump last looked, the socket had more */
-    bool caught_up;      /* it had none, and the pump will notice the next one by itself */
+    bool caught_up;      /* the socket had no more, and its next message will wake the pump */
 };
 
 struct msgt_closing {

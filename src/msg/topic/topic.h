@@ -136,8 +136,8 @@ topic_match(struct topic_index *index, const void *topic, size_t count)
     return topic_match_uncached(index, topic, count);
 }
 
-/* topic_match_body - topic_match for a message whose topic has no end within @body: prefixes are
- * compared with that, and dotted patterns with @topic. */
+/* topic_match_body - topic_match for a message whose body starts with an undelimited topic. Prefix
+ * patterns are compared with @body, and dotted patterns with @topic. */
 size_t topic_match_body(struct topic_index *index, const void *topic, size_t topic_bytes,
                         const void *body, size_t body_bytes);
 

@@ -160,7 +160,8 @@ explain(int rc, const struct skein_tls_error *error, char out_why[SKEIN_MSG_WHY_
     return rc;
 }
 
-/* Unless the user has chosen QUIC's limits, they must not come before those of the socket. */
+/* Derives QUIC's limits from the socket's, unless the user has set them, so that the socket's
+ * limits are reached first. */
 static void
 follow_socket(struct skein_quic_options *quic, const struct skein_msg_options *socket)
 {
@@ -188,9 +189,12 @@ endpoint_open(struct endpoint *endpoint, const struct skein_msg_place *place,
         (struct endpoint){.drain_ns = options.drain_ns ? options.drain_ns : DRAIN_NS_DEFAULT,
                           .socket = place->socket,
                           .place = place};
-    /* With a reset key, a restarted listener ends its former connections at once. A throwaway
-     * certificate has no secret that lasts, so its key is all zeros. Forging a reset then takes the
-     * connection's ID, which is seen only on the path, from where anybody can pose as it anyway. */
+    /*
+     * With a stateless reset key, a restarted listener ends its former connections at once. A
+     * throwaway certificate has no lasting secret, so its key is all zeros. Forging a reset then
+     * needs only the connection ID. That is acceptable, because only an attacker on the path sees
+     * the ID, and such an attacker can impersonate this listener anyway.
+     */
     struct skein_key reset_key = {0};
     _Static_assert(sizeof(reset_key.seed) == DIGEST_BYTES, "the secret is the seed");
     if (rc == 0 && place->listens && !options.quic.reset_key &&

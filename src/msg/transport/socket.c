@@ -75,8 +75,8 @@ keep_alive(const struct skein_msg_socket *socket, int handle)
             return;
 }
 
-/* What waits in the kernel has left the processor's cache by the time it is sent. A limit
- * that the user has set stays. */
+/* Limits the unsent data in the kernel, unless the user has set a limit. With more, the data leaves
+ * the processor's cache before it is sent. */
 static void
 limit_unsent(int handle)
 {

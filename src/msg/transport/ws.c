@@ -60,8 +60,8 @@ check(const char *scheme, const struct skein_msg_place *place, char out_why[SKEI
     return rc == 0 && lower.transport->check ? lower.transport->check(&lower.place, out_why) : rc;
 }
 
-/* The socket has heartbeats and write budgets of its own. It also limits a message, but only sees
- * one that has arrived whole. */
+/* The messaging socket has its own heartbeats and write budgets. It also has a size limit, but sees
+ * an SP message only once that has arrived whole, so the WebSocket needs a limit too. */
 static struct skein_ws_options
 options_with(const struct skein_msg_place *place, const char *const *protocols, bool is_sp)
 {

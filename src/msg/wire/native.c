@@ -16,9 +16,11 @@
 #define OFFER_ID UINT32_C(0x534b4e31) /* "SKN1" */
 #define OFFER_FILTER "MSG.SKEIN.1"
 #define OFFER_PREFIX_FILTER "MSG.SKEIN.1.prefix"
-/* In the offer's sequence number, because a subscriber's HELLO comes only after its filters. */
+/* A flag in the offer's sequence number: the subscriber reads FRAME_FLAG_IN_BODY and
+ * FRAME_FLAG_EMPTY. Its HELLO would say that too late, because it follows the filters. */
 #define OFFER_TAKES_SHAPES 1u
-/* A proxy cancels this too, before it knows whether its publisher answers fetches. */
+/* A proxy announces itself by cancelling this filter. Other publishers ignore that, so it can be
+ * sent before the proxy knows whether its publisher answers fetches. */
 #define PROXY_FILTER "MSG.SKEIN.1.proxy"
 #define SUBSCRIBE "MSG.SUB."
 #define UNSUBSCRIBE "MSG.UNSUB."
@@ -145,7 +147,8 @@ put_unusual(struct msg_peer *peer, struct msg_outgoing *out)
     unsigned flags = out->is_error && peer->extended ? FRAME_FLAG_ERROR : 0;
     struct skein_bytes body = message->body, joined = {0};
     struct skein_msg traced;
-    /* So that the next forwarder gives ZeroMQ peers the parts that were published. */
+    /* Pass on how the topic was framed, so that a later proxy gives ZeroMQ peers the same parts
+     * that were published. */
     if (peer->role == ROLE_PUBLISH && peer->control.takes_shapes)
         flags |= (message->flags & SKEIN_MSG_TOPIC_IN_BODY ? FRAME_FLAG_IN_BODY : 0) |
                  (message->flags & SKEIN_MSG_TOPIC_EMPTY ? FRAME_FLAG_EMPTY : 0);
