@@ -81,7 +81,7 @@ struct msg_feed {
      * effect. */
     struct msg_store held;
     uint64_t first_serial, last_serial; /* of its first and latest subscription, at a proxy */
-    /* Of its fetch, while this proxy's publishers have not answered. */
+    /* The serial of the peer's fetch, until this proxy's publishers have answered; else 0. */
     uint64_t fetch_serial;
     struct skein_list link;             /* in the socket's `unsettled` */
 };
