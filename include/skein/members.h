@@ -123,6 +123,18 @@ int skein_members_invite(struct skein_replica *replica, const char *node, bool l
                          uint64_t valid_s, char out_ticket[SKEIN_TICKET_TEXT_BYTES],
                          char out_why[SKEIN_REPLICA_WHY_BYTES]) SKEIN_MUST_CHECK;
 
+/*
+ * skein_members_invite_durably - like skein_members_invite, but suspend until the log has recorded
+ * the node's number. skein_members_invite returns before that, so if the leader fails within the
+ * time of one write, the next leader may give the same number to another ticket.
+ * **Returns** as skein_members_invite; or an error of skein_replica_write, with a line in @out_why.
+ * No ticket is made then, and you can retry.
+ */
+int skein_members_invite_durably(struct skein_replica *replica, const char *node, bool learner,
+                                 uint64_t valid_s, char out_ticket[SKEIN_TICKET_TEXT_BYTES],
+                                 char out_why[SKEIN_REPLICA_WHY_BYTES],
+                                 uint64_t deadline_ns) SKEIN_MUST_CHECK;
+
 /* skein_members_key - get the public key that the member list has for @node.
  * **Returns** 0; -SKEIN_ENOTFOUND if @node is not a member or has no key. */
 int skein_members_key(struct skein_replica *replica, uint32_t node,

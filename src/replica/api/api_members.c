@@ -12,6 +12,7 @@
 #include "replica/membership/member_change.h"
 #include "replica/membership/peers.h"
 #include "replica/state/replica.h"
+#include "skein/fiber.h"
 
 _Static_assert(SKEIN_REPLICA_NODES_MAX == REPLICA_NODES_MAX, "nodes");
 _Static_assert((int)SKEIN_MEMBERS_ADD == (int)REPLICA_ADD &&
@@ -106,6 +107,17 @@ skein_members_transfer(struct skein_replica *replica, uint32_t node,
     return replica_transfer(api_replica(replica), node, out_why);
 }
 
+static int
+parse_invited(const char *node, struct replica_peer *out_peer,
+              char out_why[SKEIN_REPLICA_WHY_BYTES])
+{
+    char reason[256];
+    if (!node || replica_peer_parse(node, strlen(node), true, out_peer, reason) >= 0)
+        return 0;
+    snprintf(out_why, SKEIN_REPLICA_WHY_BYTES, "the node is not from %s", reason);
+    return -SKEIN_EINVALID;
+}
+
 int
 skein_members_invite(struct skein_replica *replica, const char *node, bool learner,
                      uint64_t valid_s, char out_ticket[SKEIN_TICKET_TEXT_BYTES],
@@ -121,13 +133,37 @@ skein_members_invite(struct skein_replica *replica, const char *node, bool learn
                                                   .out = out_ticket,
                                                   .out_why = out_why});
     struct replica_invitation invitation = {.learner = learner, .valid_s = valid_s};
-    char reason[256];
-    if (node && replica_peer_parse(node, strlen(node), true, &invitation.invited, reason) < 0) {
-        snprintf(out_why, SKEIN_REPLICA_WHY_BYTES, "the node is not from %s", reason);
-        return -SKEIN_EINVALID;
-    }
     struct wire_writer ticket = {0};
-    int rc = replica_invite_now(api_replica(replica), &invitation, &ticket, out_why);
+    int rc = parse_invited(node, &invitation.invited, out_why);
+    if (rc == 0)
+        rc = replica_invite_now(api_replica(replica), &invitation, &ticket, out_why);
+    if (rc == 0)
+        ticket_format(bytes_borrow(ticket.data, ticket.count), out_ticket);
+    wire_writer_deinit(&ticket);
+    return rc;
+}
+
+int
+skein_members_invite_durably(struct skein_replica *replica, const char *node, bool learner,
+                             uint64_t valid_s, char out_ticket[SKEIN_TICKET_TEXT_BYTES],
+                             char out_why[SKEIN_REPLICA_WHY_BYTES], uint64_t deadline_ns)
+{
+    OBJECT_CHECK(replica);
+    if (api_is_remote(replica))
+        return (int)api_remote(&(struct api_call){.function = API_MEMBERS_INVITE_DURABLY,
+                                                  .replica = replica,
+                                                  .data = node,
+                                                  .force = learner,
+                                                  .number = valid_s,
+                                                  .out = out_ticket,
+                                                  .out_why = out_why,
+                                                  .deadline_ns = deadline_ns});
+    struct replica_invitation invitation = {.learner = learner, .valid_s = valid_s};
+    struct wire_writer ticket = {0};
+    int rc = parse_invited(node, &invitation.invited, out_why);
+    if (rc == 0)
+        rc = replica_invite_durably(api_replica(replica), &invitation, &ticket, out_why,
+                                    skein_deadline_nearest(deadline_ns));
     if (rc == 0)
         ticket_format(bytes_borrow(ticket.data, ticket.count), out_ticket);
     wire_writer_deinit(&ticket);

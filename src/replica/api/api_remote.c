@@ -44,6 +44,9 @@ dispatch(const struct api_call *c)
         return skein_members_transfer(r, (uint32_t)c->number, c->out_why);
     case API_MEMBERS_INVITE:
         return skein_members_invite(r, c->data, c->force, c->number, c->out, c->out_why);
+    case API_MEMBERS_INVITE_DURABLY:
+        return skein_members_invite_durably(r, c->data, c->force, c->number, c->out, c->out_why,
+                                            c->deadline_ns);
     case API_MEMBERS_KEY:
         return skein_members_key(r, (uint32_t)c->number, c->out);
     case API_STATUS:

@@ -16,6 +16,7 @@
 #include "replica/reconfig/keys.h"
 #include "replica/reconfig/open_tickets.h"
 #include "replica/reconfig/relay_users.h"
+#include "replica/registry.h"
 #include "replica/state/replica.h"
 #include "skein/error.h"
 #include "skein/shard.h"
@@ -230,8 +231,8 @@ is_data_node(const struct host *host, uint32_t node)
     return guard && guard->is_taken(guard, node);
 }
 
-/* Picks a node number that no open ticket has, or 0. It is above this process's last invitation,
- * which may not be recorded yet. */
+/* Picks a node number that no member, data node or open ticket has, or returns 0. The search begins
+ * after this process's last invitation, whose number may not be in the log. */
 static uint32_t
 next_number(const struct host *host, const struct roster *roster, const struct open_tickets *open)
 {
@@ -281,6 +282,17 @@ object(const struct host *host, const struct replica_invitation *invitation)
             roster_same_place(roster_at(roster, i), &invitation->invited))
             return "a member has that number or address already";
     return NULL;
+}
+
+/* Without a record, the next leader would choose the same number. */
+static int
+refuse_to_choose(char out_why[512])
+{
+    snprintf(out_why, 512,
+             "the cluster already has %u tokens, grants and users, so it cannot record a ticket's "
+             "number; name the new node's number, or delete one of those",
+             REGISTRY_RECORD_COUNT_MAX);
+    return -SKEIN_EINVALID;
 }
 
 static int
@@ -359,11 +371,12 @@ replica_invite_durably(struct replica *replica, const struct replica_invitation 
     struct open_ticket open;
     size_t begin = out_ticket->count;
     int rc;
-    /* The registry's first use waits for every member, and the caller must get an answer anyway. */
+    /* The first use of the registry waits for every member. Half of the time is kept for issuing
+     * the ticket without a record. */
     uint64_t now_ns = skein_now_ns();
     if (replica->host->groups[0]->edition.log < REPLICA_EDITION_CONTROL && deadline_ns > now_ns)
         deadline_ns = now_ns + (deadline_ns - now_ns) / 2;
-    /* A deposed leader's record of the same number can arrive in between. */
+    /* A deposed leader may record the same number meanwhile, and then another one is chosen. */
     do {
         out_ticket->count = begin;
         rc = issue(replica, invitation, out_ticket, &open, out_why);
@@ -371,7 +384,12 @@ replica_invite_durably(struct replica *replica, const struct replica_invitation 
             return rc;
         rc = open_tickets_record(replica->host->groups[0], &open, deadline_ns);
     } while (rc == -SKEIN_EEXIST);
-    /* Neither a member that is down nor a full registry may keep the cluster from growing. */
+    if (rc == -SKEIN_EAGAIN && !open.may_share) {
+        out_ticket->count = begin;
+        return refuse_to_choose(out_why);
+    }
+    /* A member that is down must remain replaceable, and a number that the operator has chosen
+     * needs no record. */
     bool is_unrecorded = rc == -SKEIN_EFORMAT || rc == -SKEIN_EAGAIN;
     if (is_unrecorded)
         warn_unrecorded(replica->host, &open, rc);
@@ -389,10 +407,10 @@ record_main(void *arg)
 {
     struct ticket_recording *recording = arg;
     struct host *host = recording->host;
-    int rc = 0;
+    int rc = -SKEIN_ECLOSED;
     if (!host->stopping)
         rc = open_tickets_record(host->groups[0], &recording->open, skein_deadline_in(RECORD_NS));
-    if (rc < 0 && !host->stopping)
+    if (rc < 0)
         warn_unrecorded(host, &recording->open, rc);
     struct ticket_recording **link = &host->keys.recordings;
     while (*link != recording)
@@ -407,9 +425,14 @@ replica_invite_now(struct replica *replica, const struct replica_invitation *inv
 {
     struct host *host = replica->host;
     struct open_ticket open;
+    size_t begin = out_ticket->count;
     int rc = issue(replica, invitation, out_ticket, &open, out_why);
     if (rc < 0 || host->stopping)
         return rc;
+    if (!open.may_share && !open_tickets_have_space(host->groups[0])) {
+        out_ticket->count = begin;
+        return refuse_to_choose(out_why);
+    }
     struct ticket_recording *recording = mem_alloc(sizeof *recording);
     *recording = (struct ticket_recording){host->keys.recordings, host, open};
     rc = skein_spawn(&host->scope, "ticket", record_main, recording, SKEIN_STACK_LARGE);

@@ -11,7 +11,8 @@
  *
  *   "tickets" -> u8 version 1 | u64 highest id | u8 count x (u16 first | u16 last | u64 expiry)
  *
- * Each range is one number, but in a full record the nearest range grows to take a further one.
+ * A range normally holds one number. Once the record has all its ranges, a new number extends the
+ * nearest range instead.
  * Everything runs on the replica's shard.
  */
 
@@ -43,6 +44,8 @@ void open_tickets_add(struct open_tickets *tickets, const struct open_ticket *ti
 
 /* open_tickets_read - as of the last applied entry. A witness knows none. */
 struct open_tickets open_tickets_read(const struct replica *replica);
+/* open_tickets_have_space - false if the registry became full before it had this record. */
+bool open_tickets_have_space(const struct replica *replica);
 /* open_tickets_record - add @ticket to the record. Suspends.
  * **Returns** -SKEIN_EEXIST if another ticket has its number; else as control_update. */
 int open_tickets_record(struct replica *replica, const struct open_ticket *ticket,

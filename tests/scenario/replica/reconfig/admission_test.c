@@ -7,6 +7,7 @@
 #include "tests/scenario/fixture/replicas.h"
 
 #include "base/crc32c.h"
+#include "replica/control.h"
 #include "replica/keys/join.h"
 #include "replica/membership/cluster_id.h"
 #include "replica/peer/claim.h"
@@ -99,6 +100,25 @@ REPLICA_SCENARIO(issuing, 2)
     own.key = KEY(9);
     EXPECT(invite(3) == -SKEIN_EINVALID && strstr(fixture_why, "new key is not recorded yet"));
     fence_watch(leader, NULL, NULL);
+    wire_writer_deinit(&issued);
+}
+
+/* A number that cannot be recorded is left to the operator. */
+REPLICA_SCENARIO(issuing_with_a_full_registry, 2)
+{
+    struct replica_invitation invitation = {.valid_s = 10};
+    start(cluster);
+    for (uint32_t i = 0; i < REGISTRY_RECORD_COUNT_MAX; i++) {
+        const struct registry_update update = {REGISTRY_PUT, bytes_borrow(&i, sizeof i)};
+        EXPECT_IS(control_update(leader, &update, skein_deadline_in(5 * SECOND_NS)), 0);
+    }
+    uint64_t deadline_ns = skein_deadline_in(SECOND_NS);
+    EXPECT_IS(replica_invite_now(leader, &invitation, &issued, fixture_why), -SKEIN_EINVALID);
+    EXPECT_IS(replica_invite_durably(leader, &invitation, &issued, fixture_why, deadline_ns),
+              -SKEIN_EINVALID);
+    EXPECT(issued.count == 0 && strstr(fixture_why, "name the new node's number"));
+    invitation.invited.node = 7;
+    EXPECT_IS(replica_invite_durably(leader, &invitation, &issued, fixture_why, deadline_ns), 0);
     wire_writer_deinit(&issued);
 }
 
