@@ -339,6 +339,9 @@ void skein_sim_move(struct skein_sim *sim, uint32_t node, uint32_t router);
  * @changes_address it also gets another public address. */
 void skein_sim_reset_router(struct skein_sim *sim, uint32_t router, bool changes_address);
 
+/* skein_sim_block_udp - set whether @router drops all datagrams to and from the outside. */
+void skein_sim_block_udp(struct skein_sim *sim, uint32_t router, bool blocks);
+
 /* ---- marks and fault points ---- */
 
 /*

@@ -31,7 +31,8 @@
 
 enum task { TASK_REFILL, TASK_CATCH_UP, TASK_BACKUP, TASK_COUNT };
 
-/* The stages of a run with `copies`. The fiber moves on from the marked ones. */
+/* The stages of a run with `copies`. The client's fiber ends those marked "fiber", and on_copy_step
+ * ends the others. */
 enum stage {
     STAGE_FORMING,
     STAGE_FILLING, /* fiber */
@@ -388,7 +389,9 @@ open_copies(struct sim_lines *lines)
 {
     static const uint32_t sizes[] = {2500, 10000, 100000};
     struct sim_cluster *cluster = lines->cluster;
-    lines->task = (enum task)(cluster->plan.seed % TASK_COUNT);
+    /* routers.c chooses the relays by seed % 3, and each task must meet each choice. */
+    uint64_t seed = cluster->plan.seed;
+    lines->task = (enum task)((seed % TASK_COUNT + seed / TASK_COUNT) % TASK_COUNT);
     lines->value_bytes = sizes[prng_below(&lines->random, BASE_COUNT_OF(sizes))];
     lines->line.delay_ns = prng_range(&lines->random, 0, 20) * MS_NS;
     lines->host = sim_host_add(&cluster->world, NULL);

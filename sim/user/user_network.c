@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The lines and routers that a test sets up. Each function runs on a machine, whose arena the
- * world's own memory must not come from. */
+/* The lines and routers that a test sets up. These functions run on a simulated machine, so they
+ * leave its memory arena before they allocate for the world. */
 #include <inttypes.h>
 
 #include "base/amount.h"
@@ -103,4 +103,16 @@ skein_sim_reset_router(struct skein_sim *sim, uint32_t router, bool changes_addr
     sim_trace_text(&sim->world.trace, 0, "fault", "router %u restarts%s", router,
                    changes_address ? " with another address" : "");
     sim_nat_flush(sim->world.net, router, changes_address);
+}
+
+void
+skein_sim_block_udp(struct skein_sim *sim, uint32_t router, bool blocks)
+{
+    OBJECT_CHECK_LENT(sim);
+    USAGE_REQUIRE(router >= 1 && router <= sim_nat_router_count(sim->world.net),
+                  "there is no such router; give a number from skein_sim_add_router");
+    sim->result.faults += blocks;
+    sim_trace_text(&sim->world.trace, 0, "fault", "router %u %s UDP", router,
+                   blocks ? "blocks" : "passes");
+    sim_nat_block_udp(sim->world.net, router, blocks);
 }

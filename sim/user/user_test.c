@@ -546,6 +546,9 @@ at_home(struct skein_sim *sim, void *arg)
     skein_sim_move(sim, 1, 0);
     skein_sim_move(sim, SKEIN_SIM_WORKLOAD, router);
     skein_sim_reset_router(sim, router, true);
+    skein_sim_block_udp(sim, router, true);
+    counts[3] = count_echoes(handle, 1);
+    skein_sim_block_udp(sim, router, false);
     counts[2] = count_echoes(handle, 150);
     return 0;
 }
@@ -555,7 +558,7 @@ lines_and_routers_drop_datagrams(void **state)
 {
     struct skein_sim_options options = options_of(at_home);
     struct skein_sim_result result;
-    int counts[3];
+    int counts[4];
     options.node_main = echo_node;
     options.faults = 0;
     options.arg = counts;
@@ -564,6 +567,7 @@ lines_and_routers_drop_datagrams(void **state)
     assert_in_range(counts[0], 120, 125); /* the queue holds 125,000 bytes */
     assert_int_equal(counts[1], 0);
     assert_int_equal(counts[2], 150);
+    assert_int_equal(counts[3], 0);
 }
 
 int

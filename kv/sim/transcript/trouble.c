@@ -10,6 +10,7 @@
 #include "kv/sim/transcript/transcript.h"
 #include "sim/world/disk.h"
 #include "sim/world/nat.h"
+#include "sim/world/net_line.h"
 #include "skein/file.h"
 
 #define PATH_BYTES 256
@@ -74,6 +75,24 @@ set_router(struct transcript *transcript, const struct transcript_words *words)
         sim_nat_place(net, number, sim_nat_add_router(net, &options));
     mem_arena_set_current(previous);
     sim_nat_block_udp(net, sim_nat_router_of(net, number), strcmp(words->at[2], "blocks") == 0);
+}
+
+/* The words are NODE KBIT_PER_SECOND. The reply is the longest wait in the uplink's queue since the
+ * last such statement. */
+static void
+set_line(struct transcript *transcript, const struct transcript_words *words)
+{
+    struct sim_net *net = transcript->world->net;
+    uint32_t number = host_of(transcript, words, 1)->number;
+    const struct sim_line_options line = {
+        .up_bits_per_second = 1000 * transcript_number(transcript, words, 2, UINT32_MAX),
+        .queue_ns = 2 * SECOND_NS};
+    struct mem_arena *previous = mem_arena_set_current(NULL); /* the world frees its lines */
+    sim_line_set(net, number, &line);
+    mem_arena_set_current(previous);
+    struct sim_line_stats *stats = sim_line_stats(net, number);
+    transcript_print(transcript, "queue_ms=%" PRIu64, (uint64_t)(stats->wait_ns_max / MS_NS));
+    *stats = (struct sim_line_stats){0};
 }
 
 static void
@@ -346,6 +365,7 @@ const struct transcript_verb transcript_trouble_verbs[] = {{"isolate", 2, isolat
                                                            {"reset", 3, reset},
                                                            {"firewall", 3, firewall},
                                                            {"router", 3, set_router},
+                                                           {"line", 3, set_line},
                                                            {"heal", 1, heal},
                                                            {"freeze", 3, freeze},
                                                            {"clock", 3, move_clock},
