@@ -174,19 +174,29 @@ start_at_home(void *arg)
     return skein_spawn(&stream->reader, "stream-lend", read_at_home, stream, SKEIN_STACK_LARGE);
 }
 
+static const struct skein_stream_ops borrowed_ops = {.read = borrowed_read,
+                                                     .writev = borrowed_writev,
+                                                     .shutdown = borrowed_shutdown,
+                                                     .close = borrowed_close,
+                                                     .identity = borrowed_identity};
+
+int64_t
+stream_call_at_home(struct skein_stream *base, int64_t (*fn)(void *stream))
+{
+    if (base->ops != &borrowed_ops)
+        return fn(base);
+    const struct borrowed *stream = (struct borrowed *)base;
+    return skein_call(stream->home, fn, stream->inner, SKEIN_NEVER);
+}
+
 struct skein_stream *
 stream_borrow(struct skein_stream *inner, unsigned home)
 {
-    static const struct skein_stream_ops ops = {.read = borrowed_read,
-                                                .writev = borrowed_writev,
-                                                .shutdown = borrowed_shutdown,
-                                                .close = borrowed_close,
-                                                .identity = borrowed_identity};
     if (home == skein_shard_index())
         return inner;
     struct borrowed *stream = mem_alloc(sizeof(*stream));
     *stream = (struct borrowed){.home = home, .borrower = skein_shard_index(), .inner = inner};
-    skein_stream_init(&stream->base, &ops);
+    skein_stream_init(&stream->base, &borrowed_ops);
     skein_scope_init(&stream->reader);
     skein_waitq_init(&stream->changed);
     int rc = (int)skein_call(home, start_at_home, stream, SKEIN_NEVER);

@@ -9,4 +9,8 @@
  * write costs a call between the shards. Suspends. A failure shows in the first read. */
 struct skein_stream *stream_borrow(struct skein_stream *inner, unsigned home);
 
+/* stream_call_at_home - run @fn with the stream that @stream has borrowed, on that stream's shard.
+ * Any other stream is passed to @fn itself. Suspends. **Returns** as skein_call. */
+int64_t stream_call_at_home(struct skein_stream *stream, int64_t (*fn)(void *stream));
+
 #endif

@@ -5,6 +5,9 @@
 #include "base/units.h"
 #include "core/backend/socket_unacked.h"
 #include "net/quic/unacked.h"
+#include "net/stream/borrowed.h"
+#include "raft/codec.h"
+#include "replica/wire/envelope.h"
 #include "skein/fiber.h"
 #include "skein/shard.h"
 
@@ -17,13 +20,50 @@
 #define STALL_NS (2 * SECOND_NS)
 #define STALL_LOOK_NS (100 * MS_NS)
 
+/* Raft's flow cannot divide an entry, and a longer one would exceed its target on the slowest
+ * lines. */
+#define ENTRY_BYTES_MAX (4u << 10)
+
+bool
+bulk_is_append(const struct raft_message *message)
+{
+    for (size_t i = 0; i < message->entry_count && message->entries[i].index <= message->commit;
+         i++)
+        if (message->entries[i].data.count > ENTRY_BYTES_MAX)
+            return true;
+    return false;
+}
+
+bool
+bulk_is_message(struct bytes message)
+{
+    struct envelope_rafts items;
+    struct raft_message first;
+    struct bytes encoded;
+    uint32_t group;
+    if (message.count <= ENTRY_BYTES_MAX || message.data[0] != ENVELOPE_RAFT ||
+        envelope_open_raft(&items, message) < 0 ||
+        envelope_next_raft(&items, &group, &encoded) < 0 ||
+        raft_decode_message(encoded, &first) < 0)
+        return false;
+    bool is_bulk = bulk_is_append(&first);
+    raft_message_deinit(&first);
+    return is_bulk;
+}
+
+static int64_t
+unacked_by_quic(void *stream)
+{
+    return quic_stream_unacked_bytes(stream);
+}
+
 static int64_t
 unacked_bytes(struct skein_stream *stream)
 {
     int64_t bytes = 0;
     int handle = skein_stream_socket(stream);
     if (handle < 0)
-        return quic_stream_unacked_bytes(stream);
+        return stream_call_at_home(stream, unacked_by_quic);
     int rc = skein_net_get(handle, SOCKET_UNACKED_BYTES, &bytes);
     return rc < 0 ? rc : bytes;
 }

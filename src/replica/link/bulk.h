@@ -13,6 +13,7 @@
  * stream that cannot report those is written at its own speed.
  */
 
+struct raft_message;
 struct replica_link;
 
 /* A zeroed writer is ready for use. It belongs to one stream. */
@@ -26,13 +27,19 @@ struct bulk_writer {
 ssize_t bulk_writer_await(struct bulk_writer *writer, struct skein_stream *stream, size_t count,
                           uint64_t deadline_ns) SKEIN_MUST_CHECK;
 
-/* bulk_write - write all @count bytes that way. @timeout_ns applies to each piece. **Returns** as
- * skein_stream_write. */
+/* bulk_write - write all @count bytes at the pace of the line. @timeout_ns applies to each piece.
+ * **Returns** as skein_stream_write. */
 int bulk_write(struct bulk_writer *writer, struct skein_stream *stream, const void *data,
                size_t count, uint64_t timeout_ns) SKEIN_MUST_CHECK;
 
-/* link_send_bulk - like the link's `send`, but a link that has connections of its own writes
- * @message that way. */
+/* bulk_is_append - whether @message has a large entry that is committed, so that no client waits
+ * for it. Such an append is sent in a message of its own, with link_send_bulk. */
+bool bulk_is_append(const struct raft_message *message);
+/* bulk_is_message - the same for an encoded message between replicas. */
+bool bulk_is_message(struct bytes message);
+
+/* link_send_bulk - like the link's `send`, but the TCP and QUIC link writes @message with
+ * bulk_write. Another kind of link can recognize it with bulk_is_message. */
 int link_send_bulk(struct replica_link *link, uint32_t node, struct bytes message);
 
 #endif

@@ -9,9 +9,6 @@
 #include "skein/shard.h"
 #include "skein/timer.h"
 
-/* A flow cannot divide an entry, and a longer one would exceed its target on the slowest lines. */
-#define BULK_ENTRY_BYTES (4u << 10)
-
 static int
 send_message(struct host *host, uint32_t node, struct wire_writer *out,
              int (*send)(struct replica_link *link, uint32_t node, struct bytes message))
@@ -82,18 +79,8 @@ is_catch_up(const struct raft_message *message)
     return message->entry_count > 0 && message->entries[0].index <= message->commit;
 }
 
-static bool
-is_bulk(const struct raft_message *message)
-{
-    for (size_t i = 0; i < message->entry_count && message->entries[i].index <= message->commit;
-         i++)
-        if (message->entries[i].data.count > BULK_ENTRY_BYTES)
-            return true;
-    return false;
-}
-
-/* A heartbeat behind a value that takes longer than an election timeout would depose its leader: so
- * entries have messages of their own, and others go past them. */
+/* A heartbeat that waited behind a large value for an election timeout would depose its leader. So
+ * appends have messages of their own, which Raft's other messages may overtake. */
 void
 outbox_send_raft(struct replica *replica, const struct raft_message *message)
 {
@@ -105,7 +92,7 @@ outbox_send_raft(struct replica *replica, const struct raft_message *message)
         deferred_append_replaces(replica, peer, message, skein_now_ns()))
         return;
     struct wire_writer *out = message->type == RAFT_APPEND ? &peer->appends : &peer->signs;
-    bool yields = is_bulk(message);
+    bool yields = bulk_is_append(message);
     if (out->count > ENVELOPE_RAFT_BYTES_MAX || yields)
         flush_peer(host, peer);
     size_t entry_bytes = 0;
@@ -116,7 +103,7 @@ outbox_send_raft(struct replica *replica, const struct raft_message *message)
         peer->lost = true;
         return;
     }
-    /* Its congestion control would take the delay for a queue. */
+    /* A catch-up is not deferred, because its congestion control would mistake that for a queue. */
     if (is_catch_up(message))
         deferred_append_hurry(replica, peer->node);
     if (message->type == RAFT_APPEND)

@@ -5,6 +5,8 @@
 #include "base/copy.h"
 #include "base/spare.h"
 #include "cluster/partition/internal.h"
+#include "replica/link/bulk.h"
+#include "replica/peer_table.h"
 #include "replica/wire/envelope.h"
 #include "skein/call.h"
 #include "skein/dns.h"
@@ -13,6 +15,8 @@
 
 #define QUEUE_BYTES_MAX ((size_t)64 << 20)
 #define CONGESTED_BYTES ((size_t)128 << 10)
+/* Clients' calls share the connection and would wait while it is paced, so a LAN is not paced. */
+#define PACED_ROUND_TRIP_NS_MIN (5 * MS_NS)
 #define SINCE_BYTES 4u
 #define KEPT_BYTES_MAX ((size_t)1 << 20)
 /* The mailbox's ring bounds the number of posts, and this bounds their bytes. */
@@ -278,10 +282,11 @@ mesh_send(struct partition_shard *shard, uint32_t node, const struct mesh_head *
     struct mesh_queue *queues = mesh_peer(shard, node)->queues;
     want(&queues[0], mesh_dial);
     /* One connection is cheaper, so the second is used only while the first is congested. */
-    bool overtakes = ahead && queues[0].frames.count + queues[0].writing_bytes > CONGESTED_BYTES;
+    bool is_congested = queues[0].frames.count + queues[0].writing_bytes > CONGESTED_BYTES ||
+                        queues[0].bulk_count > 0;
     if (ahead)
         want(&queues[1], mesh_dial);
-    return put(&queues[overtakes && queues[1].up], false, head, first, rest);
+    return put(&queues[ahead && is_congested && queues[1].up], false, head, first, rest);
 }
 
 void
@@ -333,7 +338,13 @@ link_put(struct part_replica *part_replica, uint32_t node, struct bytes message,
 static int
 link_send(struct replica_link *link, uint32_t node, struct bytes message)
 {
-    return link_put(part_replica_of(link), node, message, false);
+    struct partition_shard *shard = part_replica_of(link)->shard;
+    const struct peer_table *table = link_peer_table(shard->host->options.link);
+    int rc = link_put(part_replica_of(link), node, message, false);
+    if (rc == 0 && peer_table_round_trip_ns(table, node) >= PACED_ROUND_TRIP_NS_MIN &&
+        bulk_is_message(message))
+        mesh_peer(shard, node)->queues[0].bulk_count++;
+    return rc;
 }
 
 static int

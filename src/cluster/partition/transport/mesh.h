@@ -66,6 +66,7 @@ struct mesh_queue {
     uint32_t target; /* a node, or for a hop a shard */
     struct wire_writer frames;
     size_t writing_bytes;
+    uint32_t bulk_count; /* messages to be paced (replica/link/bulk.h), with those being written */
     struct skein_waitq wake;
     struct skein_waitq redial; /* ends the pause after a failed attempt to connect */
     bool running, up;

@@ -15,12 +15,14 @@
 #include <errno.h>
 #include <string.h>
 
+#include "base/amount.h"
 #include "cluster/partition/internal.h"
 #include "cluster/partition/timeouts.h"
 #include "core/backoff.h"
 #include "net/addr.h"
 #include "net/stream/borrowed.h"
 #include "obs/log.h"
+#include "replica/link/bulk.h"
 #include "replica/link/link_relay.h"
 #include "replica/peer_table.h"
 #include "replica/reconfig/steer.h"
@@ -341,10 +343,26 @@ await_end(void *arg)
     skein_wake_all(&queue->wake);
 }
 
+/* @bulk is NULL unless the frames are to be paced. */
+static int
+write_batch(struct mesh_queue *queue, const struct wire_writer *frames, struct bulk_writer *bulk)
+{
+    uint64_t timeout_ns = timeouts_ns(partition_timeouts(queue->shard), TIMEOUT_ABANDON);
+    int rc = 0;
+    if (bulk)
+        return bulk_write(bulk, queue->stream, frames->data, frames->count, timeout_ns);
+    for (size_t at = 0; at < frames->count && rc == 0; at += PIECE_BYTES)
+        rc = skein_stream_write(queue->stream, frames->data + at,
+                                amount_min(frames->count - at, PIECE_BYTES),
+                                skein_deadline_in(timeout_ns));
+    return rc;
+}
+
 static void
 write_frames(struct mesh_queue *queue)
 {
     struct wire_writer frames = {0};
+    struct bulk_writer bulk = {0};
     int rc = 0;
     while (rc == 0 && queue->up && mesh_listed(queue->shard, queue->target)) {
         if (queue->frames.count == 0) {
@@ -356,11 +374,9 @@ write_frames(struct mesh_queue *queue)
         queue->frames = spare;
         queue->writing_bytes = frames.count;
         queue->shard->mesh.sent_bytes += frames.count;
-        for (size_t at = 0; at < frames.count && rc == 0; at += PIECE_BYTES)
-            rc = skein_stream_write(
-                queue->stream, frames.data + at,
-                frames.count - at < PIECE_BYTES ? frames.count - at : PIECE_BYTES,
-                timeouts_deadline(partition_timeouts(queue->shard), TIMEOUT_ABANDON));
+        uint32_t bulk_count = queue->bulk_count;
+        rc = write_batch(queue, &frames, bulk_count > 0 ? &bulk : NULL);
+        queue->bulk_count -= bulk_count;
         skein_assert(queue->writing_bytes == frames.count);
         frames.count = queue->writing_bytes = 0;
         if (frames.capacity > PIECE_BYTES)
@@ -451,6 +467,7 @@ mesh_dial(void *arg)
         skein_stream_close(queue->stream);
         queue->stream = NULL;
         wire_writer_deinit(&queue->frames);
+        queue->bulk_count = 0;
         backoff_ns = rc == 0 ? BACKOFF_NS_MIN : backoff_doubled(backoff_ns, 1, BACKOFF_NS_MAX);
     } while (skein_wait(&queue->redial, skein_deadline_in(backoff_ns)) != -SKEIN_ECANCELED &&
              skein_now_ns() - queue->wanted_ns < UNWANTED_NS);
