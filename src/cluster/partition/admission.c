@@ -52,8 +52,8 @@ void
 admission_on_refusal(struct partition_shard *shard, uint32_t epoch)
 {
     struct node_admission *admission = &shard->host->admission;
-    /* Otherwise the other node is the one that lags, or this node has yet to be added. Shard 0 is
-     * enough, because it keeps dialling the root. */
+    /* A refusal proves nothing if the other node's map is not newer, or if this node has yet to be
+     * added. Only shard 0 acts on it, because that shard keeps dialling the root. */
     if (shard->index != 0 || !shard->map || epoch <= shard->map->epoch ||
         !partition_map_node(shard->map, shard->node))
         return;
@@ -62,6 +62,44 @@ admission_on_refusal(struct partition_shard *shard, uint32_t epoch)
         admission->refusal_epoch = epoch;
     atomic_store(&admission->state, PARTITION_REMOVED);
     skein_wake_all(&admission->refused);
+}
+
+/* A data node that a relay refuses may reach no node that would tell it of its removal. So the
+ * refusal carries u64 id | u32 epoch of the relay's map, which does not list the refused key. */
+static void
+explain_relay_refusal(struct link_guest *guest, uint8_t out_details[LINK_REFUSAL_DETAILS_BYTES])
+{
+    const struct partition_host *host = BASE_CONTAINER_OF(guest, struct partition_host, guest);
+    const struct partition_map *map = host->shards[0]->map;
+    if (!map)
+        return;
+    wire_store(out_details, map->id, 8);
+    wire_store(out_details + 8, map->epoch, 4);
+}
+
+static const struct partition_node *
+node_with_key(const struct partition_map *map, const struct skein_public_key *key)
+{
+    for (uint32_t i = 0; i < map->node_count; i++)
+        if (skein_public_key_equal(&map->nodes[i].peer.key, key))
+            return &map->nodes[i];
+    return NULL;
+}
+
+/* Only a member is believed. A node whose new key has yet to be attached is refused too, but its
+ * own map does not list that key either. */
+static void
+on_relay_refusal(struct link_guest *guest, const struct skein_public_key *relay,
+                 const uint8_t details[LINK_REFUSAL_DETAILS_BYTES])
+{
+    struct partition_host *host = BASE_CONTAINER_OF(guest, struct partition_host, guest);
+    struct partition_shard *shard = host->shards[0];
+    if (host->options.root || !shard->map || wire_load(details, 8) != shard->map->id)
+        return;
+    const struct partition_node *member = node_with_key(shard->map, relay);
+    const struct partition_node *self = node_with_key(shard->map, &host->key.public_key);
+    if (member && (member->flags & PARTITION_NODE_ROOT) && self && self->peer.node == shard->node)
+        admission_on_refusal(shard, (uint32_t)wire_load(details + 8, 4));
 }
 
 bool
@@ -267,11 +305,13 @@ confirm(struct partition_host *host, uint32_t refusal_count)
 void
 admission_main(void *arg)
 {
+    static const struct link_guest_refusals refusals = {explain_relay_refusal, on_relay_refusal};
     struct partition_host *host = arg;
     struct partition_shard *shard = host->shards[0];
     struct node_admission *admission = &host->admission;
     uint64_t begun_ns = skein_now_ns();
     uint32_t refusal_count = 0;
+    link_relay_share_refusals(host->options.link, &refusals);
     if (!host->options.root)
         link_relay_watch_twin(host->options.link, end_as_twin, host);
     while (!skein_cancelled()) {
@@ -294,7 +334,7 @@ admission_main(void *arg)
             (void)!skein_wait(&admission->refused, SKEIN_NEVER);
             continue;
         }
-        /* A member would ask only itself at first. */
+        /* Dial all members now, because a member would otherwise ask only itself at first. */
         for (uint32_t i = 0; i < shard->map->node_count; i++)
             if (partition_node_at(shard->map, i)->flags & PARTITION_NODE_ROOT)
                 (void)mesh_connected(shard, shard->map->nodes[i].peer.node);

@@ -65,15 +65,17 @@ put_credential(void *owner, const struct skein_public_key *relay, struct wire_wr
     tcp->handler->credential(tcp->handler->owner, out);
 }
 
-/* The holder of a void ticket may not reach the leader, which would tell it. Any other verdict can
- * come from a relay whose log is behind, so it is kept with its details for the replica to judge.
- */
+/* A void ticket ends the node at once, because its holder may be unable to reach the leader. Any
+ * other verdict can come from a relay whose log is behind, so the replica or the guest judges it by
+ * its details. */
 static void
 on_refused(void *owner, const struct skein_public_key *relay, uint8_t verdict,
            const uint8_t details[QUIC_RELAY_DETAILS_BYTES])
 {
     struct link_tcp *tcp = owner;
     const struct replica_relays *relays = &tcp->relaying.relays;
+    if (tcp->guest && tcp->relaying.guest_refusals)
+        tcp->relaying.guest_refusals->on_refused(tcp->guest, relay, details);
     if (!member_with(tcp, relay) || verdict >= LINK_VERDICT_END)
         return;
     struct link_refusal *refusal =
@@ -223,7 +225,17 @@ judge(void *owner, const struct skein_public_key *key, struct bytes credential)
                                        .is_undecided = verdict == LINK_NOT_YET};
     if (node != 0 && relaying->explain && (verdict == LINK_WRONG_NODE || verdict == LINK_WRONG_KEY))
         relaying->explain(tcp->handler->owner, node, key, refusal.details);
+    else if (credential.count == 0 && tcp->guest && relaying->guest_refusals)
+        relaying->guest_refusals->explain(tcp->guest, refusal.details);
     return refusal;
+}
+
+void
+link_relay_share_refusals(struct replica_link *link, const struct link_guest_refusals *refusals)
+{
+    struct link_tcp *tcp = link_tcp_of(link);
+    if (tcp)
+        tcp->relaying.guest_refusals = refusals;
 }
 
 void

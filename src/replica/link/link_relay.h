@@ -44,6 +44,18 @@ typedef void link_explain_fn(void *owner, uint32_t node, const struct skein_publ
                              uint8_t out_details[LINK_REFUSAL_DETAILS_BYTES]);
 void link_relay_explain_refusals(struct replica_link *link, link_explain_fn *explain);
 
+/* The same for the nodes that only the link's guest knows, which show no credential. */
+struct link_guest_refusals {
+    /* Fills in what this node's relay tells a key that it refuses. */
+    void (*explain)(struct link_guest *guest, uint8_t out_details[LINK_REFUSAL_DETAILS_BYTES]);
+    /* The relay with the key @relay has refused this node. */
+    void (*on_refused)(struct link_guest *guest, const struct skein_public_key *relay,
+                       const uint8_t details[LINK_REFUSAL_DETAILS_BYTES]);
+};
+/* link_relay_share_refusals - @refusals is borrowed, and is called while the link has a guest. */
+void link_relay_share_refusals(struct replica_link *link,
+                               const struct link_guest_refusals *refusals);
+
 struct link_refusal {
     uint64_t at_ns; /* 0: there was none */
     enum link_verdict verdict;

@@ -107,6 +107,7 @@ struct link_relaying {
     void (*on_twin)(void *arg);
     void *twin_arg;
     link_explain_fn *explain;
+    const struct link_guest_refusals *guest_refusals;
     struct link_refusal refusals[REPLICA_RELAYS_MAX];
     struct link_addresses addresses;
 };
