@@ -1,8 +1,8 @@
 #!/usr/bin/python3
 # SPDX-License-Identifier: Apache-2.0
 """Goal: a real node of the Rust crate has its flags, calls, log and graceful stop; a panic or a stack
-overflow in apply is a fatal entry with its message; a new command waits for its edition; and a state
-that is slow to encode or cannot be decoded is reported, and does no harm.
+overflow in apply is a fatal entry with its message; a new command waits for its edition; an invited
+node joins; and a state that is slow to encode or cannot be decoded is reported, and does no harm.
 
     process_test.py SKEIN TEST_NODE        tools/check-rust runs it
 """
@@ -127,6 +127,16 @@ def upgrade():
         cluster.run("cluster", "verify", "--connect", cluster.url(1))
 
 
+def invitation():
+    with Words(0) as cluster:
+        cluster.start(1, "--key", cluster.key_file(1), "--peers", f"1={cluster.key(1)}@127.0.0.1:{cluster.base + 101}")
+        cluster.await_ready(1)
+        assert cluster.ask(1, "add early") == "Ok(1)"
+        cluster.start(2, "--ticket", until(lambda: cluster.ask(1, "invite"), "a ticket"))
+        cluster.await_ready(2)
+        assert cluster.count_of(2, "early") == "Ok(1)" and cluster.ask(2, "link 1") == "Ok(Direct)"
+
+
 def slow_digest():
     with Words(3) as cluster:
         until(lambda: cluster.ask(1, "add slow").startswith("Ok"), "a write")
@@ -144,6 +154,6 @@ def unreadable_state():
         assert cluster.count_of(1, "unreadable") == "Ok(1)"
 
 
-for scenario in (command_line, life, fatal_entries, upgrade, slow_digest, unreadable_state):
+for scenario in (command_line, life, fatal_entries, upgrade, invitation, slow_digest, unreadable_state):
     scenario()
     print("ok", scenario.__name__, flush=True)
