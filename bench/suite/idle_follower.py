@@ -14,8 +14,9 @@ from .servers import peers
 from .session import Failed, Session, Skipped, number, output
 
 SETTLE_SECONDS = 20
-# A whole number of the preset's keep-alive intervals.
-COUNT_SECONDS = 45
+# With the preset, everything repeats within a minute. Without it, ten seconds are enough.
+QUIET_SECONDS = 60
+DEFAULT_SECONDS = 10
 ETHERNET_HEADER_BYTES = 14
 DAY_SECONDS = 86400
 
@@ -26,7 +27,7 @@ def ip_bytes(host: Any) -> int:
     return counts[0] + counts[8] - ETHERNET_HEADER_BYTES * (counts[1] + counts[9])
 
 
-def megabytes_a_day(session: Session, hosts: dict[int, Any], *flags: str) -> float:
+def megabytes_a_day(session: Session, hosts: dict[int, Any], seconds: int, *flags: str) -> float:
     with peers.Measured(str(session.program("skein")), 0, "--shards=1") as group:
         own = f"{group.key(1)}@{nats.PUBLIC}:{group.base + 101}"
         group.start(1, f"--peers=1={own}", f"--relay={own}", "--key", group.key_file(1), *flags)
@@ -37,11 +38,11 @@ def megabytes_a_day(session: Session, hosts: dict[int, Any], *flags: str) -> flo
         peers.until(lambda: len(group.voters(group.address(1))) == 3, "three nodes vote")
         time.sleep(SETTLE_SECONDS)
         before = [ip_bytes(host) for host in hosts.values()]
-        time.sleep(COUNT_SECONDS)
+        time.sleep(seconds)
         moved = max(ip_bytes(host) - count for host, count in zip(hosts.values(), before, strict=True))
         if group.info(1)["raft_role"] != "leader":
             raise Failed("the leader has changed while the cluster was idle")
-    return moved * DAY_SECONDS / COUNT_SECONDS / 1e6
+    return moved * DAY_SECONDS / seconds / 1e6
 
 
 def compare_timings(session: Session) -> None:
@@ -54,13 +55,14 @@ def compare_timings(session: Session) -> None:
     except (AssertionError, FileNotFoundError) as error:
         raise Skipped(f"it needs nftables, and NAT in network namespaces: {error}") from error
     rows = session.table("timing", "MB a day")
-    quiet = megabytes_a_day(session, hosts, "--preset=distant")
-    rows += [["default", number(megabytes_a_day(session, hosts))], ["`--preset distant`", number(quiet)]]
+    quiet = megabytes_a_day(session, hosts, QUIET_SECONDS, "--preset=distant")
+    default = megabytes_a_day(session, hosts, DEFAULT_SECONDS)
+    rows += [["default", number(default)], ["`--preset distant`", number(quiet)]]
     session.target("an idle follower with the preset, MB a day", [quiet], 100, 20)
 
 
 def idle_follower(session: Session) -> None:
-    """The IP packets of a follower in both directions, counted for 45 s. It is one of three idle nodes
+    """The IP packets of a follower in both directions, counted for up to a minute. It is one of three idle nodes
     in network namespaces. The leader is the relay, and the followers have joined by ticket from
     behind NATs."""
     session.program("skein")

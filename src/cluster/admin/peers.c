@@ -11,11 +11,16 @@
  */
 #include "cluster/admin/internal.h"
 #include "cluster/partition/transport/ask.h"
+#include "replica/link/link_relay.h"
 #include "replica/membership/member_change.h"
 #include "replica/peer_table.h"
 
 #define INBOX_COUNT_MAX 1024
 #define PAUSE_NS (50 * MS_NS)
+/* Status messages show that a quiet member is up, so its report is repeated only for the figures
+ * that drift, once in this many keep-alive intervals. */
+#define REPEAT_KEEP_ALIVES 4u
+#define STARTING_SECONDS 10
 
 struct message {
     struct skein_list link;
@@ -63,42 +68,90 @@ admin_broadcast(struct skein_admin *admin, const char *kind, json_t *value)
     wire_writer_deinit(&text);
 }
 
-/* A member that has just started, or whose own reports are missing, may lack the last report. One
- * that is asleep must not keep the others talking. */
+/* How often @node repeats a report that has no news; 0 if it sends every report. */
+static uint64_t
+repeat_ns(const struct skein_admin *admin, uint32_t node)
+{
+    uint64_t keep_alive_ns = admin->replica ? replica_keep_alive_ns(admin->replica, node) : 0;
+    return keep_alive_ns > SECOND_NS ? REPEAT_KEEP_ALIVES * keep_alive_ns : 0;
+}
+
+/* Reports are lost while their sender or their receiver is starting, so all are sent for that time.
+ * A member that is switched off is skipped, or it would keep the others talking. */
 static bool
-all_members_can_wait(const struct skein_admin *admin, uint64_t keep_alive_ns)
+all_members_can_wait(const struct skein_admin *admin)
 {
     struct member_list members;
     member_list_read(admin->replica, &members);
     for (uint32_t i = 0; i < members.count; i++) {
         const uint32_t node = member_list_at(&members, i)->node;
-        if (node == admin->node || !detector_hears(admin->replica, node))
+        if (node != admin->node && !detector_hears(admin->replica, node))
             continue;
         int64_t uptime_s = admin_integer(admin_report_of(admin, node, true), "uptime_seconds");
-        if (replica_keep_alive_ns(admin->replica, node) < keep_alive_ns ||
-            uptime_s < (int64_t)(keep_alive_ns / SECOND_NS))
+        if (repeat_ns(admin, node) == 0 || uptime_s < STARTING_SECONDS)
             return false;
     }
     return true;
 }
 
-void
-admin_send_report(struct skein_admin *admin, json_t *report)
+/* The part of @report whose change is news. A report may have been lost with a connection, so a new
+ * connection counts as news too. */
+static json_t *
+steady_part(const struct skein_admin *admin, json_t *report)
 {
     static const char *const drifting[] = {"uptime_seconds", "wall_ms", "memory_bytes",
                                            "disk_free_bytes"};
+    struct replica_link *link = replica_link_of(admin->replica);
+    struct replica_link_stats stats = {0};
+    json_t *steady = json_copy(report);
+    for (size_t i = 0; i < BASE_COUNT_OF(drifting); i++)
+        json_object_del(steady, drifting[i]);
+    if (link->ops->stats)
+        link->ops->stats(link, &stats);
+    json_object_set_new(steady, "connections",
+                        json_integer((json_int_t)stats.verdicts[LINK_WELCOME]));
+    return steady;
+}
+
+static void
+add_to_figure(json_t *report, const char *name, int64_t amount)
+{
+    int64_t value = admin_integer_or(report, name, -1);
+    if (value >= 0 && value <= ADMIN_INTEGER_MAX)
+        json_object_set_new(report, name, json_integer(value + amount));
+}
+
+/* A quiet member does not report that time passes, so the clocks in its report are advanced here.
+ */
+static void
+advance_clocks(struct skein_admin *admin)
+{
+    for (size_t i = 0; i < BASE_COUNT_OF(admin->peers.reports); i++) {
+        struct admin_report *report = &admin->peers.reports[i];
+        if (!report->value || report->node == admin->node || repeat_ns(admin, report->node) == 0 ||
+            !admin_report_of(admin, report->node, true))
+            continue;
+        int64_t age_s = (int64_t)((skein_now_ns() - report->received_ns) / SECOND_NS);
+        int64_t step_s = age_s - admin_integer(report->value, "advanced_seconds");
+        json_object_set_new(report->value, "advanced_seconds", json_integer(age_s));
+        add_to_figure(report->value, "uptime_seconds", step_s);
+        add_to_figure(report->value, "wall_ms", step_s * 1000);
+    }
+}
+
+void
+admin_send_report(struct skein_admin *admin, json_t *report)
+{
     struct admin_peers *peers = &admin->peers;
-    uint64_t keep_alive_ns =
-        admin->replica ? replica_keep_alive_ns(admin->replica, admin->node) : 0;
-    if (keep_alive_ns > SECOND_NS) {
-        json_t *steady = json_copy(report);
-        for (size_t i = 0; i < BASE_COUNT_OF(drifting); i++)
-            json_object_del(steady, drifting[i]);
+    uint64_t interval_ns = repeat_ns(admin, admin->node);
+    if (interval_ns != 0) {
+        json_t *steady = steady_part(admin, report);
         bool has_news = !json_equal(steady, peers->told);
         json_decref(peers->told);
         peers->told = steady;
-        if (!has_news && skein_deadline_in(SECOND_NS) < peers->told_ns + keep_alive_ns &&
-            all_members_can_wait(admin, keep_alive_ns))
+        advance_clocks(admin);
+        if (!has_news && skein_now_ns() < peers->told_ns + interval_ns &&
+            all_members_can_wait(admin))
             return;
         peers->told_ns = skein_now_ns();
     }
@@ -124,11 +177,24 @@ admin_keep_report(struct skein_admin *admin, uint32_t node, json_t *report)
     /* The clocks are compared on arrival, so the time in transit counts as being behind. */
     int64_t wall_ms = admin_integer(report, "wall_ms");
     json_object_del(report, "clock_ahead_ms");
+    json_object_del(report, "advanced_seconds");
     if (wall_ms > 0 && wall_ms <= ADMIN_INTEGER_MAX)
         json_object_set_new(report, "clock_ahead_ms",
                             json_integer(wall_ms - (int64_t)(skein_wall_ns() / MS_NS)));
     json_decref(slot->value);
     *slot = (struct admin_report){node, skein_now_ns(), json_incref(report)};
+}
+
+static bool
+is_current(const struct skein_admin *admin, const struct admin_report *report)
+{
+    uint64_t age_ns = skein_now_ns() - report->received_ns;
+    uint64_t silent_ns = detector_silent_ns(admin->replica, report->node);
+    if (age_ns <= silent_ns)
+        return true;
+    /* A quiet member would have reported a change, provided that it is still up. */
+    return age_ns <= silent_ns + repeat_ns(admin, report->node) &&
+           detector_hears(admin->replica, report->node);
 }
 
 json_t *
@@ -138,16 +204,14 @@ admin_report_of(const struct skein_admin *admin, uint32_t node, bool fresh)
         if (admin->peers.reports[i].node != node)
             continue;
         const struct admin_report *report = &admin->peers.reports[i];
-        bool is_old =
-            skein_now_ns() - report->received_ns > detector_silent_ns(admin->replica, node);
-        return fresh && is_old ? NULL : report->value;
+        return !fresh || is_current(admin, report) ? report->value : NULL;
     }
     return NULL;
 }
 
 /* ---- calls ---- */
 
-/* The answer is made here, whichever node has asked. */
+/* Runs an operation on this node, for a peer or for the node itself. */
 static json_t *
 answer(struct skein_admin *admin, const char *operation, json_t *args)
 {
@@ -189,7 +253,7 @@ path_to(void *arg, uint32_t node, struct peer_path *out_path)
     return replica_peer_path(((const struct ask *)arg)->admin->replica, node, out_path);
 }
 
-/* Raft judges a node while it leads. Once it has been replaced, its answer is late or lost. */
+/* A node that leads is waited for, because Raft replaces it if it has failed. */
 static uint64_t
 excuse_leader(void *arg)
 {

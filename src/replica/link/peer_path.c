@@ -14,6 +14,7 @@
 #define GRACE_DOUBLINGS_MAX 10u
 /* After a pause in the probing, this many probes must confirm that the path is still mute. */
 #define CONFIRMING_COUNT 3u
+#define SAMPLE_KEEP_ALIVES 3u
 
 static uint64_t
 election_ns(const struct peer_path *path)
@@ -119,14 +120,22 @@ can_time_probe(const struct peer_path *path, uint64_t now_ns)
     return evidence->unanswered_count == 0 && now_ns >= evidence->checked_ns + pause_ns;
 }
 
+/* In a quiet cluster, an old sample of the round trip is used for longer. */
+static bool
+needs_round_trip(const struct peer_path *path, uint64_t now_ns)
+{
+    uint64_t keep_alive_ns = timeout_keep_alive_ns(path->options->tick_ns);
+    uint64_t extra_ns = keep_alive_ns > SECOND_NS ? SAMPLE_KEEP_ALIVES * keep_alive_ns : 0;
+    return peer_table_needs_round_trip(path->table, path->node, amount_less(now_ns, extra_ns));
+}
+
 void
 peer_path_check(const struct peer_path *path, uint64_t now_ns)
 {
     bool is_doubted = peer_table_is_silent(path->table, path->node)
                           ? now_ns >= earliest_check_ns(path)
                           : now_ns >= peer_path_check_ns(path);
-    bool is_timed = !is_doubted && peer_table_needs_round_trip(path->table, path->node, now_ns) &&
-                    can_time_probe(path, now_ns);
+    bool is_timed = !is_doubted && needs_round_trip(path, now_ns) && can_time_probe(path, now_ns);
     if (!is_doubted && !is_timed)
         return;
     path->evidence->checked_ns = now_ns;
