@@ -18,7 +18,7 @@ extern "C" {
  *     rc = skein_admin_open(&admin, replica, &options, why);
  *     rc = skein_admin_publish(admin, "import.done", "42 rows imported", NULL, deadline_ns);
  *     skein_admin_close(admin);
- *     skein_replica_stop(replica, deadline_ns);
+ *     skein_replica_close(replica, deadline_ns);
  *
  * A node with a key also serves the API over QUIC, on its peer port. Open it on every node, so that
  * each can show and reach the others. All functions and callbacks run on the replica's shard, in a
@@ -56,7 +56,7 @@ struct skein_admin_key_call {
     /* Results. The value that was found comes from skein_alloc, and the caller frees it. */
     void *found;
     size_t found_bytes;
-    char why[SKEIN_REPLICA_WHY_BYTES]; /* may explain an error */
+    char why[SKEIN_WHY_BYTES_MAX]; /* may explain an error */
 };
 
 #define SKEIN_ADMIN_LATENCY_COUNT 2
@@ -111,10 +111,10 @@ struct skein_admin_options {
  */
 int skein_admin_open(struct skein_admin **out_admin, struct skein_replica *replica,
                      const struct skein_admin_options *options,
-                     char out_why[SKEIN_REPLICA_WHY_BYTES]) SKEIN_MUST_CHECK;
+                     char out_why[SKEIN_WHY_BYTES_MAX]) SKEIN_MUST_CHECK;
 
 /* skein_admin_close - end all requests and free @admin, which may be NULL. Call it before
- * skein_replica_stop, with no other call on @admin in progress. Suspends. */
+ * skein_replica_close, with no other call on @admin in progress. Suspends. */
 void skein_admin_close(struct skein_admin *admin);
 
 /* skein_admin_url - the dashboard's address, such as "http://127.0.0.1:8080"; "" without HTTP. */

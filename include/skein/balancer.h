@@ -82,20 +82,20 @@ struct skein_pick {
 struct skein_balancer;
 
 /*
- * skein_balancer_open - create a balancer without targets.
+ * skein_balancer_open_why - create a balancer without targets.
+ * @out_why: NULL, or receives the cause of an error and its fix.
  * **Returns** 0; -SKEIN_EINVALID if an option is out of range.
- * **Old form.** skein_balancer_open_why also says why it failed.
- */
-int skein_balancer_open(struct skein_balancer **out_balancer,
-                        const struct skein_balancer_options *options) SKEIN_MUST_CHECK;
-
-/*
- * skein_balancer_open_why - skein_balancer_open, with the cause of an error and its fix in
- * @out_why, which may be NULL.
  */
 int skein_balancer_open_why(struct skein_balancer **out_balancer,
                             const struct skein_balancer_options *options,
-                            char out_why[SKEIN_WHY_BYTES]) SKEIN_MUST_CHECK;
+                            char out_why[256]) SKEIN_MUST_CHECK;
+
+/*
+ * skein_balancer_open - the same as skein_balancer_open_why, without the text of an error.
+ * **Old form.** Use skein_balancer_open_why.
+ */
+int skein_balancer_open(struct skein_balancer **out_balancer,
+                        const struct skein_balancer_options *options) SKEIN_MUST_CHECK SKEIN_OLD_FORM(skein_balancer_open_why);
 
 /* skein_balancer_close - free a balancer. @balancer may be NULL. */
 void skein_balancer_close(struct skein_balancer *balancer);

@@ -17,13 +17,14 @@ extern "C" {
 
 /*
  * Nodes that find each other, detect failures by gossip and exchange messages. No Raft is needed.
+ * For a cluster that replicates a state, use skein/node.h instead.
  *
  *     struct skein_cluster_options options = SKEIN_CLUSTER_OPTIONS_INIT;
  *     options.discover = "dns:workers.example.org";
  *     options.secret = secret;
  *     options.tags = "role=worker";
  *     options.on_message = on_message;
- *     rc = skein_cluster_open(&cluster, &options, why);
+ *     rc = skein_gossip_cluster_open(&cluster, &options, why);
  *
  *     struct skein_cluster_send_options ordered = {.guarantee = SKEIN_CLUSTER_ORDERED};
  *     rc = skein_cluster_send_tag(cluster, "role=worker", "hello", 5, &ordered, NULL, deadline_ns);
@@ -41,7 +42,6 @@ extern "C" {
 struct skein_cluster;
 struct skein_dns;
 
-#define SKEIN_CLUSTER_WHY_BYTES 512
 #define SKEIN_CLUSTER_PORT 7301
 #define SKEIN_CLUSTER_NAME_BYTES 64  /* of a cluster, a node or a zone, with the NUL */
 #define SKEIN_CLUSTER_TAGS_BYTES 256 /* all tags of a node, with the NUL */
@@ -144,8 +144,9 @@ struct skein_cluster_options {
 /* ---- opening and closing ---- */
 
 /*
- * skein_cluster_open - start a node, which looks for the others in the background. The call waits
- * for another node only to redeem a ticket. **Runs on** a fiber with SKEIN_STACK_LARGE, suspends.
+ * skein_gossip_cluster_open - start a gossip node, which looks for the others in the background.
+ * The call waits for another node only to redeem a ticket. **Runs on** a fiber with
+ * SKEIN_STACK_LARGE, suspends.
  * **Returns** 0, or with a message in @out_why:
  * - -SKEIN_EINVALID: an option is malformed or out of range.
  * - -SKEIN_EIDENTITY: the ticket is unknown to its issuer, used or expired.
@@ -153,9 +154,17 @@ struct skein_cluster_options {
  * - -SKEIN_ECORRUPT: a file in data_dir is damaged.
  * - -EADDRINUSE, or another error of a socket or a file.
  */
+int skein_gossip_cluster_open(struct skein_cluster **out_cluster,
+                       const struct skein_cluster_options *options,
+                       char out_why[SKEIN_WHY_BYTES_MAX]) SKEIN_MUST_CHECK;
+
+/*
+ * skein_cluster_open - the same as skein_gossip_cluster_open.
+ * **Old form.** Use skein_gossip_cluster_open.
+ */
 int skein_cluster_open(struct skein_cluster **out_cluster,
                        const struct skein_cluster_options *options,
-                       char out_why[SKEIN_CLUSTER_WHY_BYTES]) SKEIN_MUST_CHECK;
+                       char out_why[SKEIN_WHY_BYTES_MAX]) SKEIN_MUST_CHECK SKEIN_OLD_FORM(skein_gossip_cluster_open);
 
 /*
  * skein_cluster_close - announce that this node leaves, and free it. Queued messages are reported
@@ -303,6 +312,11 @@ int skein_cluster_send_tag(struct skein_cluster *cluster, const char *tag, const
 
 /* skein_cluster_flush - wait until every queued message has its outcome. **Returns** 0. */
 int skein_cluster_flush(struct skein_cluster *cluster, uint64_t deadline_ns) SKEIN_MUST_CHECK;
+
+#ifndef SKEIN_NO_OLD_FORMS
+/* **Old form.** Use SKEIN_WHY_BYTES_MAX. */
+#define SKEIN_CLUSTER_WHY_BYTES 512
+#endif
 
 #ifdef __cplusplus
 }

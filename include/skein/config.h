@@ -277,7 +277,7 @@ void skein_config_on_change(struct skein_config *config,
  * -SKEIN_EREFUSED for an option that is not `live`; -SKEIN_EINVALID for a bad value or relation.
  */
 int skein_config_set(struct skein_config *config, const struct skein_setting *changes, size_t count,
-                     char out_why[512]) SKEIN_MUST_CHECK;
+                     char out_why[SKEIN_WHY_BYTES_MAX]) SKEIN_MUST_CHECK;
 
 /*
  * skein_config_reload - read the file again, and apply the `live` options that have changed in it.

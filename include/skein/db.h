@@ -18,7 +18,7 @@ extern "C" {
 /*
  * PostgreSQL, MySQL or MariaDB, and SQLite for fibers, behind one interface.
  *
- *     rc = skein_db_open(&db, "postgresql://app@localhost/shop", NULL, &error, deadline_ns);
+ *     rc = skein_db_open_why(&db, "postgresql://app@localhost/shop", NULL, why, deadline_ns);
  *     struct skein_db_value params[] = {skein_db_int(100)};
  *     rc = skein_db_query(db, "SELECT name FROM items WHERE price < $1", params, 1, deadline_ns);
  *     while (rc >= 0 && (rc = skein_db_next(db, &row, deadline_ns)) > 0)
@@ -180,28 +180,29 @@ struct skein_db_options {
     }
 
 /*
- * skein_db_open - connect to the database at @url. @options and @out_error may be NULL.
+ * skein_db_open_why - connect to the database at @url. @options may be NULL.
  *
  *     postgresql://user:password@host:5432/name?sslmode=verify-full&sslrootcert=ca.pem
  *     mysql://user:password@host:3306/name?sslmode=verify-full&sslrootcert=ca.pem
  *     sqlite:data/app.db
  *
+ * @out_why: NULL, or receives the cause of an error and its fix.
  * **Returns** 0; -SKEIN_EINVALID for a malformed URL or option; -EOPNOTSUPP if the build lacks that
  * database; -SKEIN_EIDENTITY if the login or the server's certificate is refused; -SKEIN_EREFUSED
  * if the database cannot be opened; -SKEIN_ECLOSED if the server cannot be reached; -SKEIN_EBUSY;
  * -SKEIN_ETIMEDOUT; -SKEIN_ECANCELED.
- * **Old form.** skein_db_open_why reports the text as other calls do.
- */
-int skein_db_open(struct skein_db **out_db, const char *url, const struct skein_db_options *options,
-                  struct skein_db_error *out_error, uint64_t deadline_ns) SKEIN_MUST_CHECK;
-
-/*
- * skein_db_open_why - skein_db_open, with the cause of an error and its fix in @out_why, which may
- * be NULL.
  */
 int skein_db_open_why(struct skein_db **out_db, const char *url,
-                      const struct skein_db_options *options, char out_why[SKEIN_WHY_BYTES],
+                      const struct skein_db_options *options, char out_why[256],
                       uint64_t deadline_ns) SKEIN_MUST_CHECK;
+
+/*
+ * skein_db_open - the same as skein_db_open_why, but the text of an error goes to @out_error, which
+ * may be NULL.
+ * **Old form.** Use skein_db_open_why.
+ */
+int skein_db_open(struct skein_db **out_db, const char *url, const struct skein_db_options *options,
+                  struct skein_db_error *out_error, uint64_t deadline_ns) SKEIN_MUST_CHECK SKEIN_OLD_FORM(skein_db_open_why);
 
 /* skein_db_close - close a connection, which rolls back its transaction. @db may be NULL. */
 void skein_db_close(struct skein_db *db);
@@ -334,29 +335,32 @@ struct skein_db_pool_options {
     }
 
 /*
- * skein_db_pool_open - create a pool without connecting. Strings are copied, and @options and
- * @out_error may be NULL. **Returns** 0; -SKEIN_EINVALID for a bad option, an unknown kind of URL
- * or an in-memory database; -EOPNOTSUPP; or an error of skein_pool_open.
- * **Old form.** skein_db_pool_open_why reports the text as other calls do.
- */
-int skein_db_pool_open(struct skein_db_pool **out_pool, const char *url,
-                       const struct skein_db_pool_options *options,
-                       struct skein_db_error *out_error) SKEIN_MUST_CHECK;
-
-/*
- * skein_db_pool_open_why - skein_db_pool_open, with the cause of an error and its fix in @out_why,
- * which may be NULL.
+ * skein_db_pool_open_why - create a pool without connecting. Strings are copied, and @options may
+ * be NULL.
+ * @out_why: NULL, or receives the cause of an error and its fix.
+ * **Returns** 0; -SKEIN_EINVALID for a bad option, an unknown kind of URL
+ * or an in-memory database; -EOPNOTSUPP; or an error of skein_pool_open_why.
  */
 int skein_db_pool_open_why(struct skein_db_pool **out_pool, const char *url,
                            const struct skein_db_pool_options *options,
-                           char out_why[SKEIN_WHY_BYTES]) SKEIN_MUST_CHECK;
+                           char out_why[256]) SKEIN_MUST_CHECK;
+
+/*
+ * skein_db_pool_open - the same as skein_db_pool_open_why, but the text of an error goes to
+ * @out_error, which may be NULL.
+ * **Old form.** Use skein_db_pool_open_why.
+ */
+int skein_db_pool_open(struct skein_db_pool **out_pool, const char *url,
+                       const struct skein_db_pool_options *options,
+                       struct skein_db_error *out_error) SKEIN_MUST_CHECK SKEIN_OLD_FORM(skein_db_pool_open_why);
 
 /* skein_db_pool_close - wait for all connections to be released, and free the pool or NULL. */
 void skein_db_pool_close(struct skein_db_pool *pool);
 
 /*
  * skein_db_acquire - take a connection from the pool, in FIFO order. @out_error may be NULL.
- * **Returns** 0; -SKEIN_EAGAIN if waiter_count_max fibers are waiting; an error of skein_db_open.
+ * **Returns** 0; -SKEIN_EAGAIN if waiter_count_max fibers are waiting; an error of
+ * skein_db_open_why.
  */
 int skein_db_acquire(struct skein_db_pool *pool, struct skein_db **out_db,
                      struct skein_db_error *out_error, uint64_t deadline_ns) SKEIN_MUST_CHECK;
@@ -540,11 +544,11 @@ struct skein_db_notification {
 /*
  * skein_db_listener_open - connect a listener to @url. @options and @out_why may be NULL.
  * **Returns** 0; -EOPNOTSUPP on another database, or behind a pooler in transaction mode;
- * -SKEIN_EREFUSED on a standby; an error of skein_db_open.
+ * -SKEIN_EREFUSED on a standby; an error of skein_db_open_why.
  */
 int skein_db_listener_open(struct skein_db_listener **out_listener, const char *url,
                            const struct skein_db_listener_options *options,
-                           char out_why[SKEIN_WHY_BYTES], uint64_t deadline_ns) SKEIN_MUST_CHECK;
+                           char out_why[256], uint64_t deadline_ns) SKEIN_MUST_CHECK;
 
 /* skein_db_listener_close - free a listener on which no call is in progress, or NULL. */
 void skein_db_listener_close(struct skein_db_listener *listener);

@@ -245,7 +245,7 @@ public:
                       const skein_db_pool_options &options = SKEIN_DB_POOL_OPTIONS_INIT)
         : statements(nullptr, 30'000'000'000)
     {
-        char why[SKEIN_WHY_BYTES];
+        char why[SKEIN_WHY_BYTES_MAX];
         if (skein_db_pool_open_why(owned_.out(), url.c_str(), &options, why) < 0)
             throw std::invalid_argument(why);
         pool_ = owned_.get();

@@ -16,7 +16,7 @@ extern "C" {
 /*
  * A caching DNS resolver for fibers.
  *
- *     rc = skein_dns_open(&dns, &options);
+ *     rc = skein_dns_open_why(&dns, &options, why);
  *     rc = skein_dns_lookup(dns, "example.org", SKEIN_DNS_ANY, &addresses, deadline_ns);
  *
  * A lookup tries IP literals and localhost, the static entries, the hosts file, the cache and the
@@ -86,20 +86,20 @@ struct skein_dns_options {
     }
 
 /*
- * skein_dns_open - create a resolver and read its files. Either may be missing. Suspends.
+ * skein_dns_open_why - create a resolver and read its files. Either may be missing. Suspends.
+ * @out_why: NULL, or receives the cause of an error and its fix.
  * **Returns** 0; -SKEIN_EINVALID if an option is out of range; -SKEIN_ETOOBIG if a file exceeds 1
  * MiB; or an error of skein_file_pread.
- * **Old form.** skein_dns_open_why also says why it failed.
- */
-int skein_dns_open(struct skein_dns **out_dns,
-                   const struct skein_dns_options *options) SKEIN_MUST_CHECK;
-
-/*
- * skein_dns_open_why - skein_dns_open, with the cause of an error and its fix in @out_why, which
- * may be NULL.
  */
 int skein_dns_open_why(struct skein_dns **out_dns, const struct skein_dns_options *options,
-                       char out_why[SKEIN_WHY_BYTES]) SKEIN_MUST_CHECK;
+                       char out_why[256]) SKEIN_MUST_CHECK;
+
+/*
+ * skein_dns_open - the same as skein_dns_open_why, without the text of an error.
+ * **Old form.** Use skein_dns_open_why.
+ */
+int skein_dns_open(struct skein_dns **out_dns,
+                   const struct skein_dns_options *options) SKEIN_MUST_CHECK SKEIN_OLD_FORM(skein_dns_open_why);
 
 /* skein_dns_close - free a resolver that has no call in progress. @dns may be NULL. */
 void skein_dns_close(struct skein_dns *dns);

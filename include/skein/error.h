@@ -22,9 +22,24 @@ extern "C" {
 /* Marks a result that the caller must check. */
 #define SKEIN_MUST_CHECK __attribute__((warn_unused_result))
 
-/* The size of a message with the cause of an error and its fix, for an `out_why` argument. */
-#define SKEIN_WHY_BYTES 256
-/* Some calls write longer messages. A buffer of this size suits every `out_why`. */
+/*
+ * Marks an old form: a released function that keeps working, but that @current has replaced. If a
+ * program defines SKEIN_NO_OLD_FORMS before it includes any header of Skein, each use of an old
+ * form is an error that names the replacement. See docs/library/conventions.md.
+ */
+#ifndef SKEIN_NO_OLD_FORMS
+#define SKEIN_OLD_FORM(current)
+#elif defined(__clang__) || __GNUC__ >= 12
+#define SKEIN_OLD_FORM(current) __attribute__((unavailable("it is an old form; use " #current)))
+#else
+#define SKEIN_OLD_FORM(current) __attribute__((error("it is an old form; use " #current)))
+#endif
+
+/*
+ * The size of a buffer for the cause of an error and its fix. It suits the `out_why` of every call,
+ * also where the declaration names a smaller size. A callback of yours may write only as much as
+ * its declaration names.
+ */
 #define SKEIN_WHY_BYTES_MAX 512
 
 /* The value of the _INIT macro of an option struct whose defaults are all zero, in C and C++. */
@@ -75,6 +90,11 @@ const char *skein_error_name(int code);
  * **Returns** a static string, never NULL. For an errno value it is the C library's text.
  */
 const char *skein_error_text(int code);
+
+#ifndef SKEIN_NO_OLD_FORMS
+/* **Old form.** Use SKEIN_WHY_BYTES_MAX. */
+#define SKEIN_WHY_BYTES 256
+#endif
 
 #ifdef __cplusplus
 }

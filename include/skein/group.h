@@ -55,30 +55,30 @@ struct skein_group_options {
     }
 
 /*
- * skein_group_open - create a scheduling group on the current shard.
+ * skein_group_open_why - create a scheduling group on the current shard.
+ * @out_why: NULL, or receives the cause of an error and its fix.
  * **Returns** 0; -SKEIN_EINVALID for a bad option or parent; -SKEIN_EEXIST if the name is taken;
  * -SKEIN_EAGAIN at the shard's group_count_max.
- * **Old form.** skein_group_open_why also says why it failed.
- */
-int skein_group_open(struct skein_group **out_group,
-                     const struct skein_group_options *options) SKEIN_MUST_CHECK;
-
-/*
- * skein_group_open_why - skein_group_open, with the cause of an error and its fix in @out_why,
- * which may be NULL.
  */
 int skein_group_open_why(struct skein_group **out_group, const struct skein_group_options *options,
-                         char out_why[SKEIN_WHY_BYTES]) SKEIN_MUST_CHECK;
+                         char out_why[256]) SKEIN_MUST_CHECK;
+
+/*
+ * skein_group_open - the same as skein_group_open_why, without the text of an error.
+ * **Old form.** Use skein_group_open_why.
+ */
+int skein_group_open(struct skein_group **out_group,
+                     const struct skein_group_options *options) SKEIN_MUST_CHECK SKEIN_OLD_FORM(skein_group_open_why);
 
 /*
  * skein_group_open_all - create a top-level group on every shard of the runtime, so that calls
  * between shards stay in it. Each shard gets its own with skein_group_find. It suspends, and
  * ignores cancellation. @out_why may be NULL.
- * **Returns** 0, or an error of skein_group_open or skein_call, in which case no shard has a new
- * group.
+ * **Returns** 0, or an error of skein_group_open_why or skein_call, in which case no shard has a
+ * new group.
  */
 int skein_group_open_all(const char *name, uint32_t shares,
-                         char out_why[SKEIN_WHY_BYTES]) SKEIN_MUST_CHECK;
+                         char out_why[256]) SKEIN_MUST_CHECK;
 
 /*
  * skein_group_close - free a group that has no fibers or nested groups and is not a preset.

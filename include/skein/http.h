@@ -382,11 +382,11 @@ struct skein_http_server_options {
 /*
  * skein_http_server_start - start serving. @out_why, which may be NULL, explains a failure.
  * **Runs on** a fiber, suspends. **Returns** 0; -SKEIN_EINVALID if an option is out of range;
- * an error of skein_tls_open or of skein_net_listen (-EADDRINUSE ...).
+ * an error of skein_tls_open_why or of skein_net_listen (-EADDRINUSE ...).
  */
 int skein_http_server_start(struct skein_http_server **out_server,
                             const struct skein_http_server_options *options,
-                            char out_why[SKEIN_WHY_BYTES]) SKEIN_MUST_CHECK;
+                            char out_why[256]) SKEIN_MUST_CHECK;
 
 /* skein_http_server_port - the TCP port on which the server listens; 0 if it has none. */
 uint16_t skein_http_server_port(const struct skein_http_server *server);
@@ -412,9 +412,11 @@ void skein_http_server_serve(struct skein_http_server *server, struct skein_stre
 void skein_http_server_stop(struct skein_http_server *server, uint64_t deadline_ns);
 
 /*
- * skein_http_main - a complete server program: start a runtime on all processors, print "listening
+ * skein_http_main - a bare server program: start a runtime on all processors, print "listening
  * on ADDRESS", serve until SIGTERM or SIGINT, and drain for up to 10 s. A certificate whose files
- * change is reloaded within `tls_reload_ns`, and at SIGHUP. Errors go to standard error.
+ * change is reloaded within `tls_reload_ns`, and at SIGHUP. Errors go to standard error. A
+ * web service normally uses skein_http_main_with of skein/http_main.h, which adds routes, hooks,
+ * health probes and telemetry.
  * **Runs on** the main thread, outside any runtime. **Returns** the exit status, 0 or 1.
  */
 int skein_http_main(const struct skein_http_server_options *options);

@@ -15,7 +15,7 @@ extern "C" {
  *
  *     struct skein_http_request request = {.url = "https://example.org/"};
  *     struct skein_http_exchange *x;
- *     rc = skein_http_client_open(&client, NULL);
+ *     rc = skein_http_client_open_why(&client, NULL, why);
  *     rc = skein_http_fetch(client, &request, &x, deadline_ns);
  *     rc = skein_http_body(x, &text, &bytes, deadline_ns);
  *     skein_http_close(x);
@@ -77,22 +77,23 @@ struct skein_http_client_options {
     }
 
 /*
- * skein_http_client_open - create a client. @options may be NULL. No connection is made yet.
+ * skein_http_client_open_why - create a client. @options may be NULL. No connection is made yet.
  * **Runs on** a fiber.
+ * @out_why: NULL, or receives the cause of an error and its fix.
  * **Returns** 0; -SKEIN_EINVALID if an option is out of range or a backend or proxy is malformed;
- * -EOPNOTSUPP for SKEIN_HTTP_2 in a build without it; an error of skein_tls_open, which is logged.
- * **Old form.** skein_http_client_open_why also says why it failed.
- */
-int skein_http_client_open(struct skein_http_client **out_client,
-                           const struct skein_http_client_options *options) SKEIN_MUST_CHECK;
-
-/*
- * skein_http_client_open_why - skein_http_client_open, with the cause of an error and its fix in
- * @out_why, which may be NULL.
+ * -EOPNOTSUPP for SKEIN_HTTP_2 in a build without it; an error of skein_tls_open_why, which is
+ * logged.
  */
 int skein_http_client_open_why(struct skein_http_client **out_client,
                                const struct skein_http_client_options *options,
-                               char out_why[SKEIN_WHY_BYTES]) SKEIN_MUST_CHECK;
+                               char out_why[256]) SKEIN_MUST_CHECK;
+
+/*
+ * skein_http_client_open - the same as skein_http_client_open_why, without the text of an error.
+ * **Old form.** Use skein_http_client_open_why.
+ */
+int skein_http_client_open(struct skein_http_client **out_client,
+                           const struct skein_http_client_options *options) SKEIN_MUST_CHECK SKEIN_OLD_FORM(skein_http_client_open_why);
 /* skein_http_client_close - close all connections, after all exchanges were closed. @client may be
  * NULL. Suspends, also in a cancelled fiber. */
 void skein_http_client_close(struct skein_http_client *client);
@@ -115,7 +116,7 @@ struct skein_http_request {
     const void *body; /* only for skein_http_fetch */
     size_t body_bytes;
     bool idempotent; /* may be repeated although its method is POST or PATCH */
-    /* NULL, or SKEIN_WHY_BYTES that receive the reason for a failure, such as what is wrong with
+    /* NULL, or 256 bytes that receive the reason for a failure, such as what is wrong with
      * the server's certificate. */
     char *out_why;
 };

@@ -108,22 +108,22 @@ struct skein_http_limiter_options {
 #define SKEIN_HTTP_LIMITER_OPTIONS_INIT SKEIN_ZEROED
 
 /*
- * skein_http_limiter_open - the state of a rate limit, shared by all shards. It has a fixed size of
- * 512 KiB: clients are hashed to 65,536 buckets and share the limit if they collide. Needs no
- * shard.
+ * skein_http_limiter_open_why - the state of a rate limit, shared by all shards. It has a fixed
+ * size of 512 KiB: clients are hashed to 65,536 buckets and share the limit if they collide. Needs
+ * no shard.
+ * @out_why: NULL, or receives the cause of an error and its fix.
  * **Returns** 0; -SKEIN_EINVALID if an option is out of range.
- * **Old form.** skein_http_limiter_open_why also says why it failed.
- */
-int skein_http_limiter_open(struct skein_http_limiter **out_limiter,
-                            const struct skein_http_limiter_options *options) SKEIN_MUST_CHECK;
-
-/*
- * skein_http_limiter_open_why - skein_http_limiter_open, with the cause of an error and its fix in
- * @out_why, which may be NULL.
  */
 int skein_http_limiter_open_why(struct skein_http_limiter **out_limiter,
                                 const struct skein_http_limiter_options *options,
-                                char out_why[SKEIN_WHY_BYTES]) SKEIN_MUST_CHECK;
+                                char out_why[256]) SKEIN_MUST_CHECK;
+
+/*
+ * skein_http_limiter_open - the same as skein_http_limiter_open_why, without the text of an error.
+ * **Old form.** Use skein_http_limiter_open_why.
+ */
+int skein_http_limiter_open(struct skein_http_limiter **out_limiter,
+                            const struct skein_http_limiter_options *options) SKEIN_MUST_CHECK SKEIN_OLD_FORM(skein_http_limiter_open_why);
 /* skein_http_limiter_close - free the limiter, after its servers have stopped. @limiter may be
  * NULL. */
 void skein_http_limiter_close(struct skein_http_limiter *limiter);

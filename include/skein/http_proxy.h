@@ -78,7 +78,7 @@ struct skein_http_proxy_extras {
  */
 int skein_http_proxy_open(struct skein_http_proxy **out_proxy,
                           const struct skein_http_proxy_options *options,
-                          char out_why[SKEIN_WHY_BYTES]) SKEIN_MUST_CHECK;
+                          char out_why[256]) SKEIN_MUST_CHECK;
 
 /*
  * skein_http_proxy_open_with - the same with @extras, which may be NULL.
@@ -88,7 +88,7 @@ int skein_http_proxy_open(struct skein_http_proxy **out_proxy,
 int skein_http_proxy_open_with(struct skein_http_proxy **out_proxy,
                                const struct skein_http_proxy_options *options,
                                const struct skein_http_proxy_extras *extras,
-                               char out_why[SKEIN_WHY_BYTES]) SKEIN_MUST_CHECK;
+                               char out_why[256]) SKEIN_MUST_CHECK;
 
 /* skein_http_proxy_close - free @proxy, which may be NULL, after its servers have stopped. */
 void skein_http_proxy_close(struct skein_http_proxy *proxy);

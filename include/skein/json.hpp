@@ -147,7 +147,7 @@ struct json_text {
 
     std::string finish()
     {
-        char why[SKEIN_WHY_BYTES];
+        char why[SKEIN_WHY_BYTES_MAX];
         const char *text = nullptr;
         size_t bytes = 0;
         if (skein_json_finish(&out, &text, &bytes, why) < 0)

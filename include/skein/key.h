@@ -52,20 +52,20 @@ int skein_key_from_seed(struct skein_key *out_key,
                         const uint8_t seed[SKEIN_KEY_SEED_BYTES]) SKEIN_MUST_CHECK;
 
 /*
- * skein_key_load - read an unencrypted PKCS#8 file, PEM or DER, such as skein_key_store and
+ * skein_key_load_why - read an unencrypted PKCS#8 file, PEM or DER, such as skein_key_store and
  * `openssl genpkey -algorithm ed25519` write. **Runs on** a fiber, suspends.
+ * @out_why: NULL, or receives the cause of an error and its fix.
  * **Returns** 0; -SKEIN_EFORMAT if the file holds no unencrypted private key; -SKEIN_EINVALID if
  * the key is not Ed25519; an error of skein_file_load.
- * **Old form.** skein_key_load_why also says why it failed.
- */
-int skein_key_load(struct skein_key *out_key, const char *path) SKEIN_MUST_CHECK;
-
-/*
- * skein_key_load_why - skein_key_load, with the cause of an error and its fix in @out_why, which
- * may be NULL.
  */
 int skein_key_load_why(struct skein_key *out_key, const char *path,
-                       char out_why[SKEIN_WHY_BYTES]) SKEIN_MUST_CHECK;
+                       char out_why[256]) SKEIN_MUST_CHECK;
+
+/*
+ * skein_key_load - the same as skein_key_load_why, without the text of an error.
+ * **Old form.** Use skein_key_load_why.
+ */
+int skein_key_load(struct skein_key *out_key, const char *path) SKEIN_MUST_CHECK SKEIN_OLD_FORM(skein_key_load_why);
 
 /*
  * skein_key_store - write @key durably to a new PEM file with mode 0600. After a crash the file is
@@ -76,9 +76,9 @@ int skein_key_store(const struct skein_key *key, const char *path) SKEIN_MUST_CH
 
 /*
  * skein_key_error_text - describe an error of skein_key_load for a person. A static string.
- * **Old form.** skein_key_load_why gives this text, with the path.
+ * **Old form.** Use skein_key_load_why, which gives this text with the path.
  */
-const char *skein_key_error_text(int code);
+const char *skein_key_error_text(int code) SKEIN_OLD_FORM(skein_key_load_why);
 
 /* skein_key_sign - sign @count bytes. */
 void skein_key_sign(const struct skein_key *key, const void *data, size_t count,

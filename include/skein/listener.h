@@ -48,22 +48,23 @@ struct skein_listener_options {
 #define SKEIN_LISTENER_OPTIONS_INIT SKEIN_ZEROED
 
 /*
- * skein_listener_start - start listening on every shard. Runs in a fiber of a runtime and suspends.
+ * skein_listener_start_why - start listening on every shard. Runs in a fiber of a runtime and
+ * suspends.
+ * @out_why: NULL, or receives the cause of an error and its fix.
  * **Returns** 0; an error of skein_net_listen (without `share`, -EADDRINUSE even if the port's
  * owner would share it); -SKEIN_EINVALID for a Unix path or more than 15 options; -SKEIN_EAGAIN or
  * -ENOMEM if no fiber can be spawned.
- * **Old form.** skein_listener_start_why also says why it failed.
- */
-int skein_listener_start(struct skein_listener **out_listener,
-                         const struct skein_listener_options *options) SKEIN_MUST_CHECK;
-
-/*
- * skein_listener_start_why - skein_listener_start, with the cause of an error and its fix in
- * @out_why, which may be NULL.
  */
 int skein_listener_start_why(struct skein_listener **out_listener,
                              const struct skein_listener_options *options,
-                             char out_why[SKEIN_WHY_BYTES]) SKEIN_MUST_CHECK;
+                             char out_why[256]) SKEIN_MUST_CHECK;
+
+/*
+ * skein_listener_start - the same as skein_listener_start_why, without the text of an error.
+ * **Old form.** Use skein_listener_start_why.
+ */
+int skein_listener_start(struct skein_listener **out_listener,
+                         const struct skein_listener_options *options) SKEIN_MUST_CHECK SKEIN_OLD_FORM(skein_listener_start_why);
 
 /* skein_listener_port - get the port that the listener is bound to. */
 uint16_t skein_listener_port(const struct skein_listener *listener);

@@ -62,7 +62,7 @@ struct skein_machine_extras {
      * disk error, with a line in @out_why. It is asked after each apply and query. After a failure
      * their reply is dropped and the node stops. An error that would be the same on all nodes
      * belongs in the reply instead. */
-    int (*failure)(void *machine, char out_why[SKEIN_REPLICA_WHY_BYTES]);
+    int (*failure)(void *machine, char out_why[SKEIN_WHY_BYTES_MAX]);
 
     /* next_timer_ms - the log time at which the machine next has work, or UINT64_MAX. The leader
      * asks after each apply, so it must be quick. From that time on, the leader writes
@@ -122,10 +122,10 @@ struct skein_machine_extras {
 int skein_replica_open_with(struct skein_replica **out_replica,
                             const struct skein_replica_options *options,
                             const struct skein_machine_extras *extras,
-                            char out_why[SKEIN_REPLICA_WHY_BYTES]) SKEIN_MUST_CHECK;
+                            char out_why[SKEIN_WHY_BYTES_MAX]) SKEIN_MUST_CHECK;
 int skein_replica_recover_with(const char *data_dir, const struct skein_machine_ops *machine,
                                void *machine_config, const struct skein_machine_extras *extras,
-                               char out_why[SKEIN_REPLICA_WHY_BYTES]) SKEIN_MUST_CHECK;
+                               char out_why[SKEIN_WHY_BYTES_MAX]) SKEIN_MUST_CHECK;
 
 /* ---- for the callbacks of any machine ---- */
 

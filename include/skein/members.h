@@ -60,7 +60,7 @@ enum skein_members_kind {
  */
 int skein_members_change(struct skein_replica *replica, enum skein_members_kind kind,
                          const char *nodes, bool force, uint64_t *out_id,
-                         char out_why[SKEIN_REPLICA_WHY_BYTES]) SKEIN_MUST_CHECK;
+                         char out_why[SKEIN_WHY_BYTES_MAX]) SKEIN_MUST_CHECK;
 
 enum skein_members_state {
     SKEIN_MEMBERS_NONE,
@@ -107,7 +107,7 @@ uint32_t skein_members_list(struct skein_replica *replica,
  * if @node is not a responding voter.
  */
 int skein_members_transfer(struct skein_replica *replica, uint32_t node,
-                           char out_why[SKEIN_REPLICA_WHY_BYTES]) SKEIN_MUST_CHECK;
+                           char out_why[SKEIN_WHY_BYTES_MAX]) SKEIN_MUST_CHECK;
 
 #define SKEIN_TICKET_TEXT_BYTES 4608
 
@@ -121,7 +121,7 @@ int skein_members_transfer(struct skein_replica *replica, uint32_t node,
  */
 int skein_members_invite(struct skein_replica *replica, const char *node, bool learner,
                          uint64_t valid_s, char out_ticket[SKEIN_TICKET_TEXT_BYTES],
-                         char out_why[SKEIN_REPLICA_WHY_BYTES]) SKEIN_MUST_CHECK;
+                         char out_why[SKEIN_WHY_BYTES_MAX]) SKEIN_MUST_CHECK;
 
 /* skein_members_key - get the public key that the member list has for @node.
  * **Returns** 0; -SKEIN_ENOTFOUND if @node is not a member or has no key. */

@@ -256,8 +256,14 @@ uint64_t skein_summary_sum(const struct skein_summary *summary);
 
 struct skein_snapshot;
 
-/* skein_snapshot_open - create an empty metrics snapshot. */
-struct skein_snapshot *skein_snapshot_open(void);
+/* skein_metrics_snapshot_open - create an empty metrics snapshot. */
+struct skein_snapshot *skein_metrics_snapshot_open(void);
+
+/*
+ * skein_snapshot_open - the same as skein_metrics_snapshot_open.
+ * **Old form.** Use skein_metrics_snapshot_open.
+ */
+struct skein_snapshot *skein_snapshot_open(void) SKEIN_OLD_FORM(skein_metrics_snapshot_open);
 
 /* skein_snapshot_close - free a metrics snapshot. */
 void skein_snapshot_close(struct skein_snapshot *snapshot);

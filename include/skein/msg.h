@@ -20,7 +20,7 @@ extern "C" {
  *
  *     struct skein_msg_socket *socket;
  *     struct skein_msg request = skein_msg_of("hello", 5), reply;
- *     char why[SKEIN_MSG_WHY_BYTES];
+ *     char why[SKEIN_WHY_BYTES_MAX];
  *
  *     rc = skein_msg_open(&socket, SKEIN_MSG_REQ, NULL, why);
  *     rc = skein_msg_connect(socket, "tcp://127.0.0.1:7000", NULL, why);
@@ -48,7 +48,6 @@ struct skein_msg_socket;
 struct skein_msg_transport;
 
 #define SKEIN_MSG_NOW UINT64_C(0)
-#define SKEIN_MSG_WHY_BYTES 256
 #define SKEIN_MSG_URL_BYTES 256
 #define SKEIN_MSG_TOPIC_BYTES_MAX 65000
 #define SKEIN_MSG_PART_COUNT_MAX 1024
@@ -391,7 +390,7 @@ struct skein_msg_endpoint_options {
  */
 int skein_msg_open(struct skein_msg_socket **out_socket, enum skein_msg_pattern pattern,
                    const struct skein_msg_options *options,
-                   char out_why[SKEIN_MSG_WHY_BYTES]) SKEIN_MUST_CHECK;
+                   char out_why[256]) SKEIN_MUST_CHECK;
 
 /* Further options of a socket. Messages and the manual write their names in lower case. */
 enum skein_msg_option_name {
@@ -432,7 +431,7 @@ enum skein_msg_option_name {
  * **Returns** 0; -SKEIN_EINVALID if the name or value is out of range, or the socket has endpoints.
  */
 int skein_msg_set(struct skein_msg_socket *socket, enum skein_msg_option_name name, uint64_t value,
-                  char out_why[SKEIN_MSG_WHY_BYTES]) SKEIN_MUST_CHECK;
+                  char out_why[256]) SKEIN_MUST_CHECK;
 
 /*
  * skein_msg_listen - accept peers at @url: tcp://HOST:PORT, ipc://PATH, ipc://@NAME or
@@ -446,7 +445,7 @@ int skein_msg_set(struct skein_msg_socket *socket, enum skein_msg_option_name na
  */
 int skein_msg_listen(struct skein_msg_socket *socket, const char *url,
                      const struct skein_msg_endpoint_options *options,
-                     char out_why[SKEIN_MSG_WHY_BYTES]) SKEIN_MUST_CHECK;
+                     char out_why[256]) SKEIN_MUST_CHECK;
 
 /*
  * skein_msg_connect - keep a connection to @url. It connects in the background, also to a listener
@@ -457,7 +456,7 @@ int skein_msg_listen(struct skein_msg_socket *socket, const char *url,
  */
 int skein_msg_connect(struct skein_msg_socket *socket, const char *url,
                       const struct skein_msg_endpoint_options *options,
-                      char out_why[SKEIN_MSG_WHY_BYTES]) SKEIN_MUST_CHECK;
+                      char out_why[256]) SKEIN_MUST_CHECK;
 
 /* skein_msg_endpoint_url - the URL of an endpoint, with the port that was picked, or NULL if there
  * is no such endpoint. The text lives as long as the endpoint. Does not suspend. */
@@ -729,6 +728,11 @@ void skein_msg_peers_visit(struct skein_msg_socket *socket,
 const char *skein_msg_pattern_name(enum skein_msg_pattern pattern);
 const char *skein_msg_dialect_name(enum skein_msg_dialect dialect);
 const char *skein_msg_drop_name(enum skein_msg_drop reason);
+
+#ifndef SKEIN_NO_OLD_FORMS
+/* **Old form.** Use SKEIN_WHY_BYTES_MAX. */
+#define SKEIN_MSG_WHY_BYTES 256
+#endif
 
 #ifdef __cplusplus
 }

@@ -22,7 +22,7 @@ extern "C" {
  *     rc = skein_msgt_connect(socket, "tcp://127.0.0.1:7000", NULL, why);
  *     rc = skein_msgt_request(socket, &request, &reply, 1000);
  *     fwrite(reply->body.data, 1, reply->body.count, stdout);
- *     skein_msgt_free(reply);
+ *     skein_msgt_release(reply);
  *     skein_msgt_close(socket);
  *
  * Each function does what its namesake in skein/msg.h does, with the same options and errors, and
@@ -60,21 +60,21 @@ struct skein_tls_options;
  */
 int skein_msgt_open(struct skein_msgt **out_socket, enum skein_msg_pattern pattern,
                     const struct skein_msg_options *options,
-                    char out_why[SKEIN_MSG_WHY_BYTES]) SKEIN_MUST_CHECK;
+                    char out_why[256]) SKEIN_MUST_CHECK;
 
 /* skein_msgt_set - set an option before the first endpoint. **Returns** as skein_msg_set. */
 int skein_msgt_set(struct skein_msgt *socket, enum skein_msg_option_name name, uint64_t value,
-                   char out_why[SKEIN_MSG_WHY_BYTES]) SKEIN_MUST_CHECK;
+                   char out_why[256]) SKEIN_MUST_CHECK;
 
 /* skein_msgt_listen - accept peers at @url. **Returns** the endpoint's number. */
 int skein_msgt_listen(struct skein_msgt *socket, const char *url,
                       const struct skein_msg_endpoint_options *options,
-                      char out_why[SKEIN_MSG_WHY_BYTES]) SKEIN_MUST_CHECK;
+                      char out_why[256]) SKEIN_MUST_CHECK;
 
 /* skein_msgt_connect - keep a connection to @url. **Returns** the endpoint's number. */
 int skein_msgt_connect(struct skein_msgt *socket, const char *url,
                        const struct skein_msg_endpoint_options *options,
-                       char out_why[SKEIN_MSG_WHY_BYTES]) SKEIN_MUST_CHECK;
+                       char out_why[256]) SKEIN_MUST_CHECK;
 
 /* skein_msgt_endpoint_url - copy the URL of an endpoint, with the port that was picked.
  * **Returns** 0; -SKEIN_ENOTFOUND if there is no such endpoint. */
@@ -90,7 +90,7 @@ int skein_msgt_endpoint_close(struct skein_msgt *socket, int endpoint);
 int skein_msgt_disconnect(struct skein_msgt *socket, uint64_t peer_id);
 
 /* skein_msgt_tls_open - make a context for tls:// and quic:// endpoints (skein/msg_tls.h). Any
- * socket may use it, and skein_tls_close runs on any thread. **Returns** as skein_tls_open. */
+ * socket may use it, and skein_tls_close runs on any thread. **Returns** as skein_tls_open_why. */
 int skein_msgt_tls_open(struct skein_msgt *socket, struct skein_tls **out_tls,
                         const struct skein_tls_options *options,
                         struct skein_tls_error *out_error) SKEIN_MUST_CHECK;
@@ -141,7 +141,7 @@ int skein_msgt_reply_lent(struct skein_msgt *socket, const struct skein_msg *req
                           const struct skein_msg *reply, void (*release)(void *arg), void *arg,
                           int timeout_ms) SKEIN_MUST_CHECK;
 
-/* skein_msgt_recv - wait for a message, and free it with skein_msgt_free. **Returns** 0. */
+/* skein_msgt_recv - wait for a message, and free it with skein_msgt_release. **Returns** 0. */
 int skein_msgt_recv(struct skein_msgt *socket, struct skein_msg **out_message,
                     int timeout_ms) SKEIN_MUST_CHECK;
 
@@ -198,10 +198,16 @@ void skein_msgt_request_end(struct skein_msgt_pending *pending);
  * peer. **Returns** 0; -SKEIN_ENOTFOUND if it has had its outcome; -EOPNOTSUPP. */
 int skein_msgt_request_cancel(struct skein_msgt *socket, uint64_t tag);
 
-/* skein_msgt_free - free a received message, on any thread, also after its socket was closed.
+/* skein_msgt_release - free a received message, on any thread, also after its socket was closed.
  * Messages share buffers, so until then it keeps up to 64 KiB allocated, or 256 KiB if the message
  * has 32 KiB or more. @message may be NULL. */
-void skein_msgt_free(struct skein_msg *message);
+void skein_msgt_release(struct skein_msg *message);
+
+/*
+ * skein_msgt_free - the same as skein_msgt_release.
+ * **Old form.** Use skein_msgt_release.
+ */
+void skein_msgt_free(struct skein_msg *message) SKEIN_OLD_FORM(skein_msgt_release);
 
 /* skein_msgt_subscribe - receive the topics that match @filter. **Returns** 0. */
 int skein_msgt_subscribe(struct skein_msgt *socket, const void *filter,
@@ -267,7 +273,7 @@ int skein_msgt_stats_read(struct skein_msgt *socket,
 
 /* skein_msgt_last_error - copy the text of skein_msg_last_error. It explains a timeout or a
  * refusal, and never waits. **Returns** @out_text. */
-const char *skein_msgt_last_error(struct skein_msgt *socket, char out_text[SKEIN_MSG_WHY_BYTES]);
+const char *skein_msgt_last_error(struct skein_msgt *socket, char out_text[256]);
 
 /*
  * skein_msgt_call - run @fn in a fiber of the background thread, where it can use the rest of

@@ -23,9 +23,14 @@ extern "C" {
  *     options.stop = close_my_port;
  *     return skein_node_main(&options, argc, argv);
  *
- * Your handlers then call skein_node_write and skein_node_read, on any shard of any node. The
- * machine is that of skein/replica.h. Its name, of 1 to 32 letters, digits, "-", "_" and ".", is
- * the service's. See docs/library/services.md and examples/job_queue.
+ * Your handlers then write and read with one call, on any shard of any node:
+ *
+ *     struct skein_partition_request request = {.command = "add", .command_bytes = 3};
+ *     request.write = true;
+ *     rc = skein_node_request(node, &request, &reply, skein_deadline_in(2 * SKEIN_SECOND));
+ *
+ * The machine is that of skein/replica.h. Its name, of 1 to 32 letters, digits, "-", "_" and ".",
+ * is the service's. See docs/library/services.md and examples/job_queue.
  */
 
 struct skein_node;
@@ -51,7 +56,7 @@ struct skein_node_options {
      * suspend. Return the port that was bound, 0 if there is none, or a negative code with a line
      * in @out_why. There may be no leader yet, and after an error `stop` is not called. */
     int (*start)(void *arg, struct skein_node *node, const char *listen,
-                 char out_why[SKEIN_REPLICA_WHY_BYTES]);
+                 char out_why[SKEIN_WHY_BYTES_MAX]);
     /* stop - undo a successful `start`: finish the requests in flight until @deadline_ns, and
      * return when no call on the node is in progress. */
     void (*stop)(void *arg, uint64_t deadline_ns);
@@ -97,14 +102,14 @@ int skein_node_main(const struct skein_node_options *options, int argc, char **a
  * -SKEIN_ECANCELED; an error of skein_replica_open, of skein_admin_open or of `start`.
  */
 int skein_node_open(struct skein_node **out_node, const struct skein_node_options *options,
-                    int argc, char **argv, char out_why[SKEIN_REPLICA_WHY_BYTES]) SKEIN_MUST_CHECK;
+                    int argc, char **argv, char out_why[SKEIN_WHY_BYTES_MAX]) SKEIN_MUST_CHECK;
 
 /*
  * skein_node_wait - suspend until the node stops serving. Close it then. **Runs on** shard 0.
  * **Returns** -SKEIN_ECANCELED, or with a line in @out_why: -SKEIN_EREMOVED if it was removed from
  * the cluster and should stay down; any other error if it should be opened again, such as a disk's.
  */
-int skein_node_wait(struct skein_node *node, char out_why[SKEIN_REPLICA_WHY_BYTES]);
+int skein_node_wait(struct skein_node *node, char out_why[SKEIN_WHY_BYTES_MAX]);
 
 /*
  * skein_node_close - call `stop`, transfer leadership, and free @node, which may be NULL. Each step
@@ -113,28 +118,51 @@ int skein_node_wait(struct skein_node *node, char out_why[SKEIN_REPLICA_WHY_BYTE
 void skein_node_close(struct skein_node *node);
 
 /*
- * skein_node_write, skein_node_read - run one command on the leader, within --command-timeout-ms.
- * @key selects the partition, so the command may touch only data of keys with the same hash slot.
- * The state machine gets only @command, which must therefore contain the key too. Both run in a
- * fiber on any shard, and suspend.
- * **Returns** the same as skein_replica_write; -EOPNOTSUPP on a witness of an unpartitioned
- * cluster.
- */
-ssize_t skein_node_write(struct skein_node *node, const void *key, size_t key_bytes,
-                         const void *command, size_t count, void *reply,
-                         size_t capacity) SKEIN_MUST_CHECK;
-ssize_t skein_node_read(struct skein_node *node, const void *key, size_t key_bytes,
-                        const void *command, size_t count, void *reply,
-                        size_t capacity) SKEIN_MUST_CHECK;
-
-/*
- * skein_node_request - the general form of skein_node_write and skein_node_read, for a reply of any
- * size. It waits until @deadline_ns, and at most --command-timeout-ms.
+ * skein_node_request - run one write or read, and wait for the state machine's reply until
+ * @deadline_ns, and for at most --command-timeout-ms. **Runs on** any shard, in a fiber.
+ * @request: in a service with partitions, its `key` selects the partition, so the command may touch
+ * only data of keys with the same hash slot. The state machine gets only `command`, which must
+ * therefore contain the key too. With `session` and `sequence`, a write is safe to repeat.
  * @out_reply: on success, release it with skein_bytes_unref on the calling shard.
- * **Returns** 0, or an error of skein_partitions_request.
+ * **Returns** 0; -EOPNOTSUPP on a witness of an unpartitioned cluster; an error of
+ * skein_replica_write, skein_session_write or skein_replica_read_at. After -SKEIN_EUNKNOWN, a write
+ * may or may not be applied.
  */
 int skein_node_request(struct skein_node *node, const struct skein_partition_request *request,
                        struct skein_bytes *out_reply, uint64_t deadline_ns) SKEIN_MUST_CHECK;
+
+/*
+ * skein_node_session_open, skein_node_session_close - open or end a session, in which a write is
+ * applied only once, however often it is repeated on any node. Both wait until @deadline_ns, and
+ * for at most --command-timeout-ms. **Runs on** any shard, in a fiber.
+ *
+ *     rc = skein_node_session_open(node, 600000, &request.session, deadline_ns);
+ *     request.sequence = 1;                                  the next write has 2
+ *     rc = skein_node_request(node, &request, &reply, ...);  returns -SKEIN_EUNKNOWN
+ *     rc = skein_node_request(node, &request, &reply, ...);  returns the reply
+ *
+ * @ttl_ms: the session expires after this many milliseconds of log time without a write, in each
+ * partition separately; 1,000 to 604,800,000.
+ * **Returns** 0; -EOPNOTSUPP on a witness of an unpartitioned cluster; an error of
+ * skein_session_open or skein_session_close.
+ */
+int skein_node_session_open(struct skein_node *node, uint64_t ttl_ms, uint64_t *out_session,
+                            uint64_t deadline_ns) SKEIN_MUST_CHECK;
+int skein_node_session_close(struct skein_node *node, uint64_t session,
+                             uint64_t deadline_ns) SKEIN_MUST_CHECK;
+
+/*
+ * skein_node_write, skein_node_read - the same as skein_node_request, without a deadline or a
+ * session of the caller's. They copy up to @capacity bytes of the reply to @reply.
+ * **Returns** the reply's full length, or an error of skein_node_request.
+ * **Old form.** Use skein_node_request.
+ */
+ssize_t skein_node_write(struct skein_node *node, const void *key, size_t key_bytes,
+                         const void *command, size_t count, void *reply,
+                         size_t capacity) SKEIN_MUST_CHECK SKEIN_OLD_FORM(skein_node_request);
+ssize_t skein_node_read(struct skein_node *node, const void *key, size_t key_bytes,
+                        const void *command, size_t count, void *reply,
+                        size_t capacity) SKEIN_MUST_CHECK SKEIN_OLD_FORM(skein_node_request);
 
 /*
  * skein_node_local - get this node's own machine, to read it without a query. Read it only until
@@ -253,11 +281,11 @@ void skein_node_refresh_metrics(struct skein_node *node);
  * **Returns** 0; -SKEIN_EINVALID, with a line in @out_why.
  */
 int skein_node_check_open_port(struct skein_node *node, const char *fix,
-                               char out_why[SKEIN_REPLICA_WHY_BYTES]) SKEIN_MUST_CHECK;
+                               char out_why[SKEIN_WHY_BYTES_MAX]) SKEIN_MUST_CHECK;
 
 /*
- * skein_node_partitions - get a handle for skein/partition.h: deadlines, sessions, read levels,
- * queries of all keys, and the map. Commands and sessions also work while the cluster is not
+ * skein_node_partitions - get a handle for what else skein/partition.h has: transactions, queries
+ * of all keys, and the map. Commands and sessions also work while the cluster is not
  * partitioned, and skein_partitions_list then returns -SKEIN_ENOTFOUND. The node owns the handle.
  */
 struct skein_partitions *skein_node_partitions(struct skein_node *node);
@@ -276,12 +304,12 @@ struct skein_admin *skein_node_admin(struct skein_node *node);
  * skein_replica_backup.
  */
 int skein_node_backup(struct skein_node *node, const char *path,
-                      char out_why[SKEIN_REPLICA_WHY_BYTES]) SKEIN_MUST_CHECK;
+                      char out_why[SKEIN_WHY_BYTES_MAX]) SKEIN_MUST_CHECK;
 
 /* skein_node_recover - like skein_replica_recover, for the directory of a stopped node.
  * **Acknowledged writes may be lost.** Suspends. */
 int skein_node_recover(const struct skein_node_options *options, const char *data_dir,
-                       char out_why[SKEIN_REPLICA_WHY_BYTES]) SKEIN_MUST_CHECK;
+                       char out_why[SKEIN_WHY_BYTES_MAX]) SKEIN_MUST_CHECK;
 
 /* skein_node_main_with, skein_node_open_with, skein_node_recover_with - the same as without
  * "_with", for a machine with the @extras of skein/machine.h, which are copied and may be NULL. */
@@ -289,10 +317,10 @@ int skein_node_main_with(const struct skein_node_options *options,
                          const struct skein_machine_extras *extras, int argc, char **argv);
 int skein_node_open_with(struct skein_node **out_node, const struct skein_node_options *options,
                          const struct skein_machine_extras *extras, int argc, char **argv,
-                         char out_why[SKEIN_REPLICA_WHY_BYTES]) SKEIN_MUST_CHECK;
+                         char out_why[SKEIN_WHY_BYTES_MAX]) SKEIN_MUST_CHECK;
 int skein_node_recover_with(const struct skein_node_options *options,
                             const struct skein_machine_extras *extras, const char *data_dir,
-                            char out_why[SKEIN_REPLICA_WHY_BYTES]) SKEIN_MUST_CHECK;
+                            char out_why[SKEIN_WHY_BYTES_MAX]) SKEIN_MUST_CHECK;
 
 #ifdef __cplusplus
 }

@@ -115,7 +115,7 @@ int skein_node_wait_events(struct skein_node *node, const char *types,
  * `json`.
  */
 int skein_node_manage(struct skein_node *node, const char *operation, const char *args,
-                      char **out_result, char out_why[SKEIN_REPLICA_WHY_BYTES]) SKEIN_MUST_CHECK;
+                      char **out_result, char out_why[SKEIN_WHY_BYTES_MAX]) SKEIN_MUST_CHECK;
 
 /*
  * skein_node_key_role, skein_node_token_role - get the role that the cluster gives to a public key
@@ -155,7 +155,7 @@ typedef void skein_node_protocol_fn(void *arg, struct skein_quic_conn *conn, uin
  */
 int skein_node_serve(struct skein_node *node, const char *protocol, enum skein_role role,
                      skein_node_protocol_fn *handler, void *arg,
-                     char out_why[SKEIN_REPLICA_WHY_BYTES]) SKEIN_MUST_CHECK;
+                     char out_why[SKEIN_WHY_BYTES_MAX]) SKEIN_MUST_CHECK;
 
 /*
  * skein_node_connect - dial @protocol on another node of the cluster, by its key, at its address or

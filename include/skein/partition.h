@@ -12,12 +12,13 @@ extern "C" {
 /*
  * Partition your own state machine over many nodes and cores. Each partition is a Raft group with
  * its own instance of the machine, on a few of the nodes. Partitions split and move while they
- * serve, and any node takes any command.
+ * serve, and any node takes any command. This is the level below skein/node.h, with which a
+ * replicated service normally begins.
  *
  *     rc = skein_partitions_open(&node, &options, why);
  *     n = skein_partitions_write(node, "alice", 5, "add alice 5", 11, reply, 64, deadline_ns);
  *     n = skein_partitions_read(node, "alice", 5, "get alice", 9, reply, 64, deadline_ns);
- *     skein_partitions_stop(node, deadline_ns);
+ *     skein_partitions_close(node, deadline_ns);
  *
  * A command names one key, which selects its partition, and may touch only data that always shares
  * that key's partition. Commands are linearizable for each key, and
@@ -112,13 +113,19 @@ struct skein_partitions;
  */
 int skein_partitions_open(struct skein_partitions **out_node,
                           const struct skein_partitions_options *options,
-                          char out_why[SKEIN_REPLICA_WHY_BYTES]) SKEIN_MUST_CHECK;
+                          char out_why[SKEIN_WHY_BYTES_MAX]) SKEIN_MUST_CHECK;
 
 /*
- * skein_partitions_stop - transfer leadership, close every replica and free @node, which may be
+ * skein_partitions_close - transfer leadership, close every replica and free @node, which may be
  * NULL. No other call on it may be in progress.
  */
-void skein_partitions_stop(struct skein_partitions *node, uint64_t deadline_ns);
+void skein_partitions_close(struct skein_partitions *node, uint64_t deadline_ns);
+
+/*
+ * skein_partitions_stop - the same as skein_partitions_close.
+ * **Old form.** Use skein_partitions_close.
+ */
+void skein_partitions_stop(struct skein_partitions *node, uint64_t deadline_ns) SKEIN_OLD_FORM(skein_partitions_close);
 
 /*
  * skein_partitions_failure - check whether a replica on this node has failed, such as by a disk
@@ -126,7 +133,7 @@ void skein_partitions_stop(struct skein_partitions *node, uint64_t deadline_ns);
  * **Returns** 0, or the error with a message in @out_why.
  */
 int skein_partitions_failure(struct skein_partitions *node,
-                             char out_why[SKEIN_REPLICA_WHY_BYTES]) SKEIN_MUST_CHECK;
+                             char out_why[SKEIN_WHY_BYTES_MAX]) SKEIN_MUST_CHECK;
 
 /* ---- commands ---- */
 
@@ -271,16 +278,16 @@ int skein_partitions_list(struct skein_partitions *node, struct skein_partitions
  */
 int skein_partitions_split(struct skein_partitions *node, uint32_t id, const void *key,
                            size_t key_bytes, uint64_t deadline_ns,
-                           char out_why[SKEIN_REPLICA_WHY_BYTES]) SKEIN_MUST_CHECK;
+                           char out_why[SKEIN_WHY_BYTES_MAX]) SKEIN_MUST_CHECK;
 
 /* skein_partitions_move - move the replica of partition @id from node @from to node @to. */
 int skein_partitions_move(struct skein_partitions *node, uint32_t id, uint32_t from, uint32_t to,
                           uint64_t deadline_ns,
-                          char out_why[SKEIN_REPLICA_WHY_BYTES]) SKEIN_MUST_CHECK;
+                          char out_why[SKEIN_WHY_BYTES_MAX]) SKEIN_MUST_CHECK;
 
 /* skein_partitions_rebalance - split and move until the nodes have about equal shares. */
 int skein_partitions_rebalance(struct skein_partitions *node, uint64_t deadline_ns,
-                               char out_why[SKEIN_REPLICA_WHY_BYTES]) SKEIN_MUST_CHECK;
+                               char out_why[SKEIN_WHY_BYTES_MAX]) SKEIN_MUST_CHECK;
 
 enum skein_partition_use {
     SKEIN_PARTITION_USE,   /* place replicas on the node again */
@@ -294,13 +301,13 @@ enum skein_partition_use {
  */
 int skein_partitions_set_use(struct skein_partitions *node, uint32_t number,
                              enum skein_partition_use use, uint64_t deadline_ns,
-                             char out_why[SKEIN_REPLICA_WHY_BYTES]) SKEIN_MUST_CHECK;
+                             char out_why[SKEIN_WHY_BYTES_MAX]) SKEIN_MUST_CHECK;
 
 /* skein_partitions_set_policy - replace the placement rules, and rebalance unless they are manual.
  */
 int skein_partitions_set_policy(struct skein_partitions *node,
                                 const struct skein_partition_policy *policy, uint64_t deadline_ns,
-                                char out_why[SKEIN_REPLICA_WHY_BYTES]) SKEIN_MUST_CHECK;
+                                char out_why[SKEIN_WHY_BYTES_MAX]) SKEIN_MUST_CHECK;
 
 /*
  * skein_partitions_recover - restart partition @id after it has permanently lost the majority of
@@ -312,7 +319,7 @@ int skein_partitions_set_policy(struct skein_partitions *node,
  */
 int skein_partitions_recover(struct skein_partitions *node, uint32_t id, uint32_t from,
                              uint64_t deadline_ns,
-                             char out_why[SKEIN_REPLICA_WHY_BYTES]) SKEIN_MUST_CHECK;
+                             char out_why[SKEIN_WHY_BYTES_MAX]) SKEIN_MUST_CHECK;
 
 #ifdef __cplusplus
 }

@@ -18,7 +18,7 @@ extern "C" {
 /*
  * A connection pool for several back ends, with load balancing, circuit breakers and retries.
  *
- *     rc = skein_pool_open(&pool, &options);
+ *     rc = skein_pool_open_why(&pool, &options, why);
  *     rc = skein_pool_add(pool, target, &endpoint, 1);
  *     rc = skein_pool_acquire(pool, NULL, &conn, deadline_ns);
  *     ... use conn.stream or conn.handle ...
@@ -83,19 +83,19 @@ struct skein_pool_conn {
 };
 
 /*
- * skein_pool_open - create a pool without targets, and start its maintenance fiber.
+ * skein_pool_open_why - create a pool without targets, and start its maintenance fiber.
+ * @out_why: NULL, or receives the cause of an error and its fix.
  * **Returns** 0; -SKEIN_EINVALID if an option is out of range; or an error of skein_spawn.
- * **Old form.** skein_pool_open_why also says why it failed.
- */
-int skein_pool_open(struct skein_pool **out_pool,
-                    const struct skein_pool_options *options) SKEIN_MUST_CHECK;
-
-/*
- * skein_pool_open_why - skein_pool_open, with the cause of an error and its fix in @out_why, which
- * may be NULL.
  */
 int skein_pool_open_why(struct skein_pool **out_pool, const struct skein_pool_options *options,
-                        char out_why[SKEIN_WHY_BYTES]) SKEIN_MUST_CHECK;
+                        char out_why[256]) SKEIN_MUST_CHECK;
+
+/*
+ * skein_pool_open - the same as skein_pool_open_why, without the text of an error.
+ * **Old form.** Use skein_pool_open_why.
+ */
+int skein_pool_open(struct skein_pool **out_pool,
+                    const struct skein_pool_options *options) SKEIN_MUST_CHECK SKEIN_OLD_FORM(skein_pool_open_why);
 
 /* skein_pool_add - add a target. **Returns** 0, or an error of skein_balancer_add. */
 int skein_pool_add(struct skein_pool *pool, struct skein_target_id target,

@@ -84,22 +84,22 @@ struct skein_child_status {
 };
 
 /*
- * skein_child_open - start a program, with default signal handling. It inherits no close-on-exec
- * descriptors, which include all of Skein's. Runs in a fiber. It does not suspend, but blocks the
- * thread for some 100 us until the program is loaded.
+ * skein_child_open_why - start a program, with default signal handling. It inherits no
+ * close-on-exec descriptors, which include all of Skein's. Runs in a fiber. It does not suspend,
+ * but blocks the thread for some 100 us until the program is loaded.
+ * @out_why: NULL, or receives the cause of an error and its fix.
  * **Returns** 0; -ENOENT, -EACCES and the like for the program, its directory or a stream; -EAGAIN,
  * -EMFILE or -ENOMEM at a limit; -ENOSYS in the simulator.
- * **Old form.** skein_child_open_why also says why it failed.
- */
-int skein_child_open(struct skein_child **out_child,
-                     const struct skein_child_options *options) SKEIN_MUST_CHECK;
-
-/*
- * skein_child_open_why - skein_child_open, with the cause of an error and its fix in @out_why,
- * which may be NULL.
  */
 int skein_child_open_why(struct skein_child **out_child, const struct skein_child_options *options,
-                         char out_why[SKEIN_WHY_BYTES]) SKEIN_MUST_CHECK;
+                         char out_why[256]) SKEIN_MUST_CHECK;
+
+/*
+ * skein_child_open - the same as skein_child_open_why, without the text of an error.
+ * **Old form.** Use skein_child_open_why.
+ */
+int skein_child_open(struct skein_child **out_child,
+                     const struct skein_child_options *options) SKEIN_MUST_CHECK SKEIN_OLD_FORM(skein_child_open_why);
 
 /* skein_child_pid - get the child's process id. */
 pid_t skein_child_pid(const struct skein_child *child);

@@ -22,7 +22,7 @@ extern "C" {
  *
  *     struct skein_quic_options options = SKEIN_QUIC_OPTIONS_INIT;
  *     options.tls = tls;
- *     rc = skein_quic_open(&quic, &local_addr, &options);
+ *     rc = skein_quic_open_why(&quic, &local_addr, &options, why);
  *
  *     struct skein_quic_peer peer = {.key = &key, .addrs = &addr, .addr_count = 1};
  *     rc = skein_quic_connect(quic, &peer, "echo/1", &conn, &error, deadline_ns);
@@ -49,7 +49,7 @@ extern "C" {
  * in shared packets. skein_stream_close still delivers what was written. A read fails with
  * -ECONNRESET if the peer has reset the stream, and a write with -EPIPE if the peer has closed it.
  *
- * In a build without the `quic` feature, skein_quic_open returns -EOPNOTSUPP.
+ * In a build without the `quic` feature, skein_quic_open_why returns -EOPNOTSUPP.
  */
 
 struct skein_quic;
@@ -98,21 +98,21 @@ struct skein_quic_options {
 #define SKEIN_QUIC_OPTIONS_INIT SKEIN_ZEROED
 
 /*
- * skein_quic_open - open an endpoint on @local. Port 0 picks a free one. The address [::] serves
- * IPv4 and IPv6. **Runs on** a fiber, suspends.
+ * skein_quic_open_why - open an endpoint on @local. Port 0 picks a free one. The address [::]
+ * serves IPv4 and IPv6. **Runs on** a fiber, suspends.
+ * @out_why: NULL, or receives the cause of an error and its fix.
  * **Returns** 0; -SKEIN_EINVALID if an option is out of range; an error of skein_datagram_open.
- * **Old form.** skein_quic_open_why also says why it failed.
- */
-int skein_quic_open(struct skein_quic **out_quic, const struct skein_addr *local,
-                    const struct skein_quic_options *options) SKEIN_MUST_CHECK;
-
-/*
- * skein_quic_open_why - skein_quic_open, with the cause of an error and its fix in @out_why, which
- * may be NULL.
  */
 int skein_quic_open_why(struct skein_quic **out_quic, const struct skein_addr *local,
                         const struct skein_quic_options *options,
-                        char out_why[SKEIN_WHY_BYTES]) SKEIN_MUST_CHECK;
+                        char out_why[256]) SKEIN_MUST_CHECK;
+
+/*
+ * skein_quic_open - the same as skein_quic_open_why, without the text of an error.
+ * **Old form.** Use skein_quic_open_why.
+ */
+int skein_quic_open(struct skein_quic **out_quic, const struct skein_addr *local,
+                    const struct skein_quic_options *options) SKEIN_MUST_CHECK SKEIN_OLD_FORM(skein_quic_open_why);
 
 /*
  * skein_quic_close - wait until the peers have acknowledged everything that was written, but not
@@ -342,20 +342,21 @@ struct skein_quic_relay_stats {
 };
 
 /*
- * skein_quic_relay_open - serve as a relay on @quic. @options may be NULL. **Returns** 0;
+ * skein_quic_relay_open_why - serve as a relay on @quic. @options may be NULL.
+ * @out_why: NULL, or receives the cause of an error and its fix.
+ * **Returns** 0;
  * -SKEIN_EINVALID without raw keys or on a shared port; as skein_quic_listen.
- * **Old form.** skein_quic_relay_open_why also says why it failed.
- */
-int skein_quic_relay_open(struct skein_quic_relay **out_relay, struct skein_quic *quic,
-                          const struct skein_quic_relay_options *options) SKEIN_MUST_CHECK;
-
-/*
- * skein_quic_relay_open_why - skein_quic_relay_open, with the cause of an error and its fix in
- * @out_why, which may be NULL.
  */
 int skein_quic_relay_open_why(struct skein_quic_relay **out_relay, struct skein_quic *quic,
                               const struct skein_quic_relay_options *options,
-                              char out_why[SKEIN_WHY_BYTES]) SKEIN_MUST_CHECK;
+                              char out_why[256]) SKEIN_MUST_CHECK;
+
+/*
+ * skein_quic_relay_open - the same as skein_quic_relay_open_why, without the text of an error.
+ * **Old form.** Use skein_quic_relay_open_why.
+ */
+int skein_quic_relay_open(struct skein_quic_relay **out_relay, struct skein_quic *quic,
+                          const struct skein_quic_relay_options *options) SKEIN_MUST_CHECK SKEIN_OLD_FORM(skein_quic_relay_open_why);
 /* skein_quic_relay_stats_read - get the relay's statistics. */
 void skein_quic_relay_stats_read(struct skein_quic_relay *relay,
                                  struct skein_quic_relay_stats *out_stats);

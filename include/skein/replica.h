@@ -9,6 +9,7 @@
 
 #include "skein/error.h"
 #include "skein/key.h"
+#include "skein/shard.h"
 
 #ifdef __cplusplus
 extern "C" {
@@ -16,12 +17,13 @@ extern "C" {
 
 /*
  * Replicate your own state machine with Raft, a durable log, checkpoints and links between nodes.
- * You write two callbacks, or six, and every node that runs them reaches the same state.
+ * You write two callbacks, or six, and every node that runs them reaches the same state. This is
+ * the level below skein/node.h, with which a replicated service normally begins.
  *
  *     rc = skein_replica_open(&replica, &options, why);
  *     n = skein_replica_write(replica, "add 5", 5, reply, sizeof(reply), deadline_ns);
  *     n = skein_replica_read(replica, "get", 3, reply, sizeof(reply), deadline_ns);
- *     skein_replica_stop(replica, deadline_ns);
+ *     skein_replica_close(replica, deadline_ns);
  *
  * A write is acknowledged once it is durable on a majority, and a read sees every write that was
  * acknowledged before it began. Any node accepts both; a follower forwards them to the leader.
@@ -96,9 +98,8 @@ struct skein_machine_ops {
     uint16_t edition;
 };
 
-/* The maximum number of nodes in a cluster, and the size of an error message. */
+/* The maximum number of nodes in a cluster. */
 #define SKEIN_REPLICA_NODES_MAX 15
-#define SKEIN_REPLICA_WHY_BYTES 512
 
 /* How a node with a key dials its peers. It accepts both, on the UDP and TCP port of its address.
  */
@@ -208,12 +209,12 @@ size_t skein_replica_option_rows(struct skein_option *out_rows, size_t offset);
  */
 int skein_replica_open(struct skein_replica **out_replica,
                        const struct skein_replica_options *options,
-                       char out_why[SKEIN_REPLICA_WHY_BYTES]) SKEIN_MUST_CHECK;
+                       char out_why[SKEIN_WHY_BYTES_MAX]) SKEIN_MUST_CHECK;
 
 /*
  * skein_replica_group - get the handle of one of the node's Raft groups. @replica itself is group
- * 0. The handle works with every function except skein_replica_stop, and is valid until @replica is
- * stopped. Commands in different groups are not ordered.
+ * 0. The handle works with every function except skein_replica_close, and is valid until @replica
+ * is closed. Commands in different groups are not ordered.
  * **Returns** the handle, or NULL unless @group is below group_count.
  */
 struct skein_replica *skein_replica_group(struct skein_replica *replica, uint32_t group);
@@ -321,7 +322,7 @@ void skein_replica_status(struct skein_replica *replica, struct skein_replica_st
  * **Returns** 0 if it has not; -SKEIN_EREMOVED if it was removed from the cluster; or another
  * negative code, such as a disk error. @out_why then explains it.
  */
-int skein_replica_failure(struct skein_replica *replica, char out_why[SKEIN_REPLICA_WHY_BYTES]);
+int skein_replica_failure(struct skein_replica *replica, char out_why[SKEIN_WHY_BYTES_MAX]);
 
 /*
  * skein_replica_backup - write the state of all Raft groups atomically to the local file @path. The
@@ -334,7 +335,7 @@ int skein_replica_failure(struct skein_replica *replica, char out_why[SKEIN_REPL
  * -SKEIN_ECLOSED; -SKEIN_ECANCELED; or -errno.
  */
 int skein_replica_backup(struct skein_replica *replica, const char *path, uint64_t deadline_ns,
-                         char out_why[SKEIN_REPLICA_WHY_BYTES]) SKEIN_MUST_CHECK;
+                         char out_why[SKEIN_WHY_BYTES_MAX]) SKEIN_MUST_CHECK;
 
 /*
  * skein_replica_recover - turn a stopped node into the only voter of a new cluster. Use it after a
@@ -348,14 +349,25 @@ int skein_replica_backup(struct skein_replica *replica, const char *path, uint64
  */
 int skein_replica_recover(const char *data_dir, const struct skein_machine_ops *machine,
                           void *machine_config,
-                          char out_why[SKEIN_REPLICA_WHY_BYTES]) SKEIN_MUST_CHECK;
+                          char out_why[SKEIN_WHY_BYTES_MAX]) SKEIN_MUST_CHECK;
 
 /*
- * skein_replica_stop - shut the node down gracefully and free @replica. It refuses new requests,
+ * skein_replica_close - shut the node down gracefully and free @replica. It refuses new requests,
  * finishes those in flight, transfers leadership, and closes the log and the state machines. Work
  * that remains at @deadline_ns is aborted. @replica may be NULL. Suspends.
  */
-void skein_replica_stop(struct skein_replica *replica, uint64_t deadline_ns);
+void skein_replica_close(struct skein_replica *replica, uint64_t deadline_ns);
+
+/*
+ * skein_replica_stop - the same as skein_replica_close.
+ * **Old form.** Use skein_replica_close.
+ */
+void skein_replica_stop(struct skein_replica *replica, uint64_t deadline_ns) SKEIN_OLD_FORM(skein_replica_close);
+
+#ifndef SKEIN_NO_OLD_FORMS
+/* **Old form.** Use SKEIN_WHY_BYTES_MAX. */
+#define SKEIN_REPLICA_WHY_BYTES 512
+#endif
 
 #ifdef __cplusplus
 }

@@ -14,8 +14,8 @@ extern "C" {
  * Remote procedure calls. The wire protocol is gRPC over HTTP/2, so any gRPC client or server can
  * be the other side. `protoc --skein_out` generates typed stubs; this is a method written by hand:
  *
- *     static const struct skein_rpc_method echo_method = {"/demo.Echo/Say",
- * &skein_rpc_bytes_codec};
+ *     static const struct skein_rpc_method echo_method =
+ *         {"/demo.Echo/Say", &skein_rpc_bytes_codec};
  *
  *     static int
  *     echo(struct skein_rpc_call *call, void *request, void *arg)
@@ -150,7 +150,7 @@ struct skein_rpc_method {
  * skein_rpc_send - encode and send one message, waiting while the peer is slow. The response of a
  * method without `server_streams` leaves when the handler returns SKEIN_RPC_OK.
  * **Returns** 0; -SKEIN_EINVALID for a second message where only one is allowed; the codec's error;
- * else the call has ended, and a client gets the status from skein_rpc_finish.
+ * else the call has ended, and a client gets the result from skein_rpc_wait.
  */
 int skein_rpc_send(struct skein_rpc_call *call, const void *message) SKEIN_MUST_CHECK;
 
@@ -168,7 +168,7 @@ int skein_rpc_send_piece(struct skein_rpc_call *call, const void *data, size_t c
 /*
  * skein_rpc_recv - receive the next message. It belongs to the call, until the next skein_rpc_recv.
  * **Returns** 1; 0 if the peer has sent its last one; a negative code if the call has failed. A
- * client gets the status from skein_rpc_finish in both cases, and a handler returns the code.
+ * client gets the result from skein_rpc_wait in both cases, and a handler returns the code.
  */
 int skein_rpc_recv(struct skein_rpc_call *call, void **out_message) SKEIN_MUST_CHECK;
 
@@ -202,7 +202,7 @@ int skein_rpc_send_head(struct skein_rpc_call *call) SKEIN_MUST_CHECK;
 /*
  * skein_rpc_await_head - wait for the head of the response, so that skein_rpc_metadata has its
  * entries before any message has come. This counts as receiving.
- * **Returns** 0; -SKEIN_EINVALID on a server; else the call has failed, and skein_rpc_finish has
+ * **Returns** 0; -SKEIN_EINVALID on a server; else the call has failed, and skein_rpc_wait has
  * the status.
  */
 int skein_rpc_await_head(struct skein_rpc_call *call) SKEIN_MUST_CHECK;
@@ -325,22 +325,22 @@ struct skein_rpc_channel_options {
     }
 
 /*
- * skein_rpc_channel_open - a channel to @target for all fibers of this shard. @target is
+ * skein_rpc_channel_open_why - a channel to @target for all fibers of this shard. @target is
  * "HOST:PORT", "dns:///HOST:PORT", "unix:PATH", "unix:///PATH" or "unix-abstract:NAME". No
  * connection is made yet. @options may be NULL. **Runs on** a fiber.
- * **Returns** 0; -SKEIN_EINVALID for a malformed target; an error of skein_http_client_open.
- * **Old form.** skein_rpc_channel_open_why also says why it failed.
- */
-int skein_rpc_channel_open(struct skein_rpc_channel **out_channel, const char *target,
-                           const struct skein_rpc_channel_options *options) SKEIN_MUST_CHECK;
-
-/*
- * skein_rpc_channel_open_why - skein_rpc_channel_open, with the cause of an error and its fix in
- * @out_why, which may be NULL.
+ * @out_why: NULL, or receives the cause of an error and its fix.
+ * **Returns** 0; -SKEIN_EINVALID for a malformed target; an error of skein_http_client_open_why.
  */
 int skein_rpc_channel_open_why(struct skein_rpc_channel **out_channel, const char *target,
                                const struct skein_rpc_channel_options *options,
-                               char out_why[SKEIN_WHY_BYTES]) SKEIN_MUST_CHECK;
+                               char out_why[256]) SKEIN_MUST_CHECK;
+
+/*
+ * skein_rpc_channel_open - the same as skein_rpc_channel_open_why, without the text of an error.
+ * **Old form.** Use skein_rpc_channel_open_why.
+ */
+int skein_rpc_channel_open(struct skein_rpc_channel **out_channel, const char *target,
+                           const struct skein_rpc_channel_options *options) SKEIN_MUST_CHECK SKEIN_OLD_FORM(skein_rpc_channel_open_why);
 /* skein_rpc_channel_close - close the channel, after all its calls. @channel may be NULL. Suspends.
  */
 void skein_rpc_channel_close(struct skein_rpc_channel *channel);
@@ -355,41 +355,41 @@ struct skein_rpc_call *skein_rpc_open(struct skein_rpc_channel *channel,
 void skein_rpc_wait_for_ready(struct skein_rpc_call *call, bool wait);
 
 /*
- * skein_rpc_unary - send @request and wait for the response, which belongs to the call. Like any
+ * skein_rpc_request - send @request and wait for the response, which belongs to the call. Like any
  * call, it moves to another connection if the server refuses it unprocessed. If it ends as
  * UNAVAILABLE it is repeated with backoff, within the retry budget, if it is certain that no server
  * executed it or if the method is idempotent.
- * **Returns** the status code. *@out_response is NULL unless that is SKEIN_RPC_OK.
- * **Old form.** A failure is positive here, so `rc < 0` misses it; use skein_rpc_request.
- */
-int skein_rpc_unary(struct skein_rpc_call *call, const void *request,
-                    void **out_response) SKEIN_MUST_CHECK;
-
-/*
- * skein_rpc_request - skein_rpc_unary, with the result of skein_rpc_code_error, so that a failure
- * is negative. skein_rpc_status and skein_rpc_status_message have the details.
- * **Returns** 0 or a negative code. *@out_response is NULL after a failure.
+ * **Returns** 0, or the negative code that skein_rpc_code_error gives for the status. After a
+ * failure, *@out_response is NULL, and skein_rpc_status and skein_rpc_status_message say more.
  */
 int skein_rpc_request(struct skein_rpc_call *call, const void *request,
                       void **out_response) SKEIN_MUST_CHECK;
+
+/*
+ * skein_rpc_unary - the same as skein_rpc_request, but it returns the status code. A failure is
+ * therefore positive, and `rc < 0` misses it.
+ * **Old form.** Use skein_rpc_request.
+ */
+int skein_rpc_unary(struct skein_rpc_call *call, const void *request,
+                    void **out_response) SKEIN_MUST_CHECK SKEIN_OLD_FORM(skein_rpc_request);
 
 /* skein_rpc_end_sending - tell the server that the client's stream of requests has ended.
  * **Returns** as skein_rpc_send. */
 int skein_rpc_end_sending(struct skein_rpc_call *call) SKEIN_MUST_CHECK;
 
 /*
- * skein_rpc_finish - end sending, discard further messages and wait for the end of the call. The
- * last message that was received stays valid. **Returns** the status code.
- * **Old form.** A failure is positive here, so `rc < 0` misses it; use skein_rpc_wait.
- */
-int skein_rpc_finish(struct skein_rpc_call *call);
-
-/*
- * skein_rpc_wait - skein_rpc_finish, with the result of skein_rpc_code_error, so that a failure is
- * negative.
- * **Returns** 0 or a negative code.
+ * skein_rpc_wait - end sending, discard further messages and wait for the end of the call. The last
+ * message that was received stays valid.
+ * **Returns** 0, or the negative code that skein_rpc_code_error gives for the status.
  */
 int skein_rpc_wait(struct skein_rpc_call *call) SKEIN_MUST_CHECK;
+
+/*
+ * skein_rpc_finish - the same as skein_rpc_wait, but it returns the status code. A failure is
+ * therefore positive, and `rc < 0` misses it.
+ * **Old form.** Use skein_rpc_wait.
+ */
+int skein_rpc_finish(struct skein_rpc_call *call) SKEIN_OLD_FORM(skein_rpc_wait);
 
 /*
  * skein_rpc_status - get the status of a client's call.

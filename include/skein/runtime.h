@@ -19,7 +19,7 @@ extern "C" {
  *     static int main_fiber(void *arg) { ... skein_call(1, work, &w, SKEIN_NEVER); ... return 0; }
  *
  *     struct skein_runtime_options options = SKEIN_RUNTIME_OPTIONS_INIT;
- *     char why[SKEIN_WHY_BYTES];
+ *     char why[SKEIN_WHY_BYTES_MAX];
  *     int result;
  *     int rc = skein_runtime_run(&options, main_fiber, NULL, &result, why);
  *
@@ -92,7 +92,7 @@ struct skein_runtime_options {
  * - -ENOSYS, -EPERM: no backend is available.
  */
 int skein_runtime_run(const struct skein_runtime_options *options, int (*main_fn)(void *arg),
-                      void *arg, int *out_result, char out_why[SKEIN_WHY_BYTES]) SKEIN_MUST_CHECK;
+                      void *arg, int *out_result, char out_why[256]) SKEIN_MUST_CHECK;
 
 /*
  * skein_runtime_self - get the current shard's runtime, for skein_thread_post and

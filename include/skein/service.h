@@ -13,12 +13,13 @@ extern "C" {
 #endif
 
 /*
- * Sharded services, which have one instance per shard that only this shard touches.
+ * Sharded services, which have one instance per shard that only this shard touches. They are not
+ * replicated; for a replicated service, use skein/node.h.
  *
  *     static const struct skein_service_ops counter_ops = {
  *         .bytes = sizeof(struct counter), .start = counter_start, .stop = counter_stop};
  *
- *     skein_service_start(&counters, &counter_ops, &config);
+ *     skein_sharded_service_start(&counters, &counter_ops, &config);
  *     struct counter *mine = skein_service_local(counters);
  *     skein_service_invoke_on(counters, 2, counter_add, &five, deadline_ns);
  *     skein_service_stop(counters);
@@ -48,12 +49,19 @@ struct skein_service_ops {
 };
 
 /*
- * skein_service_start - start an instance on every shard. @ops must outlive the service. Runs in a
- * fiber on any shard, and suspends.
+ * skein_sharded_service_start - start an instance on every shard. @ops must outlive the service.
+ * Runs in a fiber on any shard, and suspends.
  * **Returns** 0; the first error of a start function; or an error of skein_call.
  */
-int skein_service_start(struct skein_service **out_service, const struct skein_service_ops *ops,
+int skein_sharded_service_start(struct skein_service **out_service, const struct skein_service_ops *ops,
                         void *arg) SKEIN_MUST_CHECK;
+
+/*
+ * skein_service_start - the same as skein_sharded_service_start.
+ * **Old form.** Use skein_sharded_service_start.
+ */
+int skein_service_start(struct skein_service **out_service, const struct skein_service_ops *ops,
+                        void *arg) SKEIN_MUST_CHECK SKEIN_OLD_FORM(skein_sharded_service_start);
 
 /* skein_service_local - get the current shard's instance. Does not suspend. */
 void *skein_service_local(const struct skein_service *service);

@@ -143,6 +143,12 @@ void skein_hurry(bool on);
 /* skein_shard_metrics - get the current shard's metrics registry (skein/metrics.h). */
 struct skein_metrics *skein_shard_metrics(void);
 
+/* Units for every time whose name ends in `_ns`, as in skein_deadline_in(50 * SKEIN_MS). */
+#define SKEIN_US UINT64_C(1000)
+#define SKEIN_MS UINT64_C(1000000)
+#define SKEIN_SECOND UINT64_C(1000000000)
+#define SKEIN_MINUTE (60 * SKEIN_SECOND)
+
 /* A deadline that never passes. */
 #define SKEIN_NEVER UINT64_MAX
 /* skein_deadline_in - get the deadline @delay_ns from now. It saturates at SKEIN_NEVER. */

@@ -8,6 +8,7 @@
 #include <stdio.h>
 
 #include "skein/error.h"
+#include "skein/shard.h"
 #include "skein/socket.h"
 
 #ifdef __cplusplus
@@ -61,7 +62,6 @@ extern "C" {
 #define SKEIN_SIM_SHARDS_MAX 4
 #define SKEIN_SIM_TIME_NS_MAX ((uint64_t)1000000 * 1000000000) /* for each option */
 #define SKEIN_SIM_FAULT_GAP_NS_MIN ((uint64_t)1000000)
-#define SKEIN_SIM_WHY_BYTES 256
 
 /* The kinds of faults, as bits. */
 enum skein_sim_fault {
@@ -131,7 +131,7 @@ struct skein_sim_options {
 
 struct skein_sim_result {
     enum skein_sim_verdict verdict;
-    char why[SKEIN_SIM_WHY_BYTES];
+    char why[256];
     uint64_t simulated_ns, event_count, trace_hash;
     uint64_t crashes, exits, faults;
 };
@@ -152,14 +152,14 @@ int skein_sim_run(const struct skein_sim_options *options,
  * **Returns** 0; -SKEIN_EINVALID, with the cause in @out_why and @options unchanged.
  */
 int skein_sim_set(struct skein_sim_options *options, const char *list,
-                  char out_why[SKEIN_SIM_WHY_BYTES]) SKEIN_MUST_CHECK;
+                  char out_why[256]) SKEIN_MUST_CHECK;
 
 /*
  * skein_sim_plan - like skein_sim_set, from a file of NAME = VALUE lines and # comments.
  * **Returns** the same as skein_sim_set; -EIO if the file cannot be read.
  */
 int skein_sim_plan(struct skein_sim_options *options, FILE *file,
-                   char out_why[SKEIN_SIM_WHY_BYTES]) SKEIN_MUST_CHECK;
+                   char out_why[256]) SKEIN_MUST_CHECK;
 
 /* ---- whole programs ---- */
 
@@ -441,6 +441,11 @@ int skein_sim_main(const struct skein_sim_program *program, int argc, char **arg
  */
 int skein_sim_main_with(const struct skein_sim_program *program,
                         const struct skein_sim_setup *setup, int argc, char **argv);
+
+#ifndef SKEIN_NO_OLD_FORMS
+/* **Old form.** Use SKEIN_WHY_BYTES_MAX. */
+#define SKEIN_SIM_WHY_BYTES 256
+#endif
 
 #ifdef __cplusplus
 }

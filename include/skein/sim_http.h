@@ -37,8 +37,8 @@ skein_sim_fetch(const struct skein_http_request *request, char *out_reply, size_
     struct skein_http_exchange *exchange = NULL;
     char why[SKEIN_WHY_BYTES_MAX];
     const char *body = "";
-    int rc = skein_sleep(skein_deadline_in(skein_random() % 20000000));
-    uint64_t deadline_ns = skein_deadline_in(1000000000);
+    int rc = skein_sleep(skein_deadline_in(skein_random() % (20 * SKEIN_MS)));
+    uint64_t deadline_ns = skein_deadline_in(SKEIN_SECOND);
     if (rc == 0)
         rc = skein_http_client_open_why(&client, NULL, why);
     if (rc == 0)

@@ -202,7 +202,7 @@ template <class F> int run(F fn, const skein_runtime_options &options = SKEIN_RU
     skein_log_sink sink = skein_log_stderr(SKEIN_LOG_WARN), *before = skein_log_set_sink(&sink);
     if (before)
         skein_log_set_sink(before);
-    char why[SKEIN_WHY_BYTES];
+    char why[SKEIN_WHY_BYTES_MAX];
     int result = 0;
     auto start = [](void *arg) { return guard("main", *static_cast<F *>(arg)); };
     int rc = skein_runtime_run(&options, start, &fn, &result, why);

@@ -102,22 +102,22 @@ struct skein_telemetry_options {
     }
 
 /*
- * skein_telemetry_open - start exporting from this shard.
+ * skein_telemetry_open_why - start exporting from this shard.
  * **Ownership**: takes the exporter, and closes it also on failure.
+ * @out_why: NULL, or receives the cause of an error and its fix.
  * **Returns** 0; -SKEIN_EINVALID if an option is out of range; -SKEIN_EEXIST if the shard already
  * exports traces; an error of skein_spawn.
- * **Old form.** skein_telemetry_open_why also says why it failed.
- */
-int skein_telemetry_open(struct skein_telemetry **out_telemetry,
-                         const struct skein_telemetry_options *options) SKEIN_MUST_CHECK;
-
-/*
- * skein_telemetry_open_why - skein_telemetry_open, with the cause of an error and its fix in
- * @out_why, which may be NULL.
  */
 int skein_telemetry_open_why(struct skein_telemetry **out_telemetry,
                              const struct skein_telemetry_options *options,
-                             char out_why[SKEIN_WHY_BYTES]) SKEIN_MUST_CHECK;
+                             char out_why[256]) SKEIN_MUST_CHECK;
+
+/*
+ * skein_telemetry_open - the same as skein_telemetry_open_why, without the text of an error.
+ * **Old form.** Use skein_telemetry_open_why.
+ */
+int skein_telemetry_open(struct skein_telemetry **out_telemetry,
+                         const struct skein_telemetry_options *options) SKEIN_MUST_CHECK SKEIN_OLD_FORM(skein_telemetry_open_why);
 
 /*
  * skein_telemetry_open_otlp - start exporting by OTLP, as the standard OTEL_* variables say. Unless
@@ -125,11 +125,11 @@ int skein_telemetry_open_why(struct skein_telemetry **out_telemetry,
  * that cannot be read is logged and replaced by its default. See docs/library/tracing.md.
  * @service_name, @resource: describe this process, unless the variables override them; copied.
  * **Returns** 0; an error with a line in @out_why if an endpoint, a protocol, the headers or the
- * TLS files are unusable; or an error of skein_telemetry_open.
+ * TLS files are unusable; or an error of skein_telemetry_open_why.
  */
 int skein_telemetry_open_otlp(struct skein_telemetry **out_telemetry, const char *service_name,
                               const struct skein_label *resource, size_t resource_count,
-                              char out_why[512]) SKEIN_MUST_CHECK;
+                              char out_why[SKEIN_WHY_BYTES_MAX]) SKEIN_MUST_CHECK;
 
 /*
  * skein_telemetry_close - export the queued spans and the final metrics, giving up at @deadline_ns,

@@ -7,12 +7,11 @@
 
 #include "skein/error.h"
 #include "skein/list.h"
+#include "skein/shard.h"
 
 #ifdef __cplusplus
 extern "C" {
 #endif
-
-struct skein_shard;
 
 /*
  * One-shot and periodic timers that call a function. In a fiber, skein_sleep and deadlines are
@@ -20,7 +19,7 @@ struct skein_shard;
  * arming and cancelling take O(1).
  *
  *     skein_timer_init(&conn->idle, on_idle, conn);
- *     skein_timer_arm(&conn->idle, skein_deadline_in(30 * SECOND));
+ *     skein_timer_arm(&conn->idle, skein_deadline_in(30 * SKEIN_SECOND));
  *     ...
  *     skein_timer_arm(&conn->idle, ...);    again: the deadline moves
  *     skein_timer_cancel(&conn->idle);      idempotent; before the record's memory goes

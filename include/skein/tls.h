@@ -20,7 +20,7 @@ extern "C" {
  *
  *     struct skein_tls_options options = SKEIN_TLS_OPTIONS_INIT;
  *     options.ca_file = "ca.pem";
- *     rc = skein_tls_open(&tls, &options, &error);
+ *     rc = skein_tls_open_why(&tls, &options, why);
  *     rc = skein_stream_connect(&stream, &endpoint, NULL, deadline_ns);
  *     struct skein_tls_peer peer = {.name = "db.example.org"};
  *     rc = skein_tls_connect(tls, &stream, &peer, &error, deadline_ns);
@@ -38,7 +38,7 @@ extern "C" {
  * -SKEIN_EPROTO. In TLS 1.3 a client finishes its handshake before the server has checked the
  * client's certificate, so a refusal arrives as -SKEIN_EIDENTITY from the client's first read.
  *
- * In a build without the `tls` feature, skein_tls_open returns -EOPNOTSUPP.
+ * In a build without the `tls` feature, skein_tls_open_why returns -EOPNOTSUPP.
  */
 
 struct skein_tls;
@@ -90,7 +90,7 @@ struct skein_tls_pin {
     uint8_t bytes[SKEIN_IDENTITY_KEY_BYTES];
 };
 
-/* Everything is copied by skein_tls_open, except `admit_arg`. */
+/* Everything is copied by skein_tls_open_why, except `admit_arg`. */
 struct skein_tls_options {
     /* Who we are. A server needs one of these three; a client needs one for mutual TLS. */
     struct skein_tls_certificate certificate;
@@ -136,20 +136,21 @@ struct skein_tls_options {
 #define SKEIN_TLS_OPTIONS_INIT SKEIN_ZEROED
 
 /*
- * skein_tls_open - make a context. **Runs on** a fiber, and suspends to read files.
+ * skein_tls_open_why - make a context. **Runs on** a fiber, and suspends to read files.
+ * @out_why: NULL, or receives the cause of an error and its fix.
  * **Returns** 0; -SKEIN_EINVALID if options contradict each other, a file is not what it should be
  * or a key does not match its certificate; an error of skein_file_load.
- * **Old form.** skein_tls_open_why reports the text as other calls do.
- */
-int skein_tls_open(struct skein_tls **out_tls, const struct skein_tls_options *options,
-                   struct skein_tls_error *out_error) SKEIN_MUST_CHECK;
-
-/*
- * skein_tls_open_why - skein_tls_open, with the cause of an error and its fix in @out_why, which
- * may be NULL.
  */
 int skein_tls_open_why(struct skein_tls **out_tls, const struct skein_tls_options *options,
-                       char out_why[SKEIN_WHY_BYTES]) SKEIN_MUST_CHECK;
+                       char out_why[256]) SKEIN_MUST_CHECK;
+
+/*
+ * skein_tls_open - the same as skein_tls_open_why, but the text of an error goes to @out_error,
+ * which may be NULL.
+ * **Old form.** Use skein_tls_open_why.
+ */
+int skein_tls_open(struct skein_tls **out_tls, const struct skein_tls_options *options,
+                   struct skein_tls_error *out_error) SKEIN_MUST_CHECK SKEIN_OLD_FORM(skein_tls_open_why);
 
 /*
  * skein_tls_reload - read the context's files again. New handshakes use the new contents, and
@@ -158,7 +159,7 @@ int skein_tls_open_why(struct skein_tls **out_tls, const struct skein_tls_option
  * The certificates with their keys are one half, and the authorities with the revocation list the
  * other. A half that fails keeps its old contents, and the other half is still replaced.
  * **Runs on** a fiber of any shard, suspends.
- * **Returns** 1 if a file had changed, 0 if none had; an error of skein_tls_open.
+ * **Returns** 1 if a file had changed, 0 if none had; an error of skein_tls_open_why.
  */
 int skein_tls_reload(struct skein_tls *tls, struct skein_tls_error *out_error) SKEIN_MUST_CHECK;
 

@@ -270,6 +270,23 @@ skein_node_request(struct skein_node *node, const struct skein_partition_request
     return rc;
 }
 
+int
+skein_node_session_open(struct skein_node *node, uint64_t ttl_ms, uint64_t *out_session,
+                        uint64_t deadline_ns)
+{
+    OBJECT_CHECK(node);
+    return skein_partitions_session_open(node->machine.partitions, ttl_ms, out_session,
+                                         node_command_deadline(node, deadline_ns));
+}
+
+int
+skein_node_session_close(struct skein_node *node, uint64_t session, uint64_t deadline_ns)
+{
+    OBJECT_CHECK(node);
+    return skein_partitions_session_close(node->machine.partitions, session,
+                                          node_command_deadline(node, deadline_ns));
+}
+
 ssize_t
 skein_node_write(struct skein_node *node, const void *key, size_t key_bytes, const void *command,
                  size_t count, void *reply, size_t capacity)

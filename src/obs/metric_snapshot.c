@@ -15,6 +15,12 @@ skein_snapshot_open(void)
     return snapshot;
 }
 
+struct skein_snapshot *
+skein_metrics_snapshot_open(void)
+{
+    return skein_snapshot_open();
+}
+
 void
 skein_snapshot_close(struct skein_snapshot *snapshot)
 {

@@ -20,7 +20,7 @@ default_u64(uint64_t *value, uint64_t standard)
         *value = standard;
 }
 
-static int
+static void
 take_options(struct raft *raft, const struct raft_options *options)
 {
     struct raft_options *o = &raft->options;
@@ -35,64 +35,78 @@ take_options(struct raft *raft, const struct raft_options *options)
     default_u64(&o->uncommitted_bytes_max, 64u << 20);
     default_u64(&o->apply_bytes_max, 4u << 20);
     default_u32(&o->read_count_max, 65536);
-    if (o->id == RAFT_NONE || o->election_ticks <= o->heartbeat_ticks)
-        return -SKEIN_EINVALID;
-    if (o->election_rank > RAFT_RANK_MAX)
-        return -SKEIN_EINVALID;
-    if (o->election_ticks > UINT32_MAX / 256 || o->inflight_count_max > UINT32_MAX / 4)
-        return -SKEIN_EINVALID;
-    if (!raft_config_valid(&o->snapshot.config))
-        return -SKEIN_EINVALID;
-    if ((o->lease_reads || o->lease_ns) && !o->check_quorum)
-        return -SKEIN_EINVALID;
-    if (o->lease_ns >= RAFT_NUMBER_MAX || o->drift_ppm > 500000)
-        return -SKEIN_EINVALID;
     raft->id = o->id;
     prng_init(&raft->prng, o->seed + o->id * 0x9e3779b97f4a7c15u);
-    return 0;
+}
+
+/* Each of the next three functions returns a line on what is wrong, or NULL. */
+static const char *
+fault_of_options(const struct raft_options *o)
+{
+    _Static_assert(RAFT_RANK_MAX == 64, "a message below names the limit");
+    if (o->id == RAFT_NONE)
+        return "set `id` to this member's number, which must not be 0";
+    if (o->election_ticks <= o->heartbeat_ticks || o->election_ticks > UINT32_MAX / 256)
+        return "election_ticks must be above heartbeat_ticks and below 2^24";
+    if (o->election_rank > RAFT_RANK_MAX)
+        return "election_rank must be at most 64";
+    if (o->inflight_count_max > UINT32_MAX / 4)
+        return "inflight_count_max must be below 2^30";
+    if (!raft_config_valid(&o->snapshot.config))
+        return "snapshot.members is not a valid membership; check its count, ids and roles";
+    if ((o->lease_reads || o->lease_ns) && !o->check_quorum)
+        return "leases need check_quorum";
+    if (o->lease_ns >= RAFT_NUMBER_MAX)
+        return "lease_ns is out of range; keep it below the election timeout";
+    if (o->drift_ppm > 500000)
+        return "drift_ppm must be at most 500000";
+    return NULL;
 }
 
 /* One run of indices whose terms do not fall, none above the hard state's. */
-static int
-check_entries(const struct raft_options *o)
+static const char *
+fault_of_entries(const struct raft_options *o)
 {
     for (size_t i = 0; i < o->entry_count; i++) {
         const struct raft_entry *e = &o->entries[i];
         uint64_t before = i ? e[-1].term : 0;
         if (!e->index || e->index >= RAFT_NUMBER_MAX || (i && e->index != e[-1].index + 1))
-            return -SKEIN_ECORRUPT;
+            return "the indexes of the entries are out of range or not contiguous";
         if (!e->term || e->term < before || e->term > o->hard_state.term)
-            return -SKEIN_ECORRUPT;
+            return "an entry's term is 0, below that of the entry before, or above hard_state.term";
         if (e->index == o->snapshot.index && e->term != o->snapshot.term)
-            return -SKEIN_ECORRUPT;
+            return "the entry at snapshot.index has another term than the snapshot";
         if (e->index == o->snapshot.index + 1 && e->term < o->snapshot.term)
-            return -SKEIN_ECORRUPT;
+            return "the entry after the snapshot has a lower term than the snapshot";
     }
-    return 0;
+    return NULL;
 }
 
-static int
-check_disk(const struct raft_options *o)
+static const char *
+fault_of_disk(const struct raft_options *o)
 {
     const struct raft_snapshot *s = &o->snapshot;
     if (o->hard_state.term >= RAFT_NUMBER_MAX || s->index >= RAFT_NUMBER_MAX)
-        return -SKEIN_ECORRUPT;
-    bool ahead = s->term > o->hard_state.term && !o->etcd_rules;
-    if (ahead || !s->index != !s->term)
-        return -SKEIN_ECORRUPT;
+        return "hard_state.term or snapshot.index is out of range";
+    if (s->term > o->hard_state.term && !o->etcd_rules)
+        return "snapshot.term is above hard_state.term";
+    if (!s->index != !s->term)
+        return "only one of snapshot.index and snapshot.term is 0";
     if (o->entry_count && o->entries[0].index > s->index + 1)
-        return -SKEIN_ECORRUPT;
+        return "entries are missing between the snapshot and the first entry";
     if (o->entry_count && !s->config.count)
-        return -SKEIN_ECORRUPT; /* nobody could say whose entries these are */
-    int rc = check_entries(o);
-    if (rc)
-        return rc;
+        return "there are entries, but snapshot.members is empty";
+    const char *fault = fault_of_entries(o);
+    if (fault)
+        return fault;
     uint64_t last = o->entry_count ? o->entries[o->entry_count - 1].index : 0;
     if (last < s->index)
         last = s->index;
-    if (o->hard_state.commit > last || o->applied > last || o->applied < s->index)
-        return -SKEIN_ECORRUPT;
-    return 0;
+    if (o->hard_state.commit > last)
+        return "hard_state.commit is beyond the last entry";
+    if (o->applied > last || o->applied < s->index)
+        return "`applied` is below snapshot.index or beyond the last entry";
+    return NULL;
 }
 
 /* Entries behind the checkpoint are kept: they serve followers that are a little late. */
@@ -140,11 +154,21 @@ replay_config(struct raft *raft, const struct raft_options *o)
 int
 raft_open(struct raft **out_raft, const struct raft_options *options)
 {
+    const char *fault;
+    return raft_open_why(out_raft, options, &fault);
+}
+
+int
+raft_open_why(struct raft **out_raft, const struct raft_options *options, const char **out_fault)
+{
     struct raft *raft = mem_zalloc(sizeof(*raft));
     raft->magic = RAFT_MAGIC;
-    int rc = take_options(raft, options);
-    if (!rc)
-        rc = check_disk(options);
+    take_options(raft, options);
+    int rc = 0;
+    if ((*out_fault = fault_of_options(&raft->options)))
+        rc = -SKEIN_EINVALID;
+    else if ((*out_fault = fault_of_disk(options)))
+        rc = -SKEIN_ECORRUPT;
     if (rc) {
         raft_close(raft);
         return rc;

@@ -2,6 +2,7 @@
 /* skein/raft.h: the core with plain data at its edges. */
 #include "raft/public.h"
 
+#include <stdio.h>
 #include <string.h>
 
 #include "base/mem.h"
@@ -88,27 +89,46 @@ options_of(const struct skein_raft_options *o)
     };
 }
 
+static int
+explain(char out_why[SKEIN_WHY_BYTES], int rc, const char *fault)
+{
+    if (out_why && rc == -SKEIN_ECORRUPT)
+        snprintf(out_why, SKEIN_WHY_BYTES,
+                 "Raft's stored state is inconsistent: %s; pass exactly what was written", fault);
+    else if (out_why)
+        snprintf(out_why, SKEIN_WHY_BYTES, "%s", fault);
+    return rc;
+}
+
 int
-skein_raft_open(struct skein_raft **out_raft, const struct skein_raft_options *options)
+skein_raft_open_why(struct skein_raft **out_raft, const struct skein_raft_options *options,
+                    char out_why[SKEIN_WHY_BYTES])
 {
     struct raft_options inner = options_of(options);
     for (size_t i = 0; i < options->entry_count; i++)
         if (options->entries[i].type >= RAFT_ENTRY_TYPE_END)
-            return -SKEIN_ECORRUPT;
+            return explain(out_why, -SKEIN_ECORRUPT, "an entry has an unknown type");
     int rc = copy_entries(options, &inner.entries);
     if (rc)
-        return rc;
+        return explain(out_why, rc, "there is no memory for the entries of Raft's log");
     struct raft *core;
-    rc = raft_open(&core, &inner);
+    const char *fault;
+    rc = raft_open_why(&core, &inner, &fault);
     for (size_t i = 0; i < inner.entry_count; i++)
         bytes_unref(&inner.entries[i].data);
     mem_free(inner.entries);
     if (rc)
-        return rc;
+        return explain(out_why, rc, fault);
     struct skein_raft *raft = mem_zalloc(sizeof *raft);
     *raft = (struct skein_raft){.magic = PUBLIC_MAGIC, .core = core, .id = options->id};
     *out_raft = raft;
-    return 0;
+    return explain(out_why, 0, "");
+}
+
+int
+skein_raft_open(struct skein_raft **out_raft, const struct skein_raft_options *options)
+{
+    return skein_raft_open_why(out_raft, options, NULL);
 }
 
 void

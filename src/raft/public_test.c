@@ -475,6 +475,33 @@ test_damaged_disk(void **state)
     skein_raft_close(NULL);
 }
 
+static void
+test_open_says_why(void **state)
+{
+    struct skein_raft *raft;
+    char why[SKEIN_WHY_BYTES_MAX];
+    const struct skein_raft_entry late = {.term = 1, .index = 5}, odd = {1, 1, .type = 200};
+    const struct {
+        struct skein_raft_options options;
+        int rc;
+        const char *text;
+    } rows[] = {
+        {{0}, -SKEIN_EINVALID, "`id`"},
+        {{.id = 1, .heartbeat_ticks = 10}, -SKEIN_EINVALID, "above heartbeat_ticks"},
+        {{.id = 1, .drift_ppm = 500001}, -SKEIN_EINVALID, "drift_ppm"},
+        {{.id = 1, .hard_state.commit = 1}, -SKEIN_ECORRUPT, "hard_state.commit"},
+        {{.id = 1, .entries = &late, .entry_count = 1}, -SKEIN_ECORRUPT, "entries are missing"},
+        {{.id = 1, .entries = &odd, .entry_count = 1}, -SKEIN_ECORRUPT, "unknown type"},
+    };
+    for (size_t i = 0; i < sizeof rows / sizeof rows[0]; i++) {
+        assert_int_equal(skein_raft_open_why(&raft, &rows[i].options, why), rows[i].rc);
+        assert_non_null(strstr(why, rows[i].text));
+    }
+    assert_int_equal(skein_raft_open_why(&raft, &(struct skein_raft_options){.id = 1}, why), 0);
+    assert_string_equal(why, "");
+    skein_raft_close(raft);
+}
+
 int
 main(void)
 {
@@ -489,6 +516,7 @@ main(void)
         cmocka_unit_test(test_bytes_are_not_believed),
         cmocka_unit_test(test_a_term_from_nowhere),
         cmocka_unit_test(test_damaged_disk),
+        cmocka_unit_test(test_open_says_why),
     };
     return cmocka_run_group_tests_name("raft public", tests, NULL, NULL);
 }

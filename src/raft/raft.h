@@ -277,6 +277,9 @@ struct raft;
  * and entries, commit beyond the log, terms that fall); -SKEIN_EINVALID: an option out of range.
  */
 int raft_open(struct raft **out_raft, const struct raft_options *options) SKEIN_MUST_CHECK;
+/* raft_open_why - the same. After an error, *@out_fault is a static line on its cause. */
+int raft_open_why(struct raft **out_raft, const struct raft_options *options,
+                  const char **out_fault) SKEIN_MUST_CHECK;
 void raft_close(struct raft *raft);
 
 /* raft_tick - one tick of the driver's clock has passed. */

@@ -1,11 +1,15 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The rules of docs/library/conventions.md that tools/check-dialect cannot see in the headers. */
+#include "skein/cluster.h"
 #include "skein/db.h"
 #include "skein/http_middleware.h"
+#include "skein/msg_thread.h"
+#include "skein/partition.h"
 #include "skein/quic.h"
 #include "skein/rpc.h"
 #include "skein/telemetry.h"
 #include "tests/api/cases.h"
+#include "tests/misuse/machine.h"
 
 #define OPTIONS(name, ...) (&(struct skein_##name##_options){__VA_ARGS__})
 #define SAYS(call, text) \
@@ -133,10 +137,93 @@ failures_are_negative(void)
         EXPECT(code == SKEIN_RPC_OK || skein_rpc_code_error(code) < 0);
 }
 
+static void
+units_measure_the_clock(void)
+{
+    uint64_t began_ns = skein_now_ns();
+    MUST(skein_sleep(skein_deadline_in(SKEIN_MINUTE + 2 * SKEIN_SECOND + 3000 * SKEIN_MS +
+                                       4000000 * SKEIN_US)));
+    EXPECT((skein_now_ns() - began_ns) / SECOND_NS == 69);
+}
+
+static int
+remember_shard(void *local, struct skein_scope *scope, void *arg)
+{
+    *(unsigned *)local = *(const unsigned *)arg + skein_shard_index();
+    return 0;
+}
+
+static bool
+drop_nothing(void *machine, const struct skein_partition_range *keep)
+{
+    return true;
+}
+
+static void
+aliases_open_and_close(void)
+{
+    static const struct skein_service_ops ops = {sizeof(unsigned), remember_shard};
+    static uint64_t counter;
+    char text[SKEIN_WHY_BYTES_MAX];
+    struct skein_service *service;
+    MUST(skein_sharded_service_start(&service, &ops, &(unsigned){7}));
+    EXPECT(*(unsigned *)skein_service_local(service) == 7);
+    skein_service_stop(service);
+
+    struct skein_snapshot *snapshot = skein_metrics_snapshot_open();
+    EXPECT(skein_metrics_gather(snapshot, SKEIN_NEVER) == 0);
+    skein_snapshot_close(snapshot);
+
+    struct skein_cluster *cluster;
+    MUST(skein_gossip_cluster_open(&cluster, OPTIONS(cluster, .secret = "sixteen bytes or more"),
+                                   text));
+    EXPECT(skein_cluster_members(cluster, NULL, 0) == 1);
+    skein_cluster_close(cluster);
+
+    /* A second opening succeeds only if closing has released the directory and the port. */
+    struct skein_partitions_options options = {
+        .replica = {"api", 1, "1=10.0.0.1:7101", NULL, &counter_ops, &counter},
+        .drop = drop_nothing};
+    for (int round = 0; round < 2; round++) {
+        struct skein_replica *replica;
+        struct skein_partitions *node;
+        options.replica.data_dir = "/replica";
+        MUST(skein_replica_open(&replica, &options.replica, text));
+        skein_replica_close(replica, skein_deadline_in(SKEIN_SECOND));
+        options.replica.data_dir = "/partitions";
+        MUST(skein_partitions_open(&node, &options, text));
+        skein_partitions_close(node, skein_deadline_in(SKEIN_SECOND));
+    }
+    skein_replica_close(NULL, 0);
+    skein_partitions_close(NULL, 0);
+}
+
+/* The sanitizer's run reports a message that is not freed. */
+static void
+a_thread_releases_a_message(void)
+{
+    struct skein_msgt *left, *right;
+    struct skein_msg sent = skein_msg_of("a", 1), *received;
+    MUST(skein_msgt_open(&left, SKEIN_MSG_PAIR, NULL, why));
+    MUST(skein_msgt_open(&right, SKEIN_MSG_PAIR, NULL, why));
+    MUST(skein_msgt_listen(left, "inproc://release", NULL, why));
+    MUST(skein_msgt_connect(right, "inproc://release", NULL, why));
+    MUST(skein_msgt_send(right, &sent, -1));
+    MUST(skein_msgt_recv(left, &received, -1));
+    EXPECT(received->body.count == 1);
+    skein_msgt_release(received);
+    skein_msgt_release(NULL);
+    skein_msgt_close(right);
+    skein_msgt_close(left);
+}
+
 const struct api_case convention_cases[] = {
     {"the runtime's open functions say why they failed", runtime_says_why, ON_SHARD},
     {"so do those of the protocols", protocols_say_why},
     {"zero and NULL mean the default", zero_is_default, ON_SHARD},
     {"a zero with a released meaning keeps it", released_zeros_stay},
     {"every failure of an RPC is negative", failures_are_negative},
+    {"the units are those of the clock", units_measure_the_clock},
+    {"the aliases open and close as their old forms do", aliases_open_and_close},
+    {"a thread releases a message", a_thread_releases_a_message, ON_THREAD},
     {NULL}};

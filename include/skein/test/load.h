@@ -33,8 +33,6 @@ extern "C" {
  * Opening, running and closing happen in a fiber and suspend.
  */
 
-#define SKEIN_LOAD_WHY_BYTES 256
-
 /* ---- targets ---- */
 
 /* What is being loaded. For a protocol of your own, embed this struct and fill it in. Each
@@ -43,10 +41,10 @@ struct skein_load_target {
     const char *name; /* for reports */
     /* Returns 0 or a negative code. Like `call`, it may explain a failure in @out_why. */
     int (*connect)(struct skein_load_target *target, void **out_connection, uint64_t deadline_ns,
-                   char out_why[SKEIN_LOAD_WHY_BYTES]);
+                   char out_why[256]);
     /* Sends batch_count requests and waits for their replies. Returns how many of those were
      * errors, or a negative code, after which the connection is replaced. */
-    int (*call)(void *connection, uint64_t deadline_ns, char out_why[SKEIN_LOAD_WHY_BYTES]);
+    int (*call)(void *connection, uint64_t deadline_ns, char out_why[256]);
     void (*disconnect)(void *connection);
     void (*close)(struct skein_load_target *target); /* may be NULL */
     uint32_t batch_count;                            /* 0 means 1 */
@@ -91,7 +89,7 @@ struct skein_load_request {
  */
 int skein_load_target_open(struct skein_load_target **out_target,
                            const struct skein_load_request *request,
-                           char out_why[SKEIN_LOAD_WHY_BYTES]) SKEIN_MUST_CHECK;
+                           char out_why[256]) SKEIN_MUST_CHECK;
 
 /* skein_load_target_close - call the target's `close`. @target may be NULL. */
 void skein_load_target_close(struct skein_load_target *target);
@@ -144,7 +142,7 @@ struct skein_load_result {
     struct skein_load_stats total;
     struct skein_load_stats *intervals;
     size_t interval_count;
-    char first_error[SKEIN_LOAD_WHY_BYTES]; /* empty without errors */
+    char first_error[256]; /* empty without errors */
     struct skein_load_histogram *histogram;
 };
 
@@ -156,7 +154,7 @@ struct skein_load_result {
  */
 int skein_load_run(struct skein_load_target *target, const struct skein_load_options *options,
                    struct skein_load_result *out_result,
-                   char out_why[SKEIN_LOAD_WHY_BYTES]) SKEIN_MUST_CHECK;
+                   char out_why[256]) SKEIN_MUST_CHECK;
 
 /* skein_load_result_deinit - free a result. */
 void skein_load_result_deinit(struct skein_load_result *result);
@@ -169,6 +167,11 @@ uint64_t skein_load_percentile_ns(const struct skein_load_result *result, double
 void skein_load_write_text(const struct skein_load_result *result, FILE *file);
 void skein_load_write_json(const struct skein_load_result *result, FILE *file);
 void skein_load_write_html(const struct skein_load_result *result, FILE *file);
+
+#ifndef SKEIN_NO_OLD_FORMS
+/* **Old form.** Use SKEIN_WHY_BYTES_MAX. */
+#define SKEIN_LOAD_WHY_BYTES 256
+#endif
 
 #ifdef __cplusplus
 }

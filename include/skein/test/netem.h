@@ -38,7 +38,6 @@ extern "C" {
  */
 
 #define SKEIN_NETEM_HOST_COUNT_MAX 32
-#define SKEIN_NETEM_WHY_BYTES 256
 
 struct skein_netem;
 
@@ -68,7 +67,7 @@ struct skein_netem_options {
  * without the privilege or /dev/net/tun; another -errno. @out_why explains each.
  */
 int skein_netem_open(struct skein_netem **out_netem, const struct skein_netem_options *options,
-                     char out_why[SKEIN_NETEM_WHY_BYTES]) SKEIN_MUST_CHECK;
+                     char out_why[256]) SKEIN_MUST_CHECK;
 
 struct skein_netem_proxy_options {
     struct skein_addr listen; /* port 0 picks a free one */
@@ -91,7 +90,7 @@ struct skein_netem_proxy_options {
 int skein_netem_open_proxy(struct skein_netem **out_netem,
                            const struct skein_netem_proxy_options *options,
                            struct skein_addr *out_addr,
-                           char out_why[SKEIN_NETEM_WHY_BYTES]) SKEIN_MUST_CHECK;
+                           char out_why[256]) SKEIN_MUST_CHECK;
 
 /* skein_netem_close - stop forwarding and release the hosts. @netem may be NULL. */
 void skein_netem_close(struct skein_netem *netem);
@@ -138,7 +137,7 @@ int skein_netem_enter(const struct skein_netem *netem, const char *host) SKEIN_M
  * **Returns** 0; -SKEIN_EINVALID, with the reason in @out_why and nothing changed.
  */
 int skein_netem_apply(struct skein_netem *netem, const char *rule,
-                      char out_why[SKEIN_NETEM_WHY_BYTES]) SKEIN_MUST_CHECK;
+                      char out_why[256]) SKEIN_MUST_CHECK;
 
 /* The counters of one direction. For a TCP proxy a packet is what one read returned. */
 struct skein_netem_stats {
@@ -154,6 +153,11 @@ int skein_netem_stats_read(struct skein_netem *netem, const char *from, const ch
 
 /* skein_netem_print - write the hosts, and the settings and counters of each direction. */
 void skein_netem_print(struct skein_netem *netem, FILE *file);
+
+#ifndef SKEIN_NO_OLD_FORMS
+/* **Old form.** Use SKEIN_WHY_BYTES_MAX. */
+#define SKEIN_NETEM_WHY_BYTES 256
+#endif
 
 #ifdef __cplusplus
 }

@@ -40,8 +40,6 @@ extern "C" {
  * -SKEIN_ENOTFOUND.
  */
 
-#define SKEIN_RIG_WHY_BYTES 256
-
 struct skein_rig;
 
 /* Zero selects the default of every field. */
@@ -61,7 +59,7 @@ struct skein_rig_options {
  * **Returns** 0, or -errno with the reason in @out_why.
  */
 int skein_rig_open(struct skein_rig **out_rig, const struct skein_rig_options *options,
-                   char out_why[SKEIN_RIG_WHY_BYTES]) SKEIN_MUST_CHECK;
+                   char out_why[256]) SKEIN_MUST_CHECK;
 
 /* skein_rig_close - kill what still runs, and remove the folder. @rig may be NULL. */
 void skein_rig_close(struct skein_rig *rig);
@@ -164,6 +162,11 @@ int skein_rig_wipe(struct skein_rig *rig, const char *name) SKEIN_MUST_CHECK;
 
 /* skein_rig_attach_logs - add the last 64 KiB of each service's output to @report. */
 void skein_rig_attach_logs(struct skein_rig *rig, struct skein_report *report);
+
+#ifndef SKEIN_NO_OLD_FORMS
+/* **Old form.** Use SKEIN_WHY_BYTES_MAX. */
+#define SKEIN_RIG_WHY_BYTES 256
+#endif
 
 #ifdef __cplusplus
 }

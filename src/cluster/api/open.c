@@ -391,6 +391,14 @@ skein_cluster_open(struct skein_cluster **out_cluster, const struct skein_cluste
     return rc;
 }
 
+int
+skein_gossip_cluster_open(struct skein_cluster **out_cluster,
+                          const struct skein_cluster_options *options,
+                          char out_why[SKEIN_WHY_BYTES_MAX])
+{
+    return skein_cluster_open(out_cluster, options, out_why);
+}
+
 static void
 close_gossip(struct skein_cluster *cluster)
 {

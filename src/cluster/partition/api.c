@@ -353,6 +353,13 @@ skein_partitions_stop(struct skein_partitions *node, uint64_t deadline_ns)
     mem_free(node);
 }
 
+void
+skein_partitions_close(struct skein_partitions *node, uint64_t deadline_ns)
+{
+    OBJECT_CHECK_OR_NULL(node);
+    skein_partitions_stop(node, deadline_ns);
+}
+
 struct root_failure {
     struct replica *root;
     char *why;

@@ -199,6 +199,13 @@ skein_service_start(struct skein_service **out_service, const struct skein_servi
     return 0;
 }
 
+int
+skein_sharded_service_start(struct skein_service **out_service, const struct skein_service_ops *ops,
+                            void *arg)
+{
+    return skein_service_start(out_service, ops, arg);
+}
+
 void *
 skein_service_local(const struct skein_service *service)
 {

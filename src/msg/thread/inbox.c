@@ -30,6 +30,12 @@ skein_msgt_free(struct skein_msg *message)
         handoff_release(BASE_CONTAINER_OF(message, struct handoff_record, message));
 }
 
+void
+skein_msgt_release(struct skein_msg *message)
+{
+    skein_msgt_free(message);
+}
+
 /* ---- reading ahead ---- */
 
 /*

@@ -560,3 +560,10 @@ skein_replica_stop(struct skein_replica *replica, uint64_t deadline_ns)
     OBJECT_CLOSE(replica);
     mem_free(replica);
 }
+
+void
+skein_replica_close(struct skein_replica *replica, uint64_t deadline_ns)
+{
+    OBJECT_CHECK_OR_NULL(replica);
+    skein_replica_stop(replica, deadline_ns);
+}

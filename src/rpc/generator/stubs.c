@@ -50,10 +50,10 @@ read_method(const struct service *service, struct pb_bytes descriptor)
     return m;
 }
 
-/* A client's function for a unary method. */
+/* A client's function for a unary method. Its declaration ends with @ending. */
 static void
 print_stub(struct output *out, const char *prefix, const struct method *m, const char *suffix,
-           const char *function, const char *comment)
+           const char *function, const char *comment, const char *ending)
 {
     print(&out->header, "/* %s */\n", comment);
     for (int in_source = 0; in_source < 2; in_source++)
@@ -61,7 +61,7 @@ print_stub(struct output *out, const char *prefix, const struct method *m, const
               "%s%s_%s_%s(struct skein_rpc_channel *channel, const %s *request,\n"
               "    %s **out_response, struct skein_rpc_call **out_call, uint64_t deadline_ns)%s\n",
               in_source ? "\nint\n" : "int ", prefix, m->lower, suffix, m->request, m->response,
-              in_source ? "" : ";");
+              in_source ? "" : ending);
     print(&out->source,
           "{\n    void *response;\n    *out_call = skein_rpc_open(channel, &%s_%s_method, "
           "deadline_ns);\n"
@@ -110,9 +110,10 @@ print_method(struct output *out, struct service *service, struct pb_bytes descri
     if (m.client_streams || m.server_streams)
         return;
     print_stub(out, prefix, &m, "request", "skein_rpc_request",
-               "Call it; close *out_call, which owns the response. Returns 0 or a negative code.");
+               "Call it; close *out_call, which owns the response. Returns 0 or a negative code.", ";");
     print_stub(out, prefix, &m, "call", "skein_rpc_unary",
-               "Old form: the same, but returns the status code, which is never negative.");
+               "Old form: the same, but returns the status code, which is never negative.",
+               text_of("\n    SKEIN_OLD_FORM(%s_%s_request);", prefix, m.lower));
 }
 
 static void
@@ -206,7 +207,7 @@ stubs_generate(const struct plugin_request *request, const struct proto_file *fi
           BANNER "#ifndef SKEIN_STUBS_%s_H\n#define SKEIN_STUBS_%s_H\n\n#include <skein/rpc.h>\n\n"
                  "#include \"%s.pb-c.h\"\n\n#ifdef __cplusplus\nextern \"C\" {\n#endif\n",
           file->name, guard, guard, stem);
-    print(&out.source, BANNER "#include \"%s.skein.h\"\n\n#include <stdlib.h>\n", file->name, stem);
+    print(&out.source, BANNER "#undef SKEIN_NO_OLD_FORMS /* this file defines some */\n#include \"%s.skein.h\"\n\n#include <stdlib.h>\n", file->name, stem);
     if (pb_get(file->descriptor, PB_FILE_SERVICE).number) {
         print(&out.source, "%s", codec_text);
         print_descriptors(&out.source, request, file);
