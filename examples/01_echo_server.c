@@ -12,7 +12,7 @@
 #include "skein/listener.h"
 #include "skein/process.h"
 
-#define IDLE_NS 60000000000ull
+#define IDLE_NS (60 * SKEIN_SECOND)
 
 static struct {
     struct skein_signals *signals;
@@ -38,7 +38,7 @@ serve_until_signal(void *arg)
     struct skein_listener *listener;
     struct skein_signal signal;
     char text[SKEIN_ENDPOINT_TEXT_BYTES];
-    char why[SKEIN_WHY_BYTES];
+    char why[SKEIN_WHY_BYTES_MAX];
     int rc = skein_listener_start_why(&listener, &options, why);
     if (rc < 0) {
         fprintf(stderr, "01_echo_server: %s\n", why);
@@ -56,7 +56,7 @@ int
 main(int argc, char **argv)
 {
     struct skein_runtime_options options = SKEIN_RUNTIME_OPTIONS_INIT;
-    char why[SKEIN_WHY_BYTES] = "usage: 01_echo_server ADDRESS:PORT";
+    char why[SKEIN_WHY_BYTES_MAX] = "usage: 01_echo_server ADDRESS:PORT";
     int result = 1;
     int rc = argc == 2 ? skein_net_parse(argv[1], &app.listen, why) : -SKEIN_EINVALID;
     if (rc == 0)

@@ -93,7 +93,7 @@ serve_until_signal(void *arg)
     struct skein_signal signal;
     char text[SKEIN_ENDPOINT_TEXT_BYTES];
     options.endpoint = app.listen;
-    char why[SKEIN_WHY_BYTES];
+    char why[SKEIN_WHY_BYTES_MAX];
     if (skein_listener_start_why(&listener, &options, why) < 0) {
         fprintf(stderr, "02_chat: %s\n", why);
         return 1;
@@ -110,7 +110,7 @@ int
 main(int argc, char **argv)
 {
     struct skein_runtime_options options = SKEIN_RUNTIME_OPTIONS_INIT;
-    char why[SKEIN_WHY_BYTES] = "usage: 02_chat ADDRESS:PORT";
+    char why[SKEIN_WHY_BYTES_MAX] = "usage: 02_chat ADDRESS:PORT";
     int result = 1, rc = argc == 2 ? skein_net_parse(argv[1], &app.listen, why) : -SKEIN_EINVALID;
     options.shard_count = 1;
     if (rc == 0 && (rc = skein_signals_open(&app.signals, (int[]){SIGTERM, SIGINT}, 2)) == 0)

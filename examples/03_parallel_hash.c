@@ -106,7 +106,7 @@ int
 main(int argc, char **argv)
 {
     struct skein_runtime_options options = SKEIN_RUNTIME_OPTIONS_INIT;
-    char why[SKEIN_WHY_BYTES] = "usage: 03_parallel_hash SHARDS FILE...";
+    char why[SKEIN_WHY_BYTES_MAX] = "usage: 03_parallel_hash SHARDS FILE...";
     char *end = NULL;
     int status = 1;
     unsigned long shards = argc >= 3 ? strtoul(argv[1], &end, 10) : 0;

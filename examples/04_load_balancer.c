@@ -11,8 +11,8 @@
 #include "skein/core.h"
 
 #define BACKENDS_MAX 16
-#define CONNECT_NS 1000000000ull
-#define IDLE_NS 300000000000ull
+#define CONNECT_NS SKEIN_SECOND
+#define IDLE_NS (300 * SKEIN_SECOND)
 
 static struct {
     struct skein_signals *signals;
@@ -83,7 +83,7 @@ balance(void *arg)
     struct skein_listener *listener;
     struct skein_signal signal;
     char text[SKEIN_ENDPOINT_TEXT_BYTES];
-    char why[SKEIN_WHY_BYTES];
+    char why[SKEIN_WHY_BYTES_MAX];
     if (skein_listener_start_why(&listener, &options, why) < 0) {
         fprintf(stderr, "04_load_balancer: %s\n", why);
         return 1;
@@ -102,7 +102,7 @@ main(int argc, char **argv)
     static const struct skein_breaker_options breaking = SKEIN_BREAKER_OPTIONS_INIT;
     struct skein_balancer_options balancing = SKEIN_BALANCER_OPTIONS_INIT;
     struct skein_runtime_options options = SKEIN_RUNTIME_OPTIONS_INIT;
-    char why[SKEIN_WHY_BYTES] = "usage: 04_load_balancer LISTEN BACKEND...";
+    char why[SKEIN_WHY_BYTES_MAX] = "usage: 04_load_balancer LISTEN BACKEND...";
     int result = 1, rc = argc < 3 || argc > 2 + BACKENDS_MAX ? -SKEIN_EINVALID : 0;
     options.shard_count = 1;
     balancing.kind = SKEIN_BALANCER_LEAST_CONNECTIONS;

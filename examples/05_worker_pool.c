@@ -98,7 +98,7 @@ int
 main(int argc, char **argv)
 {
     struct skein_runtime_options options = SKEIN_RUNTIME_OPTIONS_INIT;
-    char why[SKEIN_WHY_BYTES] = "usage: 05_worker_pool SHARDS < NUMBERS";
+    char why[SKEIN_WHY_BYTES_MAX] = "usage: 05_worker_pool SHARDS < NUMBERS";
     char *end = NULL;
     int result = 0;
     options.shard_count = argc == 2 ? (unsigned)strtoul(argv[1], &end, 10) : 0;

@@ -11,7 +11,6 @@
 #include "skein/linear.h"
 #include "skein/sim.h"
 
-#define SECOND 1000000000ull
 #define PORT 7000
 
 struct request {
@@ -24,7 +23,7 @@ serve_client(int client, int file, bool bug)
 {
     struct request request;
     char answer;
-    while (skein_socket_recv(client, &request, sizeof(request), skein_deadline_in(5 * SECOND)) ==
+    while (skein_socket_recv(client, &request, sizeof(request), skein_deadline_in(5 * SKEIN_SECOND)) ==
            2) {
         if (request.what == 'w' &&
             skein_file_pwrite(file, &request.value, 1, 0, bug ? 0 : SKEIN_FILE_DSYNC) < 0)
@@ -59,11 +58,11 @@ ask(const struct request *request)
 {
     struct skein_addr addr = skein_sim_addr(1, PORT);
     char answer = 0;
-    int handle = skein_socket_connect(&addr, skein_deadline_in(SECOND));
+    int handle = skein_socket_connect(&addr, skein_deadline_in(SKEIN_SECOND));
     if (handle < 0)
         return 0;
-    if (skein_socket_send(handle, request, 2, skein_deadline_in(SECOND)) < 0 ||
-        skein_socket_recv(handle, &answer, 1, skein_deadline_in(SECOND)) != 1)
+    if (skein_socket_send(handle, request, 2, skein_deadline_in(SKEIN_SECOND)) < 0 ||
+        skein_socket_recv(handle, &answer, 1, skein_deadline_in(SKEIN_SECOND)) != 1)
         answer = 0;
     (void)skein_close(handle);
     return answer;
@@ -88,7 +87,7 @@ client(struct skein_sim *sim, void *unused)
         struct skein_linear_value seen = {answer == '-' ? NULL : &answer, 1};
         if (answer != 0)
             skein_linear_ok(history, op, read, seen, skein_now_ns());
-        (void)skein_sleep(skein_deadline_in(skein_random() % (SECOND / 10)));
+        (void)skein_sleep(skein_deadline_in(skein_random() % (SKEIN_SECOND / 10)));
     }
     if (skein_linear_check(history, &options, &result) != SKEIN_LINEAR_OK)
         skein_sim_fail(sim, "an acknowledged write was lost, or a read was stale");

@@ -15,7 +15,6 @@
 #include "skein/runtime.h"
 #include "skein/table.h"
 
-#define SECOND_NS UINT64_C(1000000000)
 
 static void
 counter_query(void *table, const struct skein_command *command, struct skein_reply *reply)
@@ -56,7 +55,7 @@ serve_client(void *arg)
     while (rc >= 0 &&
            (n = skein_socket_recv(handle, line + have, sizeof line - have, SKEIN_NEVER)) > 0) {
         for (have += (size_t)n; (end = memchr(line, '\n', have)) != NULL;) {
-            uint64_t by_ns = skein_deadline_in(5 * SECOND_NS);
+            uint64_t by_ns = skein_deadline_in(5 * SKEIN_SECOND);
             int64_t amount = have > 4 && memcmp(line, "add ", 4) == 0 ? atoll(line + 4) : 0;
             rc = amount ? skein_replica_write(replica, &amount, sizeof amount, reply, 100, by_ns)
                         : skein_replica_read(replica, "", 0, reply, 100, by_ns);
@@ -74,7 +73,7 @@ serve_client(void *arg)
 static int
 node_main(void *arg)
 {
-    char **argv = arg, why[SKEIN_REPLICA_WHY_BYTES];
+    char **argv = arg, why[SKEIN_WHY_BYTES_MAX];
     struct skein_replica_options options = SKEIN_REPLICA_OPTIONS_INIT;
     options.cluster_name = "counter";
     options.machine = &counter_ops;
@@ -94,7 +93,7 @@ node_main(void *arg)
         if (skein_spawn(&clients, "client", serve_client, (void *)(intptr_t)handle,
                         SKEIN_STACK_SMALL) < 0)
             skein_close(handle);
-    skein_replica_stop(replica, skein_deadline_in(SECOND_NS));
+    skein_replica_close(replica, skein_deadline_in(SKEIN_SECOND));
     return fprintf(stderr, "07_counter: port %s: %s\n", argv[4], skein_error_text(handle)), 1;
 }
 
@@ -104,7 +103,7 @@ main(int argc, char **argv)
     struct skein_runtime_options options = SKEIN_RUNTIME_OPTIONS_INIT;
     options.shard_count = 1;
     options.pin = false; /* several of these processes may share a machine */
-    char why[SKEIN_WHY_BYTES] = "usage: 07_counter NODE PEERS DATA_DIR PORT";
+    char why[SKEIN_WHY_BYTES_MAX] = "usage: 07_counter NODE PEERS DATA_DIR PORT";
     int result = 64;
     if (argc != 5 || skein_runtime_run(&options, node_main, argv, &result, why) < 0)
         fprintf(stderr, "07_counter: %s\n", why);

@@ -71,7 +71,7 @@ teller(void *arg)
         struct transfer t = {random % ACCOUNTS, random / 8 % ACCOUNTS, 1 + random / 64 % 700};
         unsigned by = (uintptr_t)arg % 2; /* the third node is the one that stops */
         ssize_t rc = skein_replica_write(nodes.node[by], &t, sizeof t, reply, sizeof reply,
-                                         skein_deadline_in(5 * SECOND_NS));
+                                         skein_deadline_in(5 * SKEIN_SECOND));
         *(rc < 0 ? &unknown : reply[0] == 'd' ? &done : &refused) += 1;
     }
 }
@@ -87,13 +87,13 @@ bank_main(void *arg)
     for (uintptr_t i = 0; i < TELLERS; i++)
         if (skein_spawn(&tellers, "teller", teller, (void *)i, SKEIN_STACK_SMALL) < 0)
             return 1;
-    skein_sleep(skein_deadline_in(SECOND_NS));
+    skein_sleep(skein_deadline_in(SKEIN_SECOND));
     three_nodes_stop(&nodes, 2);
     skein_scope_join(&tellers);
     int rc = three_nodes_start(&nodes, 2);
     for (unsigned i = 0; i < 3 && rc == 0; i++) {
         ssize_t n = skein_replica_read(nodes.node[i], "", 0, balances, sizeof balances,
-                                       skein_deadline_in(5 * SECOND_NS));
+                                       skein_deadline_in(5 * SKEIN_SECOND));
         total = 0;
         for (unsigned a = 0; n == sizeof balances && a < ACCOUNTS; a++)
             total += balances[a];

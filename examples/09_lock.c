@@ -64,7 +64,7 @@ ask(unsigned by, struct request request)
 {
     uint64_t answer = 0;
     ssize_t rc = skein_replica_write(nodes.node[by], &request, sizeof request, &answer,
-                                     sizeof answer, skein_deadline_in(5 * SECOND_NS));
+                                     sizeof answer, skein_deadline_in(5 * SKEIN_SECOND));
     if (rc != sizeof answer)
         fprintf(stderr, "no answer: %s\n", skein_error_text((int)rc));
     return answer;
@@ -87,7 +87,7 @@ lock_main(void *arg)
     uint64_t b = ask(1, (struct request){ACQUIRE, 300, 'B', 0});
     ok &= expect(b == 0, "B does not, by node 2", b);
     ok &= expect(ask(0, (struct request){ACQUIRE, 300, 'A', 0}) == a, "A shortens its lease", a);
-    skein_sleep(skein_deadline_in(SECOND_NS / 2)); /* A sleeps, and its lease ends */
+    skein_sleep(skein_deadline_in(SKEIN_SECOND / 2)); /* A sleeps, and its lease ends */
     b = ask(2, (struct request){ACQUIRE, 60000, 'B', 0});
     ok &= expect(b > a, "B gets it when the lease is over, with a higher token", b);
     ok &= expect(a < b, "so what A still writes is refused by what the lock guards", a);

@@ -20,7 +20,6 @@
 #include "skein/runtime.h"
 #include "skein/socket.h"
 
-#define SECOND_NS UINT64_C(1000000000)
 #define COUNTER_COUNT 1000u
 #define STATE_BYTES (COUNTER_COUNT * sizeof(uint64_t))
 #define REPLY_BYTES 4096
@@ -102,8 +101,8 @@ describe_map(FILE *out, uint64_t deadline_ns)
 static void
 answer(const char *line, FILE *out)
 {
-    char why[SKEIN_REPLICA_WHY_BYTES] = "";
-    uint64_t deadline_ns = skein_deadline_in(10 * SECOND_NS), value = 0;
+    char why[SKEIN_WHY_BYTES_MAX] = "";
+    uint64_t deadline_ns = skein_deadline_in(10 * SKEIN_SECOND), value = 0;
     uint32_t n = (uint32_t)strtoul(line + strcspn(line, " "), NULL, 10) % COUNTER_COUNT;
     ssize_t rc = -SKEIN_EINVALID;
     if (strncmp(line, "add ", 4) == 0)
@@ -156,7 +155,7 @@ admit(void *arg, uint32_t number, const struct skein_public_key *key)
 }
 
 static int
-open_node(char **argv, char why[SKEIN_REPLICA_WHY_BYTES])
+open_node(char **argv, char why[SKEIN_WHY_BYTES_MAX])
 {
     struct skein_key key;
     const char *key_file = getenv("KEY_FILE");
@@ -180,7 +179,7 @@ open_node(char **argv, char why[SKEIN_REPLICA_WHY_BYTES])
 static int
 node_main(void *arg)
 {
-    char **argv = arg, why[SKEIN_REPLICA_WHY_BYTES];
+    char **argv = arg, why[SKEIN_WHY_BYTES_MAX];
     struct skein_addr addr = {.ip = {[10] = 255, 255, 127, 0, 0, 1},
                               .port = (uint16_t)strtoul(argv[4], NULL, 10)};
     struct skein_scope clients;
@@ -194,7 +193,7 @@ node_main(void *arg)
             skein_close(handle);
     skein_scope_cancel(&clients);
     skein_scope_join(&clients);
-    skein_partitions_stop(node, skein_deadline_in(SECOND_NS));
+    skein_partitions_close(node, skein_deadline_in(SKEIN_SECOND));
     return fprintf(stderr, "10_partitions: port %s: %s\n", argv[4], skein_error_text(handle)), 1;
 }
 
@@ -203,7 +202,7 @@ main(int argc, char **argv)
 {
     struct skein_runtime_options options = SKEIN_RUNTIME_OPTIONS_INIT;
     options.pin = false; /* several of these processes may share a machine */
-    char why[SKEIN_WHY_BYTES] = "usage: 10_partitions NODE PEERS DATA_DIR PORT [PEER_ADDRESS]";
+    char why[SKEIN_WHY_BYTES_MAX] = "usage: 10_partitions NODE PEERS DATA_DIR PORT [PEER_ADDRESS]";
     int result = 64;
     if (argc < 5 || argc > 6 || skein_runtime_run(&options, node_main, argv, &result, why) < 0)
         fprintf(stderr, "10_partitions: %s\n", why);

@@ -135,7 +135,7 @@ static unsigned transfer_count;
 static uint64_t
 soon(void)
 {
-    return skein_deadline_in(10 * SECOND_NS);
+    return skein_deadline_in(10 * SKEIN_SECOND);
 }
 
 /* A transfer that fails is applied everywhere or nowhere, so the teller just goes on. */
@@ -169,7 +169,7 @@ audit(void)
 static int
 open_node(char **argv, unsigned i)
 {
-    char peers[128], data_dir[256], why[SKEIN_REPLICA_WHY_BYTES];
+    char peers[128], data_dir[256], why[SKEIN_WHY_BYTES_MAX];
     long port = strtol(argv[2], NULL, 10);
     snprintf(peers, sizeof peers, "1=127.0.0.1:%ld,2=127.0.0.1:%ld,3=127.0.0.1:%ld", port, port + 1,
              port + 2);
@@ -206,7 +206,7 @@ bank_main(void *arg)
     skein_scope_cancel(&tellers);
     skein_scope_join(&tellers);
     for (unsigned i = 0; i < 3; i++)
-        skein_partitions_stop(nodes[i], skein_deadline_in(SECOND_NS));
+        skein_partitions_close(nodes[i], skein_deadline_in(SKEIN_SECOND));
     printf("after %u transfers: %d in all\n", transfer_count, sum);
     return sum != ACCOUNT_COUNT * OPENING_BALANCE;
 }

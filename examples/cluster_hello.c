@@ -30,7 +30,7 @@ on_outcome(void *arg, uint64_t id, const struct skein_public_key *to, int status
 static int
 run(void *arg)
 {
-    char **argv = arg, why[SKEIN_CLUSTER_WHY_BYTES], greeting[100];
+    char **argv = arg, why[SKEIN_WHY_BYTES_MAX], greeting[100];
     struct skein_cluster_options options = SKEIN_CLUSTER_OPTIONS_INIT;
     struct skein_cluster_send_options ordered = SKEIN_CLUSTER_SEND_OPTIONS_INIT;
     ordered.guarantee = SKEIN_CLUSTER_ORDERED;
@@ -42,7 +42,7 @@ run(void *arg)
     options.discover = argv[3];
     options.on_message = on_message;
     options.on_outcome = on_outcome;
-    if (skein_cluster_open(&cluster, &options, why) < 0) {
+    if (skein_gossip_cluster_open(&cluster, &options, why) < 0) {
         fprintf(stderr, "cluster_hello: %s\n", why);
         return 1;
     }
@@ -63,7 +63,7 @@ run(void *arg)
 int
 main(int argc, char **argv)
 {
-    char why[SKEIN_WHY_BYTES] = "usage: CLUSTER_SECRET=... cluster_hello NAME ADDR:PORT DISCOVER";
+    char why[SKEIN_WHY_BYTES_MAX] = "usage: CLUSTER_SECRET=... cluster_hello NAME ADDR:PORT DISCOVER";
     struct skein_runtime_options options = SKEIN_RUNTIME_OPTIONS_INIT;
     options.shard_count = 1;
     options.pin = false; /* several of these processes may share a machine */

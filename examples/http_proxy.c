@@ -26,7 +26,7 @@ main(int argc, char **argv)
     route.client = &backends;
 
     struct skein_http_proxy *proxy;
-    char why[SKEIN_WHY_BYTES];
+    char why[SKEIN_WHY_BYTES_MAX];
     if (skein_http_proxy_open(&proxy, &route, why) < 0) {
         fprintf(stderr, "http_proxy: %s\n", why);
         return 1;

@@ -56,7 +56,7 @@ echo_messages(struct skein_http_exchange *x, void *arg)
     while (skein_ws_recv(ws, &m, SKEIN_NEVER) == 0 &&
            skein_ws_send(ws, m.type, m.data, m.count, SKEIN_NEVER) == 0)
         continue;
-    skein_ws_close(ws, skein_deadline_in(1000000000));
+    skein_ws_close(ws, skein_deadline_in(SKEIN_SECOND));
     return 0;
 }
 

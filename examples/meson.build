@@ -1,42 +1,43 @@
 # SPDX-License-Identifier: Apache-2.0
 # Short programs that use nothing but include/skein; each is run by a test, and
 # installed as source. tests/packaging/install_test.sh compiles them from what is installed.
-example_inc = include_directories('../include')
+no_old_forms = '-DSKEIN_NO_OLD_FORMS'
+example = {'include_directories': include_directories('../include'), 'c_args': no_old_forms}
 example_load_balancer = executable('04_load_balancer', '04_load_balancer.c',
-  include_directories: example_inc, dependencies: [net, core])
+  kwargs: example, dependencies: [net, core])
 
 example_fibers = []
 foreach e : ['01_echo_server', '02_chat']
-  example_fibers += executable(e, e + '.c', include_directories: example_inc,
+  example_fibers += executable(e, e + '.c', kwargs: example,
     dependencies: [net, core])
 endforeach
 
 example_machines = []
 foreach e : ['07_counter', '08_bank', '09_lock']
-  example_machines += executable(e, e + '.c', include_directories: example_inc, dependencies: [replica])
+  example_machines += executable(e, e + '.c', kwargs: example, dependencies: [replica])
 endforeach
 
 example_shards = []
 foreach e : ['03_parallel_hash', '05_worker_pool']
-  example_shards += executable(e, e + '.c', include_directories: example_inc, dependencies: core)
+  example_shards += executable(e, e + '.c', kwargs: example, dependencies: core)
 endforeach
 
 http_examples = {}
 foreach e : ['http_hello', 'http_server', 'http_proxy', 'websocket_chat']
-  http_examples += {e: executable(e, e + '.c', include_directories: example_inc, dependencies: http)}
+  http_examples += {e: executable(e, e + '.c', kwargs: example, dependencies: http)}
   install_data(e + '.c', install_dir: get_option('datadir') / 'doc/skein/examples')
 endforeach
 
-example_simulate = executable('06_simulate', '06_simulate.c', include_directories: example_inc,
+example_simulate = executable('06_simulate', '06_simulate.c', kwargs: example,
   dependencies: [sim_user, core])
 
-example_testing = executable('testing', 'testing.c', include_directories: example_inc,
+example_testing = executable('testing', 'testing.c', kwargs: example,
   dependencies: testkit)
 
-example_quic_echo = executable('quic_echo', 'quic_echo.c', include_directories: example_inc,
+example_quic_echo = executable('quic_echo', 'quic_echo.c', kwargs: example,
   dependencies: quic)
 example_quic_protocol = executable('quic_protocol', 'quic_protocol.c',
-  include_directories: example_inc, dependencies: quic)
+  kwargs: example, dependencies: quic)
 
 if build_tests
   test('examples/simulate', find_program('bash'), args: [files('simulate_test.sh'), example_simulate],
@@ -55,7 +56,7 @@ endif
 # tests/tls/examples_test.py runs these against other programs' TLS.
 example_tls = []
 foreach e : ['tls_echo', 'tls_mutual']
-  example_tls += executable(e, e + '.c', include_directories: example_inc, dependencies: tls)
+  example_tls += executable(e, e + '.c', kwargs: example, dependencies: tls)
   install_data(e + '.c', install_dir: get_option('datadir') / 'doc/skein/examples')
 endforeach
 
@@ -69,53 +70,53 @@ if have_msg
   install_data('msg_example.h', install_dir: get_option('datadir') / 'doc/skein/examples')
   foreach e : ['bus', 'client', 'pair', 'pipeline', 'publish', 'request', 'router', 'survey']
     install_data('msg_' + e + '.c', install_dir: get_option('datadir') / 'doc/skein/examples')
-    example_msg += executable('msg_' + e, 'msg_' + e + '.c', include_directories: example_inc,
+    example_msg += executable('msg_' + e, 'msg_' + e + '.c', kwargs: example,
       dependencies: msg)
   endforeach
 endif
 
 if have_cluster
-  example_cluster = executable('cluster_hello', 'cluster_hello.c', include_directories: example_inc,
+  example_cluster = executable('cluster_hello', 'cluster_hello.c', kwargs: example,
     dependencies: cluster)
   example_partitions = executable('10_partitions', '10_partitions.c',
-    include_directories: example_inc, dependencies: partition)
+    kwargs: example, dependencies: partition)
   example_transactions = executable('11_transactions', '11_transactions.c',
-    include_directories: example_inc, dependencies: partition)
+    kwargs: example, dependencies: partition)
 endif
 
 install_subdir('drop', install_dir: get_option('datadir') / 'doc/skein/examples')
 install_subdir('notes', install_dir: get_option('datadir') / 'doc/skein/examples')
 if jansson.found()
-  example_notes = executable('db_notes', 'notes/notes.c', include_directories: example_inc,
+  example_notes = executable('db_notes', 'notes/notes.c', kwargs: example,
     dependencies: [telemetry, db])
-  example_drop = executable('web_drop', 'drop/drop.c', include_directories: example_inc,
+  example_drop = executable('web_drop', 'drop/drop.c', kwargs: example,
     dependencies: [telemetry, config, db])
 endif
 
 install_subdir('job_queue', install_dir: get_option('datadir') / 'doc/skein/examples')
 job_queue_sources = files('job_queue/queue.c', 'job_queue/service.c')
 example_job_queue = executable('jobs', 'job_queue/main.c', job_queue_sources,
-  include_directories: example_inc, dependencies: node)
+  kwargs: example, dependencies: node)
 example_job_queue_sim = executable('jobs_simulate', 'job_queue/simulate.c', job_queue_sources,
-  include_directories: example_inc, dependencies: [node, sim_user])
+  kwargs: example, dependencies: [node, sim_user])
 install_subdir('counters', install_dir: get_option('datadir') / 'doc/skein/examples')
-executable('counters', 'counters/counters.c', include_directories: example_inc, dependencies: node)
-executable('counters_simulate', 'counters/simulate.c', include_directories: example_inc,
+executable('counters', 'counters/counters.c', kwargs: example, dependencies: node)
+executable('counters_simulate', 'counters/simulate.c', kwargs: example,
   dependencies: [http, sim_user])
-example_pinboard = executable('pinboard', 'pinboard.c', include_directories: example_inc,
+example_pinboard = executable('pinboard', 'pinboard.c', kwargs: example,
   dependencies: node)
-executable('raft_core', 'raft_core.c', include_directories: example_inc, dependencies: [raft, base])
+executable('raft_core', 'raft_core.c', kwargs: example, dependencies: [raft, base])
 install_subdir('sqlite', install_dir: get_option('datadir') / 'doc/skein/examples')
 example_sqlite = []
 if 'sqlite' in db_clients
   foreach e : [['journal', 'main.c', node], ['journal_check', 'check.c', testkit]]
     example_sqlite += executable(e[0], 'sqlite' / e[1], 'sqlite/journal.c',
-      include_directories: example_inc, dependencies: [e[2], db_clients['sqlite']])
+      kwargs: example, dependencies: [e[2], db_clients['sqlite']])
   endforeach
 endif
 install_subdir('libuv', install_dir: get_option('datadir') / 'doc/skein/examples')
 libuv = dependency('libuv', required: false)
 if libuv.found() and build_tests
-  test('examples/libuv', executable('libuv_guest', 'libuv/guest.c', include_directories: example_inc,
+  test('examples/libuv', executable('libuv_guest', 'libuv/guest.c', kwargs: example,
     dependencies: [core, libuv]), suite: 'program')
 endif

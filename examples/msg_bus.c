@@ -22,7 +22,7 @@ main(void)
     for (int i = 1; i < 3; i++) {
         MUST(skein_msgt_recv(members[i], &message, -1));
         printf("member %d got: %.*s\n", i, TEXT(message->body));
-        skein_msgt_free(message);
+        skein_msgt_release(message);
     }
     for (int i = 0; i < 3; i++)
         skein_msgt_close(members[i]);

@@ -21,7 +21,7 @@ main(void)
         struct skein_msg *message;
         MUST(skein_msgt_recv(ends[i], &message, -1));
         printf("%s heard from %.*s\n", names[i], TEXT(message->body));
-        skein_msgt_free(message);
+        skein_msgt_release(message);
     }
     skein_msgt_close(ends[0]);
     skein_msgt_close(ends[1]);

@@ -21,7 +21,7 @@ work(void *arg)
     while (skein_msgt_recv(worker->jobs, &job, -1) == 0) { /* until the socket is shut down */
         long number;
         memcpy(&number, job->body.data, sizeof(number));
-        skein_msgt_free(job);
+        skein_msgt_release(job);
         number *= number;
         struct skein_msg result = skein_msg_of(&number, sizeof(number));
         MUST(skein_msgt_send(worker->results, &result, -1));
@@ -57,7 +57,7 @@ main(void)
         MUST(skein_msgt_recv(results, &result, -1));
         memcpy(&square, result->body.data, sizeof(square));
         sum += square;
-        skein_msgt_free(result);
+        skein_msgt_release(result);
     }
     printf("the sum of the squares is %ld\n", sum);
 

@@ -34,7 +34,7 @@ main(void)
         struct skein_msg *message;
         MUST(skein_msgt_recv(subscriber, &message, -1));
         printf("%.*s is %.*s\n", TEXT(message->topic), TEXT(message->body));
-        skein_msgt_free(message);
+        skein_msgt_release(message);
     }
     skein_msgt_close(subscriber);
     skein_msgt_close(publisher);

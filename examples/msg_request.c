@@ -10,7 +10,7 @@ static int
 main_fiber(void *arg)
 {
     struct skein_msg_socket *server, *client;
-    uint64_t deadline_ns = skein_deadline_in(30000000000);
+    uint64_t deadline_ns = skein_deadline_in(30 * SKEIN_SECOND);
     MUST(skein_msg_open(&server, SKEIN_MSG_REP, NULL, NULL));
     MUST(skein_msg_open(&client, SKEIN_MSG_REQ, NULL, NULL));
     int endpoint = MUST(skein_msg_listen(server, "tcp://127.0.0.1:0", NULL, NULL));
@@ -49,7 +49,7 @@ main(void)
 {
     struct skein_runtime_options options = SKEIN_RUNTIME_OPTIONS_INIT;
     options.shard_count = 1;
-    char why[SKEIN_WHY_BYTES];
+    char why[SKEIN_WHY_BYTES_MAX];
     int result;
     if (skein_runtime_run(&options, main_fiber, NULL, &result, why) < 0)
         errx(1, "%s", why);

@@ -28,12 +28,12 @@ main(void)
         progress.peer = message->peer;
         MUST(skein_msgt_send(router, &progress, -1));
     }
-    skein_msgt_free(message);
+    skein_msgt_release(message);
 
     for (int i = 0; i < 2; i++) {
         MUST(skein_msgt_recv(dealer, &message, -1));
         printf("progress: %.*s\n", TEXT(message->body));
-        skein_msgt_free(message);
+        skein_msgt_release(message);
     }
     skein_msgt_close(dealer);
     skein_msgt_close(router);

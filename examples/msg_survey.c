@@ -25,15 +25,15 @@ main(void)
             struct skein_msg answer = text_message(answers[i]);
             MUST(skein_msgt_reply(respondents[i], message, &answer, -1));
         }
-        skein_msgt_free(message);
+        skein_msgt_release(message);
     }
 
     /* After timeout_ns, one second by default, a last message ends the survey. */
     while (MUST(skein_msgt_recv(surveyor, &message, -1)) == 0 && message->status != -SKEIN_EEOF) {
         printf("%.*s\n", TEXT(message->body));
-        skein_msgt_free(message);
+        skein_msgt_release(message);
     }
-    skein_msgt_free(message);
+    skein_msgt_release(message);
     puts("the survey is over");
     for (int i = 0; i < 3; i++)
         skein_msgt_close(respondents[i]);

@@ -20,7 +20,7 @@
 #define NOTE_COUNT_MAX 100
 #define NOTE_BYTES_MAX 1000
 #define BELL "pinboard-bell/1"
-#define TIMEOUT_NS 5000000000u
+#define TIMEOUT_NS (5 * SKEIN_SECOND)
 
 /* ---- the replicated state: the number of notes so far, and the last ones in a ring ---- */
 
@@ -66,8 +66,13 @@ pin_note(struct skein_http_exchange *x, void *node)
         return rc;
     if (bytes == 0 || bytes > NOTE_BYTES_MAX)
         return skein_http_reply_text(x, 400, "a note has 1 to 1000 bytes\n");
-    rc = (int)skein_node_write(node, "", 0, note, bytes, NULL, 0);
-    return rc < 0 ? rc : skein_http_reply_text(x, 200, "pinned\n");
+    const struct skein_partition_request request = {
+        .command = note, .command_bytes = bytes, .write = true};
+    struct skein_bytes reply;
+    if ((rc = skein_node_request(node, &request, &reply, SKEIN_NEVER)) < 0)
+        return rc;
+    skein_bytes_unref(&reply);
+    return skein_http_reply_text(x, 200, "pinned\n");
 }
 
 static int
@@ -153,7 +158,7 @@ stop(void *arg, uint64_t deadline_ns)
 }
 
 static int
-start(void *arg, struct skein_node *node, const char *listen, char out_why[512])
+start(void *arg, struct skein_node *node, const char *listen, char out_why[SKEIN_WHY_BYTES_MAX])
 {
     struct skein_http_server_options options = SKEIN_HTTP_SERVER_OPTIONS_INIT;
     options.listen = listen;

@@ -16,7 +16,6 @@
 #include "skein/core.h"
 #include "skein/quic.h"
 
-#define MS 1000000ull
 
 static bool serves;
 static const char *protocol, *wanted = "any";
@@ -48,7 +47,7 @@ open_endpoint(struct skein_quic **out_quic, struct skein_tls_error *error)
         tls.admit = admit;
     }
     struct skein_quic_options options = SKEIN_QUIC_OPTIONS_INIT;
-    options.handshake_timeout_ns = 8000 * MS;
+    options.handshake_timeout_ns = 8 * SKEIN_SECOND;
     struct skein_addr local = server;
     local.port += !serves;
     if ((rc = skein_tls_open_why(&options.tls, &tls, error->text)) == 0)
@@ -65,9 +64,9 @@ static int
 accept_one(struct skein_quic *quic, struct skein_quic_conn **out_conn,
            struct skein_tls_error *error)
 {
-    for (uint64_t end_ns = skein_deadline_in(15000 * MS); skein_now_ns() < end_ns;) {
+    for (uint64_t end_ns = skein_deadline_in(15 * SKEIN_SECOND); skein_now_ns() < end_ns;) {
         struct skein_quic_stats stats;
-        if (skein_quic_accept(quic, protocol, out_conn, skein_deadline_in(20 * MS)) == 0)
+        if (skein_quic_accept(quic, protocol, out_conn, skein_deadline_in(20 * SKEIN_MS)) == 0)
             return 0;
         skein_quic_stats_read(quic, &stats);
         for (int i = 0; i < SKEIN_TLS_FAILURE_COUNT; i++)
@@ -129,16 +128,16 @@ run(void *arg)
     if (rc == 0) {
         skein_quic_conn_info(conn, &info);
         printf("handshake %s\n", info.algorithms);
-        rc = echo(conn, skein_deadline_in(8000 * MS));
+        rc = echo(conn, skein_deadline_in(8 * SKEIN_SECOND));
     }
     if (rc == 0 && serves) /* some clients drop unread data when the connection closes */
-        skein_quic_conn_wait(conn, skein_deadline_in(2000 * MS));
+        skein_quic_conn_wait(conn, skein_deadline_in(2 * SKEIN_SECOND));
     if (rc == -ECONNRESET || error.failure == SKEIN_TLS_REFUSED)
         puts("closed by the peer");
     else if (error.failure)
         printf("refused: %s\n", error.text);
     skein_quic_conn_close(conn);
-    skein_quic_close(quic, skein_deadline_in(8000 * MS));
+    skein_quic_close(quic, skein_deadline_in(8 * SKEIN_SECOND));
     printf("%s (%s)\n", rc == 0 ? "ECHO OK" : "NO ECHO", skein_quic_libraries(libraries));
     return rc < 0;
 }
@@ -146,7 +145,7 @@ run(void *arg)
 int
 main(int argc, char **argv)
 {
-    char why[SKEIN_WHY_BYTES] = "usage: quic_echo server|client PORT ALPN [KEY|any|nokey|x509]";
+    char why[SKEIN_WHY_BYTES_MAX] = "usage: quic_echo server|client PORT ALPN [KEY|any|nokey|x509]";
     char *end = NULL;
     long port = argc == 4 || argc == 5 ? strtol(argv[2], &end, 10) : 0;
     int result = 2;

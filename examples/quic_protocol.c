@@ -14,7 +14,7 @@
 #include "skein/quic.h"
 
 #define PROTOCOL "shout/1"
-#define TIMEOUT_NS 30000000000ull
+#define TIMEOUT_NS (30 * SKEIN_SECOND)
 
 static struct node {
     struct skein_key key;
@@ -28,7 +28,7 @@ node_open(struct node *node)
 {
     struct skein_quic_options options = SKEIN_QUIC_OPTIONS_INIT;
     struct skein_tls_options tls = SKEIN_TLS_OPTIONS_INIT;
-    char why[SKEIN_WHY_BYTES] = "cannot generate a key";
+    char why[SKEIN_WHY_BYTES_MAX] = "cannot generate a key";
     tls.key = &node->key;
     node->addr = (struct skein_addr){.ip = {[10] = 0xff, [11] = 0xff, [12] = 127, [15] = 1}};
     int rc = skein_key_generate(&node->key);
@@ -119,7 +119,7 @@ main(int argc, char **argv)
 {
     struct skein_runtime_options options = SKEIN_RUNTIME_OPTIONS_INIT;
     options.shard_count = 1;
-    char why[SKEIN_WHY_BYTES] = "usage: quic_protocol TEXT...";
+    char why[SKEIN_WHY_BYTES_MAX] = "usage: quic_protocol TEXT...";
     int result = 1;
     if (argc < 2 || skein_runtime_run(&options, run, argv + 1, &result, why) < 0)
         fprintf(stderr, "quic_protocol: %s\n", why);

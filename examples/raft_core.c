@@ -297,7 +297,11 @@ open_member(struct member *member, uint64_t id)
     int folder = open(".", O_RDONLY);
     require(folder >= 0 && fsync(folder) == 0 && close(folder) == 0, "sync the folder");
     load(member->file, &options);
-    require(skein_raft_open(&member->raft, &options) == 0, "use the log");
+    char why[SKEIN_WHY_BYTES_MAX];
+    if (skein_raft_open_why(&member->raft, &options, why) < 0) {
+        fprintf(stderr, "%s: %s\n", path, why);
+        exit(1);
+    }
     member->socket = open_socket(id);
 }
 

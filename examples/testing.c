@@ -12,7 +12,6 @@
 #include <skein/test/chaos.h>
 #include <skein/test/load.h>
 
-#define MS 1000000ull
 
 struct test {
     struct skein_rig *rig;
@@ -21,20 +20,20 @@ struct test {
 
 /* Sends 200 requests a second for 100 ms. Returns 0 if all succeeded. */
 static int
-load(const char *url, uint64_t *out_p50_ns, char why[SKEIN_LOAD_WHY_BYTES])
+load(const char *url, uint64_t *out_p50_ns, char why[SKEIN_WHY_BYTES_MAX])
 {
     struct skein_load_request request = {.url = url};
     struct skein_load_options options = SKEIN_LOAD_OPTIONS_INIT;
-    options.duration_ns = 100 * MS;
+    options.duration_ns = 100 * SKEIN_MS;
     options.connection_count = 10;
     options.rate = 200;
-    options.timeout_ns = 30000 * MS;
+    options.timeout_ns = 30 * SKEIN_SECOND;
     struct skein_load_target *target;
     struct skein_load_result result;
     int rc = skein_load_target_open(&target, &request, why);
     if (rc == 0 && (rc = skein_load_run(target, &options, &result, why)) == 0) {
         *out_p50_ns = result.total.p50_ns;
-        snprintf(why, SKEIN_LOAD_WHY_BYTES, "p50 %.1f ms %.200s", (double)*out_p50_ns / MS,
+        snprintf(why, SKEIN_WHY_BYTES_MAX, "p50 %.1f ms %.200s", (double)*out_p50_ns / SKEIN_MS,
                  result.first_error);
         rc = result.total.error_count > 0 ? -SKEIN_EPROTO : 0;
         skein_load_result_deinit(&result);
@@ -51,7 +50,7 @@ test_slow_link(struct test *test)
     options.listen = addr;
     options.server = addr;
     struct skein_netem *proxy;
-    char url[64], why[SKEIN_NETEM_WHY_BYTES];
+    char url[64], why[SKEIN_WHY_BYTES_MAX];
     uint64_t p50_ns = 0;
     options.listen.port = 0;
     int rc = skein_netem_open_proxy(&proxy, &options, &addr, why);
@@ -60,7 +59,7 @@ test_slow_link(struct test *test)
     rc = rc < 0 ? rc : load(url, &p50_ns, why);
     skein_netem_close(proxy);
     struct skein_report_case done = {"answers over a slow link", .message = why};
-    done.status = rc == 0 && p50_ns >= 20 * MS ? SKEIN_REPORT_PASSED : SKEIN_REPORT_FAILED;
+    done.status = rc == 0 && p50_ns >= 20 * SKEIN_MS ? SKEIN_REPORT_PASSED : SKEIN_REPORT_FAILED;
     skein_report_add(test->report, &done);
 }
 
@@ -69,8 +68,10 @@ still_serves(void *arg, struct skein_fault_round *round)
 {
     struct test *test = arg;
     uint64_t p50_ns;
-    return load(skein_rig_expand(test->rig, "web", "http://{host}:{port}/"), &p50_ns,
-                round->message);
+    char why[SKEIN_WHY_BYTES_MAX];
+    int rc = load(skein_rig_expand(test->rig, "web", "http://{host}:{port}/"), &p50_ns, why);
+    snprintf(round->message, sizeof(round->message), "%.255s", why);
+    return rc;
 }
 
 static int
@@ -80,7 +81,7 @@ run(void *arg)
     struct skein_fault_options faults = SKEIN_FAULT_OPTIONS_INIT;
     faults.seed = 1;
     faults.round_count = 2;
-    faults.hold_ns = 50 * MS;
+    faults.hold_ns = 50 * SKEIN_MS;
     faults.after = still_serves;
     faults.arg = test;
     faults.faults = 1u << SKEIN_FAULT_KILL | 1u << SKEIN_FAULT_PAUSE;
@@ -92,7 +93,7 @@ int
 main(int argc, char **argv)
 {
     struct test test;
-    char why[SKEIN_WHY_BYTES] = "usage: testing PROGRAM [REPORT]";
+    char why[SKEIN_WHY_BYTES_MAX] = "usage: testing PROGRAM [REPORT]";
     if (argc < 2 || skein_rig_open(&test.rig, NULL, why) < 0) {
         fprintf(stderr, "%s\n", why);
         return 1;

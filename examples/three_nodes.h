@@ -17,7 +17,6 @@
  * In earnest each is a process of its own, as in 07_counter.c.
  */
 
-#define SECOND_NS UINT64_C(1000000000)
 
 struct three_nodes {
     struct skein_replica *node[3];
@@ -29,7 +28,7 @@ struct three_nodes {
 static inline int
 three_nodes_start(struct three_nodes *nodes, unsigned i)
 {
-    char data_dir[256], why[SKEIN_REPLICA_WHY_BYTES];
+    char data_dir[256], why[SKEIN_WHY_BYTES_MAX];
     snprintf(data_dir, sizeof data_dir, "%s/%u", nodes->dir, i + 1);
     struct skein_replica_options options = SKEIN_REPLICA_OPTIONS_INIT;
     options.cluster_name = "example";
@@ -37,7 +36,7 @@ three_nodes_start(struct three_nodes *nodes, unsigned i)
     options.peers = nodes->peers;
     options.data_dir = data_dir;
     options.machine = nodes->machine;
-    options.tick_ns = SECOND_NS / 50;
+    options.tick_ns = SKEIN_SECOND / 50;
     options.segment_bytes = 1 << 20;
     struct skein_machine_extras extras = SKEIN_MACHINE_EXTRAS_INIT;
     extras.replies_on_all_nodes = true;
@@ -50,7 +49,7 @@ three_nodes_start(struct three_nodes *nodes, unsigned i)
 static inline void
 three_nodes_stop(struct three_nodes *nodes, unsigned i)
 {
-    skein_replica_stop(nodes->node[i], skein_deadline_in(SECOND_NS));
+    skein_replica_close(nodes->node[i], skein_deadline_in(SKEIN_SECOND));
     nodes->node[i] = NULL;
 }
 
@@ -76,7 +75,7 @@ three_nodes_run(int argc, char **argv, int (*main_fn)(void *arg))
     struct skein_runtime_options options = SKEIN_RUNTIME_OPTIONS_INIT;
     options.shard_count = 1;
     options.pin = false; /* several of these processes may share a machine */
-    char why[SKEIN_WHY_BYTES] = "usage: DIR PORT";
+    char why[SKEIN_WHY_BYTES_MAX] = "usage: DIR PORT";
     int result = 64;
     if (argc != 3 || skein_runtime_run(&options, main_fn, argv, &result, why) < 0)
         fprintf(stderr, "%s: %s\n", argv[0], why);

@@ -15,7 +15,7 @@
 #include "skein/process.h"
 #include "skein/tls.h"
 
-#define PATIENCE_NS 60000000000ull
+#define PATIENCE_NS (60 * SKEIN_SECOND)
 
 static struct skein_signals *signals;
 static struct skein_endpoint endpoint;
@@ -99,7 +99,7 @@ int
 main(int argc, char **argv)
 {
     struct skein_runtime_options options = SKEIN_RUNTIME_OPTIONS_INIT;
-    char why[SKEIN_WHY_BYTES] = "usage: tls_echo serve ADDR CERT KEY | send ADDR CA NAME TEXT";
+    char why[SKEIN_WHY_BYTES_MAX] = "usage: tls_echo serve ADDR CERT KEY | send ADDR CA NAME TEXT";
     bool serves = argc == 5 && strcmp(argv[1], "serve") == 0;
     bool sends = argc == 6 && strcmp(argv[1], "send") == 0;
     int result = 1;

@@ -18,7 +18,7 @@
 #include "skein/process.h"
 #include "skein/tls.h"
 
-#define PATIENCE_NS 10000000000ull
+#define PATIENCE_NS (10 * SKEIN_SECOND)
 
 static struct skein_signals *signals;
 static struct skein_endpoint endpoint;
@@ -41,7 +41,7 @@ greet(void *tls, struct skein_stream *stream, const struct skein_addr *peer)
 }
 
 static int
-open_with_key(struct skein_tls **out_tls, char **argv, char why[SKEIN_WHY_BYTES])
+open_with_key(struct skein_tls **out_tls, char **argv, char why[SKEIN_WHY_BYTES_MAX])
 {
     struct skein_key key;
     struct skein_public_key client = {{0}};
@@ -69,7 +69,7 @@ run(void *arg)
     options.certificate.chain_file = argv[2];
     options.certificate.key_file = argv[3];
     options.ca_file = argv[4];
-    char why[SKEIN_WHY_BYTES] = "";
+    char why[SKEIN_WHY_BYTES_MAX] = "";
     struct skein_tls *tls = NULL;
     struct skein_listener *listener = NULL;
     struct skein_signal signal;
@@ -95,7 +95,7 @@ int
 main(int argc, char **argv)
 {
     struct skein_runtime_options options = SKEIN_RUNTIME_OPTIONS_INIT;
-    char why[SKEIN_WHY_BYTES] = "usage: tls_mutual ADDR CERT KEY CA | ADDR KEY CLIENT_PUBLIC_KEY";
+    char why[SKEIN_WHY_BYTES_MAX] = "usage: tls_mutual ADDR CERT KEY CA | ADDR KEY CLIENT_PUBLIC_KEY";
     int result = 1;
     int rc = argc == 4 || argc == 5 ? skein_net_parse(argv[1], &endpoint, why) : -SKEIN_EINVALID;
     if (rc == 0)

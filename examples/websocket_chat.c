@@ -65,7 +65,7 @@ chat(struct skein_http_exchange *x, void *arg)
     while (skein_ws_recv(ws, &message, SKEIN_NEVER) == 0)
         if (message.type == SKEIN_WS_TEXT)
             say(guest, ": ", message.data);
-    skein_ws_close(ws, skein_deadline_in(1000000000));
+    skein_ws_close(ws, skein_deadline_in(SKEIN_SECOND));
     say(guest, " ", "left");
     if (--present_count == 0)
         skein_ws_group_close(room);

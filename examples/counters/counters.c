@@ -7,6 +7,7 @@
  *   curl -X POST localhost:7001/apples      adds one, and prints the count
  *   curl localhost:7001/apples              prints the count
  */
+#include <inttypes.h>
 #include <stdio.h>
 #include <string.h>
 
@@ -26,8 +27,10 @@ static void
 query(void *table, const struct skein_command *name, struct skein_reply *reply)
 {
     uint64_t count = 0;
+    char text[32];
     skein_table_read(table, name->data, name->count, &count, sizeof count);
-    skein_reply_put(reply, &count, sizeof count);
+    snprintf(text, sizeof text, "%" PRIu64 "\n", count);
+    skein_reply_put(reply, text, strlen(text));
 }
 
 static void
@@ -43,23 +46,22 @@ apply(void *table, const struct skein_command *name, struct skein_reply *reply)
 static int
 handle(struct skein_http_exchange *x, void *node)
 {
-    const char *name = skein_http_path(x) + 1;
-    size_t bytes = strlen(name);
-    uint64_t count = 0;
-    char text[32];
-    ssize_t rc;
-    if (strcmp(skein_http_method(x), "POST") == 0)
-        rc = skein_node_write(node, name, bytes, name, bytes, &count, sizeof count);
-    else
-        rc = skein_node_read(node, name, bytes, name, bytes, &count, sizeof count);
-    snprintf(text, sizeof text, "%llu\n", (unsigned long long)count);
-    return rc < 0 ? (int)rc : skein_http_reply_text(x, 200, text);
+    struct skein_partition_request request = {.write = strcmp(skein_http_method(x), "POST") == 0};
+    request.key = request.command = skein_http_path(x) + 1;
+    request.key_bytes = request.command_bytes = strlen(request.key);
+    struct skein_bytes reply;
+    int rc = skein_node_request(node, &request, &reply, skein_deadline_in(10 * SKEIN_SECOND));
+    if (rc < 0)
+        return rc;
+    rc = skein_http_reply(x, 200, "text/plain; charset=utf-8", reply.data, reply.count);
+    skein_bytes_unref(&reply);
+    return rc;
 }
 
 static struct skein_http_server *server;
 
 static int
-start(void *arg, struct skein_node *node, const char *listen, char out_why[512])
+start(void *arg, struct skein_node *node, const char *listen, char out_why[SKEIN_WHY_BYTES_MAX])
 {
     struct skein_http_server_options options = SKEIN_HTTP_SERVER_OPTIONS_INIT;
     options.listen = listen;

@@ -11,7 +11,7 @@ buy_cakes(skein_sim *sim, void *)
 {
     const skein::method<shop::Item, shop::Price> quote{"/shop.Prices/Quote"};
     skein::rpc_channel channel;
-    char why[SKEIN_WHY_BYTES];
+    char why[SKEIN_WHY_BYTES_MAX];
     int rc = skein_rpc_channel_open_why(channel.out(), "shop:8080", nullptr, why);
     for (uint32_t count = 1; rc == 0 && !skein_sim_calm(sim); count++) {
         shop::Item item;
@@ -19,8 +19,8 @@ buy_cakes(skein_sim *sim, void *)
         item.set_name("cake");
         item.set_count(count);
         do
-            skein_sleep(skein_deadline_in(50'000'000));
-        while (skein::client_call(channel, quote, skein_deadline_in(1'000'000'000))
+            skein_sleep(skein_deadline_in(50 * SKEIN_MS));
+        while (skein::client_call(channel, quote, skein_deadline_in(SKEIN_SECOND))
                    .request(item, price) < 0);
         if (price.cents() != 400 * count)
             skein_sim_fail(sim, "%u cakes have the wrong price", count);

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * A web service on which a team shares files. docs/tutorials/web.md builds it step by step.
+ * A web service on which a team shares files. docs/tutorials/web.md explains it step by step.
  *
  *     cc drop.c -o drop $(pkg-config --cflags --libs skein)
  *     DROP_USERS=ann:secret ./drop        # in this folder; then open http://127.0.0.1:8080/
@@ -15,7 +15,7 @@
 #include "skein/http_middleware.h"
 #include "skein/websocket.h"
 
-#define SOON skein_deadline_in(UINT64_C(5000000000))
+#define SOON skein_deadline_in(5 * SKEIN_SECOND)
 #define COLUMNS "id, name, owner, bytes"
 #define FIELD(member) SKEIN_OPTION_FIELD(struct settings, member)
 

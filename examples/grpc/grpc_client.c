@@ -8,7 +8,6 @@
 
 #include "echo.skein.h"
 
-#define SECOND_NS 1000000000ull
 
 static void
 report(const char *what, struct skein_rpc_call *call)
@@ -34,7 +33,7 @@ stream(struct skein_rpc_channel *channel, const struct skein_rpc_method *method,
        const Example__Note *note, int note_count)
 {
     struct skein_rpc_call *call =
-        skein_rpc_open(channel, method, skein_deadline_in(60 * SECOND_NS));
+        skein_rpc_open(channel, method, skein_deadline_in(60 * SKEIN_SECOND));
     void *answer;
     while (note_count-- > 0 && skein_rpc_send(call, note) == 0)
         continue;
@@ -52,7 +51,7 @@ main_fiber(void *arg)
     struct skein_rpc_channel *channel;
     struct skein_rpc_channel_options options = SKEIN_RPC_CHANNEL_OPTIONS_INIT;
     options.compress = true;
-    char why[SKEIN_WHY_BYTES];
+    char why[SKEIN_WHY_BYTES_MAX];
     if (skein_rpc_channel_open_why(&channel, argv[1], &options, why) < 0) {
         fprintf(stderr, "%s\n", why);
         return 1;
@@ -60,14 +59,14 @@ main_fiber(void *arg)
     Example__Note note = EXAMPLE__NOTE__INIT;
     note.text = argv[2];
     note.count = 2;
-    unary(channel, &note, 60 * SECOND_NS);
+    unary(channel, &note, 60 * SKEIN_SECOND);
     stream(channel, &example_echo_repeat_method, &note, 1);
     stream(channel, &example_echo_count_method, &note, 3);
     stream(channel, &example_echo_chat_method, &note, 2);
     note.count = 0;
     stream(channel, &example_echo_repeat_method, &note, 1);
     note.delay_ms = 60000;
-    unary(channel, &note, SECOND_NS / 10);
+    unary(channel, &note, SKEIN_SECOND / 10);
     skein_rpc_channel_close(channel);
     return 0;
 }
@@ -77,7 +76,7 @@ main(int argc, char **argv)
 {
     struct skein_runtime_options options = SKEIN_RUNTIME_OPTIONS_INIT;
     options.shard_count = 1;
-    char why[SKEIN_WHY_BYTES] = "usage: grpc_client HOST:PORT TEXT";
+    char why[SKEIN_WHY_BYTES_MAX] = "usage: grpc_client HOST:PORT TEXT";
     int status = 1;
     if (argc != 3 || skein_runtime_run(&options, main_fiber, argv, &status, why) < 0)
         fprintf(stderr, "%s\n", why);

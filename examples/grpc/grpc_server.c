@@ -16,7 +16,7 @@
 static int
 say(struct skein_rpc_call *call, Example__Note *note, void *arg)
 {
-    int rc = note->delay_ms ? skein_sleep(skein_deadline_in(note->delay_ms * 1000000ull)) : 0;
+    int rc = note->delay_ms ? skein_sleep(skein_deadline_in(note->delay_ms * SKEIN_MS)) : 0;
     return rc < 0 ? rc : skein_rpc_send(call, note);
 }
 

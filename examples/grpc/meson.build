@@ -11,6 +11,7 @@ if have_protobuf
       '--skein_out=@OUTDIR@', '-I@CURRENT_SOURCE_DIR@', '@INPUT@'])
   grpc_examples = []
   foreach e : ['grpc_server', 'grpc_client']
-    grpc_examples += executable(e, e + '.c', echo_stubs, dependencies: [rpc, protobuf_c])
+    grpc_examples += executable(e, e + '.c', echo_stubs, kwargs: example,
+      dependencies: [rpc, protobuf_c])
   endforeach
 endif

@@ -225,15 +225,24 @@ int
 queue_handle(struct skein_http_exchange *x, void *node)
 {
     struct command command = {0};
-    struct reply reply = {500};
     char *queue = command.job.queue;
-    ssize_t rc;
     if (!copy_text(queue, 32, skein_http_path(x) + 1))
         return -SKEIN_EINVALID;
-    if (strcmp(skein_http_method(x), "GET") == 0)
-        rc = skein_node_read(node, queue, strlen(queue), queue, 32, &reply, sizeof reply);
-    else if ((rc = read_command(x, &command)) == 0)
-        rc = skein_node_write(node, queue, strlen(queue), &command, sizeof command, &reply,
-                              sizeof reply);
-    return rc < 0 ? (int)rc : skein_http_reply_text(x, reply.status, reply.text);
+    struct skein_partition_request request = {
+        .key = queue, .key_bytes = strlen(queue), .command = queue, .command_bytes = 32};
+    int rc = 0;
+    if (strcmp(skein_http_method(x), "GET") != 0) {
+        rc = read_command(x, &command);
+        request.command = &command;
+        request.command_bytes = sizeof command;
+        request.write = true;
+    }
+    struct skein_bytes answer;
+    if (rc < 0 || (rc = skein_node_request(node, &request, &answer, SKEIN_NEVER)) < 0)
+        return rc;
+    struct reply reply = {500};
+    if (answer.count == sizeof reply)
+        memcpy(&reply, answer.data, sizeof reply);
+    skein_bytes_unref(&answer);
+    return skein_http_reply_text(x, reply.status, reply.text);
 }

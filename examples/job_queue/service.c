@@ -3,7 +3,7 @@
 #include "queue.h"
 
 static int
-start(void *arg, struct skein_node *node, const char *listen, char out_why[512])
+start(void *arg, struct skein_node *node, const char *listen, char out_why[SKEIN_WHY_BYTES_MAX])
 {
     struct service *service = arg;
     struct skein_http_server_options options = SKEIN_HTTP_SERVER_OPTIONS_INIT;

@@ -15,7 +15,6 @@
 #include "skein/http_client.h"
 #include "skein/sim.h"
 
-#define SECOND_NS UINT64_C(1000000000)
 #define QUEUE_COUNT 8
 
 static int
@@ -29,7 +28,7 @@ run_node(struct skein_sim *sim, uint32_t number, void *arg)
                         "--partitions=3",
                         "--preset=testing"};
     char *argv[] = {flags[0], flags[1], flags[2], flags[3], flags[4], flags[5], flags[6]};
-    char why[SKEIN_REPLICA_WHY_BYTES];
+    char why[SKEIN_WHY_BYTES_MAX];
     struct service service;
     struct skein_node_options options = queue_service(&service);
     struct skein_node *node;
@@ -51,7 +50,7 @@ run_node(struct skein_sim *sim, uint32_t number, void *arg)
 static long
 ask(struct skein_http_client *client, const char *method, unsigned queue, long job)
 {
-    for (;; skein_sleep(skein_deadline_in(SECOND_NS / 10))) {
+    for (;; skein_sleep(skein_deadline_in(SKEIN_SECOND / 10))) {
         char url[64];
         const char *body;
         struct skein_http_exchange *x;
@@ -59,7 +58,7 @@ ask(struct skein_http_client *client, const char *method, unsigned queue, long j
                  (unsigned)(skein_random() % 3) + 1, queue, job);
         const struct skein_http_request request = {method, url, .body = "work",
                                                    .body_bytes = job < 0 ? 0 : 4};
-        uint64_t deadline_ns = skein_deadline_in(2 * SECOND_NS);
+        uint64_t deadline_ns = skein_deadline_in(2 * SKEIN_SECOND);
         if (skein_http_fetch(client, &request, &x, deadline_ns) < 0)
             continue;
         bool done =
@@ -80,7 +79,7 @@ run_client(struct skein_sim *sim, void *arg)
     int rc = skein_http_client_open_why(&client, NULL, why);
     for (unsigned i = 0; rc == 0 && (!skein_sim_calm(sim) || i < 4 * QUEUE_COUNT); i++) {
         ask(client, "PUT", i % QUEUE_COUNT, added[i % QUEUE_COUNT]++);
-        skein_sleep(skein_deadline_in(SECOND_NS / 20));
+        skein_sleep(skein_deadline_in(SKEIN_SECOND / 20));
     }
     for (unsigned queue = 0; rc == 0 && queue < QUEUE_COUNT; queue++) {
         long count = ask(client, "GET", queue, -1);
@@ -102,7 +101,7 @@ main(int argc, char **argv)
         struct skein_sim_result result;
         options.seed = seed;
         options.shard_count = 2;
-        options.faults_ns = 10 * SECOND_NS;
+        options.faults_ns = 10 * SKEIN_SECOND;
         options.node_main = run_node;
         options.workload_main = run_client;
         if (skein_sim_run(&options, &result) < 0)

@@ -30,7 +30,7 @@ blocking_work(void *arg)
 static void
 job(void *arg)
 {
-    (void)skein_sleep(skein_deadline_in(10000000));
+    (void)skein_sleep(skein_deadline_in(10 * SKEIN_MS));
     (void)skein_work(blocking_work, NULL);
     printf("job %d is done\n", ++done_count);
     skein_wake_all(&job_done);
@@ -62,7 +62,7 @@ turn(uv_timer_t *timer)
     } else {
         /* Never 0: before libuv 1.45, such a timer runs again without the loop polling. */
         uv_update_time(due.loop);
-        uv_timer_start(&due, turn, (next_ns > now_ns ? next_ns - now_ns : 0) / 1000000 + 1, 0);
+        uv_timer_start(&due, turn, (next_ns > now_ns ? next_ns - now_ns : 0) / SKEIN_MS + 1, 0);
     }
 }
 

@@ -19,7 +19,6 @@
 #include "skein/http_middleware.h"
 #include "skein/json.h"
 
-#define SECOND_NS UINT64_C(1000000000)
 
 /* Replies with the statement's only row. Errors become a status: 404 if there is no row, and 503 if
  * the database is down. */
@@ -32,7 +31,7 @@ reply_row(struct skein_http_exchange *x, int status, const char *sql,
     struct skein_json json;
     skein_http_begin_json(x, &json);
     int rc = skein_db_pool_json_row(*pool, &json, NULL, sql, params, count, &error,
-                                    skein_deadline_in(5 * SECOND_NS));
+                                    skein_deadline_in(5 * SKEIN_SECOND));
     if (rc < 0 && strcmp(skein_db_error_constraint(&error), "notes_title_key") == 0)
         return skein_http_reply_problem(x, 409, "a note with that title exists");
     return rc < 0 ? rc : skein_http_end_json(x, status, &json);
@@ -57,7 +56,7 @@ list_notes(struct skein_http_exchange *x, void *sql)
         return skein_http_reply_problem(x, 400, "after is the id of a note");
     skein_http_begin_json(x, &json);
     int64_t rc = skein_db_pool_json_rows(*pool, &json, NULL, sql, &id, 1, NULL,
-                                         skein_deadline_in(5 * SECOND_NS));
+                                         skein_deadline_in(5 * SKEIN_SECOND));
     return rc < 0 ? (int)rc : skein_http_end_json(x, 200, &json);
 }
 
@@ -102,7 +101,7 @@ start(void *state, struct skein_scope *scope, void *migrations, char why[SKEIN_W
     if (rc == 0)
         rc = skein_db_pool_share(*pool, NULL);
     if (rc == 0 && skein_shard_index() == 0)
-        rc = skein_db_pool_migrate(*pool, migrations, why, skein_deadline_in(60 * SECOND_NS));
+        rc = skein_db_pool_migrate(*pool, migrations, why, skein_deadline_in(60 * SKEIN_SECOND));
     return rc;
 }
 

@@ -97,12 +97,12 @@ journal_position(void *machine, struct skein_bytes *out_position)
 }
 
 static int
-journal_failure(void *machine, char out_why[SKEIN_REPLICA_WHY_BYTES])
+journal_failure(void *machine, char out_why[SKEIN_WHY_BYTES_MAX])
 {
     const struct journal *journal = machine;
     if (!journal->error)
         return 0;
-    snprintf(out_why, SKEIN_REPLICA_WHY_BYTES, "journal.db: %s", sqlite3_errstr(journal->error));
+    snprintf(out_why, SKEIN_WHY_BYTES_MAX, "journal.db: %s", sqlite3_errstr(journal->error));
     return -EIO;
 }
 

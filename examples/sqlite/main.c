@@ -32,7 +32,7 @@ handle(struct skein_http_exchange *x, void *node)
 static struct skein_http_server *server;
 
 static int
-start(void *arg, struct skein_node *node, const char *listen, char out_why[512])
+start(void *arg, struct skein_node *node, const char *listen, char out_why[SKEIN_WHY_BYTES_MAX])
 {
     struct skein_http_server_options options = SKEIN_HTTP_SERVER_OPTIONS_INIT;
     options.listen = listen;
