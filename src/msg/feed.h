@@ -83,7 +83,7 @@ struct msg_feed {
     uint64_t first_serial, last_serial; /* of its first and latest subscription, at a proxy */
     /* The serial of the peer's fetch, until this proxy's publishers have answered; else 0. */
     uint64_t fetch_serial;
-    struct skein_list link;             /* in the socket's `unsettled` */
+    struct skein_list link; /* in the socket's `unsettled` */
 };
 
 /* A proxy's state for one of its publishers. A fetch is first asked for, then answered, and then
@@ -94,11 +94,11 @@ struct msg_source {
     bool is_lost;      /* its connection has ended, and it may still be publishing */
     uint8_t audience;  /* of the publications that arrive now */
     uint64_t asked_serial, answered_serial, forwarded_serial;
-    uint64_t stale_serial;       /* of the last fetch that was answered with FEED_STALE */
+    uint64_t stale_serial; /* of the last fetch that was answered with FEED_STALE */
     /* Subscriptions after this serial missed nothing in the last reconnect. */
     uint64_t reconnected_serial;
-    uint64_t key;                /* identifies the publisher across its connections */
-    uint64_t forgotten_serial;   /* its cached values up to this cache serial are deleted */
+    uint64_t key;              /* identifies the publisher across its connections */
+    uint64_t forgotten_serial; /* its cached values up to this cache serial are deleted */
 };
 
 /* The state of the two sockets of a proxy for publications. */
@@ -109,9 +109,9 @@ struct msg_relay {
     bool is_forwarding;                  /* the proxy is forwarding a batch from the inbox */
     /* msg_sources_catch_up has an answer or a lost publisher to handle. */
     bool has_news;
-    bool has_forgotten;                  /* values became outdated while no proxy ran */
-    bool has_lost_dialer;                /* a publisher that had dialed this socket has left */
-    uint64_t serial;                     /* of the latest subscription */
+    bool has_forgotten;   /* values became outdated while no proxy ran */
+    bool has_lost_dialer; /* a publisher that had dialed this socket has left */
+    uint64_t serial;      /* of the latest subscription */
 
     /* Of the XPUB. */
     struct skein_msg_socket *upstream; /* the XSUB that takes its subscriptions */
