@@ -36,7 +36,8 @@ static struct reach
 follow(const struct archive_chain *chain, const struct archive_item *base,
        const struct start_wish *wish)
 {
-    struct reach reach = {base->block.index + 1, base->block.time_ms, base};
+    struct reach reach = {
+        .next_index = base->block.index + 1, .time_ms = base->block.time_ms, .last = base};
     for (const struct archive_item *item = chain->first; item < chain->end && !reach.after;
          item++) {
         const struct history_block *block = &item->block;
