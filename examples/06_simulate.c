@@ -23,8 +23,8 @@ serve_client(int client, int file, bool bug)
 {
     struct request request;
     char answer;
-    while (skein_socket_recv(client, &request, sizeof(request), skein_deadline_in(5 * SKEIN_SECOND)) ==
-           2) {
+    while (skein_socket_recv(client, &request, sizeof(request),
+                             skein_deadline_in(5 * SKEIN_SECOND)) == 2) {
         if (request.what == 'w' &&
             skein_file_pwrite(file, &request.value, 1, 0, bug ? 0 : SKEIN_FILE_DSYNC) < 0)
             return; /* nobody knows what is on the disk now: say nothing */

@@ -15,7 +15,6 @@
 #include "skein/runtime.h"
 #include "skein/table.h"
 
-
 static void
 counter_query(void *table, const struct skein_command *command, struct skein_reply *reply)
 {

@@ -63,7 +63,8 @@ run(void *arg)
 int
 main(int argc, char **argv)
 {
-    char why[SKEIN_WHY_BYTES_MAX] = "usage: CLUSTER_SECRET=... cluster_hello NAME ADDR:PORT DISCOVER";
+    char why[SKEIN_WHY_BYTES_MAX] =
+        "usage: CLUSTER_SECRET=... cluster_hello NAME ADDR:PORT DISCOVER";
     struct skein_runtime_options options = SKEIN_RUNTIME_OPTIONS_INIT;
     options.shard_count = 1;
     options.pin = false; /* several of these processes may share a machine */

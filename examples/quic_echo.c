@@ -16,7 +16,6 @@
 #include "skein/core.h"
 #include "skein/quic.h"
 
-
 static bool serves;
 static const char *protocol, *wanted = "any";
 static struct skein_addr server = {.ip = {[10] = 0xff, [11] = 0xff, [12] = 127, [15] = 1}};

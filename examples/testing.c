@@ -12,7 +12,6 @@
 #include <skein/test/chaos.h>
 #include <skein/test/load.h>
 
-
 struct test {
     struct skein_rig *rig;
     struct skein_report *report;

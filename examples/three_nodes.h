@@ -17,7 +17,6 @@
  * In earnest each is a process of its own, as in 07_counter.c.
  */
 
-
 struct three_nodes {
     struct skein_replica *node[3];
     const struct skein_machine_ops *machine;

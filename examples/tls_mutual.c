@@ -95,7 +95,8 @@ int
 main(int argc, char **argv)
 {
     struct skein_runtime_options options = SKEIN_RUNTIME_OPTIONS_INIT;
-    char why[SKEIN_WHY_BYTES_MAX] = "usage: tls_mutual ADDR CERT KEY CA | ADDR KEY CLIENT_PUBLIC_KEY";
+    char why[SKEIN_WHY_BYTES_MAX] =
+        "usage: tls_mutual ADDR CERT KEY CA | ADDR KEY CLIENT_PUBLIC_KEY";
     int result = 1;
     int rc = argc == 4 || argc == 5 ? skein_net_parse(argv[1], &endpoint, why) : -SKEIN_EINVALID;
     if (rc == 0)

@@ -8,7 +8,6 @@
 
 #include "echo.skein.h"
 
-
 static void
 report(const char *what, struct skein_rpc_call *call)
 {

@@ -19,7 +19,6 @@
 #include "skein/http_middleware.h"
 #include "skein/json.h"
 
-
 /* Replies with the statement's only row. Errors become a status: 404 if there is no row, and 503 if
  * the database is down. */
 static int

@@ -95,7 +95,8 @@ int skein_balancer_open_why(struct skein_balancer **out_balancer,
  * **Old form.** Use skein_balancer_open_why.
  */
 int skein_balancer_open(struct skein_balancer **out_balancer,
-                        const struct skein_balancer_options *options) SKEIN_MUST_CHECK SKEIN_OLD_FORM(skein_balancer_open_why);
+                        const struct skein_balancer_options *options) SKEIN_MUST_CHECK
+    SKEIN_OLD_FORM(skein_balancer_open_why);
 
 /* skein_balancer_close - free a balancer. @balancer may be NULL. */
 void skein_balancer_close(struct skein_balancer *balancer);

@@ -155,8 +155,8 @@ struct skein_cluster_options {
  * - -EADDRINUSE, or another error of a socket or a file.
  */
 int skein_gossip_cluster_open(struct skein_cluster **out_cluster,
-                       const struct skein_cluster_options *options,
-                       char out_why[SKEIN_WHY_BYTES_MAX]) SKEIN_MUST_CHECK;
+                              const struct skein_cluster_options *options,
+                              char out_why[SKEIN_WHY_BYTES_MAX]) SKEIN_MUST_CHECK;
 
 /*
  * skein_cluster_open - the same as skein_gossip_cluster_open.
@@ -164,7 +164,8 @@ int skein_gossip_cluster_open(struct skein_cluster **out_cluster,
  */
 int skein_cluster_open(struct skein_cluster **out_cluster,
                        const struct skein_cluster_options *options,
-                       char out_why[SKEIN_WHY_BYTES_MAX]) SKEIN_MUST_CHECK SKEIN_OLD_FORM(skein_gossip_cluster_open);
+                       char out_why[SKEIN_WHY_BYTES_MAX]) SKEIN_MUST_CHECK
+    SKEIN_OLD_FORM(skein_gossip_cluster_open);
 
 /*
  * skein_cluster_close - announce that this node leaves, and free it. Queued messages are reported

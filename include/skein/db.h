@@ -202,7 +202,8 @@ int skein_db_open_why(struct skein_db **out_db, const char *url,
  * **Old form.** Use skein_db_open_why.
  */
 int skein_db_open(struct skein_db **out_db, const char *url, const struct skein_db_options *options,
-                  struct skein_db_error *out_error, uint64_t deadline_ns) SKEIN_MUST_CHECK SKEIN_OLD_FORM(skein_db_open_why);
+                  struct skein_db_error *out_error, uint64_t deadline_ns) SKEIN_MUST_CHECK
+    SKEIN_OLD_FORM(skein_db_open_why);
 
 /* skein_db_close - close a connection, which rolls back its transaction. @db may be NULL. */
 void skein_db_close(struct skein_db *db);
@@ -352,7 +353,8 @@ int skein_db_pool_open_why(struct skein_db_pool **out_pool, const char *url,
  */
 int skein_db_pool_open(struct skein_db_pool **out_pool, const char *url,
                        const struct skein_db_pool_options *options,
-                       struct skein_db_error *out_error) SKEIN_MUST_CHECK SKEIN_OLD_FORM(skein_db_pool_open_why);
+                       struct skein_db_error *out_error) SKEIN_MUST_CHECK
+    SKEIN_OLD_FORM(skein_db_pool_open_why);
 
 /* skein_db_pool_close - wait for all connections to be released, and free the pool or NULL. */
 void skein_db_pool_close(struct skein_db_pool *pool);
@@ -547,8 +549,8 @@ struct skein_db_notification {
  * -SKEIN_EREFUSED on a standby; an error of skein_db_open_why.
  */
 int skein_db_listener_open(struct skein_db_listener **out_listener, const char *url,
-                           const struct skein_db_listener_options *options,
-                           char out_why[256], uint64_t deadline_ns) SKEIN_MUST_CHECK;
+                           const struct skein_db_listener_options *options, char out_why[256],
+                           uint64_t deadline_ns) SKEIN_MUST_CHECK;
 
 /* skein_db_listener_close - free a listener on which no call is in progress, or NULL. */
 void skein_db_listener_close(struct skein_db_listener *listener);

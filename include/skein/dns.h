@@ -99,7 +99,8 @@ int skein_dns_open_why(struct skein_dns **out_dns, const struct skein_dns_option
  * **Old form.** Use skein_dns_open_why.
  */
 int skein_dns_open(struct skein_dns **out_dns,
-                   const struct skein_dns_options *options) SKEIN_MUST_CHECK SKEIN_OLD_FORM(skein_dns_open_why);
+                   const struct skein_dns_options *options) SKEIN_MUST_CHECK
+    SKEIN_OLD_FORM(skein_dns_open_why);
 
 /* skein_dns_close - free a resolver that has no call in progress. @dns may be NULL. */
 void skein_dns_close(struct skein_dns *dns);

@@ -68,7 +68,8 @@ int skein_group_open_why(struct skein_group **out_group, const struct skein_grou
  * **Old form.** Use skein_group_open_why.
  */
 int skein_group_open(struct skein_group **out_group,
-                     const struct skein_group_options *options) SKEIN_MUST_CHECK SKEIN_OLD_FORM(skein_group_open_why);
+                     const struct skein_group_options *options) SKEIN_MUST_CHECK
+    SKEIN_OLD_FORM(skein_group_open_why);
 
 /*
  * skein_group_open_all - create a top-level group on every shard of the runtime, so that calls
@@ -77,8 +78,7 @@ int skein_group_open(struct skein_group **out_group,
  * **Returns** 0, or an error of skein_group_open_why or skein_call, in which case no shard has a
  * new group.
  */
-int skein_group_open_all(const char *name, uint32_t shares,
-                         char out_why[256]) SKEIN_MUST_CHECK;
+int skein_group_open_all(const char *name, uint32_t shares, char out_why[256]) SKEIN_MUST_CHECK;
 
 /*
  * skein_group_close - free a group that has no fibers or nested groups and is not a preset.

@@ -93,7 +93,8 @@ int skein_http_client_open_why(struct skein_http_client **out_client,
  * **Old form.** Use skein_http_client_open_why.
  */
 int skein_http_client_open(struct skein_http_client **out_client,
-                           const struct skein_http_client_options *options) SKEIN_MUST_CHECK SKEIN_OLD_FORM(skein_http_client_open_why);
+                           const struct skein_http_client_options *options) SKEIN_MUST_CHECK
+    SKEIN_OLD_FORM(skein_http_client_open_why);
 /* skein_http_client_close - close all connections, after all exchanges were closed. @client may be
  * NULL. Suspends, also in a cancelled fiber. */
 void skein_http_client_close(struct skein_http_client *client);

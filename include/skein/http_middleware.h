@@ -123,7 +123,8 @@ int skein_http_limiter_open_why(struct skein_http_limiter **out_limiter,
  * **Old form.** Use skein_http_limiter_open_why.
  */
 int skein_http_limiter_open(struct skein_http_limiter **out_limiter,
-                            const struct skein_http_limiter_options *options) SKEIN_MUST_CHECK SKEIN_OLD_FORM(skein_http_limiter_open_why);
+                            const struct skein_http_limiter_options *options) SKEIN_MUST_CHECK
+    SKEIN_OLD_FORM(skein_http_limiter_open_why);
 /* skein_http_limiter_close - free the limiter, after its servers have stopped. @limiter may be
  * NULL. */
 void skein_http_limiter_close(struct skein_http_limiter *limiter);

@@ -65,7 +65,8 @@ int skein_key_load_why(struct skein_key *out_key, const char *path,
  * skein_key_load - the same as skein_key_load_why, without the text of an error.
  * **Old form.** Use skein_key_load_why.
  */
-int skein_key_load(struct skein_key *out_key, const char *path) SKEIN_MUST_CHECK SKEIN_OLD_FORM(skein_key_load_why);
+int skein_key_load(struct skein_key *out_key, const char *path) SKEIN_MUST_CHECK
+    SKEIN_OLD_FORM(skein_key_load_why);
 
 /*
  * skein_key_store - write @key durably to a new PEM file with mode 0600. After a crash the file is

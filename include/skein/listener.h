@@ -64,7 +64,8 @@ int skein_listener_start_why(struct skein_listener **out_listener,
  * **Old form.** Use skein_listener_start_why.
  */
 int skein_listener_start(struct skein_listener **out_listener,
-                         const struct skein_listener_options *options) SKEIN_MUST_CHECK SKEIN_OLD_FORM(skein_listener_start_why);
+                         const struct skein_listener_options *options) SKEIN_MUST_CHECK
+    SKEIN_OLD_FORM(skein_listener_start_why);
 
 /* skein_listener_port - get the port that the listener is bound to. */
 uint16_t skein_listener_port(const struct skein_listener *listener);

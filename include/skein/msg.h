@@ -389,8 +389,7 @@ struct skein_msg_endpoint_options {
  * suspend. **Returns** 0; -SKEIN_EINVALID if an option is out of range, which @out_why explains.
  */
 int skein_msg_open(struct skein_msg_socket **out_socket, enum skein_msg_pattern pattern,
-                   const struct skein_msg_options *options,
-                   char out_why[256]) SKEIN_MUST_CHECK;
+                   const struct skein_msg_options *options, char out_why[256]) SKEIN_MUST_CHECK;
 
 /* Further options of a socket. Messages and the manual write their names in lower case. */
 enum skein_msg_option_name {

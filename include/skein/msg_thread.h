@@ -59,8 +59,7 @@ struct skein_tls_options;
  * **Returns** 0; an error of skein_msg_open or skein_runtime_run, which @out_why explains.
  */
 int skein_msgt_open(struct skein_msgt **out_socket, enum skein_msg_pattern pattern,
-                    const struct skein_msg_options *options,
-                    char out_why[256]) SKEIN_MUST_CHECK;
+                    const struct skein_msg_options *options, char out_why[256]) SKEIN_MUST_CHECK;
 
 /* skein_msgt_set - set an option before the first endpoint. **Returns** as skein_msg_set. */
 int skein_msgt_set(struct skein_msgt *socket, enum skein_msg_option_name name, uint64_t value,

@@ -102,8 +102,7 @@ int skein_msg_address_split(const char *address, char out_host[SKEIN_MSG_URL_BYT
  * **Returns** 0; an error of skein_msg_address_split or skein_dns_lookup, which @out_why explains.
  */
 int skein_msg_address_resolve(const struct skein_msg_place *place, struct skein_addr *out_addr,
-                              char out_why[256],
-                              uint64_t deadline_ns) SKEIN_MUST_CHECK;
+                              char out_why[256], uint64_t deadline_ns) SKEIN_MUST_CHECK;
 
 #ifdef __cplusplus
 }

@@ -125,7 +125,8 @@ void skein_partitions_close(struct skein_partitions *node, uint64_t deadline_ns)
  * skein_partitions_stop - the same as skein_partitions_close.
  * **Old form.** Use skein_partitions_close.
  */
-void skein_partitions_stop(struct skein_partitions *node, uint64_t deadline_ns) SKEIN_OLD_FORM(skein_partitions_close);
+void skein_partitions_stop(struct skein_partitions *node, uint64_t deadline_ns)
+    SKEIN_OLD_FORM(skein_partitions_close);
 
 /*
  * skein_partitions_failure - check whether a replica on this node has failed, such as by a disk
@@ -282,8 +283,7 @@ int skein_partitions_split(struct skein_partitions *node, uint32_t id, const voi
 
 /* skein_partitions_move - move the replica of partition @id from node @from to node @to. */
 int skein_partitions_move(struct skein_partitions *node, uint32_t id, uint32_t from, uint32_t to,
-                          uint64_t deadline_ns,
-                          char out_why[SKEIN_WHY_BYTES_MAX]) SKEIN_MUST_CHECK;
+                          uint64_t deadline_ns, char out_why[SKEIN_WHY_BYTES_MAX]) SKEIN_MUST_CHECK;
 
 /* skein_partitions_rebalance - split and move until the nodes have about equal shares. */
 int skein_partitions_rebalance(struct skein_partitions *node, uint64_t deadline_ns,

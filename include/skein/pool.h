@@ -95,7 +95,8 @@ int skein_pool_open_why(struct skein_pool **out_pool, const struct skein_pool_op
  * **Old form.** Use skein_pool_open_why.
  */
 int skein_pool_open(struct skein_pool **out_pool,
-                    const struct skein_pool_options *options) SKEIN_MUST_CHECK SKEIN_OLD_FORM(skein_pool_open_why);
+                    const struct skein_pool_options *options) SKEIN_MUST_CHECK
+    SKEIN_OLD_FORM(skein_pool_open_why);
 
 /* skein_pool_add - add a target. **Returns** 0, or an error of skein_balancer_add. */
 int skein_pool_add(struct skein_pool *pool, struct skein_target_id target,

@@ -99,7 +99,8 @@ int skein_child_open_why(struct skein_child **out_child, const struct skein_chil
  * **Old form.** Use skein_child_open_why.
  */
 int skein_child_open(struct skein_child **out_child,
-                     const struct skein_child_options *options) SKEIN_MUST_CHECK SKEIN_OLD_FORM(skein_child_open_why);
+                     const struct skein_child_options *options) SKEIN_MUST_CHECK
+    SKEIN_OLD_FORM(skein_child_open_why);
 
 /* skein_child_pid - get the child's process id. */
 pid_t skein_child_pid(const struct skein_child *child);

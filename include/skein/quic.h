@@ -112,7 +112,8 @@ int skein_quic_open_why(struct skein_quic **out_quic, const struct skein_addr *l
  * **Old form.** Use skein_quic_open_why.
  */
 int skein_quic_open(struct skein_quic **out_quic, const struct skein_addr *local,
-                    const struct skein_quic_options *options) SKEIN_MUST_CHECK SKEIN_OLD_FORM(skein_quic_open_why);
+                    const struct skein_quic_options *options) SKEIN_MUST_CHECK
+    SKEIN_OLD_FORM(skein_quic_open_why);
 
 /*
  * skein_quic_close - wait until the peers have acknowledged everything that was written, but not
@@ -356,7 +357,8 @@ int skein_quic_relay_open_why(struct skein_quic_relay **out_relay, struct skein_
  * **Old form.** Use skein_quic_relay_open_why.
  */
 int skein_quic_relay_open(struct skein_quic_relay **out_relay, struct skein_quic *quic,
-                          const struct skein_quic_relay_options *options) SKEIN_MUST_CHECK SKEIN_OLD_FORM(skein_quic_relay_open_why);
+                          const struct skein_quic_relay_options *options) SKEIN_MUST_CHECK
+    SKEIN_OLD_FORM(skein_quic_relay_open_why);
 /* skein_quic_relay_stats_read - get the relay's statistics. */
 void skein_quic_relay_stats_read(struct skein_quic_relay *relay,
                                  struct skein_quic_relay_stats *out_stats);

@@ -132,15 +132,16 @@ struct skein_raft_options {
  * is inconsistent (a gap between snapshot and entries, a commit index beyond the log, or decreasing
  * terms).
  */
-int skein_raft_open_why(struct skein_raft **out_raft,
-                    const struct skein_raft_options *options, char out_why[256]) SKEIN_MUST_CHECK;
+int skein_raft_open_why(struct skein_raft **out_raft, const struct skein_raft_options *options,
+                        char out_why[256]) SKEIN_MUST_CHECK;
 
 /*
  * skein_raft_open - the same as skein_raft_open_why, without the text of an error.
  * **Old form.** Use skein_raft_open_why.
  */
 int skein_raft_open(struct skein_raft **out_raft,
-                    const struct skein_raft_options *options) SKEIN_MUST_CHECK SKEIN_OLD_FORM(skein_raft_open_why);
+                    const struct skein_raft_options *options) SKEIN_MUST_CHECK
+    SKEIN_OLD_FORM(skein_raft_open_why);
 
 /* skein_raft_close - free a core. */
 void skein_raft_close(struct skein_raft *raft);

@@ -348,8 +348,7 @@ int skein_replica_backup(struct skein_replica *replica, const char *path, uint64
  * callback is missing; an error of snapshot_load; or -errno.
  */
 int skein_replica_recover(const char *data_dir, const struct skein_machine_ops *machine,
-                          void *machine_config,
-                          char out_why[SKEIN_WHY_BYTES_MAX]) SKEIN_MUST_CHECK;
+                          void *machine_config, char out_why[SKEIN_WHY_BYTES_MAX]) SKEIN_MUST_CHECK;
 
 /*
  * skein_replica_close - shut the node down gracefully and free @replica. It refuses new requests,
@@ -362,7 +361,8 @@ void skein_replica_close(struct skein_replica *replica, uint64_t deadline_ns);
  * skein_replica_stop - the same as skein_replica_close.
  * **Old form.** Use skein_replica_close.
  */
-void skein_replica_stop(struct skein_replica *replica, uint64_t deadline_ns) SKEIN_OLD_FORM(skein_replica_close);
+void skein_replica_stop(struct skein_replica *replica, uint64_t deadline_ns)
+    SKEIN_OLD_FORM(skein_replica_close);
 
 #ifndef SKEIN_NO_OLD_FORMS
 /* **Old form.** Use SKEIN_WHY_BYTES_MAX. */

@@ -340,7 +340,8 @@ int skein_rpc_channel_open_why(struct skein_rpc_channel **out_channel, const cha
  * **Old form.** Use skein_rpc_channel_open_why.
  */
 int skein_rpc_channel_open(struct skein_rpc_channel **out_channel, const char *target,
-                           const struct skein_rpc_channel_options *options) SKEIN_MUST_CHECK SKEIN_OLD_FORM(skein_rpc_channel_open_why);
+                           const struct skein_rpc_channel_options *options) SKEIN_MUST_CHECK
+    SKEIN_OLD_FORM(skein_rpc_channel_open_why);
 /* skein_rpc_channel_close - close the channel, after all its calls. @channel may be NULL. Suspends.
  */
 void skein_rpc_channel_close(struct skein_rpc_channel *channel);

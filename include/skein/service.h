@@ -53,8 +53,8 @@ struct skein_service_ops {
  * Runs in a fiber on any shard, and suspends.
  * **Returns** 0; the first error of a start function; or an error of skein_call.
  */
-int skein_sharded_service_start(struct skein_service **out_service, const struct skein_service_ops *ops,
-                        void *arg) SKEIN_MUST_CHECK;
+int skein_sharded_service_start(struct skein_service **out_service,
+                                const struct skein_service_ops *ops, void *arg) SKEIN_MUST_CHECK;
 
 /*
  * skein_service_start - the same as skein_sharded_service_start.

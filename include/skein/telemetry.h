@@ -117,7 +117,8 @@ int skein_telemetry_open_why(struct skein_telemetry **out_telemetry,
  * **Old form.** Use skein_telemetry_open_why.
  */
 int skein_telemetry_open(struct skein_telemetry **out_telemetry,
-                         const struct skein_telemetry_options *options) SKEIN_MUST_CHECK SKEIN_OLD_FORM(skein_telemetry_open_why);
+                         const struct skein_telemetry_options *options) SKEIN_MUST_CHECK
+    SKEIN_OLD_FORM(skein_telemetry_open_why);
 
 /*
  * skein_telemetry_open_otlp - start exporting by OTLP, as the standard OTEL_* variables say. Unless

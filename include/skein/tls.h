@@ -150,7 +150,8 @@ int skein_tls_open_why(struct skein_tls **out_tls, const struct skein_tls_option
  * **Old form.** Use skein_tls_open_why.
  */
 int skein_tls_open(struct skein_tls **out_tls, const struct skein_tls_options *options,
-                   struct skein_tls_error *out_error) SKEIN_MUST_CHECK SKEIN_OLD_FORM(skein_tls_open_why);
+                   struct skein_tls_error *out_error) SKEIN_MUST_CHECK
+    SKEIN_OLD_FORM(skein_tls_open_why);
 
 /*
  * skein_tls_reload - read the context's files again. New handshakes use the new contents, and

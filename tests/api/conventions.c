@@ -141,8 +141,8 @@ static void
 units_measure_the_clock(void)
 {
     uint64_t began_ns = skein_now_ns();
-    MUST(skein_sleep(skein_deadline_in(SKEIN_MINUTE + 2 * SKEIN_SECOND + 3000 * SKEIN_MS +
-                                       4000000 * SKEIN_US)));
+    MUST(skein_sleep(
+        skein_deadline_in(SKEIN_MINUTE + 2 * SKEIN_SECOND + 3000 * SKEIN_MS + 4000000 * SKEIN_US)));
     EXPECT((skein_now_ns() - began_ns) / SECOND_NS == 69);
 }
 

@@ -153,8 +153,7 @@ struct skein_load_result {
  * an unknown pid; the error of a first connection. @out_why explains each.
  */
 int skein_load_run(struct skein_load_target *target, const struct skein_load_options *options,
-                   struct skein_load_result *out_result,
-                   char out_why[256]) SKEIN_MUST_CHECK;
+                   struct skein_load_result *out_result, char out_why[256]) SKEIN_MUST_CHECK;
 
 /* skein_load_result_deinit - free a result. */
 void skein_load_result_deinit(struct skein_load_result *result);

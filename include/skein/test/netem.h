@@ -89,8 +89,7 @@ struct skein_netem_proxy_options {
  */
 int skein_netem_open_proxy(struct skein_netem **out_netem,
                            const struct skein_netem_proxy_options *options,
-                           struct skein_addr *out_addr,
-                           char out_why[256]) SKEIN_MUST_CHECK;
+                           struct skein_addr *out_addr, char out_why[256]) SKEIN_MUST_CHECK;
 
 /* skein_netem_close - stop forwarding and release the hosts. @netem may be NULL. */
 void skein_netem_close(struct skein_netem *netem);

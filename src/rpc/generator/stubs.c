@@ -110,7 +110,8 @@ print_method(struct output *out, struct service *service, struct pb_bytes descri
     if (m.client_streams || m.server_streams)
         return;
     print_stub(out, prefix, &m, "request", "skein_rpc_request",
-               "Call it; close *out_call, which owns the response. Returns 0 or a negative code.", ";");
+               "Call it; close *out_call, which owns the response. Returns 0 or a negative code.",
+               ";");
     print_stub(out, prefix, &m, "call", "skein_rpc_unary",
                "Old form: the same, but returns the status code, which is never negative.",
                text_of("\n    SKEIN_OLD_FORM(%s_%s_request);", prefix, m.lower));
@@ -207,7 +208,10 @@ stubs_generate(const struct plugin_request *request, const struct proto_file *fi
           BANNER "#ifndef SKEIN_STUBS_%s_H\n#define SKEIN_STUBS_%s_H\n\n#include <skein/rpc.h>\n\n"
                  "#include \"%s.pb-c.h\"\n\n#ifdef __cplusplus\nextern \"C\" {\n#endif\n",
           file->name, guard, guard, stem);
-    print(&out.source, BANNER "#undef SKEIN_NO_OLD_FORMS /* this file defines some */\n#include \"%s.skein.h\"\n\n#include <stdlib.h>\n", file->name, stem);
+    print(&out.source,
+          BANNER "#undef SKEIN_NO_OLD_FORMS /* this file defines some */\n#include "
+                 "\"%s.skein.h\"\n\n#include <stdlib.h>\n",
+          file->name, stem);
     if (pb_get(file->descriptor, PB_FILE_SERVICE).number) {
         print(&out.source, "%s", codec_text);
         print_descriptors(&out.source, request, file);
