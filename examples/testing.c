@@ -9,6 +9,7 @@
 #include <stdio.h>
 
 #include <skein/runtime.h>
+#include <skein/shard.h>
 #include <skein/test/chaos.h>
 #include <skein/test/load.h>
 

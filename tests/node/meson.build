@@ -1,6 +1,8 @@
 # SPDX-License-Identifier: Apache-2.0
 test('node/service', executable('node_service_test', 'service_test.c',
   dependencies: [node, sim_user, cmocka]), suite: 'unit', timeout: 180)
+test('node/session', executable('node_session_test', 'session_test.c',
+  dependencies: [node, sim_user, cmocka]), suite: 'unit', timeout: 180)
 test('node/transactions', executable('node_transactions_test', 'transactions_test.c',
   dependencies: [node, sim_user, cmocka]), suite: 'unit', timeout: 180)
 # A simulated crash cannot free what jansson has allocated, which a sanitizer reports as a leak

@@ -703,87 +703,6 @@ a_large_partition_splits(void **state)
     simulate(size_body, 1, 1);
 }
 
-/* ---- sessions and deadlines, through the node alone ---- */
-
-/* Returns the counter's value, or an error. */
-static int64_t
-ask_node(struct site *site, const struct skein_partition_request *request, uint64_t deadline_ns)
-{
-    struct skein_bytes reply;
-    int64_t value = skein_node_request(site->node, request, &reply, deadline_ns);
-    if (value < 0)
-        return value;
-    if (CHECK(&check, reply.count == sizeof value))
-        memcpy(&value, reply.data, sizeof value);
-    skein_bytes_unref(&reply);
-    return value;
-}
-
-static bool
-took(uint64_t began_ns, uint64_t expected_ns)
-{
-    uint64_t taken_ns = skein_now_ns() - began_ns;
-    return taken_ns >= expected_ns && taken_ns < expected_ns + 500 * SKEIN_MS;
-}
-
-static void
-write_once(struct site *site)
-{
-    static const uint8_t key = KEY_IN_SESSION;
-    const struct skein_partition_request read = {.command = &key, .command_bytes = 1};
-    struct skein_partition_request add = {.command = &key, .command_bytes = 1, .write = true};
-    CHECK(&check,
-          skein_node_session_open(site->node, 1, &add.session, patient()) == -SKEIN_EINVALID);
-    CHECK(&check, skein_node_session_close(site->node, 0, patient()) == -SKEIN_EINVALID);
-    CHECK(&check, skein_node_session_open(site->node, 600000, &add.session, patient()) == 0);
-    add.sequence = 1;
-    CHECK(&check, ask_node(site, &add, patient()) == 1 && ask_node(site, &add, patient()) == 1);
-    add.sequence = 2;
-    CHECK(&check, ask_node(site, &add, patient()) == 2);
-    CHECK(&check, skein_node_session_close(site->node, add.session, patient()) == 0);
-    add.sequence = 3;
-    CHECK(&check, ask_node(site, &add, patient()) == -SKEIN_ESESSION);
-    CHECK(&check, ask_node(site, &read, patient()) == 2);
-
-    /* Without a majority, the earlier of the deadline and the command timeout ends each call. */
-    others_may_close = true;
-    while (done_count < 2)
-        skein_sleep(skein_deadline_in(100 * SKEIN_MS));
-    uint64_t began_ns = skein_now_ns();
-    CHECK(&check, ask_node(site, &add, skein_deadline_in(SKEIN_SECOND)) < 0);
-    CHECK(&check, took(began_ns, SKEIN_SECOND));
-    began_ns = skein_now_ns();
-    CHECK(&check,
-          skein_node_session_close(site->node, add.session, skein_deadline_in(SKEIN_SECOND)) < 0);
-    CHECK(&check, took(began_ns, SKEIN_SECOND));
-    began_ns = skein_now_ns();
-    CHECK(&check, skein_node_session_open(site->node, 600000, &add.session, SKEIN_NEVER) < 0);
-    CHECK(&check, took(began_ns, 10 * SKEIN_SECOND));
-}
-
-static void
-session_body(struct site *site, uint32_t number)
-{
-    uint64_t session;
-    if (!opened(site, open_site(site, "--node %u " THREE " --data a --command-timeout-ms 10s %s",
-                                number, number == 3 ? "--witness" : "")))
-        return;
-    if (number == 1)
-        write_once(site);
-    if (number == 3)
-        CHECK(&check,
-              skein_node_session_open(site->node, 600000, &session, patient()) == -EOPNOTSUPP);
-    while (!others_may_close)
-        skein_sleep(skein_deadline_in(100 * SKEIN_MS));
-    skein_node_close(site->node);
-}
-
-static void
-a_node_alone_gives_sessions_and_deadlines(void **state)
-{
-    simulate(session_body, 3, 1);
-}
-
 /* ---- a witness, and a lost majority ---- */
 
 static void
@@ -833,7 +752,6 @@ main(void)
         cmocka_unit_test(splits_keep_sessions_and_backups_whole),
         cmocka_unit_test(with_transactions_a_backup_is_one_instant),
         cmocka_unit_test(a_large_partition_splits),
-        cmocka_unit_test(a_node_alone_gives_sessions_and_deadlines),
         cmocka_unit_test(a_witness_votes_and_a_survivor_recovers),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
