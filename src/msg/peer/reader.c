@@ -16,7 +16,8 @@
 
 #define BUFFER_BYTES_MIN ((size_t)1024)
 #define IDLE_NS (100 * MS_NS)
-/* From this size, reads end where a message is expected to, so no part of one has to be moved. */
+/* From this message size, a read stops at the expected end of a message, so that no partial message
+ * has to be copied to another buffer. */
 #define LARGE_BYTES ((size_t)8 << 10)
 #define LARGE_BUFFER_BYTES ((size_t)256 << 10)
 /* After this many bulk messages of one size, a read may take several at once. */
@@ -28,6 +29,7 @@
 /* See wait_for_writer. */
 #define STALL_NS (100 * MS_NS)
 #define RAISE_COUNT_MAX 24
+#define PROGRESS_RAISE_COUNT_MAX 4
 
 static size_t
 unread_bytes(const struct msg_input *input)
@@ -94,8 +96,9 @@ is_steady(const struct msg_peer *peer)
            !msg_target_is_expected(peer->socket);
 }
 
-/* What is read beyond a message may have to move to the next one's buffer. So the read ends just
- * behind a bulk message, far enough to see the next header. **Returns** as make_room. */
+/* Bytes that are read beyond a message may have to be copied to the next message's buffer. So the
+ * read ends just after a bulk message, far enough to include the next header. **Returns** as
+ * make_room. */
 static size_t
 make_room_for_bulk(struct msg_peer *peer)
 {
@@ -215,7 +218,7 @@ release_reservation(struct msg_peer *peer)
     if (list_is_empty(&partials->released.waiters))
         return;
     skein_wake_all(&partials->released);
-    skein_yield(); /* or this peer's next message would always come first */
+    skein_yield(); /* otherwise this peer's next message would always reserve first */
 }
 
 static void
@@ -237,7 +240,7 @@ pause_on(struct msg_peer *peer, struct skein_waitq *queue, uint64_t deadline_ns)
     peer->paused = false;
     peer->control.has_paused = peer->sender.offset.has_paused = true;
     peer->control.silent_ns = 0;
-    peer->control.heard_bytes = 0; /* the pause was no silence of the peer */
+    peer->control.heard_bytes = 0; /* the peer was not silent; this side did not read */
     if (rc < 0 && rc != -SKEIN_ETIMEDOUT)
         msg_peer_fail(peer, rc, NULL);
 }
@@ -322,8 +325,9 @@ read_stream(struct msg_peer *peer)
     return (size_t)n;
 }
 
-/* Parses the sender's own buffers. They end between frames or between a header and a large body,
- * except for the byte that told the dialect. */
+/* Takes over the sender's buffers without copying them. Such a buffer ends between two frames, or
+ * between a header and its large body. The exception is the first byte, which was read alone to
+ * detect the dialect. */
 static size_t
 read_inproc(struct msg_peer *peer)
 {
@@ -350,16 +354,22 @@ read_inproc(struct msg_peer *peer)
 }
 
 /*
- * A throttled peer that takes nothing may itself be waiting to send, as a worker does with its
- * result. Both sides would then wait forever, so reading goes on until the queue has grown by
- * another quarter of the budget. The wait doubles each time, so that the replies to a client that
- * never reads grow only with the logarithm of the time.
+ * A ROUTER's throttled DEALER may be a worker that waits to send a result before it takes the next
+ * job, and then both sides would wait forever. So when no write has completed for a while, reading
+ * resumes until the send queue has grown by another quarter of the budget.
+ *
+ * That wait doubles each time, so the queue of a client that never reads grows only with the
+ * logarithm of the time. A completed write shows that the peer is not stuck, and limits the next
+ * wait to 1.6 s. It does not reset the wait, because a client on a slow link would then be granted
+ * more after each write and never be throttled.
  */
 static void
 wait_for_writer(struct msg_peer *peer)
 {
     struct msg_throttle *throttle = &peer->throttle;
     size_t budget = peer->socket->options.peer_send_bytes_max;
+    if (peer->wrote_ns >= throttle->raised_ns && throttle->raise_count > PROGRESS_RAISE_COUNT_MAX)
+        throttle->raise_count = PROGRESS_RAISE_COUNT_MAX;
     uint64_t due_ns =
         msg_max(peer->wrote_ns, throttle->raised_ns) + (STALL_NS << throttle->raise_count);
     if (skein_now_ns() < due_ns) {
@@ -368,7 +378,7 @@ wait_for_writer(struct msg_peer *peer)
     }
     sometimes("msg.throttle_raised");
     throttle->extra_bytes = peer->traffic.send_queue_bytes - budget + budget / 4 + 1;
-    throttle->raised_ns = skein_now_ns();
+    throttle->raised_ns = skein_coarse_now_ns();
     throttle->raise_count += throttle->raise_count < RAISE_COUNT_MAX;
 }
 
@@ -383,7 +393,8 @@ wait_for_budget(struct msg_peer *peer)
             pause_on(peer, &socket->changed, SKEIN_NEVER);
     } else if (socket->stats.traffic.recv_queue_bytes >= socket->partials.inbox_bytes_max) {
         pause_on(peer, &socket->inbox.drained, SKEIN_NEVER);
-    } else if (msg_peer_is_throttled(peer) && peer->traffic.recv_queue_bytes == 0) {
+    } else if (peer->role == ROLE_PLAIN && msg_peer_is_throttled(peer) &&
+               peer->traffic.recv_queue_bytes == 0) {
         wait_for_writer(peer);
     } else {
         pause_on(peer, &peer->resumed, SKEIN_NEVER);
@@ -448,7 +459,8 @@ msg_reader_run(struct msg_peer *peer)
         peer->control.silent_ns = 0;
         peer->traffic.received_bytes += n;
         socket->stats.traffic.received_bytes += n;
-        if (socket->target.peer != peer) /* which has to be finished first */
+        /* msg_target_finish has to run before this fiber suspends. */
+        if (socket->target.peer != peer)
             msg_stats_sample(peer);
     }
     msg_input_drop_runs(&peer->input);

@@ -12,7 +12,7 @@ is_waiting(const struct delivery *delivery)
     return delivery->state != DELIVERY_IDLE && delivery->state != DELIVERY_DONE;
 }
 
-/* Its write is applied, but the target has not kept the reply, which may still come otherwise. */
+/* The target has applied the write and lost its reply, but an earlier attempt may bring that. */
 static bool
 awaits_result(const struct delivery *delivery)
 {
@@ -23,13 +23,14 @@ awaits_result(const struct delivery *delivery)
 static enum delivery_action
 finish(struct delivery *delivery, int status)
 {
+    skein_assert(status <= 0);
     bool is_definite = status < 0 && status != -SKEIN_ECANCELED && status != -SKEIN_EREPEATED;
     delivery->status = is_definite && delivery_is_doubtful(delivery) ? -SKEIN_EUNKNOWN : status;
     delivery->state = DELIVERY_DONE;
     return DELIVERY_FINISH;
 }
 
-/* The awaited attempt, if there is one, is left without an answer. */
+/* Finishes without a reply to the awaited attempt, which may therefore still be executed. */
 static enum delivery_action
 end(struct delivery *delivery, int status)
 {
@@ -50,16 +51,16 @@ send_again(struct delivery *delivery, int status)
     return DELIVERY_SEND;
 }
 
-/* The target is no longer trusted to reply. Evidence may be false, so it never decides safety. */
+/* The target may never reply. That suspicion can be false, so no rule may depend on it. */
 static enum delivery_action
 distrust(struct delivery *delivery, enum delivery_event_type type)
 {
     delivery->is_reply_lost |= type == DELIVERY_ON_LOST;
     if (type == DELIVERY_ON_TICK && !delivery->is_reply_lost)
         return DELIVERY_WAIT;
-    if (delivery->kind != DELIVERY_ONCE && delivery->form != DELIVERY_INERT)
+    if (delivery_is_repeatable(delivery) && delivery->form != DELIVERY_INERT)
         delivery->has_open_attempt = true;
-    if (delivery->kind != DELIVERY_ONCE || delivery->form == DELIVERY_INERT ||
+    if (delivery_is_repeatable(delivery) || delivery->form == DELIVERY_INERT ||
         mutation_on(MUTATION_FORWARD_RESENT))
         return send_again(delivery, -SKEIN_ENOLEADER);
     if (delivery->state == DELIVERY_INQUIRING)
@@ -118,6 +119,10 @@ delivery_takes_reply(const struct delivery *delivery, uint64_t attempt, int stat
 enum delivery_action
 delivery_step(struct delivery *delivery, struct delivery_event event)
 {
+    bool is_plain = !delivery_is_repeatable(delivery);
+    skein_assert(!is_plain || !delivery->has_open_attempt || delivery->state == DELIVERY_DONE);
+    skein_assert(is_plain || delivery->state != DELIVERY_INQUIRING);
+    skein_assert(!awaits_result(delivery) || delivery->has_open_attempt);
     if (event.type == DELIVERY_ON_SENT)
         return on_sent(delivery, event);
     if (event.type == DELIVERY_ON_END)
@@ -144,7 +149,7 @@ delivery_step(struct delivery *delivery, struct delivery_event event)
         return send_again(delivery, event.status);
     case DELIVERY_ON_BROKEN:
         /* The reply may come on the next connection, which is a blind write's only hope. */
-        if (delivery->kind != DELIVERY_ONCE || delivery->form != DELIVERY_BLIND)
+        if (delivery_is_repeatable(delivery) || delivery->form != DELIVERY_BLIND)
             delivery->is_reply_lost = true;
         return DELIVERY_WAIT;
     case DELIVERY_ON_ANSWER:

@@ -14,7 +14,7 @@
 #include "replica/state/replica.h"
 #include "skein/shard.h"
 
-/* Every release answers a wrong token at once. */
+/* A probe is an empty message with a wrong token, which every release answers at once. */
 static void
 send_probe(void *owner, uint32_t node)
 {
@@ -148,19 +148,14 @@ inquiry_is(struct bytes command)
     return control_is(command) && wire_load(command.data + 8, 8) == CONTROL_INQUIRY;
 }
 
-struct bytes
-inquiry_body(struct bytes command)
-{
-    return bytes_borrow(command.data + SESSIONS_HEAD_BYTES, command.count - SESSIONS_HEAD_BYTES);
-}
-
-/* A failure may come from a walk over the write's own list, and causes no action. */
+/* A failed inquiry must cause no action, because the caller may be walking the write's list. */
 static void
 on_answer(void *arg, int status, struct bytes answer, const struct trace_stages *stages)
 {
     struct request *write = arg;
     if (!write)
         return;
+    skein_assert(write->state == REQUEST_FORWARDED && write->inquiry.request);
     struct host *host = write->replica->host;
     const struct peer *target = host_peer(host, write->attempt.target);
     struct asked_write asked = {write->stamp, write->command, write->timing.sent_ns,
@@ -195,8 +190,6 @@ inquiry_begin(struct request *write)
     *request = (struct request){.replica = replica,
                                 .kind = REPLICA_WRITE,
                                 .in_session = true,
-                                .is_control = true,
-                                .is_inquiry = true,
                                 .command = sessions_encode(0, CONTROL_INQUIRY, body, sizeof body),
                                 .deadline_ns = write->deadline_ns,
                                 .on_done = on_answer,
@@ -204,7 +197,6 @@ inquiry_begin(struct request *write)
     write->inquiry.request = request;
     timing_begin(request, NULL);
     request_enqueue(replica, request);
-    list_push_back(&replica->remotes, &request->remote_link);
     replica_signal(replica);
 }
 
