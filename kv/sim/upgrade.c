@@ -17,8 +17,8 @@ gap_ms_max(const struct sim_plan *plan)
 
 /*
  * A cluster of the former build, whose nodes are replaced by those of this one in the middle of its
- * work: each is told to end and comes back newer. Who is down or stands still just then, comes back
- * newer when it does. Drawn from a stream of its own.
+ * work: each is told to end and comes back newer. A process that is paused or still starting is
+ * killed instead, or it would run the former build forever. The times have a stream of their own.
  */
 static void
 on_upgrade(struct sim_event *event)
@@ -33,6 +33,8 @@ on_upgrade(struct sim_event *event)
     cluster->upgrades++;
     sim_trace_text(&cluster->world.trace, i + 1, "fault", "upgrade");
     sim_node_stop(&cluster->nodes[i]);
+    if (sim_node_up(&cluster->nodes[i]) && !cluster->nodes[i].stop_asked)
+        sim_node_crash(&cluster->nodes[i], false, 10 * MS_NS);
     sim_event_at(&cluster->world, event,
                  cluster->world.now_ns +
                      prng_range(&cluster->upgrade_random, 1, gap_ms_max(&cluster->plan)) * MS_NS);
