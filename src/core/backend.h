@@ -15,37 +15,37 @@
 #include "skein/socket.h"
 
 /*
- * The seam between a shard and the world: time, entropy, files, sockets, wake-ups and work handed
- * to helper threads. There is nothing else: no layer above asks the operating system for any of
- * these. Implementations: core/uring (io_uring), core/epoll and core/poll (helper threads for
- * files), and sim/ (virtual time, a faulty disk and network). The shard does not know which is
- * behind it.
+ * The interface between a shard and the outside world: time, entropy, files, sockets, wake-ups and
+ * work for helper threads. No higher layer asks the operating system for any of these. The
+ * implementations are in core/backend (io_uring, and epoll, kqueue and poll, which use helper
+ * threads for files) and in sim/ (virtual time, a faulty disk and network). The shard does not know
+ * which one it uses.
  *
- *      fiber       core/io_*.c             backend
- *        |  skein_file_pread ->  |  submit(op)  ->   |   op belongs to the backend
- *        |  (parked)      |                   |   ... kernel, helper thread or simulated world ...
- *        |                |  <- complete(op)  |   from within wait(), on the shard's thread
- *        |  <- result     |                   |   op and its buffers belong to the caller again
+ *    fiber                   core/io            backend
+ *      | skein_file_pread ->  | submit(op) ->    |  op belongs to the backend
+ *      | (parked)             |                  |  ... kernel, helper thread or simulator ...
+ *      |                      | <- complete(op)  |  from within wait(), on the shard's thread
+ *      | <- result            |                  |  op and its buffers belong to the caller again
  *
  * Rules
- *  - An op is submitted once and completed exactly once; op->complete is called from wait() (or, in
+ *  - An op is submitted once and completed exactly once. op->complete is called from wait() (or, in
  *    the simulator, when an event of this node is delivered), never from submit or cancel.
- *  - Every buffer, path and vector an op names stays valid and untouched until it is complete, also
- *    after cancel: cancel asks; the final completion answers (-SKEIN_ECANCELED, or the result, if
- *    that came first: a result beats a cancel).
- *  - A descriptor that an accept, connect or open yields belongs to whoever completes the op.
- *  - A handle that was received from is closed by BACKEND_CLOSE only, and stays on this backend
- *    until BACKEND_RELEASE: it may have read ahead. Receives and accepts that still wait end with
- * -ECONNRESET.
- *  - Errors are -errno. `handle` is an opaque small integer, valid in this process: a handle that
- *    has no op in flight and was never received or accepted from, or was released since, may move
- *    to another shard.
+ *  - Every buffer, path and vector of an op must stay valid and untouched until the op completes,
+ *    even after cancel. Cancelling is only a request: the op then completes with -SKEIN_ECANCELED,
+ *    or with its normal result if it finished first.
+ *  - The descriptor that an accept, connect or open yields belongs to the completion handler.
+ *  - The backend may read ahead on a handle that has been received from. Such a handle must be
+ *    closed with BACKEND_CLOSE, and stays on this backend until BACKEND_RELEASE. Closing it ends
+ *    the waiting receives and accepts with -ECONNRESET.
+ *  - Errors are -errno. `handle` is an opaque small integer that is valid in this process. A handle
+ *    may move to another shard if it has no op in flight, and either was never received or accepted
+ *    from or has been released since.
  *
- * One shard, one backend, one thread. Only `wake` may be called from any thread.
+ * Each shard has one backend and one thread. Only `wake` may be called from other threads.
  */
 
 enum backend_op_kind {
-    /* files */
+    /* File ops. Each comment lists the fields that the op uses, and its result after "->". */
     BACKEND_OPEN,     /* path, flags, mode -> handle */
     BACKEND_CLOSE,    /* handle; also sockets */
     BACKEND_READ,     /* handle, iov, iov_count, offset -> bytes, 0 at the end */
@@ -64,7 +64,7 @@ enum backend_op_kind {
     BACKEND_LIST,     /* path -> names (see struct skein_names) */
     BACKEND_LOCK, /* handle: exclusive advisory lock held until close; -EWOULDBLOCK when taken */
     /* sockets */
-    /* unix_addr, where not NULL, stands in for addr, also in results. */
+    /* If unix_addr is not NULL, it is used instead of addr, also for results. */
     BACKEND_LISTEN,   /* addr, backlog, options, flags (BACKEND_REPLACE_STALE) -> handle; port 0
                        * picks a free one
                        */
@@ -73,27 +73,29 @@ enum backend_op_kind {
     BACKEND_CONNECT,  /* addr, options -> handle */
     BACKEND_RECV,     /* handle, iov, iov_count -> bytes, 0 at the end */
     BACKEND_SEND,     /* handle, iov, iov_count -> bytes, may be short */
-    BACKEND_SHUTDOWN, /* handle: no more sends; the peer reads the end */
-    BACKEND_RELEASE,  /* handle, iov, iov_count -> bytes that were read ahead; -SKEIN_ETOOBIG: more
-                       * than there is room for; -EBUSY: a receive waits
-                       */
-    BACKEND_SPLICE,   /* source, bytes, passage -> how many came to handle; see backend_passage */
-    /* Sockets, by a call that never waits (real backends: core/backend/socket_call.h). */
+    BACKEND_SHUTDOWN, /* handle: stops sending, so the peer reads end of stream */
+    /* handle, iov, iov_count -> the bytes that were read ahead; -SKEIN_ETOOBIG if they do not fit;
+     * -EBUSY if a receive is waiting
+     */
+    BACKEND_RELEASE,
+    BACKEND_SPLICE, /* source, bytes, passage -> bytes sent to handle; see backend_passage */
+    /* Socket ops that never wait. Real backends run them in core/backend/socket_call.h. */
     BACKEND_SET_OPTIONS,   /* handle, options */
     BACKEND_GET_OPTION,    /* handle, options[0].name -> options[0].value */
     BACKEND_PEER,          /* handle -> addr */
     BACKEND_CREDENTIALS,   /* handle -> credentials */
     BACKEND_DATAGRAM,      /* addr: the local one, options, peer -> handle */
     BACKEND_JOIN,          /* handle, addr: the group, mode: interface */
-    BACKEND_LEAVE,         /* likewise */
+    BACKEND_LEAVE,         /* the same fields as BACKEND_JOIN */
     BACKEND_SEND_MESSAGES, /* handle, messages -> how many; -EAGAIN: none now */
     BACKEND_RECV_MESSAGES, /* handle, messages -> how many; -EAGAIN: none now */
     /* helper threads */
     BACKEND_WORK, /* work(work_arg) on a helper thread -> what it returned */
     /* any descriptor */
-    BACKEND_POLL, /* handle, flags (SKEIN_READABLE, SKEIN_WRITABLE) -> 0: it is one of them, has
-                   * failed or hung up
-                   */
+    /* handle, flags (SKEIN_READABLE, SKEIN_WRITABLE) -> 0 once the handle is ready in one of these
+     * ways, has failed or has hung up
+     */
+    BACKEND_POLL,
     /* files again */
     BACKEND_ALIGNMENT,    /* handle -> alignment */
     BACKEND_SEND_FILE,    /* handle: a socket, source, offset, bytes -> how many were sent */
@@ -106,17 +108,24 @@ enum backend_op_kind {
     BACKEND_WATCH_READ    /* handle, iov[0] -> bytes of struct inotify_event; -EAGAIN: none now */
 };
 
-/* SEND_FILE, MAP and SPLICE are refused with -EOPNOTSUPP where there is no such thing (the
- * simulator, some file systems): the caller copies. */
+/*
+ * SEND_FILE, MAP and SPLICE fail with -EOPNOTSUPP where they are unsupported, as in the simulator
+ * and on some file systems. The caller then falls back to copying.
+ */
 
-/* Flag of LISTEN: a Unix socket's file that nobody listens on is replaced. */
+/* Flag of LISTEN: replace the file of a Unix socket if no process listens on it. */
 #define BACKEND_REPLACE_STALE 1u
 
 /*
- * Flag of SET_OPTIONS, without options: a UDP socket keeps the errors that its datagrams cause
- * (-EOPNOTSUPP where it cannot). It is readable while it has any, and each may fail one other call.
- * Flag of RECV_MESSAGES: take one error -> 1 for ICMP "port unreachable", with the destination and
- * the start of the refused datagram in messages[0]; 0 for another error; -EAGAIN.
+ * Gives access to a UDP socket's error queue.
+ *
+ * With SET_OPTIONS and no options, the socket starts to queue the errors that its datagrams cause,
+ * or the op fails with -EOPNOTSUPP. The socket is readable while errors are queued, and each error
+ * may make one other call fail.
+ *
+ * With RECV_MESSAGES, the op takes one error. It returns 1 for ICMP "port unreachable", with the
+ * destination and the start of the refused datagram in messages[0], 0 for another error, and
+ * -EAGAIN if there is none.
  */
 #define BACKEND_REFUSALS 1u
 /* Flag of SET_OPTIONS, without options: a TCP socket gets the largest send buffer that the system
@@ -124,24 +133,33 @@ enum backend_op_kind {
 #define BACKEND_LARGEST_SEND_BUFFER 2u
 
 /*
- * SPLICE never waits. It takes what the stream @source has, if nothing is held, and gives @handle
- * what that takes. -EAGAIN: nothing now: wait for room if something is held, else for input; 0: the
- * source's end. -EBUSY: the source is received from, or was received ahead of: BACKEND_RELEASE
- * first. -EOPNOTSUPP: the caller copies. Whoever ends while bytes are held closes both ends.
+ * The state of a splice between ops: a pipe that holds the bytes that were read from `source` but
+ * not yet sent to `handle`. A caller that stops while bytes are held must close both ends of the
+ * pipe.
+ *
+ * SPLICE never waits. It reads from `source` only if the pipe is empty, and sends as much as
+ * `handle` accepts. It returns the bytes sent, or one of these:
+ *
+ *   0            The source has ended.
+ *   -EAGAIN      Wait until `handle` is writable if bytes are held, else until `source` has input.
+ *   -EBUSY       The source has a receive or read-ahead data, so BACKEND_RELEASE must come first.
+ *   -EOPNOTSUPP  The caller must copy the data itself.
  */
 struct backend_passage {
-    size_t held_bytes; /* taken, and not given yet */
-    int ends[2];       /* valid while something is held */
+    size_t held_bytes; /* read from the source, and not yet sent */
+    int ends[2];       /* the pipe; valid while held_bytes is above 0 */
 };
 
-/* Of a file or directory, and of the file system that it is on. */
+/* The result of BACKEND_SPACE, which describes a file or directory and its file system. */
 struct backend_space {
-    uint64_t free_bytes, total_bytes; /* total_bytes is 0 if the file system does not count */
-    uint64_t link_count;              /* the names that the file has */
+    uint64_t free_bytes, total_bytes; /* total_bytes is 0 if the file system reports no size */
+    uint64_t link_count;              /* the file's number of hard links */
 };
 
 struct backend_op {
-    /* What a receive and a send need: one line of the cache, and backend_op_init sets no more. */
+    /* The fields that a receive or a send needs come first and fill one cache line. backend_op_init
+     * sets only these.
+     */
     enum backend_op_kind kind;
     int handle;
     uint32_t flags;
@@ -149,8 +167,8 @@ struct backend_op {
     struct iovec *iov; /* not changed by the backend */
     int64_t result;    /* set before complete is called */
     void (*complete)(struct backend_op *op);
-    void *waiter; /* the submitter's */
-    /* The backend's own, from submit to completion. */
+    void *waiter; /* for the submitter's use */
+    /* The backend uses these two fields from submission to completion. */
     struct skein_list link;
     uint64_t scratch[32];
 
@@ -180,8 +198,10 @@ struct backend_op {
 
 _Static_assert(offsetof(struct backend_op, scratch) == 64, "one line of the cache");
 
-/* backend_op_init - of a receive or a send, which name handle, iov and iov_count: no other field
- * is set, for they are too short to zero memory that nobody reads. Other kinds use an initialiser.
+/*
+ * backend_op_init - initialize a receive or a send, which use only handle, iov and iov_count. The
+ * fields from `scratch` on stay uninitialized, because zeroing them would be a notable cost for
+ * such short ops. Other kinds of op use an initializer.
  */
 static inline void
 backend_op_init(struct backend_op *op, enum backend_op_kind kind, int handle)
@@ -192,7 +212,7 @@ backend_op_init(struct backend_op *op, enum backend_op_kind kind, int handle)
     op->handle = handle;
 }
 
-/* backend_op_bytes - what its vector has room for, or holds. */
+/* backend_op_bytes - return the total length of the op's I/O vector. */
 static inline size_t
 backend_op_bytes(const struct backend_op *op)
 {
@@ -202,8 +222,10 @@ backend_op_bytes(const struct backend_op *op)
     return bytes;
 }
 
-/* backend_op_in_range - a read's or a write's offset is one that a file can have. To the kernel -1
- * is the descriptor's own position, which nobody here means. */
+/*
+ * backend_op_in_range - whether the offset of a read or write is a valid file offset. The kernel
+ * would take -1 to mean the descriptor's current position, which no caller intends.
+ */
 static inline bool
 backend_op_in_range(const struct backend_op *op)
 {
@@ -214,37 +236,42 @@ struct backend;
 
 struct backend_ops {
     const char *name; /* "io_uring", "epoll", "poll", "sim" */
-    /* Time stands still while code runs: nobody looks how long it takes. */
+    /* Set if the clock stands still while code runs, so that run times are not measured. */
     bool virtual_time;
     /* Monotonic nanoseconds; never goes back. */
     uint64_t (*now_ns)(struct backend *backend);
-    /* The same, but for the time that the machine was suspended, which counts here. */
+    /* Like now_ns, but includes the time during which the machine was suspended. */
     uint64_t (*boot_ns)(struct backend *backend);
-    /* Nanoseconds since 1970, as the node believes; may jump. */
+    /* The node's wall clock in nanoseconds since 1970. It may jump. */
     uint64_t (*wall_ns)(struct backend *backend);
     void (*entropy)(struct backend *backend, void *data, size_t count);
     void (*submit)(struct backend *backend, struct backend_op *op);
     /*
-     * Carry @op out now if that takes no waiting: then op->result is its result, it was never
-     * submitted and complete is not called. Returns false: submit it. Between two waits a backend
-     * does a bounded amount this way, so that fibers which find everything ready do not keep the
-     * others from running. NULL: this backend submits everything.
+     * Executes @op at once if that needs no waiting. In that case it sets op->result and returns
+     * true, and `complete` is not called. Otherwise the caller must submit the op. A backend
+     * executes a limited amount this way between two waits, so that fibers whose I/O is always
+     * ready do not starve the others. NULL if the backend needs every op to be submitted.
      */
     bool (*try_now)(struct backend *backend, struct backend_op *op);
     /* Ask that a submitted op ends soon. Its completion still comes. */
     void (*cancel)(struct backend *backend, struct backend_op *op);
     /*
-     * Hand submissions over, deliver completions; when there are none, sleep until one comes,
-     * `wake` is called, or @deadline_ns. 0: do not sleep. Never called in the simulator.
+     * Passes submitted ops to the kernel and delivers completions. If there are none, it sleeps
+     * until one arrives, `wake` is called or @deadline_ns passes. A deadline of 0 means not to
+     * sleep. It is never called in the simulator.
      */
     void (*wait)(struct backend *backend, uint64_t deadline_ns);
     /* From any thread: make the current or next wait return. */
     void (*wake)(struct backend *backend);
-    /* Every op is complete. NULL in the simulator: the world closes it. */
+    /* Closes the backend, whose ops must all be complete. NULL in the simulator, which closes its
+     * backends itself.
+     */
     void (*close)(struct backend *backend);
-    /* For a shard inside another event loop; both NULL in the simulator. `descriptor` returns one
-     * that is readable when wait has something to deliver, or -errno. `may_rest` follows a wait:
-     * it returns false if wait must be called again before anybody sleeps on that descriptor. */
+    /* These serve a shard that runs inside another event loop, and are NULL in the simulator.
+     * `descriptor` returns a descriptor that is readable when `wait` has something to deliver, or
+     * -errno. `may_rest` is called after `wait`, and returns false if `wait` must be called again
+     * before the loop sleeps on that descriptor.
+     */
     int (*descriptor)(struct backend *backend);
     bool (*may_rest)(struct backend *backend);
     /* Only in the simulator, for a library that does its own I/O. `file_acquire` creates @path if
@@ -253,18 +280,22 @@ struct backend_ops {
     int (*file_acquire)(struct backend *backend, const char *path, void (*abandon)(void *user),
                         void *user);
     void (*file_release)(struct backend *backend, const void *user);
-    /* Only in the simulator, in place of the kernel's count (core/process/headroom.h): the memory
-     * that the process uses, and its limit, which is 0 if there is none. */
+    /* Only the simulator has this, as a substitute for the kernel's figures
+     * (core/process/headroom.h). It returns the process's memory usage, and stores its limit, or 0
+     * if there is none.
+     */
     uint64_t (*memory)(struct backend *backend, uint64_t *out_limit_bytes);
 };
 
-/* Every implementation begins with this. */
+/* The first member of every backend's own struct. */
 struct backend {
     const struct backend_ops *ops;
-    /* Calls of skein_hurry that are in force: while there is one, wait holds no completion back. */
+    /* The number of skein_hurry calls in force. While it is above 0, `wait` does not delay
+     * completions in order to batch them.
+     */
     uint32_t hurry_count;
-    uint32_t unused;      /* free() overwrites the first 16 bytes */
-    uint32_t closed_mark; /* set by skein_backend_close, to catch a second call */
+    uint32_t unused;      /* padding, because free() overwrites the first 16 bytes */
+    uint32_t closed_mark; /* a marker that skein_backend_close sets to detect a second call */
 };
 
 #endif

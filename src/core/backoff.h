@@ -8,7 +8,7 @@
 /* Exponential backoff: a pause that doubles from a minimum up to a maximum. */
 
 struct backoff {
-    uint64_t pause_ns; /* the next one */
+    uint64_t pause_ns; /* the next pause */
     uint64_t min_ns, max_ns;
 };
 

@@ -8,19 +8,22 @@
 #include "skein/error.h"
 
 /*
- * Where the errors of a request arose. A handler returns only a code, and the same code can be the
- * client's mistake or the server's failure: -SKEIN_EEOF comes from a truncated upload and from a
- * back end that has died. So a call that fails through no fault of the client records that here,
- * and the server looks the handler's result up. A code without a record is taken at its face value.
+ * Records where the errors of a request arose. A handler returns only a code, and the same code can
+ * be the client's mistake or the server's failure: -SKEIN_EEOF comes from a truncated upload and
+ * from a back end that has died. So a call that fails through no fault of the client records that
+ * here, and the server looks up the handler's result. A code without a record is taken at face
+ * value.
  *
  * A request keeps the latest record for each code. It shares its records with the fibers that it
  * spawns, and skein_call brings them back from other shards. Outside a request nothing is recorded.
  */
 
 enum failure_flags {
-    FAILURE_UPSTREAM = 1,       /* another service has failed, not this one or its database */
-    FAILURE_MAY_HAVE_ACTED = 2, /* so the status must not invite a retry */
-    FAILURE_ANSWER = 4,         /* nothing is out of order: a name is missing, or a value refused */
+    FAILURE_UPSTREAM = 1, /* another service has failed, not this one or its database */
+    /* The call may have taken effect, so the status must not invite a retry. */
+    FAILURE_MAY_HAVE_ACTED = 2,
+    /* A normal answer and no outage: a name is missing, or a value is refused. */
+    FAILURE_ANSWER = 4,
 };
 
 struct failure {
@@ -30,7 +33,7 @@ struct failure {
 };
 
 struct failures;
-/* What a fiber in a request points to until it needs memory for records. */
+/* A placeholder that a request's fiber points to until it needs memory for records. */
 extern struct failures failures_empty;
 
 /* failure_is_tracked - whether the running fiber works for a request. */
@@ -40,7 +43,7 @@ bool failure_is_tracked(void);
 __attribute__((format(printf, 3, 4), cold)) int failure_record(int rc, unsigned flags,
                                                                const char *format, ...);
 
-/* failure_of - the same for a call that has no more to say than the text of its code. */
+/* failure_of - like failure_record, with the name of the call and the text of @rc as the cause. */
 static inline int
 failure_of(int rc, unsigned flags, const char *call)
 {
@@ -49,7 +52,9 @@ failure_of(int rc, unsigned flags, const char *call)
     return rc;
 }
 
-/* failure_of_path - the same for a call on the file @path, for which a missing file is an answer.
+/*
+ * failure_of_path - like failure_record, for a call on the file @path. A missing file counts as a
+ * FAILURE_ANSWER.
  */
 int failure_of_path(int rc, const char *path);
 
@@ -59,13 +64,19 @@ int failure_forget(int rc);
 /* failure_find - the record of @rc, or NULL. It is valid until the fiber records or suspends. */
 const struct failure *failure_find(int rc);
 
-/* failure_mark, failure_outage_since - get the code of the latest failure after a mark that was no
- * FAILURE_ANSWER, or 0. */
+/*
+ * failure_mark - return the current position in the request's sequence of failures.
+ * failure_outage_since returns the code of the latest failure after that position that was not a
+ * FAILURE_ANSWER, or 0.
+ */
 uint64_t failure_mark(void);
 int failure_outage_since(uint64_t mark);
 
-/* failure_pause, failure_resume - record nothing in between, nor ever in the fibers spawned there.
- * A call that gets over failures of its own steps uses these, and then records only its result. */
+/*
+ * failure_pause, failure_resume - nothing is recorded between these two calls, and fibers spawned
+ * in between never record. A call that recovers from failures of its own steps uses them, and then
+ * records only its final result.
+ */
 struct failures *failure_pause(void);
 void failure_resume(struct failures *paused);
 

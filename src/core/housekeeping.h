@@ -9,8 +9,11 @@
  * more than such a check, so the loops of a shard wake together.
  */
 
-/* housekeeping_deadline - the next multiple of @period_ns, counted from an instant that is fixed
- * for the current shard. It may be very near, so it suits no timeout or retry. */
+/*
+ * housekeeping_deadline - return the next multiple of @period_ns, counted from an instant that is
+ * fixed for the current shard. The result may be very soon, so do not use it for a timeout or a
+ * retry.
+ */
 uint64_t housekeeping_deadline(uint64_t period_ns);
 
 #endif

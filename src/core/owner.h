@@ -40,23 +40,31 @@ __attribute__((cold)) _Noreturn void owner_stream_misused(const char *function,
 #define STREAM_CLOSE(stream) ((void)(*(struct skein_shard *volatile *)&(stream)->shard = NULL))
 
 /*
- * An object with fibers of its own keeps its shard from ever finishing. It embeds a hold, so that a
- * main function which returns without closing it gets a message.
+ * An open object that has fibers of its own keeps its shard from ever finishing. Such an object
+ * embeds a hold, which registers it with the shard, so that a main function that returns without
+ * closing it gets a message.
  */
 struct owner_hold {
     struct skein_list link;
-    const char *close_function; /* a literal */
-    bool buffers; /* it has no fibers, but loses data unless it is closed; that gets a warning */
+    /* A string literal: the function that the message tells the user to call. */
+    const char *close_function;
+    /* The object has no fibers, but loses data unless it is closed, which causes only a warning. */
+    bool buffers;
 };
 
 void owner_hold_acquire(struct owner_hold *hold, const char *close_function);
 /* owner_hold_release - also valid for a zeroed hold. */
 void owner_hold_release(struct owner_hold *hold);
-/* owner_check_holds - the shard's main function has returned; no hold may keep fibers alive. */
+/*
+ * owner_check_holds - after the shard's main function has returned, check that no open object keeps
+ * fibers alive.
+ */
 void owner_check_holds(struct skein_shard *shard);
 
-/* owner_check_scopes - a function of the running fiber has returned, and its frame is gone; no
- * scope on the fiber's stack may have fibers. */
+/*
+ * owner_check_scopes - after a function of the running fiber has returned, check that no scope on
+ * the fiber's stack still has fibers, since the function's frame is gone.
+ */
 void owner_check_scopes(void);
 
 /* owner_forbid_suspending - until it is called with NULL, a fiber that suspends ends the process

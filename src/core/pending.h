@@ -7,8 +7,9 @@
 #include "skein/shard.h"
 
 /*
- * A shard's calls to other nodes that await a reply, by the id that the reply carries. The table
- * sends nothing. Each protocol has its own bytes, checks who replies, and decides on repeats.
+ * A table of a shard's calls to other nodes that await a reply, indexed by the id that the reply
+ * carries. The table sends nothing. Each protocol encodes its own messages, checks the sender of a
+ * reply, and decides about retries.
  */
 
 #define PENDING_BUCKET_COUNT 256u
@@ -18,7 +19,7 @@ struct pending_table {
     struct skein_list buckets[PENDING_BUCKET_COUNT];
 };
 
-/* It is a member of the caller's own struct, and starts zeroed. */
+/* One outstanding call. The caller embeds it in its own struct, and zeroes it first. */
 struct pending_call {
     struct skein_list link;
     uint64_t id;
@@ -35,7 +36,7 @@ pending_init(struct pending_table *table)
         list_init(&table->buckets[i]);
 }
 
-/* pending_add - give @call a new id. It must be ended before its memory goes. */
+/* pending_add - register @call under a new id. It must be ended before its memory is freed. */
 static inline void
 pending_add(struct pending_table *table, struct pending_call *call)
 {
@@ -60,7 +61,7 @@ pending_find(struct pending_table *table, uint64_t id)
     return NULL;
 }
 
-/* pending_wake - wake the caller of an open call, which still takes replies. */
+/* pending_wake - wake the caller if @call is open. The call stays open for further replies. */
 static inline void
 pending_wake(struct pending_call *call)
 {
@@ -76,7 +77,10 @@ pending_end(struct pending_call *call)
     list_remove(&call->link);
 }
 
-/* pending_await - wait until @call has ended, or else end it. **Returns** as skein_wait. */
+/*
+ * pending_await - wait until @call has ended, and end it if the wait times out or is cancelled.
+ * **Returns** the same as skein_wait.
+ */
 static inline int
 pending_await(struct pending_call *call, uint64_t deadline_ns)
 {

@@ -7,8 +7,8 @@
 #include <stdint.h>
 
 /*
- * What stands in for the operating system's process on a machine of skein/sim.h. A backend belongs
- * to a shard, but this also exists before the shards start, and within skein_work.
+ * The simulator's substitute for an operating system process, on a machine of skein/sim.h. Unlike a
+ * backend, which belongs to a shard, it also exists before the shards start, and within skein_work.
  */
 
 struct backend_op;
@@ -39,11 +39,13 @@ struct stand_in {
     const char *hosts; /* the machines' names, in the format of /etc/hosts; may be NULL */
     /* __cxa_get_globals, if the C++ runtime was loaded only with the program. */
     void *(*get_exceptions)(void);
-    /* The shards of all machines share one thread, so this replaces a thread's variable. */
+    /* A per-shard replacement for a thread-local variable, since the shards of all machines share
+     * one thread.
+     */
     void *http_parts[STAND_IN_SHARDS_MAX];
 };
 
-/* NULL unless the code of such a machine is running. */
+/* NULL unless the code of a simulated machine is running. */
 extern __thread struct stand_in *stand_in;
 
 static inline bool
@@ -52,7 +54,9 @@ stand_in_has_main(void)
     return stand_in && stand_in->has_main;
 }
 
-/* stand_in_leave - until stand_in_return, the C library is the real one, and no call is reported.
+/*
+ * stand_in_leave - until stand_in_return, calls to the C library reach the real one, and the
+ * simulator does not report them.
  */
 static inline struct stand_in *
 stand_in_leave(void)

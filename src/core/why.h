@@ -21,15 +21,16 @@ __attribute__((format(printf, 2, 3))) int why_end(int rc, const char *format, ..
 __attribute__((format(printf, 2, 3))) int why_fail(int rc, const char *format, ...);
 
 /*
- * A user's callback can return only a code. Whoever calls one collects the latest reason that was
- * reported on the fiber meanwhile, by the callback or by a function of ours that failed in it.
+ * A user's callback can return only an error code. Its caller therefore collects the latest reason
+ * that was reported on the fiber during the call, by the callback or by a Skein function that
+ * failed within it.
  */
 struct why_collector {
-    int code; /* of the reason in `text`; 0: there is none */
+    int code; /* the error code that `text` explains, or 0 */
     char text[SKEIN_WHY_BYTES_MAX];
 };
 
-/* why_collect - in a fiber: begin to collect in @collector, or end with NULL. */
+/* why_collect - start collecting the running fiber's reasons in @collector, or stop with NULL. */
 void why_collect(struct why_collector *collector);
 /* why_report - give @text to the fiber's collector, if there is one. Returns @rc. */
 int why_report(int rc, const char *text);

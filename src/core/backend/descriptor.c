@@ -123,8 +123,9 @@ descriptor_hold_standard(void)
     for (int stream = STDIN_FILENO; stream <= STDERR_FILENO; stream++) {
         if (fcntl(stream, F_GETFD) >= 0)
             continue;
-        /* In the other direction, so that using the stream still fails with EBADF. Not dup2, which
-         * would close a file that another thread has just opened. */
+        /* Open it for the opposite direction, so that using the stream still fails with EBADF.
+         * Avoid dup2, which could close a file that another thread has just opened.
+         */
         int fd = open("/dev/null", stream == STDIN_FILENO ? O_WRONLY : O_RDONLY);
         if (fd > STDERR_FILENO)
             close(fd);

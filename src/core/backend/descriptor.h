@@ -6,12 +6,15 @@
 #include <sys/socket.h>
 
 /*
- * Making descriptors that close on exec. Linux and FreeBSD do that in one call. Elsewhere it takes
- * a second one, and a fork in another thread can come between the two. Each function returns a
- * descriptor or 0, or else -errno.
+ * These functions create descriptors with close-on-exec set. Linux and FreeBSD do that in one call.
+ * Other systems need a second call, and a fork in another thread can come between the two. Each
+ * function returns a descriptor or 0 on success, and -errno on failure.
  */
 
-/* descriptor_socket - without @nonblocking, callers still pass MSG_DONTWAIT to each call. */
+/*
+ * descriptor_socket - create a socket. If @nonblocking is false, the caller must pass MSG_DONTWAIT
+ * to each call on it.
+ */
 int descriptor_socket(int family, int type, bool nonblocking);
 int descriptor_accept(int listener, struct sockaddr *out_address, socklen_t *bytes);
 int descriptor_pipe(int out_ends[2], bool nonblocking);
@@ -37,7 +40,7 @@ struct wakeup {
 
 int wakeup_open(struct wakeup *out_wakeup);
 void wakeup_close(const struct wakeup *wakeup);
-/* wakeup_take - **Returns** whether it was readable, which it then no longer is. */
+/* wakeup_take - drain the descriptor. **Returns** whether it was readable. */
 bool wakeup_take(const struct wakeup *wakeup);
 
 #endif

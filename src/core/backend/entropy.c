@@ -10,7 +10,7 @@
 #define BUFFERED_DRAW_BYTES_MAX sizeof(uint64_t)
 
 struct entropy_page {
-    size_t left_bytes; /* it is in the page, so that a fork empties the buffer */
+    size_t left_bytes; /* kept in the page, so that a fork empties the buffer */
     uint8_t bytes[256];
 };
 

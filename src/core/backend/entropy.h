@@ -12,7 +12,7 @@
  * that, nothing is buffered. Draws of the size of a key always go to the kernel.
  */
 
-/* Zeroed is empty. */
+/* A zeroed struct is a valid, empty buffer. */
 struct entropy {
     struct entropy_page *page;
     bool is_unavailable;

@@ -23,7 +23,7 @@ _Static_assert(EPOLLHUP == POLLHUP, "one event for both");
 _Static_assert(EPOLLERR == POLLERR, "one event for both");
 
 struct epoll {
-    struct ready ready; /* first */
+    struct ready ready; /* must be the first member */
     int epoll_fd;
     bool without_nanoseconds; /* the kernel has no epoll_pwait2, or refuses it */
 };
@@ -34,7 +34,10 @@ epoll_of(struct ready *ready)
     return (struct epoll *)(void *)ready;
 }
 
-/* Edge-triggered and for both directions, so that a socket costs one call in its life. */
+/*
+ * Registers the descriptor edge-triggered and for both directions, so that a socket is registered
+ * only once in its lifetime.
+ */
 static int
 watch(struct ready *ready, struct ready_slot *slot)
 {
@@ -52,7 +55,7 @@ static void
 forget(struct ready *ready, struct ready_slot *slot)
 {
     int rc = epoll_ctl(epoll_of(ready)->epoll_fd, EPOLL_CTL_DEL, slot->fd, NULL);
-    (void)rc; /* somebody else closed it: then it is gone already */
+    (void)rc; /* a failure means that other code has closed it, which removed it */
     slot->watched = false;
 }
 
@@ -66,7 +69,7 @@ wait_events(struct epoll *epoll, struct epoll_event *events, uint64_t timeout_ns
     if (!epoll->without_nanoseconds) {
         struct timespec ts = {.tv_sec = (time_t)(timeout_ns / 1000000000u),
                               .tv_nsec = (long)(timeout_ns % 1000000000u)};
-        /* The function of this name would need glibc 2.35. */
+        /* Make the system call directly, because its wrapper needs glibc 2.35. */
         int n = (int)syscall(SYS_epoll_pwait2, epoll->epoll_fd, events, EVENT_COUNT, &ts, NULL, 0L);
         epoll->without_nanoseconds = n < 0 && (errno == ENOSYS || errno == EPERM);
         if (!epoll->without_nanoseconds)
@@ -117,7 +120,8 @@ epoll_open(struct backend **out_backend, unsigned helper_count)
     if (epoll_fd < 0)
         return -errno;
     struct epoll *epoll = mem_zalloc(sizeof(*epoll));
-    epoll->without_nanoseconds = RUNNING_ON_VALGRIND; /* it would warn of an unknown call */
+    /* Valgrind would warn that epoll_pwait2 is an unknown system call. */
+    epoll->without_nanoseconds = RUNNING_ON_VALGRIND;
     epoll->epoll_fd = epoll_fd;
     int rc = ready_init(&epoll->ready, &poller, helper_count);
     if (rc < 0) {

@@ -5,13 +5,15 @@
 #include "core/backend.h"
 
 /*
- * The epoll backend, for where io_uring is refused: sockets are watched edge-triggered from their
- * first wait to their close; files go to helper threads. See core/backend/io_ready.h.
+ * The epoll backend, for systems that refuse io_uring. Sockets are watched edge-triggered from
+ * their first wait until they are closed, and file operations go to helper threads. See
+ * core/backend/io_ready.h.
  */
 
 /*
- * epoll_open - for the calling thread. @helper_count: helper threads, 1 to 64, started when needed.
- * **Returns** 0; -EMFILE, -ENOMEM: limits of this process; close with its ops' close.
+ * epoll_open - open a backend for the calling thread, to be closed with ops->close. Up to
+ * @helper_count (1 to 64) helper threads are started on demand.
+ * **Returns** 0, or -EMFILE or -ENOMEM if the process has reached a limit.
  */
 int epoll_open(struct backend **out_backend, unsigned helper_count) SKEIN_MUST_CHECK;
 

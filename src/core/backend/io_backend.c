@@ -43,7 +43,7 @@ skein_backend_kind_parse(const char *name, enum skein_backend_kind *out_kind)
     return -SKEIN_EINVALID;
 }
 
-/* What refuses io_uring, and what to do about it. */
+/* Returns a message that explains why the backend failed to open with @rc, and how to fix it. */
 static const char *
 remedy(int rc)
 {

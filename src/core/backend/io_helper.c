@@ -49,7 +49,7 @@ helper_main(void *arg)
         op->result = plain_run(op);
         pthread_mutex_lock(&pool->lock);
         list_push_back(&pool->finished, &op->link);
-        /* Under the lock, so that the descriptor is still open while a helper may write to it. */
+        /* Signal under the lock, which guarantees that the descriptor is still open. */
         helper_announce(pool->event_fd);
     }
     pthread_mutex_unlock(&pool->lock);
@@ -97,7 +97,10 @@ start_thread(struct helper_lane *lane)
     return rc;
 }
 
-/* In a process that can start no more threads, waiting behind other work is better than failing. */
+/*
+ * Returns a lane that has a running thread, or NULL. If the process can start no more threads,
+ * queueing behind another lane's work is better than failing.
+ */
 static struct helper_lane *
 any_lane_with_threads(struct helper_pool *pool)
 {
@@ -119,7 +122,8 @@ helper_submit(struct helper_pool *pool, struct backend_op *op)
         if (lane->started_count == 0 && !(lane = any_lane_with_threads(pool)))
             return rc;
     }
-    if (op->kind == BACKEND_WORK) /* for helper_withdraw, in case the lane has changed */
+    /* Record the lane for helper_withdraw, since another one may have been chosen above. */
+    if (op->kind == BACKEND_WORK)
         op->flags = (op->flags & ~HELPER_LANE_MASK) | (unsigned)(lane - pool->lanes);
     pthread_mutex_lock(&pool->lock);
     list_push_back(&lane->queue, &op->link);

@@ -8,19 +8,22 @@
 #include "core/backend.h"
 
 /*
- * The helper threads of a backend: they run ops that would hold the shard up.
+ * The helper threads of a backend, which run the ops that would block the shard.
  *
  *   helper_submit --> queue --> a helper thread runs it (plain_run) --> finished --> helper_collect
  *                                                         \-> the event descriptor becomes readable
  *
- * Each lane has its own queue and its own threads, so ops never wait behind those of another lane.
- * A lane starts a thread when it has more work than idle threads, up to helper_count. The threads
- * take no signals.
+ * A lane is a class of work with its own queue and its own threads, so ops never wait behind those
+ * of another lane. A lane starts a thread when it has more work than idle threads, up to
+ * helper_count. The threads block signals.
  */
 
 #define HELPER_COUNT_MAX 64
 
-/* The lane of a BACKEND_WORK is the low bits of its flags. All other ops are Skein's own. */
+/*
+ * A BACKEND_WORK op selects its lane with the low bits of its flags. All other ops use
+ * HELPER_LANE_OWN.
+ */
 enum helper_lane_id {
     HELPER_LANE_OWN,       /* files, names and the steps of connecting */
     HELPER_LANE_USER,      /* skein_work */
@@ -28,7 +31,9 @@ enum helper_lane_id {
     HELPER_LANE_COUNT
 };
 #define HELPER_LANE_MASK 3u
-/* Flag of BACKEND_WORK: a cancellation may take the op back. The thread that begins it clears it.
+/*
+ * Flag of BACKEND_WORK: a cancellation may remove the op from the queue. The helper thread clears
+ * the flag when it starts the op.
  */
 #define HELPER_WITHDRAWABLE 4u
 
@@ -37,27 +42,33 @@ struct helper_lane {
     pthread_cond_t some;
     struct skein_list queue; /* ops to run */
     unsigned queued_count;
-    unsigned idle_count;    /* those that were woken and do not run yet, too */
+    unsigned idle_count;    /* includes threads that were signalled but have not woken yet */
     unsigned started_count; /* this and `threads` belong to the shard's thread */
     pthread_t threads[HELPER_COUNT_MAX];
 };
 
 struct helper_pool {
-    pthread_mutex_t lock; /* of all up to stop, and of the flags of queued work */
+    pthread_mutex_t lock; /* protects the fields up to `stop`, and the flags of queued work */
     struct helper_lane lanes[HELPER_LANE_COUNT];
-    struct skein_list finished; /* ops that ran, for the shard's thread */
+    struct skein_list finished; /* completed ops that the shard's thread has not collected yet */
     bool stop;
-    unsigned helper_count; /* of each lane */
+    unsigned helper_count; /* the most threads that each lane may start */
     int event_fd;
 };
 
-/* helper_init - @helper_count: 1 to HELPER_COUNT_MAX. @event_fd: borrowed; it is written to. */
+/*
+ * helper_init - @helper_count is from 1 to HELPER_COUNT_MAX. The helpers write to @event_fd when an
+ * op finishes, and the caller keeps owning it.
+ */
 void helper_init(struct helper_pool *pool, unsigned helper_count, int event_fd);
-/* helper_deinit - waits for what runs. */
+/* helper_deinit - stop the threads, after waiting for their work to finish. */
 void helper_deinit(struct helper_pool *pool);
 /* helper_submit - **Returns** 0; -EAGAIN: no thread could be started. */
 int helper_submit(struct helper_pool *pool, struct backend_op *op) SKEIN_MUST_CHECK;
-/* helper_withdraw - take back withdrawable work. **Returns** false if it must be waited for. */
+/*
+ * helper_withdraw - remove a HELPER_WITHDRAWABLE op from its queue.
+ * **Returns** false if that is not possible, in which case the caller must wait for its completion.
+ */
 bool helper_withdraw(struct helper_pool *pool, struct backend_op *op);
 /* helper_collect - move the finished ops to the end of @done. */
 void helper_collect(struct helper_pool *pool, struct skein_list *done);

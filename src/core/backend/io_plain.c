@@ -53,7 +53,7 @@ plain_entropy(void *data, size_t count)
 {
     char *at = data;
     while (count > 0) {
-        size_t n = count < 256 ? count : 256; /* the most that one call gives */
+        size_t n = count < 256 ? count : 256; /* the limit of getentropy */
         if (getentropy(at, n) < 0)
             base_die(__FILE__, __LINE__, "the kernel gives no random bytes");
         at += n;
@@ -131,8 +131,10 @@ plain_at_once(struct backend_op *op)
     return true;
 }
 
-/* The C library's send and recv make themselves points of cancellation, on each call, as soon as a
- * process has two threads; nobody cancels a shard's thread. */
+/*
+ * Make the system calls directly. Once a process has two threads, the C library's send and recv pay
+ * for being cancellation points on each call, and a shard's thread is never cancelled.
+ */
 #if HAVE_EPOLL
 #include <sys/syscall.h>
 #define send_raw(...) syscall(SYS_sendto, __VA_ARGS__, NULL, 0)
@@ -203,7 +205,7 @@ plain_may_release(int fd)
 {
     int listens = 0;
     socklen_t bytes = sizeof(listens);
-    /* macOS does not tell. */
+    /* macOS does not support SO_ACCEPTCONN, so ENOPROTOOPT is ignored. */
     if (getsockopt(fd, SOL_SOCKET, SO_ACCEPTCONN, &listens, &bytes) < 0 && errno != ENOPROTOOPT)
         return -errno;
     return listens ? -EOPNOTSUPP : 0;

@@ -18,7 +18,7 @@
 #define st_mtim st_mtimespec
 #endif
 
-/* A directory with more names is not ours to read. */
+/* Listing a directory with more entries than this fails with -SKEIN_ETOOBIG. */
 #define LIST_NAME_COUNT_MAX ((size_t)1 << 20)
 
 static int
@@ -205,7 +205,8 @@ plain_run(struct backend_op *op)
     bool again;
     do {
         result = run_once(op);
-        /* A descriptor is gone also when its close was interrupted; what work answers is its own.
+        /* Retry after EINTR, with two exceptions: an interrupted close has still closed the
+         * descriptor, and the result of a work function is passed on unchanged.
          */
         again = result == -EINTR && op->kind != BACKEND_WORK && op->kind != BACKEND_CLOSE;
     } while (again);

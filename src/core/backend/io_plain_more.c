@@ -22,11 +22,13 @@
 #include <sys/syscall.h>
 #endif
 
-/* Where the kernel does not say: every disk in use. */
+/* The alignment to assume if the kernel reports none. It suits every current disk. */
 #define ALIGNMENT_BYTES_DEFAULT 4096u
 
-/* How long a helper thread waits for a socket that takes nothing: the caller waits for room by
- * itself. */
+/*
+ * How long a helper thread waits for a full socket. After that, the caller itself waits for the
+ * socket to become writable.
+ */
 #define SEND_FILE_WAIT_US 10000
 
 int
@@ -53,7 +55,9 @@ plain_send_file(const struct backend_op *op)
     struct timeval before, wait = {.tv_usec = SEND_FILE_WAIT_US};
     socklen_t before_bytes = sizeof(before);
     off_t offset = (off_t)op->offset;
-    /* In its own descriptor's mode the call would wait for the peer as long as that likes. */
+    /* Set a send timeout for this call. On a blocking socket, sendfile would otherwise wait for the
+     * peer indefinitely.
+     */
     if (getsockopt(op->handle, SOL_SOCKET, SO_SNDTIMEO, &before, &before_bytes) < 0 ||
         setsockopt(op->handle, SOL_SOCKET, SO_SNDTIMEO, &wait, sizeof(wait)) < 0)
         return -errno;
@@ -61,7 +65,7 @@ plain_send_file(const struct backend_op *op)
     int rc = n < 0 ? -errno : 0;
     if (setsockopt(op->handle, SOL_SOCKET, SO_SNDTIMEO, &before, sizeof(before)) < 0)
         return -errno;
-    if (rc == -EINVAL) /* this file system cannot */
+    if (rc == -EINVAL) /* the file system does not support sendfile */
         rc = -EOPNOTSUPP;
     return rc < 0 ? rc : n;
 #else
@@ -137,6 +141,6 @@ plain_watch_now(struct backend_op *op)
     op->result = result < 0 ? -errno : result;
     return true;
 #else
-    return false; /* io/io_file_poll.c asks for none of these */
+    return false; /* without inotify, io/io_file_poll.c submits none of these ops */
 #endif
 }

@@ -23,7 +23,7 @@
 #endif
 
 #define READY_MAGIC 0x736b726561647931ull
-/* What try_now does between two waits; more waits its turn. */
+/* The most that try_now executes between two waits. Further ops must be submitted. */
 #define INLINE_COUNT_MAX 1024u
 #define INLINE_BYTES_MAX ((size_t)1 << 20)
 
@@ -101,7 +101,10 @@ free_slot(struct ready *ready, struct ready_slot *slot)
     mem_free(slot);
 }
 
-/* A descriptor that is not a socket of ours may be closed by others: it is not kept. */
+/*
+ * Frees a slot that has no waiters, unless it belongs to one of our sockets. Other code may close
+ * any other descriptor without telling the backend.
+ */
 static void
 let_go(struct ready *ready, struct ready_slot *slot)
 {
@@ -135,8 +138,11 @@ end_all(struct ready *ready, struct skein_list *waiters)
 
 /* ---- ops that wait ---- */
 
-/* Try the ops of a queue, in order; behind one that would wait only those that take nothing. A slot
- * that only a connect knows may be gone afterwards. */
+/*
+ * Tries the ops in @waiters in order. Once a transfer would block, only polls are still tried,
+ * since they consume nothing. The slot may have been freed on return, for example after a failed
+ * connect.
+ */
 static void
 serve(struct ready *ready, struct ready_slot *slot, struct skein_list *waiters)
 {
@@ -181,7 +187,8 @@ ready_on_event(struct ready *ready, int fd, uint32_t what)
     if (ended || (what & POLLIN))
         slot->dry = false;
     slot->ended = slot->ended || ended;
-    serve(ready, slot, &slot->readers); /* a poll may want room */
+    /* Always, since a poll in this list may also wait to write. */
+    serve(ready, slot, &slot->readers);
     slot = find(ready, fd);
     if (slot && (trouble || (what & POLLOUT)))
         serve(ready, slot, &slot->writers);
@@ -239,8 +246,11 @@ is_on_a_disk(int fd)
     return fstat(fd, &st) == 0 && (S_ISREG(st.st_mode) || S_ISDIR(st.st_mode));
 }
 
-/* The descriptor of a socket is closed at once: nothing of it waits for a disk. On a helper thread
- * it would be open for a while yet, and who begins to wait for it then is told by nobody. */
+/*
+ * Closes a socket at once, or returns false for a file. Closing a socket never waits for a disk. On
+ * a helper thread the socket would stay open a little longer, and an op that began to wait for it
+ * in that time would never be woken.
+ */
 static bool
 close_socket(struct ready *ready, struct backend_op *op)
 {
@@ -256,7 +266,10 @@ close_socket(struct ready *ready, struct backend_op *op)
     return true;
 }
 
-/* Nothing is read ahead here, but the descriptor is watched. */
+/*
+ * Executes BACKEND_RELEASE. This backend never reads ahead, so it only has to stop watching the
+ * descriptor.
+ */
 static int
 release(struct ready *ready, int fd)
 {
@@ -270,7 +283,7 @@ release(struct ready *ready, int fd)
     return 0;
 }
 
-/* Who splices mostly waits for the same two sockets again. */
+/* Keeps @fd registered, because a splice usually waits for the same two sockets again. */
 static void
 keep(struct ready *ready, int fd)
 {
@@ -342,7 +355,7 @@ on_cancel(struct backend *backend, struct backend_op *op)
     if (ready_op_of(op)->place == READY_HELPER && helper_withdraw(&ready->helpers, op))
         finish(ready, op, -SKEIN_ECANCELED);
     if (ready_op_of(op)->place != READY_SLOT)
-        return; /* what a helper thread has begun is waited for */
+        return; /* an op that a helper thread has started runs to completion */
     int fd = op->kind == BACKEND_CONNECT ? -1 : op->handle;
     list_remove(&op->link);
     finish(ready, op, -SKEIN_ECANCELED);
@@ -351,7 +364,7 @@ on_cancel(struct backend *backend, struct backend_op *op)
         let_go(ready, slot);
 }
 
-/* ---- turns ---- */
+/* ---- waiting and delivering completions ---- */
 
 static void
 deliver(struct ready *ready)
@@ -369,7 +382,10 @@ deliver(struct ready *ready)
     } while (link != last);
 }
 
-/* Its own event descriptor waits like any other, without an op. */
+/*
+ * Drains the wake-up descriptor, which has a slot but no op, and collects the ops that the helpers
+ * have finished.
+ */
 static void
 take_event(struct ready *ready)
 {
@@ -401,7 +417,7 @@ on_wake(struct backend *backend)
     helper_announce(((struct ready *)(void *)backend)->wakeup.write_fd);
 }
 
-/* ---- life ---- */
+/* ---- embedding, setup and teardown ---- */
 
 static int
 on_descriptor(struct backend *backend)

@@ -9,28 +9,28 @@
 #include "core/backend/splice.h"
 
 /*
- * A backend over a kernel that says which descriptors are ready (epoll, kqueue, poll).
+ * The common part of the readiness-based backends (epoll, kqueue and poll).
  *
  *   submit --> socket op: tried at once --> done
  *          |                 \-> -EAGAIN: waits in its descriptor's slot --event--> tried again
  *          \-> file op: a helper thread (io_helper.c) ----------------------------> done
  *                                                             complete, from wait()
  *
- * A socket that gave fewer bytes than there was room for is dry: it is not asked again before an
- * event. Events of descriptors nobody waits for only note that they are not dry any more.
+ * A socket is called dry after a receive has not filled its buffer. A dry socket is not read again
+ * until its next event. An event for a descriptor without waiters only clears that flag.
  *
- * Invariant: an op that waits has been refused with -EAGAIN since the last event of its slot.
+ * Invariant: every waiting op has failed with -EAGAIN since the last event of its slot.
  */
 
 struct ready_slot {
     int fd;
     struct skein_list readers; /* ops that wait for input: recv, accept, poll */
-    struct skein_list writers; /* for room: send, connect */
+    struct skein_list writers; /* ops that wait to write: send, connect */
     bool dry;
-    bool ended;      /* the peer's end or an error is there to be read: it does not become dry */
-    bool kept;       /* a socket: until it is closed; else until nobody waits any more */
-    bool watched;    /* the poller's own */
-    size_t position; /* so */
+    bool ended;      /* end of stream or an error is pending, so a short read does not set `dry` */
+    bool kept;       /* set for a socket: the slot lives until the close, even without waiters */
+    bool watched;    /* for the poller's use */
+    size_t position; /* for the poller's use */
 };
 
 struct ready;
@@ -39,15 +39,19 @@ struct ready;
 struct ready_poller {
     const char *name;
     void (*close)(struct backend *backend);
-    /* Called when an op begins to wait. **Returns** 0; -errno: it cannot be waited for. */
+    /* Called when an op begins to wait.
+     * **Returns** 0, or -errno if the descriptor cannot be watched.
+     */
     int (*watch)(struct ready *ready, struct ready_slot *slot);
     /* Called before the descriptor is closed, if it was watched. */
     void (*forget)(struct ready *ready, struct ready_slot *slot);
-    /* Sleep until an event, or @timeout_ns (SKEIN_NEVER: without end); ready_on_event for each. */
+    /* Sleeps until an event or for @timeout_ns, which may be SKEIN_NEVER. Calls ready_on_event for
+     * each event.
+     */
     void (*sleep)(struct ready *ready, uint64_t timeout_ns);
     /* A descriptor that is readable when `sleep` would return at once, or -errno. */
     int (*descriptor)(struct ready *ready);
-    /* Somebody is about to sleep on that descriptor. May be NULL. */
+    /* Called before an outer event loop sleeps on that descriptor. May be NULL. */
     void (*rest)(struct ready *ready);
 };
 
@@ -60,7 +64,7 @@ struct ready {
     size_t slot_capacity;
     struct skein_list done;
     uint64_t op_count;    /* submitted and not yet completed */
-    struct wakeup wakeup; /* readable: a wake, or helpers have finished something */
+    struct wakeup wakeup; /* readable after `wake`, or when a helper has finished an op */
     unsigned inline_count;
     size_t inline_bytes;
     struct helper_pool helpers;
@@ -69,14 +73,19 @@ struct ready {
     struct entropy entropy;
 };
 
-/* ready_init - **Returns** 0; -errno: the caller frees what is its own. */
+/*
+ * ready_init - **Returns** 0 or -errno. After a failure, the caller frees only its own resources.
+ */
 int ready_init(struct ready *ready, const struct ready_poller *poller,
                unsigned helper_count) SKEIN_MUST_CHECK;
-/* ready_deinit - every op is complete. Joins the helpers. */
+/* ready_deinit - join the helper threads and free the slots. Every op must be complete. */
 void ready_deinit(struct ready *ready);
-/* ready_on_event - what the kernel said of @fd: POLLIN ..., which EPOLLIN ... are, too. */
+/*
+ * ready_on_event - handle the kernel's events for @fd. @what holds POLLIN and the like, which have
+ * the same values as EPOLLIN and the like.
+ */
 void ready_on_event(struct ready *ready, int fd, uint32_t what);
-/* ready_wanted - the events that the waiters of @slot need: POLLIN ... */
+/* ready_wanted - return the poll(2) events that the waiters of @slot need. */
 short ready_wanted(const struct ready *ready, const struct ready_slot *slot);
 struct ready *ready_of(struct backend *backend);
 

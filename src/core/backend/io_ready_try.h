@@ -4,7 +4,7 @@
 
 #include "core/backend/io_ready.h"
 
-/* One op of a readiness backend: its record, and one attempt at it. */
+/* The state of one op in a readiness-based backend, and the functions that attempt it once. */
 
 enum ready_place { READY_NOWHERE, READY_SLOT, READY_HELPER, READY_DONE };
 
@@ -25,10 +25,19 @@ ready_op_of(struct backend_op *op)
 
 /* ready_waits - whether ops of @kind may have to wait for their descriptor. */
 bool ready_waits(enum backend_op_kind kind);
-/* ready_reads - for input (or, a poll, for either), that is; else for room. */
+/*
+ * ready_reads - whether @op belongs in a slot's `readers` and not its `writers`. That includes a
+ * poll for both directions.
+ */
 bool ready_reads(const struct backend_op *op);
-/* ready_begin - the descriptor @op waits for; opens a connect's. **Returns** it, or -errno. */
+/*
+ * ready_begin - prepare @op, which for a connect opens the socket.
+ * **Returns** the descriptor to wait for, or -errno.
+ */
 int ready_begin(struct backend_op *op) SKEIN_MUST_CHECK;
-/* ready_try - **Returns** the op's result; -EAGAIN: wait for an event of @slot. */
+/*
+ * ready_try - attempt @op once.
+ * **Returns** its result, or -EAGAIN if it must wait for an event of @slot.
+ */
 int64_t ready_try(struct ready_slot *slot, struct backend_op *op) SKEIN_MUST_CHECK;
 #endif

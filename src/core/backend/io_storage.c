@@ -32,7 +32,10 @@ storage_sync(int fd, bool data_only)
 
 #ifdef HAVE_DSYNC_FLAG
 
-/* The devices that were judged last, since fstatfs can be slow. 0 is no block device. */
+/*
+ * The last device that was found to honour RWF_DSYNC, and the last that was not. They are cached
+ * because fstatfs can be slow. No block device has the number 0.
+ */
 static _Atomic uint64_t trusted_device, distrusted_device;
 
 bool
@@ -85,11 +88,11 @@ storage_is_refusal(int64_t result)
     return result == -EOPNOTSUPP || result == -ENOSYS || result == -EINVAL || result == -EPERM;
 }
 
-/* **Returns** whether that changed the descriptor. */
+/* Turns O_DIRECT on or off. **Returns** whether that changed the descriptor. */
 static bool
 set_direct(int fd, bool is_direct)
 {
-#if HAVE_FALLOCATE /* otherwise the zeros that stand in for fallocate are not aligned */
+#if HAVE_FALLOCATE /* without fallocate we write zeros, which are not aligned for O_DIRECT */
     int flags = fcntl(fd, F_GETFL);
     int wanted = is_direct ? flags | O_DIRECT : flags & ~O_DIRECT;
     return flags >= 0 && wanted != flags && fcntl(fd, F_SETFL, wanted) == 0;
@@ -134,7 +137,7 @@ transfer_at_offset(const struct backend_op *op)
     return n < 0 ? -errno : n;
 }
 
-/* For what cannot be positioned, such as a pipe. */
+/* Transfers without an offset, for a descriptor that cannot seek, such as a pipe. */
 static int64_t
 transfer_in_order(const struct backend_op *op)
 {

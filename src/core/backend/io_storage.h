@@ -21,8 +21,11 @@ int storage_allocate(const struct backend_op *op);
 bool storage_honours_dsync(int fd);
 /* storage_is_refusal - whether a write with this result may succeed without RWF_DSYNC. */
 bool storage_is_refusal(int64_t result);
-/* storage_on_opened - turn on O_DIRECT if the BACKEND_OPEN @op asks for it and the file system has
- * it. An open that is refused for that flag would already have created the file. */
+/*
+ * storage_on_opened - turn on O_DIRECT if the BACKEND_OPEN @op asks for it and the file system
+ * supports it. The flag is not passed to open, because an open that fails over it would already
+ * have created the file.
+ */
 void storage_on_opened(const struct backend_op *op, int fd);
 /* storage_leave_direct - if @result refuses an aligned transfer, turn O_DIRECT off and return true.
  * The caller then repeats the transfer once. */

@@ -21,7 +21,7 @@
 #define SLEEP_NS_MAX UINT64_C(1000000000000)
 
 struct kqueue_backend {
-    struct ready ready; /* first */
+    struct ready ready; /* must be the first member */
     int fd;
 };
 
@@ -45,8 +45,11 @@ change(struct ready *ready, int fd, short filter, unsigned short flags)
                                                                                         : 0;
 }
 
-/* A direction is added when somebody first waits for it, because one end of a pipe refuses the
- * other's. slot->position holds the directions that were added. */
+/*
+ * Adds the filter for a direction only when an op first waits for it, because each end of a pipe
+ * refuses the filter for the opposite direction. slot->position holds the directions that were
+ * added.
+ */
 static int
 watch(struct ready *ready, struct ready_slot *slot)
 {

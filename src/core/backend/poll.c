@@ -15,13 +15,13 @@
 #include "skein/shard.h"
 
 struct poll_backend {
-    struct ready ready; /* first */
+    struct ready ready; /* must be the first member */
     struct ready_slot **watched;
     size_t watched_count, watched_capacity;
-    struct pollfd *entries; /* one for each of `watched`, made anew each time */
+    struct pollfd *entries; /* one for each of `watched`, rebuilt before each poll */
     size_t entry_capacity;
-    int mirror_fd;         /* stands for the entries in another event loop; -1 until one asks */
-    size_t mirrored_count; /* it holds the first so many entries */
+    int mirror_fd; /* an epoll set of the entries for an outer event loop; -1 until requested */
+    size_t mirrored_count; /* how many of the entries, from the first, are in that set */
 };
 
 static struct poll_backend *
@@ -62,7 +62,7 @@ make_entries(struct poll_backend *own)
         struct ready_slot *slot = own->watched[count];
         short events = ready_wanted(&own->ready, slot);
         if (events == 0) {
-            forget(&own->ready, slot); /* another takes its place */
+            forget(&own->ready, slot); /* this moves the last slot to index `count` */
             continue;
         }
         mem_grow(&own->entries, &own->entry_capacity, count, sizeof(own->entries[0]));
@@ -72,7 +72,10 @@ make_entries(struct poll_backend *own)
 }
 
 #ifdef __linux__
-/* poll has no descriptor of its own, so an epoll set mirrors the entries while the shard rests. */
+/*
+ * poll has no descriptor of its own, so an epoll set mirrors the entries while an outer event loop
+ * sleeps.
+ */
 static int
 descriptor(struct ready *ready)
 {

@@ -5,9 +5,9 @@
 #include "core/backend.h"
 
 /*
- * The poll backend: needs nothing but poll(2), and costs a walk over all descriptors that are
- * waited for on every turn. For a handful of connections, and to find out whether something lies in
- * epoll or above it. See core/backend/io_ready.h.
+ * The poll backend needs only poll(2), but scans all the awaited descriptors on every turn. It
+ * suits a handful of connections, and helps to find out whether a bug lies in the epoll backend or
+ * in a higher layer. See core/backend/io_ready.h.
  */
 
 /* poll_open - as epoll_open. */

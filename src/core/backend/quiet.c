@@ -11,7 +11,7 @@ quiet_begin(struct quiet *quiet)
     sigemptyset(&pipe_signal);
     sigaddset(&pipe_signal, SIGPIPE);
     pthread_sigmask(SIG_BLOCK, &pipe_signal, &quiet->before);
-    /* A signal that was not blocked has been delivered, so there is no need to ask. */
+    /* SIGPIPE can be pending only if it was blocked before, so skip sigpending otherwise. */
     quiet->pending = sigismember(&quiet->before, SIGPIPE) && sigpending(&pending) == 0 &&
                      sigismember(&pending, SIGPIPE);
 }

@@ -6,17 +6,17 @@
 #include <stdbool.h>
 
 /*
- * A write whose reader is gone raises SIGPIPE, which would end a program that has not thought of
- * it. Calls that know no MSG_NOSIGNAL stand between quiet_begin and quiet_end: it is taken back
- * before anybody sees it. errno survives quiet_end.
+ * A write whose reader is gone raises SIGPIPE, which would end a program that does not handle it.
+ * Put calls that lack MSG_NOSIGNAL between quiet_begin and quiet_end, which block the signal and
+ * discard it. quiet_end preserves errno.
  */
 struct quiet {
     sigset_t before;
-    bool pending; /* somebody else's */
+    bool pending; /* a SIGPIPE was pending already, and must not be discarded */
 };
 
 void quiet_begin(struct quiet *quiet);
-/* quiet_end - @raised: the call failed with EPIPE. */
+/* quiet_end - restore the signal mask. @raised says that the call may have raised SIGPIPE. */
 void quiet_end(const struct quiet *quiet, bool raised);
 
 #endif

@@ -90,7 +90,7 @@ socket_connecting(const struct backend_op *op, bool nonblocking, union plain_soc
     return fd;
 }
 
-/* A socket's file that refuses connections belongs to nobody. */
+/* Returns whether @address is a leftover Unix socket file, which refuses connections. */
 static bool
 is_stale(const union plain_sockaddr *address, socklen_t bytes)
 {
@@ -135,7 +135,7 @@ listen_at(const struct backend_op *op)
         rc = socket_options_set(fd, op->options, op->option_count);
     if (rc == 0)
         rc = bind_to(fd, op, &address, (socklen_t)bytes);
-    /* Connections are refused until listen, so nobody gets in under the umask's permissions. */
+    /* Set the permissions before listen, so that no client can connect under those of the umask. */
     if (rc == 0 && op->unix_addr && op->mode != 0 && chmod(address.local.sun_path, op->mode) < 0)
         rc = -errno;
     if (rc == 0 && listen(fd, op->backlog) < 0)

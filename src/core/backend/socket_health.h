@@ -17,7 +17,7 @@
 struct socket_health {
     uint32_t segment_count;    /* received, of any kind; it wraps around */
     uint32_t quiet_ms;         /* since the last data or acknowledgement; about 37 hours at most */
-    uint32_t unanswered_count; /* retransmissions or probes in a row; 15 at most */
+    uint32_t unanswered_count; /* unanswered retransmissions or probes in a row; 15 at most */
 };
 
 static inline int64_t

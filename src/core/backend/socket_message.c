@@ -12,7 +12,7 @@
 #include <linux/errqueue.h>
 #endif
 
-/* Messages of one system call; larger batches take several. Their records are on the stack. */
+/* The most messages in one system call. It is small because their headers are on the stack. */
 #define BATCH_COUNT 16
 
 /* Only Linux can report the length that a truncated datagram had. */
@@ -138,13 +138,19 @@ prepare_send(struct batch *batch, int index, const struct skein_datagram *messag
         add_control(header, &batch->controls[index], IPPROTO_UDP, UDP_SEGMENT,
                     &message->segment_bytes, sizeof(message->segment_bytes));
 #else
+    /* Fail as Linux does on a device without offload. The caller then sends the segments one by
+     * one.
+     */
     if (message->segment_bytes > 0)
-        return -EIO; /* as on Linux where the device cannot; the caller sends them one by one */
+        return -EIO;
 #endif
     return 0;
 }
 
-/* One system call. **Returns** how many went; -errno: the first did not. */
+/*
+ * Sends the messages in one system call.
+ * **Returns** how many were sent, or -errno if the first failed.
+ */
 static int
 send_batch(int fd, int domain, const struct skein_datagram *messages, int count)
 {
@@ -165,14 +171,16 @@ int
 socket_messages_send(int fd, struct skein_datagram *messages, int count)
 {
     int domain = AF_UNSPEC, sent = 0;
-    /* A connected socket reports an earlier error once, which a second try would lose. */
+    /* A message without an address implies a connected socket, so look up the family now. Such a
+     * socket reports an earlier error only once, and the retry below would lose that error.
+     */
     for (int i = 0; i < count && domain == AF_UNSPEC; i++)
         if (!messages[i].has_addr && (domain = descriptor_family(fd)) < 0)
             return domain;
     while (sent < count) {
         int wanted = count - sent < BATCH_COUNT ? count - sent : BATCH_COUNT;
         int rc = send_batch(fd, domain, messages + sent, wanted);
-        /* Asking for the family costs a system call, so that is done only after a failure. */
+        /* The family was guessed, to save a system call. After a failure, look it up and retry. */
         if (rc < 0 && rc != -EAGAIN && rc != -ECONNREFUSED && domain == AF_UNSPEC) {
             if ((domain = descriptor_family(fd)) < 0)
                 return domain;

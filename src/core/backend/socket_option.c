@@ -30,8 +30,8 @@
 #endif
 
 struct option_row {
-    int level, name;   /* IPv4, and where there is no difference */
-    int level6, name6; /* IPv6; level 0: as above */
+    int level, name;   /* for IPv4, and for options that do not depend on the family */
+    int level6, name6; /* for IPv6; if level6 is 0, the pair above applies */
     int64_t min, max;
 };
 
@@ -140,8 +140,11 @@ read_parameter(const char *path)
     return is_read ? strtoll(last ? last : line, NULL, 10) : 0;
 }
 
-/* Linux grants twice wmem_max on request, but the request ends the growth towards tcp_wmem. Either
- * limit may be the higher one. */
+/*
+ * Sets the largest send buffer, unless automatic tuning would reach more. Linux grants up to twice
+ * wmem_max on request, but a request turns off the automatic growth up to tcp_wmem. Either limit
+ * may be the higher one.
+ */
 int
 socket_send_buffer_enlarge(int fd)
 {
@@ -180,7 +183,10 @@ get_health(int fd, int64_t *out_value)
 #endif
 
 #ifdef __linux__
-/* The count of a connection that has been reset stays as it was, but its peer's name is gone. */
+/*
+ * Call getpeername first to detect a connection that was reset, because TIOCOUTQ keeps returning
+ * the old count for it.
+ */
 static int
 get_unacked(int fd, int64_t *out_bytes)
 {
@@ -235,10 +241,10 @@ socket_option_get(int fd, struct skein_socket_option *option)
     socklen_t bytes = sizeof(value);
     if (getsockopt(fd, level, name, &value, &bytes) < 0)
         return -errno;
-    /* The BSDs report a flag by its own bit. */
+    /* Normalize a boolean option to 0 or 1, since the BSDs return the option's own bit. */
     option->value = rows[option->name].max == 1 ? value != 0 : value;
 #ifdef __linux__
-    /* The kernel counts its own records too, and therefore doubles what it is asked for. */
+    /* Linux doubles the requested size to allow for its bookkeeping, so halve the result. */
     if (option->name == SKEIN_SOCKET_RECV_BUFFER_BYTES ||
         option->name == SKEIN_SOCKET_SEND_BUFFER_BYTES)
         option->value /= 2;

@@ -4,8 +4,10 @@
 
 #include "skein/net.h"
 
-/* A private option to get: the bytes that were written to a TCP socket, and that the peer has not
- * acknowledged yet. It fails once the connection is broken. Only Linux and the simulator have it.
+/*
+ * A private, read-only option: the bytes that were written to a TCP socket, and that the peer has
+ * not acknowledged yet. It fails once the connection is broken. Only Linux and the simulator have
+ * it.
  */
 #define SOCKET_UNACKED_BYTES ((enum skein_socket_option_name)1010)
 

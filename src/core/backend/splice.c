@@ -12,7 +12,10 @@
 
 #if HAVE_SPLICE
 
-/* Of one op: others want to run, too. The kernel refuses counts above 2 GiB. */
+/*
+ * The most that one op moves, so that other fibers get to run. The kernel also refuses counts above
+ * 2 GiB.
+ */
 #define TAKEN_BYTES_MAX ((uint64_t)1 << 20)
 
 static int
@@ -31,7 +34,7 @@ take_pipe(struct splice_pipes *pipes, int out_ends[2])
         return 0;
     close(out_ends[0]);
     close(out_ends[1]);
-    return -EMFILE; /* this user has so many that new ones are tiny */
+    return -EMFILE; /* this user has so many pipes that the kernel makes new ones tiny */
 }
 
 static void
@@ -56,8 +59,10 @@ move(int from, int to, size_t bytes)
     return n < 0 ? -errno : n;
 }
 
-/* Little is copied: that takes two calls where a splice takes ten. What @op->handle does not take
- * is held by the pipe, as if it had been spliced. */
+/*
+ * Copies a small amount through memory, which takes two system calls where a splice takes ten. The
+ * bytes that @op->handle does not accept go into the pipe, as if they had been spliced.
+ */
 static int64_t
 copy(struct splice_pipes *pipes, const struct backend_op *op)
 {
@@ -76,13 +81,16 @@ copy(struct splice_pipes *pipes, const struct backend_op *op)
     if (passage->held_bytes > 0) {
         ssize_t n =
             write(passage->ends[1], pipes->data + taken - passage->held_bytes, passage->held_bytes);
-        skein_assert(n == (ssize_t)passage->held_bytes); /* it was empty */
+        /* The pipe was empty, so everything fits. */
+        skein_assert(n == (ssize_t)passage->held_bytes);
     }
     return given;
 }
 
-/* How much a splice may take, or 0 if so little is there that it does not pay. It would wait on a
- * socket in blocking mode that has nothing. */
+/*
+ * Returns how many bytes to splice, or 0 if so few are available that copying is cheaper. It never
+ * exceeds the available bytes, because a splice from an empty socket in blocking mode would wait.
+ */
 static size_t
 bytes_to_splice(const struct backend_op *op)
 {
@@ -108,7 +116,10 @@ fill(const struct backend_op *op, size_t *left_bytes)
     return n;
 }
 
-/* Passes on what is held, and then up to @left_bytes more while @op->handle takes everything. */
+/*
+ * Sends the pipe's contents, and then up to @left_bytes more from the source, for as long as
+ * @op->handle accepts everything.
+ */
 static int64_t
 drain_and_refill(const struct backend_op *op, size_t left_bytes)
 {
@@ -124,8 +135,11 @@ drain_and_refill(const struct backend_op *op, size_t left_bytes)
     return given;
 }
 
-/* The socket's own mode decides whether a call waits for room, so it is changed meanwhile. That and
- * the signal mask take five calls, which several fillings of the pipe share. */
+/*
+ * Makes the destination non-blocking for the duration, because the socket's mode decides whether
+ * splice waits. Changing the mode and the signal mask takes five system calls, so the pipe is
+ * refilled several times in between.
+ */
 static int64_t
 drain(const struct backend_op *op, size_t left_bytes)
 {
@@ -149,7 +163,7 @@ carry_on(struct splice_pipes *pipes, const struct backend_op *op)
         return drain(op, 0);
     size_t left_bytes = bytes_to_splice(op);
     ssize_t n = left_bytes > 0 ? fill(op, &left_bytes) : 0;
-    if (n == 0 || n == -EINVAL) /* there is little, or the socket cannot */
+    if (n == 0 || n == -EINVAL) /* few bytes are available, or the socket cannot splice */
         return copy(pipes, op);
     return n < 0 ? n : drain(op, left_bytes);
 }
@@ -159,7 +173,7 @@ splice_now(struct splice_pipes *pipes, const struct backend_op *op)
 {
     struct backend_passage *passage = op->passage;
     if (passage->held_bytes == 0 && take_pipe(pipes, passage->ends) < 0)
-        return -EOPNOTSUPP; /* a copy by the caller needs no descriptors */
+        return -EOPNOTSUPP; /* the caller then copies, which needs no descriptors */
     int64_t n = carry_on(pipes, op);
     if (passage->held_bytes == 0)
         give_pipe_back(pipes, passage->ends);

@@ -5,31 +5,32 @@
 #include "core/backend.h"
 
 /*
- * BACKEND_SPLICE of the real backends: plain calls on the shard's thread that never wait.
+ * BACKEND_SPLICE for the real backends, as non-blocking system calls on the shard's thread.
  *
- *     much:    source --splice--> pipe --splice--> handle
- *                                  |
- *                                  empty: back to the idle ones; else it stays with the passage
- *                                  |
- *     little:  source --recv--> memory --send--> handle; to the pipe what that does not take
+ *     many bytes:  source --splice--> pipe --splice--> handle
+ *     few bytes:   source --recv--> memory --send--> handle; the unsent rest goes into the pipe
  *
- * The kernel only splices by way of a pipe. A passage has one while it holds bytes, so connections
- * on which nothing comes need none.
+ * The kernel can splice only through a pipe. A backend_passage keeps its pipe only while that holds
+ * bytes, and returns an empty pipe to the pool, so idle connections need no pipe.
  */
 
-/* Flag of the op: the caller also receives from the source between splices, and releases nothing.
- * The backend stops reading ahead on it for good, and answers -EBUSY until a receive has taken what
- * it holds. */
+/*
+ * Flag of the op: the caller also receives from the source between splices, without
+ * BACKEND_RELEASE. The backend permanently stops reading ahead on the source, and returns -EBUSY
+ * until a receive has taken the data that it has read already.
+ */
 #define SPLICE_NO_READ_AHEAD 1u
 
 #define SPLICE_IDLE_MAX 8
-/* The size of a pipe. It takes half the CPU a byte of the 64 KiB that a pipe has by itself; 1 MiB
- * gains little more, and a user who has many such pipes gets no others. */
+/*
+ * The size of a pipe. It halves the CPU time per byte compared with the default of 64 KiB. 1 MiB
+ * would gain little more, and would soon exhaust the user's limit on pipe memory.
+ */
 #define SPLICE_HELD_BYTES_MAX (256 << 10)
-/* Up to here a copy costs less. */
+/* Below this size, copying is cheaper than splicing. */
 #define SPLICE_COPY_BYTES (32 << 10)
 
-/* Empty pipes; zeroed memory: none. */
+/* A copy buffer and a pool of empty pipes. A zeroed struct is an empty pool. */
 struct splice_pipes {
     char data[SPLICE_COPY_BYTES];
     int idle[SPLICE_IDLE_MAX][2];

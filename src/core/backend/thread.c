@@ -42,7 +42,7 @@ thread_affinity_restore(const struct thread_affinity *affinity)
 #endif
 }
 
-/* What this thread had before it became a pinned shard; NULL on other threads. */
+/* This thread's affinity before it became a pinned shard, or NULL on other threads. */
 static __thread const struct thread_affinity *unpinned;
 
 void
@@ -58,8 +58,11 @@ thread_unpin(void)
         thread_affinity_restore(unpinned);
 }
 
-/* A resource limit counts a thread's whole stack, usually 8 MiB, however little of it is touched.
- * On musl and macOS, the default is instead too small for some libraries. */
+/*
+ * Chooses a thread's stack size. It shrinks under a resource limit, which counts the whole stack,
+ * usually 8 MiB, however little of it is touched. It has a minimum because the default on musl and
+ * macOS is too small for some libraries.
+ */
 static void
 fit_stack(pthread_attr_t *attributes)
 {

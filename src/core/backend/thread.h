@@ -9,7 +9,10 @@
 #include "base/have.h"
 #include "skein/error.h"
 
-/* A shard's pinning is its own. What it starts may use all that the program was given. */
+/*
+ * Threads and processes that a pinned shard starts do not inherit its pinning. They may use all the
+ * CPUs and memory nodes that the program was given.
+ */
 
 #define THREAD_MEMORY_NODE_MAX 64u
 
@@ -25,7 +28,10 @@ struct thread_affinity {
 
 void thread_affinity_save(struct thread_affinity *affinity);
 void thread_affinity_restore(const struct thread_affinity *affinity);
-/* thread_note_unpinned - what thread_unpin restores on this thread; borrowed, or NULL. */
+/*
+ * thread_note_unpinned - set the affinity that thread_unpin restores on this thread. @affinity is
+ * borrowed, and may be NULL.
+ */
 void thread_note_unpinned(const struct thread_affinity *affinity);
 
 /* thread_start - start a thread that is not pinned and takes no signals but those of faults.

@@ -18,11 +18,13 @@
 #define URING_ENTRY_COUNT 1024
 #define URING_COMPLETION_COUNT 4096
 
-/* What try_now does between two waits; more waits its turn. */
+/* The most that try_now executes between two waits. Further ops must be submitted. */
 #define INLINE_COUNT_MAX 1024u
 #define INLINE_BYTES_MAX ((size_t)1 << 20)
-/* A disk has nothing to do while ops for it wait for the turn to end: of those, the first is handed
- * over at once, and then each time so many are together. */
+/*
+ * The first disk op of a turn is submitted to the kernel at once, and later ones in batches of this
+ * size. The disk would be idle if they all waited for the end of the turn.
+ */
 #define DISK_BATCH_COUNT 4u
 
 static struct uring *
@@ -64,7 +66,7 @@ uring_set_done(struct uring *uring, struct backend_op *op)
     list_push_back(&uring->done, &op->link);
 }
 
-/* Let the kernel begin with what has been prepared. */
+/* Submits the prepared entries to the kernel, without waiting. */
 static void
 hand_over(struct uring *uring)
 {
@@ -149,7 +151,9 @@ submit_close(struct uring *uring, struct backend_op *op)
     end_those_of(uring, &uring->waiting, op->handle);
 }
 
-/* What the ring cannot do, or does no better. */
+/*
+ * Returns whether ops of @kind go to helper threads, because io_uring lacks them or is no faster.
+ */
 static bool
 is_for_helpers(enum backend_op_kind kind)
 {
@@ -210,7 +214,7 @@ on_submit(struct backend *backend, struct backend_op *op)
     }
 }
 
-/* The kernel's answer, or ours in its place. */
+/* Handles the result of an op, which comes from the kernel or from a local cancellation. */
 static void
 on_result(struct uring *uring, struct backend_op *op, int result)
 {
@@ -266,8 +270,10 @@ on_cancel(struct backend *backend, struct backend_op *op)
     uring_cancel(uring_of(backend), op);
 }
 
-/* For the life of the ring: each write to the event completes once, and nobody reads its value. So
- * between a wake-up and what it was for there is no call. */
+/*
+ * Arms a multishot poll on the eventfd. Each write to it causes one completion, and its value is
+ * never read, so a wake-up needs no further system call.
+ */
 static void
 arm_event(struct uring *uring)
 {
@@ -279,7 +285,7 @@ arm_event(struct uring *uring)
     io_uring_sqe_set_data64(sqe, TAG_EVENT);
 }
 
-/* What found no room in the submission queue earlier. */
+/* Prepares the requests that were deferred because the submission queue was full. */
 static void
 flush_waiting(struct uring *uring)
 {
@@ -326,9 +332,12 @@ completion_ahead(const struct uring *uring, unsigned count)
     return &cq->cqes[(*cq->khead + count) & cq->ring_mask];
 }
 
-/* With a thousand connections nothing of a completion's is in the nearest cache: the stream of the
- * one after the next but one is fetched, and the op that waits in the stream of the next but one,
- * whose completion has not been looked at yet, so that the stream is there. */
+/*
+ * With a thousand connections, the data that a completion touches is not in the L1 cache. Prefetch
+ * it in two stages: the stream of the completion four places ahead, and the waiting op of the
+ * completion two places ahead. The latter's stream is still valid, because its completion has not
+ * been handled yet.
+ */
 static void
 prefetch_ahead(const struct uring *uring)
 {
@@ -361,7 +370,10 @@ reap(struct uring *uring)
     stream_reaped(uring);
 }
 
-/* Deliver what is complete now; what completes through that waits for the next turn. */
+/*
+ * Calls `complete` for the ops that are done now. Ops that finish during these calls wait for the
+ * next turn.
+ */
 static void
 deliver(struct uring *uring)
 {
@@ -481,7 +493,10 @@ on_wake(struct backend *backend)
     helper_announce(uring->event_fd);
 }
 
-/* The ring's own descriptor would not do: deferred work does not make it readable. */
+/*
+ * Returns an eventfd for an outer event loop. The ring's own descriptor would not work, because
+ * deferred task work does not make it readable.
+ */
 static int
 on_descriptor(struct backend *backend)
 {
@@ -502,7 +517,7 @@ on_may_rest(struct backend *backend)
 {
     struct uring *uring = uring_of(backend);
     eventfd_t count;
-    /* Cleared first: whatever the checks below miss signals it again. */
+    /* Clear the eventfd first, so that any event that the checks below miss signals it again. */
     if (uring->host_fd >= 0)
         (void)eventfd_read(uring->host_fd, &count);
     unsigned flags = IORING_SQ_TASKRUN | IORING_SQ_CQ_OVERFLOW;
@@ -529,7 +544,10 @@ static const struct backend_ops uring_ops = {
     .may_rest = on_may_rest,
 };
 
-/* The best the kernel has; -EINVAL means that it does not know a flag. */
+/*
+ * Opens the ring with the best flags that the kernel supports. -EINVAL means that it does not know
+ * a flag.
+ */
 static int
 open_ring(struct io_uring *ring)
 {
@@ -548,14 +566,15 @@ open_ring(struct io_uring *ring)
     }
     if (rc < 0)
         return rc == -EINVAL ? -ENOSYS : rc;
-    /* The last came with Linux 5.13, as did polls that last. */
+    /* IORING_FEAT_RSRC_TAGS shows that the kernel has multishot polls, as both came in Linux 5.13.
+     */
     unsigned needed = IORING_FEAT_EXT_ARG | IORING_FEAT_NODROP | IORING_FEAT_RSRC_TAGS;
     if ((ring->features & needed) != needed) {
         io_uring_queue_exit(ring);
         return -ENOSYS;
     }
     rc = io_uring_register_ring_fd(ring);
-    (void)rc; /* saves a look-up on each entry; older kernels do without */
+    (void)rc; /* optional: it saves a look-up in each io_uring_enter, but old kernels lack it */
     return 0;
 }
 
@@ -585,7 +604,7 @@ uring_open(struct backend **out_backend, unsigned helper_count)
         list_init(&uring->of_handles[i]);
     list_init(&uring->due_streams);
     list_init(&uring->filled_streams);
-    /* Younger than multishot receives and the rings of buffers they need. */
+    /* A kernel with DEFER_TASKRUN also has multishot receives and buffer rings, which are older. */
     uring->multishot = ring.flags & IORING_SETUP_DEFER_TASKRUN;
     gather_open(&uring->gather);
     helper_init(&uring->helpers, helper_count, event_fd);
@@ -601,7 +620,10 @@ uring_set_gather(struct backend *backend, uint64_t gather_ns)
     uring_of(backend)->gather.gather_ns = gather_ns;
 }
 
-/* The kernel must be done with the buffers before their memory goes. */
+/*
+ * Stops all multishot requests and waits for them, so that the kernel no longer uses the buffers
+ * when they are freed.
+ */
 static void
 drain(struct uring *uring)
 {
@@ -623,7 +645,7 @@ uring_close(struct backend *backend)
     struct uring *uring = uring_of(backend);
     skein_assert(uring->op_count == 0);
     drain(uring);
-    helper_deinit(&uring->helpers); /* drain may still look for what they finished */
+    helper_deinit(&uring->helpers); /* after drain, which may still collect the helpers' results */
     stream_free_all(uring);
     splice_deinit(&uring->pipes);
     entropy_deinit(&uring->entropy);

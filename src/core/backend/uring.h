@@ -9,9 +9,9 @@
 struct backend;
 
 /*
- * The io_uring backend: one ring (SINGLE_ISSUER, DEFER_TASKRUN where the kernel has them), one
- * io_uring_enter for all that a turn of the shard submitted, and a few helper threads for what the
- * ring cannot do (listing directories, work ops).
+ * The io_uring backend. It has one ring, with SINGLE_ISSUER and DEFER_TASKRUN where the kernel
+ * supports them, and submits the ops of a turn of the shard with one io_uring_enter. A few helper
+ * threads do what the ring cannot, such as listing directories and running work ops.
  */
 
 /*
@@ -21,7 +21,10 @@ struct backend;
  * -ENOMEM, -EMFILE: limits of this process.
  */
 int uring_open(struct backend **out_backend, unsigned helper_count) SKEIN_MUST_CHECK;
-/* uring_set_gather - see skein_backend_options. 40 us when not set. */
+/*
+ * uring_set_gather - set how long a sleep may wait to batch completions (see
+ * skein_backend_options). The default is 40 us.
+ */
 void uring_set_gather(struct backend *backend, uint64_t gather_ns);
 /* uring_close - every op must be complete. Joins the helpers. */
 void uring_close(struct backend *backend);

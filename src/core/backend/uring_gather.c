@@ -4,9 +4,12 @@
 #include "core/backend/uring_internal.h"
 #include "skein/backend.h"
 
-/* A stream counts as busy when something came on it in the last window. */
+/* A stream counts as busy if it received something in the last window of this length. */
 #define WINDOW_NS UINT64_C(1000000)
-/* With many busy streams a sleep waits for half as many completions, with fewer for a quarter. */
+/*
+ * With at least this many busy streams, a sleep waits for one completion per two streams. With
+ * fewer, it waits for one per four.
+ */
 #define MANY_STREAMS 48u
 #define COMPLETION_COUNT_MAX 32u
 
@@ -14,7 +17,7 @@ void
 gather_open(struct uring_gather *gather)
 {
     *gather = (struct uring_gather){.gather_ns = SKEIN_GATHER_NS_DEFAULT, .window = 1};
-    /* Else the kernel rounds each sleep up by 50 us. */
+    /* Minimize the timer slack, or the kernel would extend each sleep by up to 50 us. */
     int rc = prctl(PR_SET_TIMERSLACK, 1, 0, 0, 0);
     (void)rc;
 }

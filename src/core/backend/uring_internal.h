@@ -19,9 +19,9 @@
  *                                                                       complete, from wait()
  * An op without room in the submission queue waits on `waiting`.
  *
- * Receives on stream sockets go through a stream (uring_stream.c): one multishot receive in the
- * kernel for as long as the connection lives, which fills buffers of a ring (uring_buffers.c); a
- * receive op copies out of them, most often without any wait.
+ * A receive on a stream socket goes through a uring_stream (uring_stream.c). The stream keeps one
+ * multishot receive in the kernel for the life of the connection, which fills buffers from a ring
+ * (uring_buffers.c). A receive op copies out of those buffers, usually without waiting.
  *
  *   IDLE --a receive waits--> ARMED --more than 32 KiB unread--> STOPPING --> IDLE
  *     ^  \--bulk, or no buffer left: DIRECT (into the caller's memory) --------^
@@ -31,12 +31,12 @@
  * Unix stream arrives together with data. So a poll waits for the hang-up beside the receive, and
  * from then on the stream is received directly.
  *
- * Accepts on listeners go the same way: one multishot accept, and the connections that nobody has
- * taken yet in a queue.
+ * A listener works in the same way, with one multishot accept and a queue of the connections that
+ * no accept op has taken yet.
  *
- * Bounds: a stream holds at most what the kernel delivers until it has been stopped; all together
- * hold at most the ring of buffers; without a buffer a receive is direct, so nobody starves because
- * others do not read.
+ * Memory is bounded: a stream holds only what the kernel delivers before the stop takes effect, and
+ * all streams together hold at most the ring of buffers. If no buffer is free, a receive goes
+ * directly into the caller's memory, so unread connections cannot starve the others.
  */
 
 enum uring_place {
@@ -58,17 +58,17 @@ enum uring_place {
 
 /* Lives in op->scratch. */
 struct uring_op {
-    struct uring_stream *stream; /* receive, close: of the handle; NULL: none */
+    struct uring_stream *stream; /* for a receive or a close: the handle's stream, or NULL */
     int fd;                      /* connect: the socket being connected; -1: none */
     enum uring_place place;
     bool cancel_asked;
-    bool closed;         /* its handle was closed: that is why it was cancelled */
+    bool closed;         /* the op was cancelled because its handle was closed */
     bool without_direct; /* read, write: O_DIRECT was refused */
     bool without_dsync;  /* durable write: a sync follows it, in place of RWF_DSYNC */
-    uint8_t retry_count; /* after the kernel cancelled it unasked */
+    uint8_t retry_count; /* retries after cancellations by the kernel itself */
     int written_bytes;   /* above 0 while the sync after a write runs */
     socklen_t peer_bytes;
-    /* From here on set where they are used. */
+    /* The fields from here on are not zeroed at submission, but set where they are used. */
     struct msghdr message;
     union plain_sockaddr peer;
 };
@@ -77,8 +77,10 @@ _Static_assert(sizeof(struct uring_op) <= sizeof(((struct backend_op *)0)->scrat
                "fits scratch");
 
 #define URING_BUFFER_BYTES 4096u
-/* From one buffer to the next: a line more, else the short messages that begin them would all
- * compete for the same few sets of a cache. */
+/*
+ * The distance between buffers includes an extra cache line. Otherwise the short messages at their
+ * starts would all compete for the same few cache sets.
+ */
 #define URING_BUFFER_STRIDE (URING_BUFFER_BYTES + 64u)
 #define URING_BUFFER_COUNT_MAX 1024u
 
@@ -96,18 +98,21 @@ struct uring_queue {
     size_t bytes;
 };
 
-/* The buffers lent to the kernel: few at first, twice as many whenever they did not suffice. */
+/*
+ * The receive buffers that are provided to the kernel. Their number starts small and doubles
+ * whenever they run out.
+ */
 struct uring_buffers {
     struct io_uring_buf_ring *ring; /* NULL: not opened */
     char *memory;
     unsigned count;
-    unsigned held_count; /* in queues */
+    unsigned held_count; /* buffers that hold unread data in streams' queues */
     struct uring_part parts[URING_BUFFER_COUNT_MAX];
 };
 
 enum stream_state {
     STREAM_IDLE,
-    STREAM_ARM_DUE, /* when a submission entry is free; so STOP_DUE */
+    STREAM_ARM_DUE, /* waits for a free submission entry, as does STREAM_STOP_DUE */
     STREAM_ARMED,
     STREAM_STOP_DUE,
     STREAM_STOPPING,
@@ -117,73 +122,87 @@ enum stream_state {
 enum hangup_poll { HANGUP_UNWATCHED, HANGUP_WATCHED, HANGUP_CANCEL_DUE, HANGUP_CANCELLING };
 
 /*
- * Gathering. A shard that many connections keep busy would sleep and wake for every few of them: a
- * wake-up costs as much as a request. So while many streams are busy a sleep goes on until several
- * completions are there, or for gather_ns. With few busy streams, as with one client that waits for
- * each answer, it ends with the first completion.
+ * Gathering batches completions. A shard with many busy connections would otherwise sleep and wake
+ * for every few requests, and a wake-up costs as much as a request. So while many streams are busy,
+ * a sleep lasts until several completions have arrived or gather_ns has passed. With few busy
+ * streams, such as one client that waits for each reply, the first completion ends the sleep.
  */
 struct uring_gather {
-    uint64_t gather_ns; /* SKEIN_GATHER_NEVER: do not */
-    uint64_t begun_ns;  /* of the current window */
+    uint64_t gather_ns; /* SKEIN_GATHER_NEVER turns gathering off */
+    uint64_t begun_ns;  /* when the current window began */
     uint64_t window;
-    unsigned busy_count; /* streams on which something came in this window */
-    unsigned wanted;     /* completions, by the last window; 0 and 1: do not gather */
+    unsigned busy_count; /* streams that received something in this window */
+    unsigned wanted;     /* completions to wait for, from the last window; below 2, no gathering */
 };
 
-/* What each completion touches comes first and fills a line of the cache. */
+/*
+ * The receive state of one socket. The fields that each completion touches come first and fill one
+ * cache line.
+ */
 struct uring_stream {
     struct skein_list waiters; /* receives, in order */
     struct uring_queue queue;
-    uint64_t window;          /* gather_count's */
-    struct backend_op *close; /* not NULL: the handle is another's */
+    uint64_t window;          /* the last window in which gather_count counted this stream */
+    struct backend_op *close; /* the pending close, or NULL; once it is set, `fd` may be reused */
     enum stream_state state;
     int fd;
-    bool listens; /* a listener: what it receives are connections */
-    bool single;  /* no multishot requests: they are refused, spoil splices, or the peer has hung up
-                   */
-    uint8_t bulk; /* while not 0, it brings more than the buffers are for */
+    bool listens; /* the socket is a listener, so it yields connections and not bytes */
+    /* Multishot requests are off, because the kernel refuses them, they would interfere with a
+     * splice, or the peer has hung up.
+     */
+    bool single;
+    uint8_t bulk; /* above 0 during a bulk transfer, which bypasses the buffers */
     bool ended;
     bool close_done;
     bool filled; /* linked in filled_streams */
     struct skein_list due_link;
-    struct backend_op *release; /* not NULL: the handle is to go elsewhere */
-    struct backend_op *direct;  /* in flight by itself */
-    int *accepted;              /* connections nobody has taken yet: [first .. first + count) */
+    struct backend_op *release; /* the pending BACKEND_RELEASE, or NULL */
+    struct backend_op *direct;  /* the op that is in the ring itself, bypassing the buffers */
+    int *accepted;              /* a queue of connections that no accept op has taken yet */
     size_t accepted_first, accepted_count, accepted_capacity;
-    int end_result; /* 0: the peer's end; -errno */
+    int end_result; /* 0 if the peer ended the stream, or else -errno */
     enum hangup_poll hangup;
 };
 
 #define URING_LINE_BYTES 64
 _Static_assert(offsetof(struct uring_stream, due_link) == URING_LINE_BYTES, "fills a line");
 
-/* Ops in the ring that wait for somebody else, found by their handle when that is closed: the
- * kernel would keep what they wait for open until they end. */
+/*
+ * Ops in the ring that wait for a peer are kept in this many lists, hashed by handle, so that a
+ * close can cancel them. The kernel would otherwise keep the socket open until they end.
+ */
 #define URING_HANDLE_LISTS 64u
 
 struct uring {
     struct backend base;
     uint64_t magic;
     struct io_uring ring;
-    struct skein_list waiting;     /* no submission entry was free */
-    struct skein_list done;        /* complete, to be delivered by wait */
-    struct skein_list uncancelled; /* in the ring; the cancel request found no entry */
-    uint64_t op_count;             /* submitted and not yet completed */
+    struct skein_list waiting; /* ops for which no submission entry was free */
+    struct skein_list done;    /* complete, to be delivered by wait */
+    /* Ops in the ring whose cancel request still needs a submission entry. */
+    struct skein_list uncancelled;
+    uint64_t op_count; /* submitted and not yet completed */
     int event_fd;
-    int host_fd;    /* the ring signals it for another event loop; -1 until one asks */
-    bool event_due; /* to be armed when an entry is free */
+    int host_fd;                   /* an eventfd for an outer event loop; -1 until requested */
+    bool event_due;                /* the poll on event_fd must be armed when an entry is free */
     struct uring_stream **streams; /* by descriptor */
     size_t stream_capacity;
-    struct skein_list due_streams;    /* ARM_DUE, STOP_DUE */
-    struct skein_list filled_streams; /* while completions are taken: more may follow */
-    size_t armed_count;               /* streams for which a final completion will come */
+    /* Streams that need a submission entry to start or stop a request. */
+    struct skein_list due_streams;
+    /* Streams that got data in the current batch of completions. Their waiters are served after the
+     * batch, since more data may follow.
+     */
+    struct skein_list filled_streams;
+    size_t armed_count; /* streams for which a final completion will come */
     struct uring_buffers buffers;
     struct uring_gather gather;
-    bool multishot;        /* the kernel can receive that way, as far as is known */
-    unsigned inline_count; /* ops done by try_now since the last wait; so bytes */
+    bool multishot;        /* multishot receives are believed to work on this kernel */
+    unsigned inline_count; /* the ops and the bytes that try_now has handled since the last wait */
     size_t inline_bytes;
-    /* The first message of a turn leaves at once. Whoever gets one may take this processor as soon
-     * as the call returns, so the others leave together, by one call at the end of the turn. */
+    /* Whether this turn has sent a message directly. Only the first one is sent that way. Its
+     * receiver may take over this CPU as soon as the call returns, so the other messages are
+     * submitted together at the end of the turn.
+     */
     bool has_sent;
     unsigned disk_count; /* disk ops prepared since the last wait */
     struct helper_pool helpers;
@@ -206,22 +225,22 @@ uring_tag(const void *address, uint64_t tag)
 }
 
 /* ---- uring.c ---- */
-/* uring_entry - a free submission entry; NULL: the ring takes no more now. */
+/* uring_entry - return a free submission entry, or NULL if the ring is full. */
 struct io_uring_sqe *uring_entry(struct uring *uring);
 void uring_submit_to_ring(struct uring *uring, struct backend_op *op);
-/* uring_set_done - @op->result stands; complete is called by the next wait. */
+/* uring_set_done - queue @op, whose result is final, for the next wait to complete it. */
 void uring_set_done(struct uring *uring, struct backend_op *op);
 void uring_cancel(struct uring *uring, struct backend_op *op);
 
 /* ---- uring_buffers.c ---- */
-/* buffers_open - **Returns** 0; -errno: the kernel takes no ring of buffers. */
+/* buffers_open - **Returns** 0, or -errno if the kernel refuses to register a buffer ring. */
 int buffers_open(struct uring_buffers *buffers, struct io_uring *ring) SKEIN_MUST_CHECK;
 void buffers_deinit(struct uring_buffers *buffers);
-/* buffers_grow - lend the kernel twice as many, up to URING_BUFFER_COUNT_MAX. */
+/* buffers_grow - double the buffers provided to the kernel, up to URING_BUFFER_COUNT_MAX. */
 void buffers_grow(struct uring_buffers *buffers);
-/* buffers_select - @sqe takes its memory from the ring. */
+/* buffers_select - make @sqe receive into a buffer from the buffer ring. */
 void buffers_select(struct io_uring_sqe *sqe);
-/* buffers_push - buffer @id came back with @bytes. */
+/* buffers_push - append buffer @id, which the kernel has filled with @bytes, to @queue. */
 void buffers_push(struct uring_buffers *buffers, struct uring_queue *queue, uint16_t id,
                   uint32_t bytes);
 /* buffers_take - copy out of the queue, oldest first; emptied buffers go back to the kernel. */
@@ -231,48 +250,69 @@ void buffers_drop(struct uring_buffers *buffers, struct uring_queue *queue);
 
 /* ---- uring_gather.c ---- */
 void gather_open(struct uring_gather *gather);
-/* gather_count - something came on the stream whose mark @window is. */
+/*
+ * gather_count - count a stream as busy, once per window. @window is the stream's record of the
+ * last window in which it was counted.
+ */
 void gather_count(struct uring_gather *gather, uint64_t *window);
-/* gather_wanted - before a sleep: completions to wait for, up to gather_ns; below 2: any. */
+/*
+ * gather_wanted - return how many completions the next sleep should wait for, for at most
+ * gather_ns. Below 2, the first completion ends the sleep.
+ */
 unsigned gather_wanted(struct uring_gather *gather, uint64_t now_ns);
 
 /* ---- uring_stream.c ---- */
-/* stream_submit - a receive, an accept, a wait for input. Returns false: not a stream's; it goes to
- * the ring. */
+/*
+ * stream_submit - submit a receive, an accept or a poll for input through the handle's stream.
+ * Returns false if the op must go to the ring directly instead.
+ */
 bool stream_submit(struct uring *uring, struct backend_op *op);
-/* stream_has - whether @op, a receive or an accept, has a result now; then stream_take_of yields
- * it.
+/*
+ * stream_has - whether @op, a receive or an accept, can complete now. If so, stream_take_of returns
+ * its result.
  */
 bool stream_has(struct uring *uring, const struct backend_op *op);
 int64_t stream_take(struct uring *uring, struct uring_stream *stream, struct backend_op *op);
 int64_t stream_take_of(struct uring *uring, struct backend_op *op);
-/* The completion of a multishot receive, of a direct one (its result stands), of a close. */
+/*
+ * stream_on_completion - handle a completion of the stream's multishot request. stream_on_direct,
+ * below, handles a finished direct op, and stream_on_close a finished close.
+ */
 void stream_on_completion(struct uring *uring, struct uring_stream *stream, int result,
                           unsigned flags);
 /* stream_on_hangup - the poll for the end of the stream has completed. */
 void stream_on_hangup(struct uring *uring, struct uring_stream *stream);
-/* stream_reaped - no completion is left: what came is given to who waits for it. */
+/* stream_reaped - give the received data to the waiting ops, after a batch of completions. */
 void stream_reaped(struct uring *uring);
 void stream_on_direct(struct uring *uring, struct uring_stream *stream, struct backend_op *op);
 void stream_on_close(struct uring *uring, struct backend_op *op);
-/* stream_submit_close - before the close itself: what the kernel still receives is stopped. */
+/* stream_submit_close - stop the stream's requests in the kernel, before the close is submitted. */
 void stream_submit_close(struct uring *uring, struct backend_op *op);
 /* stream_release - BACKEND_RELEASE, from submission to completion. */
 void stream_release(struct uring *uring, struct backend_op *op);
-/* stream_receives - whether the kernel may be receiving from @fd, or has. */
+/*
+ * stream_receives - whether the kernel may be receiving from @fd, or has already read ahead on it.
+ */
 bool stream_receives(const struct uring *uring, int fd);
-/* stream_end_read_ahead - receive from @fd only on request. Returns whether nothing is held or
- * under way, so that the next bytes are in the kernel. */
+/*
+ * stream_end_read_ahead - receive from @fd only on request from now on. Returns true if no data is
+ * buffered and no receive is in progress, so that the next bytes are still in the socket.
+ */
 bool stream_end_read_ahead(struct uring *uring, int fd);
 void stream_flush_due(struct uring *uring);
 void stream_stop_all(struct uring *uring);
 void stream_free_all(struct uring *uring);
 
 /* ---- uring_prepare.c ---- */
-/* uring_prepare - fill @sqe for @op, user data included. **Returns** 0, or -errno: not for the
- * ring. */
+/*
+ * uring_prepare - fill @sqe for @op, including its user data.
+ * **Returns** 0, or -errno if the op has failed already, in which case @sqe is a no-op.
+ */
 int uring_prepare(struct io_uring_sqe *sqe, struct backend_op *op) SKEIN_MUST_CHECK;
-/* uring_finish - turn the kernel's @result into the op's. Returns false: submit it once more. */
+/*
+ * uring_finish - set op->result from the kernel's @result. Returns false if the op must be
+ * submitted again instead.
+ */
 bool uring_finish(struct backend_op *op, int result);
 
 #endif

@@ -10,7 +10,7 @@
 #include "core/backend/uring_internal.h"
 #include "skein/error.h"
 
-/* What the kernel moves in one call, at most; an entry has 32 bits for it. */
+/* The most bytes that the kernel transfers in one call. It also fits an entry's 32-bit length. */
 #define TRANSFER_BYTES_MAX 0x7ffff000u
 
 static bool
@@ -86,7 +86,7 @@ prepare_connect(struct io_uring_sqe *sqe, struct backend_op *op)
     return 0;
 }
 
-/* What goes by a path. */
+/* Prepares the ops that take a path and not a handle. */
 static void
 prepare_named(struct io_uring_sqe *sqe, struct backend_op *op)
 {
@@ -179,7 +179,7 @@ int
 uring_prepare(struct io_uring_sqe *sqe, struct backend_op *op)
 {
     int rc = prepare(sqe, op);
-    if (rc < 0) /* the entry is taken; it has to do something */
+    if (rc < 0) /* the entry is already taken, so it must be filled */
         io_uring_prep_nop(sqe);
     io_uring_sqe_set_data64(sqe, rc < 0 ? TAG_IGNORED : uring_tag(op, TAG_OP));
     return rc;
@@ -198,7 +198,7 @@ finish_connect(struct backend_op *op, int result)
     return result;
 }
 
-/* **Returns** false if the transfer has a further step. A failed sync is never repeated. */
+/* **Returns** false if the transfer needs a further step. A failed sync is never repeated. */
 static bool
 finish_file_transfer(struct backend_op *op, int *result)
 {
@@ -227,13 +227,16 @@ bool
 uring_finish(struct backend_op *op, int result)
 {
     struct uring_op *mine = uring_op_of(op);
-    /* Linux frees the descriptor even so, and its number may belong to another file by now. */
+    /* Never retry an interrupted close. Linux has freed the descriptor, and its number may belong
+     * to another file by now.
+     */
     if (result == -EINTR && op->kind == BACKEND_CLOSE)
         result = 0;
     if (result == -EINTR && !mine->cancel_asked)
         return false;
     /* The kernel cancels an operation, before it begins, if it cannot start a worker thread. On
-     * Linux 6.1 a pending signal is enough for that. A limit on threads lasts, so give up in time.
+     * Linux 6.1 a pending signal is enough for that, so retry. The retries are limited, because the
+     * cause may instead be a limit on threads, which does not go away.
      */
     if (result == -ECANCELED && !mine->cancel_asked && !mine->closed) {
         if (mine->retry_count < UINT8_MAX) {

@@ -10,16 +10,22 @@
 #include "core/backend/uring_internal.h"
 #include "skein/error.h"
 
-/* A stream with this much unread is received from no more, until it is empty. */
+/* A stream stops receiving once this many bytes are unread, and resumes when its queue is empty. */
 #define QUEUE_BYTES_MAX (32u << 10)
-/* Room from which a receive into the caller's memory pays, and what it must bring to be repeated.
+/*
+ * A direct receive into the caller's memory is worthwhile from this buffer size on. Direct receives
+ * continue for as long as they return at least DIRECT_RESULT_BYTES_MIN.
  */
 #define DIRECT_ROOM_BYTES_MIN (16u << 10)
 #define DIRECT_RESULT_BYTES_MIN (8u << 10)
-/* Short receives in a row that end a bulk transfer. Peers send several short messages, such as
- * acknowledgements, between two long ones. */
+/*
+ * This many short receives in a row end a bulk transfer. One is not enough, because peers send
+ * several short messages, such as acknowledgements, between two long ones.
+ */
 #define BULK_PATIENCE 16u
-/* Connections waiting to be taken, from which on no more are accepted: they wait in the kernel. */
+/*
+ * Accepting stops once this many connections are queued. Further ones wait in the kernel's backlog.
+ */
 #define ACCEPTED_COUNT_MAX 64u
 
 static void
@@ -29,7 +35,7 @@ finish(struct uring *uring, struct backend_op *op, int64_t result)
     uring_set_done(uring, op);
 }
 
-/* ---- what the kernel is asked for ---- */
+/* ---- requests to the kernel ---- */
 
 static void
 prepare_multishot(const struct uring_stream *stream, struct io_uring_sqe *sqe)
@@ -84,8 +90,11 @@ stop(struct uring *uring, struct uring_stream *stream)
     request(uring, stream, STREAM_STOP_DUE, STREAM_STOPPING);
 }
 
-/* The poll keeps the socket open and points to the stream, so it must end before either does. It is
- * cancelled after the receive has ended, because both would need due_link. */
+/*
+ * Cancels the hang-up poll. The poll keeps the socket open and points to the stream, so it must end
+ * before the socket is closed or the stream is freed. It is cancelled only after the receive has
+ * ended, because both cancellations may need due_link.
+ */
 static void
 unwatch_when_idle(struct uring *uring, struct uring_stream *stream)
 {
@@ -128,7 +137,9 @@ wants_direct(const struct uring *uring, const struct uring_stream *stream,
         return stream->single;
     if (uring->buffers.held_count == uring->buffers.count)
         return true;
-    /* The first direct receive needs room to be worth it; the rest of a message does not. */
+    /* Starting direct receives is worthwhile only with a large buffer. Once a bulk transfer is in
+     * progress, the rest of a message is received directly whatever the buffer's size.
+     */
     return stream->bulk > 1 || (stream->bulk && backend_op_bytes(op) >= DIRECT_ROOM_BYTES_MIN);
 }
 
@@ -146,7 +157,7 @@ is_full(const struct uring_stream *stream)
            (stream->listens && stream->accepted_count >= ACCEPTED_COUNT_MAX);
 }
 
-/* Give the waiters what there is, and ask the kernel for more if it does not suffice. */
+/* Completes waiting ops from the queued data, and asks the kernel for more if ops still wait. */
 static void
 pump(struct uring *uring, struct uring_stream *stream)
 {
@@ -183,7 +194,10 @@ option_of(int fd, int name)
     return getsockopt(fd, SOL_SOCKET, name, &value, &bytes) == 0 ? value : -1;
 }
 
-/* Whether @op is what a socket of this kind is for; else the kernel says what is wrong with it. */
+/*
+ * Returns whether @op fits the socket: an accept on a listener, or a receive on a stream socket.
+ * Other ops go to the ring directly, so that the kernel reports any error.
+ */
 static bool
 suits(const struct backend_op *op)
 {
@@ -193,8 +207,10 @@ suits(const struct backend_op *op)
            option_of(op->handle, SO_ACCEPTCONN) == 0;
 }
 
-/* Which ring reads ahead on each socket. Another shard that received from the socket or closed it
- * would lose bytes silently. Higher descriptors go unchecked. */
+/*
+ * The ring that reads ahead on each socket, by descriptor. It detects a receive or a close on
+ * another shard, which would lose bytes silently. Descriptors beyond the array are not checked.
+ */
 static _Atomic(const struct uring *) readers[65536];
 
 static void
@@ -282,9 +298,9 @@ close_when_idle(struct uring *uring, struct uring_stream *stream)
     mem_free(stream);
 }
 
-/* ---- what the ring calls ---- */
+/* ---- entry points for uring.c ---- */
 
-/* A wait for input is right for both kinds. */
+/* Returns whether @stream can serve @op. A poll suits both listeners and connections. */
 static bool
 takes(const struct uring_stream *stream, const struct backend_op *op)
 {
@@ -340,7 +356,7 @@ stream_take(struct uring *uring, struct uring_stream *stream, struct backend_op 
     }
     skein_assert(stream->ended);
     int result = stream->end_result;
-    if (result < 0) { /* told once; what then comes is the kernel's to say */
+    if (result < 0) { /* Report an error only once. The next op asks the kernel again. */
         stream->ended = false;
         stream->end_result = 0;
     }
@@ -368,7 +384,7 @@ push_accepted(struct uring_stream *stream, int fd)
     stream->accepted_count++;
 }
 
-/* The kernel has ended the request. */
+/* Handles the last completion of a multishot request. */
 static void
 on_end(struct uring *uring, struct uring_stream *stream, int result)
 {
@@ -379,9 +395,12 @@ on_end(struct uring *uring, struct uring_stream *stream, int result)
     if (result == -ENOBUFS && !stream->listens) {
         buffers_grow(&uring->buffers);
     } else if (result == -EINVAL || result == -EOPNOTSUPP) {
-        stream->single = true; /* one by one; if the call is wrong in itself, that will say so */
+        /* Fall back to single requests. If the call itself is invalid, they will report that. */
+        stream->single = true;
     } else if (stream->listens) {
-        /* No descriptors, mostly: for whoever waits now. Later it may be different. */
+        /* An accept usually fails for lack of descriptors. Report that only to an op that is
+         * waiting now, because a later accept may succeed.
+         */
         stream->ended = result < 0 && result != -ECANCELED && !list_is_empty(&stream->waiters);
         stream->end_result = stream->ended ? result : 0;
     } else if (result <= 0 && result != -ECANCELED && result != -EINTR) {
@@ -390,9 +409,12 @@ on_end(struct uring *uring, struct uring_stream *stream, int result)
     }
 }
 
-/* ---- letting go of a handle ---- */
+/* ---- releasing a handle ---- */
 
-/* What was read ahead, or the failure that was; then the stream is gone. */
+/*
+ * Finishes BACKEND_RELEASE: copies the read-ahead bytes to @op and frees the stream. Returns their
+ * count, or else the stream's pending error.
+ */
 static int64_t
 leave(struct uring *uring, struct uring_stream *stream, const struct backend_op *op)
 {
@@ -464,8 +486,11 @@ stream_end_read_ahead(struct uring *uring, int fd)
     return stream->state == STREAM_IDLE && !has_some(stream) && !stream->release;
 }
 
-/* A full buffer is mostly the beginning of a longer message, whose rest completes behind it: who
- * waits gets all of it at once. */
+/*
+ * Returns whether to serve the waiters only after this batch of completions. A full buffer is
+ * usually the start of a longer message whose rest is in the next completions, and the waiter then
+ * gets all of it at once.
+ */
 static bool
 awaits_rest(struct uring *uring, struct uring_stream *stream, int result, unsigned flags)
 {
@@ -558,7 +583,7 @@ stream_submit_close(struct uring *uring, struct backend_op *op)
         check_no_reader(op->handle);
         return;
     }
-    uring->streams[op->handle] = NULL; /* the number may come back before this is over */
+    uring->streams[op->handle] = NULL; /* the descriptor may be reused before the close completes */
     set_reader(op->handle, NULL);
     stream->close = op;
     uring_op_of(op)->stream = stream;

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Fills a crash record. The process is in an unknown state, so the record is filled in the order of
- * its worth: a second fault ends the process at once, and keeps what has been written.
+ * Fills a crash record. The process is in an unknown state, so the most valuable fields are written
+ * first. A second fault ends the process at once, and what has been written survives.
  */
 #include "core/fiber/crash.h"
 
@@ -28,7 +28,10 @@
 #include "core/stack/symbol.h"
 #include "skein/process.h"
 
-/* A handler that waits for a lock of the interrupted code must not keep the process alive. */
+/*
+ * The handler's time is limited, because it could deadlock on a lock that the interrupted code
+ * holds.
+ */
 #define HANDLER_SECONDS_MAX 5
 #define UNWIND_STACK_BYTES_MIN 32768u
 
@@ -39,7 +42,7 @@ static const struct {
                      {SIGILL, "SIGILL"},   {SIGTRAP, "SIGTRAP"}, {SIGABRT, "SIGABRT"}};
 
 static struct crash_record *_Atomic watched;
-static pid_t watched_process; /* a forked child shares the mapping, and must leave it alone */
+static pid_t watched_process; /* a forked child shares the mapped record, and must not write it */
 static atomic_flag is_dying = ATOMIC_FLAG_INIT;
 
 static const struct skein_fiber *
@@ -84,7 +87,7 @@ crash_describe_waiter(const struct skein_waitq *queue, struct crash_record *reco
 
 /* ---- the stack ---- */
 
-/* Finds the frame of an address, or if that is 0 the address of a frame. */
+/* A conversion from an address to a frame (object and offset), or the reverse if `address` is 0. */
 struct lookup {
     uintptr_t address;
     struct crash_frame frame;
@@ -141,13 +144,15 @@ note_stack(struct crash_record *record, void *machine)
     void *frames[2 * STALL_FRAMES_MAX], *interrupted[STALL_FRAMES_MAX];
     size_t first = 0;
 #ifdef __GLIBC__
-    /* The C library has no frame pointers, so only the unwinder gets out of abort. */
+    /* Use the unwinder, because the C library has no frame pointers and following them would stop
+     * inside abort.
+     */
     size_t count = (size_t)backtrace(frames, BASE_COUNT_OF(frames));
 #else
     size_t count = skein_backtrace(frames, BASE_COUNT_OF(frames));
 #endif
     bool has_origin = machine && stall_frames(machine, NULL, NULL, interrupted) > 0;
-    for (size_t i = count; has_origin && i-- > 0;) /* the handler's own frames say nothing */
+    for (size_t i = count; has_origin && i-- > 0;) /* skip the signal handler's own frames */
         if (frames[i] == interrupted[0])
             first = i;
     for (size_t i = first; i < count && record->frame_count < CRASH_FRAME_COUNT_MAX; i++) {
@@ -229,7 +234,10 @@ fill(struct crash_record *record, const char *cause, void *machine)
 {
     const struct skein_fiber *fiber = running_fiber();
     const struct crash_activity *activity = activity_of(fiber);
-    if (record->wall_ms) /* a process that has noted its failure may yet crash on the way out */
+    /* Keep the first record, since a process that has called crash_note may still crash while it
+     * exits.
+     */
+    if (record->wall_ms)
         return;
     *record = (struct crash_record){.wall_ms = fiber ? skein_wall_ns() / 1000000
                                                      : (uint64_t)time(NULL) * 1000};
@@ -237,7 +245,7 @@ fill(struct crash_record *record, const char *cause, void *machine)
     snprintf(record->fiber, sizeof record->fiber, "%s", fiber ? fiber->name : "");
     if (activity)
         activity->describe(activity->subject, record);
-    if (!is_simulated() && has_room_to_unwind()) /* a run must not depend on addresses */
+    if (!is_simulated() && has_room_to_unwind()) /* a simulation must not depend on addresses */
         note_stack(record, machine);
 }
 
@@ -270,7 +278,7 @@ crash_on_signal(int number, void *machine)
         return false;
     is_handling = true;
     limit_handler();
-    while (atomic_flag_test_and_set(&is_dying)) /* the other thread ends the process */
+    while (atomic_flag_test_and_set(&is_dying)) /* another crashing thread will end the process */
         pause();
     for (size_t i = 0; i < BASE_COUNT_OF(fatal_signals); i++)
         if (fatal_signals[i].number == number)
@@ -288,12 +296,14 @@ static void
 on_signal(int number, siginfo_t *info, void *machine)
 {
     (void)crash_on_signal(number, machine);
-    /* It is delivered when the handler returns, so a core dump shows the place of the fault. */
+    /* Raise the signal again. It is delivered when the handler returns, so a core dump shows the
+     * place of the fault.
+     */
     signal(number, SIG_DFL);
     raise(number);
 }
 
-/* A library that calls exit in the midst of a command, as Lua does, has crashed all the same. */
+/* Records a crash if a library calls exit in the middle of a command, as Lua does. */
 static void
 on_process_exit(void)
 {
@@ -343,7 +353,9 @@ skein_crash(const char *message)
         message = "skein_crash";
     if (is_simulated() && running_fiber()) {
         crash_note(message);
-        /* The simulator ends a process that has no memory, and does so by suspending its fiber. */
+        /* Crash the simulated process through the out-of-memory handler. That handler suspends the
+         * fiber, so suspending must be allowed.
+         */
         owner_forbid_suspending(NULL);
         mem_exhausted(message);
     }

@@ -4,7 +4,7 @@
  *
  *   | guard | signal stack | guard | the stack | struct deep_stack |
  *
- * It lies in no arena, because in the simulator it serves all nodes and outlives them.
+ * The mapping belongs to no arena, because in the simulator it serves all nodes and outlives them.
  */
 #include "core/fiber/deep_stack.h"
 
@@ -33,7 +33,7 @@
 struct deep_stack {
     struct context own, caller;
     char *mapping, *low;
-    bool is_watched; /* an overflow gets a message */
+    bool is_watched; /* the handler that reports an overflow is installed */
     stack_t signal_stack_before;
     void *sanitizer_state;
     void (*fn)(void *arg); /* NULL between calls */
@@ -46,7 +46,11 @@ static _Thread_local struct deep_stack *of_thread;
 static pthread_key_t cleanup_key;
 static struct sigaction fault_action_before;
 
-/* The language's own handler knows only the guard of the thread's stack. */
+/*
+ * Reports an overflow of the deep stack, and passes other faults to the previous handler. The
+ * handler of the application's language, such as Rust's, knows only the guard of the thread's own
+ * stack.
+ */
 static void
 on_fault(int number, siginfo_t *info, void *machine)
 {

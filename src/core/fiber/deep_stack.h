@@ -15,8 +15,10 @@
  * nest. If @fn suspends or overflows the stack, the process aborts with a message. */
 void deep_stack_call(void (*fn)(void *arg), void *arg);
 
-/* deep_stack_visit - the same for code whose depth is bounded. It leaves the program's signal
- * handlers alone. @if_suspended is the message for that mistake. */
+/*
+ * deep_stack_visit - like deep_stack_call, for code whose depth is bounded, so it installs no
+ * signal handler. If @fn suspends, the process aborts with the message @if_suspended.
+ */
 void deep_stack_visit(void (*fn)(void *arg), void *arg, const char *if_suspended);
 
 #endif

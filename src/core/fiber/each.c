@@ -48,7 +48,7 @@ skein_for_each(size_t count, size_t at_once, int (*fn)(void *arg, size_t index),
         if (rc == 0)
             skein_waitgroup_add(&each.workers, 1);
         else if (i > 0)
-            break; /* fewer do it, too */
+            break; /* continue with the workers that have started */
         else
             return rc;
     }

@@ -147,7 +147,7 @@ fiber_park_alone(uint64_t deadline_ns, void (*interrupt)(struct skein_fiber *fib
 {
     struct skein_fiber *fiber = fiber_self();
     skein_assert(fiber->state == FIBER_RUNNING);
-    skein_assert_slow(!fiber->shard->future_working); /* what futures call does not park */
+    skein_assert_slow(!fiber->shard->future_working); /* callbacks of futures must not park */
     chaos_suspends(fiber);
     if (deadline_ns != SKEIN_NEVER)
         timer_arm(&fiber->shard->timers, &fiber->timer, deadline_ns, timer_fired);
@@ -170,7 +170,7 @@ fiber_expire(struct skein_fiber *fiber)
     skein_assert(fiber->deadlines != NULL);
     fiber->deadline_ns = 0;
     if (timer_deadline_ns(&fiber->timer) == SKEIN_NEVER)
-        return; /* it is not waiting, or its deadline has just passed */
+        return; /* the fiber has no timer armed: it is not waiting, or has just timed out */
     timer_disarm(&fiber->shard->timers, &fiber->timer);
     timer_arm(&fiber->shard->timers, &fiber->timer, 0, timer_fired);
 }
@@ -330,7 +330,9 @@ skein_deadline_nearest(uint64_t deadline_ns)
     return deadline_ns < limit_ns ? deadline_ns : limit_ns;
 }
 
-/* Away from skein_yield, which without a call in its midst has no frame of its own. */
+/*
+ * The slow path of skein_yield. It is kept out of line, so that the fast path needs no stack frame.
+ */
 static __attribute__((noinline, cold)) void
 yield_otherwise(void)
 {

@@ -6,7 +6,8 @@
 
 /*
  * A client connects on demand, and the fibers of a shared connection then serve later requests too.
- * So they run in the scheduling group that opened the client, not in that of its first user.
+ * So they run in the scheduling group that opened the client (its home group), not in that of its
+ * first user.
  */
 
 /* fiber_current_group - get the group to remember, which is NULL outside a fiber. */

@@ -28,7 +28,9 @@ skein_local_set(const struct skein_local *key, void *value)
     while (*at != fiber->outer_locals && (*at)->key != key)
         at = &(*at)->next;
     struct fiber_local *local = *at != fiber->outer_locals ? *at : NULL;
-    /* A request that puts an outer value back must not come to own it. */
+    /* Store no entry for a value that equals the outer one. Otherwise a request that restores an
+     * outer value would own it, and destroy it at its end.
+     */
     bool is_own = value != value_in(fiber->outer_locals, key);
     if (local && is_own) {
         local->value = value;

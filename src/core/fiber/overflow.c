@@ -33,7 +33,7 @@ on_fault(int number, siginfo_t *info, void *machine)
     bool is_recorded = crash_on_signal(number, machine);
     /* The instruction faults again and ends the process the usual way. */
     signal(number, SIG_DFL);
-    if (is_recorded) /* but the signal may have come from another process */
+    if (is_recorded) /* in case another process sent the signal, which would not recur */
         raise(number);
 }
 

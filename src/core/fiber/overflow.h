@@ -4,13 +4,17 @@
 
 #include <signal.h>
 
-/* overflow_watch - report a fiber's stack overflow by its name. Returns the signal stack, for
- * overflow_unwatch; NULL when somebody else handles the signal. */
+/*
+ * overflow_watch - install a SIGSEGV handler that names the fiber whose stack has overflowed.
+ * Returns the signal stack to pass to overflow_unwatch, or NULL if other code handles the signal.
+ */
 void *overflow_watch(void);
 void overflow_unwatch(void *signal_stack);
-/* signals_block - before a thread is started that is to get no signals: all but those of faults,
- * which blocked would end the process without asking their handlers. @out_before: the mask to be
- * set again. */
+/*
+ * signals_block - block signals in this thread, before it starts a thread that must get none. Fault
+ * signals stay unblocked, because a blocked one ends the process without running its handler.
+ * @out_before receives the mask to restore.
+ */
 void signals_block(sigset_t *out_before);
 
 #endif

@@ -47,7 +47,10 @@ fiber_request_begin(struct fiber_request *request)
     fiber->outer_locals = fiber->locals;
 }
 
-/* fiber_request_end - it runs the destructors of the request's values, and so may suspend. */
+/*
+ * fiber_request_end - restore the fiber's state. This runs the destructors of the request's
+ * fiber-local values, and so may suspend.
+ */
 static inline void
 fiber_request_end(const struct fiber_request *request)
 {

@@ -134,8 +134,9 @@ skein_scope_join(struct skein_scope *scope)
         bool cancelled = skein_cancelled();
         if (cancelled && !scope->cancelled)
             skein_scope_cancel(scope);
-        /* Woken by a cancel the joiner cancels the scope itself, above: nested scopes unwind one
-         * by one, each on its own stack. */
+        /* If a cancellation wakes the joiner, the next iteration cancels the scope. Nested scopes
+         * thus unwind one at a time, each on its own stack, and not recursively.
+         */
         int rc =
             fiber_park_alone(SKEIN_NEVER, cancelled ? fiber_not_interruptible : fiber_ready, NULL);
         skein_assert(rc == 0 || rc == -SKEIN_ECANCELED);

@@ -35,7 +35,7 @@ skein_task_spawn(struct skein_task *task, struct skein_scope *scope, const char 
     int rc = fiber_spawn(shard, scope, name, task_main, task, stack_class);
     if (rc < 0)
         return rc;
-    /* Known before it runs, so that it can be cancelled before. */
+    /* Record the new fiber now, so that the task can be cancelled before it first runs. */
     task->fiber = LIST_ENTRY(scope->fibers.prev, struct skein_fiber, scope_link);
     return 0;
 }

@@ -11,7 +11,7 @@
 
 struct await {
     struct backend_op *op;
-    int reason;              /* why the op was cancelled; 0: it was not */
+    int reason;              /* the error code for which the op was cancelled, or 0 */
     void (*stop)(void *arg); /* see work_until */
 };
 

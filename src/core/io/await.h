@@ -11,11 +11,16 @@
  * **Returns** the op's result; -SKEIN_ETIMEDOUT or -SKEIN_ECANCELED when the op was cancelled.
  */
 int64_t await_op(struct backend_op *op, uint64_t deadline_ns) SKEIN_MUST_CHECK;
-/* await_op_to_end - the same without deadline and cancellation: begun is waited for. */
+/*
+ * await_op_to_end - like await_op, but ignores deadlines and cancellation, and always waits for the
+ * op's result.
+ */
 int64_t await_op_to_end(struct backend_op *op);
 
-/* iov_advance - take @bytes off the vector, from element @first on; the rest begins at the returned
- * element, which is changed. */
+/*
+ * iov_advance - consume @bytes from the vector, starting at element @first. Returns the index of
+ * the first element that has bytes left, and adjusts that element.
+ */
 static inline int
 iov_advance(struct iovec *iov, int iov_count, int first, size_t bytes)
 {

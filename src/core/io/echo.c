@@ -37,20 +37,22 @@
 /* The answering side of one connection. */
 struct responder {
     uint32_t key;
-    int handle; /* -1 in a handover that only drops the socket of the key */
+    int handle; /* -1 in a message that only tells the thread to close the key's socket */
     struct echo_seal seal;
     uint64_t answered_count;
-    struct echo_record arriving; /* a part of the next record */
+    struct echo_record arriving; /* the bytes of the next record that have arrived so far */
     bool has_alarmed;
 };
-/* The thread gets responders through a pipe, which writes so few bytes whole or not at all. */
+/*
+ * The thread gets responders through a pipe. A write of up to PIPE_BUF bytes to a pipe is atomic.
+ */
 _Static_assert(sizeof(struct responder) <= 512, "the least PIPE_BUF");
 
 struct echo {
     struct skein_scope fibers;
     bool has_thread;
     atomic_bool is_closing;
-    _Atomic uint64_t alarm_ns; /* by thread_now_ns; 0: there was none */
+    _Atomic uint64_t alarm_ns; /* when the last alarm arrived, by thread_now_ns, or 0 */
     pthread_t thread;
     int pipe[2];
     /* These belong to the thread. The first entry is the pipe. */
@@ -99,7 +101,10 @@ has_arrived(const struct responder *responder, enum echo_kind kind, uint64_t num
     return echo_record_equal(&responder->arriving, &expected);
 }
 
-/* **Returns** the length of the answers to @data, or -1 if the connection is to end. */
+/*
+ * Writes the answers to the records in @data.
+ * **Returns** their length, or -1 if the connection must be closed.
+ */
 static ssize_t
 respond(struct responder *responder, const uint8_t *data, size_t count,
         uint8_t out_answers[ANSWERS_BYTES])
@@ -165,7 +170,7 @@ take_handovers(struct echo *echo)
     }
 }
 
-/* The thread has no backend, and never runs in the simulator. */
+/* Reads the clock directly, because the thread has no backend and never runs in the simulator. */
 static uint64_t
 thread_now_ns(void)
 {
@@ -174,7 +179,7 @@ thread_now_ns(void)
     return (uint64_t)now.tv_sec * SECOND_NS + (uint64_t)now.tv_nsec;
 }
 
-/* **Returns** whether the socket stays open. */
+/* Answers the pings that have arrived on one socket. **Returns** whether the socket stays open. */
 static bool
 answer(struct echo *echo, struct responder *responder)
 {
@@ -296,7 +301,7 @@ echo_close(struct echo *echo)
     skein_scope_join(&echo->fibers);
     if (echo->has_thread) {
         atomic_store(&echo->is_closing, true);
-        echo_drop(echo, 0); /* to wake it, as a full pipe does too */
+        echo_drop(echo, 0); /* wakes the thread; if the pipe is full, it wakes anyway */
         pthread_join(echo->thread, NULL);
         while (read(echo->pipe[0], &given, sizeof given) == sizeof given)
             if (given.handle >= 0)
@@ -321,8 +326,11 @@ echo_alarm_age_ns(const struct echo *echo)
     return alarm_ns == 0 ? UINT64_MAX : amount_less(thread_now_ns(), alarm_ns);
 }
 
-/* Retransmissions alone would mislead, because a paused peer acknowledges late and so causes
- * needless ones. The peer reports those (RFC 2883). Its own losses arrive here as gaps. */
+/*
+ * Counting only retransmissions would mislead, because a paused peer acknowledges late and so
+ * causes spurious ones. Subtract those, which the peer reports as duplicates (RFC 2883). Add the
+ * packets that arrived out of order, which reveal losses in the other direction.
+ */
 uint32_t
 echo_loss_count(int handle)
 {

@@ -7,12 +7,12 @@
 #include <stdint.h>
 
 /*
- * A thread that answers the pings which arrive on some sockets. It shows peers that this process
- * runs, however busy its shards are. In the simulator, fibers take its place.
+ * A thread that answers the pings which arrive on some sockets. It shows peers that this process is
+ * alive, however busy its shards are. In the simulator, fibers take its place.
  *
- * Without a seal, a record is one byte. With a seal, it is the start of a MAC of its kind and its
- * number, so it cannot be forged, reflected, or replayed on any connection. Any other bytes end a
- * sealed connection.
+ * A record is a ping, an answer or an alarm. On an unauthenticated connection it is one byte. On an
+ * authenticated (sealed) connection it is a truncated MAC of its kind and its number, so it cannot
+ * be forged, reflected, or replayed on any connection. Any other bytes end a sealed connection.
  */
 
 #define ECHO_MAC_BYTES 32u
@@ -21,10 +21,10 @@
 struct echo;
 
 struct echo_seal {
-    /* It must be thread-safe. NULL: the connection is not authenticated. */
+    /* The MAC function, which must be thread-safe. NULL if the connection is not authenticated. */
     void (*mac)(const void *key, size_t key_bytes, const void *data, size_t count,
                 uint8_t out_mac[ECHO_MAC_BYTES]);
-    uint8_t secret[32]; /* of one connection */
+    uint8_t secret[32]; /* the MAC key, which is unique to the connection */
 };
 
 /* Pings and answers are numbered from 0, and the only alarm has the number 0. */
@@ -37,10 +37,10 @@ struct echo_record {
 
 size_t echo_record_bytes(const struct echo_seal *seal);
 struct echo_record echo_record(const struct echo_seal *seal, enum echo_kind kind, uint64_t number);
-/* echo_record_equal - its time does not depend on the bytes. */
+/* echo_record_equal - compare two records in constant time. */
 bool echo_record_equal(const struct echo_record *a, const struct echo_record *b);
 
-/* echo_open - the thread starts with the first socket. */
+/* echo_open - create the responder. Its thread starts when the first socket is adopted. */
 struct echo *echo_open(void);
 /* echo_adopt - take over @handle and greet its peer with one byte, or close it if resources are
  * short. The thread keeps only the newest socket of each @key. Suspends. */
@@ -50,14 +50,18 @@ void echo_drop(struct echo *echo, uint32_t key);
 /* echo_close - close all sockets. Suspends. */
 void echo_close(struct echo *echo);
 
-/* echo_send_alarm - for the other end of such a socket. It may run in a signal handler, and does
- * nothing in the simulator. */
+/*
+ * echo_send_alarm - send @alarm on the pinging end of a connection. It may run in a signal handler,
+ * and does nothing in the simulator.
+ */
 void echo_send_alarm(int handle, const struct echo_record *alarm);
 /* echo_alarm_age_ns - the time since the last alarm arrived, or UINT64_MAX. Any thread may ask. */
 uint64_t echo_alarm_age_ns(const struct echo *echo);
 
-/* echo_loss_count - for the other end of such a socket: about how many packets have been lost in
- * both directions. It is 0 where the system does not tell. */
+/*
+ * echo_loss_count - estimate how many packets have been lost in both directions, on the pinging end
+ * of a connection. Returns 0 if the system does not report that.
+ */
 uint32_t echo_loss_count(int handle);
 
 #endif

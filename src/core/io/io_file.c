@@ -10,13 +10,15 @@
 #include "skein/file.h"
 #include "skein/error.h"
 
-/* One transfer; the kernel's own limit is a little under 2 GiB. */
+/* The most bytes in one transfer. The kernel's own limit is a little under 2 GiB. */
 #define TRANSFER_BYTES_MAX ((size_t)1 << 30)
 
-/* Elements of one transfer: the kernel's limit (UIO_MAXIOV). */
+/* The most I/O vector elements in one transfer, which is the kernel's limit (UIO_MAXIOV). */
 #define IOV_COUNT_MAX 1024
 
-/* A cancelled fiber begins no file operation; one that was begun is waited for. */
+/*
+ * A cancelled fiber starts no file operation, but an operation that has started runs to completion.
+ */
 static int64_t
 file_op(struct backend_op *op)
 {
@@ -72,7 +74,9 @@ skein_file_pread(int handle, void *data, size_t count, uint64_t offset)
                                 .iov_count = 1,
                                 .offset = offset + done};
         int64_t rc = await_op_to_end(&op);
-        /* A direct read past the odd end of a file is refused for its alignment: it is the end. */
+        /* With O_DIRECT, a read that continues at the unaligned end of a file fails with EINVAL.
+         * Treat that as the end of the file.
+         */
         if (rc == -EINVAL && done > 0)
             break;
         if (rc < 0)
@@ -113,7 +117,7 @@ skein_file_pwrite(int handle, const void *data, size_t count, uint64_t offset, u
     return 0;
 }
 
-/* One op for as many elements as the kernel takes. */
+/* Runs one op, with as many elements of @iov as the kernel accepts. */
 static int64_t
 transfer_some(enum backend_op_kind kind, int handle, struct iovec *iov, int iov_count,
               uint64_t offset, uint32_t flags)
@@ -216,7 +220,8 @@ skein_file_zero(int handle, uint64_t offset, uint64_t bytes)
     int rc = allocate(handle, offset, bytes, SKEIN_FILE_ZERO);
     if (rc != -EOPNOTSUPP)
         return rc;
-    /* tmpfs, which is Debian 13's /tmp, has only these two. */
+    /* Fall back to punching and allocating. tmpfs, such as Debian 13's /tmp, supports only those.
+     */
     rc = skein_file_punch(handle, offset, bytes);
     return rc < 0 ? rc : skein_file_allocate(handle, offset, bytes);
 }
@@ -261,7 +266,7 @@ skein_file_alignment(int handle, struct skein_file_alignment *out_alignment)
     return rc;
 }
 
-/* The directory of @path: what stands before the last slash. **Ownership**: mem_free it. */
+/* Returns the directory part of @path, which the caller frees with mem_free. */
 static char *
 directory_of(const char *path)
 {

@@ -23,13 +23,14 @@
 #endif
 
 struct skein_map {
-    uint64_t magic; /* base/usage.h */
+    uint64_t magic; /* detects misuse; see base/usage.h */
     int handle;
     uint32_t flags;
     uint64_t offset, bytes;
     char *data;
     bool is_copy;
-    uint64_t copy_bytes; /* of the copy, how much is the file's; the rest is beyond its end */
+    /* How much of the copy is file data; the rest lies beyond the file's end. */
+    uint64_t copy_bytes;
 };
 
 static int
@@ -83,12 +84,12 @@ skein_map_open(struct skein_map **out_map, int handle, uint64_t offset, uint64_t
     return 0;
 }
 
-/* ---- calls that may take their time, on a helper thread ---- */
+/* ---- calls that may block, which run on a helper thread ---- */
 
 struct range_call {
     char *at;
     size_t bytes;
-    int advice; /* of madvise */
+    int advice; /* for madvise */
 };
 
 static int64_t
@@ -169,7 +170,7 @@ skein_map_load(struct skein_map *map, uint64_t offset, uint64_t bytes)
         return 0;
     struct range_call call = pages_of(map, offset, bytes, MADV_POPULATE_READ);
     rc = HAVE_LINUX_MADVISE ? (int)work_own(run_advise, &call) : -EINVAL;
-    if (rc == -EINVAL) { /* an older kernel: begin to read, and no promise */
+    if (rc == -EINVAL) { /* without MADV_POPULATE_READ, only hint at read-ahead */
         call.advice = MADV_WILLNEED;
         rc = (int)work_own(run_advise, &call);
     }
@@ -177,7 +178,8 @@ skein_map_load(struct skein_map *map, uint64_t offset, uint64_t bytes)
     if (rc == -EHWPOISON)
         return -EIO;
 #endif
-    return rc == -EFAULT ? -ENODATA : rc; /* cut off since we looked */
+    /* EFAULT means that the file was truncated after the size check. */
+    return rc == -EFAULT ? -ENODATA : rc;
 }
 
 ssize_t
@@ -186,7 +188,7 @@ skein_map_read(struct skein_map *map, uint64_t offset, void *data, size_t count)
     OBJECT_CHECK(map);
     if (!is_inside(map, offset, count))
         return -SKEIN_EINVALID;
-    /* A mapping and the file's reads and writes are the same pages. */
+    /* Read through the file, which shares its pages with the mapping. */
     if (!map->is_copy)
         return skein_file_pread(map->handle, data, count, map->offset + offset);
     uint64_t left = map->copy_bytes > offset ? map->copy_bytes - offset : 0;

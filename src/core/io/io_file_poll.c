@@ -35,7 +35,7 @@ struct path {
 };
 
 struct skein_watch {
-    uint64_t magic; /* base/usage.h */
+    uint64_t magic; /* detects misuse; see base/usage.h */
     struct skein_list paths;
     int last_number;
     uint64_t scan_at_ns;
@@ -57,7 +57,10 @@ push(struct skein_watch *watch, int number, uint32_t what, const char *name)
     snprintf(event->name, sizeof(event->name), "%s", name);
 }
 
-/* Reports the difference, and notes in @now whether the file is still changing. */
+/*
+ * Queues an event for the difference between @before and @now, and records in @now whether the file
+ * is still changing.
+ */
 static void
 compare(struct skein_watch *watch, const struct path *path, const char *name,
         const struct state *before, struct state *now)
@@ -100,7 +103,7 @@ look_at_entries(const char *directory, const struct skein_names *entries)
     return states;
 }
 
-/* Both lists are sorted. */
+/* Compares a directory's old and new entries in one pass, since both lists are sorted. */
 static void
 compare_entries(struct skein_watch *watch, const struct path *path,
                 const struct skein_names *entries, struct state *states)
@@ -117,7 +120,9 @@ compare_entries(struct skein_watch *watch, const struct path *path,
     }
 }
 
-/* Shielded, since a cancellation would make every file look removed. */
+/*
+ * Scans one path. The calls are shielded, since a cancellation would make every file look removed.
+ */
 static int
 scan(struct skein_watch *watch, struct path *path, bool report)
 {

@@ -7,14 +7,14 @@
 #include "core/io/io_file_stream.h"
 
 struct skein_file_reader {
-    uint64_t magic; /* base/usage.h */
+    uint64_t magic; /* detects misuse; see base/usage.h */
     struct skein_shard *shard;
     struct stream_blocks blocks;
-    uint64_t block_number;      /* being read from; it lies in blocks[block_number % block_count] */
-    uint64_t block_number_next; /* the next to be begun */
-    uint64_t first_offset;      /* of block 0 */
-    uint32_t at;                /* in the current block */
-    bool no_more;               /* a block was short: nothing lies behind it */
+    uint64_t block_number; /* the block being consumed, in blocks[block_number % block_count] */
+    uint64_t block_number_next; /* the next block for which to start a read */
+    uint64_t first_offset;      /* the file offset of block 0 */
+    uint32_t at;                /* the read position within the current block */
+    bool no_more;               /* a block was short, so the file ends there */
 };
 
 static struct stream_block *
@@ -23,7 +23,7 @@ block_of(struct skein_file_reader *reader, uint64_t number)
     return &reader->blocks.blocks[number % reader->blocks.block_count];
 }
 
-/* Begin what there is room for. */
+/* Starts a read into every free block. */
 static void
 read_ahead(struct skein_file_reader *reader)
 {
@@ -44,7 +44,7 @@ skein_file_reader_open(int handle, const struct skein_file_stream_options *optio
     reader->shard = skein_shard_current();
     uint64_t offset = options ? options->offset : 0;
     stream_blocks_open(&reader->blocks, handle, options);
-    /* What is read ahead of a pipe would be lost to its next reader. */
+    /* Do not read ahead on a pipe, because its next reader would lose those bytes. */
     if (reader->blocks.lacks_offsets)
         return reader;
     reader->at = (uint32_t)(offset % STREAM_ALIGN_BYTES);
@@ -87,7 +87,7 @@ skein_file_reader_peek(struct skein_file_reader *reader, const void **out_data,
         if (block->result < 0)
             return block->result;
         if (reader->blocks.lacks_offsets) {
-            /* Only an empty read is the end. The one block is read into again and again. */
+            /* On a pipe, only a read of 0 bytes means the end. Every read reuses the same block. */
             if (block->wanted > 0 && block->done == 0)
                 return 0;
             reader->at = 0;

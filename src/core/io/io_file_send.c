@@ -9,7 +9,7 @@
 #include "skein/socket.h"
 
 #define COPY_BYTES ((size_t)64 << 10)
-/* One piece of a file on its way to a socket. */
+/* The most bytes that one BACKEND_SEND_FILE op sends. */
 #define PIECE_BYTES ((uint64_t)512 << 10)
 
 static int

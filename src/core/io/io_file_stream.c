@@ -31,12 +31,14 @@ stream_blocks_open(struct stream_blocks *blocks, int handle,
             "skein_file_stream_options",
             "an option is out of range; block_bytes is a multiple of 4096 up to 16 MiB, "
             "block_count is 2 to 64, and the flags are SKEIN_FILE_DSYNC and SKEIN_FILE_DIRECT");
-    /* Simulated handles are not the kernel's. */
+    /* Skip these checks in the simulator, whose handles are not kernel descriptors. */
     if (!blocks->shard->backend->ops->virtual_time) {
         blocks->lacks_offsets = descriptor_lacks_offsets(handle);
         blocks->appends = descriptor_appends(handle);
     }
-    /* A padded block could not be written again, or cut to size. */
+    /* Direct I/O pads the last block and later rewrites or truncates it, which is impossible
+     * without offsets.
+     */
     if (blocks->lacks_offsets || blocks->appends)
         blocks->flags &= ~SKEIN_FILE_DIRECT;
     if (blocks->lacks_offsets)
@@ -68,7 +70,7 @@ stream_blocks_close(struct stream_blocks *blocks)
 
 static void completed(struct backend_op *op);
 
-/* The op that transfers the rest of the block. */
+/* Prepares the op that transfers the rest of the block. */
 static void
 prepare_transfer(struct stream_block *block)
 {
@@ -87,7 +89,7 @@ prepare_transfer(struct stream_block *block)
         .waiter = block};
 }
 
-/* The op that waits until the transfer can make progress. */
+/* Prepares a poll that waits until the transfer can make progress. */
 static void
 prepare_poll(struct stream_block *block)
 {
@@ -113,7 +115,10 @@ admitted(struct io_waiter *waiter)
     submit(BASE_CONTAINER_OF(waiter, struct stream_block, waiter));
 }
 
-/* Prepares the block's next op, if the one that has ended with @result leaves something to do. */
+/*
+ * Prepares the block's next op after one has ended with @result. Returns false if the block is
+ * finished.
+ */
 static bool
 prepare_next(struct stream_block *block, int64_t result)
 {
@@ -127,7 +132,7 @@ prepare_next(struct stream_block *block, int64_t result)
     if (block->op.kind == BACKEND_POLL)
         more = result == 0;
     else if (lacks_offsets && block->kind == BACKEND_READ)
-        more = false; /* the rest may be long in coming */
+        more = false; /* return what the pipe had, since more may take long to arrive */
     else
         more = result > 0 && block->done < block->wanted;
     if (more)
@@ -145,7 +150,9 @@ completed(struct backend_op *op)
     if (result > 0)
         block->done += (uint32_t)result;
     skein_assert(block->done <= block->wanted);
-    /* A direct read past the odd end of a file is refused for its alignment: it is the end. */
+    /* With O_DIRECT, a read that continues at the unaligned end of a file fails with EINVAL. Treat
+     * that as the end of the file.
+     */
     bool odd_end = reads && result == -EINVAL && block->done > 0;
     if (prepare_next(block, result)) {
         submit(block);
@@ -179,7 +186,7 @@ stream_block_begin(struct stream_block *block, enum backend_op_kind kind, uint32
         prepare_poll(block);
     else
         prepare_transfer(block);
-    /* A pipe takes nothing of the disk's capacity. */
+    /* A pipe bypasses the disk's I/O scheduler, since it uses none of the disk's capacity. */
     if (!blocks->shard->io || blocks->lacks_offsets ||
         io_enter(blocks->shard, &block->op, &block->waiter))
         submit(block);

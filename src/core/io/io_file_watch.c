@@ -18,9 +18,9 @@ _Static_assert(BUFFER_BYTES >= sizeof(struct inotify_event) + SKEIN_WATCH_NAME_B
                "the longest event fits");
 
 struct skein_watch {
-    uint64_t magic; /* base/usage.h */
+    uint64_t magic; /* detects misuse; see base/usage.h */
     int handle;
-    size_t begin, end; /* events not yet told: buffer[begin .. end) */
+    size_t begin, end; /* the events not yet returned are in buffer[begin .. end) */
     _Alignas(struct inotify_event) char buffer[BUFFER_BYTES];
 };
 
@@ -118,7 +118,8 @@ fill(struct skein_watch *watch)
         return (int)n;
     watch->begin = 0;
     watch->end = (size_t)n;
-    skein_yield(); /* in a busy directory there is always more, and who reads never waits */
+    /* In a busy directory the reader never has to wait, and would starve the other fibers. */
+    skein_yield();
     return 0;
 }
 

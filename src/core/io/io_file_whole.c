@@ -12,7 +12,7 @@
 #include "skein/memory.h"
 
 #define PATH_BYTES 4096u
-/* Behind the name of a file that is being written. */
+/* The suffix of the temporary file that is written and then renamed. */
 #define NEW_SUFFIX ".new"
 
 /* ---- files ---- */
@@ -24,7 +24,9 @@ read_whole(int handle, size_t bytes_max, void **out_data, size_t *out_bytes)
     int rc = skein_file_size(handle, &size_bytes);
     if (rc < 0)
         return rc;
-    /* One more than it says: files of /proc say 0, others may grow. */
+    /* Allocate one byte more than the reported size, to detect a longer file: files in /proc report
+     * 0, and others may grow.
+     */
     size_t room = size_bytes < bytes_max ? (size_t)size_bytes + 1 : bytes_max + 1;
     size_t count = 0;
     char *data = skein_alloc(room);
@@ -89,20 +91,23 @@ replace_file(const char *path, const void *data, size_t bytes, uint32_t mode)
         rc = skein_file_rename_durable(beside, path);
     if (rc < 0) {
         skein_shield(true);
-        (void)!skein_file_unlink(beside, 0); /* the first failure is the one to be told */
+        (void)!skein_file_unlink(beside, 0); /* the earlier error is the one to return */
         skein_shield(false);
     }
     return rc;
 }
 
-/* A call of skein_file_store. Its hold lists it in the shard, in the order of the calls. */
+/*
+ * A call of skein_file_store that is in progress. Its `hold` links it into the shard's list, in the
+ * order of the calls.
+ */
 struct store_call {
     struct owner_hold hold;
     const char *path;
     struct skein_waitq ended;
 };
 
-/* Its address tells these holds from others. */
+/* The address of this string distinguishes the holds of skein_file_store from other holds. */
 static const char store_function[] = "skein_file_store";
 
 /* The latest call before @call that stores the same path, or NULL. */
@@ -162,8 +167,10 @@ skein_file_make_path(const char *path, uint32_t mode)
     return rc;
 }
 
-/* Removes what is no directory from the one at @path. @out_below: where the name of a directory in
- * it goes; "": there is none. */
+/*
+ * Removes the files in the directory @path, but not its subdirectories. Stores "/" and the name of
+ * one subdirectory in @out_below, or "" if there is none.
+ */
 static int
 empty_directory(char path[PATH_BYTES], char out_below[PATH_BYTES])
 {
@@ -178,15 +185,17 @@ empty_directory(char path[PATH_BYTES], char out_below[PATH_BYTES])
             snprintf(out_below, PATH_BYTES, "/%s", names.names[i]);
             rc = 0;
         }
-        rc = rc == -ENOENT ? 0 : rc; /* somebody else was faster */
+        rc = rc == -ENOENT ? 0 : rc; /* something else has removed it first */
         path[bytes] = '\0';
     }
     skein_names_deinit(&names);
     return rc;
 }
 
-/* Down to a directory without directories, which goes; then from the one above it on. Links are
- * removed, not followed. */
+/*
+ * Works without recursion: it descends to a directory that has no subdirectories, removes it, and
+ * continues from its parent. Symbolic links are removed, not followed.
+ */
 int
 skein_file_remove_tree(const char *path)
 {

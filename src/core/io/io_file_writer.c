@@ -9,15 +9,15 @@
 #include "skein/shard.h"
 
 struct skein_file_writer {
-    uint64_t magic; /* base/usage.h */
+    uint64_t magic; /* detects misuse; see base/usage.h */
     struct owner_hold hold;
     struct skein_shard *shard;
     struct stream_blocks blocks;
-    uint64_t offset; /* of the block being filled */
+    uint64_t offset; /* the file offset of the block being filled */
     uint32_t current, fill;
     int failure;
-    uint64_t padded_from;  /* the file's true size, when its last block was padded; 0: it was not */
-    uint64_t completed_to; /* the end, in the file, of the piece that complete_piece did last */
+    uint64_t padded_from;  /* the file's true size if its last block was padded, or else 0 */
+    uint64_t completed_to; /* the file offset at which complete_piece's last piece ends */
 };
 
 struct skein_file_writer *
@@ -36,7 +36,7 @@ skein_file_writer_open(int handle, const struct skein_file_stream_options *optio
     return writer;
 }
 
-/* The first failure of a write that has ended; it stands. */
+/* Returns the first error of any finished write. Once set, the error is permanent. */
 static int
 failure_of(struct skein_file_writer *writer)
 {
@@ -46,7 +46,10 @@ failure_of(struct skein_file_writer *writer)
     return writer->failure;
 }
 
-/* Where offsets do not place the blocks, only one write at a time keeps them in order. */
+/*
+ * Returns whether another write may start. On a pipe or with O_APPEND only one may be in flight,
+ * which keeps the blocks in order.
+ */
 static bool
 may_begin(const struct skein_file_writer *writer)
 {
@@ -62,7 +65,7 @@ begin_current(struct skein_file_writer *writer, uint32_t bytes)
     stream_block_begin(block, BACKEND_WRITE, bytes);
 }
 
-/* What was begun lies behind; the next block is filled. */
+/* Moves on to the next block, after the write of the current one has started. */
 static void
 advance(struct skein_file_writer *writer)
 {
@@ -102,7 +105,10 @@ skein_file_writer_write(struct skein_file_writer *writer, const void *data, size
     return rc;
 }
 
-/* Not to be broken off: the fiber could not know how much was done. */
+/*
+ * Waits for all ops in flight. The wait is shielded, because after a cancellation the caller could
+ * not know how much was written.
+ */
 static void
 wait_all(struct skein_file_writer *writer)
 {
@@ -114,8 +120,10 @@ wait_all(struct skein_file_writer *writer)
     skein_shield(false);
 }
 
-/* A direct write takes whole pieces of 4096 bytes. Behind what was written into the last one comes
- * what the file has there already, and zeros behind its end. */
+/*
+ * Pads the last, partial piece of the current block, since direct I/O writes whole pieces of 4096
+ * bytes. The padding is the file's existing data there, and zeros beyond the end of the file.
+ */
 static int
 complete_piece(struct skein_file_writer *writer, uint32_t piece)
 {
@@ -159,7 +167,7 @@ skein_file_writer_flush(struct skein_file_writer *writer)
         return rc;
     begin_current(writer, bytes);
     wait_all(writer);
-    /* Else it stays the current one: it is written once more when it is full. */
+    /* A padded block stays the current one, and is written again once it has more data. */
     if (whole)
         advance(writer);
     return failure_of(writer);

@@ -23,7 +23,7 @@ static const struct {
      offsetof(struct skein_io_properties, write_bytes_per_second)},
 };
 
-/* Up to 18 digits, not zero. Returns 0 when it is none. */
+/* Parses a positive number of up to 18 digits. Returns 0 if the text is not such a number. */
 static uint64_t
 number_of(const char *text, size_t bytes)
 {
@@ -49,7 +49,7 @@ trim(const char **text, size_t *bytes)
         --*bytes;
 }
 
-/* One line without its comment. Returns why it is wrong; NULL: it is not. */
+/* Parses one line whose comment has been removed. Returns an error message, or NULL on success. */
 static const char *
 parse_line(const char *line, size_t bytes, struct skein_io_properties *properties, bool *seen)
 {

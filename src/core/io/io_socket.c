@@ -7,7 +7,7 @@
 #include "skein/socket.h"
 #include "skein/error.h"
 
-/* Elements of one send: the kernel's limit (UIO_MAXIOV). */
+/* The most I/O vector elements in one call, which is the kernel's limit (UIO_MAXIOV). */
 #define IOV_COUNT_MAX 1024
 
 int

@@ -32,7 +32,10 @@ copy_through(struct splice_call *call, char *data, size_t count, bool ahead)
     return rc < 0 ? rc : n;
 }
 
-/* @ahead: only what the shard has received already; -EAGAIN: that is nothing. */
+/*
+ * Copies through a buffer instead of splicing. With @ahead, it copies only the bytes that the
+ * backend has read ahead, and returns -EAGAIN if there are none.
+ */
 static ssize_t
 copy(struct splice_call *call, bool ahead)
 {
@@ -52,7 +55,7 @@ wait_for(int handle, uint32_t what, uint64_t deadline_ns)
     return (int)await_op(&op, deadline_ns);
 }
 
-/* The rest of what is in flight. */
+/* Sends the bytes that remain in the passage's pipe. On failure it closes the pipe. */
 static int
 finish(struct backend_op *op, int64_t result, uint64_t deadline_ns)
 {
@@ -69,7 +72,7 @@ finish(struct backend_op *op, int64_t result, uint64_t deadline_ns)
     return 0;
 }
 
-/* What can go on now; -EAGAIN: nothing has come. */
+/* Forwards the bytes that are available now. Returns -EAGAIN if the source has none. */
 static ssize_t
 pass_on(struct splice_call *call)
 {
@@ -113,7 +116,8 @@ skein_socket_splice(int to, int from, size_t count, uint64_t deadline_ns)
     struct splice_call call = {
         .to = to, .from = from, .count = count, .receive_deadline_ns = deadline_ns};
     ssize_t n = splice_run(&call);
-    /* What @to has not taken by the deadline was taken from the other stream: that is no mere
-     * delay. */
+    /* A timeout after bytes have left @from has lost those bytes, so report a broken stream and not
+     * a timeout that could be retried.
+     */
     return n == -SKEIN_ETIMEDOUT && call.has_taken ? -EPIPE : n;
 }

@@ -13,7 +13,7 @@
  */
 struct poll_set {
     struct skein_list ready;
-    struct skein_waitq *taker; /* is woken when an entry becomes ready */
+    struct skein_waitq *taker; /* woken when an entry becomes ready */
 };
 
 struct poll_entry;

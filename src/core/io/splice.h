@@ -11,12 +11,17 @@ struct splice_call {
     int to, from;
     size_t count;
     uint64_t receive_deadline_ns;
-    uint64_t send_ns; /* for `to` to take what has arrived, from then on; 0: that deadline */
-    bool is_shared;   /* `from` is also received from, again and again (SPLICE_NO_READ_AHEAD) */
-    bool has_taken;   /* set once bytes have left `from`, so an error is that of `to` */
+    uint64_t send_ns; /* the timeout for sending what has arrived; 0 means receive_deadline_ns */
+    /* The caller also receives from `from` between splices (SPLICE_NO_READ_AHEAD). */
+    bool is_shared;
+    bool has_taken; /* set once bytes have left `from`, after which any error concerns `to` */
 };
 
-/* splice_run - **Returns** as skein_socket_splice, but a late `to` also gives -SKEIN_ETIMEDOUT. */
+/*
+ * splice_run -
+ * **Returns** the same as skein_socket_splice, except that a timeout while sending also gives
+ * -SKEIN_ETIMEDOUT.
+ */
 ssize_t splice_run(struct splice_call *call);
 
 #endif

@@ -4,8 +4,10 @@
 
 #include <stdint.h>
 
-/* Blocking calls of Skein itself. They have other helper threads than skein_work, so that they
- * never wait behind a program's work. */
+/*
+ * Runs Skein's own blocking calls. They use separate helper threads from skein_work, so that they
+ * never wait behind the application's work.
+ */
 
 /* work_own - like skein_work. */
 int64_t work_own(int64_t (*work)(void *arg), void *arg);
@@ -21,8 +23,10 @@ int64_t work_own(int64_t (*work)(void *arg), void *arg);
 int64_t work_until(int64_t (*work)(void *arg), void (*stop)(void *arg), void *arg, int *out_reason,
                    uint64_t deadline_ns);
 
-/* work_statement - work_until for a statement of an embedded database. It takes as long as the
- * program's SQL makes it, so statements have helper threads of their own too. */
+/*
+ * work_statement - like work_until, for a statement of an embedded database. The application's SQL
+ * can run for any length of time, so statements also have their own helper threads.
+ */
 int64_t work_statement(int64_t (*work)(void *arg), void (*stop)(void *arg), void *arg,
                        int *out_reason, uint64_t deadline_ns);
 

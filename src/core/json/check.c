@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The grammar of JSON, without recursion, because a fiber's stack is small. */
+/* Validates JSON. It does not recurse, because a fiber's stack is small. */
 #include "core/json/check.h"
 
 #include <string.h>
@@ -138,7 +138,7 @@ json_check(const char *text, size_t bytes, unsigned depth_max)
         } else if (!take_scalar(&scan)) {
             return false;
         }
-        /* A value has ended, and may be the last of several levels. */
+        /* A value has ended. Consume the closing brackets that follow it. */
         for (skip_space(&scan); depth > 0 && take(&scan, closers[depth - 1]); skip_space(&scan))
             depth--;
         if (depth == 0)

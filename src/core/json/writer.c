@@ -20,7 +20,10 @@
 #include "core/json/check.h"
 
 #define CAPACITY_MIN 256
-/* An owner such as an exchange frees nothing early, so few large steps waste less than many. */
+/*
+ * Below this size the buffer grows eightfold. An owner such as an HTTP exchange keeps the old
+ * buffers until its end, so a few large steps waste less than many small ones.
+ */
 #define SMALL_CAPACITY ((size_t)64 << 10)
 #define SHORT_KEY_BYTES 32
 #define REAL_BYTES 40
@@ -81,8 +84,11 @@ is_plain(uint8_t byte)
     return plain[byte];
 }
 
-/* Whether all eight bytes are plain. A subtraction sets the top bit of a byte that is below what is
- * subtracted, and the exclusive ors turn the two special characters into zeros. */
+/*
+ * Returns whether none of the eight bytes needs escaping or UTF-8 validation. Each subtraction sets
+ * the top bit of a byte that is smaller than the subtracted value. The XORs first turn quotes and
+ * backslashes into zeros, so that subtracting 1 finds them.
+ */
 static inline bool
 are_plain(uint64_t word)
 {
@@ -92,7 +98,9 @@ are_plain(uint64_t word)
     return ((word | controls | quotes | backslashes) & (ones * 0x80)) == 0;
 }
 
-/* Copies the bytes at the start of @text that need no attention. **Returns** their number. */
+/*
+ * Copies the leading bytes of @text that need no escaping or validation. **Returns** their number.
+ */
 static inline size_t
 copy_plain(char *out, const char *text, size_t bytes)
 {
@@ -108,7 +116,10 @@ copy_plain(char *out, const char *text, size_t bytes)
     return at;
 }
 
-/* Writes the first character of @text, which is not plain. **Returns** how many bytes it takes. */
+/*
+ * Writes the first character of @text, which needs escaping or UTF-8 validation.
+ * **Returns** how many bytes of @text it has consumed.
+ */
 static size_t
 put_special(struct skein_json *json, const char *text, size_t bytes)
 {
@@ -128,7 +139,9 @@ put_special(struct skein_json *json, const char *text, size_t bytes)
             return count;
         }
     }
-    /* The byte that has broken a sequence may begin the next character. */
+    /* Replace the invalid sequence, but do not consume the byte that broke it, which may begin the
+     * next character.
+     */
     put(json, REPLACEMENT, strlen(REPLACEMENT));
     return count > 0 ? count : 1;
 }
@@ -306,8 +319,11 @@ skein_json_uint(struct skein_json *json, const char *key, uint64_t value)
     put_integer(json, key, false, value);
 }
 
-/* Any DBL_DIG digits survive the round trip through a normal double, and "%g" drops the zeros that
- * follow them, so only subnormal numbers need to try fewer. */
+/*
+ * Formats @value with the fewest digits that read back exactly, and returns that number. The search
+ * starts at DBL_DIG, because up to that many digits survive the round trip through a normal double
+ * and "%g" drops trailing zeros. Only subnormal numbers need to try fewer.
+ */
 static int
 format_real(char out[REAL_BYTES], double value)
 {

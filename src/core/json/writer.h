@@ -4,9 +4,12 @@
 
 #include "skein/json.h"
 
-/* What the library's own users of skein/json.h need beyond it. */
+/* Internal additions to skein/json.h. */
 
-/* json_writer_rewind - undo what was written since @mark was copied from @json, also a failure. */
+/*
+ * json_writer_rewind - undo everything, including a failure, since @mark was saved as a copy of
+ * @json.
+ */
 void json_writer_rewind(struct skein_json *json, const struct skein_json *mark);
 
 /* json_writer_digits - the fewest significant digits that read back as the finite @value. */

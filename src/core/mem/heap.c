@@ -21,7 +21,7 @@
 #define ALIGN_MAX ((size_t)65536)
 #define LARGE_BYTES_MAX (SIZE_MAX / 2)
 
-/* ---- classes ---- */
+/* ---- size classes ---- */
 
 uint32_t
 pool_class(size_t bytes, size_t *out_object_bytes)
@@ -32,7 +32,7 @@ pool_class(size_t bytes, size_t *out_object_bytes)
         *out_object_bytes = (index + 1) * 16;
         return index;
     }
-    /* 2^power < bytes <= 2^(power + 1), in four steps. */
+    /* The range 2^power < bytes <= 2^(power + 1) is divided into four classes. */
     uint32_t power = 63 - (uint32_t)__builtin_clzll(bytes - 1);
     size_t step = (size_t)1 << (power - 2);
     size_t steps = (bytes - 1 - ((size_t)1 << power)) / step;
@@ -133,7 +133,10 @@ slab_close(struct pool *pool, struct pool_chunk *chunk, struct pool_slab *slab)
         pool_chunk_close(chunk);
 }
 
-/* At a limit nobody keeps a spare slab, nor waits with what others have freed. */
+/*
+ * Opens a chunk. If a limit prevents that, it takes back the objects that other threads have freed,
+ * releases the spare slabs, and tries again.
+ */
 static struct pool_chunk *
 chunk_open(struct pool *pool, enum pool_chunk_kind kind, size_t bytes)
 {
@@ -158,7 +161,7 @@ small_slab(struct pool *pool, uint32_t class_index, size_t object_bytes)
         struct pool_chunk *fresh = chunk_open(pool, POOL_CHUNK_SMALL, POOL_CHUNK_BYTES);
         if (fresh)
             list_push_front(&pool->roomy, &fresh->roomy_link);
-        else if (list_is_empty(&pool->roomy)) /* there may be room now for a slab, if not a chunk */
+        else if (list_is_empty(&pool->roomy)) /* chunk_open may have freed a slab */
             return NULL;
     }
     struct pool_chunk *chunk = LIST_ENTRY(pool->roomy.next, struct pool_chunk, roomy_link);
@@ -192,7 +195,10 @@ slab_of(struct pool_chunk *chunk, const void *object)
     return &chunk->slabs[i];
 }
 
-/* A slab nobody uses goes back, but for the last one of its class with room: the spare one. */
+/*
+ * Releases an empty slab, unless it is the only slab of its class with free objects. That one is
+ * kept as a spare.
+ */
 static void
 slab_release(struct pool *pool, struct pool_chunk *chunk, struct pool_slab *slab)
 {
@@ -283,8 +289,10 @@ skein_alloc_aligned(size_t align, size_t bytes)
     } else {
         size_t object_bytes;
         uint32_t class_index = pool_class(bytes, &object_bytes);
-        /* Slabs begin at multiples of 64 KiB, so a multiple of @align will do; a power of two at
-         * the latest is one. */
+        /* Move up to a class whose size is a multiple of @align. Its objects are aligned, because
+         * slabs begin at multiples of 64 KiB. The search ends at the next power of two at the
+         * latest.
+         */
         while (object_bytes & (align - 1))
             class_index = pool_class(object_bytes + 1, &object_bytes);
         object = alloc_class(pool, class_index, object_bytes);
@@ -387,7 +395,7 @@ skein_owner(const void *object)
     return pool_chunk_of(object)->heap->owner;
 }
 
-/* ---- figures and failures ---- */
+/* ---- statistics and fault injection ---- */
 
 void
 skein_memory_stats_read(struct skein_memory_stats *out_stats)

@@ -12,16 +12,19 @@
  *   heap.roomy          -> chunks that have a free slab
  *   heap.remote         -> objects freed by others, linked through their first word
  *
- * A chunk is one of three kinds: 31 slabs of 64 KiB for classes up to 8 KiB; one slab of a larger
- * class over all of it; or one large object, and then it is longer than 2 MiB, the object beginning
- * in its first 64 KiB. So the chunk of every object is its address, masked.
+ * A chunk is 2 MiB, and holds either 31 slabs of 64 KiB for the classes up to 8 KiB, or a single
+ * slab of a larger class. A third kind holds one large object right after its header, and may be
+ * longer. Every object thus begins in the first 2 MiB of its chunk, and masking its address finds
+ * the chunk.
  *
- * Partners: `remote` in pool_push_remote with pool_take_remote.
+ * Memory ordering: the release of `remote` in push_remote pairs with the acquire in
+ * pool_take_remote.
  */
 
 #define POOL_CHUNK_BYTES ((size_t)2 << 20)
 #define POOL_SLAB_BYTES ((size_t)64 << 10)
-#define POOL_SLAB_COUNT (POOL_CHUNK_BYTES / POOL_SLAB_BYTES) /* the header's place is the first */
+/* The chunk's header takes the place of the first slab. */
+#define POOL_SLAB_COUNT (POOL_CHUNK_BYTES / POOL_SLAB_BYTES)
 #define POOL_SMALL_BYTES_MAX ((size_t)8 << 10)
 #define POOL_MEDIUM_BYTES_MAX ((size_t)256 << 10)
 /* Classes from 16 bytes to 256 KiB. */
@@ -31,11 +34,11 @@ enum pool_chunk_kind { POOL_CHUNK_SMALL, POOL_CHUNK_MEDIUM, POOL_CHUNK_LARGE };
 
 struct pool_slab {
     struct skein_list link; /* in heap.partial */
-    void *free;             /* objects that were used and freed */
+    void *free;             /* the list of freed objects */
     char *base;
     uint32_t object_bytes;
     uint32_t object_count;
-    uint32_t fresh_count; /* objects never used so far begin here */
+    uint32_t fresh_count; /* the index of the first object that was never allocated */
     uint32_t used_count;
     uint32_t class_index;
     bool in_use;
@@ -45,11 +48,11 @@ struct pool_chunk {
     uint64_t magic;
     struct pool *heap;
     enum pool_chunk_kind kind;
-    size_t bytes;                 /* of the mapping, or of what the arena gave */
-    void *block;                  /* what the arena gave; NULL: it is a mapping */
-    struct skein_list link;       /* all chunks of the heap */
-    struct skein_list roomy_link; /* small ones with a free slab */
-    size_t large_bytes;           /* of the one object */
+    size_t bytes;                 /* the size of the chunk */
+    void *block;                  /* the arena's allocation, or NULL if the chunk is a mapping */
+    struct skein_list link;       /* in heap.chunks */
+    struct skein_list roomy_link; /* in heap.roomy, if this is a small chunk with a free slab */
+    size_t large_bytes;           /* the size of a large chunk's object */
     uint32_t slab_used_count;
     struct pool_slab slabs[POOL_SLAB_COUNT];
 };
@@ -72,10 +75,10 @@ struct pool {
 
 /* pool_open - a heap for shard @owner. @node: a NUMA node, or -1. */
 struct pool *pool_open(unsigned owner, int node, uint64_t held_bytes_max);
-/* pool_close - with all objects that are left. NULL is allowed. */
+/* pool_close - free the heap, including all objects that remain in it. NULL is allowed. */
 void pool_close(struct pool *pool);
 
-/* pool_take_remote - what others have freed is free. */
+/* pool_take_remote - reclaim the objects that other threads have freed. */
 void pool_take_remote(struct pool *pool);
 static inline bool
 pool_has_remote(const struct pool *pool)
@@ -83,16 +86,23 @@ pool_has_remote(const struct pool *pool)
     return __atomic_load_n(&pool->remote, __ATOMIC_RELAXED) != NULL;
 }
 
-/* pool_class - the class of a size up to POOL_MEDIUM_BYTES_MAX; its object's size. Pure. */
+/*
+ * pool_class - return the size class for @bytes, which is at most POOL_MEDIUM_BYTES_MAX, and store
+ * the size of its objects. This is a pure function.
+ */
 uint32_t pool_class(size_t bytes, size_t *out_object_bytes);
 
-/* pool_object_bytes - what an object of @bytes takes, of any size; UINT64_MAX: none is so large.
- * Pure. */
+/*
+ * pool_object_bytes - return the size to which an allocation of @bytes is rounded up, or UINT64_MAX
+ * if it is too large. This is a pure function.
+ */
 uint64_t pool_object_bytes(size_t bytes);
 
 /* ---- heap_chunk.c ---- */
-/* pool_chunk_open - a chunk, in heap.chunks; @bytes: a multiple of POOL_CHUNK_BYTES. NULL: a limit
- * is reached. */
+/*
+ * pool_chunk_open - allocate a chunk of @bytes, a multiple of POOL_CHUNK_BYTES, and add it to
+ * heap.chunks. Returns NULL if a limit is reached.
+ */
 struct pool_chunk *pool_chunk_open(struct pool *pool, enum pool_chunk_kind kind, size_t bytes);
 void pool_chunk_close(struct pool_chunk *chunk);
 static inline struct pool_chunk *
@@ -100,7 +110,10 @@ pool_chunk_of(const void *object)
 {
     return (struct pool_chunk *)((uintptr_t)object & ~(uintptr_t)(POOL_CHUNK_BYTES - 1));
 }
-/* pool_map / pool_unmap - @bytes aligned to POOL_CHUNK_BYTES, bound to @node; NULL: none. */
+/*
+ * pool_map - map @bytes, aligned to POOL_CHUNK_BYTES, preferably on the NUMA @node. With @reserved,
+ * it uses the system's reserved huge pages. Returns NULL on failure.
+ */
 void *pool_map(size_t bytes, int node, bool reserved);
 void pool_unmap(void *p, size_t bytes);
 

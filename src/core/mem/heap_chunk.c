@@ -21,7 +21,9 @@ bind(void *p, size_t bytes, int node)
 {
 #if HAVE_MEMPOLICY
     unsigned long mask = 1ul << node;
-    /* Without the right or the memory it stays where the kernel puts it: slower, not wrong. */
+    /* Ignore a failure for lack of permission or memory. The pages then stay where the kernel puts
+     * them, which is only slower.
+     */
     long rc = syscall(SYS_mbind, p, bytes, MPOL_PREFERRED, &mask, sizeof(mask) * 8, 0);
     (void)rc;
 #endif
@@ -63,7 +65,10 @@ pool_unmap(void *p, size_t bytes)
     skein_assert(rc == 0);
 }
 
-/* In the simulator: from the node's arena, which knows no such alignment. */
+/*
+ * In the simulator, chunks come from the node's arena. It cannot align this far, so allocate extra
+ * and align by hand.
+ */
 static struct pool_chunk *
 from_arena(size_t bytes, void **out_block)
 {

@@ -8,7 +8,7 @@
 #include "skein/bytes.h"
 #include "skein/memory.h"
 
-/* In one piece: the record, then the bytes. */
+/* The header and the bytes are one allocation, so one call frees both. */
 static void
 drop_alloc(struct bytes_owned *owned)
 {
@@ -40,9 +40,9 @@ skein_bytes_copy(const void *data, size_t count, struct skein_bytes *out_bytes)
     return rc;
 }
 
-/* The bytes lie elsewhere. */
+/* The owner record for bytes that the caller has allocated. */
 struct wrapper {
-    struct bytes_owned owned; /* first */
+    struct bytes_owned owned; /* must be the first member */
     void (*drop)(void *context);
 };
 

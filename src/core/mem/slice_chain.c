@@ -27,7 +27,7 @@ skein_chain_deinit(struct skein_chain *chain)
     *chain = (struct skein_chain){.view_count_max = chain->view_count_max};
 }
 
-/* Room for @more views behind the last one. */
+/* Makes space for @more views after the last one. */
 static int
 make_room(struct skein_chain *chain, size_t more)
 {
@@ -77,7 +77,7 @@ skein_chain_push(struct skein_chain *chain, struct skein_bytes bytes)
     return 0;
 }
 
-/* How many views hold the first @count bytes, the last one perhaps in part. */
+/* Returns how many views the first @count bytes span. */
 static size_t
 views_of(const struct skein_chain *chain, size_t count)
 {

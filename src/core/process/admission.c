@@ -9,22 +9,28 @@
 #define RESERVE_DIVISOR 6u
 #define RESERVE_BYTES_MAX (UINT64_C(512) << 20)
 
-/* What each use must leave free, in eighths of the reserve. memory.high only slows a process down,
- * so what it needs to return and delete its data may go beyond that limit. */
+/*
+ * How much each use must leave free, in eighths of the reserve. Exceeding memory.high only slows a
+ * process down, so the uses that it needs in order to return and delete its data may go beyond that
+ * limit (may_be_throttled).
+ */
 static const struct {
     unsigned eighths;
     bool may_be_throttled;
 } rules[MEMORY_USE_COUNT] = {
-    /* Nobody has measured its next entry, which was admitted for the parent alone. */
+    /* A split leaves the most free, because the partition's next entry was admitted for the parent
+     * alone, without allowing for the copy.
+     */
     [MEMORY_FOR_SPLIT] = {12, false},
-    /* A full cache must still take large writes. */
+    /* A cache leaves more than a large write does, so that a full cache still accepts such writes.
+     */
     [MEMORY_FOR_CACHE] = {10, false},
     [MEMORY_FOR_LARGE_WRITE] = {8, false},
-    /* Background work ends before any small write is refused. */
+    /* Background work is refused before any small write is. */
     [MEMORY_FOR_SNAPSHOT] = {4, false},
     [MEMORY_FOR_BUFFER] = {4, true},
     [MEMORY_FOR_SMALL_WRITE] = {2, false},
-    /* Deleting data needs fibers too. */
+    /* Stacks are refused last, because deleting data needs fibers too. */
     [MEMORY_FOR_STACK] = {1, true},
 };
 

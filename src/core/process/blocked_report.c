@@ -15,8 +15,10 @@
 #include "core/sched/internal.h"
 #include "obs/log_thread.h"
 
-/* The shard may wake up at any moment and free what we are reading. A copy through a pipe then
- * fails instead of crashing. The raw call keeps the sanitizers from reporting that race. */
+/*
+ * Copies memory that the shard may free at any moment, if it wakes up. A copy through a pipe then
+ * fails instead of crashing. The raw system call keeps the sanitizers from reporting that race.
+ */
 static bool
 copy_safely(const int pipe_ends[2], void *to, const void *from, size_t bytes)
 {
@@ -53,7 +55,9 @@ choose_sink(struct blocked_report *report, const int pipe_ends[2], const void *v
     struct skein_log_sink copy;
     const struct skein_log_sink *sink = load_pointer(pipe_ends, variable);
     if (!sink) {
-        /* A tool without a log may well wait for its terminal or a pipe, but not for a lock. */
+        /* The program has no log sink. Such a tool may legitimately block on its terminal or a
+         * pipe, so report only a wait for a lock.
+         */
         if (!strstr(report->wait, "futex"))
             report->sink.write = NULL;
         return;

@@ -29,8 +29,11 @@ number_after(const char *line, const char *prefix)
     return at ? strtoull(at + strlen(prefix), NULL, 10) : 0;
 }
 
-/* Each block may be left with a remainder that is just too small for a request. The bin of unsorted
- * blocks mixes all sizes, so there the largest block alone can give the better bound. */
+/*
+ * Returns a lower bound on the bytes that a bin can supply, assuming that each block is left with a
+ * remainder just too small for a request. The bin of unsorted blocks mixes all sizes, so there the
+ * largest block alone can give the better bound.
+ */
 static uint64_t
 usable_in_bin(const char *line, uint64_t request_bytes)
 {

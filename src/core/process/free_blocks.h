@@ -4,8 +4,11 @@
 
 #include <stdint.h>
 
-/* free_blocks_usable_bytes - how much malloc can surely give, in requests of up to @request_bytes,
- * without asking the kernel for more. It walks over all free blocks. Returns 0 without glibc. */
+/*
+ * free_blocks_usable_bytes - return a lower bound on what malloc can supply, in requests of up to
+ * @request_bytes, without asking the kernel for more. It walks over all free blocks. Returns 0
+ * without glibc.
+ */
 uint64_t free_blocks_usable_bytes(uint64_t request_bytes);
 
 #endif

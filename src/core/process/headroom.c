@@ -1,6 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* How much more memory the kernel will give this process. Each kind of limit counts something else:
- * a cgroup the pages that were touched, and the resource limits those that are mapped. */
+/*
+ * Measures how much more memory the kernel will give this process. The kinds of limit count
+ * different things: a cgroup counts the pages that were touched, and the resource limits count
+ * those that are mapped.
+ */
 #include "core/process/headroom.h"
 
 #include <fcntl.h>
@@ -20,18 +23,22 @@
 #include "skein/shard.h"
 
 #define READ_LIMITS_NS SECOND_NS
-/* A cgroup kills without warning, and one small write can touch a new huge page in each of several
- * heaps. So this much of its limit, but at most this part, always counts as used. */
+/*
+ * A cgroup kills without warning, and one small write can touch a new huge page in each of several
+ * heaps. So a safety margin of 8 MiB, or 1/16 of the limit if that is less, always counts as used.
+ */
 #define UNSEEN_BYTES_MAX (UINT64_C(8) << 20)
 #define UNSEEN_DIVISOR 16u
-/* It stands for no limit, and is never the lowest. */
+/* The value for "no limit", which is higher than any real limit. */
 #define NO_LIMIT (2 * HEADROOM_UNLIMITED)
 /* Requests up to this size are admitted without a check of their own. */
 #define REQUEST_BYTES (UINT64_C(512) << 10)
-/* Counting the free blocks walks over all of them, and gets at most this part of the time. */
+/* Counting malloc's free blocks walks over all of them, so it may use at most 1/50 of the time. */
 #define COUNT_TIME_SHARE 50u
-/* A longer walk holds clients up, as after a split has freed every other row. While much memory is
- * left anyway, such walks get a far smaller part. */
+/*
+ * A walk that takes longer than this delays clients, as it does after a split has freed every other
+ * row. While much memory is left anyway, such walks may use only 1/2000 of the time.
+ */
 #define SLOW_COUNT_NS UINT64_C(10000000)
 #define SLOW_COUNT_TIME_SHARE 2000u
 
@@ -47,7 +54,7 @@ static _Atomic uint64_t data_bytes_max, mapped_bytes_max;
 static _Atomic uint64_t kernel_bytes, throttled_bytes, next_read_ns;
 static _Atomic uint64_t free_heap_bytes, counted_data_bytes, next_count_ns, slow_until_ns;
 
-/* A thread asks for its first stack before it is a shard. */
+/* Reads the clock directly, because a thread allocates its first stack before it is a shard. */
 static uint64_t
 clock_ns(clockid_t clock)
 {
@@ -56,10 +63,15 @@ clock_ns(clockid_t clock)
     return (uint64_t)now.tv_sec * 1000000000 + (uint64_t)now.tv_nsec;
 }
 
-/* A resource limit counts malloc's free blocks as used. Those that can take any ordinary request
- * count as free here, but only by half, because they may lie in another thread's heap or be too
- * small for a large value. A count that is out of date promises memory that is gone, so only
- * processor time delays the next, and what was given back since is taken off. */
+/*
+ * Estimates how much of malloc's free memory can be reused, since a resource limit counts it as
+ * used. Only blocks that can serve any ordinary request count, and only by half, because they may
+ * lie in another thread's heap or be too small for a large value.
+ *
+ * A stale count would promise memory that is gone. So the pause before the next count follows from
+ * the CPU time of this one, not its elapsed time, and memory that was returned to the kernel since
+ * is subtracted.
+ */
 static uint64_t
 reusable_bytes(uint64_t data_bytes)
 {
@@ -83,8 +95,11 @@ hard_limit(void)
     return amount_min(cgroup_bytes_max, amount_min(data_bytes_max, mapped_bytes_max));
 }
 
-/* The pages of files, such as LMDB's, are given back on demand. Free blocks count until they are
- * given back, because a new mapping would be charged beside them. */
+/*
+ * Returns the memory that counts against a cgroup. File pages, such as LMDB's, are excluded, since
+ * the kernel reclaims them on demand. malloc's free blocks count until they are returned to the
+ * kernel, because a new mapping would be charged in addition to them.
+ */
 static uint64_t
 touched_bytes(const uint64_t used[FIELD_COUNT])
 {
@@ -109,7 +124,10 @@ read_used(uint64_t out_used[FIELD_COUNT])
         out_used[i] = strtoull(at, &at, 10) * page_bytes;
 }
 
-/* A large heap takes long to walk, so that waits until it matters. */
+/*
+ * Returns whether to count malloc's free blocks. Walking a large heap is slow, so it is done only
+ * when the result matters.
+ */
 static bool
 is_worth_counting(const uint64_t used[FIELD_COUNT])
 {
@@ -166,13 +184,13 @@ prepare(void)
     uint64_t used[FIELD_COUNT] = {0};
     if (statm_fd >= 0)
         read_used(used);
-    /* A sandbox may report zeros, by which all memory would seem free for ever. */
+    /* A sandbox may report zeros, which would make all memory always look free. */
     is_measurable = used[DATA] > 0;
     read_limits();
     next_read_ns = clock_ns(CLOCK_MONOTONIC) + READ_LIMITS_NS;
 }
 
-/* A container can be resized while it runs. */
+/* Reads the limits again once a second, because a container can be resized while it runs. */
 static void
 follow_limits(void)
 {
@@ -183,7 +201,7 @@ follow_limits(void)
         read_limits();
 }
 
-/* **Returns** false outside a simulation. */
+/* Gets the simulated limit and usage. **Returns** false outside a simulation. */
 static bool
 ask_simulator(uint64_t *out_limit_bytes, uint64_t *out_used_bytes)
 {

@@ -14,20 +14,24 @@
 
 struct headroom_limits {
     uint64_t hard_bytes;  /* the lowest of memory.max and the resource limits; 0: none */
-    uint64_t limit_bytes; /* the lower of that and memory.high; 0: none */
-    /* The lower of that and the machine's memory; 0 where the memory in use cannot be measured. */
+    uint64_t limit_bytes; /* the lower of hard_bytes and memory.high; 0: none */
+    /* The lower of limit_bytes and the machine's memory, or 0 where the memory in use cannot be
+     * measured.
+     */
     uint64_t bound_bytes;
     uint64_t throttled_bytes; /* as in struct memory_figures, at the last measurement */
 };
 
 struct headroom_limits headroom_limits(void);
-/* headroom_measure - what is left below the hard limit. It takes some microseconds. */
+/* headroom_measure - return the bytes left below the hard limit. It takes a few microseconds. */
 uint64_t headroom_measure(void);
 /* headroom_available - measure, and return admission_available for @use. */
 int64_t headroom_available(enum memory_use use);
 
-/* headroom_tool_bytes - how much data an offline tool holds in memory. Its tables may take twice
- * that, and a node may run beside it. */
+/*
+ * headroom_tool_bytes - return how much data an offline tool should hold in memory. It is only an
+ * eighth of the bound, because the tool's tables may take twice that, and a node may run beside it.
+ */
 static inline uint64_t
 headroom_tool_bytes(void)
 {

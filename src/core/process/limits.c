@@ -65,7 +65,7 @@ sum_fields(FILE *file, const char *const *names)
     return sum;
 }
 
-/* What the kernel cannot take back, unlike its caches. */
+/* Sums the kernel memory in memory.stat that cannot be reclaimed, which excludes caches. */
 static uint64_t
 parse_kernel_bytes(FILE *file)
 {
@@ -113,11 +113,15 @@ cgroup_limit(const char *root, struct controller controller, bool *has_failed)
         cgroup[-1] = '\0';
         if (!unified && !strstr(controllers, controller.name))
             continue;
-        /* A container may see only the root as its own. */
+        /* Check the cgroup and each parent up to the root, since a container may see its own cgroup
+         * as the root.
+         */
         for (char *end = cgroup + strcspn(cgroup, "\n"); end; end = strrchr(cgroup, '/')) {
             *end = '\0';
             least = lower(least, limit_of(root, cgroup, unified, controller, has_failed));
-            /* A parent's statistics include its other children, and cost more to read. */
+            /* Stop at the first statistics found. A parent's include its other children, and cost
+             * more to read.
+             */
             if (least && controller.parse == parse_kernel_bytes)
                 break;
         }
@@ -138,7 +142,10 @@ limits_cgroup_memory(const char *root)
     return cgroup_limit(root, memory_max, &(bool){false});
 }
 
-/* Version 1 charges page tables without listing them, and does not charge sockets. */
+/*
+ * Returns the size of the process's page tables. cgroup v1 charges them without listing them in its
+ * statistics, and does not charge sockets.
+ */
 static uint64_t
 page_table_bytes(const char *root, bool *has_failed)
 {
@@ -190,9 +197,12 @@ limits_memory(void)
                  lower(resource_limit(RLIMIT_DATA), resource_limit(RLIMIT_AS)));
 }
 
-/* Each share is several times what a shard with its helper threads takes before it holds any data.
- * A resource limit also counts stacks and buffers that were never touched, and glibc reserves 64
- * MiB of address space for each thread's heap. */
+/*
+ * `share` is the amount that one shard is allowed for each limit. It is several times what a shard
+ * and its helper threads take before they hold any data. The resource limits get more, because they
+ * also count stacks and buffers that were never touched, and glibc reserves 64 MiB of address space
+ * for each thread's heap.
+ */
 unsigned
 limits_shard_count(const char *root, const char **out_limit)
 {
@@ -227,7 +237,9 @@ skein_memory_limit_bytes(void)
 uint64_t
 limits_address_space(void)
 {
-    /* Under a limit, a trial mapping could take the last room from another thread. */
+    /* If there is a limit, use it instead of probing, because a trial mapping could take the last
+     * address space from another thread.
+     */
     struct rlimit limit;
     if (getrlimit(RLIMIT_AS, &limit) == 0 && limit.rlim_cur != RLIM_INFINITY)
         return limit.rlim_cur / 2;

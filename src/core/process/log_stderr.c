@@ -35,7 +35,7 @@ write_line(void *owner, const char *line, uint64_t line_bytes)
         if (count < 0 && errno == EINTR)
             continue;
         if (count <= 0)
-            return; /* nobody can be told */
+            return; /* there is nowhere to report the error */
         line += count;
         line_bytes -= (uint64_t)count;
     }
@@ -50,7 +50,10 @@ skein_log_stderr(enum skein_log_level level)
                                    .lines_per_second = LINES_PER_SECOND};
 }
 
-/* The variable is inherited even if standard error has been redirected (systemd.exec(5)). */
+/*
+ * Returns whether standard error is the systemd journal. It compares the device and inode, because
+ * JOURNAL_STREAM is inherited even if standard error has been redirected (systemd.exec(5)).
+ */
 static bool
 writes_to_journal(void)
 {
@@ -63,7 +66,9 @@ writes_to_journal(void)
     return strcmp(stream, own) == 0;
 }
 
-/* A sink gets only the line, whose second word is the level. */
+/*
+ * Returns the syslog priority of a line. A sink gets only the text, whose second word is the level.
+ */
 static int
 priority_of(const char *line, size_t line_bytes)
 {

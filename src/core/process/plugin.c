@@ -9,11 +9,15 @@
 
 #define OWN_STEM "/libskein-core"
 
-/* The file of this code. Empty unless that is the shared library: a static program that loaded a
- * plug-in would get a second runtime with it. */
+/*
+ * The path of the shared library that contains this code. It is empty in a static program, which
+ * must not load plug-ins, because they would bring in a second copy of the runtime.
+ */
 static char own_path[PATH_MAX];
 
-/* At load time, because the loader's path may be relative to a directory that the program leaves.
+/*
+ * Resolves the path at load time, because the loader's path may be relative and the program may
+ * change its working directory.
  */
 __attribute__((constructor)) static void
 find_own_path(void)
@@ -37,7 +41,9 @@ plugin_load(struct plugin *plugin, char *out_why, size_t why_bytes)
                  plugin->name);
         return NULL;
     }
-    /* The same folder and the same version, so that it belongs to this very installation. */
+    /* Use the directory and the version suffix of the core library, so that the plug-in comes from
+     * the same installation.
+     */
     char path[PATH_MAX + 64];
     snprintf(path, sizeof(path), "%.*s/libskein-%s%s", (int)(file - own_path), own_path,
              plugin->name, file + strlen(OWN_STEM));

@@ -5,16 +5,16 @@
 #include <stddef.h>
 
 /*
- * A plug-in is a part of the library that a URL chooses at run time, such as a database driver. A
- * program that never names it must not load its outside libraries.
+ * A plug-in is a part of the library that a URL selects at run time, such as a database driver. A
+ * program that never uses the plug-in must not load the third-party libraries that it depends on.
  *
  * The code refers to the plug-in's table of functions like to any other. In the installed parts,
  * tools/pack-libraries makes that reference weak, so it is NULL unless the program links the
  * plug-in. The shared library libskein-NAME is then loaded on first use, and never unloaded.
  */
 struct plugin {
-    const char *name;          /* of the part */
-    const char *symbol;        /* of the table, as installed */
+    const char *name;          /* the NAME in libskein-NAME */
+    const char *symbol;        /* the table's symbol in the installed library */
     const void *_Atomic table; /* NULL until loaded */
 };
 

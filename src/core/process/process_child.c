@@ -28,20 +28,21 @@
 
 /* waitid's P_PIDFD, which older headers lack. */
 #define WAIT_PIDFD ((idtype_t)3)
-/* Reads and writes that need not wait, after which the other fibers run. */
+/* After this many reads and writes on a child's pipes, the fiber yields to the others. */
 #define CALLS_AT_ONCE 16u
-/* Without a pidfd, a child's end is noticed by asking this often. */
+/* Without a pidfd, the child's exit is detected by polling at this interval. */
 #define REAP_NS UINT64_C(5000000)
 
 struct skein_child {
-    uint64_t magic; /* base/usage.h */
+    uint64_t magic; /* detects misuse; see base/usage.h */
     pid_t pid;
     int pidfd;
     int pipes[3]; /* this process's ends; -1: none */
     uint32_t call_count;
-    struct skein_list writers; /* struct writer: those that wait for room in its input */
+    /* Struct writer: the fibers that wait to write to the child's input. */
+    struct skein_list writers;
     bool ended;
-    bool status_lost; /* another wait took it, or the kernel because SIGCHLD is ignored */
+    bool status_lost; /* another wait reaped the child, or the kernel did as SIGCHLD is ignored */
     struct skein_child_status status;
 };
 
@@ -52,10 +53,10 @@ struct launch {
     char *const *envp;
     int fds[3]; /* the child's ends */
     pid_t parent;
-    volatile int failure; /* errno of what did not work */
+    volatile int failure; /* the errno of the step that failed */
 };
 
-/* In the child: system calls only. */
+/* Runs in the child between fork and exec, and so may make only system calls. */
 static int
 prepare_child(const struct launch *launch)
 {
@@ -81,7 +82,9 @@ prepare_child(const struct launch *launch)
     }
     if (options->directory && chdir(options->directory) < 0)
         return errno;
-    /* First out of each other's way, then into their places. */
+    /* Duplicate the descriptors above 2 first, so that the dup2 calls below cannot overwrite one
+     * that is still needed.
+     */
     for (int i = 0; i < 3; i++) {
         fds[i] = fcntl(launch->fds[i], F_DUPFD_CLOEXEC, 3);
         if (fds[i] < 0)
@@ -96,14 +99,16 @@ prepare_child(const struct launch *launch)
 }
 
 #if HAVE_PIDFD
-/* vfork: the thread waits until the child has its own memory, which costs less than copying the
- * tables of this one's. The child returns to nowhere. */
+/*
+ * Uses vfork, which blocks this thread until the child calls exec. That costs less than copying
+ * this process's page tables. The child must never return from this function.
+ */
 __attribute__((noinline)) static pid_t
 launch_child(struct launch *launch)
 {
     sigset_t all, before;
     sigfillset(&all);
-    /* A handler of ours must not run in the child. */
+    /* Block all signals, because our handlers must not run in the child. */
     pthread_sigmask(SIG_SETMASK, &all, &before);
     pid_t pid = vfork();
     if (pid == 0) {
@@ -157,8 +162,10 @@ close_if(int *fd)
     *fd = -1;
 }
 
-/* The child's end of one stream in launch->fds, this process's in child->pipes. @out_own: whether
- * the child's end is to be closed here. */
+/*
+ * Sets up one standard stream: stores the child's end in launch->fds, and this process's end in
+ * child->pipes. @out_own tells whether this process must close the child's end after the launch.
+ */
 static int
 wire(struct skein_child *child, struct launch *launch, int stream, bool *out_own)
 {
@@ -201,7 +208,7 @@ start(struct skein_child *child, struct launch *launch)
     if (rc == 0) {
         child->pid = launch_child(launch);
         rc = -launch->failure;
-        /* One that could not become the program has ended: take its status. */
+        /* A child that failed before or in exec has exited, so reap it. */
         if (rc < 0 && child->pid > 0)
             while (waitpid(child->pid, NULL, 0) < 0 && errno == EINTR)
                 ;
@@ -255,7 +262,7 @@ skein_child_open(struct skein_child **out_child, const struct skein_child_option
                 "fix=\"run that code in node_main\"");
         return -ENOSYS;
     }
-    /* execve's arguments are not const, and not changed. */
+    /* execve does not change its arguments, although they are not declared const. */
     launch.argv = (char *const *)(uintptr_t)options->argv;
     launch.envp = options->envp ? (char *const *)(uintptr_t)options->envp : environ;
     struct skein_child *child = mem_zalloc(sizeof(*child));
@@ -299,7 +306,10 @@ wait_readable(int fd, uint64_t deadline_ns)
     return (int)await_op(&op, deadline_ns);
 }
 
-/* A child that is faster always has something, or room, and who talks to it never waits. */
+/*
+ * Yields now and then. With a fast child, reads and writes never have to wait, and would starve the
+ * other fibers.
+ */
 static void
 let_others_run(struct skein_child *child)
 {
@@ -393,13 +403,15 @@ skein_child_end_input(struct skein_child *child)
 {
     OBJECT_CHECK(child);
     struct backend *backend = skein_shard_backend();
-    /* A backend must not wait for a descriptor that is closed behind its back. */
+    /* Cancel the writers' polls first, because a backend must not wait for a descriptor that is
+     * closed without its knowledge.
+     */
     list_for_each (link, &child->writers)
         backend->ops->cancel(backend, &LIST_ENTRY(link, struct writer, link)->op);
     close_if(&child->pipes[SKEIN_CHILD_STDIN]);
 }
 
-/* Whether it has ended; its status is taken when it has. */
+/* Returns whether the child has ended, and if so collects its exit status. */
 static bool
 reap(struct skein_child *child)
 {
@@ -455,7 +467,8 @@ skein_child_kill(struct skein_child *child, int number)
 #if HAVE_PIDFD
     long rc = syscall(SYS_pidfd_send_signal, child->pidfd, number, NULL, 0);
 #else
-    long rc = kill(child->pid, number); /* its number is not reused until it is reaped */
+    /* Safe, because the pid is not reused until the child is reaped. */
+    long rc = kill(child->pid, number);
 #endif
     if (rc == 0 || errno == ESRCH)
         return 0;

@@ -3,9 +3,11 @@
 #include "core/sched/internal.h"
 #include "skein/process.h"
 
-/* What a resource gets, once cancelled, to return. */
+/* How long a resource's stop function may take to return after it has been cancelled. */
 #define GRACE_NS UINT64_C(1000000000)
-/* The grace passes in steps, so that a pause of the whole process uses up only one. */
+/*
+ * The grace period is counted in steps, so that a pause of the whole process uses up only one step.
+ */
 #define GRACE_STEP_COUNT 10u
 
 struct resource {
@@ -14,15 +16,15 @@ struct resource {
     uint64_t timeout_ns, deadline_ns;
     int (*stop)(void *arg, uint64_t deadline_ns);
     void *arg;
-    bool homeless; /* there was no fiber for it */
+    bool homeless; /* no fiber could be spawned, so it is stopped in the caller's fiber */
     bool returned, cancelled;
-    struct skein_scope scope; /* its fiber alone, so that it is cancelled alone */
+    struct skein_scope scope; /* holds only this resource's fiber, to cancel it separately */
     uint64_t grace_step_end_ns;
     uint32_t grace_step_count;
 };
 
 struct skein_shutdown {
-    uint64_t magic; /* base/usage.h */
+    uint64_t magic; /* detects misuse; see base/usage.h */
     struct resource resources[SKEIN_SHUTDOWN_RESOURCES_MAX];
     size_t count;
     struct skein_waitq changed;
@@ -88,7 +90,10 @@ begin(struct resource *resource)
                                      SKEIN_STACK_LARGE) < 0;
 }
 
-/* In the caller's fiber, whose shield would hold the deadline off. */
+/*
+ * Runs a stop function in the caller's fiber. The fiber's shield is lifted meanwhile, because it
+ * would disable the deadline.
+ */
 static void
 stop_here(struct resource *resource)
 {
@@ -103,8 +108,11 @@ stop_here(struct resource *resource)
     self->cancelled |= cancelled;
 }
 
-/* What there is to do about those that are late. Returns whether something of the phase is left;
- * @out_next_ns: when to look again. */
+/*
+ * Cancels the resources of @phase that have missed their deadline, and flags them as stuck after
+ * the grace period. Returns whether any is still stopping, and stores the time of the next check in
+ * @out_next_ns.
+ */
 static bool
 tend(struct skein_shutdown *shutdown, enum skein_shutdown_phase phase, uint64_t *out_next_ns)
 {

@@ -20,10 +20,10 @@
 #endif
 
 struct skein_signals {
-    uint64_t magic;     /* base/usage.h */
+    uint64_t magic;     /* detects misuse; see base/usage.h */
     int fd;             /* -1 in a simulated program */
-    uint64_t simulated; /* its signals, as bits */
-    sigset_t changed;   /* those whose blocking is to be undone */
+    uint64_t simulated; /* in a simulated program, the bit mask of the watched signals */
+    sigset_t changed;   /* the signals whose blocking must be restored at close */
 #if !HAVE_SIGNALFD
     int write_fd;
     sigset_t handled;

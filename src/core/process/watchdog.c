@@ -23,7 +23,7 @@
 
 #define TICK_NS (500 * MS_NS)
 
-#ifdef __APPLE__ /* its condition variables have no other clock */
+#ifdef __APPLE__ /* macOS condition variables support no other clock */
 #define TICK_CLOCK CLOCK_REALTIME
 #else
 #define TICK_CLOCK CLOCK_MONOTONIC
@@ -35,9 +35,9 @@ struct watchdog {
     bool has_thread;
 
     pthread_mutex_t lock;
-    pthread_cond_t emptied; /* exists as long as the thread */
+    pthread_cond_t emptied; /* initialized only while the thread exists */
     struct skein_list entries;
-    uint64_t stopping_ns; /* since the signal was seen */
+    uint64_t stopping_ns; /* the time since the shutdown signal was seen */
     pthread_t reporter;
     bool has_reporter;
 
@@ -49,7 +49,10 @@ struct watchdog {
 
 static struct watchdog watchdog;
 
-/* A forked child has none of the threads, and starts anew if it runs a shard. */
+/*
+ * Also runs in a forked child, which has none of the threads and starts a new watchdog if it runs a
+ * shard.
+ */
 static void
 reset(void)
 {
@@ -99,7 +102,10 @@ report(const struct watchdog_entry *entry, bool ends_process)
     return watchdog.has_reporter;
 }
 
-/* This is as safe as a crash: whatever a node has acknowledged is on disk. */
+/*
+ * Reports the blocked shard and exits. That is as safe as a crash, because whatever a node has
+ * acknowledged is on disk.
+ */
 static _Noreturn void
 end_process(const struct watchdog_entry *entry)
 {
@@ -115,9 +121,11 @@ end_process(const struct watchdog_entry *entry)
     _exit(1);
 }
 
-/* A turn that began after the signal may be the shutdown's own work. A healthy node frees its
- * tables in one turn, whose length grows with the data, so only sleeping counts against such a
- * turn. */
+/*
+ * Returns whether a stuck shard has held up the shutdown for too long. A turn that began after the
+ * signal may be the shutdown's own work: a healthy node frees its tables in one turn, whose length
+ * grows with the data. So for such a turn, only the time asleep counts.
+ */
 static bool
 prevents_shutdown(const struct watchdog_entry *entry, uint64_t timeout_ns)
 {
@@ -146,7 +154,9 @@ check(struct watchdog_entry *entry, uint64_t timeout_ns)
         return;
     if (prevents_shutdown(entry, timeout_ns))
         end_process(entry);
-    /* The stall detector reports a shard that computes, with a backtrace. */
+    /* Report only a sleeping shard. The stall detector reports a shard that is computing, with a
+     * backtrace.
+     */
     if (!is_runnable && entry->stuck_ns >= entry->report_ns && report(entry, false))
         entry->report_ns = entry->stuck_ns + STALL_PERIOD_NS;
 }
@@ -232,7 +242,8 @@ watchdog_remove(struct watchdog_entry *entry)
     pthread_t reporter = watchdog.reporter;
     watchdog.has_reporter = false;
     pthread_mutex_unlock(&watchdog.lock);
-    /* The shard's sink may be freed once this function has returned. */
+    /* Wait for the reporter, because the shard's sink may be freed once this function has returned.
+     */
     if (had_reporter)
         pthread_join(reporter, NULL);
     if (is_last && watchdog.has_thread) {
@@ -248,8 +259,9 @@ void
 watchdog_limit_shutdown(uint64_t timeout_ns)
 {
     set_up_once();
+    /* Ignore an earlier signal, which the program handled itself. */
     if (atomic_exchange(&watchdog.shutdown_timeout_ns, timeout_ns) == 0)
-        watchdog.is_stopping = false; /* an earlier signal was the program's own affair */
+        watchdog.is_stopping = false;
 }
 
 void

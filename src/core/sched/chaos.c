@@ -3,7 +3,7 @@
 
 #include "base/mem.h"
 
-/* How far a fiber may overtake others in the run queue. */
+/* The most fibers that a newly ready fiber may overtake in the run queue. */
 #define MOVE_COUNT_MAX 8
 
 void
@@ -69,7 +69,9 @@ chaos_count(struct skein_fiber *fiber)
     struct chaos_state *chaos = fiber->shard->chaos;
     if (++chaos->options->suspension_count != chaos->options->cancel_at)
         return;
-    /* The one that parks is not parked yet; when it is main itself the next turn cancels it. */
+    /* This fiber is about to park and cannot be interrupted yet. So if it is the main fiber, cancel
+     * it from a timer in the next turn.
+     */
     if (fiber->scope == &fiber->shard->main_scope)
         timer_arm(&fiber->shard->timers, &chaos->timer, 0, cancel_main);
     else

@@ -6,12 +6,12 @@
 #include "core/sched/internal.h"
 
 /*
- * Schedules that are allowed and rare (struct skein_chaos), for tests. Off, which it is in every
- * program that does not ask for it, a branch on one pointer is all there is of it:
+ * Chaos scheduling for tests (struct skein_chaos) produces schedules that are legal but rare. It is
+ * off unless a program asks for it, and each of these hooks then costs one branch:
  *
- *   chaos_point       at the beginning of a call that may suspend but need not: now it may yield
- *   chaos_suspends    a fiber is about to park: it is counted, and may be the one that cancels main
- *   chaos_pushed      a fiber became ready: it changes places with others
+ *   chaos_point     starts a call that may suspend but need not; it sometimes yields
+ *   chaos_suspends  counts a fiber that is about to park, and cancels main at the chosen count
+ *   chaos_pushed    moves a fiber that has become ready ahead of some others
  */
 
 struct chaos_state {
@@ -20,7 +20,7 @@ struct chaos_state {
     struct skein_timer_node timer; /* cancels main in the next turn */
 };
 
-/* chaos_open - NULL options: none. */
+/* chaos_open - enable chaos scheduling on @shard, unless @options is NULL. */
 void chaos_open(struct skein_shard *shard, struct skein_chaos *options);
 void chaos_close(struct skein_shard *shard);
 

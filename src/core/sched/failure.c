@@ -106,7 +106,8 @@ failure_record(int rc, unsigned flags, const char *format, ...)
     entry->number = ++failures->recorded_count;
     failures->entries = entry;
     entry->failure.code = rc;
-    /* The handler may return the result of the earlier call, so its possible effect still counts.
+    /* Keep FAILURE_MAY_HAVE_ACTED from an earlier failure with the same code, because the handler
+     * may return the result of that earlier call.
      */
     entry->failure.flags = flags | (entry->failure.flags & FAILURE_MAY_HAVE_ACTED);
     va_list arguments;

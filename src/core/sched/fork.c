@@ -11,8 +11,11 @@
     "start "                                                                                  \
     "programs with skein_child_open, or fork before the shard runs"
 
-/* The shard that this thread ran last, and the one that it had run before a fork. They may have
- * been closed, so they are only compared. */
+/*
+ * `entered` is the shard that this thread ran last. In a forked child, `inherited` is the shard
+ * that it ran before the fork. Either may have been closed, so they are only compared and never
+ * dereferenced.
+ */
 static __thread const struct skein_shard *entered, *inherited;
 
 static void
@@ -27,7 +30,10 @@ refuse_wait(struct backend *backend, uint64_t deadline_ns)
     usage_fail("fork", FORK_TEXT);
 }
 
-/* An op is refused before it is written to the parent's ring. The clocks still work. */
+/*
+ * Replaces the backend's functions in the child, so that an op ends the process before it is
+ * written to the parent's ring. The clocks still work.
+ */
 static void
 after_fork_in_child(void)
 {
@@ -58,7 +64,8 @@ fork_check_entry(const struct skein_shard *shard)
     static pthread_once_t once = PTHREAD_ONCE_INIT;
     if (shard == inherited)
         usage_fail("fork", FORK_TEXT);
-    /* A simulated shard is only memory, which the child has. */
+    /* A simulated shard needs no check, because it consists only of memory, which a child inherits.
+     */
     if (shard == entered || shard->backend->ops->virtual_time)
         return;
     pthread_once(&once, watch_forks);

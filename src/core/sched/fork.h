@@ -10,9 +10,15 @@
 
 struct skein_shard;
 
-/* fork_check_entry - the calling thread is about to run @shard. */
+/*
+ * fork_check_entry - call this before running @shard. It ends the process if the shard was
+ * inherited through a fork.
+ */
 void fork_check_entry(const struct skein_shard *shard);
-/* fork_forget - @shard is being opened or closed, so its address stands for no earlier shard. */
+/*
+ * fork_forget - call this when @shard is opened or closed, so that it is not mistaken for an
+ * earlier shard at the same address.
+ */
 void fork_forget(const struct skein_shard *shard);
 
 #endif

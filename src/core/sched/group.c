@@ -52,7 +52,7 @@ static const struct skein_metric rows[] = {
      SKEIN_FIELD(struct skein_group, stats.shares), .merge = SKEIN_MERGE_MAX},
 };
 
-/* FNV-1a. */
+/* Hashes a group's name with FNV-1a. The tag 0 is reserved for the shard's first group. */
 static uint32_t
 tag_of(const char *name)
 {
@@ -81,7 +81,7 @@ make(struct skein_shard *shard, const char *name, uint32_t shares, struct skein_
     if (parent)
         parent->child_count++;
     struct skein_label label = {"group", group->name};
-    /* A registry that is full has counted it. */
+    /* Ignore a failure: a full metrics registry counts the refusal itself. */
     (void)!skein_metrics_add(shard->metrics, group, rows, BASE_COUNT_OF(rows), &label, 1);
     return group;
 }
@@ -150,7 +150,10 @@ group_deactivate(struct skein_group *group)
         list_remove(&group->parent->active_link);
 }
 
-/* From here on time is measured, for what has been the only group, too. */
+/*
+ * Leaves the fast mode for a single group. From now on run time is measured, for the first group
+ * too.
+ */
 static void
 end_single(struct skein_shard *shard)
 {
@@ -374,7 +377,9 @@ skein_group_stats(const struct skein_group *group, struct skein_group_stats *out
     *out_stats = group->stats;
     if (!group->single)
         return;
-    /* The only group runs whenever the shard does not sleep. */
+    /* A single group's run time is not measured. It is all the time in which the shard did not
+     * sleep.
+     */
     uint64_t age_ns = shard->backend->ops->now_ns(shard->backend) - shard->stats.opened_ns;
     out_stats->run_ns = age_ns > shard->stats.sleep_ns ? age_ns - shard->stats.sleep_ns : 0;
 }
@@ -384,7 +389,9 @@ skein_should_yield(void)
 {
     struct skein_shard *shard = shard_current;
     struct shard_watch *watch = &shard->watch;
-    /* A timer would be cheaper to ask, but its signal would cut a later blocking call short. */
+    /* Read the clock. A flag set by a timer would be cheaper, but the timer's signal would
+     * interrupt a later blocking call.
+     */
     if (watch->used_up || shard->backend->ops->virtual_time)
         return watch->used_up;
     uint64_t now_ns = shard->backend->ops->now_ns(shard->backend);

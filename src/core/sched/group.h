@@ -8,11 +8,12 @@
 #include "skein/group.h"
 
 /*
- * The inside of scheduling groups.
+ * The internals of scheduling groups.
  *
- * Two levels of *entities*: groups and, below a parent, its nested groups. Each level has a list of
- * those that are active (have something ready below them) and a floor: the virtual time of the
- * entity that ran last, below which nobody enters.
+ * Groups form two levels: the top-level groups of a shard, and the groups nested in a parent. Each
+ * level has a list of its active groups, which are those that contain a ready fiber. It also has a
+ * floor, the virtual time of the group that ran last. A group that becomes active starts no lower
+ * than the floor, so it gains no credit while idle.
  *
  *     level of the shard:   active: normal, background        floor
  *     level of background:  active: compaction                floor
@@ -20,7 +21,10 @@
 
 #define GROUP_MAGIC OBJECT_MAGIC(OBJECT_group)
 #define GROUP_COUNT_MAX_DEFAULT 256u
-/* What a run costs at least: in the simulator time stands still while code runs. */
+/*
+ * The minimum that a group is charged for running a fiber, since time stands still while code runs
+ * in the simulator.
+ */
 #define GROUP_RUN_NS_MIN 100u
 
 struct group_level {
@@ -33,35 +37,48 @@ struct skein_group {
     struct skein_shard *shard;
     struct skein_group *parent;
     struct skein_list ready;       /* fibers, FIFO */
-    struct skein_list active_link; /* in its level; loose when nothing is ready */
-    bool single;  /* the shard's only group: `ready` is all there is, active_link is not kept */
-    bool running; /* its slice is in progress */
-    bool closed;  /* in its own slice, by a fiber that had left it: the slice's end frees it */
-    uint32_t id;  /* in order of opening: breaks ties */
-    uint32_t tag; /* of the name, the same on every shard; 0: the first group */
+    struct skein_list active_link; /* in its level's active list; unlinked when nothing is ready */
+    bool single;                   /* the shard's only group, so active_link is not maintained */
+    bool running;                  /* its slice is in progress */
+    /* Closed during its own slice by a fiber that had switched out of it. It is freed when the
+     * slice ends.
+     */
+    bool closed;
+    uint32_t id;  /* ascending in the order of opening; breaks scheduling ties */
+    uint32_t tag; /* a hash of the name, equal on all shards; 0 for the first group */
     uint32_t child_count;
     uint64_t vruntime; /* nanoseconds run * 1024 / shares */
     struct group_level children;
-    uint64_t ready_since_ns;   /* active, has not run since it woke; 0: otherwise */
-    uint64_t starved_since_ns; /* active, has run since; 0: otherwise */
+    uint64_t ready_since_ns;   /* when it became active, if it has not run since; else 0 */
+    uint64_t starved_since_ns; /* when its last slice ended, if it is still active; else 0 */
     struct io_class io;
     void *data; /* skein_group_set_data */
     struct skein_group_stats stats;
-    struct skein_list link; /* every group of the shard */
+    struct skein_list link; /* in the shard's list of all groups */
     char name[SKEIN_GROUP_NAME_BYTES_MAX + 1];
 };
 
-/* group_init_first - the shard's first group, "normal". */
+/* group_open_first - create the shard's first group, which is named "normal". */
 struct skein_group *group_open_first(struct skein_shard *shard);
 void group_close_all(struct skein_shard *shard);
-/* group_tag - of the running fiber's group, to go with a call; 0: no fiber runs. */
+/*
+ * group_tag - return the tag of the running fiber's group, to send with a call to another shard.
+ * Returns 0 if no fiber is running.
+ */
 uint32_t group_tag(const struct skein_shard *shard);
-/* group_of_tag - the group of that name here, a preset made if need be; the first one when there is
- * none. @shard: the current one. */
+/*
+ * group_of_tag - return the group with @tag on @shard, which must be the current shard. A preset
+ * group is created if necessary. If no group matches, it returns the first group.
+ */
 struct skein_group *group_of_tag(struct skein_shard *shard, uint32_t tag);
-/* group_activate - something became ready in @group, which was not active. */
+/*
+ * group_activate - add @group to its level's active list, because a fiber in it has become ready.
+ */
 void group_activate(struct skein_group *group);
-/* group_deactivate - nothing is ready in @group any more, nor below it. */
+/*
+ * group_deactivate - remove @group from its level's active list, because no fiber is ready in it or
+ * in its nested groups.
+ */
 void group_deactivate(struct skein_group *group);
 
 #endif

@@ -4,16 +4,21 @@
 #include "skein/shard.h"
 #include "skein/timer.h"
 
-/* So much is worth its own syncs, and the clients then prepare more while it is in flight. */
+/*
+ * A wave of this size is sent at once, because it is worth its own syncs. The clients prepare more
+ * while it is in flight.
+ */
 #define WAVE_BYTES ((size_t)256 << 10)
 #define WAIT_NS_MIN UINT64_C(2000000)
 #define WAIT_NS_EACH UINT64_C(50000)
 #define WAIT_NS_PER_BYTE UINT64_C(20)
 #define WAIT_NS_MAX UINT64_C(10000000)
 
-/* A wave of many writes or many bytes takes long because the nodes are busy. Sending the next one
- * early would add its fixed costs, an entry in each group on each node, just when there is no time
- * for them. */
+/*
+ * Returns the longest wait for the next wave, which grows with the size of the last one. A wave of
+ * many writes or bytes takes long because the nodes are busy. Sending the next one early would add
+ * its fixed costs, an entry in each Raft group on each node, just when there is no time for them.
+ */
 static uint64_t
 wait_ns_max(const struct group_commit *commit)
 {
@@ -22,7 +27,10 @@ wait_ns_max(const struct group_commit *commit)
     return wait_ns < WAIT_NS_MAX ? wait_ns : WAIT_NS_MAX;
 }
 
-/* A client may come back with fewer writes than it had, so the clients are counted too. */
+/*
+ * Returns whether the next wave is ready to be sent. Clients are counted as well as writes, because
+ * a client may return with fewer writes than before.
+ */
 static bool
 is_complete(const struct group_commit *commit)
 {
@@ -62,12 +70,16 @@ group_commit_end(struct group_commit *commit, struct group_commit_write *write)
         commit->held_bytes -= write->bytes;
         return false;
     }
-    /* Earlier waves do not count, so a group without a leader delays the others only once. */
+    /* Only the last wave is waited for, so a Raft group without a leader delays the others only
+     * once.
+     */
     if (write->wave == 0 || write->wave != commit->number)
         return false;
     write->wave = 0;
     skein_assert(commit->unanswered_count > 0);
-    /* Before the first answer, the held writes are from other clients than this wave's. */
+    /* At the first answer, the held writes all come from clients outside this wave. So expect
+     * those, plus most of this wave's writes again.
+     */
     if (commit->unanswered_count == commit->count) {
         commit->expected_count = commit->held_count + commit->count * 19 / 20;
         commit->expected_client_count = commit->held_client_count + commit->client_count;

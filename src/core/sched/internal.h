@@ -14,7 +14,7 @@
 #include "core/sched/watch.h"
 
 /*
- * What the files of core share: the records of a shard and of a fiber, and parking.
+ * The internals that the files of core share: the structs of a shard and a fiber, and parking.
  *
  *      fiber_ready                              runs, in FIFO order
  *   parked ------------------------> ready ------------------------> running
@@ -22,8 +22,8 @@
  *      |   the park's own handler decides            fiber_park         |
  *      +----------------------------------------------------------------+
  *
- * A wake-up takes the fiber off its queue and disarms its timer, so of a wake, a deadline and a
- * cancellation at the same time the first one counts and the others find nothing to do.
+ * A wake-up takes the fiber off its queue and disarms its timer. So if a wake-up, a deadline and a
+ * cancellation coincide, the first one takes effect and the others do nothing.
  */
 
 #define FIBER_MAGIC 0x736b66696265723full
@@ -31,8 +31,10 @@
 
 enum fiber_state { FIBER_READY, FIBER_RUNNING, FIBER_PARKED, FIBER_DONE };
 
-/* What each wake-up touches comes first and fills two lines of the cache: of a thousand connections
- * each wakes up in turn, and finds nothing of its own in the nearest cache. */
+/*
+ * The fields that a wake-up touches come first and fill two cache lines. With a thousand
+ * connections that wake in turn, a fiber's data is no longer in the L1 cache when it wakes.
+ */
 struct skein_fiber {
     struct skein_list link; /* in the ready list, or in the queue it is parked on */
     uint64_t magic;
@@ -42,10 +44,12 @@ struct skein_fiber {
     int saved_errno;
     uint32_t shield_depth;
     bool cancelled;
-    /* While parked: what a deadline (-SKEIN_ETIMEDOUT) or a cancel (-SKEIN_ECANCELED) does. */
+    /* The handler that a parked fiber's deadline (-SKEIN_ETIMEDOUT) or cancellation
+     * (-SKEIN_ECANCELED) calls.
+     */
     void (*interrupt)(struct skein_fiber *fiber, int reason);
     void *interrupt_arg;
-    uint64_t deadline_ns; /* the nearest of those pushed and the scope's */
+    uint64_t deadline_ns; /* the earliest of the pushed deadlines and the scope's */
     struct context context;
     struct skein_timer_node timer;
     struct skein_list scope_link;
@@ -55,16 +59,16 @@ struct skein_fiber {
     const char *name;
     void (*fn)(void *arg);
     void *arg;
-    struct skein_deadline *deadlines; /* the innermost of those pushed */
-    struct skein_span *span;          /* the current one (core/trace/trace.h) */
-    struct trace_stages *stages;      /* trace_watch_stages */
-    struct fiber_local *locals;       /* the last set first */
-    struct fiber_local *outer_locals; /* the tail of those that it only reads (fiber/request.h) */
-    struct skein_fiber *host;         /* whose stack holds its scope; NULL: unknown, or nobody's */
-    uint32_t hosted_count;            /* fibers whose host this one is */
-    uint32_t mutex_count;             /* of struct skein_mutex that it holds */
+    struct skein_deadline *deadlines; /* the innermost pushed deadline */
+    struct skein_span *span;          /* the current span (core/trace/trace.h) */
+    struct trace_stages *stages;      /* set by trace_watch_stages */
+    struct fiber_local *locals;       /* fiber-local values, newest first */
+    struct fiber_local *outer_locals; /* the read-only tail of `locals` (fiber/request.h) */
+    struct skein_fiber *host;         /* the fiber whose stack holds this one's scope, or NULL */
+    uint32_t hosted_count;            /* how many fibers have this one as their host */
+    uint32_t mutex_count;             /* how many struct skein_mutex it holds */
     struct failures *failures;        /* NULL outside a request (core/failure.h) */
-    char *why;                        /* core/why.h */
+    char *why;                        /* the caller's buffer for error text (core/why.h) */
     struct crash_activity *activity;  /* core/fiber/crash.h */
     struct fiber_sanitizer sanitizer;
 };
@@ -83,7 +87,9 @@ _Static_assert(sizeof(struct skein_fiber) <= STACK_ROOM_BYTES, "a fiber's record
      UINT64_C(1) << BACKEND_SPLICE)
 _Static_assert(SHARD_OP_KINDS <= 64, "a bit for each kind");
 
-/* What a fiber may wait for that is not an op; as labels: shard_metrics.c. */
+/*
+ * The things other than ops that a fiber may wait for. Their metric labels are in shard_metrics.c.
+ */
 enum wait_kind {
     WAIT_ABORT,
     WAIT_BARRIER,
@@ -102,10 +108,10 @@ enum wait_kind {
 };
 
 struct wait_stats {
-    uint64_t count;   /* begun */
+    uint64_t count;   /* waits that have begun */
     uint64_t gave_up; /* ended by a deadline or a cancellation */
-    uint64_t ns;      /* of those that ended, by the low-resolution clock */
-    uint32_t waiting; /* now */
+    uint64_t ns;      /* the total time of finished waits, by the coarse clock */
+    uint32_t waiting; /* fibers that are waiting now */
 };
 
 struct shard_stats {
@@ -114,16 +120,16 @@ struct shard_stats {
     struct wait_stats waits[WAIT_KINDS];
     uint64_t futures_made, futures_failed, futures_live;
     uint64_t children_started, children_failed, children_live, signals;
-    uint64_t op_bytes[SHARD_OP_KINDS]; /* of those in SHARD_OP_MOVES_BYTES */
+    uint64_t op_bytes[SHARD_OP_KINDS]; /* only for the kinds in SHARD_OP_MOVES_BYTES */
     uint64_t opened_ns, sleep_ns;
 };
 
-/* Groups and what is ready in them (core/sched/run_queue.h). */
+/* The shard's scheduling groups and their ready fibers (core/sched/run_queue.h). */
 struct shard_sched {
     struct skein_group *single; /* the only group; NULL: there are several */
     struct skein_group *normal;
-    struct skein_group *spawn_in; /* of the next fiber that is spawned; NULL: its spawner's */
-    struct group_level level;     /* unless single */
+    struct skein_group *spawn_in; /* the next spawned fiber's group; NULL: the spawner's */
+    struct group_level level;     /* the top-level groups; unused while `single` is set */
     struct skein_list groups;
     uint32_t group_count, group_count_max, id_next;
 };
@@ -136,18 +142,18 @@ struct skein_shard {
     uint32_t fiber_count;
     struct shard_sched sched;
     struct shard_watch watch;
-    struct skein_list fibers; /* every live one */
+    struct skein_list fibers; /* all live fibers */
     struct timer_wheel timers;
-    uint64_t coarse_now_ns; /* skein_coarse_now_ns; 0: this turn has not asked */
-    uint64_t phase_ns;      /* of core/housekeeping.h; 0: not drawn yet */
+    uint64_t coarse_now_ns; /* cached by skein_coarse_now_ns; 0 until it is read in this turn */
+    uint64_t phase_ns;      /* the random phase of core/housekeeping.h; 0 until first used */
     struct skein_fiber *running;
     struct context scheduler;
     int *errno_at;                          /* the thread's errno */
     struct exceptions *exceptions;          /* the thread's; empty whenever the scheduler runs */
     const char *suspend_forbidden;          /* see owner_forbid_suspending */
     struct skein_list holds;                /* struct owner_hold */
-    struct skein_timer_node leftover_timer; /* owner_check_holds */
-    struct skein_scope main_scope;          /* main alone */
+    struct skein_timer_node leftover_timer; /* armed by owner_check_holds */
+    struct skein_scope main_scope;          /* holds only the main fiber */
     struct skein_scope root_scope;          /* skein_shard_scope */
     int (*main_fn)(void *arg);
     void *main_arg;
@@ -159,7 +165,7 @@ struct skein_shard {
     uint64_t stall_ns;
     struct shard_stats stats;
     struct skein_metrics *metrics;
-    struct io_limiter *io;   /* NULL: disks are given what is asked of them */
+    struct io_limiter *io;   /* NULL: disk I/O is not rate-limited */
     struct shard_port *port; /* NULL: no other shards (core/smp/mailbox_port.h) */
     struct pool *pool;       /* NULL: nothing was allocated yet (core/mem/heap.h) */
     struct tracer *tracer;   /* NULL: no traces are exported (core/trace/trace.h) */
@@ -169,7 +175,7 @@ struct skein_shard {
     void (*close_rpc_metrics)(struct rpc_metrics *metrics);
 };
 
-/* shard_count_result - in the figures of the shard that has submitted @op. */
+/* shard_count_result - add the result of @op to the statistics of the shard that submitted it. */
 static inline void
 shard_count_result(struct skein_shard *shard, const struct backend_op *op)
 {
@@ -185,51 +191,61 @@ extern __thread struct skein_shard *shard_current;
 /* shard_set_current - returns the previous one. */
 struct skein_shard *shard_set_current(struct skein_shard *shard);
 
-/* shard_metrics_open - make the shard's registry, with its own figures (shard_metrics.c). */
+/*
+ * shard_metrics_open - create the shard's metrics registry, and register the shard's own metrics
+ * (shard_metrics.c).
+ */
 void shard_metrics_open(struct skein_shard *shard);
 
 /* fiber_spawn - as skein_spawn, on @shard. */
 int fiber_spawn(struct skein_shard *shard, struct skein_scope *scope, const char *name,
                 void (*fn)(void *arg), void *arg,
                 enum skein_stack_class stack_class) SKEIN_MUST_CHECK;
-/* fiber_end - what is left to do, on the scheduler's stack, when a fiber's function has returned.
- */
+/* fiber_end - clean up a fiber whose function has returned. It runs on the scheduler's stack. */
 void fiber_end(struct skein_fiber *fiber);
 /* fiber_drop - take a live fiber out of the shard; its stack goes back to the pool. */
 void fiber_drop(struct skein_fiber *fiber);
-/* fiber_cancel - as skein_scope_cancel, one fiber. */
+/* fiber_cancel - like skein_scope_cancel, for a single fiber. */
 void fiber_cancel(struct skein_fiber *fiber);
-/* scope_enter - the fiber becomes the last of @scope. */
+/* scope_enter - append @fiber to the fibers of @scope. */
 void scope_enter(struct skein_scope *scope, struct skein_fiber *fiber);
-/* scope_leave - the fiber is no longer of its scope. */
+/* scope_leave - remove @fiber from its scope, and wake the joiner if it was the last. */
 void scope_leave(struct skein_fiber *fiber);
-/* fiber_locals_destroy - the running fiber's data, at its end. */
+/* fiber_locals_destroy - run the destructors of the running fiber's own fiber-local values. */
 void fiber_locals_destroy(struct skein_fiber *fiber);
 /*
- * fiber_park - the running fiber sleeps until fiber_ready; the caller has put fiber->link on a
- * queue if there is one. @interrupt: called at the deadline and on cancellation, at most once each.
- * The deadlines the fiber has pushed count, too. **Returns** what fiber_ready was given.
+ * fiber_park - suspend the running fiber until fiber_ready is called. If there is a wait queue, the
+ * caller has put fiber->link on it. @interrupt is called at the deadline and on cancellation, at
+ * most once for each. The deadlines that the fiber has pushed apply too.
+ * **Returns** the result that was passed to fiber_ready.
  */
 int fiber_park(uint64_t deadline_ns, void (*interrupt)(struct skein_fiber *fiber, int reason),
                void *interrupt_arg);
-/* fiber_park_alone - the same, the fiber's deadlines left out. */
+/* fiber_park_alone - like fiber_park, but ignores the fiber's own deadlines. */
 int fiber_park_alone(uint64_t deadline_ns, void (*interrupt)(struct skein_fiber *fiber, int reason),
                      void *interrupt_arg);
-/* fiber_park_counted - fiber_park, counted in the shard's metrics. Where there was nothing to wait
- * for it is not called, so what it counts of a lock is contention. */
+/*
+ * fiber_park_counted - like fiber_park, and counts the wait in the shard's metrics. It is called
+ * only when the fiber really has to wait, so for a lock the count measures contention.
+ */
 int fiber_park_counted(enum wait_kind kind, uint64_t deadline_ns,
                        void (*interrupt)(struct skein_fiber *fiber, int reason),
                        void *interrupt_arg) SKEIN_MUST_CHECK;
-/* wait_counted - skein_wait, likewise. */
+/* wait_counted - like skein_wait, and counts the wait in the shard's metrics. */
 int wait_counted(struct skein_waitq *q, enum wait_kind kind, uint64_t deadline_ns) SKEIN_MUST_CHECK;
-/* fiber_ready - a parked fiber leaves its queue and will run; its fiber_park returns @result. */
+/*
+ * fiber_ready - move a parked fiber from its wait queue to the run queue. Its fiber_park returns
+ * @result.
+ */
 void fiber_ready(struct skein_fiber *fiber, int result);
 /* fiber_not_interruptible - an interrupt handler that lets the wait go on. */
 void fiber_not_interruptible(struct skein_fiber *fiber, int reason);
 
-/* fiber_run - run a ready fiber until it parks, yields or ends. Inline: a switch costs least when
- * no call and no return stand between two of them. shard->running stays the fiber that ran last,
- * unless it ended; whoever runs a round of them resets it. */
+/*
+ * fiber_run - run a ready fiber until it parks, yields or ends. It is inline, because switches are
+ * cheapest when no call or return lies between them. Afterwards shard->running still points to the
+ * fiber, unless that has ended, and the caller resets it at the end of the round.
+ */
 static inline void
 fiber_run(struct skein_shard *shard, struct skein_fiber *fiber)
 {
@@ -251,15 +267,21 @@ fiber_run(struct skein_shard *shard, struct skein_fiber *fiber)
     }
 }
 
-/* fiber_suspend_slowly - fiber_suspend where that is forbidden or a C++ exception is in flight. */
+/*
+ * fiber_suspend_slowly - the slow path of fiber_suspend, for when suspending is forbidden or a C++
+ * exception is being handled.
+ */
 __attribute__((cold)) int fiber_suspend_slowly(struct skein_fiber *fiber, bool ends);
 
-/* fiber_suspend - the running fiber hands over to its scheduler; returns, when it runs again, what
- * fiber_ready was given. To be the last thing a function does (see core/stack/context.h). */
+/*
+ * fiber_suspend - switch from the running fiber to its scheduler. When the fiber runs again, this
+ * returns the result that was passed to fiber_ready. Call it as a tail call (see
+ * core/stack/context.h).
+ */
 static inline __attribute__((always_inline)) int
 fiber_suspend(struct skein_fiber *fiber, bool ends)
 {
-    struct skein_shard *shard = shard_current; /* sooner there than by way of the fiber */
+    struct skein_shard *shard = shard_current; /* faster than loading fiber->shard */
     fiber->saved_errno = *shard->errno_at;
     if (__builtin_expect((uintptr_t)shard->suspend_forbidden |
                              (uintptr_t)shard->exceptions->caught |

@@ -24,7 +24,7 @@ io_class_close(struct skein_shard *shard, struct io_class *io, struct skein_grou
         list_push_back(&heir->io.queue, link);
 }
 
-/* What the operation takes of a second of the disk. A sync is a write of no bytes. */
+/* Returns the disk time that the operation takes. A sync counts as a write of no bytes. */
 static uint64_t
 cost_ns(const struct skein_io_properties *disk, const struct backend_op *op, uint64_t bytes)
 {
@@ -87,7 +87,7 @@ admit_first(struct io_limiter *limiter, struct skein_group *group)
     waiter->admitted(waiter);
 }
 
-/* Let through what there is capacity for, and look again when there is more. */
+/* Admits the waiting ops for which there are tokens, and arms the timer for the next refill. */
 static void
 dispatch(void *arg)
 {
@@ -141,7 +141,7 @@ io_enter(struct skein_shard *shard, const struct backend_op *op, struct io_waite
 }
 
 struct fiber_waiter {
-    struct io_waiter base; /* first */
+    struct io_waiter base; /* must be the first member */
     struct skein_fiber *fiber;
 };
 
@@ -161,7 +161,7 @@ io_admit(struct skein_shard *shard, const struct backend_op *op)
     skein_assert(rc == 0);
 }
 
-/* Everybody who waits goes on. */
+/* Admits all waiting ops, regardless of the tokens. */
 static void
 release(struct skein_shard *shard)
 {
@@ -186,7 +186,9 @@ open_limiter(struct skein_shard *shard)
     skein_timer_init(&shard->io->timer, dispatch, shard);
     shard->io->filled_ns = now(shard);
     shard->io->tokens_ns = IO_BURST_NS;
-    /* What groups used under an earlier limit is no debt. */
+    /* Reset the groups' virtual times, so that usage under an earlier limit does not count against
+     * them.
+     */
     list_for_each (link, &shard->sched.groups)
         LIST_ENTRY(link, struct skein_group, link)->io.vtime = 0;
 }

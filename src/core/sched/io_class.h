@@ -9,25 +9,28 @@
 struct skein_group;
 struct skein_shard;
 
-/* What the bucket holds: so much may be given to the disk at once after a pause. */
+/*
+ * The capacity of the token bucket, which is the most disk time that can be used at once after a
+ * pause.
+ */
 #define IO_BURST_NS 2000000
 
 /* The token bucket of a shard, in nanoseconds of the disk's time. */
 struct io_limiter {
     struct skein_io_properties properties;
-    int64_t tokens_ns; /* below 0: given in advance */
+    int64_t tokens_ns; /* negative after an op that cost more than was left */
     uint64_t filled_ns;
     uint64_t floor;            /* virtual time of the class that went last */
-    struct skein_list waiting; /* groups with a queue */
+    struct skein_list waiting; /* the groups that have waiting ops */
     struct skein_timer timer;
 };
 
-/* A group's part. */
+/* A scheduling group's state in the disk's I/O scheduler. */
 struct io_class {
     struct skein_list queue; /* struct io_waiter */
     struct skein_list link;  /* in io_limiter.waiting */
     uint64_t vtime;
-    uint64_t ops, bytes, wait_ns, waited; /* waited: ops that did */
+    uint64_t ops, bytes, wait_ns, waited; /* `waited` counts the ops that had to wait */
 };
 
 /* An op that has to wait its turn. */
@@ -38,17 +41,21 @@ struct io_waiter {
 };
 
 void io_class_init(struct io_class *io);
-/* io_class_close - its group goes; what waits in it still (streams outlive the fibers that began
- * their ops) waits in @heir. */
+/*
+ * io_class_close - move the ops that still wait in @io to the group @heir, because their own group
+ * is closing. Ops can remain because file streams outlive the fibers that started them.
+ */
 void io_class_close(struct skein_shard *shard, struct io_class *io, struct skein_group *heir);
 /*
- * io_enter - may @op be given to the disk now? What is no reading, writing or syncing always may.
- * Only where there is a limiter. **Runs on** a fiber, in whose group it is counted; does not
- * suspend. **Returns** false: no; @waiter->admitted will be called when it may, between two fibers
- * or from a fiber that lifts the limit.
+ * io_enter - return whether @op may be submitted to the disk now. Ops that do not read, write or
+ * sync always may. The shard must have a limiter.
+ *
+ * **Runs on** a fiber, whose group is charged; does not suspend.
+ * **Returns** false if the op must wait. @waiter->admitted is then called when it may proceed,
+ * either between two fibers or from a fiber that lifts the limit.
  */
 bool io_enter(struct skein_shard *shard, const struct backend_op *op, struct io_waiter *waiter);
-/* io_admit - the same, the running fiber parks until then. */
+/* io_admit - like io_enter, but parks the running fiber until the op may proceed. */
 void io_admit(struct skein_shard *shard, const struct backend_op *op);
 void io_limiter_close(struct skein_shard *shard);
 

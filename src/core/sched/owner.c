@@ -91,7 +91,10 @@ owner_check_scopes(void)
     }
 }
 
-/* Whether only other fibers of the shard could wake its fibers, which all wait. */
+/*
+ * Returns whether every fiber waits for something that only another fiber of this shard could
+ * provide.
+ */
 static bool
 is_deadlocked(const struct skein_shard *shard)
 {
@@ -139,7 +142,7 @@ owner_check_holds(struct skein_shard *shard)
                        "finish; call %s before returning",
                        hold->close_function);
     }
-    /* Other fibers may yet end by themselves. */
+    /* Wait before reporting the other fibers, because they may still end by themselves. */
     if (shard->fiber_count > 1)
         timer_arm(&shard->timers, &shard->leftover_timer, skein_deadline_in(LEFTOVER_NS),
                   report_leftovers);

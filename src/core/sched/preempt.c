@@ -7,7 +7,9 @@
 #include "core/sched/internal.h"
 #include "core/sched/watch.h"
 
-/* The thread sanitizer holds signals back, and expects their handlers to return. */
+/*
+ * ThreadSanitizer defers signals and expects their handlers to return, so it rules out preemption.
+ */
 #ifdef CONTEXT_TSAN
 #define IS_SUPPORTED false
 #else
@@ -50,7 +52,10 @@ preempt_of_shard(void)
     return preempt->is_installed ? preempt : NULL;
 }
 
-/* The signal is blocked here, and arrives when the caller has returned to the interrupted code. */
+/*
+ * PREEMPT_SIGNAL is blocked here. It is delivered once the stall detector's handler has returned to
+ * the interrupted code.
+ */
 void
 preempt_tick(struct preempt *preempt)
 {

@@ -20,7 +20,7 @@
 
 #define PREEMPT_SIGNAL SIGVTALRM
 
-/* A shard has one. */
+/* The preemption state of one shard. */
 struct preempt {
     void (*volatile handler)(void *owner); /* NULL: the running code must not be preempted */
     void *volatile owner;
@@ -28,8 +28,10 @@ struct preempt {
     bool is_installed;
 };
 
-/* preempt_of_shard - install the signal's handler for the current shard. NULL if the thread has no
- * shard, or the shard no ticks. */
+/*
+ * preempt_of_shard - install the signal's handler, and return the current shard's state. Returns
+ * NULL if the thread has no shard, or the shard has no stall detector to provide ticks.
+ */
 struct preempt *preempt_of_shard(void);
 /* preempt_tick - for the stall detector's signal handler. */
 void preempt_tick(struct preempt *preempt);

@@ -45,7 +45,10 @@ run_round_single(struct skein_shard *shard)
     group->stats.switches += count;
 }
 
-/* Less virtual time first; then more shares, then the older group. */
+/*
+ * The scheduling order: the lower virtual time goes first, then the larger shares, then the older
+ * group.
+ */
 static bool
 goes_before(const struct skein_group *a, const struct skein_group *b)
 {
@@ -108,7 +111,7 @@ slice_ends(struct skein_group *group, uint64_t run_ns, uint64_t runs, uint64_t n
         charge(group->parent, charged_ns);
     if (!list_is_empty(&group->ready))
         group->starved_since_ns = now_ns;
-    else if (list_is_empty(&group->children.active)) /* else it was left, and is a parent now */
+    else if (list_is_empty(&group->children.active)) /* unless it has become an active parent */
         group_deactivate(group);
 }
 
@@ -137,7 +140,9 @@ run_round_shared(struct skein_shard *shard)
            (group = pick(&shard->sched.level)) != NULL) {
         uint64_t slice_ns = now_ns, runs = 0;
         slice_begins(shard, group, now_ns);
-        /* Where time stands still each run is a slice: so that shares count there, too. */
+        /* In virtual time a slice never expires, so each run of a fiber is its own slice. That
+         * makes shares effective in the simulator too.
+         */
         do {
             run_one(shard, group);
             runs++;

@@ -7,15 +7,15 @@
 #include "core/sched/internal.h"
 
 /*
- * Which ready fiber runs next. Whoever makes a fiber ready hands it to sched_push and looks at no
- * queue itself; the shard's loop runs one round after the other.
+ * Decides which ready fiber runs next. Code that makes a fiber ready passes it to sched_push and
+ * touches no queue itself. The shard's loop calls sched_run_round repeatedly.
  */
 
-/* sched_init - nothing is ready; one group. sched_deinit - every group goes. */
+/* sched_init - set up the scheduler with one empty group. sched_deinit frees all groups. */
 void sched_init(struct skein_shard *shard);
 void sched_deinit(struct skein_shard *shard);
 
-/* sched_push - @fiber, whose link is loose, runs after those of its group that are ready now. */
+/* sched_push - append @fiber, which must be in no queue, to the ready fibers of its group. */
 static inline void
 sched_push(struct skein_shard *shard, struct skein_fiber *fiber)
 {
@@ -28,14 +28,17 @@ sched_push(struct skein_shard *shard, struct skein_fiber *fiber)
         group_activate(group);
 }
 
-/* sched_is_plain - one group and no chaos: sched_push is a matter of the list alone. */
+/*
+ * sched_is_plain - whether the shard has one group and no chaos scheduling, so that sched_push only
+ * appends to a list.
+ */
 static inline bool
 sched_is_plain(const struct skein_shard *shard)
 {
     return shard->sched.single && !shard->chaos;
 }
 
-/* sched_is_idle - nothing is ready. */
+/* sched_is_idle - whether no fiber is ready. */
 static inline bool
 sched_is_idle(const struct skein_shard *shard)
 {
@@ -44,10 +47,10 @@ sched_is_idle(const struct skein_shard *shard)
 }
 
 /*
- * sched_run_round - run what is ready; then the shard looks at completions and timers.
- * With one group each fiber that is ready now runs once; those made ready meanwhile wait for the
- * next round. With several, slices of groups follow each other until a quota is used up or, where
- * time does not pass, as many fibers have run as were ready.
+ * sched_run_round - run the ready fibers, after which the shard checks completions and timers. With
+ * one group, each fiber that is ready now runs once, and fibers that become ready meanwhile wait
+ * for the next round. With several groups, their slices follow each other until the quota is used
+ * up or, in virtual time, until as many fibers have run as were ready.
  */
 void sched_run_round(struct skein_shard *shard);
 

@@ -4,7 +4,7 @@
 #include "core/sched/internal.h"
 #include "core/sched/sanitizer_visit.h"
 
-/* A weak reference that nothing defines needs ELF. */
+/* Only ELF allows a weak reference to stay undefined. */
 #if defined(__ELF__) && !defined(CONTEXT_ASAN) && !defined(CONTEXT_TSAN)
 
 #define WEAK(result, name, symbol, ...) \
@@ -35,8 +35,10 @@ struct stack_bounds {
     size_t bytes;
 };
 
-/* Both halves of a switch are announced on the scheduler's side. That is enough, because no
- * instrumented code runs between the announcement and the switch. Returns the stack that is left.
+/*
+ * Announces both halves of a switch to ASan from the scheduler's side. That is enough, because no
+ * instrumented code runs between the announcement and the switch. Returns the bounds of the stack
+ * that is being left.
  */
 static struct stack_bounds
 asan_announce(void **out_left_state, void *state, struct stack_bounds to)
@@ -111,7 +113,7 @@ sanitizer_drop(struct skein_fiber *fiber)
         return;
     /* An abandoned fiber leaves its frames' red zones behind. */
     asan_unpoison(stack.low, stack.bytes);
-    /* A fake stack is freed by leaving it without saving it. */
+    /* Switch to the fiber's fake stack and leave it without saving it, which makes ASan free it. */
     void *own_state;
     struct stack_bounds own = asan_announce(&own_state, fiber->sanitizer.state, stack);
     asan_announce(NULL, own_state, own);

@@ -21,7 +21,7 @@ struct fiber_sanitizer {
 /* Set before main. */
 extern bool sanitizer_present;
 
-/* sanitizer_resume - context_resume, with the sanitizer told. */
+/* sanitizer_resume - like context_resume, and tells the sanitizer about the switch. */
 void sanitizer_resume(struct skein_shard *shard, struct skein_fiber *fiber);
 /* sanitizer_drop - @fiber will not run again, and its stack will be reused. */
 void sanitizer_drop(struct skein_fiber *fiber);

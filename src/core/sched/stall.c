@@ -12,12 +12,15 @@
 #include "core/stack/symbol.h"
 #include "obs/log.h"
 
-#define TEXT_BYTES 700 /* of a log line, which has 1 KiB */
+#define TEXT_BYTES 700 /* the backtrace's share of a log line, which has 1 KiB */
 
 /* ---- in the signal handler: no lock, no allocation, nothing of the C library but write ---- */
 
-/* A function's frame: [fp] is the caller's fp, [fp + 1] the address it returns to. Code that was
- * compiled without frame pointers ends the walk, as whatever lies outside the stack does. */
+/*
+ * Follows the chain of frame pointers: fp[0] is the caller's frame pointer, and fp[1] the return
+ * address. The walk ends at code that was compiled without frame pointers, or at a pointer outside
+ * the stack.
+ */
 __attribute__((no_sanitize("address"))) size_t
 stall_walk(uintptr_t fp, const char *low, const char *high, void **out_frames,
            size_t frame_count_max)
@@ -167,8 +170,10 @@ stall_report(struct skein_shard *shard, struct stall_budget *budget, const struc
     struct report now = {.stall = *stall, .suppressed = budget->suppressed};
     strncpy(now.fiber, stall->fiber ? stall->fiber : "none", sizeof(now.fiber) - 1);
     budget->suppressed = 0;
-    /* In the simulator a fiber or an allocation would make the run depend on real time, and a
-     * shard that has finished runs no more fibers. */
+    /* Log directly, without a fiber, in the simulator and on a finished shard. In the simulator a
+     * fiber or an allocation would make the run depend on real time, and a finished shard runs no
+     * more fibers.
+     */
     if (stall->frame_count == 0 || shard->backend->ops->virtual_time || shard->fiber_count == 0) {
         if (stall->frame_count > 0)
             resolve(&now);

@@ -4,7 +4,7 @@
 #include "base/assert.h"
 #include "base/usage.h"
 
-/* So many timers of the earliest slot are looked at for the earliest of all. */
+/* timer_next_ns examines at most this many timers of the earliest slot, except on level 0. */
 #define SCAN_COUNT_MAX 32
 
 void
@@ -35,7 +35,7 @@ digit(uint64_t tick, int level)
     return (unsigned)(tick >> (TIMER_DIGIT_BITS * level)) % TIMER_SLOT_COUNT;
 }
 
-/* Put a timer whose fields are set where it belongs. */
+/* Inserts a timer into the slot for its deadline. */
 static void
 place(struct timer_wheel *wheel, struct skein_timer_node *timer)
 {
@@ -85,7 +85,9 @@ timer_disarm(struct timer_wheel *wheel, struct skein_timer_node *timer)
     wheel->count--;
     if (timer->deadline_ns <= wheel->next_ns)
         wheel->next_is_known = false;
-    /* Alone in a slot its neighbours were the slot's head; in a list that fires, some other. */
+    /* If the timer was alone in its list, `head` is the list's head. Check that this is a slot of
+     * the wheel, because it may instead be the list that timer_fire_due is working on.
+     */
     size_t offset = (uintptr_t)head - (uintptr_t)wheel->slots;
     if (was_alone && offset < sizeof(wheel->slots)) {
         size_t index = offset / sizeof(wheel->slots[0][0]);
@@ -93,7 +95,7 @@ timer_disarm(struct timer_wheel *wheel, struct skein_timer_node *timer)
     }
 }
 
-/* The memory of a timer is its owner's, who may have let it go without cancelling. */
+/* Detects a timer that its owner has freed or overwritten without cancelling it. */
 static void
 check_intact(const struct skein_list *link, const struct skein_list *prev)
 {
@@ -125,7 +127,9 @@ timer_next_ns(struct timer_wheel *wheel)
     wheel->next_ns = earliest_ns;
     wheel->next_is_known = true;
     if (scanned_count > SCAN_COUNT_MAX && level > 0) {
-        /* What is late stands in the wheel's own slot, so this is no later than the earliest. */
+        /* The slot is too full to scan, so use its start time. That is no later than the earliest
+         * deadline, because overdue timers are placed in the wheel's current slot.
+         */
         int shift = TIMER_DIGIT_BITS * level;
         uint64_t above = wheel->tick >> (shift + TIMER_DIGIT_BITS) << (shift + TIMER_DIGIT_BITS);
         uint64_t begins_ns = (above | (uint64_t)slot << shift) << TIMER_TICK_SHIFT;
@@ -134,7 +138,7 @@ timer_next_ns(struct timer_wheel *wheel)
     return wheel->next_ns;
 }
 
-/* Move all of a slot to the end of @out. */
+/* Moves all timers of a slot to the end of @out. */
 static void
 take_slot(struct timer_wheel *wheel, unsigned level, unsigned slot, struct skein_list *out)
 {
@@ -153,8 +157,10 @@ take_slot(struct timer_wheel *wheel, unsigned level, unsigned slot, struct skein
     list_init(head);
 }
 
-/* Time has come to @tick: everything before it goes to @out; so does the slot of @tick itself,
- * whose timers may be due or not. */
+/*
+ * Advances the wheel to @tick, and moves the timers of all earlier slots to @out. It also moves
+ * those in the slot of @tick itself, which may not be due yet.
+ */
 static void
 advance(struct timer_wheel *wheel, uint64_t tick, struct skein_list *out)
 {
@@ -176,7 +182,7 @@ before(const struct skein_timer_node *a, const struct skein_timer_node *b)
     return a->sequence < b->sequence;
 }
 
-/* Merge two sorted chains, linked by next alone. */
+/* Merges two sorted lists that are linked only through `next`. */
 static struct skein_list *
 merge(struct skein_list *a, struct skein_list *b)
 {
@@ -192,7 +198,7 @@ merge(struct skein_list *a, struct skein_list *b)
     return head.next;
 }
 
-/* Merge sort from the bottom: runs[i] is empty or a sorted chain of 2^i timers. */
+/* A bottom-up merge sort, in which runs[i] is either empty or a sorted list of 2^i timers. */
 static void
 sort(struct skein_list *list)
 {
@@ -242,7 +248,7 @@ timer_fire_due(struct timer_wheel *wheel, uint64_t now_ns)
         list_remove(&timer->link);
         place(wheel, timer);
     }
-    wheel->next_ns = now_ns; /* no later than what is left */
+    wheel->next_ns = now_ns; /* a lower bound on the remaining deadlines */
     if (list_is_empty(&due))
         return;
     if (due.next != due.prev)

@@ -15,7 +15,7 @@ fire(struct skein_timer_node *node)
         uint64_t missed_count = late_ns / timer->period_ns;
         uint64_t next_ns;
         timer->missed_count += missed_count;
-        /* Beyond the end of time it rests. */
+        /* If the next deadline overflows, the timer stays disarmed. */
         if (!__builtin_mul_overflow(missed_count + 1, timer->period_ns, &next_ns) &&
             !__builtin_add_overflow(next_ns, node->deadline_ns, &next_ns))
             timer_arm(&shard_current->timers, node, next_ns, fire);

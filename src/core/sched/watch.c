@@ -29,7 +29,7 @@
 
 struct watch {
     uint64_t stall_ns;
-    uint64_t tick_ns; /* of the coarse clock */
+    uint64_t tick_ns; /* the resolution of the coarse clock */
     struct stall_budget budget;
     bool reporting;
     struct watchdog_entry watchdog;
@@ -37,15 +37,15 @@ struct watch {
     /* Shared with the signal, which runs on the same thread and only while `shard` is set. */
     struct skein_shard *volatile shard;
     uint64_t begun_ns;
-    struct stall stall; /* frame_count is 0 until the signal has looked */
-    bool lost;          /* the turn that goes on was written about */
+    struct stall stall; /* frame_count is 0 until the signal has taken a sample */
+    bool lost;          /* the handler has already reported this turn on standard error */
     struct preempt preempt;
 
-    uint64_t read_ns;    /* what the clock said last */
-    uint32_t read_count; /* how often it has said so */
+    uint64_t read_ns;    /* the last reading of the clock */
+    uint32_t read_count; /* how many readings in a row have returned that value */
     bool skipping;       /* several fibers run between two readings */
-    bool never_skip;     /* a stall went without a name, so the next one must get it */
-    uint64_t longest_ns; /* between two readings in this turn */
+    bool never_skip;     /* a stall's fiber went unnamed while skipping, so never skip again */
+    uint64_t longest_ns; /* the longest gap between two readings in this turn */
     const char *longest_name;
 
 #if HAVE_THREAD_TIMERS
@@ -72,13 +72,16 @@ static uint64_t
 clock_ns(void)
 {
     struct timespec now;
-    struct stand_in *left = stand_in_leave(); /* a simulated machine stalls in real time too */
+    struct stand_in *left = stand_in_leave(); /* use the real clock even in a simulation */
     clock_gettime(CLOCK_MONOTONIC_COARSE, &now);
     stand_in_return(left);
     return (uint64_t)now.tv_sec * 1000000000u + (uint64_t)now.tv_nsec;
 }
 
-/* A difference of two readings may be a tick too long. */
+/*
+ * Returns a lower bound on an elapsed time, since the difference of two coarse readings may be one
+ * tick too long.
+ */
 static uint64_t
 at_least_ns(const struct watch *watch, uint64_t difference_ns)
 {
@@ -198,7 +201,9 @@ stop_timer(struct watch *watch)
     sigset_t set;
     sigemptyset(&set);
     sigaddset(&set, WATCH_SIGNAL);
-    /* A signal that is on its way must not find the watch gone. */
+    /* Block the signal and discard pending ones, so that no handler uses the watch after it is
+     * freed.
+     */
     set_blocked(true);
     timer_delete(watch->timer);
     while (sigtimedwait(&set, NULL, &now) > 0)
@@ -264,7 +269,7 @@ watch_attach(struct skein_shard *shard)
 void
 watch_detach(struct skein_shard *shard)
 {
-    /* A simulated shard has borrowed the watch of its world. */
+    /* A simulated shard only borrows its watch from the simulator. */
     if (!shard->watch.watch || shard->backend->ops->virtual_time)
         return;
     watchdog_remove(&shard->watch.watch->watchdog);
@@ -310,7 +315,9 @@ static void
 report_turn(struct skein_shard *shard, struct watch *watch)
 {
     struct stall *stall = &watch->stall;
-    /* After a fiber has blocked, the signal may find the next one, which is not to blame. */
+    /* If one fiber took most of the turn, blame it. After a fiber has blocked, the signal may have
+     * sampled the next one instead.
+     */
     bool mostly_one = watch->longest_ns > stall->at_least_ns / 2;
     if (stall->frame_count == 0 || (mostly_one && watch->longest_name != stall->fiber)) {
         stall->fiber = watch->longest_name;

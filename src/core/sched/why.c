@@ -8,7 +8,10 @@
 #include "core/failure.h"
 #include "core/sched/internal.h"
 
-/* Some objects can be opened outside a fiber, where nothing suspends. */
+/*
+ * Returns where the caller's error buffer is stored: in the running fiber, or else per thread. Some
+ * objects can be opened outside a fiber, where nothing suspends and so one per thread is enough.
+ */
 static char **
 lent_buffer(void)
 {
@@ -35,7 +38,9 @@ why_fail(int rc, const char *format, ...)
     va_start(arguments, format);
     vsnprintf(why, SKEIN_WHY_BYTES, format, arguments);
     va_end(arguments);
-    /* What a handler cannot open is the server's failure, unless it merely exists already. */
+    /* If a request's handler cannot open something, record that as the server's failure, unless the
+     * thing merely exists already.
+     */
     if (rc != -SKEIN_EEXIST)
         failure_record(rc, rc == -ENOENT ? FAILURE_ANSWER : 0, "%s", why);
     return rc;
@@ -83,6 +88,8 @@ why_report(int rc, const char *text)
 const char *
 why_collected(const struct why_collector *collector, int rc)
 {
-    /* A reason with another code belongs to a failure that the callback has got over. */
+    /* Ignore a reason with another code, which belongs to a failure that the callback has recovered
+     * from.
+     */
     return collector->code == rc ? collector->text : skein_error_text(rc);
 }

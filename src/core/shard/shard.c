@@ -14,14 +14,23 @@
 
 #define FIBER_COUNT_MAX_DEFAULT 65536
 #define STALL_NS_DEFAULT UINT64_C(25000000)
-/* Rounds in one skein_shard_turn: fibers that only yield must not hold the caller for ever. */
+/*
+ * The most rounds in one skein_shard_turn, so that fibers which only yield cannot hold the caller
+ * indefinitely.
+ */
 #define TURN_ROUND_COUNT_MAX 1024
-/* After so long a turn begins no further round, so that a program's own loop gets its share. */
+/*
+ * A turn starts no further round after this time, so that the program's own event loop gets its
+ * share.
+ */
 #define TURN_HOSTED_NS UINT64_C(1000000)
 
 __thread struct skein_shard *shard_current;
 
-/* For the debugger: between the turns of a program's own loop, the thread has no current shard. */
+/*
+ * Lets the debugger find the shard between the turns of a program's own event loop, when the thread
+ * has no current shard.
+ */
 static __thread struct skein_shard *volatile skein_debugger_shard;
 
 /* tools/gdb/skein-gdb.py reads these in this order, so that it needs no debug information. */
@@ -101,8 +110,10 @@ skein_shard_start(struct skein_shard *shard, int (*main_fn)(void *arg), void *ar
         base_die(__FILE__, __LINE__, "no memory for the first fiber of a shard");
 }
 
-/* The calling thread is the one that runs the shard. Returns the C++ exceptions that it is
- * handling, which it gets back when it leaves. */
+/*
+ * Binds the shard to the calling thread. Returns the C++ exceptions that the thread is handling,
+ * which the caller restores when it leaves the shard.
+ */
 static struct exceptions
 enter_thread(struct skein_shard *shard)
 {
@@ -125,7 +136,8 @@ skein_shard_turn(struct skein_shard *shard)
     if (shard->port)
         port_awake(shard->port);
     const struct backend_ops *ops = shard->backend->ops;
-    /* The simulator delivers completions by itself; a program's own loop leaves that to the turn.
+    /* A hosted shard runs in a program's own event loop, and must collect its completions in this
+     * turn. The simulator delivers completions by itself.
      */
     bool hosted = ops->may_rest != NULL, rests = false;
     if (hosted)
@@ -149,7 +161,9 @@ skein_shard_turn(struct skein_shard *shard)
             break;
     }
     bool idle = hosted ? rests : sched_is_idle(shard);
-    /* The descriptor says so too, for a loop whose timers are coarse. */
+    /* If work remains, also make the descriptor readable, in case the outer loop's timers are
+     * coarse.
+     */
     if (hosted && !idle)
         ops->wake(shard->backend);
     uint64_t next_ns = idle ? timer_next_ns(&shard->timers) : now_ns;

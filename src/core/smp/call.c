@@ -113,12 +113,17 @@ interrupted(struct skein_fiber *fiber, int reason)
     if (wait->reason != 0)
         return;
     wait->reason = reason;
-    /* With the last one the fiber is ready, and `wait` still there: it runs later. */
+    /* Cancelling the last call may make the fiber ready. `wait` stays valid, because the fiber runs
+     * only later.
+     */
     for (unsigned i = 0; i < wait->count; i++)
         call_cancel(&wait->calls[i]);
 }
 
-/* Parks until all are done. A cancelled call's result says why it was cancelled. */
+/*
+ * Starts the calls, and parks until all are done. The result of a cancelled call tells whether a
+ * deadline or a cancellation ended it.
+ */
 static void
 wait_for(struct shard_port *port, struct call *calls, unsigned count, uint64_t deadline_ns)
 {
@@ -136,7 +141,10 @@ wait_for(struct shard_port *port, struct call *calls, unsigned count, uint64_t d
             calls[i].result = wait.reason;
 }
 
-/* A call on behalf of a request, which brings back where its error arose. */
+/*
+ * Wraps a call that is made for a request, to bring its failure record (core/failure.h) back to the
+ * caller's shard.
+ */
 struct tracked_call {
     int64_t (*fn)(void *arg);
     void *arg;

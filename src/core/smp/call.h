@@ -6,13 +6,13 @@
 #include "core/smp/mailbox_port.h"
 
 /*
- * A call to another shard, at the caller's end.
+ * The caller's side of a call to another shard.
  *
- *   call_start -> QUEUED --a credit and room--> THERE --the answer--> DONE, done(call)
- *                   +--------- call_cancel: withdrawn -------------------^
+ *   call_start -> QUEUED --a free id and mailbox space--> THERE --the reply--> DONE, done(call)
+ *                   +--------------- call_cancel: withdrawn --------------------^
  *
- * call_start never fails and never suspends; done is called between two fibers (or in call_cancel),
- * exactly once. The record stays where it is from call_start until then.
+ * call_start never fails and never suspends. `done` is called exactly once, between two fibers or
+ * from call_cancel. The struct must not be moved or freed until then.
  */
 
 enum call_state { CALL_QUEUED = 1, CALL_THERE, CALL_DONE };
@@ -32,13 +32,15 @@ struct call {
     bool cancel_asked;
 };
 
-/* call_start - @call: fn, arg, done, owner and shard set, the rest zero. */
+/* call_start - start @call. Set fn, arg, done, owner and shard, and zero the other fields. */
 void call_start(struct shard_port *port, struct call *call);
-/* call_cancel - ask that it ends soon; done still comes. */
+/* call_cancel - ask for @call to end early. `done` is still called. */
 void call_cancel(struct call *call);
 
-/* call_post_surely - skein_post that waits for room. **Runs on** a fiber, which is not cancelled or
- * is shielded. */
+/*
+ * call_post_surely - like skein_post, but waits if the mailbox is full. **Runs on** a fiber that is
+ * shielded or not cancelled.
+ */
 void call_post_surely(unsigned shard, void (*fn)(void *arg), void *arg);
 
 #endif

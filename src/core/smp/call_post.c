@@ -1,5 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* One-way: posts, messages, foreign pointers, and what comes from threads that are no shard. */
+/*
+ * One-way communication between shards (posts, messages and foreign pointers), and calls from
+ * threads that are not shards.
+ */
 #include <pthread.h>
 
 #include "base/callback.h"
@@ -84,7 +87,7 @@ skein_mailbox_stats_read(struct skein_mailbox_stats *out_stats)
 /* ---- foreign pointers ---- */
 
 struct skein_foreign {
-    uint64_t magic; /* base/usage.h */
+    uint64_t magic; /* detects misuse; see base/usage.h */
     struct port_return node;
     struct shard_port *home;
     void *object;
@@ -153,7 +156,7 @@ struct thread_call {
     int64_t (*fn)(void *arg);
     void *arg;
     int64_t result;
-    bool done; /* with lock */
+    bool done; /* protected by `lock` */
     pthread_mutex_t lock;
     pthread_cond_t changed;
 };
@@ -166,7 +169,7 @@ thread_call_done(void *owner, int64_t result)
     call->result = result;
     call->done = true;
     pthread_cond_signal(&call->changed);
-    /* The record is the caller's again, and gone, once the lock is free. */
+    /* Do not touch `call` after this unlock, because the waiting thread may free it at once. */
     pthread_mutex_unlock(&call->lock);
 }
 

@@ -1,17 +1,19 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Calls at the end of the shard that is called. */
+/* The callee's side of calls between shards. */
 #include "base/mem.h"
 #include "core/sched/internal.h"
 #include "core/smp/mailbox_port.h"
 
 struct port_served {
-    struct skein_list link; /* among the free ones, or among those whose answer wants room */
+    struct skein_list link; /* in the free list, or in the queue of unsent replies */
     struct shard_port *port;
-    struct skein_fiber *fiber; /* once it runs */
+    struct skein_fiber *fiber; /* NULL until the call starts to run */
     int64_t (*fn)(void *arg);
     void *arg;
     int64_t result;
-    /* A local one has a handler, the others a number at the shard `from`. */
+    /* A local call has a `done` handler. A call from another shard has `from`, and its `id` on that
+     * shard.
+     */
     void (*done)(void *owner, int64_t result);
     void *owner;
     unsigned from;
@@ -19,7 +21,10 @@ struct port_served {
     bool cancelled;
 };
 
-/* Records are kept: their number is bounded by the credits of all shards together. */
+/*
+ * Records are reused and not freed. Their number is bounded, because each shard may have only
+ * call_count_max calls outstanding here.
+ */
 static struct port_served *
 acquire(struct shard_port *port)
 {
@@ -98,7 +103,7 @@ serve_call(struct shard_port *port, unsigned from, const struct mailbox_item *it
     skein_assert(served->id < port->group->call_count_max);
     skein_assert(port->peers[from].served[served->id] == NULL);
     port->peers[from].served[served->id] = served;
-    /* Under the caller's scheduling group. */
+    /* Run the call in the scheduling group that has the same name as the caller's. */
     port->shard->sched.spawn_in = group_of_tag(port->shard, (uint32_t)(item->tag >> 32));
     int rc = begin(port, served);
     port->shard->sched.spawn_in = NULL;
@@ -112,7 +117,7 @@ serve_cancel(struct shard_port *port, unsigned from, uint32_t id)
     skein_assert(id < port->group->call_count_max);
     struct port_served *served = port->peers[from].served[id];
     if (!served)
-        return; /* its answer is on the way */
+        return; /* the call has finished, and its reply is on the way */
     served->cancelled = true;
     if (served->fiber)
         fiber_cancel(served->fiber);

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* A scheduling group of the same name on every shard. */
+/* Opens a scheduling group of the same name on every shard. */
 #include <stdio.h>
 
 #include "skein/call.h"

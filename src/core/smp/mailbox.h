@@ -15,30 +15,32 @@
  *              ^                                                        |
  *              +---- reclaim: messages go home <---- head (shared) <----+ release
  *
- * A slot says itself whether it is full: its stamp holds the lap on which it was written, so the
- * reader polls the line in which the next item will come and nothing else, and an item costs the
- * transfer of one line. The writer gathers up to 16 items in memory of its own and copies them over
- * from the last to the first: a line that the reader polls is touched once.
+ * Each slot's stamp holds the lap of the ring in which it was written, which shows whether the slot
+ * is full. The reader therefore polls only the cache line of the next item, and an item costs the
+ * transfer of one line. The writer gathers up to 16 items in private memory, and copies them from
+ * the last to the first, so that the line which the reader polls is transferred only once.
  *
- * The reader returns slots by moving the shared head. What a slot carried is finished by then, so
- * the writer, which is the only one that ever frees anything, sends home what it finds between the
- * old head and the new one. No memory changes hands and there is no way back to fill up.
+ * The reader returns slots by advancing the shared head, once it has finished their items. The
+ * writer then calls the `home` callback of each message between the old head and the new one, which
+ * is called sending it home. Only the writer ever frees anything, so no memory changes owners, and
+ * there is no return queue that could fill up.
  *
- * Partners: the stamp's release store in mailbox_flush and its acquire load in mailbox_take; the
- * head's release store in mailbox_release and its acquire load in mailbox_reclaim.
+ * Memory ordering: the stamp's release store in mailbox_flush pairs with its acquire load in
+ * mailbox_take. The head's release store in mailbox_release pairs with its acquire load in
+ * mailbox_reclaim.
  */
 
 #define MAILBOX_SLOT_COUNT 128u
 #define MAILBOX_BATCH_COUNT 16u
-/* Items ahead of the one being taken whose lines are asked for. */
+/* mailbox_take prefetches the argument of the item that is this many places ahead. */
 #define MAILBOX_PREFETCH_COUNT 2u
 
 enum mailbox_kind {
-    MAILBOX_POST,    /* fn(arg) there */
-    MAILBOX_MESSAGE, /* arg: a struct skein_message; run there, home here */
-    MAILBOX_CALL,    /* fn(arg) in a fiber there; tag: the call's number */
-    MAILBOX_CANCEL,  /* tag: of the call */
-    MAILBOX_REPLY    /* tag: of the call; word: its result */
+    MAILBOX_POST,    /* the reader calls fn(arg) */
+    MAILBOX_MESSAGE, /* arg is a skein_message: the reader calls `run`, the writer `home` */
+    MAILBOX_CALL,    /* the reader runs fn(arg) in a fiber; tag holds the call's id */
+    MAILBOX_CANCEL,  /* tag is the id of the call to cancel */
+    MAILBOX_REPLY    /* tag is the call's id, and word its result */
 };
 
 struct mailbox_item {
@@ -52,7 +54,7 @@ _Static_assert((MAILBOX_SLOT_COUNT & (MAILBOX_SLOT_COUNT - 1)) == 0, "a power of
 
 struct mailbox_ring {
     _Alignas(128) struct mailbox_item slots[MAILBOX_SLOT_COUNT];
-    /* The reader's: items taken and finished. */
+    /* The number of items that the reader has finished. Only the reader writes it. */
     _Alignas(128) uint64_t head;
     /* Set by a writer that goes to sleep and wants to hear when head moves. */
     uint32_t wanted;
@@ -60,10 +62,10 @@ struct mailbox_ring {
 
 struct mailbox_out {
     struct mailbox_ring *ring;
-    uint64_t tail;       /* items in slots since the beginning */
-    uint64_t reclaimed;  /* of these, slots that were returned */
-    uint64_t home_count; /* messages in slots that have to come home */
-    uint64_t told;       /* of tail: what the reader was woken for, if it slept */
+    uint64_t tail;       /* the total of items written to slots */
+    uint64_t reclaimed;  /* how many of those slots have been reclaimed */
+    uint64_t home_count; /* messages in slots whose `home` callback is still to be called */
+    uint64_t told;       /* the value of `tail` when the reader was last notified */
     uint32_t batch_count;
     struct mailbox_item batch[MAILBOX_BATCH_COUNT];
 };
@@ -76,14 +78,18 @@ struct mailbox_in {
 struct mailbox_ring *mailbox_ring_open(void);
 void mailbox_ring_close(struct mailbox_ring *ring);
 
-/* mailbox_flush - move what the slots have room for from the batch to the reader. Returns how many
- * items that were. */
+/* mailbox_flush - move as many items from the batch into the ring as fit. Returns their number. */
 uint32_t mailbox_flush(struct mailbox_out *out);
-/* mailbox_reclaim - take back the slots the reader is done with; messages in them go home. Returns
- * how many slots came back. */
+/*
+ * mailbox_reclaim - take back the slots that the reader has finished, and call `home` for the
+ * messages in them. Returns the number of slots.
+ */
 uint32_t mailbox_reclaim(struct mailbox_out *out);
 
-/* mailbox_abandon - the reader is gone: whatever was pushed goes home, taken or not. */
+/*
+ * mailbox_abandon - after the reader has stopped, call `home` for every pushed message, whether or
+ * not it was taken.
+ */
 void mailbox_abandon(struct mailbox_out *out);
 
 /* mailbox_has_room - whether one more item can be pushed, after a flush if need be. */
@@ -95,7 +101,7 @@ mailbox_has_room(struct mailbox_out *out)
     return out->batch_count < MAILBOX_BATCH_COUNT;
 }
 
-/* mailbox_push - add to the batch. There is room. */
+/* mailbox_push - add an item to the batch. mailbox_has_room must have returned true. */
 static inline void
 mailbox_push(struct mailbox_out *out, enum mailbox_kind kind, uint64_t word, void *arg,
              uint64_t tag)
@@ -111,7 +117,7 @@ mailbox_lap(uint64_t position)
     return position / MAILBOX_SLOT_COUNT + 1;
 }
 
-/* mailbox_is_empty - nothing to take. */
+/* mailbox_is_empty - whether the reader has no item to take. */
 static inline bool
 mailbox_is_empty(const struct mailbox_in *in)
 {
@@ -119,7 +125,7 @@ mailbox_is_empty(const struct mailbox_in *in)
     return __atomic_load_n(&slot->stamp, __ATOMIC_ACQUIRE) >> 8 != mailbox_lap(in->head);
 }
 
-/* mailbox_take - the next item, in the order of pushing. Returns false: there is none. */
+/* mailbox_take - take the next item, in the order of pushing. Returns false if there is none. */
 static inline bool
 mailbox_take(struct mailbox_in *in, struct mailbox_item *out_item)
 {
@@ -144,7 +150,10 @@ mailbox_take(struct mailbox_in *in, struct mailbox_item *out_item)
     return true;
 }
 
-/* mailbox_release - everything taken so far is finished: its slots go back to the writer. */
+/*
+ * mailbox_release - return the slots of all items taken so far to the writer. Those items must be
+ * finished.
+ */
 static inline void
 mailbox_release(struct mailbox_in *in)
 {

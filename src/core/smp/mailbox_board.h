@@ -7,9 +7,9 @@
 #include "base/assert.h"
 
 /*
- * A board with a number for each shard, which writes it, mostly alone; all read all: loads, depths,
- * hints. A reader may see a number a little late; nothing else is ordered by it. Each number has a
- * line of its own.
+ * A board is an array with one number for each shard, such as a load, a queue depth or a hint.
+ * Usually only that shard writes it, and all shards read it. A reader may see a slightly stale
+ * value, and the accesses order no other memory. Each number has its own cache line.
  */
 
 #define BOARD_COUNT_MAX 256u

@@ -96,7 +96,7 @@ port_open(struct skein_runtime *group, unsigned index, struct skein_shard *shard
         peer_open(group, &port->peers[i]);
     group->ports[index] = port;
     shard->port = port;
-    /* A registry that is full has counted it. */
+    /* Ignore a failure: a full metrics registry counts the refusal itself. */
     (void)!skein_metrics_add(shard->metrics, port, rows, BASE_COUNT_OF(rows), NULL, 0);
     return port;
 }

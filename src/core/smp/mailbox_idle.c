@@ -4,12 +4,13 @@
 #include "core/sched/run_queue.h"
 
 /*
- * Awake or asleep. A sleeping shard costs its peers tens of microseconds, an awake one a core. The
- * window for which a shard polls before it sleeps follows what happens: a sleep that ends so soon
- * that the longest window would have caught it doubles the window, a longer one halves it, down to
- * none. So a shard that is asked often stays awake, and an idle one uses no processor at all. When
- * somebody else had to wait for the processor while we polled, there is no polling until sleeps
- * have been short for a while: on a shared processor it only takes time from those we wait for.
+ * Decides how long an idle shard polls before it sleeps. Waking a shard costs its peers tens of
+ * microseconds, while polling costs a core. The polling window adapts: it doubles after a sleep so
+ * short that the longest window would have avoided it, and halves after a longer sleep, down to
+ * zero. So a shard that gets work often stays awake, and an idle one uses no CPU at all. If another
+ * thread had to wait for the CPU while the shard polled, polling stops until sleeps have been short
+ * for a while, because on a shared CPU it only takes time from the threads that the shard waits
+ * for.
  *
  * That suits a shard with a processor of its own. One that is not pinned polls only under heavy
  * load (poll_budget.h), and yields its processor to any other thread meanwhile.
@@ -38,7 +39,7 @@ poll_once(struct shard_port *port)
     return !sched_is_idle(port->shard);
 }
 
-/* Returns whether something came within the window. */
+/* Polls for up to @window_ns. Returns whether work has arrived or a timer is due. */
 static bool
 poll_for_a_while(struct shard_port *port, uint64_t window_ns, uint64_t deadline_ns)
 {

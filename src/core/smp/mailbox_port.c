@@ -16,7 +16,10 @@
 
 #define INBOX_TAKE_COUNT_MAX 64u
 
-/* A full fence. ThreadSanitizer knows no fences, but read-modify-writes. */
+/*
+ * A full memory barrier. ThreadSanitizer does not understand fences, so it gets an atomic
+ * read-modify-write instead.
+ */
 static void
 full_fence(void)
 {
@@ -28,7 +31,7 @@ full_fence(void)
 #endif
 }
 
-/* The sender's side of the handshake. */
+/* The sender's memory barrier in the sleep handshake (mailbox_port.h). */
 static void
 light_fence(const struct skein_runtime *group)
 {
@@ -38,7 +41,7 @@ light_fence(const struct skein_runtime *group)
         __atomic_signal_fence(__ATOMIC_SEQ_CST);
 }
 
-/* The sleeper's. */
+/* The sleeper's memory barrier in the sleep handshake (mailbox_port.h). */
 static void
 heavy_fence(struct skein_runtime *group)
 {
@@ -168,7 +171,7 @@ receive(struct shard_port *port, unsigned from)
     return count;
 }
 
-/* In the order in which they were given back. */
+/* Runs the callbacks of the nodes that port_give_back has queued, oldest first. */
 static uint32_t
 take_returned(struct shard_port *port)
 {

@@ -4,10 +4,13 @@
 #include "skein/call.h"
 #include "skein/metrics.h"
 
-/* Series between which the other fibers of a shard get to run. */
+/* A shard yields to its other fibers after copying this many series. */
 #define SERIES_AT_ONCE 16
 
-/* One snapshot a shard; each is made by its shard, and read here when all calls have returned. */
+/*
+ * One metrics snapshot for each shard. Each shard makes its own, and the caller reads them once all
+ * calls have returned.
+ */
 struct gather {
     struct skein_snapshot **snapshots;
 };

@@ -14,7 +14,10 @@
 
 #define TEXT_BYTES 16384
 
-/* **Returns** bytes read (at most @size - 1), terminated; -errno. */
+/*
+ * Reads a file into @text and terminates it.
+ * **Returns** the bytes read, at most @size - 1, or -errno.
+ */
 static int
 read_text(const char *root, const char *path, char *text, size_t size)
 {
@@ -88,7 +91,7 @@ ask_for_allowed(bool *allowed)
 {
 #if HAVE_AFFINITY
     cpu_set_t cpus;
-    /* The process's first thread, as in /proc/self. */
+    /* Ask about the process's first thread, which is also the one that /proc/self describes. */
     if (sched_getaffinity(getpid(), sizeof cpus, &cpus) == 0 && CPU_COUNT(&cpus) > 0) {
         for (unsigned i = 0; i < PLACEMENT_CPU_MAX; i++)
             allowed[i] = CPU_ISSET(i, &cpus);
@@ -100,8 +103,10 @@ ask_for_allowed(bool *allowed)
         allowed[i] = i == 0 || i < count;
 }
 
-/* The line "Cpus_allowed_list:\t0-1\n" of /proc/self/status. gVisor lacks the line, and a chroot or
- * another system the file. */
+/*
+ * Reads the line "Cpus_allowed_list:\t0-1\n" of /proc/self/status. Returns false if the line is
+ * missing, as under gVisor, or the file is, as in a chroot or on another system.
+ */
 static bool
 read_allowed(const char *root, bool *allowed, char *text)
 {
@@ -136,7 +141,7 @@ narrow(bool *allowed, const char *cpus, char why[SKEIN_WHY_BYTES])
     return 0;
 }
 
-/* The node of each processor; a machine without the files has one node. */
+/* Reads the NUMA node of each processor. A machine without these files has one node. */
 static void
 read_nodes(const char *root, unsigned *nodes, char *text)
 {
@@ -220,7 +225,7 @@ by_thread_and_node(const void *left, const void *right)
 }
 
 struct turned {
-    unsigned turn; /* how many of its node and thread come before it */
+    unsigned turn; /* its position among the processors with the same node and thread */
     struct placement_cpu cpu;
 };
 
@@ -260,7 +265,7 @@ placement_memory_node(const struct placement *placement, struct placement_cpu cp
     return placement->node_count > 1 ? (int)cpu.node : -1;
 }
 
-/* A cgroup's quota in processors, rounded up; UINT_MAX if it has none. */
+/* Returns a cgroup's CPU quota in processors, rounded up, or UINT_MAX if it has none. */
 static unsigned
 quota_of(const char *root, const char *cgroup, bool unified)
 {

@@ -35,9 +35,10 @@ struct placement {
 };
 
 /*
- * placement_list_parse - "0-3,8" into a set; spaces at the end are ignored.
- * @out_set: one bool for each number below @count_max. **Returns** how many numbers are in it;
- * -SKEIN_EINVALID: not such a list, empty, or a number is too high.
+ * placement_list_parse - parse a list such as "0-3,8" into @out_set, which has one bool for each
+ * number below @count_max. Trailing white space is ignored.
+ * **Returns** the size of the set, or -SKEIN_EINVALID if the list is malformed or empty, or has a
+ * number that is too high.
  */
 int placement_list_parse(const char *text, bool *out_set, unsigned count_max) SKEIN_MUST_CHECK;
 
@@ -54,12 +55,17 @@ int placement_read(struct placement *out_placement, const char *root, const char
  * UINT_MAX if there is no quota or it cannot be read. */
 unsigned placement_quota(const char *root);
 
-/* placement_order - sort: first threads of cores before second ones, then by node (@spread: nodes
- * in turn), then by number. Shard i gets cpus[i % cpu_count]. */
+/*
+ * placement_order - sort the processors: the first hardware threads of all cores come before the
+ * second ones, then they go by NUMA node, then by number. With @spread, the nodes alternate. Shard
+ * i gets cpus[i % cpu_count].
+ */
 void placement_order(struct placement *placement, bool spread);
 
-/* placement_memory_node - the node to which the memory of a shard on @cpu is bound; -1: there is no
- * choice. */
+/*
+ * placement_memory_node - return the NUMA node for the memory of a shard on @cpu, or -1 if there is
+ * only one node.
+ */
 int placement_memory_node(const struct placement *placement, struct placement_cpu cpu);
 
 #endif

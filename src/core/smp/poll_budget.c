@@ -6,7 +6,7 @@
 #define WORK_DIVISOR 3u
 /* Polling begins at this balance, so that one burst of work on a quiet shard earns none. */
 #define THRESHOLD_NS UINT64_C(2000000)
-/* A short stall does not use this up, and a load that has ended is soon forgotten. */
+/* The largest balance. It outlasts a short stall, but a load that has ended is soon forgotten. */
 #define BALANCE_NS_MAX UINT64_C(10000000)
 #define QUIET_NS UINT64_C(5000000)
 

@@ -122,7 +122,9 @@ shard_thread(void *arg)
         if (mine->index == 0)
             launch->result = result;
         launch_send_rest(mine);
-        /* Twice, as what comes home in the first may give something back to others. */
+        /* Drain twice, because the callbacks of the first pass may hand objects back to other
+         * shards.
+         */
         for (int i = 0; i < 2; i++) {
             launch_meet(launch);
             launch_drain(mine);
@@ -134,7 +136,7 @@ shard_thread(void *arg)
     return NULL;
 }
 
-/* ---- all of them ---- */
+/* ---- starting all shards ---- */
 
 static int
 check_options(const struct skein_runtime_options *options, char why[SKEIN_WHY_BYTES])
@@ -189,7 +191,8 @@ place(struct launch *launch, char why[SKEIN_WHY_BYTES])
                          : default_shard_count(options->root ? options->root : "", count);
     if (quota < count) {
         count = quota;
-        launch->pin = false; /* or every container of the machine would pick the same processors */
+        /* Do not pin, or every container on the machine would pick the same processors. */
+        launch->pin = false;
     }
     launch->count = count < SHARD_COUNT_MAX ? count : SHARD_COUNT_MAX;
     launch->shards = mem_zalloc(launch->count * sizeof(launch->shards[0]));
@@ -203,7 +206,9 @@ place(struct launch *launch, char why[SKEIN_WHY_BYTES])
     launch->idle_poll_ns = options->idle_poll_ns;
     if (options->idle_poll_ns == SKEIN_IDLE_POLL_AUTO) {
         launch->idle_poll_ns = fits && launch->pin ? launch_idle_poll_ns() : 0;
-        /* Polling would use up a quota that is too small for all shards. */
+        /* Poll only if the cgroup's CPU quota covers all shards, since polling would use up a
+         * smaller one.
+         */
         launch->polls_under_load =
             fits && !launch->pin && launch->count > 1 &&
             launch->count <= placement_quota(options->root ? options->root : "");
@@ -212,7 +217,7 @@ place(struct launch *launch, char why[SKEIN_WHY_BYTES])
     return 0;
 }
 
-/* The others log as the calling thread does, which becomes shard 0. */
+/* Gives the other shards a copy of the log sink of the calling thread, which becomes shard 0. */
 static void
 copy_sink(struct launch *launch)
 {
@@ -227,7 +232,10 @@ copy_sink(struct launch *launch)
                                                         .lines_per_second = own->lines_per_second};
 }
 
-/* Signals are for shard 0's thread, which the program knows. */
+/*
+ * The new threads block signals, so that signals go to shard 0's thread, which is the program's
+ * own.
+ */
 static void
 start_threads(struct launch *launch)
 {
@@ -258,7 +266,7 @@ skein_runtime_run(const struct skein_runtime_options *options, int (*main_fn)(vo
     struct launch launch = {
         .options = options, .main_fn = main_fn, .main_arg = arg, .why = out_why};
     out_why[0] = '\0';
-    descriptor_hold_standard(); /* before threads open files at the same time */
+    descriptor_hold_standard(); /* before several threads can open files at once */
     int rc = check_options(options, out_why);
     if (rc == 0 && stand_in_has_main()) {
         *out_result = stand_in->ops->run_shards(options->shard_count, main_fn, arg);
@@ -272,7 +280,9 @@ skein_runtime_run(const struct skein_runtime_options *options, int (*main_fn)(vo
     int met_rc = pthread_cond_init(&launch.met, NULL);
     skein_assert(lock_rc == 0);
     skein_assert(met_rc == 0);
-    /* A membarrier interrupts every running shard, which pays only if polling makes sleeps rare. */
+    /* Use membarrier only if polling makes sleeps rare, because each call interrupts every running
+     * shard.
+     */
     bool sleeps_rarely = launch.count > 1 && launch.idle_poll_ns > 0;
     launch.runtime = group_open(launch.count, options->call_count_max,
                                 sleeps_rarely ? PORT_FENCE_MEMBARRIER : PORT_FENCE_BOTH);

@@ -1,5 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* What the shards of a run do from start to end, in the simulator too. */
+/*
+ * The main functions of a run's shards, including their orderly stop. The simulator uses them too.
+ */
 #include "core/smp/call.h"
 #include "core/smp/runtime.h"
 
@@ -19,7 +21,7 @@ note_end(void *arg)
     skein_wake_all(&mine->changed);
 }
 
-/* Posted to shard 0 by one that is quiet. */
+/* A shard posts this to shard 0 once it has finished quieten. */
 static void
 note_quiet(void *arg)
 {
@@ -37,7 +39,10 @@ wait_until(struct launch_shard *mine, const bool *flag)
     }
 }
 
-/* No call begins here any more, none runs, and no detached fiber that could make one. */
+/*
+ * Stops the shard's work: it refuses new calls, and ends the running calls and the detached fibers
+ * that could make new ones.
+ */
 static void
 quieten(struct launch_shard *mine)
 {
@@ -67,7 +72,8 @@ launch_main_first(void *arg)
     struct launch *launch = mine->launch;
     int result = launch->main_fn(launch->main_arg);
     owner_check_scopes();
-    skein_shield(true); /* the main fiber may be cancelled (struct skein_chaos): this is not */
+    /* Shield the shutdown, because chaos scheduling may have cancelled the main fiber. */
+    skein_shield(true);
     for (unsigned i = launch->count - 1; i > 0; i--) {
         call_post_surely(i, note_stop, &launch->shards[i]);
         while (launch->quiet_count < launch->count - i) {
@@ -86,8 +92,9 @@ launch_send_rest(struct launch_shard *mine)
 {
     struct skein_shard *previous = shard_set_current(mine->shard);
     port_turn(mine->port);
-    /* The others take what shard 0 sends until they have its word that all ends; nobody waits for
-     * what they may have sent after that. */
+    /* Only shard 0 must flush completely, because the others keep receiving until they get its
+     * note_end. Nothing waits for what they send after that.
+     */
     for (unsigned i = 1; mine->index == 0 && i < mine->launch->count; i++)
         while (mine->port->peers[i].out.batch_count > 0)
             port_turn(mine->port);

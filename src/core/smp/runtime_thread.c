@@ -30,7 +30,7 @@ launch_meet(struct launch *launch)
     uint64_t meeting = launch->meeting;
     launch->arrived_count++;
     while (launch->meeting == meeting) {
-        /* Whoever sees that all are there ends the meeting. */
+        /* The thread that finds all threads present releases the others. */
         if (launch->meeting_count > 0 && launch->arrived_count == launch->meeting_count) {
             launch->arrived_count = 0;
             launch->meeting++;
@@ -55,7 +55,9 @@ launch_pin(struct placement_cpu cpu, int memory_node)
 #if HAVE_MEMPOLICY
     if (memory_node >= 0) {
         unsigned long nodes = 1ul << memory_node;
-        /* Refused (a container without the right): memory is where it is first touched. */
+        /* Ignore a refusal, as in a container without the permission. Memory then goes to the node
+         * where it is first touched.
+         */
         (void)!syscall(SYS_set_mempolicy, MPOL_PREFERRED, &nodes, sizeof(nodes) * 8);
     }
 #endif

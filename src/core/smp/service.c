@@ -7,28 +7,32 @@
 #include "core/owner.h"
 #include "skein/group.h"
 
-/* What an instance's keeper is to do; each includes those before it. */
+/*
+ * The steps that an instance's keeper fiber can be asked to take. Each includes the steps before
+ * it.
+ */
 enum step { STEP_SERVE, STEP_CLOSE, STEP_STOP, STEP_FORGET };
 
 struct instance {
     struct skein_service *service;
     void *local; /* allocated on its shard */
     struct skein_scope scope;
-    uint64_t invoked_count; /* invocations that run */
+    uint64_t invoked_count; /* invocations in progress */
     struct skein_waitq changed;
     enum step asked;
     struct owner_hold hold; /* taken if the shard ends before the service was stopped */
 };
 
 struct skein_service {
-    uint64_t magic; /* base/usage.h */
+    uint64_t magic; /* detects misuse; see base/usage.h */
     const struct skein_service_ops *ops;
     void *start_arg;
     unsigned count;
-    unsigned home;               /* the shard that started it */
-    unsigned unanswered_count;   /* the rest is home's */
-    struct skein_waitq answers;  /* of keepers */
-    struct instance **instances; /* each written and used by its shard; NULL: not started */
+    unsigned home; /* the shard that started it */
+    /* Keepers yet to answer; only the home shard uses this and `answers`. */
+    unsigned unanswered_count;
+    struct skein_waitq answers;  /* woken when a keeper answers */
+    struct instance **instances; /* one per shard, used only by it; NULL: not started */
 };
 
 static struct instance *
@@ -37,7 +41,7 @@ here(const struct skein_service *service)
     return service->instances[skein_shard_index()];
 }
 
-/* ---- the keeper of an instance: a fiber that is there when no other can be had ---- */
+/* ---- an instance's keeper: a fiber spawned in advance, so that stopping needs no new one ---- */
 
 static void
 note_answer(void *arg)
@@ -48,7 +52,10 @@ note_answer(void *arg)
     skein_wake_all(&service->answers);
 }
 
-/* **Returns** false: the shard ends, and nobody has stopped the service. */
+/*
+ * Waits until @step is requested.
+ * **Returns** false if the shard is ending although the service was not stopped.
+ */
 static bool
 wait_for_step(struct instance *instance, enum step step)
 {
@@ -116,7 +123,7 @@ ask_to_stop(void *arg)
     ask(here(arg), STEP_STOP);
 }
 
-/* ---- all of them ---- */
+/* ---- starting and stopping all instances ---- */
 
 static int64_t
 start_here(void *arg)
@@ -155,7 +162,7 @@ wait_for_answers(struct skein_service *service)
     }
 }
 
-/* The first @count instances, which have started. */
+/* Stops the first @count instances, which must have started, and frees the service. */
 static void
 stop_first(struct skein_service *service, unsigned count)
 {

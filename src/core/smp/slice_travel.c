@@ -8,12 +8,13 @@
 #include "skein/memory.h"
 
 /*
- * A parcel is an object of the home shard's heap and holds one reference there. Unpacked elsewhere
- * it gets a deputy, a buffer record of that shard without bytes of its own; the deputy's last
- * reference sends the parcel home.
+ * A parcel carries bytes to another shard. It is allocated in the home shard's heap, and holds one
+ * reference to the bytes there. Unpacking it on another shard creates a deputy, a local buffer
+ * record without bytes of its own. Dropping the deputy's last reference sends the parcel back to
+ * its home shard.
  */
 struct skein_parcel {
-    uint64_t magic; /* base/usage.h */
+    uint64_t magic; /* detects misuse; see base/usage.h */
     struct port_return node;
     struct shard_port *home;
     struct skein_bytes bytes;

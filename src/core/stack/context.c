@@ -39,7 +39,7 @@ context_machine_switch(struct context *from, struct context *to)
 
 #else
 
-/* switch_*.S: where a new stack begins; calls fn(arg). */
+/* The entry point of a new stack, which calls fn(arg). It is defined in switch_*.S. */
 void context_machine_entry(void);
 
 static void
@@ -47,14 +47,14 @@ machine_init(struct context *context, void *low, size_t bytes, void (*fn)(void *
 {
     uint64_t *top = (uint64_t *)(void *)((char *)low + bytes);
 #if defined(__x86_64__)
-    /* arg and fn for the entry to take; under them a null caller for backtraces. */
+    /* Push arg and fn for context_machine_entry, and a null caller that ends backtraces. */
     uint64_t *sp = top - 4;
     sp[0] = (uintptr_t)arg;
     sp[1] = (uintptr_t)fn;
     sp[2] = sp[3] = 0;
     context->ip = (void *)(uintptr_t)context_machine_entry;
 #else
-    /* x19 ... x28, x29, x30, d8 ... d15. */
+    /* The frame that context_stack_switch pops: x19 to x28, x29, x30, and d8 to d15. */
     uint64_t *sp = top - 20;
     for (int i = 0; i < 20; i++)
         sp[i] = 0;

@@ -7,20 +7,22 @@
 #include <stdint.h>
 
 /*
- * Switching between stacks, the sanitizers told.
+ * Switching between stacks, with the annotations that the sanitizers need.
  *
- * The cost of a switch is the processor's predictor of returns, which knows one stack only: after a
- * switch each return is mispredicted, at about 10 ns. So on x86-64
- *  - the scheduler's side (context_resume) is inline, in the middle of the loop that picks fibers:
- *    no call and no return;
- *  - the fiber's side (context_suspend, switch_x86_64.S) is tail-called by what parks. When the
- * fiber is resumed it goes straight to the code that asked, by a jump, which the predictor of jumps
- *    learns, with the result in the register where a function's result is expected.
- * On aarch64 a function of ours exchanges the stacks both ways; elsewhere, and with
- * -DSKEIN_UCONTEXT, it is swapcontext.
+ * The main cost of a switch comes from the processor's return predictor, which tracks only one
+ * stack. After a switch, each return is mispredicted and costs about 10 ns. So on x86-64:
  *
- * Not saved: the processor's floating-point modes (no code of ours changes them), and errno, which
- * is the fiber's and saved by core/sched/internal.h.
+ *  - The scheduler's side (context_resume) is inlined into the loop that picks fibers, and needs
+ *    no call and no return.
+ *  - The fiber's side (context_suspend, switch_x86_64.S) is tail-called by the function that
+ *    parks. A resumed fiber jumps straight to that function's caller, with the result in the
+ *    return register. The branch predictor learns that jump.
+ *
+ * On aarch64, a function of ours switches stacks in both directions. Other architectures, and
+ * builds with -DSKEIN_UCONTEXT, use swapcontext.
+ *
+ * A switch does not save the floating-point modes, which Skein never changes. It does not save
+ * errno either, which core/sched/internal.h saves for each fiber.
  */
 
 #if defined(__SANITIZE_ADDRESS__)
@@ -52,12 +54,12 @@
 #include <sanitizer/tsan_interface.h>
 #endif
 
-/* tools/gdb/skein-gdb.py reads the first three. */
+/* tools/gdb/skein-gdb.py reads the first three fields. */
 struct context {
     void *sp;
     void *fp;  /* x86-64 */
     void *ip;  /* x86-64 */
-    int value; /* what context_suspend returns; set by who has the context resumed */
+    int value; /* what context_suspend returns; set before the context is resumed */
 #ifdef CONTEXT_ASAN
     const void *stack_low;
     size_t stack_bytes;
@@ -73,16 +75,20 @@ struct context {
 
 /* context_init_self - @context will hold the running code while it has switched away. */
 void context_init_self(struct context *context);
-/* context_init - @fn(@arg) on the stack [@low, @low + @bytes), @low + @bytes aligned to 16; @fn
- * calls context_entered first and never returns. */
+/*
+ * context_init - prepare @context to run @fn(@arg) on the stack [@low, @low + @bytes), whose end
+ * must be aligned to 16. @fn must call context_entered first, and never return.
+ */
 void context_init(struct context *context, void *low, size_t bytes, void (*fn)(void *arg),
                   void *arg);
-/* context_deinit - a context that will not run again. */
+/* context_deinit - release a context that will not run again. */
 void context_deinit(struct context *context);
-/* context_forget_stack - the memory will be used as a new stack. */
+/* context_forget_stack - clear ASan's poisoning of a stack, so that the memory can be reused. */
 void context_forget_stack(void *low, size_t bytes);
 
-/* context_entered - first thing on a new stack. @from: who switched here. */
+/*
+ * context_entered - must be the first call on a new stack. @from is the context that switched here.
+ */
 static inline void
 context_entered(struct context *from)
 {
@@ -113,7 +119,9 @@ context_machine_switch(struct context *from, struct context *to)
     _Static_assert(offsetof(struct context, sp) == 0, "the assembly below knows the offsets");
     _Static_assert(offsetof(struct context, fp) == 8, "the assembly below knows the offsets");
     _Static_assert(offsetof(struct context, ip) == 16, "the assembly below knows the offsets");
-    /* What rdi and rsi hold afterwards is whoever switched back's. */
+    /* Pass copies as in-out operands, because the context that switches back overwrites rdi and
+     * rsi.
+     */
     struct context *save = from;
     struct context *load = to;
     __asm__ volatile("leaq 1f(%%rip), %%rax\n\t"
@@ -129,7 +137,10 @@ context_machine_switch(struct context *from, struct context *to)
                      : "rax", CONTEXT_CLOBBERS);
 }
 #else
-/* switch_aarch64.S: push what a call preserves, *@save_sp = sp, sp = @load_sp, pop, return. */
+/*
+ * Pushes the callee-saved registers, stores sp in *@save_sp, loads @load_sp, pops the registers and
+ * returns. It is defined in switch_aarch64.S.
+ */
 void context_stack_switch(void **save_sp, void *load_sp);
 
 static inline void
@@ -139,8 +150,10 @@ context_machine_switch(struct context *from, struct context *to)
 }
 #endif
 
-/* context_switch - save the running code in @from, run @to; returns when somebody switches back.
- * @ends: @from will never be switched to again. */
+/*
+ * context_switch - save the running code in @from, and run @to. It returns when another context
+ * switches back. Pass @ends if @from will never be resumed.
+ */
 static inline __attribute__((always_inline)) void
 context_switch(struct context *from, struct context *to, bool ends)
 {
@@ -159,8 +172,7 @@ context_switch(struct context *from, struct context *to, bool ends)
 #endif
 }
 
-/* context_prefetch - @context will run soon: have the lowest frames of its stack, those of what it
- * waits in, in the cache by then. */
+/* context_prefetch - prefetch the innermost stack frames of @context, which will run soon. */
 static inline void
 context_prefetch(const struct context *context)
 {
@@ -173,8 +185,10 @@ context_prefetch(const struct context *context)
 int context_machine_suspend(struct context *from, struct context *to);
 #endif
 
-/* context_resume - run @to, which was suspended or is new, until it suspends itself to @from. There
- * its context_suspend returns @to->value. */
+/*
+ * context_resume - run @to, which is suspended or new, until it suspends back to @from. The
+ * context_suspend call in @to returns @to->value.
+ */
 static inline __attribute__((always_inline)) void
 context_resume(struct context *from, struct context *to)
 {
@@ -199,8 +213,10 @@ context_resume(struct context *from, struct context *to)
 #endif
 }
 
-/* context_suspend - go on with @to; returns when somebody resumes @from, with its value. To be the
- * last thing a function does. */
+/*
+ * context_suspend - switch to @to. When @from is resumed, this returns @from->value. Call it as a
+ * tail call.
+ */
 static inline __attribute__((always_inline)) int
 context_suspend(struct context *from, struct context *to, bool ends)
 {

@@ -6,7 +6,7 @@
 #ifdef __APPLE__
 #include <dlfcn.h>
 
-/* Mach-O's linker wants a definition even of a weak symbol. */
+/* Use dlsym, because the Mach-O linker requires a definition even for a weak symbol. */
 struct exceptions *
 exceptions_of_thread(void)
 {

@@ -16,9 +16,9 @@
 #define STACK_POOL_MAGIC OBJECT_MAGIC(OBJECT_stack_pool)
 #define FREE_COUNT_MAX_DEFAULT 1024
 #define FREE_COUNT_TRIMMED 64
-/* Room for the frames of stack_trim and of the system call. */
+/* stack_trim keeps this much below its frame address, for its own frame and the system call. */
 #define TRIM_MARGIN_BYTES ((size_t)1024)
-#define SCAN_PAGE_COUNT 256 /* for one call of mincore */
+#define SCAN_PAGE_COUNT 256 /* the pages that one call of mincore covers */
 /* A free huge stack keeps no more pages than a large one, or a burst of deep calls would leave
  * gigabytes in the pool. */
 #define HUGE_KEPT_BYTES ((size_t)256 << 10)
@@ -61,7 +61,8 @@ skein_stack_pool_close(struct skein_stack_pool *pool)
             "fibers still use its stacks; finish their shards and call skein_shard_close first");
         while ((link = list_pop_front(&pool->classes[i].free)))
             slab_give(LIST_ENTRY(link, struct core_stack, link));
-        while (!list_is_empty(&pool->classes[i].slabs)) /* one whose guard could not be had */
+        /* A slab remains if installing its first guard failed. */
+        while (!list_is_empty(&pool->classes[i].slabs))
             slab_close(LIST_ENTRY(pool->classes[i].slabs.next, struct stack_slab, link));
     }
     skein_assert(pool->slab_count == 0);
@@ -117,7 +118,7 @@ stack_pool_admits(struct skein_stack_pool *pool)
     return true;
 }
 
-/* Note how deep the stack was used, and make it clean for the next fiber's measure. */
+/* Records how deep the stack was used, and zeroes it for the next fiber's measurement. */
 static void
 measure(struct stack_class_state *state, struct core_stack *stack, const char *name)
 {

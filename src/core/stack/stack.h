@@ -12,15 +12,15 @@
 #include "skein/shard.h"
 
 /*
- * A fiber's stack and its bookkeeping in one piece of memory:
+ * A fiber's stack and its bookkeeping share one piece of memory:
  *
  *   low                                                                      high
  *   | guard | ....... usable, grows down <---- | room for the fiber | struct core_stack | colour |
  *
- * The room, the record and the first frames share the topmost page, so a parked fiber whose frames
- * are small costs one page and its part of a page table. The colour, a multiple of 128 bytes that
- * differs between neighbours, spreads the records over the sets of the processor's caches: without
- * it the hot lines of all fibers would compete for the same few.
+ * The fiber's struct (in `room`), the core_stack and the first frames share the topmost page, so a
+ * parked fiber with small frames costs one page and its part of a page table. The colour is
+ * padding, a multiple of 128 bytes that differs between neighbouring stacks. It spreads the structs
+ * over the processor's cache sets, for which the hot lines of all fibers would otherwise compete.
  *
  * Stacks are cut from slabs, one mapping for a few dozen of them. A stack is
  *
@@ -29,9 +29,10 @@
  *        +--- beyond the hot limit: its pages go back to the kernel; a slab that is all cold is
  *             unmapped
  *
- * Nothing of it is in an arena, so a pool never points into a node that is gone. The guard is
- * installed with MADV_GUARD_INSTALL where the kernel has it: a million stacks stay few mappings.
- * Else it is mprotect, which splits the mapping; stack_budget.h then limits the stacks.
+ * No stack is in an arena, so a pool never points into a simulated node that has ended. The guard
+ * is installed with MADV_GUARD_INSTALL where the kernel has it, so that a million stacks need only
+ * a few mappings. Otherwise it uses mprotect, which splits the mapping, and stack_budget.h then
+ * limits the number of stacks.
  */
 
 #define STACK_GUARD_BYTES page_round_up(16384)
@@ -53,15 +54,19 @@ struct core_stack {
     void *room; /* STACK_ROOM_BYTES, aligned to 64 */
 };
 
-/* stack_acquire - a stack, NULL when there is none to be had. */
+/* stack_acquire - return a stack, or NULL if memory or guards have run out. */
 struct core_stack *stack_acquire(struct skein_stack_pool *pool, enum skein_stack_class stack_class);
-/* stack_release - back to its pool; nothing may run on it. @name: who used it, for the high-water
- * mark of a pool that measures. */
+/*
+ * stack_release - return a stack, on which nothing may be running, to its pool. If the pool
+ * measures stacks, it records the fiber's @name with a new high watermark.
+ */
 void stack_release(struct core_stack *stack, const char *name);
 /* stack_guards - whether @address lies in the guard below the stack. */
 bool stack_guards(const struct core_stack *stack, const void *address);
-/* stack_used_bytes - the most of the stack that was ever in use since it was last clean: measured
- * from what is not zero. Costs a system call and a scan. 0 under valgrind, which forbids looking.
+/*
+ * stack_used_bytes - return the deepest use of the stack since it was last zeroed, by finding its
+ * lowest non-zero word. It costs a system call and a scan. Returns 0 under valgrind, which forbids
+ * reading that memory.
  */
 size_t stack_used_bytes(const struct core_stack *stack);
 /* stack_trim - drop the pages below the caller's frames, unless the pool measures. The caller runs
@@ -70,7 +75,10 @@ void stack_trim(struct core_stack *stack);
 /* stack_trim_free - drop the pages of up to @count free stacks of the pool and class of @like. A
  * few stay hot. */
 void stack_trim_free(const struct core_stack *like, size_t count);
-/* stack_metrics_add - the pool's figures, a series for each class. As skein_metrics_add. */
+/*
+ * stack_metrics_add - register the pool's metrics, with a series for each stack class. Returns the
+ * same as skein_metrics_add.
+ */
 int stack_metrics_add(struct skein_stack_pool *pool,
                       struct skein_metrics *metrics) SKEIN_MUST_CHECK;
 

@@ -14,18 +14,31 @@
 #include "obs/log.h"
 
 #define MAPPING_COUNT_DEFAULT 65530
-/* For what the process maps later: heaps, large buffers, threads and files. */
+/*
+ * The most mappings to leave for what the process maps later: heaps, large buffers, threads and
+ * files.
+ */
 #define SPARE_MAPPING_COUNT_MAX 5000
-/* A pool may take so many guards from the spare mappings, so that a shard can start and accept a
- * few connections while the others have used up the budget. */
+/*
+ * A pool may take this many guards from the spare mappings, so that a shard can start and accept a
+ * few connections even if the others have used up the budget.
+ */
 #define OWN_GUARD_COUNT 16
-/* The other mappings are counted when the guards first become so many. By then the program has
- * opened its files, and the list is still short enough to read without a stall. */
+/*
+ * The process's other mappings are counted once, when the guards first reach this number. By then
+ * the program has opened its files, and /proc/self/maps is still short enough to read without a
+ * stall.
+ */
 #define SURVEY_GUARD_COUNT 512
-/* No other shard can take a pool's unused stacks, so together they get this part of the budget. */
+/*
+ * The unused stacks of all pools may together hold only 1/8 of the budget, because no other shard
+ * can take them.
+ */
 #define FREE_SHARE 8
 #define FREE_COUNT_MIN 16
-/* Clients leave this part of the budget to the process's own work. */
+/*
+ * Clients must leave 1/4 of the budget, up to RESERVE_COUNT_MAX guards, for the process's own work.
+ */
 #define RESERVE_SHARE 4
 #define RESERVE_COUNT_MAX 1000
 
@@ -46,7 +59,10 @@ read_limit(void)
         mapping_count_max = (size_t)count;
 }
 
-/* Other shards that want a guard wait for this, so the guards do not grow meanwhile. */
+/*
+ * Counts the mappings that do not come from guards. Other shards that want a guard wait in
+ * pthread_once, so the number of guards does not grow meanwhile.
+ */
 static void
 count_other_mappings(void)
 {
@@ -94,7 +110,10 @@ stack_budget_deinit(struct stack_budget *budget)
     pool_count--;
 }
 
-/* An overload brings thousands of refusals, so the lines become rarer. */
+/*
+ * Logs only the first refusal, and then each power of two from 1024 on, because an overload causes
+ * thousands.
+ */
 void
 stack_budget_note_refusal(struct stack_budget *budget)
 {

@@ -25,14 +25,16 @@ void stack_budget_deinit(struct stack_budget *budget);
 /* stack_budget_protect - make a guard. False if the budget or the kernel refuses, which is logged.
  */
 bool stack_budget_protect(struct stack_budget *budget, void *low, size_t bytes);
-/* stack_budget_release - so many guards were unmapped or removed. */
+/*
+ * stack_budget_release - return @guard_count guards, which were unmapped or removed, to the budget.
+ */
 void stack_budget_release(struct stack_budget *budget, size_t guard_count);
 /* stack_budget_note_refusal - count a refused stack, and sometimes log the remedy. */
 void stack_budget_note_refusal(struct stack_budget *budget);
 /* The slow part of stack_budget_is_low. */
 bool stack_budget_uses_reserve(const struct stack_budget *budget);
 
-/* stack_budget_is_low - whether only the guards are left that clients may not take. */
+/* stack_budget_is_low - whether only the reserve of guards is left, which clients may not use. */
 static inline bool
 stack_budget_is_low(const struct stack_budget *budget)
 {

@@ -130,8 +130,11 @@ guard(struct stack_slab *slab, uint32_t index)
     return true;
 }
 
-/* The kernel joins the mappings again, so another shard can have them although a few stacks keep
- * this slab open. The first guard stays, and accounts for the slab's own mapping. */
+/*
+ * Removes a cold stack's mprotect guard. The kernel then merges the mappings, so another shard can
+ * use them even while a few stacks keep this slab open. The first guard stays, to account for the
+ * slab's own mapping.
+ */
 static void
 remove_split_guard(struct stack_slab *slab, uint32_t index)
 {

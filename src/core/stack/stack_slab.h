@@ -16,20 +16,20 @@ struct stack_slab {
     struct skein_list link; /* in the pool's list for the class, while some stack is cold */
     struct skein_stack_pool *pool;
     enum skein_stack_class class;
-    uint32_t count;    /* stacks in it, at most 64 */
-    uint64_t cold;     /* bit i: stack i is cold */
+    uint32_t count;    /* the number of stacks, at most 64 */
+    uint64_t cold;     /* bit i: stack i is cold (unused and without pages) */
     uint64_t guarded;  /* bit i: its guard is installed */
-    uint64_t split;    /* bit i: by mprotect, from the budget */
+    uint64_t split;    /* bit i: its guard uses mprotect, and counts against the budget */
     char *base;        /* guard and stack 0, guard and stack 1 ... */
-    uint32_t *tool_id; /* valgrind's numbers for the stacks; NULL: it is not there */
+    uint32_t *tool_id; /* valgrind's ids for the stacks; NULL without valgrind */
 };
 
-/* The pool's numbers for one class. */
+/* The pool's lists and counters for one stack class. */
 struct stack_class_state {
     enum skein_stack_class class;
-    struct skein_list free; /* hot stacks */
+    struct skein_list free; /* hot stacks, which are unused but keep their pages */
     size_t free_count;
-    struct skein_list slabs; /* with a cold stack */
+    struct skein_list slabs; /* the slabs that have a cold stack */
     size_t used_count;
     size_t mapped_count;
     size_t high_water_bytes;
@@ -47,15 +47,24 @@ struct skein_stack_pool {
 /* stack_pool_admits - whether a client may have another stack. A refusal is logged. */
 bool stack_pool_admits(struct skein_stack_pool *pool);
 
-/* slab_open - a new slab, all cold, in the pool's list. NULL: no memory. */
+/*
+ * slab_open - map a new slab of cold stacks, and add it to the pool. Returns NULL if there is no
+ * memory.
+ */
 struct stack_slab *slab_open(struct skein_stack_pool *pool, enum skein_stack_class stack_class);
-/* slab_close - unmap. Every stack is cold or hot and forgotten. */
+/* slab_close - unmap the slab. None of its stacks may be in use or in the pool's free list. */
 void slab_close(struct stack_slab *slab);
-/* slab_take - a cold stack of it, guarded, its record filled in. NULL: no guard to be had. */
+/*
+ * slab_take - take a cold stack from @slab, install its guard and fill in its record. Returns NULL
+ * if no guard can be installed.
+ */
 struct core_stack *slab_take(struct stack_slab *slab);
-/* slab_give - a stack becomes cold: its pages go back. The slab may be closed by it. */
+/*
+ * slab_give - make a stack cold by returning its pages to the kernel. This closes the slab if all
+ * its stacks are then cold.
+ */
 void slab_give(struct core_stack *stack);
-/* slab_class_bytes - guard included. */
+/* slab_class_bytes - return the size of one stack of the class, including its guard. */
 size_t slab_class_bytes(enum skein_stack_class stack_class);
 
 #endif

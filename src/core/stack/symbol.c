@@ -15,7 +15,10 @@
 
 #include "base/assert.h"
 
-/* Above this limit, the reserve of a node is many times the size of its program. */
+/*
+ * With a memory limit this high, a node's reserve is many times the size of the program, so libdw
+ * can safely map it.
+ */
 #define AMPLE_LIMIT_BYTES (UINT64_C(2) << 30)
 
 static const char *
@@ -54,7 +57,9 @@ static struct {
     bool loaded;
 } dw;
 
-/* What is in the files themselves is enough; nothing is asked of a server. */
+/*
+ * Use only the debug information in the program's own files, and never query a debuginfod server.
+ */
 static int
 no_debuginfo(Dwfl_Module *module, void **userdata, const char *module_name, Dwarf_Addr base,
              const char *file_name, const char *debuglink_file, GElf_Word debuglink_crc,
@@ -108,7 +113,10 @@ describe_in(Dwfl *dwfl, uintptr_t address, char *out, size_t out_bytes)
         snprintf(out, out_bytes, "%s", name);
 }
 
-/* A simulated program is loaded from a file in memory, which only the loader has a path for. */
+/*
+ * A simulated program is loaded from a file in memory, whose path only the dynamic loader knows, so
+ * report that file to libdw separately.
+ */
 static void
 describe(Dwfl *dwfl, uintptr_t address, char *out, size_t out_bytes)
 {
@@ -139,7 +147,9 @@ list_frames(void *const *frames, size_t frame_count, bool may_map_files, char *o
 #endif
     for (size_t i = 0; i < frame_count; i++) {
         char one[256];
-        /* Behind the first one stand addresses of return: the call is before them. */
+        /* All frames but the first are return addresses, so subtract 1 to land in the call
+         * instruction.
+         */
         uintptr_t address = (uintptr_t)frames[i] - (i > 0);
 #ifdef SKEIN_LIBDW
         describe(dwfl, address, one, sizeof(one));

@@ -26,7 +26,7 @@ future_new(size_t hook_count, void (*drop)(void *value))
     return future;
 }
 
-/* Those who wait for a future that has become complete learn of it. */
+/* Notifies the waiters and the derived futures of a future that has completed. */
 static void
 deliver(struct skein_future *future)
 {
@@ -59,7 +59,7 @@ destroy(struct skein_future *future)
     mem_free(future);
 }
 
-/* Work off what there is to do, unless a caller further up is at it. */
+/* Processes the shard's future_work list, unless an outer call is already doing so. */
 static void
 work_off(struct skein_shard *shard)
 {
@@ -74,7 +74,7 @@ work_off(struct skein_shard *shard)
             continue;
         }
         deliver(future);
-        skein_future_unref(future); /* the pending one's own */
+        skein_future_unref(future); /* the reference that it held while it was pending */
     }
     shard->future_working = false;
 }
@@ -180,7 +180,9 @@ skein_future_cancel(struct skein_future *future)
         return;
     struct skein_future *last = skein_future_ref(future);
     future->cancelling = true;
-    /* Settled from the sources up would call maps; so each is settled before its sources. */
+    /* Cancel each future before its sources. In the opposite order, a source's result would run the
+     * callbacks of the futures derived from it.
+     */
     for (struct skein_future *next = future; next;) {
         for (size_t i = 0; i < next->hook_count && !next->complete; i++) {
             struct skein_future *source = next->sources[i].source;

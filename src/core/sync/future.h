@@ -6,15 +6,16 @@
 #include "skein/future.h"
 
 /*
- * Inside of futures. Completing one makes others complete, and dropping one drops others, so both
- * go through a list of the shard's that the outermost call works off: no chain recurses.
+ * The internals of futures. Completing a future can complete others, and freeing one can free
+ * others. Both therefore go through a list in the shard, which the outermost call processes, so
+ * that a long chain causes no recursion.
  *
  *   future_settle, the last unref --> shard->future_work --> waiters woken, hooks called, or freed
  */
 
 struct future_hook {
     struct skein_list link;      /* in the source's hooks, while it is pending */
-    struct skein_future *source; /* a reference; NULL: none (any more) */
+    struct skein_future *source; /* a counted reference, or NULL if the hook is unused */
     struct skein_future *target;
 };
 
@@ -24,13 +25,13 @@ struct skein_future {
     uint64_t ref_count; /* consumers, the promise, and one while it is pending */
     int rc;
     bool complete;
-    bool delivered; /* those who wait know */
+    bool delivered; /* the waiters and derived futures have been notified */
     void *value;
     void (*drop)(void *value);
     struct skein_waitq waiters;
     struct skein_list hooks;          /* struct future_hook: futures derived from this one */
     struct skein_list work_link;      /* in the shard's future_work */
-    struct skein_future *cancel_next; /* in a list of skein_future_cancel's */
+    struct skein_future *cancel_next; /* links the futures that skein_future_cancel visits */
     bool cancelling;
     void (*on_cancel)(void *arg);
     void *on_cancel_arg;
@@ -50,11 +51,17 @@ struct skein_future {
     struct future_hook sources[];
 };
 
-/* future_new - pending, with one reference for the caller and room for @hook_count sources. */
+/*
+ * future_new - create a pending future, with one reference for the caller and space for @hook_count
+ * sources.
+ */
 struct skein_future *future_new(size_t hook_count, void (*drop)(void *value));
-/* future_settle - the first result counts. @value is dropped when it comes too late. */
+/*
+ * future_settle - complete @future. Only the first result counts, and the @value of a later one is
+ * dropped.
+ */
 void future_settle(struct skein_future *future, int rc, void *value);
-/* future_hook - call @target's on_source when @source is complete, which it may be already. */
+/* future_hook_on - call @target's on_source once @source is complete, which may be at once. */
 void future_hook_on(struct future_hook *hook, struct skein_future *source,
                     struct skein_future *target);
 

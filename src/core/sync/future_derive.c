@@ -13,7 +13,7 @@ derive(void *arg, void (*drop)(void *value), size_t hook_count,
     return future;
 }
 
-/* The source's result is the future's; the source keeps the value. */
+/* Completes @future with the source's result. The source keeps owning the value. */
 static void
 pass_on(struct skein_future *future, const struct skein_future *source)
 {
@@ -48,7 +48,7 @@ recover_source(struct skein_future *future, struct future_hook *hook)
     void *value = NULL;
     int rc = hook->source->rc;
     if (rc == 0) {
-        future->drop = NULL; /* it stays the source's */
+        future->drop = NULL; /* the source keeps owning the value */
         pass_on(future, hook->source);
         return;
     }
@@ -148,7 +148,7 @@ struct skein_future *
 skein_future_when_all(struct skein_future *const *futures, size_t count)
 {
     struct skein_future *all = derive(NULL, NULL, count, all_source);
-    all->pending_count = count + 1; /* one until all are hooked on */
+    all->pending_count = count + 1; /* one extra count until all sources are hooked */
     for (size_t i = 0; i < count; i++)
         future_hook_on(&all->sources[i], futures[i], all);
     all_source(all, NULL);

@@ -44,12 +44,12 @@ skein_future_call(struct skein_future **out_future, struct skein_scope *scope, u
     return rc;
 }
 
-/* ---- a promise that travels ---- */
+/* ---- a promise that another shard can complete ---- */
 
 struct skein_remote_promise {
-    uint64_t magic; /* base/usage.h */
+    uint64_t magic; /* detects misuse; see base/usage.h */
     struct skein_promise promise;
-    struct skein_foreign *foreign; /* brings this record home */
+    struct skein_foreign *foreign; /* returns this record to its home shard */
     int rc;
     void *value;
 };

@@ -48,7 +48,7 @@ skein_mutex_unlock(struct skein_mutex *mutex)
     mutex->owner = NULL;
     if (list_is_empty(&mutex->q.waiters))
         return;
-    /* Handed over, so that nobody overtakes a fiber that has been waiting. */
+    /* Hand the mutex directly to the first waiter, so that no other fiber can overtake it. */
     mutex->owner = LIST_ENTRY(mutex->q.waiters.next, struct skein_fiber, link);
     mutex->owner->mutex_count++;
     skein_wake_one(&mutex->q);

@@ -21,7 +21,7 @@ skein_once_run(struct skein_once *once, int (*fn)(void *arg), void *arg, uint64_
         int rc = wait_counted(&once->q, WAIT_ONCE, deadline_ns);
         if (rc < 0)
             return rc;
-        /* Woken: it is done, or it failed and the turn was handed to this fiber. */
+        /* Either the function has succeeded, or it has failed and this fiber is next to try. */
         skein_assert(once->done != once->running);
     }
     if (once->done)

@@ -38,7 +38,8 @@ skein_promise_on_cancel(struct skein_promise *promise, void (*fn)(void *arg), vo
     skein_assert(promise->future != NULL);
     promise->future->on_cancel = fn;
     promise->future->on_cancel_arg = arg;
-    /* Complete without having been completed: it was cancelled. */
+    /* If the future is complete although the promise is still open, it has been cancelled already.
+     */
     if (fn && promise->future->complete)
         CALLBACK(fn(arg));
 }
@@ -77,7 +78,10 @@ run_spawned(void *arg)
     return 0;
 }
 
-/* The record outlives the task's last look at it: it is the fiber's own datum. */
+/*
+ * The record is stored as a fiber-local value, so that it is freed only after the task's last
+ * access to it.
+ */
 static const struct skein_local record_key = {mem_free};
 
 static int

@@ -3,7 +3,7 @@
 #include "core/sched/chaos.h"
 #include "skein/sync.h"
 
-/* What a waiter asks for; its fiber is in the lock's queue and points here. */
+/* A waiter's request. The fiber is in the lock's queue, and its interrupt_arg points here. */
 struct request {
     struct skein_rwlock *lock;
     bool write;
@@ -39,7 +39,7 @@ give_up(struct skein_fiber *fiber, int reason)
 {
     const struct request *request = fiber->interrupt_arg;
     fiber_ready(fiber, reason);
-    admit(request->lock); /* a writer may have stood before readers */
+    admit(request->lock); /* a writer that gives up may have held back readers */
 }
 
 static int

@@ -3,7 +3,7 @@
 #include "core/sched/chaos.h"
 #include "skein/sync.h"
 
-/* What a waiter asks for; its fiber is in the semaphore's queue and points here. */
+/* A waiter's request. The fiber is in the semaphore's queue, and its interrupt_arg points here. */
 struct request {
     struct skein_semaphore *semaphore;
     uint64_t units;
@@ -17,7 +17,7 @@ skein_semaphore_init(struct skein_semaphore *semaphore, uint64_t units)
     list_init(&semaphore->waiters);
 }
 
-/* Hand out, from the front of the queue, while there is enough for the one in front. */
+/* Grants units to the waiters in order, for as long as there are enough for the first one. */
 static void
 hand_out(struct skein_semaphore *semaphore)
 {
@@ -36,7 +36,7 @@ give_up(struct skein_fiber *fiber, int reason)
 {
     const struct request *request = fiber->interrupt_arg;
     fiber_ready(fiber, reason);
-    hand_out(request->semaphore); /* it may have stood before a smaller request */
+    hand_out(request->semaphore); /* this waiter may have held back a smaller request */
 }
 
 bool

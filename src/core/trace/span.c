@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Spans: sampling, the fiber's current one, attributes, and the queue of finished ones. */
+/* Spans: sampling, each fiber's current span, attributes, and the queue of finished spans. */
 #include "base/utf8.h"
 #include "base/wire.h"
 #include "core/sched/internal.h"
@@ -54,7 +54,10 @@ trace_watched_stages(void)
     return fiber_self()->stages;
 }
 
-/* A collector refuses a whole batch for one string that is not UTF-8. Returns NULL without room. */
+/*
+ * Copies @text into the record, or returns NULL if it does not fit. Invalid UTF-8 becomes '?',
+ * because a collector refuses a whole batch for one invalid string.
+ */
 static const char *
 keep_text(struct skein_span_record *record, const char *text, size_t bytes_max)
 {
@@ -239,8 +242,10 @@ trace_end_at(struct skein_span *span, int64_t status, uint64_t begun_ns, uint64_
         return;
     if (status < 0)
         trace_fail(span, skein_error_name((int)status));
-    /* One offset for many spans keeps a child within its parent to the nanosecond. It follows the
-     * wall clock once they differ by more than a delay between the two readings explains. */
+    /* Reuse one offset from monotonic to wall-clock time, which keeps a child span within its
+     * parent to the nanosecond. Update it only if it is off by more than 1 ms, which a delay
+     * between the two clock readings would not explain.
+     */
     struct tracer *tracer = shard_current->tracer;
     uint64_t offset_ns = skein_wall_ns() - skein_now_ns();
     if (tracer && offset_ns - tracer->wall_offset_ns + 1000000 > 2000000)

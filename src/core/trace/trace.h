@@ -6,11 +6,16 @@
 #include "skein/fiber.h"
 #include "skein/telemetry.h"
 
-/* The inside of skein/trace.h, for the layers that make spans and for the one that exports them. */
+/*
+ * The internals of skein/trace.h, for the layers that create spans and the layer that exports them.
+ */
 
 #define TRACE_ATTRIBUTES_MAX 16
 #define TRACE_TEXT_BYTES 768
-/* A context between Skein processes: the trace's id, the span's id and the flags. */
+/*
+ * The size of a trace context as Skein processes exchange it: the trace id, the span id and the
+ * flags.
+ */
 #define TRACE_CONTEXT_BYTES 25u
 _Static_assert(sizeof(struct skein_trace_context) == TRACE_CONTEXT_BYTES, "it is sent as it is");
 
@@ -62,7 +67,7 @@ bool trace_begin_detached(struct skein_span *span, const char *name, enum skein_
 void trace_adopt(struct skein_span *span, const struct skein_trace_context *context);
 /* trace_rename - give a span a name that was not known when it began. */
 void trace_rename(struct skein_span *span, const char *name);
-/* trace_fail - mark a span as failed, for a reason that is no error code. */
+/* trace_fail - flag a span as failed, for a reason that has no error code. */
 void trace_fail(struct skein_span *span, const char *why);
 /* trace_end_at - end a span that covers the monotonic times @begun_ns to @ended_ns. */
 void trace_end_at(struct skein_span *span, int64_t status, uint64_t begun_ns, uint64_t ended_ns);
