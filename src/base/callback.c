@@ -6,7 +6,10 @@
 /* From the Itanium C++ ABI, sections 1.2 and 1.6. */
 enum { ACTION_SEARCH = 1, REASON_SEARCH_FAILED = 3, REASON_CONTINUE = 8 };
 
-/* Only the assembler refers to it by name, which link-time optimization must therefore keep. */
+/*
+ * Only the inline assembly refers to this function, so `used` keeps link-time optimization from
+ * removing it.
+ */
 __attribute__((used)) int
 callback_personality(int version, int actions, uint64_t kind, void *exception, void *context)
 {

@@ -5,7 +5,7 @@
 #include <stdint.h>
 
 /*
- * CALLBACK(call) makes a call to a function of the program, and has its value.
+ * CALLBACK(call) calls a function of the application and evaluates to its result.
  *
  * C has no cleanup that a C++ exception would run. If the program caught one that had passed
  * through Skein's frames, it would go on with a transaction open, a lock held or a list that points
@@ -19,7 +19,10 @@
 
 int callback_personality(int version, int actions, uint64_t kind, void *exception, void *context);
 
-/* Running this after the call also keeps a tail call from removing the frame. */
+/*
+ * Attaches the personality routine to the calling frame. It runs after the call, which also keeps a
+ * tail call from removing that frame.
+ */
 static inline __attribute__((always_inline)) void
 callback_mark_frame(const char *unused)
 {

@@ -5,18 +5,30 @@
 #include "base/assert.h"
 #include "base/units.h"
 
-/* Below this, the time of a batch is mostly work, which a larger batch does not shorten. */
+/*
+ * Below this round-trip time, a batch spends most of its time being processed and not on the
+ * network, so a larger batch would not help.
+ */
 #define LOCAL_NS (4 * MS_NS)
-/* However long the link is, a batch stays well within the timeouts of its users. */
+/*
+ * The target round trip of a batch is capped, so that it stays well within the callers' timeouts
+ * even on a link with high latency.
+ */
 #define BATCH_NS_MAX (1500 * MS_NS)
-/* The queue that a flow aims at. It is well below the 100 ms after which a peer counts as silent.
- * On a long path it is half a round trip instead, which timeouts there allow for. */
+/*
+ * The queueing delay that a flow aims for. It is well below the 100 ms after which a peer counts as
+ * silent. On a path with high latency the target is half a round trip instead, which the timeouts
+ * on such a path allow for.
+ */
 #define TARGET_NS (40 * MS_NS)
-/* A round trip that exceeds the aim by this much is more than a busy receiver's noise. */
+/*
+ * A round trip that exceeds the target by this much indicates congestion, and not just a busy
+ * receiver.
+ */
 #define OVERLOAD_NS (200 * MS_NS)
-/* This takes 33 ms at 500 kbit/s, and so fits the target on the slowest lines. */
+/* The smallest piece takes 33 ms at 500 kbit/s, so it meets TARGET_NS on the slowest links. */
 #define PIECE_BYTES_MIN (UINT64_C(2) << 10)
-/* Headers take a notable share of a smaller piece. */
+/* The preferred minimum size of a piece. Headers take a notable share of anything smaller. */
 #define PIECE_BYTES_THRIFTY (UINT64_C(4) << 10)
 #define EPOCH_NS (10 * SECOND_NS)
 
@@ -41,9 +53,11 @@ keep_least(uint64_t *least_ns, uint64_t round_ns)
         *least_ns = round_ns;
 }
 
-/* The path has delivered the bytes that were in flight with @piece in @round_ns. The change is
- * relative to the window of that time, so all answers of one round trip together at most double or
- * halve it. */
+/*
+ * Resizes the window so that a round trip takes @aim_ns, given that the bytes in flight with @piece
+ * took @round_ns. The limits are relative to the window when @piece was sent, so all the
+ * acknowledgements of one round trip together can at most double or halve the window.
+ */
 static void
 adjust(struct link_window *window, const struct link_piece *piece, uint64_t round_ns,
        uint64_t aim_ns)
@@ -60,7 +74,10 @@ adjust(struct link_window *window, const struct link_piece *piece, uint64_t roun
     window->bytes = amount_max(window->bytes_min, amount_min(bytes, window->bytes_max));
 }
 
-/* The line is idle while a batch's answer travels, so batches need a longer queue to fill it. */
+/*
+ * The link is idle while the reply to a batch travels back, so batches need a higher target delay
+ * than flows to keep the link busy.
+ */
 void
 link_window_note(struct link_window *window, uint64_t bytes, uint64_t round_ns)
 {
@@ -85,9 +102,10 @@ link_flow_restart(struct link_flow *flow)
 }
 
 /*
- * A flow that begins behind another's queue takes that queue for the length of the path, and a path
- * may really become longer. So each epoch measures it anew. Epochs follow the clock, so that all
- * flows of a node empty the line at the same moment.
+ * Starts a new measurement of the minimum round trip in each epoch. A flow that starts behind
+ * another flow's queue mistakes that delay for the path's latency, and the latency may also really
+ * grow. Epochs are aligned to the clock, so that all flows of a node drain the link at the same
+ * moment.
  */
 static void
 follow_epoch(struct link_flow *flow, uint64_t now_ns)
@@ -129,7 +147,7 @@ void
 link_flow_send(struct link_flow *flow, uint64_t end, uint64_t bytes, uint64_t now_ns)
 {
     skein_assert(flow->count < LINK_FLOW_PIECES_MAX);
-    if (flow->window.bytes == 0) /* it was restarted while the sender fetched the piece */
+    if (flow->window.bytes == 0) /* The flow was restarted while the sender fetched the piece. */
         follow_epoch(flow, now_ns);
     if (flow->phase == LINK_FLOW_DRAINING && flow->count == 0)
         flow->phase = LINK_FLOW_MEASURING;
@@ -154,14 +172,18 @@ note_round(struct link_flow *flow, const struct link_piece *piece, uint64_t roun
     keep_least(&window->round_ns_min, round_ns);
     keep_least(&flow->epoch_round_ns_min, round_ns);
     uint64_t aim_ns = window->round_ns_min + amount_max(TARGET_NS, window->round_ns_min / 2);
-    /* A busy receiver answers late however little it gets, and must not be starved for that. A
-     * quarter of what the line has carried within the aim cannot be the cause of a queue. */
+    /* Raise the window's lower limit to a quarter of what the link has carried within the target
+     * time, since so little cannot cause a queue. A busy receiver replies late however little it
+     * gets, and must not be starved because of that.
+     */
     if (round_ns < aim_ns)
         window->bytes_min =
             amount_max(window->bytes_min, amount_min(piece->flight_bytes, piece->window_bytes) / 4);
     else if (round_ns > aim_ns + OVERLOAD_NS)
         window->bytes_min = amount_max(PIECE_BYTES_MIN, window->bytes_min / 2);
-    /* After the pause, the whole window would enter the queue at once. */
+    /* Halve the window after a measurement, because the link has been drained and the whole window
+     * would enter the queue at once.
+     */
     if (flow->phase == LINK_FLOW_MEASURING)
         window->bytes = amount_max(window->bytes_min, window->bytes / 2);
     else
@@ -173,7 +195,9 @@ link_flow_ack(struct link_flow *flow, uint64_t position, uint64_t now_ns)
 {
     while (flow->count > 0 && flow->pieces[flow->first].end <= position) {
         const struct link_piece *piece = &flow->pieces[flow->first];
-        /* On a slow line, a few bytes would set a time that no full piece can match. */
+        /* Ignore the round trip of a tiny piece. On a slow link it would set a minimum that no full
+         * piece can match.
+         */
         if (now_ns != 0 && piece->flight_bytes >= PIECE_BYTES_MIN / 2)
             note_round(flow, piece, bounded(amount_less(now_ns, piece->sent_ns)));
         if (flow->phase == LINK_FLOW_MEASURING)

@@ -29,7 +29,10 @@ mem_arena_set_current(struct mem_arena *arena)
     return previous;
 }
 
-/* Calls that may fail, and the one that does (mem_fail_at). */
+/*
+ * Fault injection (mem_fail_at): the count of fallible allocations, and the number of the one that
+ * is made to fail.
+ */
 static __thread uint64_t try_count;
 static __thread uint64_t fail_at;
 
@@ -60,7 +63,10 @@ mem_exhausted(const char *text)
     base_die(__FILE__, __LINE__, text);
 }
 
-/* What has been advised of the C library's main heap; 0 without mem_prefer_huge_pages. */
+/*
+ * The range of the C library's main heap that has been advised to use huge pages. Both are 0 unless
+ * this thread has called mem_prefer_huge_pages.
+ */
 static __thread uintptr_t heap_begin, heap_end;
 #if HAVE_HUGE_PAGES && HAVE_MALLOPT
 static uintptr_t main_heap_begin; /* the same for all threads; set before others start */
@@ -70,8 +76,10 @@ void
 mem_prefer_huge_pages(void)
 {
 #if HAVE_HUGE_PAGES && HAVE_MALLOPT
-    /* A huge page is only given where all of it is mapped when it is first touched. Setting the
-     * step stops malloc from raising the other two by itself. */
+    /* The kernel provides a huge page only if its whole range is mapped at the first touch, so grow
+     * the heap in large steps. Setting M_TOP_PAD stops malloc from raising the two thresholds
+     * automatically, so set them too.
+     */
     if (mallopt(M_TOP_PAD, HEAP_STEP_BYTES) && mallopt(M_MMAP_THRESHOLD, HEAP_STEP_BYTES) &&
         mallopt(M_TRIM_THRESHOLD, 2 * HEAP_STEP_BYTES))
         heap_begin = ((uintptr_t)sbrk(0) | (HUGE_PAGE_BYTES - 1)) + 1;
@@ -79,7 +87,7 @@ mem_prefer_huge_pages(void)
 #endif
 }
 
-/* What the heap grows by does not inherit the advice. */
+/* Repeats MADV_HUGEPAGE after the heap has grown, because the new part does not inherit it. */
 static void
 follow_heap(void)
 {
@@ -158,7 +166,9 @@ mem_alloc(size_t bytes)
 void *
 mem_zalloc(size_t bytes)
 {
-    /* What is small comes faster from malloc, whose cache of freed blocks calloc passes by. */
+    /* Use calloc only for large blocks. For small ones malloc and memset are faster, because calloc
+     * bypasses the cache of freed blocks.
+     */
     if (!current_arena && bytes > ZERO_BY_HAND_BYTES_MAX) {
         note_size(bytes);
         void *p = calloc(1, bytes);
@@ -169,9 +179,12 @@ mem_zalloc(size_t bytes)
     return memset(mem_alloc(bytes), 0, bytes);
 }
 
-/* realloc grows a block within the heap that it came from. If another thread did that to a block of
- * the main heap, such as the buffer of a lent connection, it would be the first to touch the new
- * huge pages, and the main thread's data would later lie on that thread's NUMA node. */
+/*
+ * Like realloc, but moves a block of the main heap into the calling thread's heap. realloc grows a
+ * block within its original heap. If another thread did that to a block of the main heap, such as
+ * the buffer of a connection that it has borrowed, it would be the first to touch the new huge
+ * pages, and the main thread's data would later lie on that thread's NUMA node.
+ */
 static void *
 resize_in_own_heap(void *p, size_t bytes)
 {
@@ -245,12 +258,16 @@ mem_alloc_contiguous(size_t bytes)
         return mem_alloc_aligned(4096, bytes);
 #if HAVE_HUGE_PAGES
     (void)madvise(p, HUGE_PAGE_BYTES, MADV_HUGEPAGE);
-    (void)madvise(p, HUGE_PAGE_BYTES, MADV_DONTNEED); /* small pages of an earlier use */
+    /* Drop any small pages that remain from an earlier use of this range. */
+    (void)madvise(p, HUGE_PAGE_BYTES, MADV_DONTNEED);
 #endif
     return p;
 }
 
-/* Mostly it is the current one. */
+/*
+ * Returns the arena that owns @p, or NULL. The current arena is the usual case, so it is checked
+ * first.
+ */
 static struct mem_arena *
 owner_of(const void *p)
 {

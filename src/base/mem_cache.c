@@ -41,8 +41,9 @@ struct cache {
 
 static atomic_bool is_enabled;
 static atomic_uint generation;
-static atomic_size_t large_bytes; /* that were freed, and not asked for again, since a flush */
-static pthread_key_t key;         /* for its destructor */
+/* The bytes of large blocks that were freed since the last flush and not allocated again. */
+static atomic_size_t large_bytes;
+static pthread_key_t key; /* only used to run on_thread_end when a thread exits */
 static __thread struct cache *own;
 
 static void
@@ -92,8 +93,11 @@ mem_cache_note_large(size_t bytes)
         continue;
 }
 
-/* malloc keeps the pages of a free block unless it lies at the heap's end. Trimming returns them
- * all under malloc's lock, so it cannot be left with gigabytes of deleted values. */
+/*
+ * Frees a large block, and returns its pages to the system if too many are retained already. malloc
+ * keeps the pages of a free block unless it lies at the heap's end. malloc_trim returns them all
+ * while it holds malloc's lock, which takes too long for gigabytes of deleted values.
+ */
 static __attribute__((noinline)) void
 free_large(void *block, size_t bytes)
 {
@@ -133,7 +137,7 @@ class_of(void *block)
 #endif
 }
 
-/* NULL if there is no memory for it. */
+/* Creates this thread's cache. Returns NULL if there is no memory for it. */
 static struct cache *
 open_own(void)
 {

@@ -6,27 +6,37 @@
 #include <stddef.h>
 
 /*
- * Each thread's recently freed small blocks, in front of malloc. glibc keeps only seven of a size,
- * while a server frees those of all the requests of a commit at once, and needs as many again for
- * the next. The rest would take malloc's slow path, through memory that has left the caches.
+ * A per-thread cache of recently freed small blocks, in front of malloc. glibc caches only seven
+ * blocks of each size, while a server frees the blocks of all the requests of a commit at once, and
+ * needs as many again for the next commit. Without this cache, most of them would take malloc's
+ * slow path, through memory that is no longer in the CPU caches.
  *
  * A thread keeps at most MEM_CACHE_BLOCKS_MAX blocks of each size up to 1 KiB, about 8 MiB in all.
  */
 
 #define MEM_CACHE_BLOCKS_MAX 256u
 
-/* mem_cache_enable - for the whole process. Only what runs a program's `main` calls it, once.
- * **Returns** false under a sanitizer, which must see every free, and without glibc. */
+/*
+ * mem_cache_enable - enable the cache for the whole process. Only the code that runs a program's
+ * `main` calls this, once.
+ * **Returns** false under a sanitizer, which must see every free, and without glibc.
+ */
 bool mem_cache_enable(void);
-/* mem_cache_flush - free this thread's blocks. Other threads do so when they next free one. */
+/*
+ * mem_cache_flush - free this thread's cached blocks. Every other thread empties its cache when it
+ * next frees a block.
+ */
 void mem_cache_flush(void);
 
-/* While the cache is enabled, freed blocks of at least this size keep their pages for reuse only up
- * to the total. The pages of further ones return to the system at once. */
+/*
+ * While the cache is enabled, freed blocks of at least MEM_CACHE_LARGE_BYTES keep their pages for
+ * reuse, up to MEM_CACHE_LARGE_TOTAL_BYTES in all. The pages of further blocks return to the system
+ * at once.
+ */
 #define MEM_CACHE_LARGE_BYTES ((size_t)1 << 20)
 #define MEM_CACHE_LARGE_TOTAL_BYTES ((size_t)256 << 20)
 
-/* For mem.c. mem_cache_take - a block of at least @bytes, or NULL. */
+/* The rest is for mem.c. mem_cache_take - return a cached block of at least @bytes, or NULL. */
 void *mem_cache_take(size_t bytes);
 /* mem_cache_note_large - a large block is about to be taken from malloc. */
 void mem_cache_note_large(size_t bytes);

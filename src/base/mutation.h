@@ -6,8 +6,8 @@
 
 /*
  * Known bugs that a test build can put back in, one at a time, to prove that the simulator finds
- * them (the mutation gate). The place of the bug asks mutation_on(...); in every build without
- * -Dmutations=true the answer is the constant false and the branch is gone.
+ * them (the mutation gate). The code at the site of each bug calls mutation_on(...). In a build
+ * without -Dmutations=true that is the constant false, and the compiler removes the branch.
  */
 
 enum mutation {
@@ -18,43 +18,45 @@ enum mutation {
     MUTATION_READ_BEFORE_COMMIT,   /* ReadIndex answered before a commit in the leader's term */
     MUTATION_BELIEVE_SENDER,       /* a message's claimed sender is believed over the link's peer */
     MUTATION_CORRUPT_IS_TORN,      /* a damaged middle of the log is treated as a torn tail */
-    MUTATION_SNAPSHOT_KEEPS_LOG,   /* a snapshot is installed without resetting the log behind it */
+    MUTATION_SNAPSHOT_KEEPS_LOG,   /* a snapshot is installed without resetting the log */
     MUTATION_SYNC_FAILURE_HIDDEN,  /* a failed sync is reported as success */
     MUTATION_SKIP_SYNC,            /* log writes are acknowledged without being synced */
-    MUTATION_LEASE_AFTER_HANDOVER, /* reads are answered unasked while leadership is handed over */
-    MUTATION_INDEX_WITHOUT_DATA,   /* a checkpoint's index and its data are not of one moment */
+    MUTATION_LEASE_AFTER_HANDOVER, /* lease reads continue during a leadership transfer */
+    MUTATION_INDEX_WITHOUT_DATA,   /* a checkpoint's index does not match its data */
     MUTATION_PRE_VOTE_IS_CONTACT,  /* granting a pre-vote counts as having heard from a leader */
     MUTATION_CUT_BEHIND_APPEND,    /* matching entries after an append are truncated */
     MUTATION_VOTE_FOR_SHORTER,     /* a vote is granted whatever the candidate's log is */
-    MUTATION_VOTE_TWICE,           /* a vote is granted to whoever asks, in one term */
+    MUTATION_VOTE_TWICE,           /* a node votes for several candidates in one term */
     MUTATION_VOTE_FORGOTTEN,       /* the vote is forgotten at a restart */
     MUTATION_COMMIT_BEYOND_APPEND, /* commit goes beyond what the leader's append covered */
-    MUTATION_COMMIT_WITHOUT_QUORUM, /* an entry is committed when one of them all has it */
+    MUTATION_COMMIT_WITHOUT_QUORUM, /* an entry is committed once a single node has it */
     MUTATION_ACK_BEFORE_SYNC,       /* an append is acknowledged before it is durable */
     MUTATION_COUNT_OWN_UNSYNCED,    /* a leader counts its own log before it is durable */
     MUTATION_STALE_SNAPSHOT,        /* a snapshot older than what is committed is installed */
     MUTATION_READ_WITHOUT_ROUND, /* a leader answers reads without asking whether it still leads */
     MUTATION_READ_OWN_STATE,     /* a follower answers reads out of its own state */
-    MUTATION_LAGGING_FOLLOWER_ANSWERS, /* it answers a read that it should forward */
-    MUTATION_DEDUPE_FORGOTTEN,         /* a repeated hand-over of a write is executed again */
-    MUTATION_FORWARD_RESENT,           /* a write of unknown outcome is handed on once more */
-    MUTATION_LATE_REFUSAL_COUNTS,      /* an earlier attempt's refusal counts for the last one */
-    MUTATION_ABANDONED_OVERTAKES,      /* a leader appends a write whatever its stamp says */
-    MUTATION_CARRY_FORGOTTEN,          /* term and vote are not carried into a new segment */
-    MUTATION_CHECKPOINT_UNSYNCED,      /* a checkpoint gets its name before it is durable */
+    /* a lagging follower answers a read that it should forward */
+    MUTATION_LAGGING_FOLLOWER_ANSWERS,
+    MUTATION_DEDUPE_FORGOTTEN, /* a write that is forwarded twice is executed twice */
+    MUTATION_FORWARD_RESENT,   /* a write of unknown outcome is forwarded again */
+    /* the refusal of an earlier attempt is taken for that of the latest */
+    MUTATION_LATE_REFUSAL_COUNTS,
+    MUTATION_ABANDONED_OVERTAKES, /* a leader appends an abandoned write after later ones */
+    MUTATION_CARRY_FORGOTTEN,     /* term and vote are not carried into a new segment */
+    MUTATION_CHECKPOINT_UNSYNCED, /* a checkpoint gets its name before it is durable */
     MUTATION_LOCAL_CLOCK, /* keys expire by each node's own clock instead of the log's time */
     MUTATION_SESSIONS_FORGOTTEN, /* checkpoints hold no sessions */
     MUTATION_JOINT_SKIPPED,      /* many members change at once, without a joint configuration */
     MUTATION_LEASE_TOO_LONG,     /* a lease is kept four times as long as the voters promised */
     MUTATION_STALE_UNBOUNDED,    /* stale reads are answered however old the state is */
-    MUTATION_JOINT_ONE_HALF,     /* a joint configuration commits what its new half has */
-    MUTATION_REPLY_TO_NEXT,   /* who waits next gets the reply of a command that nobody waits for */
-    MUTATION_LOG_CUT_EARLY,   /* the log is cut before the checkpoint behind it is there */
+    MUTATION_JOINT_ONE_HALF,     /* a joint configuration commits with only its new majority */
+    MUTATION_REPLY_TO_NEXT,      /* the reply to an abandoned command goes to the next waiter */
+    MUTATION_LOG_CUT_EARLY,   /* the log is truncated before the checkpoint that covers it exists */
     MUTATION_EDITION_UNASKED, /* newer entries are written though a member cannot read them */
-    MUTATION_LEASE_FROM_ANSWER,  /* a lease counts from the answers to heartbeats */
+    MUTATION_LEASE_FROM_ANSWER,  /* a lease starts when heartbeats are answered, not sent */
     MUTATION_REMOVED_TOO_SOON,   /* a node leaves and stops while other groups count on its vote */
     MUTATION_LAST_RELAY_REMOVED, /* the only relay is removed while members have no address */
-    MUTATION_REPAIR_UNSYNCED,    /* a repair ends before what it has brought is durable */
+    MUTATION_REPAIR_UNSYNCED,    /* a log repair ends before the fetched entries are durable */
     MUTATION_REPLY_OF_OLD_TERM,  /* a response from an earlier term counts in this one */
     MUTATION_REPLY_OF_OLD_ROUND, /* any heartbeat response confirms all waiting reads */
     MUTATION_VOTE_FOR_LONGER,    /* a longer log wins a vote, whatever its last term is */
@@ -63,7 +65,7 @@ enum mutation {
                                   */
     MUTATION_WATCH_UNCHECKED,    /* a transaction is applied although a watched key has changed */
     MUTATION_TWO_OWNERS,         /* a partition takes writes for keys that it has handed over */
-    MUTATION_LOST_TAIL,          /* a split leaves the last entries before the fence behind */
+    MUTATION_LOST_TAIL,          /* a split loses the last entries before the fence */
     MUTATION_STALE_MAP,          /* a partition answers reads that were routed by an older map */
     MUTATION_SPOP_DIFFERS,       /* SPOP removes another member on each replica */
     MUTATION_LOCK_RELEASED_EARLY,   /* a transaction's locks are released before its commit */
@@ -78,28 +80,30 @@ enum mutation {
     MUTATION_FREEZE_WITHOUT_FLOOR,  /* FREEZE raises no floor */
     MUTATION_COMMIT_OF_LATE_LOCK,   /* COMMIT applies a record that a late LOCK has made */
     MUTATION_COMMIT_OF_FROZEN,      /* a coordinator commits a frozen record */
-    MUTATION_BACKUP_WITHOUT_LOCKS,  /* a backup counts although recovery took its locks */
+    MUTATION_BACKUP_WITHOUT_LOCKS,  /* a backup is accepted although recovery released its locks */
     MUTATION_DEPOSED_READ_BELIEVED, /* a transaction believes a deposed leader's read */
     MUTATION_ABSENT_KEY_UNCHECKED,  /* a read without locks misses a key that came and went */
     MUTATION_READ_IGNORES_LOCKS,    /* a read does not wait for a pending commit */
     MUTATION_UNREADABLE_IS_DAMAGE,  /* a state that the machine refuses counts as corrupt */
-    MUTATION_QUARANTINE_UNPROVEN,   /* a damaged replica is quarantined without a barrier */
+    MUTATION_QUARANTINE_UNPROVEN,   /* a damaged replica is quarantined without a read barrier */
     MUTATION_ACK_OF_LAST_INDEX,     /* a follower acknowledges its whole log, not what matched */
     MUTATION_FAILOVER_BREAKS_LEASE, /* a closed connection ends a voter's promise to its leader */
     MUTATION_SILENCE_IS_PROOF,      /* one follower that finds its leader silent takes over */
-    MUTATION_UNDO_LATE_IS_LOST,     /* undo takes a recovered partition's late part as lost */
+    MUTATION_UNDO_LATE_IS_LOST,     /* undo treats a recovered partition's late part as lost */
     MUTATION_SHIP_UPLOAD_UNCHECKED, /* the cursor moves past a piece whose upload has failed */
-    MUTATION_SHIP_EXPIRES_NEEDED,   /* the backup that leads to the oldest kept time is removed */
+    MUTATION_SHIP_EXPIRES_NEEDED,   /* the backup needed for the oldest retained time is removed */
 
     MUTATION_WAITERS_RACE, /* a leader logs the attempts of blocked clients as they arrive */
     MUTATION_APPLIED_POP_WITHDRAWN, /* a pop that has been applied counts as withdrawn */
     MUTATION_TEXT_MISTAKEN, /* a node that lacks a script's text runs another in its place */
 
-    MUTATION_RESTART_BREAKS_PROMISE, /* a restarted voter forgets the promise behind a lease */
+    /* a restarted voter forgets the promise that a lease relies on */
+    MUTATION_RESTART_BREAKS_PROMISE,
     MUTATION_SNAPSHOT_REPLACES_HELD, /* a snapshot of an entry in the log replaces that log */
     MUTATION_UNDO_FORGETS_BASE,      /* undo does not complete what a base has committed */
-    MUTATION_UNDO_DOUBTS_RECOVERED,  /* nor what a recovered partition's base has forgotten */
-    MUTATION_GUARD_IGNORES_STOPS,    /* a change of members counts on a reserved node */
+    /* undo does not complete what a recovered partition's base has forgotten */
+    MUTATION_UNDO_DOUBTS_RECOVERED,
+    MUTATION_GUARD_IGNORES_STOPS, /* a change of members counts on a reserved node */
 
     MUTATION_OUTCOME_UNFENCED,       /* an inquiry does not shut out the write that it asks about */
     MUTATION_OUTCOME_MISSED_IS_VOID, /* a replica vouches for entries that it has not executed */
@@ -108,7 +112,8 @@ enum mutation {
     MUTATION_OUTCOME_SCRIPT_UNNUMBERED, /* an entry with a script lacks the numbers of its writes */
     MUTATION_SCRIPT_MISSES_LAST_ENTRY,  /* a script does not see the entry that is in flight */
     MUTATION_OUTCOME_CALL_UNASKED,      /* a write is sent again whatever its inquiry finds */
-    MUTATION_UNDO_TRUSTS_OLD_BASE, /* undo takes a base long before the moment for early enough */
+    /* undo assumes that a base long before the target time is early enough */
+    MUTATION_UNDO_TRUSTS_OLD_BASE,
     MUTATION_COUNT
 };
 

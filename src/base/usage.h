@@ -39,8 +39,9 @@ __attribute__((cold)) _Noreturn void usage_not_initialized(const char *function,
 /* ---- opaque objects ---- */
 
 /*
- * Every struct that the public headers declare without defining it has a row here: its name, where
- * a caller gets it, and what ends it. tools/check-dialect compares the rows with the headers.
+ * Every struct that the public headers declare without defining it has a row here: its name, the
+ * function that creates it, and the function that destroys it. tools/check-dialect compares the
+ * rows with the headers.
  *
  * Such a struct begins with `uint64_t magic`. OBJECT_OPEN sets it and OBJECT_CLOSE clears it, and
  * every public function applies OBJECT_CHECK to its arguments. The check reads freed memory, so it
@@ -145,7 +146,10 @@ enum object_kind { OBJECT_KINDS(OBJECT_ENUMERATE) OBJECT_KINDS_LENT(OBJECT_ENUME
 #define OBJECT_KIND_OF(object) \
     _Generic((object)OBJECT_KINDS(OBJECT_ASSOCIATE) OBJECT_KINDS_LENT(OBJECT_ASSOCIATE))
 
-/* It fits the 32-bit immediate of a compare instruction, and is odd, unlike a pointer. */
+/*
+ * The magic number of a kind of object. It fits the 32-bit immediate of a compare instruction, and
+ * it is odd, so it never equals an aligned pointer.
+ */
 #define OBJECT_MAGIC(kind) (UINT64_C(0x736b0001) + 2 * (uint64_t)(kind))
 
 __attribute__((cold)) _Noreturn void object_misused(const char *function, const void *object,
@@ -159,7 +163,10 @@ object_check(const char *function, const void *object, enum object_kind kind)
 }
 
 #define OBJECT_OPEN(object) ((void)((object)->magic = OBJECT_MAGIC(OBJECT_KIND_OF(object))))
-/* Volatile, because a compiler drops a plain store to memory that is about to be freed. */
+/*
+ * Clears the magic number. The store is volatile, because a compiler drops a plain store to memory
+ * that is about to be freed.
+ */
 #define OBJECT_CLOSE(object) ((void)(*(volatile uint64_t *)&(object)->magic = 0))
 #define OBJECT_CHECK(object) object_check(__func__, (object), OBJECT_KIND_OF(object))
 #define OBJECT_CHECK_OR_NULL(object) ((object) ? OBJECT_CHECK(object) : (void)0)

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Changes at run time: by a caller, and by reading the file again. */
+/* Changing options at run time, either by a call or by reloading the file. */
 #include "base/callback.h"
 #include "base/usage.h"
 #include "config/internal.h"
@@ -39,8 +39,10 @@ log_change(const struct skein_option *option, struct choice choice)
               skein_config_source_name(choice.source));
 }
 
-/* Make settings from @choices, and apply them if they are valid. **Returns** how many options
- * changed, or -SKEIN_EINVALID. The slots are left to the caller. */
+/*
+ * Builds settings from @choices, and applies them if they are valid.
+ * **Returns** how many options changed, or -SKEIN_EINVALID. The caller must update the slots.
+ */
 static int
 try_choices(struct skein_config *config, const struct choice *choices)
 {
@@ -50,7 +52,9 @@ try_choices(struct skein_config *config, const struct choice *choices)
     config_fill(config, choices, &pool, settings);
     for (size_t i = 0; i < config->schema.option_count && config->problem_count == 0; i++) {
         const struct choice before = config_choice(&config->slots[i]);
-        /* A value that is given replaces a derived default, even if it reads like the default. */
+        /* An explicit value replaces a derived default, so it is a change even if its text equals
+         * that of the default.
+         */
         bool ends_default = config->slots[i].in_force[0] && before.source == SKEIN_CONFIG_DEFAULT &&
                             choices[i].source != SKEIN_CONFIG_DEFAULT;
         if (differs(choices[i].text, before.text) || ends_default) {
@@ -167,7 +171,10 @@ config_set_cluster(struct skein_config *config, struct skein_setting change, uin
     return rc < 0 ? rc : 0;
 }
 
-/* Make @fresh, which lives in @pool, the base of every option that may change. */
+/*
+ * Makes @fresh the base value of every live option, and flags the other changed options as needing
+ * a restart. Takes ownership of @pool, which holds @fresh.
+ */
 static void
 adopt(struct skein_config *config, const struct choice *fresh, struct text_pool *pool)
 {
@@ -203,7 +210,7 @@ skein_config_reload(struct skein_config *config)
     config_clear_problems(config);
     /* Nothing suspends after the file is read, so a skein_config_set meanwhile is not lost. */
     const struct choice *fresh = config_choose(config, &pool);
-    /* The file must be good for the next start as well as for the options that change now. */
+    /* Validate the whole file, because it must also be valid for the next start. */
     if (fresh)
         config_fill(config, fresh, &pool, config_scratch(config, &pool));
     if (fresh && config->problem_count == 0) {

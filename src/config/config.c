@@ -10,7 +10,10 @@
 #include "config/internal.h"
 #include "config/rows.h"
 
-/* The table stays the caller's unless a row has to go. */
+/*
+ * Copies the option table without its shadowed rows. If there are none, the caller's table is used
+ * as it is.
+ */
 static void
 drop_shadowed_rows(struct skein_config *config, const struct skein_config_schema *schema)
 {
@@ -71,7 +74,9 @@ config_find(const struct skein_config *config, const char *name)
     char wanted[CONFIG_NAME_BYTES], own[CONFIG_NAME_BYTES];
     snprintf(wanted, sizeof(wanted), "%s", name);
     config_fold_name(wanted);
-    /* Most callers spell the name as the table does, and some ask every second. */
+    /* Try an exact match first, which is cheaper. Most callers spell the name as the table does,
+     * and some call every second.
+     */
     for (size_t i = 0; i < config->schema.option_count; i++)
         if (strcmp(config->schema.options[i].name, name) == 0)
             return i;
@@ -114,8 +119,10 @@ tidy(struct text_pool *pool, const char *text)
     return copy;
 }
 
-/* A parser has no memory but its field. The items move to the pool, where the other texts are, so
- * that a copy of the settings does not point into the original. */
+/*
+ * The list parser stores its items inside the field, since it has no other memory. Move them to the
+ * pool, where the other texts are, so that a copy of the settings does not point into the original.
+ */
 static void
 move_items(struct skein_text_list *list, struct text_pool *pool)
 {
@@ -124,7 +131,10 @@ move_items(struct skein_text_list *list, struct text_pool *pool)
             list->items[i] = text_pool_copy(pool, list->items[i], strlen(list->items[i]));
 }
 
-/* A value is taken as it is if it can be. Only a refused one is tidied, and then lower-cased. */
+/*
+ * Tries to parse @text unchanged. If the parser refuses it, tries again without surplus white
+ * space, and finally in lower case.
+ */
 bool
 config_parse_text(const struct skein_option *option, const char *text, void *field,
                   struct text_pool *pool, char out_why[256])
@@ -161,7 +171,9 @@ parse_choice(struct skein_config *config, size_t index, struct choice choice,
 {
     const struct skein_option *option = &config->schema.options[index];
     bool is_list = option->repeats && choice.source == SKEIN_CONFIG_FILE;
-    /* A parser may recognize the default by its address. */
+    /* Split a copy of the text. A default is passed as the original pointer, because a parser may
+     * recognize it by its address.
+     */
     char *rest = text_pool_copy(pool, choice.text, strlen(choice.text));
     while (rest) {
         const char *text = strsep(&rest, is_list ? "\n" : "");
@@ -174,7 +186,7 @@ parse_choice(struct skein_config *config, size_t index, struct choice choice,
 void *
 config_scratch(const struct skein_config *config, struct text_pool *pool)
 {
-    /* Pool memory is aligned to 8 bytes only. */
+    /* Align the settings to 64 bytes by hand, since pool memory is aligned to 8 bytes only. */
     char *settings = text_pool_alloc(pool, config->schema.settings_bytes + 64);
     settings += -(uintptr_t)settings % 64;
     memset(settings, 0, config->schema.settings_bytes);
@@ -187,7 +199,7 @@ void
 config_fill(struct skein_config *config, const struct choice *choices, struct text_pool *pool,
             void *settings)
 {
-    /* Flags go first and in their order, which matters to options that repeat. */
+    /* Parse the flags first and in command-line order, which matters to options that repeat. */
     for (size_t i = 0; i < config->flag_count; i++) {
         struct flag flag = config->flags[i];
         if (choices[flag.option].source == SKEIN_CONFIG_FLAG)
@@ -209,7 +221,7 @@ config_fill(struct skein_config *config, const struct choice *choices, struct te
     config->checked = NULL;
 }
 
-/* What the command line or the environment says. */
+/* Returns the option's value from the command line, or else from the environment. */
 static struct choice
 choose_explicit(const struct skein_config *config, size_t index)
 {
@@ -220,7 +232,8 @@ choose_explicit(const struct skein_config *config, size_t index)
             return (struct choice){config->flags[i].text, SKEIN_CONFIG_FLAG};
     const char *text =
         prefix ? getenv(config_env_name(prefix, &config->schema.options[index], name)) : NULL;
-    /* Templates and Compose files leave variables empty. */
+    /* An empty variable counts as unset, because templates and Compose files leave variables empty.
+     */
     return text && *text ? (struct choice){text, SKEIN_CONFIG_ENVIRONMENT} : (struct choice){0};
 }
 

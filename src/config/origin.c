@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* What was given for an option, and what is in force. */
+/* Queries about where an option's value came from, and which value is in force. */
 #include <inttypes.h>
 
 #include "config/internal.h"
@@ -14,8 +14,10 @@ config_is_given(const struct skein_config *config, const char *name)
     return choice.source > SKEIN_CONFIG_DEFAULT;
 }
 
-/* The field that @text makes, in @pool. A parser may also write beside its field, so it gets whole
- * settings. */
+/*
+ * Parses @text and returns the resulting field, allocated in @pool. A parser may also write to
+ * neighbouring fields, so it gets a whole settings struct.
+ */
 static const void *
 field_of(const struct skein_config *config, size_t index, const char *text, struct text_pool *pool)
 {
@@ -72,7 +74,7 @@ config_is_default(const struct skein_config *config, const char *name)
     return config_choice(&config->slots[index]).source == SKEIN_CONFIG_DEFAULT;
 }
 
-/* "1G" and "1024M" agree. */
+/* Returns whether @text parses to the same value as the cluster's, as "1G" and "1024M" do. */
 static bool
 agrees_with_cluster(const struct skein_config *config, size_t index, const char *text)
 {
@@ -94,7 +96,9 @@ config_cluster_state(const struct skein_config *config, size_t index)
     struct config_cluster_state state = {slot->cluster_change_id, slot->cluster};
     if (!slot->cluster)
         return state;
-    /* A preset is only a set of defaults. */
+    /* A value from a preset is not reported as a conflict, since a preset is only a set of
+     * defaults.
+     */
     if (slot->base.source > SKEIN_CONFIG_PRESET &&
         !agrees_with_cluster(config, index, slot->base.text))
         state.own_value = slot->base.text;

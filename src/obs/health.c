@@ -17,7 +17,7 @@ struct check {
 };
 
 struct skein_health {
-    uint64_t magic; /* base/usage.h */
+    uint64_t magic; /* detects misuse; see base/usage.h */
     size_t count;
     struct check checks[SKEIN_HEALTH_CHECKS_MAX];
 };

@@ -17,7 +17,7 @@
 static __thread struct skein_log_sink *thread_sink;
 __thread uint8_t skein_log_threshold = SKEIN_LOG_OFF;
 
-/* A line under construction; what does not fit is cut and marked. */
+/* A log line that is being built. Text that does not fit is cut off, and "..." ends the line. */
 struct line {
     char text[LINE_BYTES_MAX];
     size_t count;
@@ -73,7 +73,7 @@ skein_log_set_levels(const struct skein_log_levels *levels)
 {
     if (!thread_sink)
         return -SKEIN_ENOTFOUND;
-    /* What the sink began with does not hold it back. */
+    /* Lower the sink's initial level, so that only the new levels filter the lines. */
     thread_sink->level = SKEIN_LOG_DEBUG;
     thread_sink->levels = *levels;
     update_threshold();
@@ -91,7 +91,10 @@ skein_log_get_levels(struct skein_log_levels *out_levels)
     return true;
 }
 
-/* One byte as it stands between quotes: itself, \n and the like, or \x1b. Returns its length. */
+/*
+ * Writes @byte as it appears in a quoted string: unchanged, as \n or the like, or as \x1b. Returns
+ * the length.
+ */
 static size_t
 escape(uint8_t byte, char out[5])
 {
@@ -113,7 +116,7 @@ const char *
 skein_log_quote(char *out, uint64_t out_bytes, const void *text, uint64_t text_bytes)
 {
     const uint8_t *from = text;
-    uint64_t at = 0, wanted = 3; /* two quotes and the zero */
+    uint64_t at = 0, wanted = 3; /* two quotes and the terminating NUL */
     char one[5];
     USAGE_REQUIRE(out_bytes >= 8, "the buffer is too small; pass at least 8 bytes");
     for (uint64_t i = 0; i < text_bytes && wanted <= out_bytes; i++)
@@ -162,9 +165,11 @@ line_printf(struct line *line, const char *format, ...)
     va_end(arguments);
 }
 
-/* The date of a day count since 1970, in the proleptic Gregorian calendar; years begin in March so
- * that the leap day is the last of its year (Hinnant, "chrono-compatible low-level date
- * algorithms"). */
+/*
+ * Appends @wall_ns as a UTC timestamp in the proleptic Gregorian calendar. The calculation begins
+ * years in March, so that the leap day is the last of its year (Hinnant, "chrono-compatible
+ * low-level date algorithms").
+ */
 static void
 line_put_time(struct line *line, uint64_t wall_ns)
 {
@@ -197,7 +202,10 @@ line_put_event(struct line *line, const char *event)
     line_printf(line, " %s", bare ? event : skein_log_quote(quoted, sizeof(quoted), event, bytes));
 }
 
-/* A value that was not quoted must not be able to start a line of its own. */
+/*
+ * Ends the line. Control characters become '?', so that an unquoted value cannot forge another
+ * line.
+ */
 static void
 line_end(struct line *line)
 {

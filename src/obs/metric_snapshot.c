@@ -149,7 +149,7 @@ snapshot_add(struct skein_snapshot *snapshot, const struct skein_metric *row,
     if (!plain && !distribution)
         return;
     struct snapshot_family *family = family_of(snapshot, row);
-    /* Two registries may give one name to two things; the first one counts. */
+    /* Two registries may use one name for different kinds of metric. The first one wins. */
     if (family->row.kind != row->kind || family->row.decimals != row->decimals)
         return;
     bool is_new;

@@ -199,7 +199,10 @@ put_head(struct metric_text *text, const struct skein_metric *row, bool openmetr
     }
 }
 
-/* name_suffix{labels} and a space; put_sample_open: with the beginning of one label more. */
+/*
+ * put_sample writes `name_suffix{labels}` and a space. put_sample_open instead ends with the
+ * opening quote of one more label, @extra, which the caller completes.
+ */
 static void
 put_sample(struct metric_text *text, const struct skein_metric *row, const char *suffix,
            const struct metric_labels *labels)
@@ -239,8 +242,11 @@ put_sum_and_count(struct metric_text *text, const struct skein_metric *row,
     metric_put(text, "\n");
 }
 
-/* One bucket for what is below each power of two in the range: exact, and the same at every scrape.
- * A bucket's edge belongs to it, so it is the last integer in front of the power. */
+/*
+ * Writes one cumulative bucket for each power of two in the histogram's range. These counts are
+ * exact, and the bounds are the same at every scrape. The bound `le` is inclusive, so it is the
+ * power minus one.
+ */
 static void
 put_histogram(struct metric_text *text, const struct skein_metric *row,
               const struct snapshot_series *series)

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* A metrics snapshot series by series, for exporters. */
+/* Iterates over the series of a metrics snapshot, for exporters. */
 #include "base/callback.h"
 #include "base/usage.h"
 #include "obs/metric.h"
