@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* What every call goes through, whichever path it came by. */
+/* The steps that every management call goes through, whichever transport it arrived on. */
 #include <errno.h>
 #include <inttypes.h>
 #include <stdarg.h>
@@ -127,7 +127,8 @@ admin_failed_as(const struct admin_call *call, const char *code)
 
 /* ---- roles ---- */
 
-/* Without a registry, the leader's word counts, and without that what was last known. */
+/* A node without a registry takes the role from the leader's report. Without such a report, it uses
+ * the last role that it knew. */
 enum skein_role
 admin_anonymous_role(struct skein_admin *admin)
 {
@@ -203,7 +204,7 @@ identify(struct skein_admin *admin, struct admin_caller *caller)
     caller->role = admin_anonymous_role(admin);
     if (caller->role > caller->ceiling)
         caller->role = caller->ceiling;
-    /* Until a data node has heard from the root, it cannot tell what anybody may do. */
+    /* A data node does not know the anonymous role until it has heard from the root. */
     bool is_known = admin->replica || root_access_view(admin->root).registry;
     return is_known ? 0 : -SKEIN_EAGAIN;
 }
@@ -222,11 +223,13 @@ refuse(struct admin_call *call, int rc)
 {
     const struct admin_caller *caller = &call->caller;
     const char *needed = skein_role_name(call->operation->role);
-    /* A password that a witness does not know may be right in the cluster. It still counts. */
+    /* A password that a witness does not know may be right in the cluster. The attempt still counts
+     * as a failed login. */
     bool may_be_right = rc == -SKEIN_EINVALID && caller->kind == ADMIN_BY_PASSWORD &&
                         (call->admin->options.anonymous_role != SKEIN_ROLE_NONE ||
                          (caller->user[0] && strcmp(caller->user, ACCESS_DEFAULT_USER) != 0));
-    /* Until a leader has told it, a witness cannot know what anybody may do, and takes no token. */
+    /* A witness accepts no token, and does not know the anonymous role until a leader has reported
+     * it. */
     struct skein_admin *admin = call->admin;
     bool is_untold = admin->replica && caller->kind == ADMIN_ANYBODY &&
                      call->operation->role > SKEIN_ROLE_MONITOR &&
@@ -269,7 +272,8 @@ admin_caller_is_client(const struct admin_call *call)
             access_token_has_user(root_access_view(call->admin->root), caller->token_id));
 }
 
-/* The store judges a client that has rules, and logs it in with its own credentials. */
+/* A client of the store needs only the observer role, because the store logs it in with its own
+ * credentials and applies its user's rules. */
 static enum skein_role
 role_needed(const struct admin_call *call)
 {
@@ -277,7 +281,8 @@ role_needed(const struct admin_call *call)
     return is_client ? SKEIN_ROLE_OBSERVER : call->operation->role;
 }
 
-/* A tool makes a call for each megabyte of history, and each would wait in vain. */
+/* Whether a stale call finds no leader, and so skips catching up. A tool makes a call for each
+ * megabyte of history, and each call would wait in vain. */
 static bool
 has_nobody_to_ask(const struct admin_call *call)
 {
@@ -288,8 +293,8 @@ bool
 admin_may_be_stale(const struct admin_call *call)
 {
     const struct skein_admin *admin = call->admin;
-    /* A node that has just started may have very old roles, so it first gets the time of one
-     * command to catch up. */
+    /* A node that has just started may have very old roles, so it allows stale calls only after it
+     * has caught up or one command timeout has passed. */
     return admin_param_find(call->operation, "stale") &&
            (admin->root->is_current ||
             skein_now_ns() - admin->opened_ns >= admin->options.timeout_ns);
@@ -301,20 +306,23 @@ admin_authorize(struct admin_call *call)
     struct skein_admin *admin = call->admin;
     struct admin_caller *caller = &call->caller;
     int rc = identify(admin, caller);
-    /* Unlike the store, a service has no other way to its data. Whether the caller wants stale data
-     * is known only once the arguments are read, and so admin_run may have to confirm the role. */
+    /* A service's calls are first authorized as stale, because a service, unlike the store, has no
+     * other way to reach its data. Whether the caller wants stale data is known only once the
+     * arguments are read, so admin_run may have to confirm the role. */
     call->is_stale |= !admin->insight.store && !call->needs_majority && admin_may_be_stale(call);
     enum skein_role needed = role_needed(call);
     bool allowed = rc == 0 && caller->role >= needed;
     bool may_be_new = rc == -SKEIN_ENOTFOUND || (!allowed && caller->kind == ADMIN_BY_KEY) ||
                       (rc < 0 && caller->kind == ADMIN_BY_PASSWORD);
     bool privileged = allowed && call->operation->role > SKEIN_ROLE_MONITOR;
-    /* Whatever the caller's role seems to be here, its tool must go on to another node. */
+    /* A witness sends the caller's tool on to another node, whatever role the caller seems to have
+     * here. */
     if (admin_is_witness(admin) && call->operation->role > SKEIN_ROLE_MONITOR &&
         rc != -SKEIN_EINVALID) {
         rc = -SKEIN_EAGAIN;
     } else if (call->is_stale && admin->replica && !root_access_view(admin->root).registry) {
-        rc = -SKEIN_EAGAIN; /* it knows no roles, yet could fetch from the nodes that do */
+        /* This node cannot check roles, but could still fetch data from other nodes. */
+        rc = -SKEIN_EAGAIN;
     } else if ((may_be_new || privileged) && !has_nobody_to_ask(call)) {
         bool must_confirm =
             allowed && !call->is_stale && !(call->operation->flags & ADMIN_WITHOUT_LEADER);
@@ -372,7 +380,7 @@ admin_run(struct admin_call *call)
         count_refusal(call, false);
         return;
     }
-    /* The time that a large body took to arrive does not count. */
+    /* Restart the timeout, so that the time that a large body took to arrive does not count. */
     call->deadline_ns = skein_deadline_in(call->admin->options.timeout_ns);
     call->status = operation->status;
     admin_dispatch(call);

@@ -8,20 +8,22 @@
 #include "base/units.h"
 
 #define MIB (UINT64_C(1) << 20)
-/* A busy process would soon touch the same pages again, and so would one between two bursts. */
+/* The process counts as idle only after this long. A process that is busy, or between two bursts,
+ * would soon touch the released pages again. */
 #define IDLE_AFTER_NS (5 * SECOND_NS)
 #define TRIM_IDLE_NS (4 * SECOND_NS)
 #define TRIM_BUSY_NS (60 * SECOND_NS)
 #define QUIET_CPU_DIVISOR 10u
 #define TRIM_TIME_DIVISOR 500u
-/* Trimming holds malloc's lock. For a larger heap, clients would notice that, and for a much larger
- * one it could outlast an election timeout. */
+/* The largest heaps that are trimmed. Trimming holds malloc's lock, so clients would notice it on a
+ * larger heap, and on a much larger heap it could outlast an election timeout. */
 #define TRIM_BUSY_BYTES_MAX (512 * MIB)
 #define TRIM_IDLE_BYTES_MAX (2048 * MIB)
 
-/* The log, the clients and the program may take so much beside twice the data. */
+/* The memory that the log, the clients and the program may use on top of twice the data. */
 #define OVERHEAD_BYTES (256 * MIB)
-/* With smaller tables, the node's state is probably on disk, or in a service's own structures. */
+/* Memory use is not judged if the tables are smaller than this, because the node's state is then
+ * probably on disk or in a service's own structures. */
 #define JUDGED_BYTES_MIN (32 * MIB)
 #define HIGH_FOR_NS (300 * SECOND_NS)
 
@@ -45,7 +47,8 @@ update_idle(struct footprint *footprint, uint64_t now_ns)
     footprint->looked_cpu_ns = cpu_ns;
     bool was_idle = footprint->is_idle;
     footprint->is_idle = now_ns - footprint->busy_ns >= IDLE_AFTER_NS;
-    /* This is repeated while the process is idle, because a growing heap renews the advice. */
+    /* This is repeated while the process is idle, because a growing heap turns huge pages on
+     * again. */
     if (was_idle || footprint->is_idle)
         mem_set_idle(footprint->is_idle);
 }

@@ -1,7 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Between a data node and the root. The node that has the client authenticates, authorizes and
- * audits a call, and a member runs it unless it is ADMIN_LOCAL. A ROOT_MANAGE request is one of
+ * Forwards management calls from a data node to the root. The node that has the client
+ * authenticates, authorizes and audits a call, and a member runs it unless it is ADMIN_LOCAL. A
+ * ROOT_MANAGE request is one of
  *
  *   {"operation": NAME, "args": {}, "caller": NAME, "role": N, "command": BOOLEAN}
  *   {"news": [...]}    reports and events, as members send them to each other (peers.c)
@@ -72,7 +73,7 @@ admin_send_news(struct skein_admin *admin)
     if (json_array_size(news) == 0)
         return;
     admin->peers.news = json_array();
-    /* As between members, what cannot be delivered now is dropped. */
+    /* News that cannot be delivered now is dropped, as it is between members. */
     (void)ask(admin->partitions, REPLICA_WRITE, json_pack("{s:o}", "news", news),
               timeouts_deadline(node_timeouts(admin->replica, admin->partitions), TIMEOUT_ANSWER),
               &reply);
@@ -95,7 +96,8 @@ admin_follow_root(struct admin_call *call, admin_send_fn *send, void *arg)
         json_t *events = json_object_get(call->json, "events");
         if (events)
             json_object_set(call->args, "after", json_object_get(call->json, "cursor"));
-        /* The first sign of life tells the client that it will miss nothing from here on. */
+        /* The first keep-alive is sent only once there is a cursor, because it tells the client
+         * that it will miss no event from here on. */
         if (skein_now_ns() >= alive_ns && (events || alive_ns)) {
             rc = send(arg, NULL);
             alive_ns = skein_deadline_in(ADMIN_KEEP_ALIVE_NS);
@@ -171,7 +173,8 @@ served_main(void *arg)
     skein_wake_all(&served->done);
 }
 
-/* The call runs in a fiber of the API, which can thus cancel it and close before the partitions. */
+/* The call runs in a fiber of the management API's scope, so that the API can cancel it and close
+ * before the partitions do. */
 int
 admin_serve_data_node(void *arg, uint32_t from, struct bytes request, struct wire_writer *reply,
                       uint64_t deadline_ns)

@@ -37,7 +37,7 @@
 enum admin_journal { ADMIN_JOURNAL_AUDIT, ADMIN_JOURNAL_KEY_AUDIT, ADMIN_JOURNAL_APP };
 
 struct admin_events {
-    uint64_t process; /* random: local numbers mean nothing on another process */
+    uint64_t process; /* a random id, because local event numbers are valid only in this process */
     uint64_t last;    /* the number of the newest local event */
     json_t *local[ADMIN_LOCAL_EVENT_COUNT];
     struct skein_waitq changed;
@@ -55,8 +55,8 @@ struct admin_question {
     const char *user;
     const char *words[3];
     uint32_t word_count;
-    bool is_allowed_unless_denied; /* no rule has to allow it */
-    bool needs_user;               /* without it, a missing user limits nothing */
+    bool is_allowed_unless_denied; /* the command is allowed unless a rule denies it */
+    bool needs_user;               /* if false, a user that does not exist restricts nothing */
 };
 
 struct admin_credentials {
@@ -65,7 +65,7 @@ struct admin_credentials {
     bool (*rules_allow)(void *arg, const struct admin_question *question); /* may be NULL */
     uint64_t login_failure_count, reload_failure_count;
     uint64_t token_expiry_s; /* of the first token to expire; 0 if there is none */
-    uint64_t looked_s;       /* when tokens were last looked at */
+    uint64_t looked_s;       /* when the tokens' expiry was last checked */
 };
 
 struct admin_report {
@@ -75,7 +75,7 @@ struct admin_report {
 };
 
 struct admin_peers {
-    struct admin_report reports[ADMIN_NODE_COUNT_MAX]; /* this node's too */
+    struct admin_report reports[ADMIN_NODE_COUNT_MAX]; /* including this node's report */
     json_t *told; /* the last report that all members got, without its drifting figures */
     uint64_t told_ns;
     json_t *news; /* on a data node: the messages that wait for admin_send_news */
@@ -103,7 +103,7 @@ struct skein_admin {
     struct replica *replica;            /* NULL on a data node */
     struct partition_shard *partitions; /* NULL if the node runs without them */
     struct skein_shard *shard;
-    uint32_t node, group_count; /* the Raft groups are the root's on this node */
+    uint32_t node, group_count; /* group_count: the root's Raft groups on this node */
     const char *data_dir;
     struct skein_quic *quic; /* of the peer port; may be NULL */
     struct skein_admin_options options;
@@ -113,14 +113,14 @@ struct skein_admin {
     struct skein_http_server *http;
     bool http_is_loopback;
     char url[ADMIN_URL_BYTES];        /* where it listens */
-    char public_url[ADMIN_URL_BYTES]; /* the same with a host that others can use */
+    char public_url[ADMIN_URL_BYTES]; /* `url` with a host that other machines can reach */
     char *backup_dir;
     uint32_t backup_stream_count;
     backup_make_fn *save_partitions; /* may be NULL */
     void *save_arg;
     bool backup_running, closing;
-    uint32_t command_count;         /* calls on others' fibers, which the close waits for */
-    enum skein_role anonymous_role; /* as last seen, for while there is no registry */
+    uint32_t command_count;         /* calls on other modules' fibers; closing waits for them */
+    enum skein_role anonymous_role; /* the last known role, used while there is no registry */
     struct skein_list quic_conns;   /* oldest first */
     struct admin_events events;
     struct admin_audit audit;
@@ -147,9 +147,9 @@ struct admin_caller {
     enum admin_caller_kind kind;
     const char *path;   /* "http", "quic" or "resp" */
     const char *secret; /* the token or the password */
-    const char *user;   /* with a password */
+    const char *user;   /* the user name for ADMIN_BY_PASSWORD or ADMIN_BY_LOGIN */
     struct skein_public_key key;
-    enum skein_role ceiling; /* for ADMIN_ANYBODY; the role of ADMIN_BY_LOGIN */
+    enum skein_role ceiling; /* the highest role for ADMIN_ANYBODY, or the role of ADMIN_BY_LOGIN */
     /* Set by admin_authorize. */
     enum skein_role role;
     uint64_t token_id;
@@ -171,9 +171,9 @@ struct admin_call {
     bool wants_openmetrics;
     bool client_left;    /* ends admin_follow */
     bool is_forwarded;   /* by another member, so it is not forwarded again */
-    bool is_command;     /* in the operation's own SKEIN syntax, which implies is_forwarded */
-    bool needs_majority; /* the arguments have turned out to lack "stale" */
-    bool is_stale;       /* without a majority, this node's copy of the roles has to do */
+    bool is_command;     /* it came in the operation's own SKEIN syntax; implies is_forwarded */
+    bool needs_majority; /* the arguments lack "stale", so a majority must confirm the role */
+    bool is_stale;       /* this node's copy of the roles may be used without a majority */
 
     /* The result is JSON, or bytes, or a file, or nothing. */
     int status;
@@ -183,30 +183,32 @@ struct admin_call {
     struct wire_writer bytes;
     int file; /* -1: none */
     uint64_t file_bytes;
-    /* Or it is made while it is sent, and has no known length. */
+    /* If this is set, the result is produced while it is sent, and has no known length. */
     int (*produce)(struct admin_call *call, admin_put_fn *put, void *arg);
 };
 
 /* ---- call.c ---- */
 
 struct admin_subject admin_subject_of(const struct skein_admin *admin);
-/* admin_subject_group - one of its group_count Raft groups. */
+/* admin_subject_group - one of the subject's group_count Raft groups. */
 struct replica *admin_subject_group(const struct admin_subject *subject, uint32_t group);
 /* admin_nodes - the numbers of the members, and then of the data nodes. */
 void admin_nodes(const struct skein_admin *admin, struct node_list *out_nodes);
 bool admin_is_witness(const struct skein_admin *admin);
 void admin_call_init(struct admin_call *call, struct skein_admin *admin);
 void admin_call_deinit(struct admin_call *call);
-/* admin_authorize - false, with the result set, unless the caller may run the operation. For roles
- * above monitor it first catches up with the cluster, so it sees every revocation. Suspends. */
+/* admin_authorize - check that the caller may run the operation. If not, set the result and return
+ * false. For roles above monitor it first catches up with the cluster, so it sees every revocation.
+ * Suspends. */
 bool admin_authorize(struct admin_call *call);
-/* admin_may_be_stale - whether the call could do without a majority, if it asks to. */
+/* admin_may_be_stale - whether the call may run without a majority if it passes "stale". */
 bool admin_may_be_stale(const struct admin_call *call);
 /* admin_caller_is_client - whether the caller's credentials name a user of the store. */
 bool admin_caller_is_client(const struct admin_call *call);
-/* admin_still_authorized - the same from what this node knows, for a call that goes on. */
+/* admin_still_authorized - check the caller of a long-running call again, using only what this node
+ * knows. */
 bool admin_still_authorized(struct admin_call *call);
-/* admin_accept - false, with the result set, unless the arguments fit. */
+/* admin_accept - check the arguments. If they are invalid, set the result and return false. */
 bool admin_accept(struct admin_call *call);
 /* admin_run - check the arguments of an authorized call and its user's rules, run and audit it. */
 void admin_run(struct admin_call *call);
@@ -226,12 +228,14 @@ bool admin_failed_as(const struct admin_call *call, const char *code);
 
 /* ---- rights.c ---- */
 
-/* admin_caller_user - the user whose rules the caller has, if that user exists; may be NULL. */
+/* admin_caller_user - the name of the user whose rules apply to the caller, provided that such a
+ * user exists. May return NULL. */
 const char *admin_caller_user(const struct admin_call *call, char out[2 * ACCESS_NAME_BYTES]);
-/* admin_rules_allow - false, with the result set, if those rules deny an accepted call. */
+/* admin_rules_allow - check an accepted call against the rules of the caller's user. If they deny
+ * it, set the result and return false. */
 bool admin_rules_allow(struct admin_call *call);
-/* admin_anonymous_role_without_rules - the anonymous role for a node that has no users, such as a
- * witness. It allows nothing that the rules of "default" deny, and no change if a certificate may
+/* admin_anonymous_role_without_rules - the anonymous role for a node that stores no users, such as
+ * a witness. It allows nothing that the rules of "default" deny, and no change if a certificate may
  * have rules. */
 enum skein_role admin_anonymous_role_without_rules(struct skein_admin *admin);
 
@@ -241,7 +245,8 @@ enum skein_role admin_anonymous_role_without_rules(struct skein_admin *admin);
 json_t *admin_audit_record(const struct admin_call *call);
 /* admin_audit_log - log the outcome of @call. */
 void admin_audit_log(const struct admin_call *call);
-/* admin_audit_call - log it, and if it may have changed something, replicate the record. */
+/* admin_audit_call - log the outcome of @call, and replicate the record if the call may have
+ * changed something. */
 void admin_audit_call(const struct admin_call *call);
 /* admin_audit_enqueue - replicate @record in the background. **Ownership**: takes it. */
 void admin_audit_enqueue(struct skein_admin *admin, json_t *record);
@@ -256,23 +261,25 @@ int admin_journal(struct skein_admin *admin, struct registry_update *update, jso
 void admin_count_failed_login(struct admin_call *call);
 /* admin_reload_main - reload the files of the HTTP port's TLS once a second. */
 void admin_reload_main(void *admin);
-/* admin_judge_credentials - log the tokens that expire soon, and append to @troubles. */
+/* admin_judge_credentials - log the tokens that expire soon, and append any problems with
+ * credentials to @troubles. */
 void admin_judge_credentials(struct skein_admin *admin, json_t *troubles);
 
 /* ---- events.c ---- */
 
-/* admin_event - **Ownership**: takes @message and @data, which may be NULL. */
+/* admin_event - create an event. **Ownership**: takes @message and @data, which may be NULL. */
 json_t *admin_event(const char *type, uint32_t node, json_t *message, json_t *data);
 /* admin_emit - add a local event. **Ownership**: takes it. */
 void admin_emit(struct skein_admin *admin, json_t *event);
-/* admin_send_fn - deliver @event, or if it is NULL a sign of life. */
+/* admin_send_fn - deliver @event, or a keep-alive if it is NULL. */
 typedef int admin_send_fn(void *arg, const json_t *event);
-/* admin_may_follow - false, with the result set, for bad arguments or too many followers. */
+/* admin_may_follow - check a request for a stream of events. If the arguments are bad or too many
+ * streams are open, set the result and return false. */
 bool admin_may_follow(struct admin_call *call);
 /* admin_follow - send events until @send fails, the role is lost or the node stops. */
 void admin_follow(struct admin_call *call, admin_send_fn *send, void *arg);
 
-/* admin_goes_on - whether such a stream is still wanted and allowed. */
+/* admin_goes_on - whether the call's stream of events is still wanted and allowed. */
 bool admin_goes_on(struct admin_call *call);
 
 /* ---- forward.c; all of these suspend ---- */
@@ -281,7 +288,7 @@ bool admin_goes_on(struct admin_call *call);
 void admin_dispatch(struct admin_call *call);
 /* admin_follow_root - admin_follow on a data node. */
 void admin_follow_root(struct admin_call *call, admin_send_fn *send, void *arg);
-/* admin_send_news - pass what a data node has broadcast to a member. */
+/* admin_send_news - send the reports and events that this data node has queued to a member. */
 void admin_send_news(struct skein_admin *admin);
 root_manage_fn admin_serve_data_node;
 
@@ -292,11 +299,12 @@ void admin_peers_main(void *admin);
 void admin_peers_deinit(struct admin_peers *peers);
 /* admin_broadcast - send {@kind: @value} to the other members. */
 void admin_broadcast(struct skein_admin *admin, const char *kind, json_t *value);
-/* admin_send_report - broadcast it, but spare quiet members a report that has no news. */
+/* admin_send_report - broadcast @report. While the members are quiet, an unchanged report is
+ * repeated only occasionally. */
 void admin_send_report(struct skein_admin *admin, json_t *report);
 /* admin_relay - take a data node's broadcast, and send it on to the other members. */
 void admin_relay(struct skein_admin *admin, uint32_t node, json_t *message);
-/* admin_tell_leader - the same to the leader. **Returns** whether it was sent. */
+/* admin_tell_leader - send {@kind: @value} to the leader. **Returns** whether it was sent. */
 bool admin_tell_leader(struct skein_admin *admin, const char *kind, json_t *value);
 void admin_keep_report(struct skein_admin *admin, uint32_t node, json_t *report);
 /* admin_report_of - @node's last report, borrowed; NULL if there is none, or with @fresh if it is
@@ -307,8 +315,8 @@ void admin_ask(struct admin_call *call, uint32_t node, const char *operation, js
                uint64_t deadline_ns);
 /* admin_leads_any - whether @node leads a Raft group of the root, as far as this node knows. */
 bool admin_leads_any(const struct admin_subject *subject, uint32_t node);
-/* admin_ask_leader - the same on the leader, waiting for one until the call's deadline.
- * **Returns** the node that was asked last. */
+/* admin_ask_leader - like admin_ask, but on the leader. It waits for a leader until the call's
+ * deadline. **Returns** the node that was asked last. */
 uint32_t admin_ask_leader(struct admin_call *call, const char *operation, json_t *args);
 
 /* ---- watch.c, report.c, status.c ---- */
@@ -319,7 +327,7 @@ void admin_watch_config(struct skein_admin *admin);
 
 struct admin_meter;
 struct admin_meter *admin_meter_open(void);
-/* admin_meter_close - suspends. */
+/* admin_meter_close - free @meter after its measurement in progress has ended. Suspends. */
 void admin_meter_close(struct admin_meter *meter);
 /* admin_make_report - what this node says about itself. Suspends. */
 json_t *admin_make_report(struct skein_admin *admin, struct admin_meter *meter);
@@ -354,11 +362,12 @@ bool admin_has_discovery(const struct skein_admin *admin);
 #define ADMIN_UNIFORM_COUNT 7
 #define ADMIN_UNIFORM_LEASE_COUNT 3
 extern const char *const admin_uniform_options[ADMIN_UNIFORM_COUNT];
-/* admin_change_suits_cluster - false, with the result set, if nothing in this cluster reads the
+/* admin_change_suits_cluster - set the result and return false if nothing in this cluster reads the
  * setting, or if the other nodes' options rule it out. */
 struct skein_setting;
 bool admin_change_suits_cluster(struct admin_call *call, struct skein_setting change);
-/* admin_report_settings - add to @report what this node has applied, and what contradicts that. */
+/* admin_report_settings - add to @report the settings that this node has applied, and any conflicts
+ * with them. */
 void admin_report_settings(struct skein_admin *admin, json_t *report);
 
 /* ---- http.c, http_origin.c, http_stream.c, quic.c ---- */
@@ -378,14 +387,14 @@ enum skein_role admin_anonymous_ceiling(const struct admin_call *call,
                                         struct skein_http_exchange *x);
 /* admin_http_wants_stream - whether the request asks for server-sent events or a WebSocket. */
 bool admin_http_wants_stream(struct skein_http_exchange *x);
-/* admin_http_follow - serve that stream, after admin_may_follow. */
+/* admin_http_follow - serve server-sent events or a WebSocket. Call admin_may_follow first. */
 int admin_http_follow(struct admin_call *call, struct skein_http_exchange *x);
 
 /* ---- the handlers ---- */
 
 struct replica_peer;
-/* admin_may_connect - false, with the result set, if @peer would be reached in plaintext where that
- * is not allowed. */
+/* admin_may_connect - set the result and return false if @peer would be reached in plaintext where
+ * that is not allowed. */
 bool admin_may_connect(struct admin_call *call, const struct replica_peer *peer);
 
 typedef void admin_handler(struct admin_call *call);
@@ -418,7 +427,7 @@ admin_handler admin_grant_role, admin_revoke_grant, admin_create_token, admin_re
 
 /* ---- work.c ---- */
 
-/* admin_progress - the node's board; may be NULL. */
+/* admin_progress - the node's table of long-running tasks; may be NULL. */
 struct progress_board *admin_progress(const struct skein_admin *admin);
 void admin_report_work(const struct skein_admin *admin, json_t *report);
 json_t *admin_describe_work(const struct health *health);

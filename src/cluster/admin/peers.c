@@ -17,8 +17,8 @@
 
 #define INBOX_COUNT_MAX 1024
 #define PAUSE_NS (50 * MS_NS)
-/* Status messages show that a quiet member is up, so its report is repeated only for the figures
- * that drift, once in this many keep-alive intervals. */
+/* A quiet member repeats an unchanged report once in this many keep-alive intervals, only to update
+ * the figures that drift. Its status messages already show that it is up. */
 #define REPEAT_KEEP_ALIVES 4u
 #define STARTING_SECONDS 10
 
@@ -76,8 +76,9 @@ repeat_ns(const struct skein_admin *admin, uint32_t node)
     return keep_alive_ns > SECOND_NS ? REPEAT_KEEP_ALIVES * keep_alive_ns : 0;
 }
 
-/* Reports are lost while their sender or their receiver is starting, so all are sent for that time.
- * A member that is switched off is skipped, or it would keep the others talking. */
+/* Whether unchanged reports may be withheld. Reports are lost while their sender or receiver is
+ * starting, so every report is sent during that time. A member that is down is ignored, because it
+ * would otherwise keep the others sending. */
 static bool
 all_members_can_wait(const struct skein_admin *admin)
 {
@@ -94,8 +95,8 @@ all_members_can_wait(const struct skein_admin *admin)
     return true;
 }
 
-/* The part of @report whose change is news. A report may have been lost with a connection, so a new
- * connection counts as news too. */
+/* The part of @report whose change must be sent at once. It includes the number of connections
+ * made, because a report may have been lost with the previous connection. */
 static json_t *
 steady_part(const struct skein_admin *admin, json_t *report)
 {
@@ -174,7 +175,8 @@ admin_keep_report(struct skein_admin *admin, uint32_t node, json_t *report)
     for (size_t i = 1; i < BASE_COUNT_OF(peers->reports) && slot->node != node; i++)
         if (peers->reports[i].node == node || peers->reports[i].received_ns < slot->received_ns)
             slot = &peers->reports[i];
-    /* The clocks are compared on arrival, so the time in transit counts as being behind. */
+    /* The clocks are compared on arrival, so the transit time makes the sender's clock seem
+     * slow. */
     int64_t wall_ms = admin_integer(report, "wall_ms");
     json_object_del(report, "clock_ahead_ms");
     json_object_del(report, "advanced_seconds");
@@ -253,7 +255,7 @@ path_to(void *arg, uint32_t node, struct peer_path *out_path)
     return replica_peer_path(((const struct ask *)arg)->admin->replica, node, out_path);
 }
 
-/* A node that leads is waited for, because Raft replaces it if it has failed. */
+/* Keep waiting for a node as long as it leads, because Raft replaces a leader that has failed. */
 static uint64_t
 excuse_leader(void *arg)
 {
@@ -319,8 +321,8 @@ admin_ask_leader(struct admin_call *call, const char *operation, json_t *args)
 
 /* ---- receiving ---- */
 
-/* A node with a replica of a partition observes its elections, in order with its losses of leaders.
- */
+/* Whether this node emits the election event itself. A node with a replica of the partition
+ * observes its elections directly, and so keeps them in order with its leader.lost events. */
 static bool
 is_observed_here(const struct skein_admin *admin, json_t *event)
 {
@@ -381,7 +383,8 @@ take(struct skein_admin *admin, uint32_t from, json_t *message)
     take_answer(admin, from, message);
 }
 
-/* Parsing is left to a fiber of our own, which has the stack for it and delays no heartbeat. */
+/* A separate fiber parses the message, because that fiber has a large enough stack and delays no
+ * heartbeat. */
 void
 admin_on_peer_message(void *owner, uint32_t from, struct bytes text)
 {

@@ -7,7 +7,7 @@
 #include "replica/link/link_relay.h"
 #include "replica/reconfig/steer.h"
 
-/* A node that has just started has yet to register. */
+/* A node that has just started gets this long to register with its relays. */
 #define REGISTER_SECONDS 3
 
 static struct replica_link *
@@ -80,15 +80,15 @@ reported_path(const struct health_node *from, const struct health_node *to)
     return json_string_value(json_object_get(json_object_get(from->report, "paths"), name));
 }
 
-/* NULL if neither tells, or if the two need no link. */
+/* The path between two nodes. NULL if neither reports its paths, or if the two need no link. */
 static const char *
 path_between(const struct health_node *a, const struct health_node *b)
 {
-    /* One report may be from before the connection. */
+    /* Try both reports, because one of them may be older than the connection. */
     const char *path = reported_path(a, b);
     if (!path)
         path = reported_path(b, a);
-    /* A connection outlives a killed node by some seconds. */
+    /* Check that both nodes are up, because a connection outlives a killed node by some seconds. */
     if (path && (a->is_reachable || a->is_loading) && (b->is_reachable || b->is_loading))
         return path;
     bool tells = json_object_get(a->report, "paths") || json_object_get(b->report, "paths");
@@ -214,7 +214,8 @@ struct probe {
     struct timeouts timeouts;
 };
 
-/* Nodes with addresses have a QUIC connection only if both are members. */
+/* Opens a QUIC connection to learn whether the peer has relays. Two nodes with addresses otherwise
+ * have such a connection only if both are members. */
 static void
 connect_main(void *arg)
 {
@@ -252,7 +253,7 @@ admin_may_omit_address(struct admin_call *call)
         const struct partition_node node = map->nodes[i];
         if (!(node.flags & PARTITION_NODE_GONE) && !shows_relays(call, &node.peer))
             lacking = node.peer.node;
-        map = partition_shard_map(shard); /* it may have been replaced meanwhile */
+        map = partition_shard_map(shard); /* the map may have been replaced during the probe */
     }
     if (lacking)
         admin_fail(call, 409, "refused",

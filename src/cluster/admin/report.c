@@ -31,7 +31,8 @@
 #include "core/stand_in.h"
 #include "table/compactor.h"
 
-/* Latencies are counted below four limits for each power of two, from about 1 us to about 69 s. */
+/* The number of latency buckets. There are four for each power of two, from about 1 us to about 69
+ * s. */
 #define LIMIT_COUNT 105
 #define RESOURCES_NS (2 * SECOND_NS)
 #define REPLACED_NS (5 * SECOND_NS)
@@ -52,7 +53,7 @@ struct admin_meter {
     bool has_judged_storage;
     const struct storage_risk *storage_risk;
     int64_t replaced_bytes;
-    uint64_t replaced_ns; /* when that is measured next */
+    uint64_t replaced_ns; /* when replaced_bytes is measured next */
     struct skein_scope measuring;
     struct skein_waitq measured;
 };
@@ -150,16 +151,17 @@ admin_use_resources(const struct admin_resources *fixed)
     fixed_resources = fixed;
 }
 
-/* On a helper thread, because it reads a file. */
+/* This runs on a helper thread, because it reads a file. */
 static int64_t
 measure_resources(void *arg)
 {
     struct admin_resources *resources = arg;
-    if (fixed_resources) { /* a simulated helper thread is the shard's own */
+    if (fixed_resources) { /* in a simulation, this runs on the shard's thread */
         *resources = *fixed_resources;
         return 0;
     }
-    if (stand_in_has_main()) /* the real figures would make the messages of a replay differ */
+    /* Real figures would make a simulation's messages differ between runs. */
+    if (stand_in_has_main())
         return 0;
     int64_t page_bytes = sysconf(_SC_PAGESIZE);
     char line[128];
@@ -170,7 +172,7 @@ measure_resources(void *arg)
         resources->anonymous_bytes =
             (uint64_t)(resources->memory_bytes - strtoll(shared, NULL, 10) * page_bytes);
     }
-    if (stand_in) /* so would these two, which change from run to run */
+    if (stand_in) /* fix these two figures as well, because they change from run to run */
         resources->anonymous_bytes = (uint64_t)(resources->memory_bytes = SIMULATED_BYTES);
     resources->table_bytes = store_memory().used_bytes;
     resources->gap_bytes = store_memory().free_bytes;
@@ -221,7 +223,8 @@ measure_replaced(void *resources)
     return (int64_t)replaced_bytes(((const struct admin_resources *)resources)->data_dir);
 }
 
-/* Files are set aside only while the node is stopped, so once they are gone they stay gone. */
+/* Stops measuring once no replaced files are left, because new ones appear only while the node is
+ * stopped. */
 static void
 update_replaced(struct admin_meter *meter)
 {
@@ -237,7 +240,8 @@ measure_main(void *arg)
     struct admin_meter *meter = arg;
     struct admin_resources resources = meter->resources;
     (void)!work_own(measure_resources, &resources);
-    /* A replica of skein/replica.h has a management API but no account, so this asks for itself. */
+    /* Ask the file system directly, because a replica of skein/replica.h has a management API but
+     * no resource account. */
     struct backend_space space;
     if (!fixed_resources && file_space(resources.data_dir, &space) == 0 && space.total_bytes > 0) {
         resources.disk_free_bytes = (int64_t)space.free_bytes;
@@ -252,7 +256,8 @@ measure_main(void *arg)
         (void)!work_own(trim_heap, meter);
 }
 
-/* A disk that hangs must not hold up the report that says so. */
+/* Measures in another fiber and waits only briefly, because a hung disk must not hold up the report
+ * that announces it. */
 static void
 update_resources(const struct skein_admin *admin, struct admin_meter *meter)
 {

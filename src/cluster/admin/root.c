@@ -11,7 +11,8 @@
 #include "skein/shard.h"
 #include "table/view.h"
 
-/* A member looks at its registry this often, for a data node as for its own clients. */
+/* A member checks its registry for changes this often, both for a data node's long poll and for its
+ * own clients. */
 #define LOOK_NS (SECOND_NS / 4)
 #define HOLD_LOOK_COUNT 4
 #define NO_VERSION UINT64_MAX
@@ -132,8 +133,8 @@ fetch(struct root_access *root, bool waits, uint64_t deadline_ns)
     uint64_t version = wire_get_u64(&in), log_time_ms = wire_get_u64(&in);
     if (rc == 0 && in.failed)
         rc = -SKEIN_EPROTO;
-    /* Another request may have brought a newer copy meanwhile. Otherwise even a lower version is
-     * the current one, because the root was recovered. */
+    /* A lower version is ignored only if another request has brought a newer copy meanwhile.
+     * Otherwise it is the current version, because the root was recovered. */
     if (rc == 0 && version != known &&
         (root->copied_version == known || version > root->copied_version)) {
         if (root_access_set_copy(root, bytes_borrow(in.at, wire_left(&in))))
@@ -176,8 +177,8 @@ root_access_stop(struct root_access *root)
 }
 
 /* A member that is cut off from the leader can serve through another member, but must first know
- * the users. Its own registry stays behind, so it fetches a copy as a data node does. Usually it
- * has only just started, and hears from the leader first. */
+ * the users. Its own registry stays behind, so it fetches a copy as a data node does. It waits
+ * briefly first, because usually it has only just started and soon hears from the leader. */
 static int
 sync_without_leader(struct root_access *root, uint64_t deadline_ns)
 {
@@ -195,7 +196,8 @@ root_access_sync(struct root_access *root, uint64_t deadline_ns)
 {
     if (!root->replica)
         return fetch(root, false, deadline_ns);
-    /* The others would refuse a node that is not admitted yet. */
+    /* Only a running member fetches a copy, because the others would refuse a node that is not
+     * admitted yet. */
     if (!root->is_current && root->partitions && replica_phase(root->replica) == REPLICA_RUNNING &&
         !control_figures(root->replica).leader) {
         int rc = sync_without_leader(root, deadline_ns);
@@ -268,14 +270,14 @@ registry_version(const struct replica *replica)
     return registry ? registry_positions(registry).last : NO_VERSION;
 }
 
-/* A poll waits at least once, so that a busy audit log does not keep data nodes fetching. */
+/* A long poll sleeps at least once, so that a busy audit log does not keep data nodes fetching. */
 static int
 serve_records(struct replica *replica, struct wire_reader *in, struct wire_writer *reply,
               uint64_t deadline_ns)
 {
     uint64_t known = wire_get_u64(in);
     int look_count = wire_get_u8(in) ? HOLD_LOOK_COUNT : 0;
-    /* Another member may reach the leader. */
+    /* Send the data node on to another member, which may reach the leader. */
     if (!control_figures(replica).leader)
         return -SKEIN_ENOTLEADER;
     int rc = wire_done(in) ? control_catch_up(replica, deadline_ns) : -SKEIN_EPROTO;

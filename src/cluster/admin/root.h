@@ -39,10 +39,11 @@ struct root_access {
     void *manage_arg;
     uint16_t swap_edition; /* the machine's edition from which members know REGISTRY_SWAP */
 
-    /* A member has a copy only from root_access_set_copy, and uses it until it has caught up. */
+    /* A member gets a copy of the records only from root_access_set_copy, and uses it until it has
+     * caught up. */
     struct access_view copy;
-    uint64_t copy_count;        /* how often it has been replaced */
-    uint64_t copied_version;    /* of the registry that it is a copy of */
+    uint64_t copy_count;        /* how often the copy has been replaced */
+    uint64_t copied_version;    /* the version of the registry that was copied */
     bool is_current;            /* the node has caught up since it started */
     struct skein_waitq changed; /* the copy was replaced */
     struct skein_scope scope;
@@ -53,14 +54,14 @@ void root_access_init(struct root_access *root, struct replica *replica);
 /* root_access_start - use @partitions to reach the root. **Returns** as skein_spawn. */
 int root_access_start(struct root_access *root,
                       struct partition_shard *partitions) SKEIN_MUST_CHECK;
-/* root_access_stop - before the partitions stop. Suspends. */
+/* root_access_stop - stop following the root. Call it before the partitions stop. Suspends. */
 void root_access_stop(struct root_access *root);
 void root_access_deinit(struct root_access *root);
 
-/* root_access_view - its registry is NULL if the node has no records now. Do not keep it across a
- * suspension. */
+/* root_access_view - the node's current records. The view's registry is NULL if the node has none
+ * now. Do not keep the view across a suspension. */
 struct access_view root_access_view(const struct root_access *root);
-/* root_access_version - differs after every change of the view, and is 0 without one. */
+/* root_access_version - a number that changes whenever the view does; 0 if there is no registry. */
 uint64_t root_access_version(const struct root_access *root);
 /* root_access_set_copy - take the output of registry_export. False if it is malformed. */
 bool root_access_set_copy(struct root_access *root, struct bytes records);
@@ -69,12 +70,12 @@ bool root_access_is_members_key(const struct root_access *root, const struct ske
 enum skein_role root_access_key_role(const struct root_access *root,
                                      const struct skein_public_key *key);
 
-/* These suspend. */
+/* The functions below suspend. */
 
 /* root_access_sync - wait for every change that was acknowledged before the call. **Returns** as
  * control_catch_up. */
 int root_access_sync(struct root_access *root, uint64_t deadline_ns) SKEIN_MUST_CHECK;
-/* root_access_update - **Returns** as control_update. */
+/* root_access_update - apply @update to the registry. **Returns** as control_update. */
 int root_access_update(struct root_access *root, const struct registry_update *update,
                        uint64_t deadline_ns) SKEIN_MUST_CHECK;
 /* root_access_snapshot - the current registry with its journals, for a backup.

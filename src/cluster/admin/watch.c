@@ -12,7 +12,8 @@
 #include "skein/config.h"
 
 #define LOOK_NS (100 * MS_NS)
-/* In one look. More would crowd reports and calls out of the inboxes of the other members. */
+/* The most partition changes that one poll handles. More would crowd reports and calls out of the
+ * inboxes of the other members. */
 #define NEWS_COUNT_MAX 16u
 
 struct watched_member {
@@ -28,13 +29,13 @@ struct watched_members {
 struct admin_watch {
     struct control_figures *groups;
     struct watched_members members;
-    bool caught_up; /* before that, changes of members are the log being replayed */
+    bool caught_up; /* until then, membership changes come from replaying the log */
     uint64_t last_note;
     json_t *settings;
     struct crash_news crashes;
 };
 
-/* For what the other members cannot see themselves. */
+/* Emits @event here and on the other members, which cannot observe it themselves. */
 static void
 announce(struct skein_admin *admin, json_t *event)
 {
@@ -71,7 +72,7 @@ watch_leader(struct skein_admin *admin, uint32_t group, const struct control_fig
     json_t *event =
         admin_event(now->leader ? "leader.elected" : "leader.lost", node, message,
                     json_pack("{s:i,s:I}", "group", (int)group, "term", (json_int_t)now->term));
-    /* For the members that have no replica of it. */
+    /* The new leader tells the members that have no replica of the partition. */
     if (is_partition(admin, group) && now->leader == admin->node)
         admin_broadcast(admin, "event", event);
     admin_emit(admin, event);
@@ -179,7 +180,7 @@ admin_watch_config(struct skein_admin *admin)
         const char *name = entry.option->name;
         json_t *before = json_object_get(admin->watch->settings, name);
         json_t *now = entry.value ? admin_json_format("%s", entry.value) : json_null();
-        /* Observers see events but not the configuration, so the value is left out. */
+        /* The event omits the value, because observers may see events but not the configuration. */
         if (before && !json_equal(before, now))
             announce(admin,
                      admin_event("config.changed", admin->node,

@@ -120,7 +120,7 @@ open_key(struct skein_cluster *cluster, const struct skein_key *given,
     return 0;
 }
 
-/* Any key passes TLS, because admission follows it. */
+/* TLS accepts any key, because the admission check follows the handshake. */
 static bool
 admit_any(void *arg, const struct skein_identity *peer)
 {
@@ -174,7 +174,7 @@ open_ports(struct skein_cluster *cluster, const struct skein_cluster_options *op
                                net_addr_is_unspecified(own) || own->port == 0))
         return cluster_explain(out_why, -SKEIN_EINVALID, "advertise %.100s: %s", options->advertise,
                                reason);
-    /* A free TCP port may be taken for UDP. */
+    /* The kernel may pick a TCP port whose number is in use for UDP, so try again. */
     int rc = bind_ports(cluster, &addr);
     for (int i = 0; i < 16 && rc == -EADDRINUSE && addr.port == 0; i++)
         rc = bind_ports(cluster, &addr);
@@ -312,7 +312,7 @@ add_metrics(struct skein_cluster *cluster)
     };
     struct skein_metrics *metrics = skein_shard_metrics();
     const struct gossip_stats *stats = gossip_stats(cluster->gossip);
-    /* A full registry counts what it refuses. */
+    /* Errors are ignored, because a full metrics registry counts the metrics that it refuses. */
     for (uint32_t i = 0; i < GOSSIP_STATE_COUNT; i++) {
         struct skein_label label = {"state", states[i]};
         (void)!skein_metrics_add(metrics, &stats->member_counts[i], &members, 1, &label, 1);

@@ -12,8 +12,8 @@
 #define EAGER_NS SECOND_NS
 #define CALM_NS (10 * SECOND_NS)
 #define FIND_NS (3 * SECOND_NS)
-/* An exchange of states takes four round trips: for TCP, TLS, the admission and the states. A probe
- * interval is at least three, so these limits apply to twice that interval. */
+/* The limits of an exchange's timeout, which is twice the probe interval. An exchange takes four
+ * round trips (TCP, TLS, admission and the states), and a probe interval is at least three. */
 #define EXCHANGE_NS_MIN (3 * SECOND_NS)
 #define EXCHANGE_NS_MAX (10 * SECOND_NS)
 #define HINTS_MAX 16u
@@ -25,7 +25,7 @@ struct contact {
     struct skein_addr addr;
     bool listed;
     bool answered;
-    struct skein_public_key id; /* who answered last */
+    struct skein_public_key id; /* the node that last answered at this address */
     int failure;                /* logged when it changes */
 };
 
@@ -52,7 +52,7 @@ struct discovery {
     struct skein_addr hints[HINTS_MAX];
     uint32_t hint_count;
     uint64_t stored_digest;
-    struct skein_addr wanted; /* port 0: none */
+    struct skein_addr wanted; /* the address to exchange states with soon; port 0 if none */
 };
 
 static const char own_source[] = "the program's source";
@@ -92,7 +92,7 @@ load_peers(struct discovery *discovery)
     bytes_unref(&data);
 }
 
-/* Half of the hints at most, which leaves room for a ticket's issuer at the next start. */
+/* Stores at most half of HINTS_MAX addresses, so that a ticket's issuer fits at the next start. */
 static void
 store_peers(struct discovery *discovery)
 {
@@ -130,7 +130,7 @@ discovery_open(struct skein_cluster *cluster, const struct skein_cluster_options
     if (rc < 0)
         return rc;
     if (discovery->sources.count && !discovery->dns) {
-        /* Records appear while the nodes start. */
+        /* Cache answers only briefly, because DNS records appear while the nodes start. */
         dns.ttl_ns_max = dns.negative_ns_max = EAGER_NS;
         if ((rc = skein_dns_open(&discovery->own_dns, &dns)) < 0)
             return cluster_explain(out_why, rc, "the resolver's configuration: %s",

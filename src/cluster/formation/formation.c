@@ -7,10 +7,10 @@
 #include "cluster/formation/placement.h"
 
 #define RESEND_NS (200 * MS_NS)
-/* An attempt needs two round trips, and gets a random time of one to three of these. Most attempts
- * are therefore long enough at a round trip of 700 ms, and one that is not is repeated. */
+/* An attempt needs two round trips, and gets a random time of one to three times this value. Most
+ * attempts are therefore long enough at a round trip of 700 ms, and one that is not is repeated. */
 #define ATTEMPT_NS (1000 * MS_NS)
-/* A ballot is a round number above this many bits of the proposer's id. */
+/* A ballot has a round number in its high bits, and this many low bits from the proposer's id. */
 #define ID_BITS 40
 
 void
@@ -108,7 +108,7 @@ compare_keys(const void *a, const void *b)
     return memcmp(a, b, sizeof(struct skein_public_key));
 }
 
-/* In the order of their keys, so that their numbers do not depend on who proposes. */
+/* The founders are sorted by key, so that their numbers do not depend on which node proposes. */
 static bool
 choose_founders(const struct formation *formation, const struct formation_view *view,
                 struct skein_cluster_founders *out_founders)
@@ -143,8 +143,10 @@ formation_obstacle(const struct formation *formation, const struct formation_vie
     return obstacle;
 }
 
-/* A majority of the list proves nothing once the list has grown: the new nodes alone may be one. In
- * a list below twice the expected number, they are too few to found a cluster by themselves. */
+/* Whether a cluster may already exist among the listed nodes that have not answered. A majority of
+ * the list proves nothing once the list has grown, because the new nodes alone may form that
+ * majority. If the list is shorter than twice the expected number, the new nodes are too few to
+ * found a cluster by themselves. */
 bool
 formation_may_miss_cluster(uint32_t expect_count, uint32_t listed_count, uint32_t answered_count)
 {
@@ -189,7 +191,7 @@ send_request(struct formation *formation, uint64_t now_ns, struct formation_outp
     formation->resend_ns = now_ns + RESEND_NS;
 }
 
-/* This node votes first. That is durable, so it never uses a ballot twice. */
+/* This node votes first. Its vote is durable, so it never uses a ballot twice. */
 static void
 begin_phase(struct formation *formation, enum formation_kind kind, uint64_t now_ns,
             struct formation_output *out)
@@ -224,7 +226,7 @@ advance(struct formation *formation, const struct formation_view *view, uint64_t
     }
 }
 
-/* The random part ends duels between proposers. */
+/* The jitter keeps competing proposers from interrupting each other forever. */
 static void
 back_off(struct formation *formation, uint64_t now_ns)
 {
@@ -249,7 +251,8 @@ formation_tick(struct formation *formation, const struct formation_view *view, u
     uint64_t highest = formation->highest_ballot > formation->state.ballot
                            ? formation->highest_ballot
                            : formation->state.ballot;
-    formation->request = formation->state; /* its own accepted value counts like any other */
+    /* The value that this node has accepted counts like any other. */
+    formation->request = formation->state;
     formation->request.ballot =
         ((highest >> ID_BITS) + 1) << ID_BITS | wire_load(formation->id.bytes, ID_BITS / 8);
     back_off(formation, now_ns);

@@ -7,10 +7,12 @@
 #include "skein/fiber.h"
 #include "skein/shard.h"
 
-/* The nodes hold each survey for up to TIMEOUT_COMMIT while a partition lacks a leader. Two surveys
- * therefore outlast an election at the cluster's own distance, which this side does not know. */
+/* The nodes delay each survey for up to TIMEOUT_COMMIT while a partition lacks a leader. Two
+ * surveys therefore outlast an election whatever the cluster's round-trip time, which this side
+ * does not know. */
 #define SURVEY_COUNT_MIN 2u
-/* A replica that is still starting holds no survey, so it gets at least this long. */
+/* A replica that is still starting does not delay a survey, so the surveys are repeated for at
+ * least this long. */
 #define STARTING_NS UINT64_C(2500000000)
 #define PAUSE_NS UINT64_C(250000000)
 
@@ -41,7 +43,8 @@ stretch_of(const struct fetcher *fetcher, const struct history_files *files, uin
     return stretch;
 }
 
-/* The first index of the last log that begins by @from_ms, or else of the first after @index. */
+/* Among the log files that begin after @index, picks the last one that begins before @from_ms, or
+ * else the first. Returns its first index, or 0 if there is none. */
 static uint64_t
 find_log(const struct history_files *files, uint64_t index, uint64_t from_ms)
 {
@@ -59,10 +62,11 @@ find_log(const struct history_files *files, uint64_t index, uint64_t from_ms)
 
 /* ---- partitions without a leader ---- */
 
-/* They have no marks, so only their entries prove anything: all were committed. */
+/* Partitions without a leader have no watermark (struct history_mark), so only their entries, which
+ * were all committed, show how far their history is complete. */
 struct leaderless {
     bool exists;
-    uint32_t partition; /* whose entries end first */
+    uint32_t partition; /* the partition whose entries end first */
     uint64_t first_end_ms, last_end_ms;
 };
 
@@ -151,7 +155,7 @@ static void
 describe_doubt(const struct leaderless *leaderless, char out[256])
 {
     char text[MOMENT_TEXT_BYTES];
-    /* A later entry may have the same time as the last one here. */
+    /* Subtract 1 ms, because a missing entry may have the same time as the last known entry. */
     if (leaderless->first_end_ms > 0)
         snprintf(out, 256,
                  "partition %" PRIu32 " has no leader, so the history is known to be complete only "
@@ -174,7 +178,8 @@ history_fetch_entries(struct history_source *source, uint64_t from_ms, uint64_t 
     struct fetcher fetcher = {source, .why = out_why, .visit = visit, .visit_arg = arg};
     int rc = fetcher_survey(&fetcher);
     memcpy(out_machine, fetcher.survey.machine, HISTORY_MACHINE_BYTES);
-    fetcher.trouble[0] = '\0'; /* what a node that is down has, the others have too */
+    /* A node that is down is no trouble, because the others have its entries too. */
+    fetcher.trouble[0] = '\0';
     for (struct history_files files = {0}; rc == 0 && next_chain(&fetcher, &files);) {
         struct stretch stretch = stretch_of(&fetcher, &files, until_ms);
         while (!stretch.is_past_time && !fetcher.failure &&
@@ -199,8 +204,8 @@ is_well_before(const struct history_file *base, uint64_t time_ms)
            base->name.kept_ms <= earlier_by_skew(time_ms);
 }
 
-/* The newest base that is well before the time, or else the oldest. The order is that of the
- * replay, which explains it (start.c). Bases that were tried are doomed. */
+/* Picks the newest base (a stored checkpoint) that is well before @from_ms, or else the oldest. The
+ * replay uses the same order, and start.c explains it. is_doomed flags the bases already tried. */
 static struct history_file *
 choose_base(const struct history_files *files, uint64_t from_ms, uint64_t time_ms,
             uint64_t index_min)
@@ -221,7 +226,8 @@ choose_base(const struct history_files *files, uint64_t from_ms, uint64_t time_m
     return best;
 }
 
-/* A base was the present state at some time before it was stored only if its chain ran by then. */
+/* Records since when the chain has been running. A base can serve for a time before it was stored
+ * only if its chain was already running at that time. */
 static void
 put_sign_of_life(struct fetcher *fetcher, const struct history_files *files)
 {
@@ -266,12 +272,13 @@ is_exhausted(const struct fetcher *fetcher, const struct history_files *files, u
            !has_leader(&fetcher->survey, chain->partition);
 }
 
-/* @assumed_ms: up to when a chain without a leader passes for complete; 0 if it does not. */
+/* @assumed_ms is the time up to which a chain without a leader is assumed to be complete, or 0 to
+ * assume nothing. */
 static void
 fetch_chain(struct fetcher *fetcher, const struct history_files *files, uint64_t from_ms,
             uint64_t time_ms, uint64_t assumed_ms)
 {
-    /* Only the transactions between partitions need a look beyond the time. */
+    /* Entries after @time_ms are needed only to resolve transactions across partitions. */
     uint64_t ahead_ms = fetcher->survey.partition_count > 1 ? HISTORY_SKEW_MS : 0;
     struct stretch stretch = stretch_of(fetcher, files, time_ms + ahead_ms);
     struct history_file *base;
@@ -295,7 +302,8 @@ fetch_chain(struct fetcher *fetcher, const struct history_files *files, uint64_t
             (struct bytes){0});
 }
 
-/* Up to when every partition that has a leader is known to be complete; UINT64_MAX if none has. */
+/* The time up to which every partition that has a leader is known to be complete, or UINT64_MAX if
+ * no partition has a leader. */
 static uint64_t
 marked_until_ms(const struct history_survey *survey)
 {
@@ -330,7 +338,8 @@ fetch_span(struct history_source *source, uint64_t from_ms, const struct moment 
             end_ms = assumed_ms = leaderless.last_end_ms > now_ms ? leaderless.last_end_ms : now_ms;
         cursor.until_ms = end_ms < cursor.until_ms ? end_ms : cursor.until_ms;
     }
-    /* An idle partition's last entry may be an hour old, which must not pass for the latest. */
+    /* An idle partition's last entry may be an hour old, and must not be taken for the latest
+     * state. */
     bool is_later = moment->kind == MOMENT_LATEST ||
                     (moment->kind == MOMENT_TIME && leaderless.first_end_ms > 0 &&
                      moment->time_ms >= leaderless.first_end_ms);

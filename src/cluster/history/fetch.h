@@ -11,10 +11,11 @@
  * comes from whichever node has it intact. Everything suspends, and fails with a line in @out_why.
  */
 
-/* By how much the log times of two partitions are taken to differ at most. */
+/* The largest assumed difference between the log times of two partitions. */
 #define HISTORY_SKEW_MS 10000u
 
-/* Gets intact blocks of entries. Within a chain they ascend, but may overlap. */
+/* Receives intact blocks of entries. The blocks of a chain come in ascending order, but may
+ * overlap. */
 typedef int history_visit_fn(void *arg, const struct history_block *block, struct bytes body);
 
 /* history_fetch_entries - visit at least the entries from @from_ms to @until_ms that are kept.
@@ -24,22 +25,22 @@ int history_fetch_entries(struct history_source *source, uint64_t from_ms, uint6
                           char out_machine[HISTORY_MACHINE_BYTES], history_visit_fn *visit,
                           void *arg, char out_why[512]) SKEIN_MUST_CHECK;
 
-/* What the nodes have said when a piece was fetched for a moment. */
+/* What the nodes reported while a piece of history was fetched for one moment. */
 struct history_fetched {
-    uint64_t from_ms; /* from when on they can restore; 0 if they cannot */
+    uint64_t from_ms; /* the earliest time that the nodes can restore; 0 if none */
     char doubt[256]; /* empty, or how far the history is complete while a partition has no leader */
     char trouble[256]; /* the first node or file that could not be read; may be empty */
 };
 
 /* history_fetch_moment - write a piece to @path with what the nodes have for restoring @moment.
- * Only the replay tells whether that is enough. With @is_stale, a partition without a leader passes
- * for complete with what the nodes that answer have of it. */
+ * Only the replay tells whether that is enough. With @is_stale, a partition without a leader is
+ * assumed to be complete with the entries that the reachable nodes have. */
 int history_fetch_moment(struct history_source *source, const struct moment *moment, bool is_stale,
                          const char *path, struct history_fetched *out_fetched,
                          char out_why[512]) SKEIN_MUST_CHECK;
 
-/* history_fetch_since - the same for the latest moment, but from a base before @from_ms, or else
- * from the oldest. */
+/* history_fetch_since - like history_fetch_moment for the latest moment, but from a base before
+ * @from_ms, or else from the oldest. */
 int history_fetch_since(struct history_source *source, uint64_t from_ms, const char *path,
                         struct history_fetched *out_fetched, char out_why[512]) SKEIN_MUST_CHECK;
 
@@ -49,16 +50,17 @@ struct history_export {
     const struct history_cursor *after; /* NULL: there is no earlier piece, so it needs a base */
     bool wants_base;
     uint64_t bytes_max;   /* of entries, roughly; it does not limit a piece with a base */
-    uint64_t patience_ns; /* for a base that a node must first store */
-    /* Asked while a base is awaited; true begins that time again. May be NULL. */
+    uint64_t patience_ns; /* how long to wait for a base that a node must first store */
+    /* Called while the export waits for a base. Returning true restarts patience_ns. May be
+     * NULL. */
     bool (*has_advanced)(void *arg);
     void *arg;
 
-    /* The results. Call history_cursor_deinit also after a failure. */
+    /* The fields below are the results. Call history_cursor_deinit also after a failure. */
     struct history_cursor cursor;
     uint64_t from_ms, bytes;
     bool has_entries, has_data, has_more, is_complete;
-    /* If not 0, a new partition lacks the base for its times between the cursor and this one. */
+    /* If this is not 0, a new partition has no base for the span from the cursor to this time. */
     uint64_t gap_until_ms;
     /* After a failure: the nodes that answer lack the next entry, but it may yet turn up. */
     bool is_gap_unproven;

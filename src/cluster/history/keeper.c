@@ -1,7 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * One fiber looks at the folder whenever enough was written or enough time has passed, and deletes
- * what retention.c dooms. Another stores the bases that are due, one after another.
+ * One fiber scans the history folder (a "look") whenever enough was written or enough time has
+ * passed, and deletes the files that retention.c selects. Another fiber stores the bases
+ * (checkpoints) that are due, one after another.
  *
  * The file `hold` (disk/smallfile.h) is: u64 since | u64 until, in ms of the wall clock.
  */
@@ -23,18 +24,20 @@
 #define TURN_NS (200 * MS_NS)
 #define LOOK_MS_MAX 10000u
 #define AWAIT_NS (3000 * MS_NS)
-/* Until then the node may not know its map, and so which partitions it has. */
+/* For this long after its start, the node may not know its map, and so which partitions it has. */
 #define SETTLE_NS (5000 * MS_NS)
-/* After a start, an operator has one window to hold the history, within these bounds. */
+/* After a start, no history expires for one window, clamped to these bounds, so that an operator
+ * has time to put a hold on it. */
 #define GRACE_MS_MIN 30000u
 #define GRACE_MS_MAX 900000u
-/* A history that is missing for a shorter time counts as starting. */
+/* A problem with the history is reported as HISTORY_STARTING until it has lasted this long. */
 #define LASTING_NS (3000 * MS_NS)
-/* A whole window has three bases, and the entries between them. */
+/* The budget as a multiple of the state's size. A whole window has three bases, and the entries
+ * between them. */
 #define BUDGET_PER_STATE 4u
 #define FILE_BYTES_MIN (4 * KIB)
 #define FILE_BYTES_MAX (64 * MIB)
-/* Of a file system that does not tell, such as the simulator's. */
+/* The free space assumed for a file system that does not report it, such as the simulator's. */
 #define ASSUMED_FREE_BYTES (4096 * MIB)
 #define HOLD_NAME "hold"
 #define HOLD_MAGIC "SKEINHLD"
@@ -183,7 +186,8 @@ storing_main(void *arg)
             continue;
         }
         keeper->wants_look = true;
-        /* The next orders were made without this base, which may have used up their room. */
+        /* Stop if space is getting short, because the remaining jobs were planned without this
+         * base, which may have used up their space. */
         if (keeper->kept_bytes + keeper->base_bytes > keeper->retention.limit_bytes / 4)
             break;
     }
@@ -243,13 +247,15 @@ order_bases(struct history_keeper *keeper, const struct history_files *files)
 
 /* ---- looking at the folder ---- */
 
-/* A deletion shrinks the data just when its old bases are needed, so the budget follows late. */
+/* Tracks the recent peak size of the state. The budget shrinks only after a delay, because a
+ * deletion shrinks the data just when the old bases are needed to undo it. */
 static void
 follow_state(struct history_keeper *keeper, uint64_t kept_bytes, uint64_t now_ms)
 {
     uint64_t bytes = keeper->folder.state_bytes;
     uint64_t since_ms = amount_max(keeper->peak_ms, keeper->retention.last_held_ms);
-    if (keeper->peak_ms == 0) /* the previous process had a reason to keep so much */
+    /* After a restart, estimate the peak from the history that was kept. */
+    if (keeper->peak_ms == 0)
         bytes = amount_max(bytes, kept_bytes / (BUDGET_PER_STATE - 1));
     if (bytes >= keeper->peak_bytes || now_ms > since_ms + 2 * keeper->options.window_ms) {
         keeper->peak_bytes = bytes;
@@ -257,7 +263,8 @@ follow_state(struct history_keeper *keeper, uint64_t kept_bytes, uint64_t now_ms
     }
 }
 
-/* Entries without a base serve only a shipper, and get no more than the quarter. */
+/* A history that cannot have a base is useful only to a shipper, and gets at most a quarter of the
+ * space. */
 static uint64_t
 budget_of(const struct history_keeper *keeper, uint64_t all_bytes, uint64_t room_bytes,
           bool has_base)
@@ -314,7 +321,7 @@ plan(struct history_keeper *keeper, const struct history_files *files)
         .unchanged_count = keeper->unchanged_count};
 }
 
-/* Bases go first, so that none is left without the entries after it. */
+/* Bases are deleted first, so that no base is left without the entries after it. */
 static void
 delete_doomed(struct history_keeper *keeper, struct history_files *files)
 {
@@ -325,7 +332,7 @@ delete_doomed(struct history_keeper *keeper, struct history_files *files)
             if (!file->is_doomed || (file->name.kind == HISTORY_FILE_LOG) != logs)
                 continue;
             char *path = history_name_path(keeper->folder.dir, &file->name);
-            (void)!skein_file_unlink(path, 0); /* the next look tries again */
+            (void)!skein_file_unlink(path, 0); /* the next scan tries again */
             mem_free(path);
         }
     }
@@ -420,7 +427,8 @@ static void
 look(struct history_keeper *keeper)
 {
     struct history_files files;
-    /* A base that is being stored may be missing from the list, and must not be ordered again. */
+    /* Order no bases while some are being stored: they may be missing from the list, and would be
+     * ordered twice. */
     bool may_order = !keeper->is_storing;
     keeper->begun_count++;
     keeper->wants_look = false;
@@ -434,7 +442,8 @@ look(struct history_keeper *keeper)
         keeper->kept_bytes = outcome.kept_bytes;
         note_given_up(keeper, outcome.crowded_out_bytes);
         delete_doomed(keeper, &files);
-        /* The newest bases may be links to checkpoints, and then free nothing. */
+        /* The newest bases do not count, because they may be hard links to checkpoints, and
+         * deleting them would then free nothing. */
         account_post(keeper->account, ACCOUNT_HISTORY, &keeper->posted,
                      amount_less(keeper->kept_bytes, keeper->base_bytes));
         steer_recorders(keeper);
@@ -458,7 +467,8 @@ is_due(const struct history_keeper *keeper)
         return true;
     if (keeper->options.window_ms == 0 && keeper->kept_bytes == 0)
         return false;
-    /* The space that a split has borrowed may now hold the bases that did not fit. */
+    /* Scan again if free space has grown, as after a split, because the bases that did not fit may
+     * fit now. */
     if (keeper->first_failure == -SKEIN_ETOOBIG &&
         account_disk(keeper->account).free_bytes / 9 * 8 > keeper->looked_free_bytes)
         return true;
@@ -571,7 +581,8 @@ history_keeper_open(const struct history_options *options, const struct replica_
     keeper->account = account;
     keeper->folder.dir = history_path(data_dir, HISTORY_FOLDER_NAME);
     history_keeper_update(keeper, options);
-    /* The entries that a start applies again must not wait for the first look. */
+    /* Start recording before the first scan, to include the entries that are applied again at
+     * startup. */
     keeper->folder.is_on = options->window_ms > 0;
     keeper->folder.file_bytes_max = FILE_BYTES_MAX;
     keeper->folder.file_ms_max = options->window_ms / 8;
@@ -581,7 +592,8 @@ history_keeper_open(const struct history_options *options, const struct replica_
     skein_waitq_init(&keeper->stored);
     skein_waitq_init(&keeper->streamed);
     keeper->standing.state = HISTORY_OFF;
-    /* A node that was emptied may join another cluster, whose past this is not. */
+    /* Delete the history of a node that was emptied, because the node may now join another
+     * cluster. */
     if (exists(data_dir, "identity") || exists(data_dir, "partitions") || exists(data_dir, "wal"))
         read_hold(keeper);
     else if (exists(data_dir, HISTORY_FOLDER_NAME))

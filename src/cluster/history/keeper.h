@@ -16,8 +16,9 @@ struct history_keeper;
 struct partition_host;
 
 struct history_options {
-    uint64_t window_ms;    /* 0: no history */
-    uint64_t budget_bytes; /* 0: by the free space and the data; a simulated node then keeps none */
+    uint64_t window_ms; /* 0: no history */
+    /* 0: derived from the free space and the data size (in a simulation, no history). */
+    uint64_t budget_bytes;
 };
 
 /* history_keeper_open - suspends. @replica is borrowed until the keeper is closed. **Returns** NULL
@@ -38,7 +39,7 @@ void history_keeper_close(struct history_keeper *keeper);
 enum history_condition {
     HISTORY_KEPT,
     HISTORY_OFF,      /* by the settings, or the node has no replica with data */
-    HISTORY_STARTING, /* a base is on its way, or one of the following has only just begun */
+    HISTORY_STARTING, /* a base is being stored, or one of the problems below has only just begun */
     HISTORY_NO_ROOM,
     HISTORY_WRITE_FAILED,
     HISTORY_LARGE_TABLE /* the entries are kept for shipping, but no bases */
@@ -48,16 +49,17 @@ enum history_condition {
 struct history_standing {
     uint64_t window_ms, from_ms; /* from_ms is 0 unless it is HISTORY_KEPT */
     enum history_condition state;
-    uint32_t partition; /* that has no base, or the shortest history */
-    bool is_recording;  /* so it can be shipped, even without room for bases */
-    /* For HISTORY_NO_ROOM: about what the history needs, and whether the budget is too small for
-     * that, and not the disk. */
+    uint32_t partition; /* the partition that has no base, or the shortest history */
+    bool is_recording;  /* entries are recorded and can be shipped, even if no base fits */
+    /* For HISTORY_NO_ROOM: roughly the space that the history needs, and whether the limit is the
+     * budget rather than the disk. */
     uint64_t wanted_bytes;
     bool is_budget;
-    uint64_t given_up_bytes; /* by the present hold, for lack of disk space */
+    uint64_t given_up_bytes; /* held history that was deleted for lack of disk space */
 };
 
-/* history_keeper_standing - as of the last look. It does not suspend, and accepts NULL. */
+/* history_keeper_standing - the state of the history as of the last scan of the folder. It does not
+ * suspend, and accepts NULL. */
 struct history_standing history_keeper_standing(const struct history_keeper *keeper);
 
 /* history_keeper_call - pass @request to the node that it names, or to all (serve.c). Suspends.

@@ -14,7 +14,7 @@
 
 struct base_stream {
     struct history_name name;
-    struct state_stream *state; /* NULL once it has ended; only for `shard` */
+    struct state_stream *state; /* NULL once it has ended; use it only on `shard` */
     unsigned shard;
     uint8_t *piece; /* NULL if the slot is unused */
     size_t piece_bytes;
@@ -34,26 +34,26 @@ struct history_keeper {
     struct skein_scope scope;
     uint64_t started_ns;
 
-    /* Looks at the folder. */
+    /* The state of the scans ("looks") of the folder. */
     bool wants_look;
     uint64_t begun_count, done_count;
     uint64_t looked_ns, looked_written_bytes, looked_free_bytes;
     struct skein_waitq wake, looked;
-    struct retention retention; /* as of the last one */
+    struct retention retention; /* as of the last scan */
     uint64_t kept_bytes, base_bytes;
     uint64_t held_since_ms, held_until_ms;
-    uint64_t given_up_bytes; /* by that hold, since the node's start */
+    uint64_t given_up_bytes; /* held history deleted for lack of space since the start */
     uint64_t shipped_ms;     /* as in struct retention */
     uint32_t erasing_count;
-    bool is_in_grace; /* it has found a history at its start, and lets none expire yet */
+    bool is_in_grace;             /* a history existed at startup, and nothing may expire yet */
     uint64_t peak_bytes, peak_ms; /* the largest recent size of the node's data */
     struct history_standing standing;
-    uint64_t lacking_ns; /* when that last became something other than HISTORY_KEPT */
+    uint64_t lacking_ns; /* when `standing` last left HISTORY_KEPT or HISTORY_OFF */
 
     /* The fiber that stores bases. */
     bool is_storing, has_missed_bases, has_failed_bases;
-    bool is_storing_first;  /* one of those bases is the first of its chain */
-    int first_failure;      /* why the last round could not store such a base, or 0 */
+    bool is_storing_first;  /* one of the bases being stored is the first of its chain */
+    int first_failure;      /* why the last round could not store a chain's first base, or 0 */
     uint64_t *unchanged_ms; /* as in struct retention */
     size_t unchanged_count, unchanged_capacity;
     struct skein_waitq stored;
@@ -65,21 +65,24 @@ struct history_keeper {
     struct skein_waitq streamed;
 };
 
-/* All but the first suspend. */
+/* All functions below but the first suspend. */
 
-/* keeper_partitions - those of which the node is to have a replica. **Ownership**: mem_free. */
+/* keeper_partitions - the partitions of which this node should have a replica. **Ownership**:
+ * mem_free. */
 uint32_t *keeper_partitions(const struct history_keeper *keeper, size_t *out_count);
 /* keeper_visit - as partition_visit, also for the root's Raft groups. */
 int keeper_visit(const struct history_keeper *keeper, uint32_t partition,
                  void (*visit)(void *arg, struct replica *replica), void *arg);
-/* keeper_await_look - until a look that begins after the call has ended, or for a few seconds. */
+/* keeper_await_look - request a new scan of the folder, and wait up to a few seconds for its
+ * end. */
 void keeper_await_look(struct history_keeper *keeper);
-/* keeper_hold - for @duration_ms from now, durably. */
+/* keeper_hold - durably keep the history from expiring for @duration_ms from now. 0 ends the
+ * hold. */
 int keeper_hold(struct history_keeper *keeper, uint64_t duration_ms) SKEIN_MUST_CHECK;
 /* keeper_read_stream - as history_file_read, for the name of a stream. */
 int keeper_read_stream(struct history_keeper *keeper, const struct history_name *name,
                        uint64_t offset, struct wire_writer *reply) SKEIN_MUST_CHECK;
-/* keeper_close_streams - those that were abandoned, or all if the folder is closing. */
+/* keeper_close_streams - close the abandoned streams, or all streams if the folder is closing. */
 void keeper_close_streams(struct history_keeper *keeper);
 
 #endif

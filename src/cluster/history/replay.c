@@ -1,17 +1,18 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
  * Replays the partitions to one consistent state. A track is the replay of one partition's log
- * (track.c). All tracks run in turn until none moves. A track is extended past the requested time
- * where one of these invariants of the result requires it:
+ * (track.c) from a base, which is a stored checkpoint. All tracks run in turn until none advances.
+ * A track is extended past the requested time where one of these invariants of the result requires
+ * it:
  *
  * 1. A transaction that one participant has committed is committed by all, unless a recovery lost a
  *    part. A participant that has only prepared it commits it at the end. Its locks have kept every
  *    write in between away from the keys, so nothing else is needed.
  * 2. That includes a transaction that a base contains but has already forgotten. The other
- *    participants had committed it before, so they go on to their COMMIT, which a look ahead finds.
- *    A look ahead that finds nothing counts only if their entries go far enough.
+ *    participants had committed it before, so they continue to their COMMIT, which a lookahead
+ *    finds. A lookahead that finds nothing counts only if their entries go far enough.
  * 3. Each partition of the root's map has one track, and both agree on the completed splits.
- * 4. No track goes back behind its base, or skips an entry.
+ * 4. No track goes back before its base, or skips an entry.
  *
  * An archive that cannot satisfy them is refused. The assertions check only the replay itself.
  */
@@ -58,7 +59,7 @@ read_write(struct replaying *replaying, const struct archive_chain *chain)
     for (uint32_t i = 0; rc == 0 && i <= moment->write.ordinal; i++)
         command = entry_next(&commands, &in_session);
     bool commits = rc == 0 && offline_txn_request(command, in_session, &request);
-    /* The time tells this write from one at the same place of another cluster. */
+    /* Compare the time too, because another cluster may have a write at the same log position. */
     if (rc == 0 &&
         (commits && request.time_ms > commands.time_ms ? request.time_ms : commands.time_ms) !=
             moment->time_ms)
@@ -89,8 +90,9 @@ find_write(struct replaying *replaying)
 
 /* ---- looking ahead ---- */
 
-/* A look through @track has come to the end of its entries. That proves nothing unless they include
- * all that happened before the base of @other: they go well beyond it, or end at a later mark. */
+/* Called when a lookahead in @track has reached the end of its entries. That proves nothing unless
+ * the entries include all that happened before the base of @other, so this refuses the replay
+ * unless they go well beyond that base or end at a later watermark. */
 static void
 require_entries_before(struct replaying *replaying, const struct track *track,
                        const struct track *other)
@@ -103,8 +105,8 @@ require_entries_before(struct replaying *replaying, const struct track *track,
                "history has a gap or ends there");
 }
 
-/* This holds after a recovery too, because the records that it lost have numbers beyond its base.
- */
+/* Whether the base of @track has ended and forgotten the transaction. The test is valid after a
+ * recovery too, because the records that a recovery lost have numbers beyond its base. */
 static bool
 has_forgotten(const struct track *track, struct txn_id id, uint64_t number)
 {
@@ -144,7 +146,7 @@ has_passed(const struct track *track, uint64_t index, uint32_t ordinal)
            (own_index == index && track->has_entry && track->ordinal > ordinal);
 }
 
-/* Finds the next COMMIT that invariant 2 requires. A repetition of an applied one is not. */
+/* Finds the next COMMIT that invariant 2 requires. A duplicate of an applied COMMIT is skipped. */
 static void
 look_ahead(struct replaying *replaying, struct track *track)
 {
@@ -188,8 +190,8 @@ raised_generation(struct bytes command, bool in_session)
     return is_fence ? (uint32_t)wire_load(command.data + SESSIONS_HEAD_BYTES, 4) : 0;
 }
 
-/* The root's base does not say whether a split before it was completed or aborted (is_abort in
- * track.c), but the parent's log does. */
+/* Reads ahead in the parent's log to learn whether a split before the root's base was completed or
+ * aborted (is_abort in track.c). The root's base does not record that. */
 static void
 look_for_fence(struct replaying *replaying, struct track *track)
 {
@@ -223,14 +225,16 @@ look_for_fence(struct replaying *replaying, struct track *track)
 
 /* ---- settling ---- */
 
-/* A track that has no more entries was fetched before its leader had raised the generation. */
+/* A track that has no more entries does not count as behind, because it was fetched before its
+ * leader had raised the generation. */
 static bool
 is_behind_map(const struct track *track)
 {
     return track->generation < track->due_generation && track->state != TRACK_AT_END;
 }
 
-/* After its fence a parent still has all keys, but a later base has dropped some. */
+/* Only a track that is still at its base can be too far ahead. After its fence a parent still has
+ * all keys, but a later base has dropped some. */
 static bool
 is_ahead_of_map(const struct replaying *replaying, const struct track *track)
 {
@@ -238,7 +242,8 @@ is_ahead_of_map(const struct replaying *replaying, const struct track *track)
            offline_index(track->replica) == track->start.base->block.index;
 }
 
-/* Extends the tracks that must go on. **Returns** one that is not where it must be, or NULL. */
+/* Extends the tracks that must continue. **Returns** a track that is not yet consistent with the
+ * others, or NULL. */
 static const struct track *
 extend_lagging(struct replaying *replaying)
 {
@@ -300,7 +305,7 @@ settle(struct replaying *replaying)
     size_t looked_count = 0;
     do {
         run_tracks(replaying);
-        /* A track that has opened meanwhile has a base of its own. */
+        /* Look ahead again if a track has opened meanwhile, because it has a base of its own. */
         bool looks = may_have_late_base(replaying) && looked_count != replaying->track_count;
         looked_count = replaying->track_count;
         for (size_t i = 0; looks && i < looked_count && !replaying->failure; i++)
@@ -311,7 +316,8 @@ settle(struct replaying *replaying)
     if (behind)
         refuse(replaying, behind->partition,
                "cannot match what another partition's checkpoint already contains");
-    /* At the very end of the history, whatever waits is simply not part of it yet. */
+    /* When the latest state is restored, a command that waits for missing entries is simply not
+     * part of the history yet. */
     if (replaying->exhausted && replaying->job->moment.kind != MOMENT_LATEST)
         refuse(replaying, replaying->exhausted->partition,
                "lacks entries that others depend on, because its clock was far ahead or its "
@@ -389,7 +395,8 @@ open_root(struct replaying *replaying)
             look_for_fence(replaying, track_find(replaying, partition_at(map, i)->id));
 }
 
-/* The partition of the write may be founded only by a map whose own time is later. */
+/* Extends the root's track until the write's partition exists, because the map that creates the
+ * partition may have a later time than the write. */
 static void
 reach_write(struct replaying *replaying)
 {

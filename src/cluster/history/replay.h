@@ -23,7 +23,8 @@ struct replay {
     struct partition_map *map; /* NULL if the cluster had none */
     uint64_t time_ms, torn_count;
     uint64_t from_ms; /* every partition was replayed from this time on */
-    /* Except in this span, between a split and the child's oldest base; both 0 if there is none. */
+    /* The exception to from_ms: the span between a split and the child's oldest base, which was not
+     * replayed. Both are 0 if there is none. */
     uint64_t gap_from_ms, gap_until_ms;
 };
 
@@ -34,14 +35,16 @@ struct replica *replay_replica(const struct replay *replay, uint32_t partition);
 struct replay_machine {
     const struct replica_machine_ops *ops;
     void *config;
-    /* Append a command that does only what precedes @position in @command, without a part of a
-     * transaction. @edition is the machine's. It may be NULL, and may append nothing. */
+    /* Append to @out a command that does only what precedes @position in @command, and that
+     * includes no partial transaction. @edition is the machine's. This callback may be NULL, and
+     * may append nothing. */
     void (*shorten)(struct bytes command, uint32_t position, uint16_t edition,
                     struct wire_writer *out);
     /* Write the backup of a cluster with a map to @path, and sync it. It may put files in @dir. */
     int (*save_partitions)(const struct replay *replay, const char *dir, const char *path,
                            char out_why[512]);
-    /* Give the callbacks with which the state is kept on disk; NULL if there are no others. */
+    /* Set @out_ops to callbacks that keep the state on disk. NULL if the machine has no such
+     * variant. */
     void (*use_disk)(void *config, struct replica_machine_ops *out_ops);
 };
 
@@ -49,16 +52,18 @@ struct replay_step {
     struct replica *replica;
     struct history_write_id id; /* without a position */
     uint64_t time_ms;
-    uint64_t transaction;         /* a random number for the one that it commits; otherwise 0 */
-    struct partition_slots slots; /* that its partition owns */
-    /* False if a split's child repeats it, or if it is older than another partition's base. */
+    uint64_t transaction; /* a random id of the transaction that the command commits, or 0 */
+    struct partition_slots slots; /* the slots that the partition owns */
+    /* False if a split's child is repeating its parent's command, or if the command is older than
+     * another partition's base. */
     bool is_original;
 };
 
-/* Follows a replay, which then writes no backup. The callbacks may suspend. */
+/* Observes a replay. A replay with an observer writes no backup. The callbacks may suspend. */
 struct replay_observer {
     uint64_t from_ms; /* the replay begins before this time, or as early as it can */
-    void (*on_begin)(struct replay_observer *observer); /* again if it starts over on disk */
+    /* Called again if the replay restarts on disk. */
+    void (*on_begin)(struct replay_observer *observer);
     void (*on_command)(struct replay_observer *observer, const struct replay_step *next);
     int (*on_end)(struct replay_observer *observer, const struct replay *replay, char out_why[512]);
 };
@@ -67,21 +72,23 @@ struct replay_job {
     const struct replay_machine *machine;
     const char *history; /* a piece, or a folder of them */
     struct moment moment;
-    const char *dir;       /* for temporary files; it is created and removed */
-    const char *path;      /* of the backup. After a failure it may hold anything. */
-    uint64_t memory_bytes; /* more data goes to tables in `dir`; 0: by the process's limit */
+    const char *dir;  /* for temporary files; it is created and removed */
+    const char *path; /* of the backup. After a failure it may hold anything. */
+    /* Data beyond this goes to tables in `dir`; 0: derived from the process's limit. */
+    uint64_t memory_bytes;
     struct replay_observer *observer; /* may be NULL */
 };
 
 struct replay_report {
-    uint64_t time_ms; /* that was restored */
-    /* Transactions of which a partition has lost its part in a recovery, as the cluster did. */
+    uint64_t time_ms; /* the time that was restored */
+    /* The number of transactions that are incomplete here, as they were in the cluster, because a
+     * recovery lost one partition's part. */
     uint64_t torn_count;
-    uint64_t ahead_ms; /* for a time: by how much log time was ahead of the clocks then */
+    uint64_t ahead_ms; /* for MOMENT_TIME: how far log time was ahead of the clocks */
 };
 
-/* replay_print_report - on standard error, each line after "@program: ". Of a replay that has
- * failed it prints only the warnings. */
+/* replay_print_report - print @report on standard error, with "@program: " before each line. For a
+ * failed replay it prints only the warnings. */
 void replay_print_report(const char *program, const struct moment *moment,
                          const struct replay_report *report);
 

@@ -4,11 +4,12 @@
 
 #include "cluster/history/catalog.h"
 
-/* What can be asked of the nodes' history. Only a stream leaves state for a later request. */
+/* The requests for the nodes' history. Only a stream keeps state from one request to the next. */
 
-/* Reading a lent base with the index 0 gives a stream of the chain's present state, as a checkpoint
- * that ends with a short reply. The reader draws the name's kept_ms at random. A node that cannot
- * stream, such as one of release 0.5.0, has no such file. */
+/* A lent base is a checkpoint that a node provides temporarily for a tool. Reading one with the
+ * index 0 gives a stream of the chain's present state, as a checkpoint that ends with a short
+ * reply. The reader draws the name's kept_ms at random. A node that cannot stream, such as one of
+ * release 0.5.0, has no such file. */
 static inline bool
 history_name_is_stream(const struct history_name *name)
 {
@@ -19,10 +20,11 @@ history_name_is_stream(const struct history_name *name)
  * survey (catalog.h). */
 enum history_action {
     HISTORY_LIST,
-    HISTORY_LIST_MARKED, /* each replica first catches up, and writes what it has applied */
-    HISTORY_READ,        /* the reply: u64 offset | up to HISTORY_READ_BYTES of the file */
-    HISTORY_LEND,        /* store a base of `partition` soon, even beyond the budget */
-    HISTORY_HOLD,        /* for `number` ms; 0 ends a hold */
+    /* Like LIST, but each replica first catches up, flushes its history and reports a watermark. */
+    HISTORY_LIST_MARKED,
+    HISTORY_READ, /* the reply: u64 offset | up to HISTORY_READ_BYTES of the file */
+    HISTORY_LEND, /* store a base of `partition` soon, even beyond the budget */
+    HISTORY_HOLD, /* keep the history from expiring for `number` ms; 0 ends a hold */
     HISTORY_ERASE,
     HISTORY_ACTION_END
 };
@@ -32,17 +34,17 @@ struct history_request {
     uint32_t node, partition;
     char file[HISTORY_NAME_BYTES];
     uint64_t offset;
-    /* For READ: pass over the blocks that end before this index. For LIST_MARKED: the time up to
-     * which the history is shipped, or 0. */
+    /* For READ: skip the blocks that end before this index. For LIST_MARKED: the time up to which
+     * the history is shipped, or 0. */
     uint64_t number;
 };
 
-/* A tool's way to a node's history_keeper_call. */
+/* The transport by which a tool reaches a node's history_keeper_call. */
 struct history_source {
     /* It may suspend. **Returns** 0, with the reply appended; or an error with @out_why. */
     int (*ask)(struct history_source *source, const struct history_request *request,
                struct wire_writer *reply, char out_why[512]);
-    bool is_stopped; /* so no leader will come */
+    bool is_stopped; /* the nodes are stopped, so do not wait for a leader */
 };
 
 #endif

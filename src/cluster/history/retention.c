@@ -1,13 +1,13 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * A base and the entries up to the next base are a generation, and go together. To reach back for a
- * whole window, a chain keeps its newest base from before the window. A new base follows after half
- * a window, so nothing is kept for much longer than one and a half. If those entries have changed
- * no data, as with a worker that polls an empty queue, the base has nothing that must expire, and
- * stays.
+ * A base (a stored checkpoint) and the entries up to the next base are a generation, and are
+ * deleted together. To reach back for a whole window, a chain keeps its newest base from before the
+ * window. A new base follows after half a window, so nothing is kept for much longer than one and a
+ * half. If those entries have changed no data, as with a worker that polls an empty queue, the base
+ * has nothing that must expire, and stays.
  *
- * A hold suspends the window and the budget, but not the disk's limit. At that limit the files give
- * way in the same order as without a hold, so new writes are always recorded.
+ * A hold suspends the window and the budget, but not the disk's limit. At that limit files are
+ * deleted in the same order as without a hold, so new writes are always recorded.
  */
 #include "cluster/history/retention.h"
 
@@ -20,12 +20,12 @@
 /* This bounds the number of files after a base whose data is unchanged. */
 #define UNCHANGED_WINDOWS_MAX 24u
 
-/* Files give way in this order. */
+/* When space is short, files are deleted in this order. */
 enum tier {
     TIER_LENT,
-    TIER_REPLACED,       /* by a later generation; also entries without a base */
+    TIER_REPLACED,       /* replaced by a later generation, or entries without a base */
     TIER_NEWEST,         /* the last generation of a chain that the node has */
-    TIER_UNSHIPPED_BASE, /* the one with which a split's child begins */
+    TIER_UNSHIPPED_BASE, /* the first base of a split's child, not yet shipped */
     TIER_UNSHIPPED_LOG
 };
 
@@ -60,7 +60,7 @@ share_of_bases(const struct retention *retention)
     return retention->limit_bytes / 5 * 2;
 }
 
-/* Whether a shipper is at work, and may still lack something of @file. */
+/* Whether a shipper is active, and may not have stored all of @file yet. */
 static bool
 is_unshipped(const struct retention *retention, const struct history_file *file)
 {
@@ -139,8 +139,9 @@ expire(const struct retention *retention, const struct history_shelf *shelf)
         if (!start || is_older(retention, file->name.kept_ms, retention->window_ms))
             start = file;
     }
-    /* No newer base can be had; one that merely takes long is awaited. Few come during a
-     * hold, so after a long one this base is all that leads to the last window. */
+    /* Give up the only base once it is old and no newer base can be stored. A base that is merely
+     * slow to store is awaited. Wait a window after a hold, because few bases are stored during a
+     * hold, and this base may be the only one from which the last window can be restored. */
     if (start && start == newest && retention->has_failed_bases &&
         bytes_after(shelf, start, &written_ms) > 0 &&
         is_older(retention, written_ms, 2 * retention->window_ms) &&
@@ -159,8 +160,8 @@ expire(const struct retention *retention, const struct history_shelf *shelf)
 
 /* ---- size ---- */
 
-/* What has been replaced for longest goes first. The newest generations go last, beginning with
- * the largest. */
+/* Ranks @file for deletion. The files that were replaced longest ago are deleted first. The newest
+ * generations are deleted last, beginning with the largest. */
 static struct victim
 victim_of(const struct retention *retention, const struct history_shelf *shelf,
           struct history_file *file, bool lives)
@@ -183,7 +184,8 @@ victim_of(const struct retention *retention, const struct history_shelf *shelf,
     return (struct victim){file, TIER_NEWEST, UINT64_MAX - shelf->bytes};
 }
 
-/* A base is of no use without the entries after it, but those can still be listed and shipped. */
+/* Within a generation the base is deleted first. A base is useless without the entries after it,
+ * but entries without a base can still be listed and shipped. */
 static int
 compare_victims(const void *left, const void *right)
 {
@@ -207,8 +209,9 @@ compare_newest_first(const void *left, const void *right)
     return (a < b) - (a > b);
 }
 
-/* A base can be stored again, but entries that go before they are shipped leave a gap. They get
- * only the entries' share of the limit, so that a stalled shipper does not end the node's undo. */
+/* Moves unshipped entries to the last tier, because deleting them leaves a gap, whereas a base can
+ * be stored again. They get only the entries' share of the limit, so that a stalled shipper does
+ * not cost the node its undo. */
 static void
 protect_unshipped(const struct retention *retention, struct victim *victims, size_t count)
 {
@@ -280,14 +283,16 @@ newest_kept_base(const struct history_shelf *shelf)
     return newest;
 }
 
-/* The budget must hold two bases of each chain, and some entries. */
+/* The space available for a new base of @partition. The budget must hold two bases of each chain,
+ * and some entries. */
 static uint64_t
 room_for_base(const struct retention *retention, const struct history_files *files,
               uint32_t partition)
 {
     struct history_shelf shelf = {0};
     uint64_t bytes = share_of_bases(retention);
-    /* The base of a split's parent still has its children's keys, and must not keep theirs out. */
+    /* If the whole state fits, ignore the existing bases. The base of a split's parent still has
+     * its children's keys, and must not keep their bases from being stored. */
     if (retention->state_bytes > 0 && retention->state_bytes <= bytes)
         return bytes;
     while (history_shelf_next(files, &shelf)) {
@@ -308,7 +313,7 @@ is_new_to_shipper(const struct retention *retention, const struct history_shelf 
            is_unshipped(retention, first) && first->name.time_ms >= retention->shipped_ms;
 }
 
-/* Whether the @bytes of entries after @base call for a new base, so that old files can give way
+/* Whether the @bytes of entries after @base call for a new base, so that old files can be deleted
  * without ending the undo. */
 static bool
 is_generation_long(const struct retention *retention, const struct history_files *files,
@@ -318,7 +323,7 @@ is_generation_long(const struct retention *retention, const struct history_files
     uint64_t all_bytes = 0, limit_bytes = retention->limit_bytes;
     for (size_t i = 0; i < files->count; i++)
         all_bytes += files->list[i].bytes;
-    /* New bases take the room of what is held, so they wait until that is about to give way. */
+    /* New bases take space from the held history, so they wait until the disk is nearly full. */
     if (retention->is_held)
         return all_bytes + retention->state_bytes > retention->room_bytes / 4 * 3 &&
                bytes >= base->bytes / 2 &&
@@ -341,11 +346,13 @@ retention_wants_base(const struct retention *retention, const struct history_fil
         bool is_long = bytes > 0 && is_generation_long(retention, files, &shelf, base, bytes);
         out_order->has_base = true;
         out_order->newest_index = base->name.index;
-        /* One that was stored while the clock was far ahead would not age until that time. */
+        /* Also renew a base that was stored while the clock was far ahead, because it would not age
+         * until that time. */
         out_order->wants_fresh =
             is_older(retention, base->name.kept_ms, retention->window_ms / 2) ||
             base->name.kept_ms > retention->now_ms + FUTURE_MS;
-        /* It could push the oldest out of the budget, or off the disk. */
+        /* Do not renew during a hold or the grace period, because a new base could push the oldest
+         * out of the budget or off the disk. */
         out_order->wants_fresh &= !retention->is_in_grace && !retention->is_held;
         out_order->only_if_changed =
             !is_long && bytes < base->bytes && base->name.kept_ms <= retention->now_ms &&
@@ -353,7 +360,8 @@ retention_wants_base(const struct retention *retention, const struct history_fil
         if (bytes == 0 || !(is_long || out_order->wants_fresh))
             return false;
     }
-    /* Even if the bases of all chains do not fit, this one spares the shipped history a gap. */
+    /* Allow this base even if the bases of all chains do not fit, because it prevents a gap in the
+     * shipped history. */
     if (!base && is_new_to_shipper(retention, &shelf))
         out_order->bytes_max = share_of_bases(retention);
     else

@@ -46,7 +46,8 @@ struct visit {
     bool is_running;
 };
 
-/* The time is read before the barrier, so whatever was acknowledged by then is applied after it. */
+/* The time is read before the read barrier, so the replica has afterwards applied every write that
+ * was acknowledged by that time. */
 static void
 visit_replica(void *arg, struct replica *replica)
 {
@@ -67,7 +68,7 @@ visit_replica(void *arg, struct replica *replica)
     audit_act_if(visit->mark.time_ms, AUDIT_ACT_VOUCHES, replica, "a mark of the history", asked);
     audit_act(AUDIT_ACT_MARKS, replica, &visit->mark, 0);
     (void)!history_flush(replica, skein_deadline_in(FLUSH_NS));
-    /* Otherwise a restart would apply the erased entries again, and record them. */
+    /* Without a new checkpoint, a restart would apply and record the erased entries again. */
     if (action == HISTORY_ERASE)
         replica_want_checkpoint(replica);
 }
@@ -116,7 +117,8 @@ describe_cluster(const struct history_keeper *keeper, struct history_survey *sur
         survey->partitions[i] = map ? partition_at(map, i)->id : i;
 }
 
-/* A chain that has just begun, as in a new cluster or after a split, is about to get its base. */
+/* Waits briefly for first bases, because a chain that has just begun, as in a new cluster or after
+ * a split, is about to get one. */
 static void
 await_bases(struct history_keeper *keeper)
 {
@@ -190,8 +192,8 @@ lend(struct history_keeper *keeper, uint32_t partition)
     return 0;
 }
 
-/* Nothing is recorded meanwhile, and a replica that finds its file gone begins a new run. So the
- * next bases and entries are all from after the barrier. */
+/* Deletes all history files. Recording is off meanwhile, and a replica that finds its file gone
+ * begins a new run. So the next bases and entries are all from after the read barrier. */
 static int
 erase(struct history_keeper *keeper)
 {
@@ -240,7 +242,8 @@ run(struct history_keeper *keeper, const struct history_request *request, struct
     return rc < 0 ? rc : list(keeper, is_marked ? HISTORY_LIST_MARKED : HISTORY_LIST, reply);
 }
 
-/* The error travels in the reply, because the call's own would make the caller try again. */
+/* The error is sent inside the reply, because a failure of the call itself would make the caller
+ * try again. */
 int
 history_keeper_serve(void *keeper, struct bytes data, struct wire_writer *reply)
 {

@@ -1,7 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
  * A base can serve if its chain was in use at the time, and the entries after it are known to be
- * complete up to then. Two things prove that: an entry with a later time, or a mark.
+ * complete up to then. Two things prove that: an entry with a later time, or a watermark
+ * (HISTORY_MARK).
  *
  * A base cannot be undone, so one that is close to the time may contain more than the other
  * partitions can match. The newest base that is well before the time is therefore best, and
@@ -17,12 +18,13 @@
 /* How far the entries after a base lead. */
 struct reach {
     uint64_t next_index, time_ms, marked_ms;
-    const struct archive_item *last;  /* that it has used */
+    const struct archive_item *last;  /* the last item that was used */
     const struct archive_item *after; /* the first beyond a gap; may be NULL */
     bool is_enough;
 };
 
-/* A restored or recovered cluster begins with a state from before it existed. */
+/* Checks since_ms rather than the base's time, because a restored or recovered cluster begins with
+ * a state from before it existed. */
 bool
 start_was_in_use(const struct archive_chain *chain, uint64_t time_ms)
 {

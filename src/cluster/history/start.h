@@ -11,17 +11,17 @@ struct start_wish {
     const uint8_t *lineage; /* NULL: any */
     uint64_t time_ms;       /* the entries must be known to be complete up to then */
     uint64_t base_ms_max;   /* the latest log time of the base */
-    /* It has just been split off, so its base may have been stored after time_ms. */
+    /* The partition has just been split off, so its base may have been stored after time_ms. */
     bool is_founded;
-    uint64_t write_index; /* not 0: in place of time_ms, they must reach this entry */
-    uint64_t lead_ms;     /* the base should be earlier than time_ms by this much more */
+    uint64_t write_index; /* if not 0, the entries must reach this index instead of time_ms */
+    uint64_t lead_ms;     /* the base should precede time_ms by this additional margin */
 };
 
 struct start {
     struct archive_chain chain;
     const struct archive_item *base;
-    uint64_t reach_ms;     /* the latest time of the entries and marks that follow the base */
-    uint64_t marked_ms;    /* that of the marks alone; 0 if the entries end at a gap */
+    uint64_t reach_ms;     /* the latest time of the entries and watermarks after the base */
+    uint64_t marked_ms;    /* the latest watermark; 0 if the entries end at a gap */
     bool has_other_chains; /* so the partition was recovered at some time */
 };
 

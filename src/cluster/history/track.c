@@ -1,7 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
  * The replay of one partition. Its clock decides where it stops, but clocks differ. So a command
- * also waits for what preceded it in other partitions, and extends those beyond their own time:
+ * also waits for what preceded it in other partitions, and makes their tracks continue past the
+ * requested time:
  *
  *   a COMMIT                          every participant has prepared the transaction
  *   anything after a fence            the root's map has that generation
@@ -64,8 +65,9 @@ track_extend(struct replaying *replaying, struct track *track)
         track->is_extended = replaying->has_moved = true;
 }
 
-/* A recovery cannot have lost a transaction that began well after it. That part is only late. A
- * wrong clock can leave timestamps far ahead, so none counts as later than the moment. */
+/* A recovery cannot have lost its part of a transaction that began well after the recovery; such a
+ * part is only later in the log. A wrong clock can leave timestamps far ahead, so they are capped
+ * at the restored moment. */
 bool
 track_may_have_lost(const struct replaying *replaying, const struct track *track, struct txn_id id)
 {
@@ -104,7 +106,8 @@ drop_applied_commits(struct replaying *replaying)
     replaying->pending_count = count;
 }
 
-/* A committed record may be forgotten before the other participants have stopped. */
+/* Remembers the other participants' commits, because the committed record may be forgotten before
+ * their tracks have stopped. */
 static void
 note_pending_commits(struct replaying *replaying, const struct track *track,
                      const struct txn_record *record)
@@ -127,7 +130,8 @@ note_pending_commits(struct replaying *replaying, const struct track *track,
     }
 }
 
-/* A split's child repeats the commits of its parent, which has waited for them already. */
+/* A split's child is no participant in the commits that it repeats from its parent. It need not
+ * wait, because the parent has already done so. */
 static bool
 is_participant(const struct track *track, struct bytes participants)
 {
@@ -194,8 +198,9 @@ open_partition(struct replaying *replaying, const struct partition *partition,
     return track;
 }
 
-/* An abort moves no key. A parent that is cut off from the root goes on without hearing of it, and
- * to wait for its fence would take in all its writes until then. */
+/* Whether @map aborts a split of @partition. The replay does not wait for an abort's fence, because
+ * an abort moves no key. A parent that is cut off from the root continues without hearing of the
+ * abort, so waiting would include all its writes until then. */
 static bool
 is_abort(const struct partition_map *old, const struct partition_map *map,
          const struct partition *partition)
@@ -266,7 +271,8 @@ is_at_write(const struct replaying *replaying, const struct track *track)
            track->ordinal == write->ordinal;
 }
 
-/* Applies what precedes the write in its batch. A session's or a tag's head stays in front. */
+/* Applies the part of the batch that precedes the write. A session or tag header is kept in
+ * front. */
 static void
 apply_shortened(struct replaying *replaying, struct track *track, struct bytes command,
                 bool in_session)
@@ -285,7 +291,7 @@ apply_shortened(struct replaying *replaying, struct track *track, struct bytes c
     wire_writer_deinit(&shorter);
 }
 
-/* Whether the track is to go on to something of @time_ms. */
+/* Whether the track may apply something with the time @time_ms. If not, it pauses there. */
 static bool
 is_in_time(struct track *track, uint64_t time_ms)
 {
@@ -371,7 +377,8 @@ step(struct replaying *replaying, struct track *track)
     if (!track->has_entry && !read_entry(replaying, track))
         return false;
     if (track->commands.left == 0) {
-        /* An entry without commands changes no data, but an edition does limit who can restore. */
+        /* Check the time even for an entry without commands. It changes no data, but may raise the
+         * edition, which limits the versions that can restore the backup. */
         if (!track->has_begun_entry && !is_in_time(track, entry_time_ms(track->entry)))
             return false;
         begin_entry(track);
@@ -477,8 +484,9 @@ track_open(struct replaying *replaying, const struct start_wish *given)
     struct track *track = mem_zalloc(sizeof *track);
     struct start_wish wish = *given;
     track->partition = wish.partition;
-    /* Of the other partitions' writes in the same millisecond, nobody knows which came first. They
-     * are left out, unless the write is a transaction, which had locked before then. */
+    /* Other partitions' writes in the same millisecond are left out, because their order is
+     * unknown. They are kept if the write is a transaction, which had taken its locks before
+     * then. */
     track->limit_ms = wish.time_ms - (moment->kind == MOMENT_BEFORE && !replaying->left_out.random);
     if (wish.base_ms_max < track->limit_ms)
         wish.base_ms_max = track->limit_ms;

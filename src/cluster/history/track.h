@@ -9,9 +9,9 @@
 /* What replay.c and track.c share: the replay of one partition, and of all. */
 
 enum track_state {
-    TRACK_RUNNING, /* or waiting for another track */
+    TRACK_RUNNING, /* running, or waiting for another track */
     TRACK_AT_TIME, /* its next command is too late, unless another track needs it */
-    TRACK_AT_END,  /* the archive has no more of it */
+    TRACK_AT_END,  /* the archive has no more of its entries */
     TRACK_STOPPED  /* its next command is the write that is to be left out */
 };
 
@@ -28,8 +28,9 @@ struct track {
     enum track_state state;
     uint64_t limit_ms;
     uint32_t generation, map_generation;
-    uint32_t due_generation;     /* the map's, without the splits that were aborted since */
-    uint32_t founded_generation; /* until it has this one, it only repeats its parent's log */
+    uint32_t due_generation; /* the map's generation, not counting aborted splits */
+    /* Below this generation, the track only repeats its parent's log. */
+    uint32_t founded_generation;
     bool was_recovered, is_extended;
     struct track_range *ranges; /* ascending; the root's map may be ahead of the track */
     size_t range_count, range_capacity;
@@ -37,14 +38,15 @@ struct track {
     struct archive_reader reader;
     bool has_entry, has_begun_entry;
     struct bytes entry;           /* at reader.next_index - 1 */
-    struct entry_reader commands; /* that are left of it */
+    struct entry_reader commands; /* the entry's remaining commands */
     uint32_t ordinal;
 
-    /* The transactions that the base had ended: those up to this number, except the listed. */
+    /* The base has ended all transaction records up to this number, except those in base_ids. */
     uint64_t base_number;
     struct txn_id *base_ids;
     size_t base_id_count, base_id_capacity;
-    /* It must apply this command, unless the index is 0. */
+    /* The position of a command that the track must apply. An index of 0 means that there is
+     * none. */
     uint64_t required_index;
     uint32_t required_ordinal;
     uint64_t memory_bytes;
@@ -67,8 +69,8 @@ struct replaying {
     size_t pending_count, pending_capacity;
     struct txn_id left_out; /* the transaction of the write to stop before; zero if it has none */
     uint32_t map_epoch;
-    bool has_moved;                /* some track has, in this round */
-    const struct track *exhausted; /* one that was needed beyond its end */
+    bool has_moved;                /* some track has advanced in this round */
+    const struct track *exhausted; /* a track that was needed beyond its last entry */
     uint64_t memory_bytes;         /* of all tracks */
     int failure;
     char *why;
@@ -78,7 +80,7 @@ struct replaying {
 
 /* track_open - add the track of @wish, at its base. NULL after a failure. */
 struct track *track_open(struct replaying *replaying, const struct start_wish *wish);
-/* track_run - apply its commands until it waits, or is not to go on. */
+/* track_run - apply the commands of @track until it must wait or stop. */
 void track_run(struct replaying *replaying, struct track *track);
 void track_free(struct track *track);
 
@@ -87,15 +89,16 @@ void track_free(struct track *track);
 void track_announce(const struct replaying *replaying, const struct track *track, uint64_t time_ms,
                     const struct txn_id *committed);
 
-/* track_find - NULL unless it is open. */
+/* track_find - the open track of @partition, or NULL. */
 struct track *track_find(const struct replaying *replaying, uint32_t partition);
-/* track_extend - another needs @track to go on, even beyond its time. NULL stands for a partition
- * that the root's map does not have yet. */
+/* track_extend - let @track continue past the requested time, because another track needs that.
+ * NULL stands for a partition that the root's map does not have yet, and extends the root's
+ * track. */
 void track_extend(struct replaying *replaying, struct track *track);
 /* track_is_prepared - whether @track, which may be NULL, has prepared or ended that record. */
 bool track_is_prepared(const struct track *track, struct txn_id id, uint64_t number);
-/* track_require_prepared - whether the participant has got so far, or has lost its part. If not, it
- * is extended. */
+/* track_require_prepared - whether the participant has prepared the transaction, or has lost its
+ * part. If not, its track is extended. */
 bool track_require_prepared(struct replaying *replaying, struct txn_id id,
                             struct txn_participant participant);
 /* track_may_have_lost - whether the recovery of @track may have lost its part of @id. */
@@ -109,9 +112,9 @@ void track_follow_map(struct replaying *replaying);
 
 /* ---- track_memory.c; -SKEIN_ENOMEM asks for another replay, on disk ---- */
 
-/* track_expect_memory - a base of @bytes is about to be loaded. */
+/* track_expect_memory - call this before loading a base of @bytes. */
 int track_expect_memory(struct replaying *replaying, uint64_t bytes) SKEIN_MUST_CHECK;
-/* track_bound_memory - the state of @track has changed. Suspends. */
+/* track_bound_memory - call this after the state of @track has changed. Suspends. */
 int track_bound_memory(struct replaying *replaying, struct track *track) SKEIN_MUST_CHECK;
 
 static inline bool

@@ -7,11 +7,11 @@
  *   a node with a newer map refuses it --> REMOVED --the root answers after all--> SERVING
  *
  * REMOVED is kept in a file, so that it also holds after a restart without a network. For a data
- * node it is final until that restart, because the process is on its way out.
+ * node it is final until that restart, because the process is about to exit.
  *
  * A data node has no Raft group that would meet another cluster (replica/peer/foreign_cluster.h),
- * so it also fails when its members say that they yield, and when another cluster has taken their
- * place.
+ * so it also fails when its members say that they yield to another cluster, and when another
+ * cluster has taken their place.
  */
 #include <stdio.h>
 
@@ -65,7 +65,8 @@ admission_on_refusal(struct partition_shard *shard, uint32_t epoch)
 }
 
 /* A data node that a relay refuses may reach no node that would tell it of its removal. So the
- * refusal carries u64 id | u32 epoch of the relay's map, which does not list the refused key. */
+ * refusal carries the id (u64) and the epoch (u32) of the relay's map, which does not list the
+ * refused key. */
 static void
 explain_relay_refusal(struct link_guest *guest, uint8_t out_details[LINK_REFUSAL_DETAILS_BYTES])
 {
@@ -86,8 +87,8 @@ node_with_key(const struct partition_map *map, const struct skein_public_key *ke
     return NULL;
 }
 
-/* Only a member is believed. A node whose new key has yet to be attached is refused too, but its
- * own map does not list that key either. */
+/* Treats a relay's refusal as a removal only if the relay is a member and this node's own map lists
+ * its key. A node whose new key has yet to be attached is refused too, but has not been removed. */
 static void
 on_relay_refusal(struct link_guest *guest, const struct skein_public_key *relay,
                  const uint8_t details[LINK_REFUSAL_DETAILS_BYTES])
@@ -115,8 +116,9 @@ admission_has_ended(struct partition_host *host)
     return !host->options.root && (failure == -SKEIN_EREMOVED || failure == -SKEIN_EIDENTITY);
 }
 
-/* The process may run on for seconds. If it were attached again meanwhile, a poll would offer its
- * storage, and it would exit with new replicas and their votes. */
+/* Fails the node and stops its agent, because the process may run on for seconds. If the node were
+ * attached again meanwhile, a poll would offer its storage, and it would exit with new replicas and
+ * their votes. */
 static void
 end(struct partition_host *host, int code, const char *why)
 {
@@ -147,7 +149,8 @@ admission_on_foreign(struct partition_shard *shard, uint32_t node)
         now_ns - admission->foreign_ns > timeouts_ns(partition_timeouts(shard), TIMEOUT_FAILOVER))
         admission->foreign_since_ns = now_ns;
     admission->foreign_ns = now_ns;
-    /* Another cluster may merely have the address of a lost member, while the root lives on. */
+    /* Wait before failing, because the other cluster may merely have the address of a lost member
+     * while this node's root is still alive. */
     if (now_ns - admission->foreign_since_ns <
         timeouts_ns(partition_timeouts(shard), TIMEOUT_FAILOVER))
         return;
@@ -220,7 +223,8 @@ explain_twin(const struct partition_host *host, const char *where, char out_why[
     return -SKEIN_EIDENTITY;
 }
 
-/* The two processes could not reach each other when the second one started. */
+/* Called when a second process with this node's key is found late, because the two could not reach
+ * each other when the second one started. */
 static void
 end_as_twin(void *arg)
 {
@@ -264,7 +268,8 @@ is_listed_again(const struct partition_shard *shard)
            !(self->flags & PARTITION_NODE_GONE);
 }
 
-/* A member ends when the root removes it, and may instead be waiting to be added again. */
+/* Only a data node exits here. A member exits when the root removes it, and may instead be waiting
+ * to be added again. */
 static void
 record_removal(struct partition_host *host)
 {
@@ -293,7 +298,7 @@ confirm(struct partition_host *host, uint32_t refusal_count)
 {
     struct node_admission *admission = &host->admission;
     char path[4096];
-    /* No shard may serve by the old map. */
+    /* Give the new map to all shards first, so that none serves by the old map. */
     agent_spread(host, host->shards[0]->map);
     if (admission->is_stored && skein_file_unlink(file_path(host, path), 0) == 0)
         (void)!skein_file_sync_directory(host->data_dir);
@@ -316,8 +321,9 @@ admission_main(void *arg)
         link_relay_watch_twin(host->options.link, end_as_twin, host);
     while (!skein_cancelled()) {
         struct partition_map *map = NULL;
-        /* Partitions serve without the root, so a node cannot wait for it indefinitely. The round
-         * trips become known only meanwhile. */
+        /* Partitions serve without the root, so a node cannot wait for it indefinitely. The limit
+         * is recomputed on each pass, because the round-trip times become known only while
+         * waiting. */
         uint64_t until_ns = begun_ns + timeouts_ns(partition_timeouts(shard), TIMEOUT_FAILOVER);
         if (admission->yields) {
             yield(host);

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* skein/partition.h: the user's machine behind a byte that tells its commands from the library's.
- */
+/* Implements skein/partition.h. It wraps the user's machine, and a prefix byte distinguishes the
+ * user's commands from the library's. */
 #include <errno.h>
 #include <stdio.h>
 #include <string.h>
@@ -36,8 +36,8 @@ struct skein_partitions {
     struct replica *root;
     struct partition_host *host;
     struct detector detector;
-    int lock;                        /* of the directory of a node without a root */
-    bool is_lent;                    /* by partition_api_create; its cluster may have no map */
+    int lock;                        /* the data directory's lock, on a node without a root */
+    bool is_lent;                    /* made by partition_api_create; its cluster may have no map */
     partition_api_observer *observe; /* may be NULL */
     void *observer_arg;
 };
@@ -326,7 +326,8 @@ skein_partitions_open(struct skein_partitions **out_node,
     int rc = api_files_load(&files, &node->options.replica, out_why);
     if (rc == 0)
         rc = start(node, out_why);
-    node->options.replica.key = node->options.replica.previous_key = NULL; /* they were copied */
+    /* The keys were copied. */
+    node->options.replica.key = node->options.replica.previous_key = NULL;
     api_files_deinit(&files);
     if (rc < 0)
         skein_partitions_stop(node, 0);

@@ -18,7 +18,7 @@
 #include "replica/session/sessions.h"
 #include "skein/shard.h"
 
-/* A query that is asked again under the locks, and what it had answered. */
+/* A query that is repeated under the locks, and its original reply. */
 struct check {
     struct txn_part *part;
     struct bytes query, reply;
@@ -35,12 +35,12 @@ struct skein_transaction {
     /* The current attempt. */
     struct txn *txn;
     struct partition_map *map; /* NULL: the root has all keys */
-    struct txn_part *first;    /* of the first key; it holds the session */
+    struct txn_part *first;    /* the part of the first key; it holds the session */
     struct check *checks;
     size_t check_count, check_capacity;
-    struct wire_writer writes; /* lists, kept back until the body has agreed */
+    struct wire_writer writes; /* length-prefixed commands, buffered until the body succeeds */
     uint64_t bytes;
-    int status; /* why it cannot go on */
+    int status; /* the error that has ended the attempt, or 0 */
 };
 
 /* Keeps the attempt's first error, and returns it as the body is to see it. */

@@ -1,8 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * When a node may give up a corrupt replica of a partition, or a shard's corrupt log
+ * Decides when a node may give up a corrupt replica of a partition, or a shard's corrupt log
  * (docs/design/0007-repair.md). The map only says that other nodes should have the data. The proof
- * is a read barrier on one of them, while this node's replica is closed and so in no majority.
+ * is a read barrier on one of them, while this node's replica is closed and so cannot be part of
+ * the majority.
  */
 #include <stdio.h>
 #include <string.h>
@@ -59,8 +60,9 @@ uses_log(const struct partition_shard *shard, const char *dir)
     return wal_shared_may_hold(shard->part_replica_options.log, log);
 }
 
-/* A recovery has accepted the loss, and may need this shard's log before it can pass a barrier. So
- * may the child of a pending split, whose keys are still its parent's. */
+/* A partition that is being recovered needs no barrier, because the recovery has accepted the loss
+ * and may need this shard's log before it can pass one. The same holds for the child of a pending
+ * split, whose keys are still its parent's. */
 static bool
 needs_barrier(struct partition_shard *shard, const struct part_replica_dir *dir)
 {

@@ -19,7 +19,7 @@
 #include "skein/error.h"
 #include "skein/shard.h"
 
-/* Of one replica's list. An entry may hold a hundred thousand writes. */
+/* The size limit of one replica's list of writes. An entry may hold a hundred thousand writes. */
 #define WRITES_BYTES_MAX ((size_t)16 << 10)
 #define WRITES_CUT "... and more, which the node logs when it recovers the partition\n"
 
@@ -101,7 +101,7 @@ halted_serve(const struct ask_request *request, struct wire_writer *reply)
     return 0;
 }
 
-/* Takes the replicas up to the first that is malformed. */
+/* Appends the replicas in @reply to @out, and stops at the first malformed record. */
 static void
 take_reply(struct bytes reply, uint32_t node, struct halted_replicas *out)
 {

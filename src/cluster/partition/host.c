@@ -16,9 +16,11 @@
 #include "replica/peer_table.h"
 #include "skein/file.h"
 
-/* A partition's own generation may be what lags, so a caller does not wait for a map for long. */
+/* The wait for a newer map is short, because the partition's generation, and not the map, may be
+ * what lags. */
 #define MAP_WAIT_NS (20 * MS_NS)
-/* Metrics of a replica and its machine. They must not crowd out those of the application. */
+/* The metric series reserved for each replica and its machine, so that they do not crowd out the
+ * application's. */
 #define SERIES_PER_REPLICA_MAX 16u
 
 void
@@ -28,7 +30,7 @@ partition_on_shard(unsigned shard, int64_t (*fn)(void *arg), void *arg)
     if (shard == skein_shard_index()) {
         (void)fn(arg);
     } else {
-        /* The functions return 0, so anything else means that there was no room for a fiber. */
+        /* @fn always returns 0, so an error means that no fiber could be started. Try again. */
         while (skein_call(shard, fn, arg, SKEIN_NEVER) < 0)
             (void)!skein_sleep(skein_deadline_in(MS_NS));
     }
@@ -142,7 +144,8 @@ partition_install(struct partition_shard *shard, struct bytes encoded)
         partition_map_unref(map);
         return;
     }
-    /* Following it would delete replicas that have the only copy of their keys. */
+    /* Refuse such a map, because following it would delete replicas that have the only copy of
+     * their keys. */
     if (shard->map && !partition_map_continues(map, shard->map)) {
         partition_fail(shard->host, -SKEIN_EIDENTITY,
                        "the cluster's partition map lacks a split or move that this node has seen, "
@@ -151,7 +154,8 @@ partition_install(struct partition_shard *shard, struct bytes encoded)
         partition_map_unref(map);
         return;
     }
-    /* A connection tells a node that was just attached that it is no longer refused. */
+    /* Dial newly attached nodes, because the connection tells them that they are no longer
+     * refused. */
     for (uint32_t i = 0; shard->map && shard->index == 0 && i < map->node_count; i++)
         if (!partition_map_node(shard->map, map->nodes[i].peer.node))
             (void)mesh_connected(shard, map->nodes[i].peer.node);
@@ -185,7 +189,8 @@ partition_make_dir(struct partition_host *host)
     return rc < 0 && rc != -EEXIST ? rc : skein_file_sync_directory(host->root_dir);
 }
 
-/* Whose an existing folder without a record is, only the cluster can confirm (agent.c). */
+/* Writes the owner record only for a new folder. Only the cluster can confirm who owns an existing
+ * folder that has no record (agent.c). */
 static int
 claim_if_new(const struct replica_options *options)
 {
@@ -204,7 +209,7 @@ partition_lock_directory(const struct replica_options *options, char out_why[512
     int rc = skein_file_make_path(dir, 0700);
     snprintf(path, sizeof path, "%.4000s/..", dir);
     if (rc == 0 && (rc = skein_file_sync_directory(path)) == -EACCES)
-        rc = 0; /* a parent that may not be read did not get the directory from us */
+        rc = 0; /* if the parent is unreadable, this process did not create the directory */
     snprintf(path, sizeof path, "%.4000s/LOCK", dir);
     if (rc == 0)
         rc = skein_file_open(path, SKEIN_FILE_RDWR | SKEIN_FILE_CREATE, 0600);
@@ -282,7 +287,7 @@ open_shard(void *arg)
     return 0;
 }
 
-/* A link without a root has no peers, and is there only for its port. */
+/* A link without a root refuses all peers, because it exists only to provide the listening port. */
 static enum link_verdict
 refuse(void *owner, uint32_t node, const struct skein_public_key *key, struct bytes credential)
 {
@@ -391,7 +396,7 @@ update_shard(void *arg)
     return 0;
 }
 
-/* In a fiber of the agent, so that the host stops only after it. */
+/* This runs in a fiber of the agent's scope, so that stopping the host waits for it. */
 static void
 update_main(void *arg)
 {
@@ -410,7 +415,8 @@ partition_host_update(struct partition_host *host, const struct replica_options 
     skein_assert(skein_shard_index() == 0);
     host->update = *options;
     host->has_update = true;
-    atomic_store(&host->snapshot_clock_ns, 0); /* its debt may be from a much lower rate */
+    /* Reset the pacing, whose debt may stem from a much lower rate. */
+    atomic_store(&host->snapshot_clock_ns, 0);
     if (!host->is_updating)
         host->is_updating = skein_spawn(&host->agent, "partition-update", update_main, host,
                                         SKEIN_STACK_LARGE) == 0;
@@ -442,7 +448,8 @@ await_part_replicas(void *arg)
     for (uint32_t i = 0; root && i < replica_group_count(root); i++)
         replica_end_started(replica_group(root, i));
     skein_scope_join(&shard->serving);
-    /* The root outlives this shard's state, and would answer such a call into freed memory. */
+    /* No call may remain, because the root outlives this shard's state and would answer it into
+     * freed memory. */
     skein_assert(shard->serving.cancelled && shard->served_count == 0);
     replica_driver_close(shard->part_replica_options.driver);
     if (shard->part_replica_options.log)

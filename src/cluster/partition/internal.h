@@ -38,26 +38,29 @@ enum partition_admission { PARTITION_SERVING, PARTITION_UNCONFIRMED, PARTITION_R
 /* Whether this node may serve by its map (admission.c). Only `state` is read on other shards. */
 struct node_admission {
     atomic_int state;
-    bool has_old_map; /* it was read from the file, and the root has not answered since */
+    bool has_old_map; /* the map came from the file, and the root has not answered since */
     bool is_stored;   /* the removal is recorded on disk */
     uint32_t refusal_count;
     uint32_t refusal_epoch; /* of the newest map that did not list this node */
     /* When a foreign cluster first and last answered at a member's address. An answer from our own
-     * root resets the first. */
+     * root resets foreign_since_ns. */
     uint64_t foreign_since_ns, foreign_ns;
-    bool yields; /* a member has said that the cluster yields */
+    bool yields; /* a member has said that its cluster yields to another cluster */
     struct skein_waitq refused;
 };
 
 /* How far a replica has followed the splits of its partition (part_replica_room.c). */
 struct pruned {
-    uint32_t generation; /* in which it is known to have only its own keys */
-    uint64_t peak_bytes; /* since the splits began; 0 once its files have been told to shrink */
-    uint64_t shrinks_until_ns; /* for fence_set_shrinking; 0 if it does not */
+    uint32_t generation; /* the last generation in which it is known to have only its own keys */
+    /* The replica's peak size since the splits began; 0 once its files have been told to shrink. */
+    uint64_t peak_bytes;
+    /* The replica counts as shrinking until then (fence_set_shrinking); 0 if it does not. */
+    uint64_t shrinks_until_ns;
     bool has_shrunk;
 };
 
-/* The data of a shard's replicas, and what the store takes for a part of it (measure.c). */
+/* The size of the data in a shard's replicas, and for a sample of that data, the space that it
+ * takes in the store (measure.c). */
 struct partition_holdings {
     uint64_t bytes, sampled_bytes, stored_bytes;
 };
@@ -81,14 +84,15 @@ struct part_replica {
     struct wire_writer prune_cursor;
     uint32_t prune_generation;
     uint32_t recovered_generation; /* of the last recovery that this process has prepared */
-    /* If it started as the child of a split, the generation of that split's fence; else 0. */
+    /* If the replica began as a split's child, the generation of that split's fence; otherwise
+     * 0. */
     uint32_t fence_generation;
-    bool is_unfenced; /* its replica is known to have lacked that fence when it was closed */
-    bool is_corrupt;  /* its directory was, at the last attempt to open it */
+    bool is_unfenced; /* it is known to have lacked the split's fence when it was closed */
+    bool is_corrupt;  /* its directory was corrupt at the last attempt to open it */
     bool awaits_room; /* it has logged that the disk is full */
     struct currency currency;
     struct pruned pruned;
-    struct control_figures posted; /* as of its last news */
+    struct control_figures posted; /* its figures when it last posted news */
 };
 
 struct partition_shard {
@@ -111,19 +115,19 @@ struct partition_shard {
     struct mesh mesh;
     struct partition_router router;
     struct pending_table calls;
-    uint32_t relay_node;  /* the last one that has answered a call in a leader's place */
+    uint32_t relay_node;  /* the last node that served as a detour to a leader */
     uint64_t reported_ns; /* when its partitions were last measured for the root */
     struct partition_holdings holdings;
     struct partition_hint {
         uint32_t partition, leader;
-        uint64_t term;              /* for stamps, as the last refusal has named it */
-        uint64_t index, learned_ns; /* a replica's outcome_index, and when it came */
+        uint64_t term;              /* the term for stamps, from the last refusal */
+        uint64_t index, learned_ns; /* a replica's outcome_index, and when it arrived */
         uint64_t own_after_ns; /* until then, reads avoid this node's replica on another shard */
         bool is_set;
     } hints[PARTITION_HINT_COUNT];
 };
 
-/* This process, and when it first saw each reservation (reserve.c). */
+/* The identity of this process, and when it first saw each reservation for a stop (reserve.c). */
 struct stop_watch {
     uint64_t process, started_ns;
     uint64_t next_ns;
@@ -135,7 +139,7 @@ struct stop_watch {
 
 struct controller;
 
-/* Fixed while the shards run, except where noted. */
+/* The fields do not change while the shards run, except where noted. */
 struct partition_host {
     struct partition_options options;
     char cluster_name[65];
@@ -161,7 +165,7 @@ struct partition_host {
     struct fence_guard guard;
     struct bytes pending_map; /* borrowed while the leader stores it (map/drain.h) */
     bool owner_recorded;      /* cluster/partition/owner.h */
-    bool lacks_owner_file;    /* it had replicas but no such record when it started */
+    bool lacks_owner_file;    /* the node had replicas but no owner record when it started */
     struct node_admission admission;
     struct stop_watch stops;
     struct key_history key_history;
@@ -173,7 +177,7 @@ struct partition_host {
     /* The nodes that the root's leader does not hear, as of its last answer. */
     uint16_t silent[SKEIN_PARTITION_NODES_MAX];
     uint32_t silent_count;
-    uint64_t silent_until_ns; /* when that answer is too old to tell who is up */
+    uint64_t silent_until_ns; /* after this, that answer is too old to tell which nodes are up */
     /* The maps that polls were last answered with, by epoch: the bases of the next deltas. */
     struct partition_map *sent_maps[8];
     struct replica_options update; /* reloaded options on their way to the shards */
@@ -212,17 +216,19 @@ void partition_fail(struct partition_host *host, int code, const char *why);
 int agent_start(struct partition_host *host) SKEIN_MUST_CHECK;
 /* agent_spread - give @map to all shards. Suspends. */
 void agent_spread(struct partition_host *host, const struct partition_map *map);
-/* agent_answer_poll - on a member of the root. */
+/* agent_answer_poll - answer a node's poll for the map. Runs on a member of the root. */
 int agent_answer_poll(struct partition_host *host, uint32_t from, struct bytes request,
                       struct wire_writer *reply, uint64_t deadline_ns);
 
 /* ---- admission.c ---- */
-/* admission_load - the node starts with a saved map. Suspends. */
+/* admission_load - call this when the node starts with a saved map. Suspends. */
 void admission_load(struct partition_host *host);
-/* admission_on_refusal - a node whose map has @epoch does not list this one. */
+/* admission_on_refusal - handle a refusal by a node whose map, of @epoch, does not list this
+ * node. */
 void admission_on_refusal(struct partition_shard *shard, uint32_t epoch);
-/* admission_has_ended - whether this data node is about to exit, as no part of the cluster. It must
- * not open a replica any more, even if it is attached again. Runs on any shard. */
+/* admission_has_ended - whether this data node is about to exit, because it no longer belongs to
+ * the cluster. It must not open a replica any more, even if it is attached again. Runs on any
+ * shard. */
 bool admission_has_ended(struct partition_host *host);
 /* admission_on_foreign - the leader of another cluster has the address and key of @node. */
 void admission_on_foreign(struct partition_shard *shard, uint32_t node);
@@ -230,7 +236,7 @@ void admission_on_foreign(struct partition_shard *shard, uint32_t node);
 void admission_on_root(struct partition_host *host);
 /* admission_spread_yield - on a member whose cluster yields, tell the data nodes. */
 void admission_spread_yield(struct partition_host *host);
-/* admission_on_yield - a MESH_YIELD of @node. */
+/* admission_on_yield - handle a MESH_YIELD message from @node. */
 void admission_on_yield(struct partition_shard *shard, uint32_t node);
 /* admission_check - whether a data node may start with its saved @map, before it listens. Suspends.
  * **Returns** 0; -SKEIN_EIDENTITY if its cluster has yielded or the node runs elsewhere. */
@@ -253,7 +259,7 @@ void replica_reports_of_holders(struct partition_shard *shard, struct partition_
                                 uint32_t partition, struct replica_reports *out);
 
 /* ---- local_links.c ---- */
-#define LOCAL_LINKS_MARK UINT32_MAX /* in place of a replica's partition */
+#define LOCAL_LINKS_MARK UINT32_MAX /* a tag that takes the place of a partition id in a report */
 struct presence {
     uint64_t process, uptime_ns;
     bool is_ready; /* as partition_is_ready, if that was asked */
@@ -261,58 +267,67 @@ struct presence {
 /* local_presence_ask - suspends. **Returns** 0; -SKEIN_ENOLEADER if @node does not answer. */
 int local_presence_ask(struct partition_shard *shard, uint32_t node, bool asks_readiness,
                        struct presence *out_presence) SKEIN_MUST_CHECK;
-/* local_links_try - call each node that votes beside this one in a partition. Suspends. */
+/* local_links_try - call each node that shares a partition with this node as a voter, and append
+ * the failed links to @out_cuts. Suspends. */
 void local_links_try(struct partition_shard *shard, struct wire_writer *out_cuts);
-/* The links that go through relays, which precede the rest in a report that asks for them. */
+/* Tags the record of a link that goes through relays. These records precede LOCAL_LINKS_MARK in a
+ * report that asks for them. */
 #define LOCAL_RELAYED_MARK (UINT32_MAX - 2)
 void local_relayed_put(struct partition_host *host, struct wire_writer *reply);
 void local_relayed_decode(struct wire_reader *in, uint32_t node, struct replica_context *context);
 /* local_links_put - end a report, with the result of local_links_try. */
 void local_links_put(const struct partition_host *host, const struct wire_writer *cuts,
                      struct wire_writer *reply);
-/* local_links_decode - what follows the mark. @is_current: of @node's first Raft group. */
+/* local_links_decode - decode what follows LOCAL_LINKS_MARK. @is_current says whether the replica
+ * of the first Raft group on @node is current. */
 void local_links_decode(struct wire_reader *in, uint32_t node, bool is_current,
                         struct replica_context *context);
 
 /* ---- reserve.c ---- */
-/* reserve_bar_nodes - count the reserved nodes as silent in @health, which is by place in @map. */
+/* reserve_bar_nodes - count the reserved nodes as silent in @health, which is indexed like the
+ * nodes of @map. */
 void reserve_bar_nodes(const struct reservations *reservations, const struct partition_map *map,
                        uint8_t *health);
-/* reserve_turn - on a member. The leader ends a reservation that is over. Suspends. */
+/* reserve_turn - call this periodically on a member. If the member leads, it ends a reservation
+ * that is over. Suspends. */
 void reserve_turn(struct partition_host *host);
 
 /* ---- measure.c ---- */
-/* measure_bytes - the data of @replica; 0 if that is unknown. */
+/* measure_bytes - the size of the data in @replica; 0 if that is unknown. */
 uint64_t measure_bytes(const struct partition_host *host, struct replica *replica);
-/* measure_disk_room - what copies may still take of this node's disk. */
+/* measure_disk_room - the disk space that new replicas may still take on this node. */
 uint64_t measure_disk_room(const struct partition_host *host);
-/* measure_put_report - runs on shard 0, and suspends. */
+/* measure_put_report - append the measures of the partitions that this node leads, and return its
+ * available space. Runs on shard 0, and suspends. */
 struct partition_room measure_put_report(struct partition_host *host, bool is_poll,
                                          struct wire_writer *out);
-/* measure_ask - the measures and rooms of the nodes that answer. Suspends. **Ownership**:
- * partition_load_deinit. */
+/* measure_ask - the measures and the available space of the nodes that answer. Suspends.
+ * **Ownership**: partition_load_deinit. */
 struct partition_load measure_ask(struct partition_host *host, const struct partition_map *map);
 
 /* ---- part_replica_room.c ---- */
 /* part_replica_follow_shrinking - tell an open replica whether it is losing keys. */
 void part_replica_follow_shrinking(struct part_replica *part_replica);
-/* part_replica_follow_pruning - for an open replica, after each change of the map. Suspends. */
+/* part_replica_follow_pruning - tell an open replica when its files can shrink after a split. Call
+ * it after each change of the map. Suspends. */
 void part_replica_follow_pruning(struct part_replica *part_replica);
 
 /* ---- controller.c ---- */
-/* controller_is_current - whether it has planned for this node's map. */
+/* controller_is_current - whether the controller has planned for this node's current map. */
 bool controller_is_current(const struct partition_host *host);
-/* controller_turn - if this node leads the root, bring the map one step forward. Suspends. */
+/* controller_turn - if this node leads the root, plan and store the next change of the map.
+ * Suspends. */
 void controller_turn(struct partition_host *host);
-/* controller_heard - @report is the rest of @node's poll. False if its release is too old. */
+/* controller_heard - record a poll of @node, whose unread part is @report. False if the node's
+ * release is too old. */
 bool controller_heard(struct partition_host *host, uint32_t node, struct wire_reader *report);
 void controller_close(struct partition_host *host);
-/* controller_objects - the fence_guard of a host's root. */
+/* controller_objects - whether to refuse a membership change. It is the root's fence_guard. */
 bool controller_objects(struct fence_guard *guard, const struct roster *wanted,
                         const uint8_t *roles, char out_why[512]);
 /* controller_lags - whether @map differs from @root about the members or their votes. */
 bool controller_lags(const struct partition_map *map, const struct replica *root);
-/* controller_first_map - what a cluster without a map begins with. */
+/* controller_first_map - create the first map of a cluster that has none. */
 struct partition_map *controller_first_map(struct partition_host *host);
 
 /* ---- directory.c ---- */
@@ -329,7 +344,8 @@ void part_replicas_follow_map(struct partition_shard *shard);
 void part_replicas_update(struct partition_shard *shard, const struct replica_options *options);
 /* part_replica_find - this shard's replica of partition @id, or NULL. */
 struct part_replica *part_replica_find(struct partition_shard *shard, uint32_t id);
-/* part_replica_partition - its partition in @map, or NULL if @map does not list this replica. */
+/* part_replica_partition - the replica's partition in @map, or NULL if @map does not list this
+ * replica. */
 struct partition *part_replica_partition(const struct part_replica *part_replica,
                                          struct partition_map *map);
 /* part_replica_peer - how @node appears in the Raft member list of a partition. */
@@ -356,9 +372,9 @@ struct part_replica_dirs {
 };
 /* part_replica_dir_parse - whether @name is that of such an entry. It sets no path. */
 bool part_replica_dir_parse(const char *name, struct part_replica_dir *out_dir);
-/* part_replica_dirs_list - empty if the folder cannot be read. **Ownership**:
- * part_replica_dirs_deinit.
- * **Returns** 0, or the error if that was for a shortage of memory or files, or a cancellation. */
+/* part_replica_dirs_list - list the entries of the folder; the list is empty if the folder cannot
+ * be read. **Ownership**: part_replica_dirs_deinit. **Returns** 0, except that a shortage of memory
+ * or files and a cancellation are returned as errors. */
 int part_replica_dirs_list(const struct partition_host *host, struct part_replica_dirs *out_dirs);
 void part_replica_dirs_of(const struct partition_host *host, const struct skein_names *names,
                           struct part_replica_dirs *out_dirs);
@@ -379,7 +395,8 @@ enum part_replica_content {
 };
 enum part_replica_content part_replica_dir_content(const struct partition_host *host,
                                                    const char *dir, uint64_t *out_lineage);
-/* part_replicas_sweep - at the start, finish what a crash has interrupted. */
+/* part_replicas_sweep - when the node starts, finish the directory operations that a crash has
+ * interrupted. */
 void part_replicas_sweep(struct partition_host *host, struct partition_map *map);
 /* part_replica_dir_quarantine - rename a directory that may have the only copy of some writes. */
 void part_replica_dir_quarantine(const struct partition_host *host, uint32_t id, const char *dir,
@@ -402,18 +419,19 @@ int part_replica_dir_quarantine_corrupt(struct part_replica *part_replica,
 int part_replica_dir_recover(struct part_replica *part_replica) SKEIN_MUST_CHECK;
 
 /* ---- damage.c; all of these suspend ---- */
-/* damage_is_known - whether the replica of @dir has found it corrupt. Runs on shard 0. */
+/* damage_is_known - whether the replica that uses @dir has found it corrupt. Runs on shard 0. */
 bool damage_is_known(struct partition_host *host, const struct part_replica_dir *dir);
 /* damage_await_barrier - wait until a majority serves without the closed, corrupt @part_replica.
- * **Returns** false if it is unlisted, its partition is recovered or the node stops before that. */
+ * **Returns** false if, before that, the replica is unlisted, its partition is being recovered or
+ * the node stops. */
 bool damage_await_barrier(struct part_replica *part_replica, const char *why);
 /* damage_replace_log - quarantine the shard's log if it is corrupt, and all its partitions pass a
- * barrier now. **Returns** 0, also if it stays, or -errno. */
+ * barrier now. **Returns** 0, also if the log is kept, or -errno. */
 int damage_replace_log(struct part_replica *part_replica, char out_why[512]) SKEIN_MUST_CHECK;
 
 /* ---- shard_log.c ---- */
-/* shard_logs_open - on shard 0, before any partition replica. @map is the saved one, or NULL.
- * Suspends. */
+/* shard_logs_open - open the shards' logs. Call it on shard 0, before any partition replica opens.
+ * @map is the saved map, or NULL. Suspends. */
 int shard_logs_open(struct partition_host *host, struct partition_map *map,
                     char out_why[512]) SKEIN_MUST_CHECK;
 
@@ -447,7 +465,8 @@ int split_serve_replay(struct replica *replica, struct bytes request, struct wir
 /* call_one - like partition_call_all. **Returns** the status. */
 int call_one(struct partition_shard *shard, struct partition_call *call, uint64_t deadline_ns);
 /* call_reaches_leader - whether @replica of this shard gets answers from its leader. If that is in
- * doubt, the replica wakes, so that it does not go on trusting a leader that is gone. */
+ * doubt, it wakes the replica, so that the replica does not go on trusting a leader that is
+ * gone. */
 enum peer_reach call_reaches_leader(struct partition_shard *shard, struct replica *replica,
                                     uint64_t now_ns);
 bool call_is_long(const struct partition_shard *shard, const struct replica_call *call);
@@ -460,26 +479,31 @@ void call_on_piece(struct partition_shard *shard, const struct mesh_head *head, 
 void call_on_lost(struct partition_shard *shard, uint32_t node);
 void serve_on_call(struct partition_shard *shard, const struct mesh_head *head, struct bytes body);
 
-/* u64 id | u16 the caller's shard | u8 op | u8 kind | u8 level | u32 generation | u64 stale_ns |
+/* The format of a call:
+ * u64 id | u16 the caller's shard | u8 op | u8 kind | u8 level | u32 generation | u64 stale_ns |
  * u64 session | u64 sequence | u64 time left | command */
 #define CALL_HEAD_BYTES 49u
 /* This bit of the op says that a struct skein_trace_context precedes the command. */
 #define CALL_TRACED 0x80u
-/* This one says that a stamp (replica/order.h) precedes both. A write without one may set its
- * stale_ns to CALL_OFFERS_STAMP, and is then refused with -SKEIN_ESTALE. Releases up to 0.7.0 do so
- * before they send their first stamp. The reply with that error is a u64 term, and from release
- * 0.7.0 on a u64 outcome_index (replica/outcome.h). */
+/* This bit of the op says that a stamp (replica/order.h) precedes the trace context and the
+ * command. A write without a stamp may set its stale_ns to CALL_OFFERS_STAMP, and is then refused
+ * with -SKEIN_ESTALE. Releases up to 0.7.0 do so before they send their first stamp. The reply with
+ * that error is a u64 term, and from release 0.7.0 on also a u64 outcome_index
+ * (replica/outcome.h). */
 #define CALL_STAMPED 0x40u
-/* A u64 number follows the stamp, and a successful reply has an outcome_index after its head. */
+/* This bit of the op says that a u64 number follows the stamp, and that a successful reply has an
+ * outcome_index after its head. */
 #define CALL_NUMBERED 0x20u
 #define CALL_OFFERS_STAMP UINT64_C(0x706d617473)
 /* The status of a MESH_PACKED_CALL that could not be unpacked, and so has had no effect. */
 #define CALL_NO_TEXT (-0xffff)
 #define CALL_UNCONFIRMED 0x80u /* in place of the level: replica_call.is_unconfirmed */
-/* Likewise replica_call.prefers_local, which is sent only between a node's own shards. */
+/* Sent in place of the level for replica_call.prefers_local, and only between a node's own
+ * shards. */
 #define CALL_PREFERS_LOCAL 0x81u
-/* u64 id | u16 error | u16 the partition's leader | u32 microseconds for each trace stage | reply
- */
+/* The format of a reply:
+ * u64 id | u16 error | u16 the partition's leader | u32 microseconds for each trace stage |
+ * reply */
 #define REPLY_STAGES_AT 12u
 #define REPLY_HEAD_BYTES (REPLY_STAGES_AT + 4u * TRACE_STAGE_COUNT)
 

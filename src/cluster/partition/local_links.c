@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * What a node knows beside its replicas: whom it cannot reach, and on the root's leader, which
- * voters a running change of members will leave. It ends a report that asks for it
+ * A node's report on its links: which nodes it cannot reach and, on the root's leader, which voters
+ * will remain after a running membership change. This part ends a report that asks for it
  * (local_report.c):
  *
  *   u32 LOCAL_LINKS_MARK | u8 leads the root | u8 count x u16 future voter |
@@ -11,8 +11,8 @@
  *
  *   u32 LOCAL_RELAYED_MARK | u16 node | u8 count x u16 relaying node
  *
- * Followers say nothing to each other until their leader is gone, so a partition's links must be
- * tried. The service for that, ASK_PRESENCE, also tells which process answers:
+ * Followers exchange no messages until their leader is gone, so a partition's links must be probed.
+ * The service for that, ASK_PRESENCE, also tells which process answers:
  *
  *   request: u8 asks for readiness
  *   reply:   u64 process | u64 uptime in ns | u8 is ready
@@ -73,7 +73,7 @@ may_vote_in(struct partition *partition, uint32_t node)
     return holder && partition_holder_may_vote(holder);
 }
 
-/* Marks, by their places in the map, the nodes that vote beside this one. */
+/* Flags the nodes that share a partition with this node as voters, by their indexes in the map. */
 static void
 find_neighbours(struct partition_shard *shard, bool out_marks[SKEIN_PARTITION_NODES_MAX])
 {
@@ -105,7 +105,7 @@ local_links_try(struct partition_shard *shard, struct wire_writer *out_cuts)
         else
             put_cut(out_cuts, node, false);
     }
-    /* A report waits as long for its read barriers, which run meanwhile. */
+    /* This timeout equals that of the report's read barriers, which run at the same time. */
     struct ask_replies replies =
         ask_all(shard, &nodes, ASK_PRESENCE, bytes_borrow(&asks_readiness, 1),
                 timeouts_deadline(partition_timeouts(shard), TIMEOUT_BARRIER));
@@ -147,7 +147,8 @@ local_links_decode(struct wire_reader *in, uint32_t node, bool is_current,
                   wire_left(in) > 3 * (size_t)(SKEIN_PARTITION_NODES_MAX + 2 * REPLICA_NODES_MAX);
     for (uint32_t i = 0; !in->failed && i < future_count; i++)
         future[i] = wire_get_u16(in);
-    /* A deposed leader does not know it yet, but passes no read barrier. */
+    /* Prefer the report of a leader that has passed a read barrier, because a deposed leader may
+     * still believe that it leads. */
     if (!in->failed && leads && (is_current || !context->has_leader)) {
         context->has_leader = is_current;
         context->future_count = future_count;
@@ -190,7 +191,7 @@ put_relayed(struct partition_shard *shard, const struct node_list *nodes,
             continue;
         relaying[count] = node_with(shard, nodes, &relays->list[i].key);
         if (relaying[count++] == 0)
-            return; /* a separate relay outlives any node */
+            return; /* this relay is not a node, so no node's failure cuts the link */
     }
     if (count == 0)
         return;

@@ -23,13 +23,14 @@
 
 /* A probe does not wait for a slow barrier. The next probe sees its result. */
 #define READY_WAIT_NS (100 * MS_NS)
-/* A distant copy may need long for a barrier. Barriers wake idle partitions, so a node with many
- * copies runs them less often. */
+/* The timeout of a read barrier on a non-voting copy, which may be far away. Barriers wake idle
+ * partitions, so a node with many copies runs them less often. */
 #define COPY_BARRIER_NS (30000 * MS_NS)
 #define COPY_GAP_NS_PER_PARTITION (20 * MS_NS)
 #define LOOK_NS (2 * MS_NS)
 
-/* Each includes those before it. Release 0.6.0 knows no relays. */
+/* The optional parts of a report. Each value includes those before it. Release 0.6.0 knows no
+ * relays. */
 enum extras { EXTRAS_NONE, EXTRAS_LINKS, EXTRAS_OUTLOOK, EXTRAS_RELAYED };
 
 struct subject;
@@ -37,7 +38,7 @@ struct subject;
 struct visit {
     struct partition_host *host;
     uint32_t partition;
-    uint64_t since_ns; /* an earlier barrier proves nothing */
+    uint64_t since_ns; /* a barrier that began before this time proves nothing */
     uint64_t until_ns;
     struct replica_reports *found;
     bool (*describe)(const struct visit *visit, const struct subject *subject);
@@ -69,10 +70,11 @@ struct subject {
     uint32_t partition, since;
     struct replica *replica;
     struct currency *currency;
-    struct skein_scope *scope; /* is joined before the replica closes */
+    struct skein_scope *scope; /* joined before the replica closes */
 };
 
-/* @step must not suspend. **Returns** whether it was true of any replica. */
+/* Calls @step, which must not suspend, for each open replica of this shard. **Returns** whether any
+ * call returned true. */
 static bool
 each_open(const struct visit *visit, bool (*step)(const struct visit *, const struct subject *))
 {
@@ -98,7 +100,8 @@ each_open(const struct visit *visit, bool (*step)(const struct visit *, const st
 static bool
 is_proven(const struct visit *visit, const struct subject *subject)
 {
-    /* An idle replica passes a barrier without its disk, but could acknowledge no write. */
+    /* With a stalled disk no replica is current. An idle replica passes a barrier without its disk,
+     * but could acknowledge no write. */
     if (visit->disk->stall_ns > 0)
         return false;
     if (subject->currency->proven_ns >= visit->since_ns)
@@ -361,7 +364,8 @@ local_report_serve(const struct ask_request *request, struct wire_writer *reply)
     return rc;
 }
 
-/* Otherwise every rebalancing would take the traffic away from all nodes. */
+/* Whether the replica is leaving or has just been added by a move. Readiness ignores such replicas,
+ * because otherwise every rebalancing would take the traffic away from all nodes. */
 static bool
 is_in_transit(const struct partition *partition, const struct partition_holder *holder)
 {
@@ -374,7 +378,7 @@ is_in_transit(const struct partition *partition, const struct partition_holder *
     return holder->role == PARTITION_LEAVING || (partition->moving && is_newest && has_elder);
 }
 
-/* Readiness is checked every second, so it leaves out all that it does not need. */
+/* A cheaper form of describe for the readiness check, which runs every second. */
 static bool
 list_if_current(const struct visit *visit, const struct subject *subject)
 {
@@ -385,13 +389,14 @@ list_if_current(const struct visit *visit, const struct subject *subject)
     return true;
 }
 
-/* This node's place in @partition, if the node is not ready without that replica. */
+/* This node's holder entry in @partition if readiness depends on that replica, or else NULL. */
 static const struct partition_holder *
 needed_holder(const struct partition_shard *shard, struct partition *partition)
 {
     const struct partition_holder *holder =
         partition ? partition_holder(partition, shard->node) : NULL;
-    /* A split does not wait for copies that have no vote, and must not make their nodes unready. */
+    /* Once the node has been ready, its non-voting copies are ignored. A split does not wait for
+     * them, and must not make their nodes unready. */
     if (holder && holder->role == PARTITION_LEARNER && shard->host->was_ready &&
         !atomic_load(&shard->host->has_lost_files))
         return NULL;
@@ -417,8 +422,8 @@ partition_is_ready(struct partition_shard *shard, char out_why[256])
     struct partition_host *host = shard->host;
     struct replica *root = host->options.root;
     struct replica_reports found = {0};
-    /* Any barrier will do: a partition that loses its leader must not make all its nodes unready.
-     */
+    /* Any past barrier counts (since_ns is 1), because a partition that loses its leader must not
+     * make all its nodes unready. */
     visit_shards(&(struct visit){host, REPLICA_REPORTS_ALL, 1, skein_deadline_in(READY_WAIT_NS),
                                  &found, list_if_current});
     uint32_t count = root ? replica_group_count(root) : 0, current_count = 0;
@@ -475,7 +480,7 @@ is_learner(const struct partition_shard *shard)
     return !replica_report_votes(&self);
 }
 
-/* This node's place in @partition, if that is a copy with a directory of its own. */
+/* This node's holder entry in @partition if that is a non-voting copy with its own directory. */
 static const struct partition_holder *
 copy_holder(const struct partition_shard *shard, struct partition *partition)
 {
@@ -508,7 +513,7 @@ has_learners_copy(struct partition_map *map, const struct partition *partition)
 }
 
 /* Learners get their partitions one by one. A partition that no learner has yet counts as missing
- * here, or a copy that lacks most keys would seem current. */
+ * here, because a copy that lacks most keys would otherwise seem current. */
 static uint32_t
 expected_copy_count(const struct partition_shard *shard)
 {

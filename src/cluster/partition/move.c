@@ -2,7 +2,7 @@
 /*
  * A move of a partition's replicas, as the partition's leader performs it
  * (docs/design/0045-partitions.md). The planner or an operator starts a move in the map: it lists
- * the new holders, marks the old ones PARTITION_LEAVING, and sets `moving`.
+ * the new holders, gives the old ones the role PARTITION_LEAVING, and sets `moving`.
  *
  *   state                 the leader                                  function
  *   REPLICA_GOAL_OPEN     starts a Raft membership change             move_members
@@ -139,7 +139,8 @@ move_members(struct part_replica *part_replica, struct partition *known)
     uint64_t term = replica_leading_term(replica),
              deadline_ns =
                  timeouts_deadline(partition_timeouts(part_replica->shard), TIMEOUT_COMMIT);
-    /* An outdated map would undo a move that an earlier leader has finished. */
+    /* Read the current map from the root, because an outdated map would undo a move that an earlier
+     * leader has finished. */
     if (!term || replica_goal_state(replica, &known_goal) == REPLICA_GOAL_PENDING ||
         partition_read_map(part_replica->shard, deadline_ns, &map) < 0)
         return;
@@ -150,7 +151,8 @@ move_members(struct part_replica *part_replica, struct partition *known)
         replica_leading_term(replica) == term) {
         const struct replica_goal goal = goal_of(part_replica, partition);
         enum replica_goal_state state = replica_goal_state(replica, &goal);
-        /* A crash during the change leaves learners or a joint configuration in the log. */
+        /* A crash during the change leaves learners or a joint configuration in the log, and the
+         * next leader continues from there. */
         if (state == REPLICA_GOAL_OPEN)
             replica_goal_begin(replica, &goal);
         else if (state == REPLICA_GOAL_REACHED)

@@ -23,8 +23,9 @@ refuse(char out_why[512], const char *why)
     return -SKEIN_EREFUSED;
 }
 
-/* The map follows a change of members a moment after that is done, and a script's next command must
- * not be judged by the former members. Without a leader this gives up, and the command says why. */
+/* Waits until the map reflects the root's members. It follows a membership change with a short
+ * delay, and a script's next command must not be judged by the former members. Without a leader
+ * this gives up, and the command then reports why. */
 static void
 await_members(struct partition_shard *shard, uint64_t deadline_ns)
 {
@@ -36,7 +37,8 @@ await_members(struct partition_shard *shard, uint64_t deadline_ns)
             return;
 }
 
-/* Any update would create a map, and only a rebalance may. */
+/* Refuses the order if there is no map yet, because any update would create one, and only a
+ * rebalance may do that. */
 static int
 check_map(struct partition_shard *shard, const struct partition_order *order, uint64_t deadline_ns,
           char out_why[512])
@@ -63,7 +65,7 @@ partition_order(struct partition_shard *shard, const struct partition_order *ord
         return refuse(out_why, "this node runs without partitions");
     await_members(shard, deadline_ns);
     /* An operator should hear soon that a member is down or too old, whatever the command timeout.
-     * A recovery first waits as long for the partition and for its nodes' reports. */
+     * A recovery gets the same time again to wait for the partition and for its nodes' reports. */
     if (deadline_ns > timeouts_deadline(partition_timeouts(shard), TIMEOUT_OPERATION))
         deadline_ns = timeouts_deadline(partition_timeouts(shard), TIMEOUT_OPERATION);
     int rc = order->kind == PARTITION_ORDER_REBALANCE
@@ -120,11 +122,13 @@ bool
 partition_cannot_dial(struct partition_shard *shard, uint32_t node)
 {
     const struct mesh_queue *queue = &mesh_peer(shard, node)->queues[0];
-    /* A node that has stopped counts as down by then, and so is never called undialable. */
+    /* Wait longer than the failure detector does, so that a stopped node is reported as down and
+     * never as undialable. */
     if (!queue->has_failed || skein_now_ns() - queue->failing_since_ns <
                                   detector_silent_ns(shard->host->options.root, node) + SECOND_NS)
         return false;
-    /* Only further attempts can show that the trouble is over. */
+    /* mesh_connected below dials again, because only further attempts can show that the trouble is
+     * over. */
     const struct replica *root = shard->host->options.root;
     bool is_heard = shard->map && partition_node_is_up(shard, node);
     is_heard |= root && detector_hears(root, node);
@@ -144,7 +148,7 @@ is_leaving(const struct replica_change *change, uint32_t node)
 /*
  * The root's own guard knows which nodes are down (controller_objects), but not that a node which
  * is up has lost its replicas, is cut off from another, or has stopped a moment ago and may come
- * back without them. A voter that merely lags will catch up, so it counts here.
+ * back without them. A voter that merely lags will catch up, so it counts as current here.
  */
 static int
 check_replicas(struct partition_shard *shard, const struct replica_change *change,
@@ -193,9 +197,10 @@ may_vote_anywhere(const struct partition_map *map, uint32_t node)
     return false;
 }
 
-/* A removed node keeps its votes in the map until they have moved. If it is added again, it is up
- * long before its empty replicas have them back, and controller_objects would count on them. So a
- * removal has to be a request of its own, which check_replicas judges. */
+/* Refuses a change that adds a removed node back while it removes another node. A removed node
+ * keeps its votes in the map until they have moved. If it is added again, it is up long before its
+ * empty replicas can vote, and controller_objects would count on them. So the removal must be a
+ * separate request, which check_replicas judges. */
 static int
 check_returning(const struct partition_map *map, const struct replica_change *change,
                 char out_why[512])
@@ -224,7 +229,8 @@ check_returning(const struct partition_map *map, const struct replica_change *ch
     return -SKEIN_EREFUSED;
 }
 
-/* A node that is up is needed even before it has a vote, since votes may be on their way to it. */
+/* Refuses a demotion that leaves too few voters for the partitions. A node that is up is needed
+ * even before it has a vote, because votes may be moving to it. */
 static int
 check_demotion(struct partition_shard *shard, const struct partition_map *map,
                const struct replica_change *change, char out_why[512])

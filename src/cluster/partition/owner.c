@@ -86,7 +86,8 @@ infer(const char *dir, struct partition_owner *owner)
         for (size_t i = 0; i < names.count && !owner->node; i++)
             owner->node = node_of_replica(dir, names.names[i]);
     skein_names_deinit(&names);
-    /* A member's identity speaks for itself, and is more recent than any map. */
+    /* If there is an identity file, the kind is not inferred from the map, because that file is
+     * more recent than any map. */
     if (!owner->node || identity_read(dir, &identity, why) != -ENOENT ||
         partition_saved_map(dir, &map, why) < 0)
         return;
@@ -160,7 +161,8 @@ check_kind(const char *dir, enum partition_owner_kind kind, enum partition_owner
            char out_why[512])
 {
     static const char *const names[] = {"node", "member", "witness", "data node"};
-    /* A data node would ignore a member's keys without a word. */
+    /* A data node must not start in a member's directory, because it would silently ignore the
+     * member's data. */
     if (wanted == PARTITION_OWNER_DATA_NODE && kind != PARTITION_OWNER_WITNESS &&
         (has(dir, "identity") || has(dir, "wal")))
         kind = PARTITION_OWNER_MEMBER;
@@ -203,7 +205,7 @@ partition_owner_check(const char *dir, const struct partition_owner *wanted, cha
     struct partition_owner found;
     char why[512];
     int rc = partition_owner_read(dir, &found, why);
-    /* A corrupt record is no worse than none, and is replaced in the same way. */
+    /* A corrupt record is treated like a missing record, and is replaced in the same way. */
     if (rc < 0 && rc != -SKEIN_ECORRUPT) {
         memcpy(out_why, why, sizeof why);
         return rc;

@@ -7,9 +7,9 @@
 #include "skein/file.h"
 
 /*
- * Whose replicas the folder `partitions` of a data directory holds. A data node has no file
- * `identity`, and a member keeps this folder when it is emptied after a recovery, so the folder has
- * a record of its own, the smallfile `owner`:
+ * Records which node owns the replicas in the folder `partitions` of a data directory. A data node
+ * has no file `identity`, and a member keeps this folder when it is emptied after a recovery, so
+ * the folder has a record of its own, the smallfile `owner`:
  *
  *   u8 kind | u16 node | the cluster's name
  *
@@ -20,7 +20,7 @@
 #define PARTITION_FOLDER "partitions"
 #define PARTITION_OWNER_FILE "owner"
 
-/* Stored on disk. */
+/* These values are stored on disk. */
 enum partition_owner_kind {
     PARTITION_OWNER_UNKNOWN,
     PARTITION_OWNER_MEMBER,

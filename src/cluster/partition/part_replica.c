@@ -188,7 +188,7 @@ awaits_recovery(const struct part_replica *part_replica)
            part_replica->recovered_generation != partition->generation;
 }
 
-/* Opens the replica if there is, or should be, one. If it @is_dispensable, a corrupt state is
+/* Opens the replica if there is, or should be, one. With @is_dispensable, a corrupt state is
  * quarantined. **Returns** 0 also if there is none yet. */
 static int
 open_if_listed(struct part_replica *part_replica, bool is_dispensable, char out_why[512])
@@ -196,7 +196,8 @@ open_if_listed(struct part_replica *part_replica, bool is_dispensable, char out_
     struct identity identity;
     struct partition_map *map = part_replica->shard->map;
     bool is_child = partition_map_child(map, part_replica->id) != NULL;
-    /* An empty directory would need a snapshot of what this node is about to have. */
+    /* A split's child waits for its local copy of the data (its "seed"). Opening an empty directory
+     * would fetch a snapshot of data that this node is about to have. */
     bool awaits_seed = is_child && (!map->split.begun || map->split.is_seeding);
     int found = is_child && !awaits_seed ? seeding_adopt(part_replica, out_why) : 0;
     if (found == 0)
@@ -348,7 +349,8 @@ follow_rate(struct part_replica *part_replica)
     if (rate == 0)
         rate = options->snapshot_bytes_per_second;
     struct replica_pace pace = {rate, .learner_bytes_max = REPLAY_BYTES_MAX};
-    /* The policy's rate is for each move, and the flag's for the whole node. */
+    /* The policy's rate applies to each move, and the command-line option's rate to the whole
+     * node. */
     if (part_replica->shard->map->policy.move_bytes_per_second == 0)
         pace.shared_clock_ns = &part_replica->shard->host->snapshot_clock_ns;
     if (rate == 0 || rate > REPLAY_BYTES_PER_SECOND_MAX)
@@ -438,7 +440,7 @@ run(struct part_replica *part_replica, char out_why[512])
         if (rc < 0 && rc != -SKEIN_EREMOVED)
             return rc;
         /* A removed replica is reopened while it is listed. A member that has crashed may have
-         * forgotten the removal, and needs its vote. */
+         * forgotten the removal, and then needs this replica's vote. */
         if (part_replica->replica && (rc == -SKEIN_EREMOVED || has_outdated_peers(part_replica))) {
             sometimes_if(rc == -SKEIN_EREMOVED, "move.removed_replica_reopened");
             sometimes_if(rc == 0, "move.joiner_had_outdated_peers");
@@ -535,7 +537,8 @@ start_if_missing(struct partition_shard *shard, struct partition *partition)
     part_replica->dir = partition_replica_dir(host->options.replica.data_dir, part_replica->id,
                                               part_replica->since);
     list_push_back(&shard->part_replicas, &part_replica->link);
-    /* In front, because an earlier replica of the partition may still be closing. */
+    /* Insert at the front, so that lookups do not find an earlier replica of the partition that is
+     * still closing. */
     list_push_front(&shard->part_replicas_by_id[part_replica->id % PARTITION_REPLICA_BUCKETS],
                     &part_replica->bucket_link);
 }

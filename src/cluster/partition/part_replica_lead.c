@@ -70,10 +70,11 @@ part_replica_transfer(struct part_replica *part_replica, uint32_t node)
     return false;
 }
 
-/* Clients are refused until the generation is the map's, so none sees a partition that a recovery
- * has left incomplete. A split has stored its own fence, so this one follows an abort or a
- * recovery, and keeps the range. It never waits for locks: the other participants of their
- * transaction may be down, or lost and in need of this partition to be recovered. */
+/* Raises the partition's generation to the map's. Clients are refused until then, so none sees a
+ * partition that a recovery has left incomplete. A split stores its own fence, so this fence
+ * follows an abort or a recovery, and keeps the key range. It never waits for locks, because the
+ * other participants of their transaction may be down, or may be lost and need this partition for
+ * their recovery. */
 static bool
 raise_generation(struct part_replica *part_replica, const struct partition *partition)
 {

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * The room that a split takes on one node: which replicas hold second copies of keys, and when
- * the parent's files can shrink.
+ * The space that a split takes on one node: which replicas hold second copies of keys, and when the
+ * parent's files can shrink.
  */
 #include "base/amount.h"
 #include "cluster/partition/internal.h"
@@ -9,7 +9,7 @@
 #include "replica/control.h"
 #include "replica/inspect.h"
 
-/* A rebalancing that splits a partition again begins to do so within this time. */
+/* If a rebalancing splits the same partition again, it begins to do so within this time. */
 #define NEXT_SPLIT_NS (2 * SECOND_NS)
 
 enum partition_contents
@@ -61,7 +61,8 @@ part_replica_follow_pruning(struct part_replica *part_replica)
         pruned->peak_bytes = amount_max(pruned->peak_bytes, measure_bytes(shard->host, replica));
     if (is_splitting || partition->pruning)
         return;
-    /* The map shows only that the leader has dropped the keys. */
+    /* Pass a read barrier first, because the map shows only that the leader has dropped the
+     * keys. */
     if (pruned->generation != generation && pruned->peak_bytes >= PARTITION_SMALL_BYTES &&
         (!replica_leader(replica) ||
          control_catch_up(replica, timeouts_deadline(partition_timeouts(part_replica->shard),

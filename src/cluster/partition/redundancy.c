@@ -9,7 +9,7 @@
 /* The sets of voters of one Raft group. */
 enum stage { STAGE_PRESENT, STAGE_OUTGOING, STAGE_FUTURE, STAGE_COUNT };
 
-/* The nodes that are to go. */
+/* The nodes that are assumed to be stopped or lost. */
 struct loss {
     const uint32_t *nodes;
     uint32_t count;
@@ -52,7 +52,7 @@ add_voter(struct replica_quorum *quorum, const struct replica_reports *group, ui
     const struct replica_report *report = replica_reports_listed_on(group, node);
     bool is_root = group->list->is_root;
     replica_quorum_add(quorum, node, is_current, is_witness);
-    /* Nobody reaches a node that is down, which is no fault of the network. */
+    /* Record no cut links for a node that is down, because that is no fault of the network. */
     if (!report || report->state == REPLICA_REPORT_UNKNOWN)
         return;
     for (uint32_t i = 0; i + 1 < quorum->voter_count; i++) {
@@ -64,7 +64,8 @@ add_voter(struct replica_quorum *quorum, const struct replica_reports *group, ui
     }
 }
 
-/* A node's new disk does not have the vote of its former one. */
+/* A node that is listed twice is not current, because its new disk does not have the vote of its
+ * former disk. */
 static bool
 is_current(const struct replica_reports *group, const struct replica_report *reference,
            uint32_t node)
@@ -88,7 +89,8 @@ redundancy_quorum(const struct replica_reports *group, uint8_t half)
     return quorum;
 }
 
-/* A node that has yet to get its vote will have caught up by then. */
+/* The voters after the change in progress. A node that has no vote yet counts as current, because
+ * it will have caught up before it gets one. */
 static struct replica_quorum
 future_quorum(const struct replica_reports *group)
 {
@@ -152,7 +154,7 @@ cut_relayed(struct replica_quorum *quorum, const struct replica_reports *group,
     return relay;
 }
 
-/* It has no voters if the group has no such stage. */
+/* The quorum at @stage. It has no voters if the Raft group has no such stage. */
 static struct replica_quorum
 quorum_at(const struct replica_reports *group, enum stage stage)
 {
@@ -170,8 +172,9 @@ quorum_at(const struct replica_reports *group, enum stage stage)
     return quorum;
 }
 
-/* The child gets its keys only once its voters have caught up, so each counts unless it is down.
- * Its voters need not be its parent's. The result borrows @out_list. */
+/* Makes up reports for the child of a pending split, whose voters need not be its parent's. Each
+ * voter counts as current unless it is down, because the child gets its keys only once its voters
+ * have caught up. The result borrows @out_list. */
 static struct replica_reports
 child_of_split(const struct replica_reports *all,
                struct replica_report out_list[PARTITION_HOLDERS_MAX])
@@ -191,9 +194,9 @@ child_of_split(const struct replica_reports *all,
     return group;
 }
 
-/* ---- any nodes ---- */
+/* ---- losing arbitrary nodes ---- */
 
-/* How many nodes can be lost if the relays of @link are the first. */
+/* How many nodes can be lost in all, if the relays of @link are lost first. */
 static int
 spare_count_after(struct replica_quorum quorum, const struct replica_reports *group,
                   const struct replica_cut *link)
@@ -219,7 +222,7 @@ spare_count(const struct replica_quorum *quorum, const struct replica_reports *g
     int count = replica_quorum_spare_count(quorum);
     for (size_t i = 0; count > 0 && group->context && i < group->context->cut_count; i++) {
         const struct replica_cut *link = &group->context->cuts[i];
-        /* Nearly all links have the same relays. */
+        /* Skip a link with the same relays as the last one, which is true of nearly all links. */
         if (link->relay_count == 0 ||
             (last && memcmp(last->relays, link->relays, sizeof link->relays) == 0))
             continue;
@@ -265,9 +268,10 @@ redundancy_split_spare_count(const struct replica_reports *all)
     return child.count > 0 ? redundancy_spare_count(&child) : INT_MAX;
 }
 
-/* ---- certain nodes ---- */
+/* ---- losing specific nodes ---- */
 
-/* A node that stays, and that @quorum would need. **Returns** 0 if it simply has too few voters. */
+/* Finds a node outside @loss that is not current and that @quorum would need. **Returns** 0 if the
+ * quorum simply has too few voters. */
 static uint32_t
 find_lacking(const struct replica_reports *group, const struct replica_quorum *quorum,
              const struct loss *loss)
@@ -275,7 +279,8 @@ find_lacking(const struct replica_reports *group, const struct replica_quorum *q
     for (uint32_t i = quorum->voter_count; i-- > 0;)
         if (!quorum->voters[i].is_current && !is_lost(loss, quorum->voters[i].node))
             return quorum->voters[i].node;
-    /* An emptied replica is no member until it is admitted again. */
+    /* Also check the non-voters, because an emptied replica is not a member until it is admitted
+     * again. */
     for (size_t i = 0; i < group->count; i++) {
         const struct replica_report *one = replica_reports_at(group, i);
         if (!is_lost(loss, one->node) && one->state < REPLICA_REPORT_CURRENT)

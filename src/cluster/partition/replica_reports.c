@@ -39,7 +39,7 @@ struct inquiry {
     struct replica_reports reported;
 };
 
-/* The root's own list is right also where the map lags, or there is none. */
+/* Prefers the root's own member list, which is right even if the map lags or does not exist. */
 static uint32_t
 list_members(const struct inquiry *inquiry, uint32_t out_nodes[REPLICA_NODES_MAX])
 {
@@ -54,7 +54,7 @@ list_members(const struct inquiry *inquiry, uint32_t out_nodes[REPLICA_NODES_MAX
     return count;
 }
 
-/* Status would otherwise wait for each node that is known to be down. */
+/* Skips nodes that are known to be down, because a status request would otherwise wait for each. */
 static bool
 is_worth_asking(const struct inquiry *inquiry, uint32_t node)
 {
@@ -69,7 +69,8 @@ is_worth_asking(const struct inquiry *inquiry, uint32_t node)
     return partition_node_is_up(inquiry->shard, node);
 }
 
-/* A node that has just returned counts as down for a moment, and a recovery must not miss it. */
+/* Waits briefly for a connection to every node, because a node that has just returned counts as
+ * down for a moment, and a recovery must not miss it. */
 static void
 await_connections(const struct inquiry *inquiry)
 {
@@ -152,7 +153,8 @@ ask(struct inquiry *inquiry, bool asks_all)
     sort(&inquiry->reported);
 }
 
-/* Adds what the node has reported of an expected replica. A node's map may be another epoch. */
+/* Adds an expected replica to @out, with whatever its node has reported on it. That node's map may
+ * have another epoch. */
 static void
 expect(struct inquiry *inquiry, uint32_t partition, uint32_t node, uint32_t since,
        struct replica_reports *out)
@@ -214,7 +216,8 @@ measure_lag(const struct replica_reports *replicas)
     }
 }
 
-/* The root's other Raft groups follow the first, so its voters are their future ones. */
+/* The root's other Raft groups follow the first, so the first group's voters are their future
+ * voters. */
 static void
 complete_context(const struct replica *root, const struct partition_map *map,
                  struct replica_reports *all)
@@ -266,7 +269,8 @@ collect(struct partition_shard *shard, struct partition_map *map, uint32_t parti
     }
     for (size_t i = 0; i < inquiry->reported.count; i++) {
         struct replica_report *one = &inquiry->reported.list[i];
-        /* That is brief and harmless, unless the root was recovered from an outdated member. */
+        /* The node's map lists a replica that the root's map does not. That is brief and harmless,
+         * unless the root was recovered from an outdated member. */
         one->has_other_map = !all && one->since && one->state != REPLICA_REPORT_UNKNOWN &&
                              replica_report_is_listed(one);
         if (one->has_other_map)
@@ -333,7 +337,8 @@ replica_reports_better(const struct replica_report *a, const struct replica_repo
 {
     if (!b || a->last_index == 0)
         return a->last_index > 0;
-    /* Positions in the logs of two lineages say little, and the listed one has served last. */
+    /* Log positions of different lineages are not comparable, so prefer the listed replica, which
+     * has served most recently. */
     if (a->lineage != b->lineage && replica_report_is_listed(a) != replica_report_is_listed(b))
         return replica_report_is_listed(a);
     if (a->last_term != b->last_term)
@@ -343,8 +348,8 @@ replica_reports_better(const struct replica_report *a, const struct replica_repo
     return replica_report_is_listed(a) && !replica_report_is_listed(b);
 }
 
-/* A node falls back on an unlisted directory only if its listed one is empty (part_replica_dir.c).
- */
+/* Whether a recovery would ignore this unlisted directory. A node falls back on an unlisted
+ * directory only if its listed directory is empty (part_replica_dir.c). */
 static bool
 is_shadowed(const struct replica_reports *replica_reports,
             const struct replica_report *replica_report)

@@ -14,7 +14,7 @@
  * root's Raft groups are included, also in a cluster without a map. Everything runs on shard 0.
  *
  *   local_report.c  a node's report on itself, and its readiness
- *   local_links.c   the part of it that says whom the node reaches
+ *   local_links.c   the part of it that says which nodes it reaches
  *   replica_reports.c   asking all nodes, and what follows for a recovery
  *   redundancy.c    which nodes the cluster can do without
  */
@@ -28,8 +28,7 @@ enum replica_report_state {
     REPLICA_REPORT_CLOSED,     /* its directory is listed, but is not open, as during a recovery */
     REPLICA_REPORT_LEADERLESS, /* it knows no leader, so it cannot tell what it lacks */
     REPLICA_REPORT_BEHIND,     /* it has a leader, and has not caught up */
-    REPLICA_REPORT_CURRENT,  /* it has applied every write that was acknowledged before it was asked
-                              */
+    REPLICA_REPORT_CURRENT,    /* it has applied all writes acknowledged before it was asked */
     REPLICA_REPORT_UNLISTED, /* the map no longer lists it; it is kept until others have its data */
     REPLICA_REPORT_QUARANTINED,
     REPLICA_REPORT_STATE_END
@@ -70,12 +69,14 @@ replica_report_is_listed(const struct replica_report *replica_report)
     return replica_report->state < REPLICA_REPORT_UNLISTED;
 }
 
-/* What else decides whether the replicas serve. It is empty in the reports on one partition. */
+/* The facts besides the replicas' states that decide whether a Raft group is available. The context
+ * is empty in the reports on one partition. */
 struct replica_context {
     struct replica_cut {
-        uint16_t from, to; /* the first does not reach the second */
-        bool is_root;      /* by the root's link; the partitions have connections of their own */
-        /* If there are any, the link works, and is cut once all these relaying nodes are lost. */
+        uint16_t from, to; /* `from` cannot reach `to` */
+        bool is_root;      /* it is the root's link; the partitions have their own connections */
+        /* If relay_count is not 0, the link works, but is cut once all these relaying nodes are
+         * lost. */
         uint8_t relay_count;
         uint16_t relays[REPLICA_RELAYS_MAX];
     } * cuts;
@@ -93,7 +94,7 @@ struct replica_context {
 struct replica_reports {
     struct replica_report *list;
     size_t count, capacity;
-    struct replica_context *context; /* NULL unless they were collected */
+    struct replica_context *context; /* NULL unless the reports were collected from the nodes */
     /* A node that is up but has failed to report, and so may have the best replica; 0: none. */
     uint32_t failed_node;
 };
@@ -112,7 +113,7 @@ struct replica_report *replica_reports_add(struct replica_reports *replica_repor
 struct replica_reports replica_reports_group(const struct replica_reports *all, size_t first);
 /* replica_report_note_members - fill in the applied index of @replica, and its members. */
 void replica_report_note_members(struct replica_report *report, const struct replica *replica);
-/* replica_report_votes - whether it is a voter by its own account. */
+/* replica_report_votes - whether the replica is a voter according to its own report. */
 bool replica_report_votes(const struct replica_report *report);
 
 /*
@@ -126,9 +127,9 @@ bool replica_report_votes(const struct replica_report *report);
 void replica_reports_collect(struct partition_shard *shard, struct partition_map *map,
                              uint32_t partition, struct replica_reports *out);
 
-/* replica_reports_discount_removed - make the replicas of a member that the root has removed
- * unknown. Such a node still answers, and @map still lists it, but it is about to exit.
- * @replica_reports are of all. */
+/* replica_reports_discount_removed - set the replicas of a member that the root has removed to
+ * REPLICA_REPORT_UNKNOWN. Such a node still answers, and @map still lists it, but it is about to
+ * exit. @replica_reports must cover all partitions. */
 void replica_reports_discount_removed(struct replica_reports *replica_reports,
                                       const struct partition_map *map);
 
@@ -148,7 +149,7 @@ const struct replica_report *replica_reports_best(const struct replica_reports *
 const struct replica_report *replica_reports_listed_on(const struct replica_reports *reports,
                                                        uint32_t node);
 /* replica_reports_reference - the members of @group, as its most advanced replica knows them. If
- * none has reported, all listed ones vote. */
+ * none has reported, all listed replicas are assumed to vote. */
 struct replica_report replica_reports_reference(const struct replica_reports *group);
 /* replica_report_disk_count - how often @report lists @node as a member: twice while its new disk
  * takes the place of the former one. */
@@ -164,17 +165,17 @@ struct partition_copies {
     uint64_t proven_ns; /* they have each write that was acknowledged before then; 0: unknown */
     uint64_t next_ns;
 };
-/* partition_measure_copies - each second: note which read barriers have passed, and begin the next.
- * Only this node's monotonic clock is involved. Suspends briefly. */
+/* partition_measure_copies - call this every second. Note which read barriers have passed, and
+ * begin the next. Only this node's monotonic clock is involved. Suspends briefly. */
 void partition_measure_copies(struct partition_shard *shard, struct partition_copies *copies);
 
 struct partition_disk_state {
     uint64_t stall_ns;      /* the longest replica_disk_stall_ns */
-    int checkpoint_failure; /* of any replica, or 0 */
+    int checkpoint_failure; /* the checkpoint error of any replica, or 0 */
     uint32_t damaged_count; /* replicas that wait for a peer's state in place of a damaged table */
     struct sync_speed sync; /* of the slowest log */
 };
-/* partition_disk_state - as partition_is_ready has last found it. */
+/* partition_disk_state - the state of the disk as partition_is_ready last found it. */
 struct partition_disk_state partition_disk_state(const struct partition_shard *shard);
 
 #endif

@@ -54,7 +54,8 @@ explain_no_leader(const struct partition_shard *shard, char out_why[512])
     return -SKEIN_ENOLEADER;
 }
 
-/* @out_context has no cuts. It is valid if the answer is yes. */
+/* Decides whether @node can stop. @out_context is valid if the answer is yes, and includes no cut
+ * links. */
 static int
 judge(struct partition_shard *shard, uint32_t node, struct replica_context *out_context,
       char out_why[512])
@@ -91,8 +92,8 @@ partition_can_stop(struct partition_shard *shard, uint32_t node, char out_why[51
 
 /* ---- ending reservations ---- */
 
-/* Deletes those of @node, or with a @node of 0 the one with @id. **Returns** how many there were,
- * or an error of the root. */
+/* Deletes the reservations of @node, or if @node is 0 the reservation with @id. **Returns** how
+ * many there were, or an error of the root. */
 static int
 withdraw(struct replica *root, uint32_t node, uint64_t id)
 {
@@ -129,7 +130,7 @@ partition_release_stop(struct partition_shard *shard, uint32_t node, char out_wh
     return -SKEIN_ENOTFOUND;
 }
 
-/* ---- making one ---- */
+/* ---- making a reservation ---- */
 
 static int
 edit_nothing(struct partition_map *map, void *arg)
@@ -148,8 +149,9 @@ store(struct replica *root, const struct reservations *before, const struct rese
     after.list[after.count++] = *wanted;
     uint64_t deadline_ns = timeouts_deadline(replica_timeouts(root), TIMEOUT_COMMIT);
     int rc = reservations_swap(root, before, &after, deadline_ns);
-    /* An older member fails this at once. Otherwise the first use has waited in vain for the log's
-     * edition to rise, and a plain yes would let two operators take the same spare. */
+    /* With an older member, the swap fails at once. If it fails only at the deadline, this first
+     * reservation has waited in vain for the log's edition to rise. Refuse then, because a yes
+     * without a reservation would let two operators use up the same redundancy. */
     if (rc == -SKEIN_EFORMAT && skein_now_ns() >= deadline_ns && wanted->process)
         return refuse(out_why, "the first reservation needs every member to be up; ask again, or "
                                "ask without reserving");
@@ -177,7 +179,8 @@ confirm(struct partition_shard *shard, const struct reservation *wanted, char ou
     return refuse(out_why, "the reservation has ended already; ask again");
 }
 
-/* The process that runs as @node, so that its successor can be recognized; 0 if it is down. */
+/* The id of the process that runs as @node, so that a restart can be recognized; 0 if the node is
+ * down. */
 static uint64_t
 ask_process(struct partition_shard *shard, uint32_t node)
 {
@@ -255,8 +258,9 @@ is_back(struct partition_shard *shard, const struct reservation *one, uint64_t a
     if (!mesh_connected(shard, one->node) ||
         local_presence_ask(shard, one->node, true, &presence) < 0 || !presence.is_ready)
         return false;
-    /* A node that did not answer when it was reserved may only have been cut off. */
-    /* A member notices a reservation some time after it was made. */
+    /* A node that did not answer when it was reserved may only have been cut off, so its uptime
+     * must show a restart. */
+    /* The margin is there because a member notices a reservation some time after it was made. */
     return one->process ? presence.process != one->process
                         : presence.uptime_ns <
                               age_ns + timeouts_ns(partition_timeouts(shard), TIMEOUT_COMMIT);
@@ -281,7 +285,7 @@ reserve_turn(struct partition_host *host)
     note_sightings(&host->stops, &reservations);
     if (reservations.count == 0 || !replica_leads(root) || skein_now_ns() < host->stops.next_ns)
         return;
-    /* One at a time, because the controller waits meanwhile. */
+    /* Check one reservation per turn, because the controller waits meanwhile. */
     uint32_t place = host->stops.turn_count++ % reservations.count;
     const struct reservation *one = &reservations.list[place];
     uint64_t age_ns = skein_now_ns() - host->stops.seen[place].since_ns;

@@ -57,7 +57,8 @@ ask_successors(struct partition_shard *shard, struct partition_map *map,
 struct usage {
     struct partition_host *host;
     const struct part_replica_dir *dir;
-    const struct part_replica *asking; /* has closed the directory, so it is no user; may be NULL */
+    /* A replica that has closed the directory and is ignored; may be NULL. */
+    const struct part_replica *asking;
     uint32_t epoch;
     bool is_used;
 };
@@ -146,7 +147,7 @@ judge_all(struct partition_host *host)
 {
     struct partition_map *map = partition_map_ref(host->shards[0]->map);
     struct part_replica_dirs dirs;
-    /* A folder that could not be listed is looked at again. */
+    /* Count a failed listing too, so that the folder is scanned again. */
     uint32_t left_count = part_replica_dirs_list(host, &dirs) < 0;
     for (size_t i = 0; i < dirs.count && !skein_cancelled(); i++) {
         const struct part_replica_dir *dir = &dirs.list[i];
@@ -181,7 +182,7 @@ retire_main(void *arg)
         if ((shard->map ? shard->map->epoch : 0) == epoch)
             (void)!skein_wait(&shard->map_changed,
                               left_count ? skein_deadline_in(retry_ns) : SKEIN_NEVER);
-        /* A split changes the map several times in quick succession. */
+        /* Pause, because a split changes the map several times in quick succession. */
         (void)!skein_sleep(skein_deadline_in(RETRY_NS_MIN));
     }
 }

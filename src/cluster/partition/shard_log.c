@@ -30,7 +30,8 @@ is_listed_on(const struct opening *opening, const struct part_replica_dir *dir, 
            partition_shard_of(opening->host, partition->lane) == number;
 }
 
-/* Whether the map lists other voters for every replica, so that damage.c may find a proof. */
+/* Whether the map lists other voters for every replica, so that damage.c may be able to prove that
+ * the log is not needed. */
 static bool
 is_replaceable(const struct opening *opening)
 {

@@ -26,7 +26,8 @@
 #include "replica/inspect.h"
 
 #define PAUSE_NS (10 * MS_NS)
-/* The parent is fenced only when so little remains to be fed that the pause is short. */
+/* The parent is fenced only once less than this remains to be sent to the children, so that the
+ * pause is short. */
 #define CAUGHT_UP_BYTES ((size_t)1 << 20)
 
 int
@@ -120,8 +121,9 @@ have_members(const struct split *split)
     return is_pending(map, split->id);
 }
 
-/* Deltas wait for the members. A row that changes again is then sent once, and no checkpoint of a
- * child makes the seed of a slower member useless. */
+/* Adds the rows that have changed (deltas) to the batches, but only once the children have all
+ * their members. A row that changes again is then sent once, and no checkpoint of a child makes a
+ * slower member's seed, its initial state, useless. */
 static int
 fill_with_deltas(struct split *split)
 {
@@ -153,7 +155,8 @@ send_batches(struct split *split)
             {.kind = REPLICA_WRITE,
              .command = bytes_borrow(child->batch.data, child->batch.count)}};
     }
-    /* Before the fence nobody waits for a batch of rows, and an abort would waste the seeds. */
+    /* Wait longer for a batch of rows before the fence, because no client waits for it, and an
+     * abort would waste the seeds. */
     partition_call_all(
         split->shard, calls, split->child_count,
         skein_deadline_in(is_patient
@@ -173,8 +176,8 @@ send_batches(struct split *split)
     return rc;
 }
 
-/* The first batches carry no entries, so they can be repeated until each child has elected its
- * source. */
+/* The first batches carry no entries, so they can be repeated until each child has elected the
+ * source as its leader. */
 static int
 feed(struct split *split)
 {
@@ -245,8 +248,8 @@ have_fence(const struct split *split)
     return count == split->child_count || (count > 0 && mutation_on(MUTATION_SPLIT_FIRST_CHILD));
 }
 
-/* A second copy would be another cluster under the child's number, so only one attempt is made,
- * even if the source has lost its disk since the first. */
+/* Claims the split, which is allowed only once, even if the source has lost its disk since the
+ * first attempt. A second copy would be another Raft cluster under the child's number. */
 static int
 edit_begin(struct partition_map *map, void *arg)
 {
@@ -276,7 +279,8 @@ edit_commit(struct partition_map *map, void *arg)
         sometimes("split.decided_before_commit");
         return partition_map_find(map, split->id) ? 0 : -SKEIN_ECANCELED;
     }
-    /* The children have all up to the fence, and the parent takes no more writes of the old map. */
+    /* The children have all entries up to the fence, and the parent takes no more writes that were
+     * routed by the old map. */
     skein_assert(have_fence(split));
     partition_map_commit_split(map);
     for (uint32_t i = 0; split->seeding && i < split->child_count; i++)
@@ -308,14 +312,16 @@ claim(struct split *split)
         sometimes("split.source_restarted");
         return split_give_up(split, rc, "its source has restarted");
     }
-    /* This changes nothing, but it brings the parent's log to the edition that knows fences. */
+    /* This call leaves the generation unchanged, but raises the parent's log to the edition that
+     * supports fences. */
     return rc < 0
                ? rc
                : fence_raise(split->replica, split->fence_generation - 1,
                              timeouts_deadline(partition_timeouts(split->shard), TIMEOUT_FAILOVER));
 }
 
-/* A split that the planner has aborted keeps watching the parent until its last batch times out. */
+/* Retries while the parent is busy, because an earlier split that the planner has aborted keeps
+ * watching the parent until its last batch times out. */
 static int
 open_seeding(struct split *split)
 {
@@ -333,7 +339,7 @@ write_first_states(struct split *split)
 {
     if (!split->shard->host->options.replica.machine_ops->divide)
         return split_copy_begin(split);
-    /* The claim may have raised the edition just now. */
+    /* Catch up first, because the claim may have raised the edition just now. */
     int rc = control_catch_up(
         split->replica, timeouts_deadline(partition_timeouts(split->shard), TIMEOUT_FAILOVER));
     if (rc == 0 && !divide_is_offered(split->replica)) {
@@ -404,9 +410,10 @@ drain(struct split *split)
     return feed_until(split, have_fence);
 }
 
-/* A crash before the map is stored is as in DRAINING. A store that is still in flight races with
- * the abort, and the loser finds the split no longer pending. After the store nothing depends on
- * the source: a majority of each child has the fence, and the parent's leader prunes. */
+/* A crash before the map is stored has the same effect as in DRAINING. A store that is still in
+ * flight races with the abort, and the loser finds the split no longer pending. After the store
+ * nothing depends on the source: a majority of each child has the fence, and the parent's leader
+ * prunes. */
 static int
 commit(struct split *split)
 {
@@ -454,10 +461,12 @@ abort_split(struct split *split)
     sometimes_if(split->state == SPLIT_FENCING, "split.aborted_fencing");
     sometimes_if(split->state == SPLIT_DRAINING, "split.aborted_draining");
     sometimes_if(split->state == SPLIT_COMMITTING, "split.aborted_committing");
-    /* In CLAIMING the directory is that of an earlier process, and may have the fence. */
+    /* Do not remove the directory in CLAIMING, where it belongs to an earlier process and may have
+     * the fence. */
     bool has_copied =
         !split->seeding && (split->state == SPLIT_COPYING || split->state == SPLIT_ELECTING);
-    /* The root may be out of reach for long, and the parent would keep old rows meanwhile. */
+    /* Detach from the parent before the abort is stored. The root may be unreachable for a long
+     * time, and the parent would keep old rows meanwhile. */
     if (split->seeding)
         seeding_leave_parent(split->seeding);
     split_copy_end(split);
@@ -514,8 +523,9 @@ split_main(void *arg)
     mem_free(split);
 }
 
-/* The child replays entries that were admitted for the parent alone, and perhaps when there was
- * more room. It would end the node, whereas the parent loses nothing by an abort. */
+/* The child replays entries that were admitted for the parent alone, perhaps when there was more
+ * space. If the child ran out of space the node would fail, whereas an abort costs the parent
+ * nothing. */
 void
 split_tend_copy(struct part_replica *part_replica)
 {

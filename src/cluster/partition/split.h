@@ -23,8 +23,9 @@ struct split_copy {
     struct raft_entry *tail; /* applied by the parent, and not yet fed */
     size_t tail_count, tail_capacity, tail_bytes;
     bool is_tapped;
-    bool broken; /* the tail lacks an entry */
-    /* Of the parent's log: the last entries before the tap, seen by it, and in the checkpoint. */
+    bool broken; /* the tail lacks an entry, so the split must abort */
+    /* Indexes in the parent's log: the last entry before the tap was attached, the last entry that
+     * the tap has seen, and the last entry in the checkpoint. */
     uint64_t tap_begin_index, tapped_index, copied_index;
     struct progress_task task;
     const char *phase; /* as the restore has last reported it */
@@ -34,7 +35,7 @@ struct split_child {
     const struct partition *partition;
     struct partition_host *host;
     char *dir;
-    uint64_t term;       /* in which the source leads it; set by ELECTING */
+    uint64_t term;       /* the term in which the source leads it; set by ELECTING */
     uint32_t generation; /* from its reply to the last batch */
     struct wire_writer batch;
 };
@@ -51,21 +52,23 @@ struct split {
     struct split_child children[PARTITION_SPLIT_CHILDREN_MAX];
     struct seeding *seeding; /* NULL if the children are whole copies */
     struct split_copy copy;
-    struct skein_waitq grown; /* the copy's tail has */
-    bool is_idle;             /* the last feed had nothing */
+    struct skein_waitq grown; /* woken when the copy's tail has grown */
+    bool is_idle;             /* the last batches were empty */
     uint64_t fenced_until_ns; /* set by FENCING: by then the source must have the fence */
     char why[512];
 };
 
-/* split_give_up - note the reason for the abort, unless there is one. **Returns** @code. */
+/* split_give_up - note the reason for the abort, unless one is already recorded. **Returns**
+ * @code. */
 int split_give_up(struct split *split, int code, const char *why);
 bool split_goes_on(struct split *split);
-/* split_add_entry - to the next batch of @child. **Returns** 0; -SKEIN_ENOMEM. */
+/* split_add_entry - append @entry to the next batch of @child. **Returns** 0; -SKEIN_ENOMEM. */
 int split_add_entry(struct split *split, struct split_child *child,
                     struct bytes entry) SKEIN_MUST_CHECK;
 
 /* ---- split_copy.c ---- */
-/* split_copy_begin - make the children's directories, and begin the tail. Suspends. */
+/* split_copy_begin - make the children's directories, and start collecting the parent's new entries
+ * in the tail. Suspends. */
 int split_copy_begin(struct split *split) SKEIN_MUST_CHECK;
 /* split_copy_fill - move the start of the tail to the children's batches. */
 int split_copy_fill(struct split *split) SKEIN_MUST_CHECK;

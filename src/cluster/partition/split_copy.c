@@ -1,9 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Children that begin as whole copies, for a state machine whose rows Skein cannot see, and while a
- * member that is down keeps the parent's edition from rising. They start from a checkpoint of the
- * parent, are fed its entries, and drop the others' keys after the commit. Their other members get
- * snapshots.
+ * Children that begin as whole copies of the parent. This method is used for a state machine whose
+ * rows Skein cannot see, and while a member that is down keeps the parent's edition from rising.
+ * They start from a checkpoint of the parent, are fed its entries, and drop the others' keys after
+ * the commit. Their other members get snapshots.
  */
 #include <stdio.h>
 #include <string.h>
@@ -95,7 +95,8 @@ copy_checkpoint(struct split *split, const char *path)
     int rc = await_checkpoint(split, &file);
     if (rc < 0)
         return rc;
-    /* Otherwise the entries between the two would be neither copied nor fed. */
+    /* The checkpoint must reach the start of the tap, or the entries between the two would be
+     * neither copied nor fed. */
     skein_assert(file.index >= split->copy.tap_begin_index);
     progress_phase(&split->copy.task, "copying", file.bytes);
     uint8_t *piece = mem_alloc(PIECE_BYTES);

@@ -1,6 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Each holder of a split's children writes their seeds from its own replica of the parent.
+ * A seed is the initial state of a split's child, and is unrelated to the seeds of discovery and of
+ * the simulator. Each holder of the children writes their seeds from its own replica of the parent,
+ * as of one log entry, the marker.
  *
  *   the source:  asks the holders to watch -> logs the marker -> writes its seeds -> awaits theirs
  *
@@ -43,13 +45,13 @@ enum seeding_state { SEEDING_ABSENT, SEEDING_RUNNING, SEEDING_DONE, SEEDING_FAIL
 struct seeding {
     struct part_replica *parent;
     struct replica *replica;
-    struct partition_map *map; /* that has the split */
+    struct partition_map *map; /* the map that has the pending split */
     struct divide *divide;
     uint64_t source_incarnation;
     uint8_t clusters[PARTITION_SPLIT_CHILDREN_MAX][16];
     enum seeding_state state;
     char why[512];
-    uint8_t slot_places[HASH_SLOT_COUNT]; /* one more than place_of; 0 until that is known */
+    uint8_t slot_places[HASH_SLOT_COUNT]; /* caches place_of plus 1; 0 until that is known */
 };
 
 static uint32_t
@@ -91,7 +93,8 @@ can_seed(struct partition_map *map, uint32_t node)
     return partition_holder(parent, node) != NULL;
 }
 
-/* A parent can have rows above its range, such as expired keys, which no child needs. */
+/* The index of the child that gets @key, or DIVIDE_STAYS. A parent can have rows above its range,
+ * such as expired keys, which no child needs. */
 static uint32_t
 place_of(const struct partition_map *map, struct bytes key)
 {
@@ -147,7 +150,7 @@ open_seed(struct seeding *seeding, uint32_t place, struct replica **out_seed)
     return offline_open(out_seed, ops, options->replica.machine_config, &chain, dir, seeding->why);
 }
 
-/* Closes @seed. */
+/* Saves @seed with its identity, and closes it. */
 static int
 finish_seed(struct seeding *seeding, uint32_t place, struct replica *seed,
             struct progress_task *task)
@@ -336,7 +339,8 @@ seeding_serve(struct part_replica *parent, struct bytes request, struct wire_wri
     bool is_marked = wire_get_u8(&in);
     int rc = in.failed ? -SKEIN_EPROTO : 0;
     if (rc == 0 && !is_marked && parent->split_id != child) {
-        /* The map may be on its way, and the work for an aborted split may not have ended yet. */
+        /* The source must retry if this node's map is not current yet, or if the work for an
+         * aborted split has not ended. */
         bool is_ready = split->is_seeding && split->child.id == child && !parent->seeding;
         rc = is_ready ? begin_on_holder(parent, &in) : -SKEIN_EAGAIN;
     }
@@ -384,8 +388,9 @@ ask(struct seeding *seeding, uint32_t node, bool is_marked)
     return rc;
 }
 
-/* Waits until @node watches for the marker or, if that @is_marked, has its seeds. A holder that has
- * failed to write them would have no room for snapshots either. */
+/* Waits until @node watches for the marker or, with @is_marked, until it has written its seeds. If
+ * the holder fails to write them the split is aborted, because it would have no space for snapshots
+ * either. */
 static int
 await_holder(struct seeding *seeding, uint32_t node, bool is_marked)
 {
@@ -444,7 +449,8 @@ seeding_run(struct seeding *seeding, char out_why[512])
         rc = divide_mark(
             seeding->divide,
             timeouts_deadline(partition_timeouts(seeding->parent->shard), TIMEOUT_FAILOVER));
-    /* A source that has left the parent's members would wait for the marker for ever. */
+    /* Pass a read barrier, because a source that is no longer a member of the parent would wait for
+     * the marker forever. */
     if (rc == 0)
         rc = control_catch_up(
             seeding->replica,

@@ -6,11 +6,11 @@
 
 struct partition_shard;
 
-/* partition_timeouts - those of the shard's node, which need not have any replica. */
+/* partition_timeouts - the timeouts of the shard's node, which need not have any replica. */
 struct timeouts partition_timeouts(const struct partition_shard *shard);
 
-/* node_timeouts - for a layer whose node may have no @root, or no @partitions. Either may be NULL.
- */
+/* node_timeouts - the timeouts of a node that may lack a @root or @partitions. Either may be
+ * NULL. */
 static inline struct timeouts
 node_timeouts(const struct replica *root, const struct partition_shard *partitions)
 {

@@ -18,7 +18,8 @@
 #define ASSIGNMENT_FILE "seat"
 #define CLUSTER_TAG ",cluster="
 #define TURN_NS (SECOND_NS / 4)
-/* This is enough for any round trip on earth, however long the election timeout is. */
+/* The longest probe interval. It is enough for any round trip on earth, however long the election
+ * timeout is. */
 #define PROBE_NS_MAX (3 * SECOND_NS)
 
 static const char *const stage_tags[] = {[STAGE_STANDBY] = "raft=standby",
@@ -102,7 +103,8 @@ publish(struct reconciler *reconciler, enum stage stage)
     char tags[SKEIN_CLUSTER_TAGS_BYTES], id[CLUSTER_ID_TEXT_BYTES] = "";
     if (cluster_id_is_set(reconciler->cluster_id))
         cluster_id_format(reconciler->cluster_id, id);
-    /* The leader gives a standby the number in its tags, unless a member has it. */
+    /* The leader gives a standby the node number that is in the standby's tags, unless a member has
+     * it. */
     snprintf(tags, sizeof tags, "%s,port=%u,node=%u%s%s%s", stage_tags[stage],
              reconciler->options.peer_port,
              is_assigned(reconciler) ? reconciler->assignment.node : reconciler->options.kept_node,
@@ -175,7 +177,9 @@ move_state(const struct reconciler *reconciler, const char *to_dir)
     return rc == 0 ? skein_file_sync_directory(dir) : rc;
 }
 
-/* The members have all of the root's state, but a replica of a partition may be its last copy. */
+/* Clears the folder of an earlier removal. It is deleted if it has only the root's state, which the
+ * members have too. It is renamed if it has partitions, because a replica there may be the last
+ * copy. */
 static int
 clear_removed(const char *removed)
 {
@@ -193,7 +197,8 @@ clear_removed(const char *removed)
     return skein_file_rename(removed, path);
 }
 
-/* The old state is kept for the operator; without partitions, only that of the latest removal. */
+/* Moves a removed member's state to the folder `removed`, where it is kept for the operator.
+ * Without partitions, only the state of the latest removal is kept. */
 static int
 vacate(struct reconciler *reconciler, char out_why[SKEIN_CLUSTER_WHY_BYTES])
 {
@@ -252,7 +257,8 @@ exists(const char *dir, const char *name)
     return skein_file_stat(path, &stat) == 0;
 }
 
-/* A restore or an init leaves the only member of a cluster that has never run. */
+/* Whether the directory holds the only member of a cluster that has never run, as after a restore
+ * or an init. */
 static bool
 is_first_node(const char *data_dir, struct identity *out_identity)
 {
@@ -262,7 +268,7 @@ is_first_node(const char *data_dir, struct identity *out_identity)
            !out_identity->log_begun && !out_identity->recovered;
 }
 
-/* An assignment that is still in the directory is that of an earlier cluster. */
+/* Any stored assignment is ignored, because it belongs to an earlier cluster. */
 static void
 begin_as_first(struct reconciler *reconciler, const struct identity *identity)
 {
@@ -291,8 +297,8 @@ reconciler_open(struct reconciler **out_reconciler, const struct reconciler_opti
     struct reconciler *reconciler = mem_zalloc(sizeof *reconciler);
     reconciler->options = *options;
     cluster.data_dir = dir;
-    /* Gossip starts before any round trip is measured. Like a barrier, a probe may involve a third
-     * node. */
+    /* Gossip starts before any round trip is measured. A probe gets the timeout of a read barrier,
+     * because it too may involve a third node. */
     cluster.probe_ns =
         amount_min(timeout_for(TIMEOUT_BARRIER, options->election_ns, 0), PROBE_NS_MAX);
     int rc = skein_cluster_open(&reconciler->cluster, &cluster, out_why);
@@ -304,15 +310,16 @@ reconciler_open(struct reconciler **out_reconciler, const struct reconciler_opti
         reconciler_close(reconciler);
         return rc;
     }
-    if (reconciler->assignment.kind == ASSIGNMENT_VACATED) /* its partitions went with the rest */
+    if (reconciler->assignment.kind == ASSIGNMENT_VACATED) /* its partitions were moved away too */
         reconciler->options.kept_node = 0;
-    /* In the first tags already, or an emptied founder would take an assignment as if Raft were
-     * yet to start. After a recovery of the root, nobody would admit it then. */
+    /* Publish the cluster id in the very first tags. Otherwise an emptied founder would take an
+     * assignment as if Raft had not started, and after a recovery of the root no node would admit
+     * it. */
     if (is_bootstrapped && is_assigned(reconciler))
         memcpy(reconciler->cluster_id, identity.map.cluster, CLUSTER_ID_BYTES);
     reconciler->cluster->on_topic = on_topic;
     reconciler->cluster->topic_arg = reconciler;
-    /* Until the replica is open, a node with an assignment may be anything but a spare. */
+    /* Until the replica is open, a node with an assignment is only known not to be a standby. */
     publish(reconciler, is_assigned(reconciler) || is_first ? STAGE_ASSIGNED : STAGE_STANDBY);
     *out_reconciler = reconciler;
     return 0;
@@ -426,7 +433,8 @@ run_turns(struct reconciler *reconciler, struct replica *replica, uint16_t clien
                                                                                 : STAGE_ASSIGNED);
         log_events(reconciler);
         meeting_turn(reconciler);
-        /* Two leaders in a row can offer one number to two nodes. */
+        /* Give up this number if another is offered, because two successive leaders can offer the
+         * same number to two nodes. */
         if (is_blank && reconciler->offer.kind &&
             reconciler->offer.node != reconciler->assignment.node)
             return -SKEIN_EREMOVED;

@@ -22,12 +22,11 @@ struct assignment {
     enum {
         ASSIGNMENT_FOUNDER = 1,
         ASSIGNMENT_INVITED,
-        ASSIGNMENT_RETIRED, /* the node was removed; its next start moves the replica's files away
-                             */
+        ASSIGNMENT_RETIRED, /* the node was removed; its next start moves its files away */
         ASSIGNMENT_VACATED,
     } kind;
     uint32_t node;
-    struct roster roster; /* with this node */
+    struct roster roster; /* it includes this node */
 };
 
 /* u8 kind | u16 node | roster */
@@ -35,12 +34,12 @@ void assignment_encode(struct wire_writer *out, const struct assignment *assignm
 bool assignment_decode(struct bytes data, struct assignment *out_assignment) SKEIN_MUST_CHECK;
 
 struct reconciler_options {
-    struct skein_cluster_options cluster; /* its data_dir, probe_ns and tags are set here */
+    struct skein_cluster_options cluster; /* the reconciler sets its data_dir, probe_ns and tags */
     const char *data_dir;                 /* the replica's; borrowed */
     const struct replica_machine_ops *machine_ops;
     uint64_t election_ns; /* the replica's election timeout, which gossip's timing follows */
     uint16_t peer_port;
-    uint32_t kept_node;   /* the number that its replicas of partitions need; 0: any */
+    uint32_t kept_node;   /* the node number that its partition replicas need; 0: any */
     uint32_t voter_count; /* 0: as many as there were founders */
     bool wants_data;      /* as a spare, become a learner */
     /* Borrowed, and read at every turn. Unless it is NULL or 0, it overrides voter_count. */
@@ -55,8 +54,8 @@ int reconciler_open(struct reconciler **out_reconciler, const struct reconciler_
 void reconciler_close(struct reconciler *reconciler);
 const struct skein_key *reconciler_key(const struct reconciler *reconciler);
 
-/* reconciler_take_assignment - look once. Suspends. **Returns** 0; -SKEIN_EAGAIN if there is no
- * node assignment yet; an error of storing it, with a line in @out_why. */
+/* reconciler_take_assignment - check once for an assignment. Suspends. **Returns** 0; -SKEIN_EAGAIN
+ * if there is no node assignment yet; an error of storing it, with a line in @out_why. */
 int reconciler_take_assignment(struct reconciler *reconciler, struct assignment *out_assignment,
                                char out_why[SKEIN_CLUSTER_WHY_BYTES]) SKEIN_MUST_CHECK;
 /* reconciler_locate - link_tcp_options.locate; @arg is the reconciler. */
@@ -76,7 +75,7 @@ size_t reconciler_standbys(void *arg, struct skein_cluster_member *out_members, 
 /* reconciler_findings - for the cluster's health; @arg is the reconciler. */
 admin_discovery_fn reconciler_findings;
 
-/* reconciler_retire - make the next start a standby's. Suspends. */
+/* reconciler_retire - make the node start as a standby next time. Suspends. */
 int reconciler_retire(struct reconciler *reconciler) SKEIN_MUST_CHECK;
 
 #endif

@@ -1,16 +1,16 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Stores one piece after another. The shipper keeps nothing but that piece: the nodes keep the
- * history, and the place keeps the cursor.
+ * Stores the history as a chain of pieces, one after another. The shipper keeps nothing but the
+ * current piece: the nodes keep the history, and the destination (a "place") keeps the cursor.
  *
  * Invariants:
- * - A log begins no later than the pieces with the number before it end.
+ * - A log piece begins no later than the end of the pieces with the previous number.
  * - The cursor moves only after its piece is stored, so a crash at worst stores some writes twice.
  * - A piece is replaced only by one that has all its entries, and never once a backup follows it.
  *   Only a listing that leaves out that backup can break this, so the inventory checks the times.
  * - A number comes from a listing that has succeeded, and never from the answer "not found".
  * - A chain ends only when a partition has a leader, and all nodes that answer lack its next entry.
- *   No failure or silence of the cluster or the place ends it, however long that lasts.
+ *   No failure or silence of the cluster or the destination ends it, however long that lasts.
  */
 #include <errno.h>
 #include <stdio.h>
@@ -18,7 +18,8 @@
 #include "base/mutation.h"
 #include "cluster/shipping/internal.h"
 
-/* Beside each partition's mark and line of the cursor. */
+/* The size limit of an idle piece. Each partition adds PARTITION_BYTES for its watermark and its
+ * line of the cursor. */
 #define IDLE_BYTES_MAX 32768u
 #define PARTITION_BYTES 160u
 #define ABSENT_NODE_MS_MAX 300000u
@@ -40,7 +41,8 @@ ship_chain_deinit(struct ship_chain *chain)
 
 /* ---- storing ---- */
 
-/* The nodes may have dropped what the piece holds, so it is never given up for a new export. */
+/* Logs the failure, and waits before the same file is tried again. A piece is never given up for a
+ * new export, because the nodes may have dropped its entries. */
 static bool
 retries(struct shipper *shipper, const char *name)
 {
@@ -58,8 +60,9 @@ ship_upload(struct shipper *shipper, const struct history_export *export, enum s
     history_lineage_format(export->cursor.timeline, timeline);
     *out_piece = (struct ship_piece){number, export->from_ms, export->cursor.until_ms, kind,
                                      strcmp(shipper->options->key, SHIP_KEY_NONE) != 0};
-    /* While the end does not move, different logs would get one name, and a late upload of a dead
-     * shipper could replace ours. A name may say that a log begins earlier, but never later. */
+    /* Randomize the start time in the name. While the end time stands still, different logs would
+     * get the same name, and a late upload by a dead shipper could replace this one. A name may say
+     * that a log begins earlier than it does, but never later. */
     if (kind == SHIP_LOG && out_piece->from_ms == out_piece->until_ms &&
         export->from_ms > HISTORY_SKEW_MS)
         out_piece->from_ms -= skein_random() % HISTORY_SKEW_MS;
@@ -106,7 +109,8 @@ append(struct shipper *shipper, struct history_export *export, enum ship_kind ki
     struct ship_head head = chain->head;
     head.cursor = export->cursor;
     ship_head_advance(&head, &piece, shipper->options->key);
-    /* A piece that replaces an idle one begins earlier, but that one's times were whole. */
+    /* The gap starts at the end of the previous piece. A piece that replaces an idle piece begins
+     * earlier, but the idle piece's span was complete. */
     ship_head_add_gap(&head, (struct ship_gap){chain->head.last.until_ms, export->gap_until_ms});
     rc = store_head(shipper, history_lineage_format(head.cursor.timeline, timeline), &head);
     if (rc < 0)
@@ -134,7 +138,8 @@ append(struct shipper *shipper, struct history_export *export, enum ship_kind ki
 
 /* ---- continuing ---- */
 
-/* So that an idle cluster adds few files. False if a new piece has to follow instead. */
+/* Replaces the last piece, which has no data, with a longer one, so that an idle cluster adds few
+ * files. Returns false if a new piece has to follow instead. */
 static bool
 replace_idle_piece(struct shipper *shipper)
 {
@@ -143,7 +148,7 @@ replace_idle_piece(struct shipper *shipper)
     struct history_export export = {.path = shipper->options->piece_path, .after = &chain->before};
     const struct ship_piece idle = chain->head.last;
     chain->is_replacing = true;
-    /* Only a later end proves that it has all that the idle piece has. */
+    /* Only a later end time proves that the new piece has all entries of the idle piece. */
     bool is_replaced = shipper->cluster->export(shipper->cluster, &export) == 0 &&
                        export.cursor.until_ms > idle.until_ms &&
                        append(shipper, &export, SHIP_LOG, idle.number) == 0;
@@ -159,8 +164,8 @@ replace_idle_piece(struct shipper *shipper)
     return true;
 }
 
-/* A node that is down may have the entries that the others lack. But nothing is shipped meanwhile,
- * and it may never return, so it gets about the time for a restart. */
+/* Waits for a node that is down, because it may have the entries that the others lack. Nothing is
+ * shipped meanwhile and the node may never return, so it gets only about the time for a restart. */
 static int
 await_absent_node(struct shipper *shipper)
 {
@@ -196,8 +201,8 @@ continue_chain(struct shipper *shipper, uint64_t number)
 
 /* ---- beginning ---- */
 
-/* A new destination is not found, but neither is one whose store is down. Once a file has been
- * stored there, a listing must succeed. */
+/* "Not found" may mean a new destination, or a storage service that is down. So this stores a probe
+ * file, after which a listing must succeed. */
 static int
 read_inventory(struct place *place, struct ship_inventory *out_inventory)
 {
@@ -289,7 +294,7 @@ resume(struct shipper *shipper)
     struct ship_chain *chain = &shipper->chain;
     struct ship_inventory inventory;
     ship_chain_deinit(chain);
-    shipper->maintenance.gap_until_ms = 0; /* it may be another timeline's */
+    shipper->maintenance.gap_until_ms = 0; /* the gap may belong to another timeline */
     int rc = read_inventory(shipper->place, &inventory);
     if (rc == 0)
         rc = -SKEIN_EIDENTITY;
@@ -300,8 +305,9 @@ resume(struct shipper *shipper)
         if (timeline->head.last.number == 0)
             continue;
         adopt(chain, timeline);
-        /* A write that arrived late may have put an old cursor back. Going on with its number
-         * would give new entries to logs that a later backup is taken to cover. */
+        /* Take the number from the listing, because a late write may have put an old cursor back.
+         * Continuing with that cursor's number would put new entries into logs that a later backup
+         * is assumed to cover. */
         rc = continue_chain(shipper, ship_timeline_next_number(timeline));
         if (rc == 0 && skein_now_ns() >= chain->warned_until_ns)
             place_say(shipper->place, PLACE_INFO, "continuing timeline %.8s from %s, %s%s",
@@ -313,8 +319,9 @@ resume(struct shipper *shipper)
     return rc;
 }
 
-/* Notices a second shipper by its cursor, and continues after that if it is further. Two that each
- * went on from their own would give the same numbers to different times. */
+/* Detects a second shipper by the stored cursor, and continues from that cursor if it is further
+ * ahead. Two shippers that each continued from their own cursor would give the same numbers to
+ * different times. */
 static void
 check_stored_head(struct shipper *shipper)
 {
@@ -329,7 +336,7 @@ check_stored_head(struct shipper *shipper)
         order = strcmp(ship_piece_name(chain->timeline, &stored.last).text,
                        ship_piece_name(chain->timeline, &chain->head.last).text);
     else if (rc == 0)
-        shipper->maintenance.due_ns = 0; /* more than the cursor may have gone */
+        shipper->maintenance.due_ns = 0; /* other files may be gone too, so check them now */
     ship_head_deinit(&stored);
     wire_writer_deinit(&text);
     if (order == 0)

@@ -9,8 +9,8 @@
  * - The newest `count_min` backups stay, and at least one.
  * - A timeline stays whole unless the current cluster descends from it. It may be all that is left
  *   of a lost cluster, whose nodes have founded an empty one.
- * - An ancestor goes only after its own parent has gone.
- * - A file whose name is not ours stays.
+ * - An ancestor is removed only after its own parent has been removed.
+ * - A file whose name is not in Skein's format stays.
  */
 #include <stdlib.h>
 
@@ -41,7 +41,8 @@ is_outreached(const struct ship_timeline *timeline, const struct ship_range *ran
     return false;
 }
 
-/* The number of the oldest backup that stays: 0 if all stays, and UINT64_MAX if nothing does. */
+/* The number of the oldest backup that stays: 0 if everything stays, and UINT64_MAX if nothing
+ * does. */
 static uint64_t
 first_kept(const struct ship_inventory *inventory, const struct ship_timeline *timeline,
            bool must_stay, struct ship_retention retention)
@@ -59,7 +60,8 @@ first_kept(const struct ship_inventory *inventory, const struct ship_timeline *t
     return must_stay || timeline->until_ms >= retention.oldest_ms ? number : UINT64_MAX;
 }
 
-/* The same with regard to the other timelines and numberings. */
+/* Like first_kept, but it also considers the other timelines, and piece numbers that were
+ * reused. */
 static uint64_t
 choose_first_kept(const struct ship_inventory *inventory, const char *id, const char *current,
                   struct ship_retention retention)
@@ -68,11 +70,13 @@ choose_first_kept(const struct ship_inventory *inventory, const char *id, const 
     skein_assert(timeline);
     if (!ship_inventory_descends(inventory, current, id))
         return 0;
-    /* Only its cursor names its parent, which would never expire if a removal failed halfway. */
+    /* Keep a timeline while its parent exists. Only its cursor names the parent, which would never
+     * expire if a removal failed halfway. */
     bool must_stay =
         strcmp(id, current) == 0 || ship_inventory_find(inventory, timeline->head.parent);
     uint64_t first = first_kept(inventory, timeline, must_stay, retention);
-    /* Numberings can be told apart only while the first piece of each is there. */
+    /* If piece numbers were reused, the sequences can be distinguished only while the first piece
+     * of each exists. */
     return first > timeline->reused_number ? first : 0;
 }
 
@@ -134,7 +138,8 @@ ship_select_backups(const struct place_files *files, struct place_files *out_bac
         qsort(out_backups->list, out_backups->count, sizeof *out_backups->list, compare_names);
 }
 
-/* The names do not tell the cluster, so only the size can hint at one that began again empty. */
+/* A backup's name does not identify its cluster, so only a drop in size can show that a cluster has
+ * started again empty. */
 bool
 ship_has_shrunk(const struct place_file *earlier, const struct place_file *later)
 {
@@ -149,7 +154,8 @@ ship_expire_backups(const struct place_files *files, const char *stored,
     struct place_files backups;
     uint64_t time_ms;
     ship_select_backups(files, &backups);
-    /* Those with later names come from a wrong clock, and do not count among the newest. */
+    /* Backups with later names than @stored come from a wrong clock, and do not count among the
+     * newest. */
     const struct place_file *newest = place_files_find(&backups, stored);
     skein_assert(newest);
     for (const struct place_file *backup = backups.list; backup < newest; backup++) {

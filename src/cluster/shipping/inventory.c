@@ -10,14 +10,14 @@
 #include "skein/shard.h"
 
 #define FOREIGN_COUNT_MAX 20u
-/* A late listing gets this part of a call's time to catch up, and at most a second. */
+/* A listing that lags gets this fraction of a call's timeout to catch up, and at most a second. */
 #define PAUSES_PER_PATIENCE 16u
 
 /* ---- judging ---- */
 
 /*
- * A shipper that sees an old cursor or a late listing uses numbers again, so the numbers and the
- * times of the pieces can run against each other. Two things hold all the same:
+ * A shipper that sees an old cursor or a late listing uses numbers again, so the order of the
+ * pieces' numbers can differ from the order of their times. Two things still hold:
  *
  * - A log has a higher number than the piece that it continues, and begins no later than that ends.
  * - No number is skipped, except by a numbering that has begun again.
@@ -28,8 +28,8 @@
 
 struct walk {
     struct ship_timeline *timeline;
-    size_t ended_count; /* of ranges; no number is missing since the backups of the others */
-    uint64_t reach_ms;  /* of the pieces so far */
+    size_t ended_count; /* the ranges that are closed; the rest have no missing number yet */
+    uint64_t reach_ms;  /* the latest time that the pieces so far reach */
 };
 
 static uint64_t
@@ -38,7 +38,7 @@ later(uint64_t a_ms, uint64_t b_ms)
     return a_ms > b_ms ? a_ms : b_ms;
 }
 
-/* Keeps the holes in order, and names a piece only once. */
+/* Inserts @hole in order, unless a hole already ends at the same piece. */
 static void
 add_hole(struct ship_timeline *timeline, struct ship_hole hole)
 {
@@ -69,15 +69,16 @@ measure_range(const struct ship_timeline *timeline, struct ship_range *range)
         const struct ship_piece *piece = &timeline->pieces[i];
         if (ship_range_has(range, piece))
             range->until_ms = later(range->until_ms, piece->until_ms);
-        /* While a partition has no leader, the ends stand still, and join even across a gap. */
+        /* End the range at a restart of the chain. While a partition has no leader, the pieces' end
+         * times stand still, so they can seem to join even across a gap. */
         if (piece->kind == SHIP_START && piece->number > range->base.number &&
             piece->until_ms <= range->until_ms && range->until_ms < piece->from_ms)
             range->last_number = amount_min(range->last_number, piece->number - 1);
     }
 }
 
-/* Consecutive numbers prove too little, because a shorter log may be left over with the number of
- * one that is lost. The log after it then continues no backup. */
+/* Finds logs that continue no backup although the numbers are consecutive. That happens if a piece
+ * is lost, and a shorter log with the same number is left over. */
 static void
 find_unreached_logs(struct ship_timeline *timeline)
 {
@@ -114,7 +115,8 @@ follow(struct walk *walk, const struct ship_piece *piece)
     bool is_link = piece->kind != SHIP_BASE;
     uint64_t needed = piece->number - is_link;
     bool has_hole = needed > timeline->last_number;
-    /* A new numbering skips the rest of the old one as soon as a shipper has listed both. */
+    /* This is no hole, because a new numbering skips the remaining numbers of the old one as soon
+     * as a shipper has listed both. */
     if (is_link && needed == timeline->reused_number &&
         (piece->kind == SHIP_START || piece->from_ms <= walk->reach_ms))
         has_hole = false;
@@ -137,7 +139,7 @@ follow(struct walk *walk, const struct ship_piece *piece)
     timeline->ranges[timeline->range_count++] = (struct ship_range){*piece};
 }
 
-/* Only the cursor shows that the last pieces have gone. */
+/* Compares the pieces with the cursor, which alone can show that the last pieces are missing. */
 static void
 follow_head(struct walk *walk)
 {
@@ -230,8 +232,8 @@ take_files(struct place *place, bool warns, const struct place_files *files,
         const char *name = files->list[i].name;
         struct ship_piece piece;
         bool is_piece = ship_piece_parse(timeline->id, name, &piece);
-        /* A file system that has crashed or run full leaves these. As a backup, one would let the
-         * intact ones before it expire. */
+        /* Treat an empty file as missing. A file system that has crashed or filled up leaves such
+         * files, and an empty backup would let the intact backups before it expire. */
         if (is_piece && files->list[i].bytes == 0) {
             if (warns && foreign_count++ < FOREIGN_COUNT_MAX)
                 place_say(place, PLACE_WARNING,
@@ -263,7 +265,7 @@ read_timeline(struct place *place, bool warns, struct ship_timeline *timeline)
     struct place_files files = {0};
     const char *id = timeline->id;
     ship_head_deinit(&timeline->head);
-    /* In this order, because a cursor is stored after its piece. */
+    /* Read the cursor before the listing, because a cursor is stored after its piece. */
     int rc = place->read(place, ship_path(id, "cursor").text, &text, place_deadline(place, 0));
     if (rc == 0)
         rc = place->list(place, ship_path(id, "").text, &files, place_long_deadline(place));
@@ -294,14 +296,15 @@ timeline_deinit(struct ship_timeline *timeline)
     mem_free(timeline->holes);
 }
 
-/* The end of the newest first piece, if other pieces are older than that; otherwise 0. */
+/* The time at which the numbering last restarted: the end of the newest piece with number 1, if
+ * other pieces are older than that. Otherwise 0. */
 static uint64_t
 find_restart_ms(const struct ship_timeline *timeline)
 {
     uint64_t restart_ms = 0;
     for (size_t i = 0; i < timeline->piece_count; i++) {
         const struct ship_piece *piece = &timeline->pieces[i];
-        if (piece->number == 1 && piece->kind == SHIP_START) /* these come first, by their ends */
+        if (piece->number == 1 && piece->kind == SHIP_START) /* these sort first, by end time */
             restart_ms = piece->until_ms;
         else if (piece->until_ms < restart_ms)
             return restart_ms;
@@ -346,7 +349,8 @@ add_timeline(struct place *place, bool warns, const char *id, struct ship_invent
     uint64_t pause_ns = amount_min(place->patience_ns / PAUSES_PER_PATIENCE, SECOND_NS);
     memcpy(timeline.id, id, sizeof timeline.id - 1);
     int rc = read_timeline(place, warns, &timeline);
-    /* A listing is no snapshot, so a shipper that is at work can make something seem lost. */
+    /* Read again before reporting a loss, because a listing is not atomic, and an active shipper
+     * can make a piece seem lost. */
     if (rc == -ENODATA || rc == -ENOENT || (rc == 0 && timeline.hole_count > 0)) {
         if (pause_ns > 0)
             (void)skein_sleep(skein_deadline_in(pause_ns));
@@ -376,7 +380,8 @@ add_timeline(struct place *place, bool warns, const char *id, struct ship_invent
     return 0;
 }
 
-/* Only a listing of the folder above proves that there is no history. */
+/* If history/ is not found, this lists its parent, because only that proves that there is no
+ * history. */
 int
 ship_list_timelines(struct place *place, struct place_files *out_folders)
 {
@@ -427,7 +432,7 @@ bool
 ship_inventory_descends(const struct ship_inventory *inventory, const char *id,
                         const char *ancestor)
 {
-    /* The count ends a cycle in cursors that were tampered with. */
+    /* The loop is bounded, because cursors that were tampered with could form a cycle. */
     for (size_t i = 0; i < inventory->count && strcmp(id, ancestor) != 0; i++) {
         const struct ship_timeline *timeline = ship_inventory_find(inventory, id);
         if (!timeline)

@@ -6,7 +6,8 @@
 
 /*
  * What the shipped history can restore. It is judged by the files' names and the cursors alone,
- * because the shipper has no private key. Only the functions that take a place suspend.
+ * because the shipper has no private key. Only the functions that take a `place` (the backup
+ * destination) suspend.
  *
  * A shipper of 0.6.0 that could not see the stored pieces began again with number 1. The inventory
  * then has one entry for each numbering, all with the same id, and only the last has the cursor.
@@ -17,13 +18,13 @@
 /* A backup, and the logs that continue it. */
 struct ship_range {
     struct ship_piece base;
-    uint64_t last_number; /* none is missing from the backup's up to this one */
+    uint64_t last_number; /* no number is missing from the backup's up to this one */
     uint64_t until_ms;
 };
 
-/* Pieces that were stored, and have gone. */
+/* Pieces that were stored, and are now missing. */
 struct ship_hole {
-    uint64_t first_number; /* 0: the backup before `last_number` */
+    uint64_t first_number; /* 0: the backup before `last_number` is missing */
     uint64_t last_number, from_ms;
 };
 
@@ -32,9 +33,9 @@ struct ship_timeline {
     struct ship_head head;
     struct ship_piece *pieces; /* by number, kind and time */
     size_t piece_count, piece_capacity;
-    bool has_parts;         /* of interrupted uploads */
-    bool is_superseded;     /* by a later numbering */
-    uint64_t reused_number; /* the highest of the earlier numberings; 0 if there was none */
+    bool has_parts;         /* it has partial files of interrupted uploads */
+    bool is_superseded;     /* a later numbering has replaced this one */
+    uint64_t reused_number; /* the highest number of the earlier numberings, or 0 */
 
     /* ship_timeline_judge derives the rest. */
     struct ship_range *ranges;
@@ -56,7 +57,8 @@ struct ship_inventory {
  * either case. **Returns** 0; -ENOENT if the destination itself is not found; another error. */
 int ship_inventory_read(struct place *place, bool warns,
                         struct ship_inventory *out_inventory) SKEIN_MUST_CHECK;
-/* ship_list_timelines - only their folders. **Returns** the same, but does not explain -ENOENT. */
+/* ship_list_timelines - list only the timelines' folders. **Returns** as ship_inventory_read, but
+ * logs no explanation of -ENOENT. */
 int ship_list_timelines(struct place *place, struct place_files *out_folders) SKEIN_MUST_CHECK;
 /* ship_inventory_seek - add the timeline @id if it has a cursor that no listing has shown yet. */
 int ship_inventory_seek(struct place *place, const char *id,
@@ -74,7 +76,7 @@ void ship_timeline_judge(struct ship_timeline *timeline);
 bool ship_range_has(const struct ship_range *range, const struct ship_piece *piece);
 /* ship_range_is_present - whether @range reaches the last piece. */
 bool ship_range_is_present(const struct ship_timeline *timeline, const struct ship_range *range);
-/* ship_timeline_present - the last such range, or NULL. */
+/* ship_timeline_present - the last range that reaches the last piece, or NULL. */
 const struct ship_range *ship_timeline_present(const struct ship_timeline *timeline);
 
 /* ---- periods.c ---- */
@@ -82,12 +84,12 @@ const struct ship_range *ship_timeline_present(const struct ship_timeline *timel
 struct ship_period {
     enum { SHIP_RESTORABLE, SHIP_GAP, SHIP_MISSING } kind;
     uint64_t from_ms, until_ms;
-    char detail[SHIP_KEYS_BYTES]; /* the keys that it needs, or what is missing */
+    char detail[SHIP_KEYS_BYTES]; /* the keys that a restore needs, or what is missing */
 };
 
 /* ship_periods - the whole timeline, in order. **Ownership**: mem_free. */
 struct ship_period *ship_periods(const struct ship_timeline *timeline, size_t *out_count);
-/* ship_range_keys - those that a restore up to @until_ms needs; empty if it needs none. */
+/* ship_range_keys - the keys that a restore up to @until_ms needs; empty if it needs none. */
 void ship_range_keys(const struct ship_timeline *timeline, const struct ship_range *range,
                      uint64_t until_ms, char out[SHIP_KEYS_BYTES]);
 struct ship_text ship_hole_text(const struct ship_hole *hole);
@@ -116,14 +118,14 @@ struct ship_piece *ship_choice_pieces(const struct ship_choice *choice, size_t *
 
 struct ship_retention {
     uint64_t oldest_ms; /* every time from then on stays restorable */
-    uint32_t count_min; /* of backups */
+    uint32_t count_min; /* keep at least this many backups */
 };
 
 /* ship_expire - take what is no longer needed out of @inventory, and add it to @out_paths. The
  * timeline @current always stays, and only that one and its ancestors lose pieces. */
 void ship_expire(struct ship_inventory *inventory, const char *current,
                  struct ship_retention retention, struct place_files *out_paths);
-/* ship_has_lost - whether a piece is missing that no removal by @oldest_ms can have taken. */
+/* ship_has_lost - whether a piece is missing that expiry up to @oldest_ms cannot have removed. */
 bool ship_has_lost(const struct ship_timeline *timeline, uint64_t oldest_ms);
 /* ship_select_backups - the nightly backups among @files, the oldest first. */
 void ship_select_backups(const struct place_files *files, struct place_files *out_backups);

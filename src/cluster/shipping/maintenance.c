@@ -1,14 +1,16 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Looks at what the place really has, stores backups beside the chain, and removes what is old. It
- * runs in a fiber of its own, so that a long upload does not hold up the chain.
+ * Checks what the destination really has, stores backups in addition to the chain of logs, and
+ * removes what is old. It runs in a fiber of its own, so that a long upload does not hold up the
+ * chain.
  */
 #include <stdio.h>
 
 #include "base/amount.h"
 #include "cluster/shipping/internal.h"
 
-/* Beyond both, replaying the logs would take much longer than reading a backup. */
+/* A new backup is due once the logs exceed both limits, because replaying them would take much
+ * longer than reading a backup. */
 #define LOG_BYTES_MIN (INT64_C(1) << 30)
 #define LOG_BYTES_PER_BASE_BYTE 4
 #define REMOVALS_PER_BASE 24u
@@ -16,10 +18,10 @@
 
 struct look {
     char id[SHIP_TIMELINE_BYTES];
-    uint64_t until_ms;               /* of the chain, before the listing */
+    uint64_t until_ms;               /* the chain's end before the listing */
     struct ship_inventory inventory; /* without the expired pieces */
     struct place_files expired;
-    const struct ship_timeline *timeline; /* NULL if all of it has gone */
+    const struct ship_timeline *timeline; /* NULL if the whole timeline is missing */
     const struct ship_range *present;     /* NULL if the chain's end cannot be restored */
 };
 
@@ -92,7 +94,7 @@ take_look(struct shipper *shipper, bool warns, struct look *look)
 {
     const struct ship_options *options = shipper->options;
     struct ship_head head = shipper->chain.head;
-    head.cursor = (struct history_cursor){0}; /* the chain goes on owning it */
+    head.cursor = (struct history_cursor){0}; /* the chain still owns the cursor */
     look_deinit(look);
     if (!shipper->chain.timeline[0])
         return -SKEIN_EAGAIN;
@@ -104,15 +106,17 @@ take_look(struct shipper *shipper, bool warns, struct look *look)
     if (rc < 0)
         return rc;
     struct ship_timeline *timeline = ship_inventory_find(&look->inventory, look->id);
-    /* The stored cursor may be an old one that a late write has put back. */
+    /* Use the shipper's own cursor, because a late write may have replaced the stored cursor with
+     * an old one. */
     if (timeline) {
         ship_head_deinit(&timeline->head);
         timeline->head = head;
         ship_timeline_judge(timeline);
     }
     note_orphans(&shipper->maintenance, look);
-    /* Neither this machine's clock nor the cluster's can remove anything alone. The cluster's is
-     * taken from all pieces, so that it does not go back for a shipper that has an old cursor. */
+    /* Take the earlier of this machine's time and the cluster's, so that one wrong clock cannot
+     * remove anything. The cluster's time is taken from all pieces, so that it does not go back for
+     * a shipper that has an old cursor. */
     uint64_t now_ms =
         amount_min(skein_wall_ns() / MS_NS, timeline ? timeline->until_ms : look->until_ms);
     const struct ship_retention retention = {
@@ -238,7 +242,8 @@ ship_maintain(struct shipper *shipper)
     int rc = take_look(shipper, removes, &look);
     if (rc == 0 && is_base_due(shipper, &look)) {
         rc = store_base(shipper, look.id);
-        /* Only a listing proves that the backup is there, and may stand for older ones. */
+        /* List again, because only a listing proves that the backup is stored and may replace older
+         * ones. */
         if (rc == 0)
             rc = take_look(shipper, false, &look);
         if (rc < 0 || !look.present)

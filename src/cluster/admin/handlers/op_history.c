@@ -45,7 +45,8 @@ describe_node(const struct history_node *node)
         admin_json_count(node->held_until_ms ? (int64_t)node->held_until_ms : -1));
 }
 
-/* Of two middle clocks it is the earlier, by which less would be removed. */
+/* The median of the nodes' clocks. Of two middle values it takes the earlier, so that a caller that
+ * expires history by this time removes less. */
 static json_int_t
 median_clock_ms(const struct history_survey *survey)
 {
@@ -113,8 +114,8 @@ admin_erase_history(struct admin_call *call)
     reply_with_survey(call, &(struct history_request){HISTORY_ERASE});
 }
 
-/* How far the slowest shipper has come; 0 without any. One that lags by more than the window has
- * already lost what it needs. */
+/* The time up to which the slowest shipper has stored the history, or 0 if there is no shipper. A
+ * shipper that lags by more than the window is ignored, because the files it needs are gone. */
 static uint64_t
 shipped_ms(const struct skein_admin *admin)
 {
@@ -130,8 +131,8 @@ shipped_ms(const struct skein_admin *admin)
     return least_ms;
 }
 
-/* A shipper calls this every few seconds, so only the log notes it, and only once for each round.
- */
+/* A shipper calls this every few seconds, so the audit record is only logged, not replicated, and
+ * only for the survey that begins each round. */
 void
 admin_read_history(struct admin_call *call)
 {
@@ -145,7 +146,7 @@ admin_read_history(struct admin_call *call)
         request.action = HISTORY_READ;
     else if (json_object_get(call->args, "partition"))
         request.action = HISTORY_LEND;
-    else /* a data node cannot read the shippers' records, so each survey tells it */
+    else /* a data node cannot read the shippers' records, so surveys carry their progress */
         request.number = shipped_ms(call->admin);
     if (ask(call, &request, &call->bytes))
         call->content_type = "application/octet-stream";

@@ -68,7 +68,7 @@ admin_describe_standbys(struct skein_admin *admin)
     return list;
 }
 
-/* The last report of a node that is down counts too, because it may tell why. */
+/* The last report of a node that is down is included, because it may show why the node failed. */
 void
 admin_list_slow_commands(struct admin_call *call)
 {
@@ -135,8 +135,8 @@ admin_browse_value(struct admin_call *call)
     browse(call, true);
 }
 
-/* Screens ask for this every second, so a caller without rights gets an empty list, not a refusal.
- */
+/* Dashboards poll this every second, so a caller without rights gets an empty list, not a
+ * refusal. */
 void
 admin_list_contended_keys(struct admin_call *call)
 {

@@ -67,7 +67,8 @@ admin_may_connect(struct admin_call *call, const struct replica_peer *peer)
     char place[REPLICA_PLACE_BYTES];
     if (replica_peer_needs_relay(peer))
         return admin_may_omit_address(call);
-    /* SKEIN commands leave a name to the link, which checks it whenever it resolves it. */
+    /* For a SKEIN command, a host name is not checked here. The link checks the address whenever it
+     * resolves the name. */
     bool is_local = net_addr_is_loopback(&peer->addr);
     if (peer->host[0])
         is_local = call->is_command || strcmp(peer->host, "localhost") == 0;
@@ -111,7 +112,8 @@ begin_change(struct admin_call *call)
         rc = replica_change_begin(call->subject.replica, &change, &id, why);
     if (rc == 0) {
         admin_reply(call, describe_change(call->subject.replica));
-        /* A backup may follow at once. If this fails, the watching fiber repeats it. */
+        /* Record the members' roles now, because a backup may follow at once. If this fails, the
+         * fiber in watch.c tries again. */
         (void)roles_keep(
             call->subject.replica, true,
             timeouts_deadline(node_timeouts(call->subject.replica, call->subject.partitions),
@@ -122,8 +124,9 @@ begin_change(struct admin_call *call)
         admin_fail_with(call, rc, why);
 }
 
-/* Follows the change that @leader has begun, which is the result of @call. Returns whether it was
- * lost with that leader's office, as happens whenever the leader itself has to leave. */
+/* Polls the membership change that @leader has begun, which is the result of @call. Returns whether
+ * the change was lost because that node stopped leading, as happens whenever the leader itself has
+ * to leave. */
 static bool
 was_lost(struct admin_call *call, uint32_t leader, uint64_t until_ns)
 {
@@ -154,11 +157,12 @@ change_members(struct admin_call *call, const char *action, json_t *nodes)
     json_t *args = json_pack("{s:s,s:o,s:b}", "action", action, "nodes", nodes, "force",
                              admin_is_true(call->args, "force"));
     bool removes = strcmp(action, "remove") == 0;
-    /* The others may wait for a node to start and to catch up. */
+    /* Other actions may have to wait for a node to start and to catch up. */
     bool is_quick = removes || strcmp(action, "demote") == 0;
     for (bool again = false;; again = true) {
         uint32_t leader = admin_ask_leader(call, "change-members", args);
-        if (again && removes && admin_failed_as(call, "not_found")) /* the last attempt did it */
+        /* The previous attempt has already removed the node. */
+        if (again && removes && admin_failed_as(call, "not_found"))
             admin_reply(call, json_pack("{s:s,s:s,s:s,s:s}", "id", "", "state", "done", "failure",
                                         "", "note", "the membership is as requested"));
         else if (again && call->status == 503)
@@ -269,7 +273,8 @@ hand_over(struct admin_call *call, uint32_t heir, int partition_count)
         admin_reply(call, json_pack("{s:i,s:i}", "groups", begun, "partitions", partition_count));
 }
 
-/* Asks each member that leads anything: either only @node, or all but @node. */
+/* Passes the call to members that lead a Raft group: only to @node if @only_node is set, and
+ * otherwise to all but @node. */
 static void
 ask_leaders(struct admin_call *call, uint32_t node, bool only_node, int partition_count)
 {
@@ -301,19 +306,20 @@ is_data_node(const struct admin_subject *subject, uint32_t number)
     return node && !(node->flags & (PARTITION_NODE_ROOT | PARTITION_NODE_GONE));
 }
 
-/* @node is to lead all that it can, or nothing. The map comes first, while the root has a leader.
- */
+/* Makes @node lead all that it can if @leads is set, and otherwise nothing. The partition map is
+ * changed first, while the root still has a leader. */
 static void
 move_leadership(struct admin_call *call, uint32_t node, bool leads)
 {
     const struct admin_subject *subject = &call->subject;
-    /* A member that asks this one has changed the map already. The client of SKEIN TRANSFER NODE
-     * goes on to a node that leads. */
+    /* A member that has forwarded the call has already changed the map. The map is also left alone
+     * for SKEIN TRANSFER NODE if this node leads nothing, because the client then tries a
+     * leader. */
     bool steers = !call->is_forwarded ||
                   (call->is_command && (!leads || admin_leads_any(subject, subject->node)));
     int count =
         steers ? partition_steer_leaders(subject->partitions, node, leads, call->deadline_ns) : 0;
-    /* The root's leader knows better whether a member is down, and refuses it itself. */
+    /* Leave the refusal to the root's leader, which knows better whether a member is down. */
     if (count == -SKEIN_EREFUSED && !is_data_node(subject, node))
         count = 0;
     if (count == -SKEIN_EREFUSED)

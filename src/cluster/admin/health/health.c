@@ -9,7 +9,8 @@
 
 #define GAUGES_AGE_NS_MIN (2 * SECOND_NS)
 #define GAUGES_AGE_NS_MAX (60 * SECOND_NS)
-/* Longer than any usual interval between scrapes. */
+/* The gauges are kept current for this long after a read, which is longer than any usual interval
+ * between scrapes. */
 #define GAUGES_WANTED_NS (330 * SECOND_NS)
 #define SCRAPE_WAIT_NS (250 * MS_NS)
 #define FIGURE(member) SKEIN_GAUGE, SKEIN_FIELD(struct health_figures, member)
@@ -131,8 +132,8 @@ list_nodes(struct health *health)
     }
 }
 
-/* The series are absent without a verdict, because zeros or old figures would say that all is well.
- */
+/* Without a valid verdict the series are removed, because zeros or old figures would say that all
+ * is well. */
 static void
 export_figures(struct health_gauges *gauges, bool are_valid)
 {
@@ -144,7 +145,7 @@ export_figures(struct health_gauges *gauges, bool are_valid)
     gauges->is_exported = are_valid;
 }
 
-/* Without @map_flags it uses only what this node knows already, and does not suspend. */
+/* If @map_flags is 0, this uses only what the node already knows, and does not suspend. */
 static struct health *
 open_with_nodes(struct skein_admin *admin, unsigned map_flags)
 {
@@ -201,7 +202,8 @@ mix(uint64_t digest, uint64_t value)
     return (digest ^ value) * UINT64_C(0x100000001b3); /* as in FNV-1a */
 }
 
-/* A digest of the evidence that costs no message: the map, the root and the nodes' reports. */
+/* A hash of the evidence that needs no messages to gather: the map, the root's state and the nodes'
+ * reports. */
 static uint64_t
 digest_evidence(struct skein_admin *admin)
 {
@@ -218,7 +220,8 @@ digest_evidence(struct skein_admin *admin)
     return digest;
 }
 
-/* Figures are trusted for as long as the cluster had been unchanged when they were taken. */
+/* The figures stay valid for as long as the cluster had been unchanged when they were taken, within
+ * the GAUGES_AGE limits. */
 static bool
 is_outdated(const struct health_gauges *gauges)
 {
@@ -228,7 +231,7 @@ is_outdated(const struct health_gauges *gauges)
     return age_ns > GAUGES_AGE_NS_MIN && gauges->changed_ns + age_ns > gauges->judged_ns;
 }
 
-/* Scrapes and exporters both pass here. */
+/* Records that the gauges are wanted. Both scrapes and exporters read this metric. */
 static int64_t
 note_reader(const void *object)
 {
@@ -300,7 +303,8 @@ health_gauges_tick(struct skein_admin *admin)
         refresh(admin);
         return;
     }
-    gauges->changed_ns = skein_now_ns(); /* nobody looks, so anything may have changed */
+    /* Nobody reads the gauges, so changes are not tracked and must be assumed. */
+    gauges->changed_ns = skein_now_ns();
     if (is_outdated(gauges))
         export_figures(gauges, false);
 }
@@ -309,7 +313,7 @@ void
 admin_refresh_health(struct skein_admin *admin)
 {
     if (skein_now_ns() < admin->gauges.wanted_until_ns)
-        return; /* the watcher keeps them up to date */
+        return; /* the fiber in watch.c keeps the gauges up to date */
     refresh(admin);
     if (!admin->gauges.is_refreshing)
         return;

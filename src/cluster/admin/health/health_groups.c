@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The problems of Raft groups and partitions: which are unavailable, and how near the rest are. */
+/* The problems of Raft groups and partitions: which are unavailable, and how many more failures the
+ * others can survive. */
 #include "cluster/admin/internal.h"
 #include "cluster/partition/redundancy.h"
 
@@ -12,10 +13,10 @@ struct tally {
 
 struct findings {
     struct tally leaderless_root, leaderless, stuck, short_of_voters, short_of_copies, fragile;
-    uint32_t fragile_voter_count; /* of the first such partition */
-    bool has_fragile_root;        /* it has too few voters to lose one */
-    bool has_lost_margin;         /* a group could lose a voter, and has lost it */
-    uint32_t vital_relay;         /* a node without whose relay a group would stop, or 0 */
+    uint32_t fragile_voter_count; /* of the first partition in `fragile` */
+    bool has_fragile_root;        /* the root has too few voters to lose one */
+    bool has_lost_margin;         /* a Raft group has over two voters, but cannot lose another */
+    uint32_t vital_relay;         /* a node whose relay some Raft group needs, or 0 */
     int spare_count_min;
     uint32_t any_voter;
     bool has_several_voters;
@@ -37,7 +38,8 @@ is_lost(struct health *health, uint32_t number)
     return !node || !node->is_reachable || admin_integer(node->report, "disk_stall_seconds") > 0;
 }
 
-/* A program on skein/replica.h has no way to ask for read barriers. */
+/* Adds a report for each member's replica of each root group. A program that uses skein/replica.h
+ * has no way to ask other nodes for read barriers. */
 static void
 expect_members(struct health *health)
 {
@@ -52,9 +54,9 @@ expect_members(struct health *health)
     }
 }
 
-/* A member that cannot be asked may replicate well. Its periodic report then has to do. That of an
- * undialable one shows only that the group serves: can-stop does not count it, so neither may the
- * failures that are tolerated. */
+/* Uses the periodic report of a member that could not be asked, because such a member may still
+ * replicate well. The report of an undialable member shows only that the Raft group is available.
+ * can-stop does not count that member, so the number of tolerated failures must not either. */
 static void
 fall_back_on_reports(struct health *health, const struct replica_reports *all,
                      bool takes_undialable)
@@ -84,8 +86,8 @@ summary_of(const struct health *health, uint32_t id)
 
 /* ---- one group ---- */
 
-/* Voters that are merely slow still commit, provided that some barrier has shown a leader at work.
- */
+/* Whether the Raft group cannot commit. Voters that are merely slow do not count as lost, provided
+ * that a read barrier has shown that a leader is working. */
 static bool
 is_stuck(struct health *health, const struct replica_quorum *quorum)
 {
@@ -180,8 +182,7 @@ judge_replicas_of(struct health *health, const struct health_node *node)
             continue;
         quarantined += replica->state == REPLICA_REPORT_QUARANTINED;
         votes += !replica->is_root && replica_report_votes(replica);
-        if (replica
-                ->is_moving) /* it may be new, or about to go; the quorum shows if it is missed */
+        if (replica->is_moving) /* it may be new or about to leave */
             continue;
         lagging +=
             replica->state == REPLICA_REPORT_EMPTY || replica->state == REPLICA_REPORT_BEHIND;
@@ -262,7 +263,7 @@ list_outages(struct health *health, const struct findings *found)
     replica_status(admin->replica, &status);
     if (status.phase != REPLICA_RUNNING)
         of_root.fix = "start the other nodes, or admit this one with skein cluster add";
-    /* A recovery would lose writes that a retry or a fixed version keeps. */
+    /* Do not advise a recovery, which would lose writes that a retry or a fixed version keeps. */
     if (has_halted_replica(health))
         of_root.fix = of_map.fix = "start every node, and then follow the advice in the problem "
                                    "that reports the fatal entry";
@@ -351,7 +352,8 @@ list_risks(struct health *health, const struct findings *found)
     if (found->has_lost_margin)
         health_add(health, fragile, "one more failure would stop %s",
                    map->epoch ? "the cluster, or a part of it" : "the cluster");
-    /* Only a notice, because nothing has failed, and one public machine may be all there is. */
+    /* This is only a notice, because nothing has failed, and the cluster may have only one public
+     * machine. */
     fragile.fix = "give the nodes a second --relay";
     fragile.is_mild = true;
     if (found->vital_relay)
@@ -370,7 +372,8 @@ is_working_learner(struct health *health, uint32_t number)
     return member && member->roles == RAFT_LEARNER && is_active && !is_lost(health, number);
 }
 
-/* Learners are kept for a take-over, which needs every partition. One that lags is `behind`. */
+/* Reports partitions that no learner has, because learners are kept for a take-over, which needs
+ * every partition. A learner that merely lags is reported elsewhere, as `behind`. */
 static void
 judge_learners(struct health *health)
 {

@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Whether the nodes' own history can undo a mistake. One that is merely short is no problem. */
+/* Judges whether the nodes' own history can undo a mistake. A history that is merely short is not a
+ * problem. */
 #include <inttypes.h>
 
 #include "cluster/admin/places.h"
@@ -18,7 +19,8 @@ static const struct skein_metric metrics[] = {
      FIGURE(lacks_undo)},
 };
 
-/* Shipping needs no checkpoint on the node, and the place then has the undo. */
+/* A node whose history is shipped needs no checkpoint of its own, because the destination then has
+ * all that an undo needs. */
 static const char *
 trouble_of(const struct history_standing *standing, bool is_shipped)
 {
@@ -58,7 +60,8 @@ admin_report_history(struct skein_admin *admin, json_t *report)
                                      (json_int_t)(standing.wanted_bytes >> 20) + 1));
 }
 
-/* A small disk may be a choice, and must not hold up a rolling restart, which waits for "ok". */
+/* A lack of undo is only a notice. A small disk may be deliberate, and must not hold up a rolling
+ * restart, which waits for "ok". */
 static void
 judge_node(struct health *health, const struct health_node *node)
 {

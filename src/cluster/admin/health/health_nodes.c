@@ -12,7 +12,7 @@
 #define DISK_FREE_BYTES_PLENTY (INT64_C(10) << 30)
 #define MEMORY_PERCENT_MAX 90
 #define SYNC_US_MAX 500000
-/* Log time allows for as much (docs/design/0003-peer-protocol.md). */
+/* Log time tolerates the same skew (docs/design/0003-peer-protocol.md). */
 #define CLOCK_SKEW_MS_MAX 2000
 /* Others need this long to dial a node that has restarted, and to report that. */
 #define REDIAL_SECONDS 3
@@ -45,13 +45,15 @@ fix_for_silent_member(const struct health *health, uint32_t number)
     const struct replica_member *member = member_list_find(&health->members, number);
     if (member && member->roles == RAFT_LEARNER)
         return "start it; if it is lost, run skein cluster remove";
-    /* Such nodes have no numbers or listed keys with which an operator could name a new one. */
+    /* Nodes that use discovery have no configured numbers or keys with which an operator could name
+     * a replacement. */
     if (admin_has_discovery(health->admin))
         return "start it; if it is lost, start a spare and run skein cluster remove";
     return "start it; if it is lost, run skein cluster replace";
 }
 
-/* Even without replicas the node is missed: its room is gone, and clients may be sent to it. */
+/* A silent data node is a problem even if it has no replicas, because its space is unavailable and
+ * clients may be sent to it. */
 static void
 judge_silent_data_node(struct health *health, const struct health_node *node)
 {
@@ -136,7 +138,8 @@ judge_own_words(struct health *health, const struct health_node *node)
     }
 }
 
-/* Only notices, because their cure is a rolling upgrade, which waits for "ok" after each node. */
+/* These are only notices, because the fix is a rolling upgrade, which waits for "ok" after each
+ * node. */
 static void
 judge_service(struct health *health, const struct health_node *node)
 {
@@ -154,7 +157,8 @@ judge_resources(struct health *health, const struct health_node *node)
 {
     const json_t *report = node->report;
     const json_t *risk = json_object_get(report, "storage_risk");
-    /* Only a notice, because a cache or a trial may be meant to run like that. */
+    /* This is only a notice, because a cache or a trial may be meant to run without durable
+     * storage. */
     if (risk)
         health_add(
             health,
@@ -206,7 +210,8 @@ judge_resources(struct health *health, const struct health_node *node)
                    MEMORY_PERCENT_MAX);
 }
 
-/* The node at @place of a report's @list, if it is up. One that is down has a problem already. */
+/* The node at index @place of a report's @list, or NULL if it is down. A node that is down is
+ * already listed as a problem. */
 static struct health_node *
 reachable_at(struct health *health, const json_t *list, size_t place)
 {
@@ -243,7 +248,8 @@ judge_connections(struct health *health, const struct health_node *node)
 
 /* ---- differences between nodes ---- */
 
-/* Disks that are all somewhat slow are simply the cluster's hardware. */
+/* A disk is reported only if it is very slow, or much slower than those of half of the other nodes.
+ * If all disks are somewhat slow, that is simply the cluster's hardware. */
 static void
 judge_syncs(struct health *health, const struct health_node *node)
 {
@@ -266,7 +272,7 @@ judge_syncs(struct health *health, const struct health_node *node)
 
 struct clock {
     const struct health_node *node;
-    int64_t ahead_ms; /* of this node's */
+    int64_t ahead_ms; /* relative to this node's clock */
 };
 
 static int
@@ -304,7 +310,7 @@ judge_clocks(struct health *health)
     }
 }
 
-/* Only a notice, because a rolling upgrade waits for "ok" after each node. */
+/* Mixed versions are only a notice, because a rolling upgrade waits for "ok" after each node. */
 static void
 judge_versions(struct health *health)
 {
@@ -342,7 +348,8 @@ judge_uniform_options(struct health *health)
         has_leases |= json_integer_value(uniform_value(&health->nodes[i], 0)) != 0;
     for (size_t option = has_leases ? 0 : ADMIN_UNIFORM_LEASE_COUNT;
          self && option < ADMIN_UNIFORM_COUNT && uniform_value(self, option); option++) {
-        /* Leases are unsafe with unequal timeouts. The others take effect on the leader. */
+        /* Leases are unsafe with unequal timeouts, so all nodes are compared. The other options
+         * take effect on the leader, so only members are compared. */
         bool is_for_leases = option < ADMIN_UNIFORM_LEASE_COUNT;
         for (uint32_t i = 0; i < (is_for_leases ? health->node_count : health->members.count);
              i++) {

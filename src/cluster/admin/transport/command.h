@@ -26,8 +26,8 @@ struct admin_answer {
 
 /* ---- command_words.c ---- */
 
-/* admin_command_find - the operation whose syntax begins with @verb, in any case, or NULL. Of two
- * such rows, the one that takes @argument_count further words. */
+/* admin_command_find - the operation whose syntax begins with @verb, in any case, or NULL. If two
+ * rows match, it returns the row that takes @argument_count further words. */
 const struct admin_operation *admin_command_find(const char *verb, uint32_t argument_count);
 /* admin_command_takes - whether the syntax allows @argument_count words after the verb. */
 bool admin_command_takes(const struct admin_operation *operation, uint32_t argument_count);
@@ -35,22 +35,24 @@ bool admin_command_takes(const struct admin_operation *operation, uint32_t argum
  * @out_why, if they do not fit the syntax. */
 bool admin_command_read(const struct admin_operation *operation, const char *const *words,
                         uint32_t count, json_t *args, char out_why[512]);
-/* admin_command_write - the reverse, or with @as_api the words of SKEIN API without a value.
- * **Returns** an array of strings. */
+/* admin_command_write - the reverse of admin_command_read. With @as_api, it writes the words of
+ * SKEIN API without a value. **Returns** an array of strings. */
 json_t *admin_command_write(const struct admin_operation *operation, const json_t *args,
                             bool as_api);
 
 /* ---- command_text.c ---- */
 
-/* admin_command_answer - the reply to an operation's own syntax that has succeeded. */
+/* admin_command_answer - format the reply to a successful command in the operation's own syntax. */
 void admin_command_answer(const struct admin_operation *operation, const json_t *result,
                           struct admin_answer *out_answer);
-/* admin_command_result - the reverse. Fields that the reply lacks are null, 0 or empty. */
+/* admin_command_result - parse such a reply back into a result. Fields that the reply lacks are
+ * null, 0 or empty. */
 json_t *admin_command_result(const struct admin_operation *operation, struct bytes text);
 
 /* ---- command.c ---- */
 
-/* What an operation with a syntax of its own acts on. It needs no struct skein_admin. */
+/* The node that an operation acts on. Operations with their own SKEIN syntax need only this, and no
+ * struct skein_admin. */
 struct admin_subject {
     struct replica *replica;            /* NULL on a data node */
     struct partition_shard *partitions; /* NULL if the node runs without them */
@@ -59,7 +61,7 @@ struct admin_subject {
 };
 
 /*
- * admin_implied_verb - ADD makes a voter of a learner, and LEARNER the other way round.
+ * admin_implied_verb - ADD promotes an existing learner, and LEARNER demotes an existing voter.
  * **Returns** "PROMOTE" or "DEMOTE" if @verb does that to one of @peers, such as "2,4=db-4:7101";
  * else NULL. A data node does not know the members' roles, and assumes that it does.
  */
@@ -77,15 +79,15 @@ struct admin_api_command {
     const struct admin_caller *caller;
     const char *const *words; /* after API */
     uint32_t count;
-    struct bytes last_word; /* with any bytes, because it may be a value */
+    struct bytes last_word; /* binary-safe, because it may be a value */
     uint64_t answer_bytes_max;
 };
 /* admin_command_call - authorize, run and audit SKEIN API. Suspends. */
 void admin_command_call(struct skein_admin *admin, const struct admin_api_command *command,
                         struct admin_answer *out_answer);
 
-/* admin_command_response - what a client makes of a reply, which is an error if @is_error.
- * **Ownership**: admin_response_close. **Returns** the status, as over HTTP. */
+/* admin_command_response - convert a reply to a response for the client. @is_error says that it is
+ * an error reply. **Ownership**: admin_response_close. **Returns** the status, as over HTTP. */
 int admin_command_response(const struct admin_operation *operation, bool as_api, bool is_error,
                            struct bytes text, struct admin_response **out_response);
 

@@ -140,7 +140,8 @@ read_url(struct admin_call *call, struct skein_http_exchange *x)
     return true;
 }
 
-/* Any content type is accepted, as curl -d sends a wrong one. Web pages are kept out by origin. */
+/* Any content type is accepted, because curl -d sends a wrong one. The origin check keeps web pages
+ * out. */
 static bool
 read_body(struct admin_call *call, struct skein_http_exchange *x)
 {
@@ -248,7 +249,8 @@ respond(struct admin_call *call, struct skein_http_exchange *x)
     return admin_send_result(call, put, &(struct download){x});
 }
 
-/* False, with the result set, for a request that a web page may not make. */
+/* Sets the result and returns false for a CORS preflight, or for a request that a web page may not
+ * make. */
 static bool
 admit_origin(struct admin_call *call, struct skein_http_exchange *x)
 {
@@ -323,7 +325,8 @@ serve_error(struct skein_http_exchange *x, int status, void *admin)
 
 /* ---- the server ---- */
 
-/* A server on all addresses is reached at the host of its peer address. */
+/* Sets the server's URLs. If it listens on all addresses, its public URL uses the host of the
+ * node's peer address. */
 static void
 name_server(struct skein_admin *admin, struct skein_addr addr)
 {

@@ -8,7 +8,7 @@
 #include "cluster/admin/internal.h"
 #include "skein/memory.h"
 
-/* A data node has no events of its own, and asks a member this often. */
+/* A data node has no events of its own, so it polls a member this often. */
 #define POLL_NS (250 * MS_NS)
 
 /* The process holds the node's key and data, so its own code needs no credentials. */
@@ -124,7 +124,7 @@ deliver(const json_t *event, skein_node_event_fn *on_event, void *arg)
     wire_writer_deinit(&text);
 }
 
-/* **Returns** the number of events that there are now, or an error. */
+/* **Returns** the number of events delivered, or an error. */
 static int
 read_page(struct skein_admin *admin, const char *types, char cursor[SKEIN_NODE_CURSOR_BYTES],
           skein_node_event_fn *on_event, void *arg)

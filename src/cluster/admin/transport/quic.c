@@ -14,7 +14,8 @@
 #include "cluster/admin/internal.h"
 #include "replica/link/bulk.h"
 
-/* The members share the endpoint's 256 connections, and must always find room. */
+/* The endpoint's 256 connections are shared with the members, which must always be able to
+ * connect. */
 #define CONNECTION_COUNT_MAX 96
 #define STRANGER_COUNT_MAX 32
 #define STRANGER_NS (10 * SECOND_NS)
@@ -29,7 +30,7 @@ struct conn {
     struct skein_public_key key;
     struct skein_addr client;
     uint32_t failed_login_count;
-    bool has_role; /* one of its calls has shown a role */
+    bool has_role; /* its key or one of its calls has proven a role */
     bool aborted;
 };
 
@@ -55,7 +56,7 @@ put_backup(void *arg, const void *data, size_t count)
     return bulk_write(&exchange->writer, exchange->stream, data, count, ADMIN_WRITE_NS);
 }
 
-/* One line; an empty one is a sign of life. */
+/* Writes @value as one line. NULL gives an empty line, which is a keep-alive. */
 static int
 put_line(void *stream, const json_t *value)
 {

@@ -3,7 +3,8 @@
  * The verifier, which works while this node leads the root's first Raft group.
  *
  * Invariants:
- * - A finding rests on two digests, and is removed only by a digest that shows the cure.
+ * - A finding needs two digests that show the difference, and is removed only once a digest shows
+ *   that the replica agrees again.
  * - A replacement is in the record before it is ordered, so the next leader orders no second one.
  * - Only the verifier writes the record. It keeps a copy for the term, and drops that copy whenever
  *   a write fails.
@@ -24,7 +25,7 @@
 /* The progress of a pass is saved this often. */
 #define SAVE_NS (5 * SECOND_NS)
 #define MARK_NS (5 * SECOND_NS)
-/* The pause after a replacement was not allowed. Asking can-stop wakes every Raft group. */
+/* The pause after a replacement was refused. It is long because can-stop wakes every Raft group. */
 #define REFUSED_NS (10 * SECOND_NS)
 #define RETRY_NS_MIN (5 * SECOND_NS)
 #define RETRY_NS_MAX (24 * HOUR_NS)
@@ -34,13 +35,14 @@ _Static_assert(4 * MARK_NS < DIGEST_ODD_NS, "a mark outlasts some lost renewals"
 struct verifier {
     struct skein_admin *admin;
     uint64_t started_ns;
-    uint64_t term; /* in which `record` was read; 0: it is not valid */
+    uint64_t term; /* the term in which `record` was read; 0 if `record` is invalid */
     struct verify_record record;
     uint64_t saved_ns, next_mark_ns;
     uint64_t retry_ns;      /* no finding is looked at again before then */
     uint32_t attempt_count; /* since the findings last changed */
     uint32_t next_finding;
-    /* How often in a row this node has become leader during one digest, and its pause then. */
+    /* How many times in a row this node has become leader during the same digest, which digest that
+     * is, and when the node may resume it. */
     uint32_t resume_count, resumed_group;
     uint64_t resumed_after_ms, resume_ns;
 };
@@ -115,7 +117,8 @@ is_same(const struct verify_finding *a, const struct verify_finding *b)
     return a->group == b->group && a->node == b->node;
 }
 
-/* Renews the marks of the odd replicas, which lapse and do not survive a restart. */
+/* Renews the flag ("mark") on each replica that differs from its peers ("odd"), because the flag
+ * expires and does not survive a restart. Returns whether this node still leads. */
 static bool
 keep_marking(void *arg)
 {
@@ -135,11 +138,12 @@ keep_marking(void *arg)
 
 /* ---- findings ---- */
 
-/* One Raft group, after one digest, or two if the first showed a difference. */
+/* The result of comparing one Raft group's replicas. It takes one digest, or two if the first
+ * showed a difference. */
 struct comparison {
     struct verify_replicas replicas;
     struct verify_outcome last;
-    uint32_t odd; /* in both digests */
+    uint32_t odd; /* bit set of the replicas that differed in both digests */
     bool lacks_majority;
     uint32_t skipped; /* the replicas about which nothing is known */
 };
@@ -173,7 +177,7 @@ is_cured(const struct verify_finding *finding, const struct comparison *found)
     return true; /* the node no longer has a replica */
 }
 
-/* **Returns** whether there were any. */
+/* Removes the findings that @found shows to be repaired. **Returns** whether there were any. */
 static bool
 remove_cured(struct verifier *verifier, const struct comparison *found)
 {
@@ -203,7 +207,7 @@ note_skipped(struct verify_record *record, uint32_t group, uint16_t node)
         record->first_skipped = (struct verify_finding){group, node};
 }
 
-/* **Returns** whether it is new. */
+/* **Returns** whether @finding was added. */
 static bool
 add_finding(struct verifier *verifier, struct verify_finding finding)
 {
@@ -212,7 +216,8 @@ add_finding(struct verifier *verifier, struct verify_finding finding)
         if (is_same(&record->findings[i], &finding))
             return false;
     if (record->finding_count == VERIFY_FINDINGS_MAX) {
-        note_skipped(record, finding.group, finding.node); /* so the next pass comes early */
+        /* A skip makes the next pass come early. */
+        note_skipped(record, finding.group, finding.node);
         return false;
     }
     record->findings[record->finding_count++] = finding;
@@ -275,7 +280,8 @@ may_replace(struct verifier *verifier, uint32_t node)
     return false;
 }
 
-/* **Returns** whether a replacement is in the record. */
+/* Orders the replacement of one differing replica, if that is allowed. **Returns** whether a
+ * replacement is in the record. */
 static bool
 replace_one(struct verifier *verifier, const struct comparison *found)
 {
@@ -313,7 +319,8 @@ await_replacement(struct verifier *verifier)
     if (reply.is_answered && reply.result.state == DIGEST_QUARANTINED)
         return;
     const struct comparison found = compare(verifier, ordered.group);
-    /* A node that is down is not quarantined when it starts again. One that is up may still be. */
+    /* Keep waiting for a node that is up but has not answered, because it may still be quarantined.
+     * A node that is down will not be quarantined when it starts again. */
     for (uint32_t i = 0; i < found.replicas.count; i++)
         if (found.replicas.nodes[i] == ordered.node && !reply.is_answered &&
             verify_node_is_up(verifier->admin, ordered.node))
@@ -336,7 +343,7 @@ tend_findings(struct verifier *verifier)
         return;
     const struct verify_finding finding =
         record->findings[verifier->next_finding++ % record->finding_count];
-    /* Two digests may take hours, so they wait until a replacement could follow. */
+    /* Two digests may take hours, so take them only when a replacement could follow. */
     if (finding.node && !may_replace(verifier, finding.node))
         return;
     const struct comparison found = compare(verifier, finding.group);
@@ -376,7 +383,7 @@ begin_pass(struct verifier *verifier)
     }
     if (request > record->request) {
         record->request = request;
-        /* The operator may have fixed the cause. */
+        /* Reset the backoff on a new request, because the operator may have fixed the cause. */
         verifier->retry_ns = verifier->attempt_count = 0;
     }
     record->is_running = true;
@@ -421,7 +428,8 @@ continue_pass(struct verifier *verifier)
         (void)replace_one(verifier, &found);
 }
 
-/* The digest may be what has cost the last leader its office. */
+/* Backs off before resuming a pass, because the digest may be the reason why the previous leader
+ * lost its leadership. */
 static void
 delay_resumption(struct verifier *verifier)
 {

@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* One digest of one Raft group: who has replicas, what they answer, and who differs. */
+/* Takes one digest of one Raft group: lists its replicas, collects their results and finds those
+ * that differ. */
 #include "cluster/admin/internal.h"
 #include "cluster/partition/timeouts.h"
 #include "core/backoff.h"
@@ -28,7 +29,7 @@ verify_next_group(const struct skein_admin *admin, uint32_t from)
     return next;
 }
 
-/* A node is in a configuration twice while its new disk takes the place of the former one. */
+/* Skips duplicates. A node is in a configuration twice while its new disk replaces its old one. */
 static void
 add_node(struct verify_replicas *replicas, uint32_t node)
 {
@@ -102,7 +103,8 @@ verify_judge(const struct digest_result *results, uint32_t count)
         edition = results[i].edition;
         is_tagged |= (edition & DIGEST_TAGGED) != 0;
     }
-    /* Two versions of a service may write one state differently. */
+    /* Do not compare digests of different versions of a service, which may encode the same state
+     * differently. */
     if (is_tagged && outcome.has_mixed_editions && done != largest)
         done = largest = 0;
     /* A replica that has not answered counts against the majority, because it may differ too. */
@@ -124,7 +126,8 @@ ask_any(struct skein_admin *admin, const struct verify_replicas *replicas,
     request.group = replicas->group;
     request.number = admin->verification->bytes_per_second;
     struct verify_reply reply = {0};
-    /* Another node's reply would come while this one is blocked, and the digest be begun again. */
+    /* If the digest may block this node, ask the local replica first. Another node's reply would
+     * arrive while this node is blocked, and the digest would be started again. */
     for (uint32_t i = 0; i < replicas->count && digest_may_block(admin->replica); i++)
         if (replicas->nodes[i] == admin->node)
             verify_call(admin->partitions, &request, &replicas->nodes[i], 1, &reply);
@@ -134,7 +137,8 @@ ask_any(struct skein_admin *admin, const struct verify_replicas *replicas,
     return reply.index;
 }
 
-/* Data nodes may be older than the root's members. */
+/* Starts a digest by ranges, and falls back to a whole digest, because data nodes may run an older
+ * version than the root's members. */
 static uint64_t
 begin(struct skein_admin *admin, const struct verify_replicas *replicas)
 {
@@ -150,7 +154,7 @@ begin(struct skein_admin *admin, const struct verify_replicas *replicas)
 static uint64_t
 patience_ns(const struct skein_admin *admin)
 {
-    /* A replica that has not shown for so long that it is taking the digest is skipped. */
+    /* A replica is skipped if it has not reported for this long that its digest is running. */
     return digest_may_block(admin->replica)
                ? BLOCKED_NS
                : timeouts_ns(node_timeouts(admin->replica, admin->partitions), TIMEOUT_ABANDON);
@@ -162,7 +166,7 @@ is_open(const struct digest_result *result)
     return result->state == DIGEST_WAITING || result->state == DIGEST_RUNNING;
 }
 
-/* Asks the replicas whose results are open. **Returns** whether some still are. */
+/* Polls the replicas that have not finished. **Returns** whether some are still unfinished. */
 static bool
 poll_results(struct skein_admin *admin, const struct verify_replicas *replicas, uint64_t index,
              struct digest_result *results, uint64_t *until_ns)
@@ -175,7 +179,7 @@ poll_results(struct skein_admin *admin, const struct verify_replicas *replicas, 
         if (is_open(&results[i]) && !digest_may_block(admin->replica) &&
             !verify_node_is_up(admin, replicas->nodes[i]))
             results[i].state = DIGEST_MISSED;
-        /* A replica that waits for the next range gives up unless it is asked. */
+        /* Also poll a replica that waits for the next range, because it gives up otherwise. */
         if (!is_open(&results[i]) && results[i].state != DIGEST_PARTIAL)
             continue;
         places[count] = i;
@@ -185,7 +189,8 @@ poll_results(struct skein_admin *admin, const struct verify_replicas *replicas, 
                 nodes, count, replies);
     for (uint32_t i = 0; i < count; i++) {
         struct digest_result *result = &results[places[i]];
-        /* It has not applied the command for this range yet. */
+        /* Ignore a result for an earlier range: the replica has not applied this range's command
+         * yet. */
         if (replies[i].result.state == DIGEST_PARTIAL && replies[i].result.range < result->range)
             replies[i].is_answered = false;
         if (replies[i].is_answered)
@@ -215,7 +220,8 @@ await_results(struct skein_admin *admin, const struct verify_replicas *replicas,
     return true;
 }
 
-/* **Returns** whether some replica has more rows. One that has ended before the others differs. */
+/* Prepares the results for the next range. **Returns** whether some replica has more rows. A
+ * replica whose rows end before the others' will count as differing. */
 static bool
 reopen_partial(struct digest_result *results, uint32_t count, uint32_t range)
 {
@@ -243,7 +249,7 @@ verify_compare(struct skein_admin *admin, const struct verify_replicas *replicas
         return (struct verify_outcome){0};
     for (uint32_t range = 1; reopen_partial(results, replicas->count, range); range++) {
         const struct verify_request next = {VERIFY_BEGIN_RANGE, .index = index, .range = range};
-        /* An election must not cost hours of work. */
+        /* Retry for a while, so that an election does not waste hours of work. */
         uint64_t until_ns =
             timeouts_deadline(node_timeouts(admin->replica, admin->partitions), TIMEOUT_ABANDON);
         while (!goes_on(arg) || ask_any(admin, replicas, next) == 0)

@@ -8,11 +8,11 @@
 #include "replica/compat/oldest.h"
 #include "replica/membership/identity.h"
 
-/* The answer comes on a connection that the peer must dial first. A node that is down delays the
- * start by this much, once. */
+/* How long to wait for the peers' answers, each of which needs a connection that the peer must dial
+ * first. A node that is down delays the start by this much, once. */
 #define ASK_NS (3 * SECOND_NS)
 
-/* Release 0.2.0 takes any question to the node as a call for a partition that it does not lead. A
+/* Release 0.2.0 treats any question to the node as a call for a partition that it does not lead. A
  * later node answers like that only while it is stopping. */
 int
 compat_reply_status(const struct partition_call *call, int status)

@@ -61,14 +61,16 @@ struct transfer_source {
     struct replica *replica;
     struct transfer_request request;
     bool is_captured;
-    /* If `capture` sets it, the source fails when it pins too much. */
+    /* If `capture` sets this, the source fails when its snapshot pins too much memory or disk
+     * space. */
     struct state_pin *pin;
 
     /* The rest is private. */
     struct skein_list link;
     struct transfer_sources *sources;
     uint64_t id, asked_ns;
-    /* The bytes that are not acknowledged begin at `offset`. A READ was given the first of them. */
+    /* The unacknowledged bytes, which begin at `offset`. The last READ got the first `given_bytes`
+     * of them. */
     struct wire_writer waiting;
     uint64_t offset;
     size_t given_bytes;
@@ -98,8 +100,8 @@ int transfer_serve(struct transfer_sources *sources, struct partition_shard *sha
                    struct replica *replica, struct bytes request, struct wire_writer *reply,
                    uint64_t deadline_ns) SKEIN_MUST_CHECK;
 
-/* transfer_offer - queue these bytes, and suspend while a window of them waits. **Returns** 0;
- * -SKEIN_ETIMEDOUT if it is gone; -SKEIN_ECANCELED. */
+/* transfer_offer - queue these bytes, and suspend while a full window of bytes is unsent.
+ * **Returns** 0; -SKEIN_ETIMEDOUT if the reader is gone; -SKEIN_ECANCELED. */
 int transfer_offer(struct transfer_source *source, const void *data, size_t count) SKEIN_MUST_CHECK;
 
 /* ---- the asking node ---- */
@@ -113,15 +115,16 @@ struct transfer_fetch {
     bool is_stale;       /* needs no leaders, and takes no snapshot; only on shard 0 */
     /* Called between requests; an error, which must set `why`, ends the fetch. It may be NULL. */
     int (*tick)(struct transfer_fetch *fetch);
-    /* If it is set, the partitions of a snapshot go to it as they arrive, and leave the temporary
-     * file empty. It fails as `tick` does. */
+    /* If this is set, it receives the partitions of a snapshot as they arrive, and the temporary
+     * file stays empty. It reports errors as `tick` does. */
     int (*pass)(struct transfer_fetch *fetch, const void *data, size_t count);
     char *why; /* 512 bytes; set only by failures that a retry cannot fix */
 
     /* The offset and length of the current partition in the temporary file. */
     uint64_t begin, bytes;
     int file;
-    /* What `pass` has got of the current partition. A spare source must begin with the same. */
+    /* The bytes of the current partition that `pass` has received. A spare source must begin with
+     * the same bytes. */
     uint64_t passed_bytes;
     uint32_t passed_crc, repeated_crc;
     struct progress_task task;

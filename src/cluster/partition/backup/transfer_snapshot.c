@@ -23,10 +23,12 @@
 #include "replica/txn/txn_snapshot.h"
 #include "skein/shard.h"
 
-/* It does not follow the link, because a source of an older release waits for a fixed time. */
+/* The interval between KEEP requests. It does not scale with the link's round trip, because a
+ * source of an older release waits for a fixed time. */
 #define KEEP_GAP_NS (2 * SECOND_NS)
-#define STALL_NS_MAX UINT64_C(3000000000) /* of the fault point in capture_all */
-/* The waits for checkpoints double, so this many take about a quarter of an hour. */
+#define STALL_NS_MAX UINT64_C(3000000000) /* the longest stall that capture_all injects */
+/* The waits for checkpoints double each time, so this many waits take about a quarter of an
+ * hour. */
 #define WAIT_COUNT_MAX 7u
 
 /* A partition's first source, and its spare. A source without a node does not exist. */
@@ -125,7 +127,7 @@ list_partitions(struct transfer_fetch *fetch, const struct partition_map *map, u
     return snapshot;
 }
 
-/* Another node that is up and keeps its replica, or 0. */
+/* Returns another node that is up and has a replica that is not leaving, or 0. */
 static uint32_t
 choose_spare(struct partition_shard *shard, const struct transfer_part *first)
 {
@@ -203,7 +205,8 @@ prepare_all(struct transfer_snapshot *snapshot, uint32_t wait_count)
         rc = skein_spawn(&snapshot->scope, "backup-keeper", keeper_main, snapshot,
                          SKEIN_STACK_LARGE);
     /* A source may have to wait for a checkpoint that is being written, or for another backup. That
-     * backup may be waiting for this one elsewhere, so both give way after a random time. */
+     * backup may be waiting for this one elsewhere, so each abandons its attempt after a random
+     * time. */
     uint64_t until_ns = skein_deadline_in(
         (timeouts_ns(partition_timeouts(snapshot->fetch->shard), TIMEOUT_COMMIT) +
          skein_random() % timeouts_ns(partition_timeouts(snapshot->fetch->shard), TIMEOUT_COMMIT))
@@ -300,7 +303,8 @@ transfer_snapshot_fetch_next(struct transfer_fetch *fetch, uint32_t slot, uint32
     uint32_t first = copies[0].node == snapshot->silent_node;
     for (uint32_t turn = 0; turn < COPY_COUNT && rc < 0; turn++) {
         uint32_t i = (first + turn) % COPY_COUNT;
-        const struct transfer_part part = copies[i]; /* the keeper may forget it meanwhile */
+        /* keeper_main may clear the source meanwhile. */
+        const struct transfer_part part = copies[i];
         /* A source answers a READ within half a second. After this long, its spare is used instead.
          */
         uint64_t silent_ns =

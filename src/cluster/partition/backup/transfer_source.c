@@ -38,7 +38,7 @@ transfer_sources_init(struct transfer_sources *sources, const struct transfer_so
 static int
 await_reader(struct transfer_source *source)
 {
-    /* The reader asks without pause, so after this much silence it is gone. */
+    /* The reader sends requests without pause, so after this much silence it is gone. */
     uint64_t until_ns =
         source->asked_ns + timeouts_ns(replica_timeouts(source->replica), TIMEOUT_ABANDON);
     if (source->closed || skein_now_ns() >= until_ns)
@@ -51,7 +51,7 @@ await_reader(struct transfer_source *source)
     return source->pin && !source->finished ? state_pin_check(source->pin, source->offset) : 0;
 }
 
-/* How much to have ready for the next READ. */
+/* How many bytes to have ready for the next READ. */
 static size_t
 ahead_bytes(const struct transfer_source *source)
 {
@@ -124,7 +124,8 @@ source_main(void *arg)
     struct transfer_sources *sources = source->sources;
     source->failure = produce(source);
     source->finished = true;
-    /* The room is needed now, and not when the reader next asks. */
+    /* Close at once if space ran out, because it must be freed now and not at the reader's next
+     * request. */
     source->closed |=
         source->pin && (source->failure == -ENOSPC || source->failure == -SKEIN_ENOMEM);
     skein_wake_all(&sources->changed);
@@ -235,8 +236,8 @@ read_piece(struct transfer_source *source, uint64_t offset, struct wire_writer *
     return source->failure == -SKEIN_ECANCELED ? -SKEIN_ENOTFOUND : source->failure;
 }
 
-/* Also closes the source. The asking node sends no CLOSE after a failure, and its retries would
- * reach SOURCE_COUNT_MAX. */
+/* Returns the source's failure, and closes the source. The asking node sends no CLOSE after a
+ * failure, and its retries would otherwise reach SOURCE_COUNT_MAX. */
 static int
 report_failure(struct transfer_source *source)
 {
@@ -281,7 +282,8 @@ transfer_serve(struct transfer_sources *sources, struct partition_shard *shard, 
         return serve_open(sources, shard, id, replica, op, &in, reply, deadline_ns);
     uint64_t source_id = wire_get_u64(&in), offset = op == TRANSFER_READ ? wire_get_u64(&in) : 0;
     int rc = wire_done(&in) && op >= TRANSFER_READ && op <= TRANSFER_CLOSE ? 0 : -SKEIN_EPROTO;
-    /* This also applies the backup's lock here, so the state is the one under that lock. */
+    /* Catching up also applies the backup's lock on this replica, so the captured state is the
+     * state under that lock. */
     if (rc == 0 && op == TRANSFER_CAPTURE)
         rc = catch_up(shard, id, replica, deadline_ns);
     if (rc < 0)
@@ -290,8 +292,8 @@ transfer_serve(struct transfer_sources *sources, struct partition_shard *shard, 
     while (rc == 0) {
         /* Look the source up each time, because it may have ended during the wait. */
         struct transfer_source *source = find_source(sources, source_id);
-        /* This node may have got a new replica since PREPARE. The source's own is then closing,
-         * and it is not the one that has caught up. */
+        /* This node may have got a new replica since PREPARE. The source's replica is then closing,
+         * and is not the replica that has caught up. */
         if (source && op == TRANSFER_CAPTURE && source->replica != replica)
             return -SKEIN_ENOTFOUND;
         audit_act_if(source && op == TRANSFER_CAPTURE && !source->is_wanted, AUDIT_ACT_VOUCHES,

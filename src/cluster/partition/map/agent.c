@@ -9,8 +9,8 @@
  *          u8 election rank | u8 no leader has answered this process yet | its room (room.h)
  *   reply: u8 is leader | u16 count x u16 silent node | a newer map, or a delta (delta.h)
  *
- * A poll that ends before the room comes from a release that is too old, and the leader refuses it.
- * So the node counts as down, and gets no replicas.
+ * A poll that ends before the field "room" comes from a release that is too old, and the leader
+ * refuses it. So the node counts as down, and gets no replicas.
  */
 #include <errno.h>
 #include <stdio.h>
@@ -93,7 +93,8 @@ keep_main(void *arg)
         struct wire_writer out = {0};
         kept = shard->map->epoch;
         partition_map_encode(&out, shard->map);
-        /* Shard 0 may have learnt it from a call of its own. */
+        /* Spread the map first, because shard 0 may have got it from a call that the other shards
+         * did not see. */
         spread(host, bytes_borrow(out.data, out.count));
         keep(host, bytes_borrow(out.data, out.count));
         succession_keep(host);
@@ -135,7 +136,8 @@ partition_node_is_up(const struct partition_shard *shard, uint32_t node)
         is_silent |= host->silent[i] == node;
     if (!shard->map || skein_now_ns() < host->silent_until_ns)
         return !is_silent;
-    /* Partitions serve without the root, and their clients must not be sent to a dead node. */
+    /* Without a recent answer from the root, judge by the mesh connection. Partitions serve without
+     * the root, and their clients must not be sent to a dead node. */
     const struct mesh_peer *peer = mesh_peer(host->shards[0], node);
     if (!mesh_connected(host->shards[0], node))
         return !is_silent && !peer->queues[0].has_failed;
@@ -185,7 +187,8 @@ take_reply(struct partition_host *host, const struct partition_map *base, struct
     return leads;
 }
 
-/* The cluster has answered, so this node has its name right. A failed write is tried again. */
+/* Writes the owner record once the cluster has answered, which proves that this node has the right
+ * cluster name. A failed write is tried again after the next poll. */
 static void
 record_owner(struct partition_host *host)
 {
@@ -243,12 +246,13 @@ poll_main(void *arg)
 
 struct description {
     struct partition_node said;
-    struct skein_public_key admitted_key; /* the listed one when the poll came */
+    struct skein_public_key admitted_key; /* the key that the map listed when the poll arrived */
     bool may_join;
 };
 
-/* The root's member list decides the address and key of its members. A data node's listed key may
- * name its successor, unless it has been replaced since it admitted the poll. */
+/* Updates a node's entry in the map from its poll. The root's member list decides the address and
+ * key of members. A data node may announce a new key, unless the key that admitted its poll has
+ * been replaced since. */
 static int
 edit_described(struct partition_map *map, void *arg)
 {
@@ -257,10 +261,12 @@ edit_described(struct partition_map *map, void *arg)
     struct partition_node *node = partition_map_node(map, said->peer.node);
     if (node && !skein_public_key_equal(&node->peer.key, &description->admitted_key))
         said->peer.key = node->peer.key;
-    /* It was attached, but started without --data-node. With replicas it could be neither kind. */
+    /* Refuse a node that was attached but started without --data-node. If it got replicas, it could
+     * serve neither as a data node nor as a member. */
     if (node && partition_node_is_only_attached(node) && (said->flags & PARTITION_NODE_ROOT))
         return -SKEIN_ENOLEADER;
-    /* A node that is about to become a member describes no address either. */
+    /* A node that is about to become a member counts as one, because its poll has no address
+     * either. */
     bool is_member = node && ((node->flags | said->flags) & PARTITION_NODE_ROOT);
     uint8_t no_data = said->flags & PARTITION_NODE_NO_DATA;
     if (node && strcmp(node->zone, said->zone) == 0 && strcmp(node->client, said->client) == 0 &&
@@ -276,7 +282,8 @@ edit_described(struct partition_map *map, void *arg)
     /* The controller would notice the newcomer, but the map must not look settled meanwhile. */
     if (!no_data && (!node || (node->flags & PARTITION_NODE_NO_DATA)))
         map->rebalancing |= !map->policy.manual;
-    /* Its replicas may now share a zone with others of their partitions. */
+    /* After a change of zone, the node's replicas may share a zone with other replicas of their
+     * partitions. */
     if (node && strcmp(node->zone, said->zone) != 0 && partition_map_holds(map, said->peer.node))
         map->rebalancing |= !map->policy.manual;
     if (!node && !(node = partition_map_add_node(map, said->peer.node)))
@@ -290,9 +297,9 @@ edit_described(struct partition_map *map, void *arg)
     return 1;
 }
 
-/* Release 0.6.0 cannot read a map in which a node has no address. So the first such node comes only
- * by an operation that has asked every node, and until then a data node keeps its listed address.
- */
+/* Keeps a data node's listed address until the map has some node without an address. Release 0.6.0
+ * cannot read such a map, so only an operation that has checked every node may add the first such
+ * node. */
 static void
 keep_needed_address(const struct partition_map *map, const struct replica_peer *listed,
                     struct replica_peer *said)
@@ -306,7 +313,8 @@ keep_needed_address(const struct partition_map *map, const struct replica_peer *
     memcpy(said->host, listed->host, sizeof said->host);
 }
 
-/* The root is asked for its current map only if this member's own needs the edit. */
+/* Tries the edit on a copy of this member's map first, and asks the root for the current map only
+ * if something would change. */
 static int
 record_description(struct partition_shard *shard, struct description *description,
                    uint64_t deadline_ns)
@@ -318,7 +326,8 @@ record_description(struct partition_shard *shard, struct description *descriptio
     const struct partition_options *options = &shard->host->options;
     description->admitted_key = copy.peer.key;
     keep_needed_address(shard->map, &copy.peer, &description->said.peer);
-    /* An outdated map admits a node that was detached since, and its poll must not attach it. */
+    /* Only a node that this map does not list may join. An outdated map admits a node that was
+     * detached since, and its poll must not attach it again. */
     description->may_join = !listed && options->hooks->admit;
     int rc = listed ? edit_described(&one, description) : 1;
     return rc <= 0 ? rc : partition_update(shard, edit_described, description, deadline_ns);
@@ -339,7 +348,7 @@ remember_map(struct partition_host *host)
     *slot = map;
 }
 
-/* As a delta, if the map of @base_epoch is still here. */
+/* Appends the current map, as a delta if the map of @base_epoch is still cached. */
 static void
 put_map(struct partition_host *host, uint32_t base_epoch, struct wire_writer *reply)
 {
@@ -375,7 +384,7 @@ agent_answer_poll(struct partition_host *host, uint32_t from, struct bytes reque
     bool takes_delta = wire_get_u8(&in);
     if (leads && !controller_heard(host, from, &in)) {
         (void)!skein_sleep(until_ns < deadline_ns ? until_ns
-                                                  : deadline_ns); /* it retries at once */
+                                                  : deadline_ns); /* the node would retry at once */
         return -SKEIN_EFORMAT;
     }
     remember_map(host);

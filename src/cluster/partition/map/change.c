@@ -17,7 +17,7 @@
 struct edit {
     struct partition_host *host;
     struct reservations reservations;
-    int read_status; /* of those */
+    int read_status; /* the result of reading the reservations */
     const struct partition_order *order;
     bool has_keys, promotes_learners;
     const char *objection;
@@ -92,7 +92,7 @@ attach(struct partition_map *map, const struct replica_peer *peer, bool has_keys
         if ((node->flags & (PARTITION_NODE_ROOT | PARTITION_NODE_GONE)) ||
             !roster_same_place(&node->peer, peer))
             return "another node has this number";
-        node->peer.key = peer->key; /* this is how a lost key is replaced */
+        node->peer.key = peer->key; /* attaching again replaces a lost key */
         return NULL;
     }
     if (!(node = partition_map_add_node(map, peer->node)))
@@ -122,7 +122,8 @@ has_bound(const struct partition_map *map, const struct partition_bound *at)
            (map->split.pending && partition_bound_compare(&map->split.child.start, at) == 0);
 }
 
-/* A reservation stores the map again. So one that this misses fails the edit's compare-and-swap. */
+/* Making a reservation also stores the map again. So if this read misses a reservation, the edit's
+ * compare-and-swap fails. */
 static int64_t
 read_reservations(void *arg)
 {
@@ -161,14 +162,15 @@ split(struct edit *edit, struct partition_map *map, struct partition *partition)
     return objection;
 }
 
-/* Partitioning cannot be undone, so no first map is stored whose first split cannot begin. */
+/* Refuses a first map whose first split could not begin, because partitioning cannot be undone. */
 static const char *
 check_first_split(struct edit *edit, const struct partition_map *map)
 {
     struct partition_forecast forecast = {0};
     struct partition_map *trial = mem_alloc(sizeof *trial);
     struct partition_load load = measure_ask(edit->host, map);
-    /* With only the root's groups, a plan changes no partition and no node. */
+    /* A shallow copy is safe, because with only the root's Raft groups a plan changes no partition
+     * and no node. */
     skein_assert(map->count == map->home_count);
     *trial = *map;
     (void)partition_plan_forecast(trial, NULL, &load, &forecast);
@@ -251,7 +253,7 @@ refuse_source(struct edit *edit, const char *problem, const struct replica_repor
                   problem, best->node, replica_report_state_name(best->state), best->last_index);
 }
 
-/* Decides by what the replicas hold which node the partition continues on. */
+/* Chooses, from the replicas' reports, the node on which the recovered partition continues. */
 static int
 choose_source(struct edit *edit, const struct replica_reports *replica_reports, uint32_t asking)
 {
@@ -271,7 +273,8 @@ choose_source(struct edit *edit, const struct replica_reports *replica_reports, 
             "node %u could not read what it holds, probably for lack of memory or files; try "
             "again, or name another node to recover from",
             replica_reports->failed_node);
-    /* An unlisted directory is out of date, and is kept in any case. */
+    /* An unlisted directory does not prevent an empty recovery, because it is out of date and is
+     * kept in any case. */
     if (node == 0)
         return has_listed_data ? refuse_source(edit, "the partition is not lost", best) : 0;
     const struct replica_report *chosen =
@@ -294,7 +297,8 @@ choose_source(struct edit *edit, const struct replica_reports *replica_reports, 
     return 0;
 }
 
-/* A recovery from a halted replica leaves its entry out, which is the last resort. */
+/* Refuses to recover from a halted replica if another replica has applied the fatal entry. Such a
+ * recovery drops that entry, so it is the last resort. */
 static int
 check_fatal_entry(struct partition_shard *shard, struct edit *edit,
                   const struct replica_reports *replica_reports)
@@ -324,7 +328,7 @@ prepare_recovery(struct partition_shard *shard, struct edit *edit)
     const struct partition *partition = partition_map_find(map, edit->order->partition);
     struct replica_reports replica_reports = {0};
     int rc = 0;
-    /* Otherwise the edit has the objection. */
+    /* For any other partition, apply reports why it cannot be recovered. */
     if (partition && !partition_is_home(map, partition) && !partition_is_child(map, partition)) {
         replica_reports_collect(shard, map, partition->id, &replica_reports);
         rc = choose_source(edit, &replica_reports, shard->node);
@@ -359,7 +363,8 @@ probe(struct partition_shard *shard, struct edit *edit, uint64_t deadline_ns)
     return -SKEIN_EREFUSED;
 }
 
-/* Attaching a node again replaces its key, so an outdated command would lock it out. */
+/* Refuses to attach a running node with a different key. Attaching replaces the key, so an outdated
+ * command would lock the node out. */
 static int
 check_key(struct partition_shard *shard, struct edit *edit)
 {

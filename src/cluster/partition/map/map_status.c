@@ -89,18 +89,20 @@ partition_lacks_majority(struct partition_shard *shard, const struct partition_s
     return 2 * down_count >= voter_count;
 }
 
-/* A replica that is idle, or has no vote, goes on naming a leader that has lost its majority. */
+/* Whether the local replica's idea of the leader can be trusted. A replica that is idle or has no
+ * vote keeps naming a leader that has lost its majority. */
 static bool
 knows_leader(struct partition_shard *shard, const struct partition_summary *summary)
 {
-    /* Beside an empty replica, the summary's leader is only a guess from the map. */
+    /* If the local replica is still empty, the summary's leader is only a guess from the map. */
     struct replica *replica = partition_local(shard, summary->id);
     return replica && replica_phase(replica) != REPLICA_FORMING && summary->leader &&
            partition_node_is_up(shard, summary->leader) &&
            !partition_lacks_majority(shard, summary);
 }
 
-/* A partition that has just answered is only changing its leader, and is not unavailable. */
+/* Waits to learn the leader, because a partition that has just answered is only changing its
+ * leader, and must not be shown as unavailable. */
 static uint32_t
 await_leader(struct partition_shard *shard, const struct partition *partition, uint64_t until_ns)
 {
@@ -123,7 +125,7 @@ ask_leaders(struct partition_shard *shard, struct partition_map *map, partition_
             calls[count++] = (struct partition_call){.op = PARTITION_GENERATION,
                                                      .partition = map_status->partitions[i].id,
                                                      .call.kind = REPLICA_READ};
-    /* This allows a second attempt when the first replica is silent. */
+    /* This timeout allows a second attempt when the first replica is silent. */
     uint64_t until_ns = timeouts_deadline(partition_timeouts(shard), TIMEOUT_ROUND);
     partition_call_all(shard, calls, count, until_ns);
     for (uint32_t i = 0, at = 0; at < count; i++) {
@@ -169,7 +171,8 @@ describe_nodes(struct partition_shard *shard, const struct partition_map *map,
     }
 }
 
-/* A node that is down shows by itself and may stay so. One that has just restarted is still up. */
+/* A node that is down does not count as catching up, because it is reported separately and may stay
+ * down. A node that has just restarted still counts as up. */
 static bool
 is_catching_up(struct partition_map *map, const struct partition_map_status *map_status,
                const struct replica_report *replica_report)
@@ -177,18 +180,19 @@ is_catching_up(struct partition_map *map, const struct partition_map_status *map
     const struct partition_node *node = partition_map_node(map, replica_report->node);
     if (!replica_report_is_listed(replica_report))
         return false;
-    /* The map has yet to hear of a new member, which will get its share. */
+    /* The map does not list this new member yet, which will get its share of the partitions. */
     if (!node)
         return true;
     if (replica_report->state == REPLICA_REPORT_UNKNOWN)
         return !(node->flags & PARTITION_NODE_GONE) && map_status->nodes[node - map->nodes].is_up;
     if (replica_report->state != REPLICA_REPORT_CURRENT)
         return true;
-    /* The map has yet to hear of its promotion. */
+    /* The node votes in the root, but the map does not show its promotion yet. */
     if (replica_report->is_root && replica_report->partition == 0 &&
         replica_report_votes(replica_report) && (node->flags & PARTITION_NODE_LEARNER))
         return true;
-    /* Or of the demotion of a node that holds nothing, and will get a learner's copies. */
+    /* The map does not yet show the demotion of a node that holds nothing, and that will get a
+     * learner's copies. */
     if (replica_report->is_root && replica_report->partition == 0 &&
         !replica_report_votes(replica_report) && partition_node_may_vote(node) &&
         !partition_map_votes(map, node->peer.node))
@@ -219,7 +223,8 @@ awaits_replica(struct partition_map *map, const struct partition_map_status *map
     return !map->policy.manual && held_count < wanted && held_count < active_count;
 }
 
-/* A partition without a leader shows by itself and may stay so. */
+/* Partitions without a leader are skipped, because they are reported separately and may stay
+ * leaderless. */
 static void
 note_catching_up(struct partition_map *map, struct partition_map_status *map_status)
 {
@@ -299,7 +304,8 @@ partition_map_status_fully(struct partition_shard *shard, uint32_t partition,
                     partition, NULL, NULL, out);
     const struct replica_report *best =
         partition == REPLICA_REPORTS_ALL ? NULL : replica_reports_best(&out->replica_reports, 0);
-    /* Only the nodes of the map were asked, and an old map may lack the one with the best. */
+    /* Name the best node only if the map is current. Only the map's nodes were asked, and an old
+     * map may lack the node with the best replica. */
     bool has_asked_all = out->current && !out->replica_reports.failed_node;
     out->best_node = best && !best->is_root && has_asked_all ? best->node : 0;
 }

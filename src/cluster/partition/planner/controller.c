@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * On the root's leader: keep the map's nodes in step with the root's members, and store what
- * the planner decides. All its progress is in the map, so a new leader goes on.
+ * On the root's leader: keep the map's nodes in step with the root's members, and store what the
+ * planner decides. All its progress is in the map, so a new leader can continue.
  */
 #include <stdio.h>
 #include <string.h>
@@ -20,9 +20,10 @@
 
 /* The rates of requests need this long to show the effect of a change of the map. */
 #define CALM_NS (10 * SECOND_NS)
-/* A node needs this long to free what the last step has left, and to report that. */
+/* A node needs this long to free the space that the last step has released, and to report that. */
 #define FREE_NS (2500 * MS_NS)
-/* An operator who moves to another region has this long between promoting and demoting. */
+/* Spare copies are kept this long, so that an operator who moves to another region has time between
+ * promoting the new nodes and demoting the old ones. */
 #define SPARE_COPIES_NS (300 * SECOND_NS)
 
 struct controller {
@@ -30,8 +31,9 @@ struct controller {
     struct partition_backoff backoff;
     uint64_t calm_since_ns; /* when the map last changed */
     uint32_t calm_epoch;
-    bool has_started_node;                                  /* since the last decision */
-    struct partition_room rooms[SKEIN_PARTITION_NODES_MAX]; /* by place among the sightings */
+    bool has_started_node; /* a node has started since the last decision */
+    /* Indexed like the detector's sightings. */
+    struct partition_room rooms[SKEIN_PARTITION_NODES_MAX];
     struct partition_pressure pressures[SKEIN_PARTITION_NODES_MAX]; /* likewise */
 };
 
@@ -97,7 +99,8 @@ controller_close(struct partition_host *host)
     mem_free(host->controller);
 }
 
-/* A node that is a learner only in passing has hardly begun to get its copies. */
+/* Whether @node has a complete non-voting copy. A node that is a learner only temporarily has
+ * hardly begun to get its copies. */
 static bool
 has_finished_copy(const struct partition_map *map, uint32_t node)
 {
@@ -109,7 +112,8 @@ has_finished_copy(const struct partition_map *map, uint32_t node)
     return false;
 }
 
-/* A change of members may make a node a learner only in passing, which must move no replica. */
+/* Copies the members' learner roles into the map. A voter that is a learner only temporarily,
+ * during a membership change, is ignored so that no replica moves. */
 static bool
 follow_votes(struct partition_map *map, const struct replica *root)
 {
@@ -150,7 +154,7 @@ follow_roster(struct partition_map *map, const struct replica *root)
     for (const struct replica_peer *peer = roster->peers; peer < roster->peers + roster->count;
          peer++) {
         struct partition_node *node = partition_map_add_node(map, peer->node);
-        /* A witness cannot read the map, so it never describes itself. */
+        /* Flag a witness here, because it cannot read the map and so never describes itself. */
         uint8_t flags =
             PARTITION_NODE_ROOT |
             (replica_assignment(root, peer->node).is_witness ? PARTITION_NODE_NO_DATA : 0);
@@ -254,8 +258,8 @@ follow_pressures(struct partition_host *host, const struct partition_map *map,
     return has_recovered;
 }
 
-/* A partition that has lost a node may have no leader to report it, and must not hold up the rest.
- */
+/* Whether some partition has yet to report its measures. A partition that has lost a node is
+ * ignored, because it may have no leader to report, and must not hold up the rest. */
 static bool
 lacks_measure(const struct partition_map *map, const uint8_t *health,
               const struct partition_load *load)
@@ -272,7 +276,7 @@ lacks_measure(const struct partition_map *map, const uint8_t *health,
     return false;
 }
 
-/* **Ownership**: partition_load_deinit. */
+/* Gathers the planner's input. **Ownership**: partition_load_deinit. */
 static struct partition_load
 load_of(struct partition_host *host, const struct partition_map *map, const uint8_t *health)
 {
@@ -375,10 +379,12 @@ decide(struct partition_host *host, struct partition_map *map)
     return changed;
 }
 
-/* A new node that has turned out to be a witness has RAFT_WITNESS in @roles.
+/*
+ * A new node that has turned out to be a witness has RAFT_WITNESS in @roles.
  *
  * As drain does, this refuses to leave fewer nodes than each partition is to have copies. A node
- * that is down or reserved is no copy anyway, and must not stand in the way of its replacement. */
+ * that is down or reserved provides no copy anyway, and must not block its own replacement.
+ */
 static bool
 leaves_too_few(const struct replica *root, const struct partition_map *map, const uint8_t *health,
                const struct roster *wanted, const uint8_t *roles, char out_why[512])
@@ -396,12 +402,14 @@ leaves_too_few(const struct replica *root, const struct partition_map *map, cons
                  !roster_find(wanted, node->peer.node))
             leaving = node->peer.node;
     }
-    /* The map hears of a new member, and of its vote, only after the root has it. */
+    /* Count members by @wanted, because the map learns of a new member and its vote only after the
+     * root does. */
     for (uint32_t i = 0; i < wanted->count; i++) {
         const struct partition_node *node = partition_map_node(map, wanted->peers[i].node);
         bool is_barred = node && (node->flags & (PARTITION_NODE_DRAINING | PARTITION_NODE_NO_DATA));
         remaining_count += roles[i] == RAFT_VOTER && !is_barred;
-        /* A copy on every node allows fewer nodes, but nobody asks for that by adding one. */
+        /* The policy of a copy on every node would allow fewer nodes, but an operator who adds a
+         * node that turns out to be a witness did not intend that. */
         if (roles[i] == RAFT_WITNESS && wanted_count == 0)
             wanted_count = present_count < 3 ? present_count : 3;
     }

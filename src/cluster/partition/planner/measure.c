@@ -1,8 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
  * What a node tells the planner: the measures of the partitions that it leads (load.h), and its
- * room (room.h). Both come with each poll. An operator's order is checked on the node that takes
- * it, and perhaps before there is a map, so that node asks:
+ * available space (room.h). Both come with each poll. An operator's order is checked on the node
+ * that takes it, and perhaps before there is a map, so that node asks:
  *
  *   request to ASK_ROOM: empty        reply: the report | the room
  */
@@ -17,7 +17,8 @@
 
 /* The root keeps a measure for five seconds (load.c), and a poll leaves every second. */
 #define DORMANT_REPORT_NS (2500 * MS_NS)
-/* A table on disk may have much garbage, or many changes that are not written yet. */
+/* Bounds on the measured ratio of stored size to data size, because a table on disk may have much
+ * garbage, or many changes that are not written yet. */
 #define PERCENT_MAX 300u
 #define PERCENT_ON_DISK_MIN 100u
 
@@ -48,7 +49,8 @@ measure_bytes(const struct partition_host *host, struct replica *replica)
     return hooks->count_bytes(replica);
 }
 
-/* A partition that is still dropping the other half's keys would seem to need another split. */
+/* A partition that is still dropping the other half's keys (not @is_settled) is not reported,
+ * because it would seem to need another split. */
 static void
 measure_replica(struct measuring *measuring, uint32_t id, struct replica *replica, bool is_settled)
 {
@@ -100,7 +102,8 @@ measure_shard(void *arg)
     return 0;
 }
 
-/* The history and held logs give way to a copy, and a copy gives way before writes do. */
+/* The history and retained logs are deleted to make space for a new replica, so they count as
+ * available. A part of the reserve is kept, so that a copy fails before writes do. */
 uint64_t
 measure_disk_room(const struct partition_host *host)
 {

@@ -5,7 +5,8 @@
 #include "base/wire.h"
 
 /*
- * A node's room for splits and moves, as it reports it (docs/design/0045-partitions.md). Pure.
+ * A node's available space ("room") for splits and moves, as it reports it
+ * (docs/design/0045-partitions.md). Pure.
  *
  *   u8 flags (1 on disk, 2 divides, 4 evicts) | u16 percent | u64 held | u64 limit | u64 memory |
  *   u64 disk
@@ -16,19 +17,19 @@
 #define PARTITION_REASON_BYTES 240
 
 struct partition_room {
-    bool is_known;        /* the node has reported it */
-    bool is_on_disk;      /* it keeps the data there, and not in memory */
-    bool divides;         /* a split gives each child only its own keys */
-    bool evicts;          /* at its limit, instead of refusing writes; from release 0.7.0 on */
-    uint16_t percent;     /* what its store takes for 100 bytes of data; 0 if it cannot tell */
+    bool is_known;    /* the node has reported it */
+    bool is_on_disk;  /* it keeps the data on disk, and not in memory */
+    bool divides;     /* a split gives each child only its own keys */
+    bool evicts;      /* it evicts at its limit instead of refusing writes; since release 0.7.0 */
+    uint16_t percent; /* the bytes that its store uses for 100 bytes of data; 0 if unknown */
     uint64_t held_bytes;  /* the data of all its replicas */
     uint64_t limit_bytes; /* if its store takes more, it evicts or refuses writes; 0: no limit */
-    uint64_t memory_bytes, disk_bytes; /* what copies may still take */
+    uint64_t memory_bytes, disk_bytes; /* the space that new replicas may still take */
 };
 
 /* What a node is short of. */
 struct partition_lack {
-    uint64_t bytes; /* 0: nothing */
+    uint64_t bytes; /* the amount that is missing; 0 if nothing is */
     uint32_t node, partition;
     enum { PARTITION_LACKS_MEMORY, PARTITION_LACKS_DISK, PARTITION_LACKS_LIMIT } resource;
     bool is_for_split;
@@ -38,8 +39,8 @@ struct partition_lack {
 void partition_room_encode(struct wire_writer *out, const struct partition_room *room);
 /* partition_room_decode - the room is unknown if @in ends too early. */
 struct partition_room partition_room_decode(struct wire_reader *in);
-/* partition_room_lack - for @count equal copies that together take @stored_bytes in the node's
- * store. */
+/* partition_room_lack - what the node lacks for @count equal copies that together take
+ * @stored_bytes in its store. */
 struct partition_lack partition_room_lack(const struct partition_room *room, uint64_t stored_bytes,
                                           uint32_t count);
 /* partition_room_capacity - how much the node's store can take in all, if it has @stored_bytes now.

@@ -47,15 +47,15 @@ struct ask_replies {
     uint32_t count;
 };
 
-/* ask_all - ask @nodes concurrently. A node that is down or hangs makes it wait until
- * @deadline_ns, but keeps no other from answering.
- * **Returns** a reply for each, in their order. **Ownership**: ask_replies_deinit. */
+/* ask_all - ask @nodes concurrently. A node that is down or hangs makes it wait until @deadline_ns,
+ * but does not delay the other nodes' answers. **Returns** a reply for each, in their order.
+ * **Ownership**: ask_replies_deinit. */
 struct ask_replies ask_all(struct partition_shard *shard, const struct node_list *nodes,
                            enum ask_service service, struct bytes body, uint64_t deadline_ns);
 /* ask_replies_find - **Returns** NULL if @node was not asked. */
 const struct ask_reply *ask_replies_find(const struct ask_replies *replies, uint32_t node);
 void ask_replies_deinit(struct ask_replies *replies);
-/* ask_one - **Ownership**: bytes_unref of the reply's body. */
+/* ask_one - like ask_all, for one node. **Ownership**: bytes_unref of the reply's body. */
 struct ask_reply ask_one(struct partition_shard *shard, uint32_t node, enum ask_service service,
                          struct bytes body, uint64_t deadline_ns);
 
@@ -66,17 +66,19 @@ struct ask_reply ask_one(struct partition_shard *shard, uint32_t node, enum ask_
 struct ask_once {
     uint32_t *nodes; /* borrowed, and reordered */
     uint32_t count;
-    /* A node is given up once this question, or an earlier probe, is unanswered for so long. */
+    /* The caller gives up on a node once this question, or an earlier probe, has been unanswered
+     * for this long. */
     enum timeout patience;
-    bool is_hasty; /* a silent node is given up at once, because a false verdict costs little */
+    bool is_hasty; /* give up on a silent node at once, because a wrong verdict costs little */
 
     void *arg;
-    /* False: there is no connection, so the node is left out. */
+    /* Sends the question. Returns false if there is no connection, and the node is then left
+     * out. */
     bool (*send)(void *arg, uint32_t node, uint64_t id);
-    /* The path that `send` takes. False: there is none any more. */
+    /* Gets the path that `send` takes. Returns false if there is no path any more. */
     bool (*path_to)(void *arg, uint32_t node, struct peer_path *out_path);
-    /* A time in the future, until which the nodes are waited for whatever the evidence; or 0. It
-     * may be NULL. */
+    /* Returns a future time until which all nodes are awaited even if they seem to be down, or 0.
+     * This callback may be NULL. */
     uint64_t (*excuse)(void *arg);
 
     struct pending_call pending; /* private */

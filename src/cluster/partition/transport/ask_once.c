@@ -13,8 +13,8 @@ stop_awaiting(struct ask_once *question, uint32_t at)
     question->nodes[at] = question->nodes[--question->count];
 }
 
-/* It gathers evidence on @node, which has owed its answer since @since_ns.
- * **Returns** when to look at it again, or 0 if it is not waited for any longer. */
+/* Probes @node, whose answer has been due since @since_ns. **Returns** when to check the node
+ * again, or 0 to stop waiting for it. */
 static uint64_t
 look_at(const struct ask_once *question, uint32_t node, uint64_t since_ns, uint64_t now_ns)
 {

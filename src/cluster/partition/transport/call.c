@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The calling side: the mesh as an owner of deliveries (replica/delivery.h). It encodes attempts,
- * turns what comes back into events, and carries out the actions in the caller's fiber. */
+/* The calling side of the mesh. It drives a delivery (replica/delivery.h) for each call: it encodes
+ * attempts, turns replies into events, and carries out the actions in the caller's fiber. */
 #include "base/amount.h"
 #include "base/audit_act.h"
 #include "base/sometimes.h"
@@ -17,19 +17,22 @@
 
 #define PAUSE_NS_MIN (2 * MS_NS)
 #define PAUSE_NS_MAX (50 * MS_NS)
-/* An inquiry has kept its client waiting already, and an election is likely to end soon. */
+/* An inquiry is retried sooner, because its client has already waited, and an election is likely to
+ * end soon. */
 #define INQUIRY_PAUSE_NS_MAX (15 * MS_NS)
-/* A replica that has restarted since a hint's index could not answer an inquiry. */
+/* A hint's index expires after this long, because a replica that has restarted since that index
+ * could not answer an inquiry. */
 #define HINT_NS (30 * SECOND_NS)
 /* A hint without an index is renewed sooner, because the partition's edition may rise. */
 #define OLDER_HINT_NS SECOND_NS
-/* After this node's own replica has refused a read, it is not tried first for so long. */
+/* After this node's own replica has refused a read, it is not tried first for this long. */
 #define OWN_PAUSE_NS SECOND_NS
-/* After a notice that a long read is still running (serve.c). */
+/* How long to keep waiting after a notice that a long read is still running (serve.c). */
 #define WORKING_NS (2 * SECOND_NS)
 #define LOSS_ONE_IN 8u
 #define STACK_CALL_COUNT 8u
-/* A message's id is that of its call, with the number of earlier messages in the bits from here. */
+/* A message's id is its call's id, with the number of earlier messages in the bits from this
+ * position up. */
 #define MESSAGE_SHIFT 52u
 
 static bool
@@ -75,7 +78,7 @@ call_report(struct attempt *attempt, enum delivery_event_type type, int status)
               (struct bytes){0});
 }
 
-/* @id is 0 for an attempt that takes no message. */
+/* @id is 0 for an attempt that sends no message. */
 static void
 note_sent(struct attempt *attempt, uint64_t id, enum delivery_form form)
 {
@@ -84,8 +87,9 @@ note_sent(struct attempt *attempt, uint64_t id, enum delivery_form form)
     attempt->next = DELIVERY_WAIT;
 }
 
-/* A leader refuses a write that has waited for a lock through most of its attempt, whereas a full
- * queue refuses at once. Another attempt needs time for its own refusal to arrive. */
+/* Whether to retry a write that was refused as busy. A leader refuses a write that has waited for a
+ * lock through most of its attempt, whereas a full queue refuses at once and is not retried. The
+ * next attempt also needs enough time for its own refusal to arrive. */
 static bool
 may_wait_again(const struct attempt *attempt)
 {
@@ -106,7 +110,7 @@ take_status(const struct partition_shard *shard, struct attempt *attempt, uint64
     if (status == -SKEIN_ECANCELED) {
         event.type = DELIVERY_ON_END;
     } else if (status == -SKEIN_EREPEATED && !call->home) {
-        /* An earlier attempt may still bring the reply, and look() ends the wait for that. */
+        /* An earlier attempt may still bring the reply, so wait for it until look() gives up. */
         const struct replica_options *options = &shard->part_replica_options;
         uint64_t wait_ns =
             timeout_for(TIMEOUT_FAILOVER, options->election_ticks * options->tick_ns, 0);
@@ -122,7 +126,7 @@ take_status(const struct partition_shard *shard, struct attempt *attempt, uint64
     call_step(attempt, event, reply);
 }
 
-/* The attempt cannot be sent. */
+/* Ends an attempt that cannot be sent, with @status. */
 static void
 refuse(const struct partition_shard *shard, struct attempt *attempt, int status)
 {
@@ -144,7 +148,8 @@ call_reaches_leader(struct partition_shard *shard, struct replica *replica, uint
     return reach;
 }
 
-/* A replica on this shard forwards by itself, at less cost. */
+/* The replica on this shard that should take the call, or NULL. Such a replica forwards the call to
+ * its leader by itself, at less cost. */
 static struct replica *
 local_replica(struct partition_shard *shard, const struct attempt *attempt)
 {
@@ -192,7 +197,8 @@ is_numbered(const struct partition_shard *shard, const struct attempt *attempt, 
     return call_is_inquiry(attempt->call) ? node != shard->node : attempt->index != 0;
 }
 
-/* Gives a call's @head its form. **Returns** the bytes that it has added after CALL_HEAD_BYTES. */
+/* Sets the stamp and number of a write in @head, or turns the message into a question for the term
+ * and index. **Returns** the bytes that it has added after CALL_HEAD_BYTES. */
 static size_t
 put_stamp(struct partition_shard *shard, struct attempt *attempt, uint8_t *head, uint64_t now_ns)
 {
@@ -200,7 +206,8 @@ put_stamp(struct partition_shard *shard, struct attempt *attempt, uint8_t *head,
     attempt->stamp = order_stamp_of(origin_of(shard), hint->term);
     if (!needs_stamp(attempt->call))
         return 0;
-    /* This node's own replica numbers a write if it has to forward it. */
+    /* A write to this node needs no index, because the local replica numbers it if it has to
+     * forward it. */
     bool needs_index = !delivery_is_repeatable(&attempt->delivery) &&
                        attempt->node != shard->node && !attempt->call->node;
     uint64_t valid_ns = hint->index ? HINT_NS : OLDER_HINT_NS;
@@ -221,7 +228,8 @@ put_stamp(struct partition_shard *shard, struct attempt *attempt, uint8_t *head,
     return ORDER_STAMP_BYTES + 8;
 }
 
-/* Packs the texts of @command. If the node is not known to take texts, it is only asked. */
+/* Packs the script texts in @command (replica/texts.h). If the node is not known to accept packed
+ * calls, this only sends it an offer and returns false. */
 static bool
 pack(struct partition_shard *shard, const struct attempt *attempt, struct bytes command,
      struct wire_writer *out)
@@ -294,7 +302,7 @@ transmit(struct partition_shard *shard, struct attempt *attempt, uint64_t now_ns
         note_sent(attempt, id, attempt->index ? DELIVERY_NUMBERED : DELIVERY_BLIND);
 }
 
-/* It sends nothing yet if the chosen node must first answer a probe. */
+/* Chooses a node and sends the call, unless that node must first answer a probe. */
 static void
 send_call(struct partition_shard *shard, struct attempt *attempt, uint64_t now_ns)
 {
@@ -310,7 +318,8 @@ send_call(struct partition_shard *shard, struct attempt *attempt, uint64_t now_n
         transmit(shard, attempt, now_ns);
     else
         refuse(shard, attempt, -SKEIN_ENOLEADER);
-    /* A mute node is chosen only if there is no other, so a repetition would just add load. */
+    /* Do not suspect a node that is already mute. It is chosen only if there is no other, so a
+     * repetition would just add load. */
     if (attempt->next == DELIVERY_WAIT && delivery_is_repeatable(&attempt->delivery) &&
         attempt->node != shard->node && mesh_is_mute(shard, attempt->node, now_ns))
         attempt->trusted_until_ns = SKEIN_NEVER;
@@ -357,7 +366,8 @@ begin(struct partition_shard *shard, struct attempt *attempt, uint64_t now_ns, u
         attempt->node = replica_leader(call->call.replica);
     } else if (call->call.replica && reach != PEER_SILENT && !call_is_long(shard, &call->call)) {
         attempt->is_local = true;
-        /* The replica follows a change of leader by itself, and would drop a late reply. */
+        /* Give the replica the whole deadline, because it follows a change of leader by itself, and
+         * would drop a reply that came after a shorter timeout. */
         if (call->call.kind == REPLICA_READ && call->call.level < REPLICA_FOLLOWER)
             attempt->until_ns = deadline_ns;
     } else {
@@ -365,7 +375,7 @@ begin(struct partition_shard *shard, struct attempt *attempt, uint64_t now_ns, u
     }
 }
 
-/* What the other side does not account for was spent on the way. */
+/* The time that the other side does not account for is counted as forwarding. */
 static void
 note_stages(const struct attempt *attempt, const uint8_t *reported)
 {
@@ -406,7 +416,8 @@ change_form(struct partition_shard *shard, struct attempt *attempt, struct parti
         attempt->texts_form++;
         return true;
     }
-    /* A node that was started without leases must not fail the reads of the other nodes. */
+    /* If the target refuses a lease read, ask for a linearizable read, because a node that was
+     * started without leases must not fail the reads of the other nodes. */
     if (status == -SKEIN_EREFUSED && call->level == REPLICA_LEASE &&
         shard->part_replica_options.lease_drift_ppm) {
         call->level = REPLICA_LINEARIZABLE;
@@ -432,7 +443,8 @@ call_on_reply(struct partition_shard *shard, const struct mesh_head *head, struc
     mesh_on_answer(shard, head->from, id == 0);
     int status = -(int)wire_load(body.data + 8, 2);
     struct attempt *attempt = find_attempt(shard, head, body, status);
-    /* -SKEIN_ETOOBIG follows each reply in pieces, and must not end a later reply that is open. */
+    /* Ignore -SKEIN_ETOOBIG while a reply is arriving in pieces. That status follows each such
+     * reply, and must not end a later reply that is still incomplete. */
     if (!attempt || (status == -SKEIN_ETOOBIG && attempt->pieces.buf))
         return;
     uint32_t leader = (uint32_t)wire_load(body.data + 10, 2);
@@ -442,13 +454,14 @@ call_on_reply(struct partition_shard *shard, const struct mesh_head *head, struc
     bool is_reformed = status < 0 && change_form(shard, attempt, hint, status, body);
     uint64_t now_ns = is_reformed ? skein_now_ns() : SKEIN_NEVER;
     if (now_ns < attempt->until_ns) {
-        /* It goes to the same node at once, without the pause that call_step would add. */
+        /* Resend to the same node at once, without the pause that call_step would add. */
         (void)delivery_step(&attempt->delivery,
                             (struct delivery_event){DELIVERY_ON_REDIRECT, id, status});
         transmit(shard, attempt, now_ns);
         return;
     }
-    /* A refusal of the form, which also answers a question, is no status for the caller. */
+    /* A refusal of the message's form, which is also how a question is answered, is internal and
+     * must not reach the caller. */
     if (is_reformed || (status == -SKEIN_ESTALE && needs_stamp(attempt->call)))
         status = -SKEIN_ENOLEADER;
     if (status == 0 && delivery_can_inquire(&attempt->delivery) && buggify("outcome.reply_lost"))
@@ -588,7 +601,7 @@ look(struct partition_shard *shard, struct attempt *attempt, uint64_t now_ns, ui
     if (attempt->next == DELIVERY_WAIT) {
         if (now_ns < attempt->until_ns)
             look_ns = amount_min(call_watch(shard, attempt, now_ns), attempt->until_ns);
-        else if (delivery_is_repeatable(&attempt->delivery)) /* any other is at its deadline */
+        else if (delivery_is_repeatable(&attempt->delivery)) /* any other call is at its deadline */
             call_report(attempt, DELIVERY_ON_LOST, 0);
     }
     if (attempt->next == DELIVERY_SEND && now_ns < deadline_ns)
@@ -603,7 +616,8 @@ run(struct partition_shard *shard, struct attempt *attempts, uint32_t count, uin
 {
     uint64_t deadline_ns = given_ns;
     for (int rc = 0; rc != -SKEIN_ECANCELED;) {
-        /* A call at home ends with its one attempt, and needs no clock. */
+        /* A call with a `home` replica ends after its one attempt, so the clock need not be
+         * read. */
         uint64_t now_ns = attempts->call->home ? 0 : skein_now_ns(), wake_ns = SKEIN_NEVER;
         uint32_t awaited = begin_due(shard, attempts, count, now_ns, deadline_ns), open_count = 0;
         if (awaited) {
@@ -660,8 +674,8 @@ audit_calls(const struct partition_call *calls, uint32_t count, bool have_ended)
     }
 }
 
-/* The simulated network seldom fails just one call of several, so this does. It spares most calls,
- * so that clients make progress. */
+/* Injects the loss of one reply, because the simulated network seldom fails just one call of
+ * several. Most calls are spared, so that clients make progress. */
 static __attribute__((cold, noinline)) void
 simulate_lost_reply(struct partition_call *calls, uint32_t count)
 {
@@ -673,7 +687,9 @@ simulate_lost_reply(struct partition_call *calls, uint32_t count)
         calls[at].call.kind == REPLICA_READ ? -SKEIN_ENOLEADER : -SKEIN_EUNKNOWN;
 }
 
-/* The serial is not raised for a transaction, or for a write that a local replica has stamped. */
+/* Sets the call's result, and abandons its stamp if the delivery was abandoned. That raises the
+ * origin's serial, and is skipped for a transaction and for a write that a local replica has
+ * stamped. */
 static void
 end_call(const struct partition_shard *shard, struct attempt *attempt, int rc)
 {

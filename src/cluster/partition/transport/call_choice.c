@@ -79,7 +79,8 @@ list_root(const struct partition_shard *shard, struct choices *choices)
 {
     const struct partition_options *options = &shard->host->options;
     const struct partition_map *map = shard->map;
-    /* A member that is cut off from the root's leader would answer itself with an outdated map. */
+    /* A member that is cut off from the root's leader lists itself last, because it would answer
+     * with an outdated map. */
     bool is_last = shard->index == 0 && options->root && !control_figures(options->root).leader;
     if (options->root && !is_last)
         add_choice(choices, shard->node);
@@ -130,8 +131,8 @@ is_avoided(struct partition_shard *shard, uint32_t node)
     return peer_table_is_unreliable(link_peer_table(shard->host->options.link), node);
 }
 
-/* A write is not sent to a silent node, because it could not simply be repeated. Behind a firewall
- * that lets nobody dial this node, it would even be applied without its client ever learning so. */
+/* A write is not sent to a silent node, because it could not simply be repeated. If a firewall lets
+ * nobody dial this node, the write would even be applied without its client ever learning so. */
 static uint32_t
 choose(struct partition_shard *shard, const struct choices *choices, const struct attempt *attempt,
        uint64_t now_ns)
@@ -151,7 +152,8 @@ choose(struct partition_shard *shard, const struct choices *choices, const struc
             silent = silent ? silent : node;
             continue;
         }
-        /* This node's own replica has no better way to the best choice. */
+        /* If the best choice is unreachable, avoid this node's own replica too, because it has no
+         * better path there. */
         bool is_suspect = node == shard->node ? is_cut && first == 0 : is_avoided(shard, node);
         if (!is_suspect)
             return node;

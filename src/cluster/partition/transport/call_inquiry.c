@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Evidence against the nodes that do not answer calls, and the inquiries that follow from it
+ * Detects nodes that do not answer calls, and inquires about the outcome of the writes sent to them
  * (replica/delivery.h). A write that cannot be looked up is given up only once the partition has
  * answered through another node, because its own node may just be busy with a long command.
  */
@@ -13,7 +13,8 @@
 /* A write that cannot be looked up waits this long for a node that may come back. */
 #define GIVE_UP_TIMEOUTS 2u
 
-/* Such a call is meant to stay unanswered, and an idle cluster must send no probes. */
+/* A long poll is expected to stay unanswered, so it causes no probes. An idle cluster must send
+ * none. */
 static bool
 is_long_poll(const struct partition_call *call)
 {
@@ -26,10 +27,12 @@ call_watch(struct partition_shard *shard, struct attempt *attempt, uint64_t now_
 {
     const struct replica_options *options = &shard->part_replica_options;
     uint64_t next_ns = SKEIN_NEVER;
-    /* A call to a named node has no alternative, and this node's replica watches its own. */
+    /* Do not watch a call to a named node, which has no alternative, or a call to this node, whose
+     * replica watches its own requests. */
     if (attempt->call->node || attempt->node == shard->node)
         return SKEIN_NEVER;
-    /* A long read has notices of its own, and too much to lose by a false suspicion. */
+    /* Do not watch a long read. It sends its own progress notices, and a false suspicion would
+     * waste much work. */
     if (attempt->is_long)
         return SKEIN_NEVER;
     if (!is_long_poll(attempt->call)) {
@@ -51,16 +54,18 @@ call_watch(struct partition_shard *shard, struct attempt *attempt, uint64_t now_
             return next_ns;
         sometimes("routing.node_mute");
     }
-    /* The map is stored by compare-and-swap, and its caller deals with an unknown outcome. */
+    /* Give up on a call for the map without an inquiry. The map is stored by compare-and-swap, and
+     * the caller handles an unknown outcome. */
     bool is_map = attempt->call->partition >= PARTITION_ASK;
     call_report(attempt, is_map ? DELIVERY_ON_GONE : DELIVERY_ON_SUSPECTED, 0);
     uint32_t mute_ticks = mesh_peer(shard, attempt->node)->path.unanswered_count;
     if (attempt->next == DELIVERY_WAIT && mute_ticks >= GIVE_UP_TIMEOUTS * options->election_ticks)
-        attempt->next = DELIVERY_INQUIRE; /* only whether the partition answers */
+        attempt->next = DELIVERY_INQUIRE; /* ask only whether the partition answers */
     return next_ns;
 }
 
-/* **Ownership**: bytes_unref of its command. */
+/* Builds the inquiry about @attempt, or else a read that tests whether the partition answers.
+ * **Ownership**: bytes_unref of the result's command. */
 static struct partition_call
 call_of(struct partition_shard *shard, const struct attempt *attempt)
 {
@@ -102,13 +107,15 @@ take_outcome(struct partition_shard *shard, struct attempt *attempt, struct byte
     call_step(attempt, event, reply);
 }
 
-/* An inquiry has been repeated as long as that made sense, so its failure counts as undecided. */
+/* Takes the answer to an inquiry. A failed inquiry counts as undecided, because it has already been
+ * repeated for as long as that made sense. */
 static void
 take_answer(struct partition_shard *shard, struct attempt *attempt,
             const struct partition_call *asked)
 {
     int status = asked->call.status;
-    /* Its reply may have come meanwhile, or a refusal may have caused a new attempt. */
+    /* Ignore the answer if the call's reply has come meanwhile, or a refusal has caused a new
+     * attempt. */
     if (!delivery_takes_reply(&attempt->delivery, attempt->asked_id, 0))
         return;
     attempt->trusted_until_ns = skein_now_ns() + shard->part_replica_options.tick_ns;

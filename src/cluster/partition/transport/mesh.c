@@ -15,7 +15,8 @@
 
 #define QUEUE_BYTES_MAX ((size_t)64 << 20)
 #define CONGESTED_BYTES ((size_t)128 << 10)
-/* Clients' calls share the connection and would wait while it is paced, so a LAN is not paced. */
+/* Bulk messages are paced only from this round-trip time up, and so not on a LAN, because clients'
+ * calls share the connection and would have to wait. */
 #define PACED_ROUND_TRIP_NS_MIN (5 * MS_NS)
 #define SINCE_BYTES 4u
 #define KEPT_BYTES_MAX ((size_t)1 << 20)
@@ -44,7 +45,7 @@ mesh_init(struct partition_shard *shard)
         queue_init(&mesh->hops[i], shard, i);
     if (!host->options.key)
         return 0;
-    skein_assert(host->options.key == &host->key); /* the caller's was only borrowed */
+    skein_assert(host->options.key == &host->key); /* the caller's key was only borrowed */
     struct skein_tls_options tls = {.key = host->options.key};
     int rc = skein_tls_open(&mesh->tls, &tls, NULL);
     tls.key = shard->index == 0 ? host->options.previous_key : NULL;
@@ -63,8 +64,9 @@ mesh_stop(struct mesh *mesh)
     mesh->closed = true;
     skein_scope_cancel(&mesh->fibers);
     skein_scope_join(&mesh->fibers);
-    /* A call arrives after all earlier posts, which must not outlive the shards' state. That also
-     * holds if it is refused for lack of a fiber, which the root may never give back. */
+    /* Flush this shard's posts, which must not outlive the shards' state: a call arrives after all
+     * earlier posts. That holds even if the call is refused for lack of a fiber, so it is not
+     * retried; the root may never free a fiber. */
     if (skein_shard_count() > 1)
         (void)!skein_call_others(do_nothing, NULL, NULL, SKEIN_NEVER);
 }
@@ -161,7 +163,7 @@ arrive(void *arg)
                               : spare_take(&hop->frames);
     for (size_t at = 0; at < frames.count && !hop->target->mesh.closed;) {
         size_t count = wire_load(frames.data + at, 4), begin = at + LINK_FRAME_HEADER_BYTES;
-        /* A small message would keep the whole buffer alive. */
+        /* Copy a small message, because a slice would keep the whole buffer alive. */
         struct bytes message = count < SPARE_LARGE_BYTES ? bytes_copy(frames.data + begin, count)
                                                          : bytes_slice(frames, begin, count);
         (void)deliver(hop->target, 0, message);
@@ -172,7 +174,7 @@ arrive(void *arg)
     return 0;
 }
 
-/* What is queued while one batch is away becomes the next batch. */
+/* Carries frames to another shard. Frames that are queued during one batch form the next batch. */
 static void
 carry_hops(void *arg)
 {
@@ -369,8 +371,9 @@ give_to_part_replica(struct part_replica *part_replica, uint32_t from, struct by
     uint32_t since = (uint32_t)wire_load(message.data, SINCE_BYTES);
     message.data += SINCE_BYTES;
     message.count -= SINCE_BYTES;
-    /* A node with a stale map may run a directory that it is going to delete. That must not be
-     * admitted in place of the one that the map lists now. */
+    /* Drop a bootstrap message from an outdated replica. A node with a stale map may run a
+     * directory that it is going to delete, which must not be admitted in place of the replica that
+     * the map lists now. */
     struct partition *partition =
         message.data[0] == ENVELOPE_BOOTSTRAP
             ? partition_map_find(part_replica->shard->map, part_replica->id)
@@ -441,7 +444,8 @@ mesh_receive(struct partition_shard *shard, struct link_frame_parser *parser, ui
 void
 mesh_on_lost(struct partition_shard *shard, uint32_t node)
 {
-    /* It may come back at once as another process, which has not had its chance to answer. */
+    /* Forget the unanswered probes, because the node may return at once as a new process, which has
+     * had no chance to answer. */
     peer_path_forget(&mesh_peer(shard, node)->path);
     mesh_peer(shard, node)->takes_texts = false;
     skein_wake_all(&shard->mesh.answered);

@@ -66,26 +66,27 @@ struct mesh_queue {
     uint32_t target; /* a node, or for a hop a shard */
     struct wire_writer frames;
     size_t writing_bytes;
-    uint32_t bulk_count; /* messages to be paced (replica/link/bulk.h), with those being written */
+    uint32_t bulk_count; /* queued or in-flight messages to be paced (replica/link/bulk.h) */
     struct skein_waitq wake;
     struct skein_waitq redial; /* ends the pause after a failed attempt to connect */
     bool running, up;
-    bool has_failed; /* the last attempt to connect */
+    bool has_failed; /* the last attempt to connect has failed */
     uint64_t failing_since_ns, wanted_ns;
     struct skein_stream *stream;
 };
 
 struct mesh_peer {
     struct skein_list link;
-    /* Heartbeats and votes use the second, so that they never wait behind long messages. */
+    /* Heartbeats and votes use the second queue while the first is congested, so that they never
+     * wait behind long messages. */
     struct mesh_queue queues[2];
-    uint64_t heard_ns; /* its last message for this shard; 0: none */
+    uint64_t heard_ns; /* when its last message for this shard arrived; 0: never */
     struct path_evidence path;
-    bool was_mute;    /* when a call last asked */
+    bool was_mute;    /* the last result of mesh_is_mute */
     bool takes_texts; /* it has sent MESH_TAKES_TEXTS on this connection */
     /* Where its last connection came from, and where it has said that it listens. */
     struct skein_addr source, announced;
-    /* Endorsed by the key that the map of this epoch lists; another map ends that. */
+    /* A new key that the listed key has endorsed. It is valid only while the map has this epoch. */
     struct skein_public_key successor;
     uint32_t successor_epoch;
 };
@@ -99,7 +100,7 @@ struct mesh {
     struct skein_tls *tls;          /* NULL without a key */
     struct skein_tls *previous_tls; /* on shard 0, during a rotation */
     struct skein_waitq answered;    /* a node that was probed has been heard */
-    struct texts texts;             /* of the calls that it sends and receives */
+    struct texts texts; /* script texts of the calls that this shard sends and receives */
     uint32_t inbound_count;
     uint64_t sent_bytes;
 };
@@ -125,8 +126,8 @@ void mesh_on_lost(struct partition_shard *shard, uint32_t node);
  * the node is down (replica/link.h). */
 void mesh_on_error(const struct mesh_queue *queue, int error);
 
-/* The link of every partition replica. A message is u32 the epoch at which the sender became a
- * holder | the replica's message. */
+/* The link of every partition replica. Each message of the replica is preceded by a u32, the epoch
+ * at which the sender became a holder. */
 extern const struct replica_link_ops mesh_link_ops;
 
 /* ---- mesh_probe.c ---- */
@@ -145,14 +146,16 @@ bool mesh_is_mute(struct partition_shard *shard, uint32_t node, uint64_t now_ns)
 void mesh_on_answer(struct partition_shard *shard, uint32_t node, bool is_probe);
 
 /* ---- mesh_dial.c ---- */
-/* mesh_on_place - a MESH_PLACE of @from. @is_hop: another shard has passed it on. */
+/* mesh_on_place - handle a MESH_PLACE of @from. @is_hop says that another shard has passed it
+ * on. */
 void mesh_on_place(struct partition_shard *shard, uint32_t from, bool is_hop, struct bytes message);
 /* mesh_redial - connect to @node, or with 0 to every node, without waiting out the back-off. A node
  * that was refused until its admission would otherwise hold its first clients for that long. */
 void mesh_redial(struct partition_shard *shard, uint32_t node);
-/* mesh_dial - the fiber of a queue for a node (arg). */
+/* mesh_dial - the fiber that dials a node and sends its frames. @arg is the mesh_queue. */
 void mesh_dial(void *arg);
-/* mesh_finds_twin - whether a process runs as this node of the map @map_id at @place. Suspends. */
+/* mesh_finds_twin - whether another process at the address @place runs with this node's number in
+ * the cluster of @map_id. Suspends. */
 bool mesh_finds_twin(struct partition_shard *shard, const struct replica_peer *place,
                      uint64_t map_id);
 /* mesh_listed - the address and key of @node, by the map, the root or the seeds; NULL if it is
@@ -162,8 +165,9 @@ bool mesh_is_keyed(struct partition_shard *shard, const struct replica_peer *pee
 /* mesh_key - the key that @peer has now: the listed one, or a successor that it has endorsed. */
 const struct skein_public_key *mesh_key(struct partition_shard *shard,
                                         const struct replica_peer *peer);
-/* mesh_uses_seeds - without a map, and on a data node until the root has answered: the members
- * in a saved map may all have been replaced. */
+/* mesh_uses_seeds - whether the configured seed nodes are used. That is so without a map, and on a
+ * data node until the root has answered, because the members in a saved map may all have been
+ * replaced. */
 bool mesh_uses_seeds(const struct partition_shard *shard);
 
 /* ---- mesh_accept.c ---- */

@@ -17,9 +17,10 @@
 #define RECEIVE_BYTES_MIN ((size_t)32 << 10)
 #define RECEIVE_BYTES_MAX ((size_t)512 << 10)
 /* Nothing is sent back on an inbound connection, so Linux would acknowledge each message with a
- * packet of its own. It returns to that after a pause, so it is told again after so many reads. */
+ * packet of its own. Linux resumes such quick ACKs after a pause, so they are turned off again
+ * after this many reads. */
 #define DELAY_ACKS_READ_COUNT 8u
-/* On one shard, of connections whose node has not been admitted yet. */
+/* The limit, for each shard, on connections whose node has not been admitted yet. */
 #define HANDSHAKE_COUNT_MAX 256u
 #define LINGER_NS (500 * MS_NS)
 
@@ -30,7 +31,7 @@ struct inbound {
     uint32_t node;
     bool keyed, asks_for_history;
     uint64_t map_id;
-    struct skein_public_key key; /* that it has proved; all zero in plaintext */
+    struct skein_public_key key; /* the key that the node has proved; all zero in plaintext */
 };
 
 static const char *
@@ -55,7 +56,8 @@ objection(const struct inbound *in)
     return admitted ? NULL : "the partition map does not list it";
 }
 
-/* Version 0.2.0 takes any byte for an admission, and would dial again at once if this closed. */
+/* Sends the refusal and lingers, because version 0.2.0 takes any byte for an admission, and would
+ * dial again at once if the connection closed. */
 static void
 say_refusal(struct skein_stream *stream, uint8_t verdict, uint32_t epoch)
 {
@@ -67,7 +69,8 @@ say_refusal(struct skein_stream *stream, uint8_t verdict, uint32_t epoch)
         n = skein_stream_read(stream, bytes, sizeof bytes, deadline_ns);
 }
 
-/* Only a leader is sure that its cluster serves, and that it has no map. */
+/* Only the root's leader gives this verdict, because only a leader knows for sure that its cluster
+ * serves, and whether it has a map. */
 static bool
 leads_other_cluster(const struct inbound *in)
 {
@@ -113,7 +116,7 @@ shake_hands(struct inbound *in, struct skein_stream **stream)
     const char *why = is_foreign ? "it belongs to another cluster" : objection(in);
     if (!why)
         return skein_stream_write(*stream, &(uint8_t){MESH_ADMITTED}, 1, deadline_ns);
-    /* Without a map, this node is the one that lags. */
+    /* If this node has no map, it is the outdated one, so the refusal is no warning. */
     obs_log(in->shard->map || is_foreign ? OBS_WARN : OBS_DEBUG, "partition", "connection refused",
             "node=%u from=%u why=\"%s\"", in->shard->node, in->node, why);
     if (is_foreign)

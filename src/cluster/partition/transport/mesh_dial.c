@@ -35,7 +35,7 @@
 
 #define BACKOFF_NS_MIN (20 * MS_NS)
 #define BACKOFF_NS_MAX (500 * MS_NS)
-/* A node that nothing has asked for in this time is no longer dialled. */
+/* A node is no longer dialled once nothing has needed its connection for this long. */
 #define UNWANTED_NS (5 * SECOND_NS)
 #define PLACE_BYTES 18u
 #define PIECE_BYTES ((size_t)1 << 20)
@@ -69,7 +69,8 @@ mesh_listed(struct partition_shard *shard, uint32_t node)
     return mesh_uses_seeds(shard) ? seed_of(shard, node) : NULL;
 }
 
-/* While a cluster migrates to keys, a pair uses them once the map has recorded both. */
+/* While a cluster migrates to keys, two nodes use keys only once the map has recorded the keys of
+ * both. */
 bool
 mesh_is_keyed(struct partition_shard *shard, const struct replica_peer *peer)
 {
@@ -104,7 +105,7 @@ say_hello(struct mesh_queue *queue, enum mesh_greeting greeting, uint64_t map_id
     wire_put_u8(&out, MESH_VERSION);
     wire_put_u16(&out, (uint16_t)shard->node);
     wire_put_u16(&out, (uint16_t)queue->target);
-    /* Shard 0 keeps the history. */
+    /* Ask shard 0 for the key history, because only that shard keeps it. */
     wire_put_u16(&out, greeting == MESH_KEY_HISTORY ? 0 : (uint16_t)shard->index);
     wire_put_u8(&out, (uint8_t)greeting);
     wire_put_u64(&out, map_id);
@@ -116,7 +117,8 @@ say_hello(struct mesh_queue *queue, enum mesh_greeting greeting, uint64_t map_id
     return rc;
 }
 
-/* After all members have moved, a data node learns their addresses only from one of them. */
+/* On a data node, returns @peer with its address from the seeds. After all members have moved, the
+ * node can learn their new addresses only from one of them. */
 static struct replica_peer
 place_of_seed(const struct partition_shard *shard, struct replica_peer peer)
 {
@@ -128,17 +130,20 @@ place_of_seed(const struct partition_shard *shard, struct replica_peer peer)
     return place;
 }
 
-/* Every other attempt goes to where else the node may be. It must prove its key there too. */
+/* Every second attempt goes to another address at which the node may be. The node must prove its
+ * key there too. */
 static struct replica_peer
 choose_place(struct partition_shard *shard, struct replica_peer peer, uint32_t failure_count)
 {
     struct skein_addr other = mesh_peer(shard, peer.node)->announced;
     if (failure_count % 2 == 0)
         return peer;
-    /* Gossip may be outdated too, as while the nodes have different secrets. */
+    /* Alternate between the announced address and gossip's, because gossip may be outdated too, as
+     * while the nodes have different secrets. */
     if (shard->index == 0 && shard->host->options.root && (!other.port || failure_count % 4 == 3))
         link_tcp_locate(shard->host->options.link, &peer.key, &other);
-    /* A seed may be newer than what the node said in an earlier life. */
+    /* Also try the seed's address, which may be newer than what the node announced before a
+     * restart. */
     struct replica_peer seed = place_of_seed(shard, peer);
     if (other.port == 0 || (!roster_same_place(&seed, &peer) && failure_count % 8 < 4))
         return seed;
@@ -166,7 +171,9 @@ mesh_on_place(struct partition_shard *shard, uint32_t from, bool is_hop, struct 
         return;
     memcpy(addr.ip, message.data, sizeof addr.ip);
     addr.port = (uint16_t)wire_load(message.data + sizeof addr.ip, 2);
-    /* A node is dialled only where it has dialled from. On loopback that tells nothing. */
+    /* Use the connection's source IP address instead of the announced one, so that a node is
+     * dialled only where it has dialled from. On loopback the source says nothing, so the announced
+     * address is kept. */
     if (!is_hop && !(net_addr_is_loopback(&peer->source) && net_addr_is_loopback(&addr)))
         memcpy(addr.ip, peer->source.ip, sizeof addr.ip);
     peer->announced = addr;
@@ -191,7 +198,7 @@ read_verdict(struct mesh_queue *queue, uint64_t deadline_ns)
     return -SKEIN_EIDENTITY;
 }
 
-/* Up to the acceptor's first byte. */
+/* Connects and sends the hello, and then waits for the acceptor's first byte. */
 static int
 greet(struct mesh_queue *queue, const struct replica_peer *peer, enum mesh_greeting greeting,
       uint64_t map_id, uint64_t deadline_ns)
@@ -222,7 +229,8 @@ mesh_finds_twin(struct partition_shard *shard, const struct replica_peer *place,
     return rc == 0;
 }
 
-/* A peer of version 0.2.0 waits for TLS instead, so the deadline is short. */
+/* Asks @peer for its key history, to learn a new key that the listed key has endorsed. The deadline
+ * is short, because a peer of version 0.2.0 waits for TLS instead of answering. */
 static void
 ask_for_successor(struct partition_shard *shard, const struct replica_peer *peer, uint32_t epoch)
 {
@@ -245,7 +253,8 @@ ask_for_successor(struct partition_shard *shard, const struct replica_peer *peer
     known->successor = history.current;
 }
 
-/* An address may be one that only the link gets past, so a failed attempt is repeated that way. */
+/* Whether to connect over the link's QUIC connection. That is also tried after a failed attempt,
+ * because a listed address may be reachable only by the link, as behind a NAT. */
 static bool
 goes_by_link(struct partition_shard *shard, const struct replica_peer *peer, uint32_t failure_count)
 {
@@ -318,14 +327,16 @@ open_stream(struct mesh_queue *queue, uint32_t failure_count)
         return open_link_stream(queue, &peer, deadline_ns);
     int rc = greet(queue, &peer, keyed ? MESH_KEYED : MESH_PLAINTEXT,
                    shard->map ? shard->map->id : 0, deadline_ns);
-    /* Until the map has the new key, only the previous one gets a poll to the root (agent.c). */
+    /* Alternate with the previous key, because until the map has the new key, only the previous key
+     * gets a poll through to the root (agent.c). */
     bool as_before = shard->mesh.previous_tls && failure_count % 4 >= 2;
     const struct skein_public_key key = *mesh_key(shard, &peer);
     if (rc == 0 && keyed)
         rc = skein_tls_connect(as_before ? shard->mesh.previous_tls : shard->mesh.tls,
                                &queue->stream, &(struct skein_tls_peer){.key = &key}, NULL,
                                deadline_ns);
-    /* The map may lag for long: the root records no key while another change of members waits. */
+    /* Ask the peer for its new key, because the map may lag for a long time: the root records no
+     * key while another membership change waits. */
     if (rc == -SKEIN_EIDENTITY && keyed)
         ask_for_successor(shard, &peer, epoch);
     return rc < 0 ? rc : read_verdict(queue, deadline_ns);
@@ -398,12 +409,14 @@ tell_peer_table(const struct mesh_queue *queue)
     if (identity.kind == SKEIN_IDENTITY_KEY)
         memcpy(key.bytes, identity.key, sizeof key.bytes);
     peer_table_on_connected(table, queue->target, has_addr ? &remote.addr : NULL, &key);
-    /* The probes that were sent without a connection have been dropped. */
+    /* Forget earlier probes, because those that were sent without a connection have been
+     * dropped. */
     if (queue == &mesh_peer(queue->shard, queue->target)->queues[0])
         peer_path_forget(&mesh_peer(queue->shard, queue->target)->path);
 }
 
-/* An attempt to connect is a question too, so later ones need not wait all over again. */
+/* A failed connection attempt counts as an unanswered probe, so that later questions need not wait
+ * all over again. */
 static void
 note_failure(const struct mesh_queue *queue)
 {
@@ -448,10 +461,12 @@ mesh_dial(void *arg)
         queue->has_failed = rc < 0;
         if (rc < 0)
             note_failure(queue);
-        /* A node that runs also hangs up during the handshake, if it does not admit this one. */
+        /* Only a refused connection shows that the node is down. A running node also hangs up
+         * during the handshake if it does not admit this node. */
         if (rc == -ECONNREFUSED)
             mesh_on_error(queue, rc);
-        /* Without a map, members use it only for reports, and their link warns by itself. */
+        /* Without a map, failures are no warnings, because members then use the mesh only for
+         * reports, and the root's link warns by itself. */
         bool is_needed = queue->shard->map || !queue->shard->host->options.root;
         if (rc == 0)
             use_stream(queue);

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * A shard's connection to a node as a path of the table of peers (replica/peer_path.h).
+ * Probes a shard's connection to a node, and reports the results to the table of peers
+ * (replica/peer_path.h).
  *
  * TCP needs 10 s to notice a link that drops every packet, and a write that was sent into such a
  * link needs an inquiry (call_inquiry.c). One Raft group notices it by its heartbeats, but idle
@@ -16,7 +17,7 @@
 /* A probe is a call for a partition that no node has, which every version answers at once. */
 #define NO_PARTITION (PARTITION_ASK - 1)
 
-/* No call has the id 0, so the reply is dropped once it has been noted. */
+/* A probe has the id 0, which no call has, so its reply is only noted and then dropped. */
 static void
 send_probe(void *owner, uint32_t node)
 {
@@ -58,7 +59,8 @@ mesh_is_mute(struct partition_shard *shard, uint32_t node, uint64_t now_ns)
     const struct peer_path path = path_of(shard, peer);
     bool was_mute = peer->was_mute;
     peer->was_mute = peer_path_is_silent(&path, now_ns);
-    /* Long polls send no probes, so they look at the evidence when another call has found some. */
+    /* Wake all calls when the node becomes mute, because long polls send no probes and depend on
+     * what other calls find. */
     if (peer->was_mute && !was_mute)
         pending_visit(&shard->calls, wake_call, NULL);
     return peer->was_mute;

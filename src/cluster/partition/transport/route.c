@@ -68,12 +68,12 @@ partition_route(struct partition_shard *shard, struct bytes key, struct replica_
 struct batch {
     struct partition *partitions;
     uint32_t count;
-    uint32_t done_count; /* so many from the first on need no further call */
+    uint32_t done_count; /* the leading partitions that need no further call */
 };
 
-/* Calls @step for up to @width partitions at a time, and again by a newer map for those that it has
- * not done when it returns -SKEIN_EMOVED. Partitions never merge, so the start of a range is the
- * start of a partition in any later map. */
+/* Calls @step for up to @width partitions at a time. If @step returns -SKEIN_EMOVED, the walk
+ * resumes with a newer map at the first partition that is not done. Partitions never merge, so the
+ * start of a range is the start of a partition in any later map. */
 static int
 walk(struct partition_shard *shard, uint32_t width,
      int (*step)(struct partition_shard *shard, struct batch *batch, void *arg,
@@ -167,8 +167,8 @@ partition_route_all(struct partition_shard *shard, const struct replica_call *ca
     return walk(shard, width, visit_batch, &(struct visit){call, visit, arg}, deadline_ns);
 }
 
-/* Makes the @calls for the batch's first `done_count` partitions. That count then ends before the
- * first that failed. **Returns** that one's status, or @rc if none did. */
+/* Makes the @calls for the batch's first `done_count` partitions, and cuts `done_count` back to the
+ * first call that failed. **Returns** that call's status, or @rc if none failed. */
 static int
 call_batch(struct partition_shard *shard, struct batch *batch, struct partition_call *calls, int rc,
            uint64_t deadline_ns)
@@ -189,8 +189,9 @@ call_batch(struct partition_shard *shard, struct batch *batch, struct partition_
     return rc;
 }
 
-/* A child inherits what precedes the fence, so the generation must still be the map's afterwards.
- * Opening or closing a session a second time changes nothing. */
+/* Opens or closes a session in each partition, and then checks that the generation is still the
+ * map's, because a split's child inherits only what precedes the fence. Opening or closing a
+ * session a second time changes nothing. */
 static int
 change_session(struct partition_shard *shard, struct batch *batch, void *arg, uint64_t deadline_ns)
 {

@@ -32,7 +32,8 @@ struct visit {
     uint64_t deadline_ns;
 };
 
-/* On shard 0. A partition that the root lacks belongs to a map that has not come yet. */
+/* Runs on shard 0. If the root lacks a partition, that partition belongs to a map that has not
+ * arrived yet. */
 static int64_t
 call_groups(void *arg)
 {

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The answering side of a call. Each has a fiber, except the plain commands for a replica. */
+/* The answering side of a call. Each call gets a fiber, except for a plain command to a replica. */
 #include "cluster/partition/internal.h"
 #include "cluster/partition/split_seed.h"
 #include "cluster/partition/timeouts.h"
@@ -85,7 +85,8 @@ reply(const struct served *served, int status, struct bytes body)
     bool is_probe = served->id == 0; /* its answer must not wait behind long replies */
     int rc =
         mesh_send(served->shard, served->from, &to, bytes_borrow(head, head_bytes), body, is_probe);
-    /* Without room for the body, the caller still need not wait for its deadline. */
+    /* If the queue has no space for the body, send an error, so that the caller need not wait for
+     * its deadline. */
     if (rc == -SKEIN_EAGAIN && status == 0 && served->call.op == PARTITION_SUBMIT)
         reply(served, is_write ? -SKEIN_EUNKNOWN : -SKEIN_EBUSY, (struct bytes){0});
 }
@@ -103,7 +104,8 @@ report_working(void *arg)
                         (struct bytes){0}, true);
 }
 
-/* A long read has no time limit, so the caller needs another way to tell it from a silent node. */
+/* A long read has no time limit, so the caller needs periodic notices to distinguish it from a
+ * silent node. */
 static void
 read_long(struct served *served)
 {
@@ -251,15 +253,16 @@ decode(struct bytes body, struct served *served)
     return true;
 }
 
-/* Without a leader that answers, this replica could only keep the call waiting or lose it, while
- * another node may reach one. */
+/* A replica refuses a call if it has no leader that answers, because it could only keep the call
+ * waiting or lose it, while another node may reach a leader. */
 static bool
 can_finish(const struct served *served)
 {
     const struct replica_call *call = &served->call.call;
     if (call->level == REPLICA_STALE || replica_is_leader(served->replica))
         return true;
-    /* Such a request is often for this very replica, and its hook decides. */
+    /* Such a request is often meant for this particular replica, so leave the decision to its
+     * hook. */
     if (served->call.op == PARTITION_SERVE)
         return replica_leader(served->replica) != 0;
     enum peer_reach reach = call_reaches_leader(served->shard, served->replica, skein_now_ns());
@@ -268,7 +271,8 @@ can_finish(const struct served *served)
             (call->kind == REPLICA_READ || call->session != 0 || served->is_numbered));
 }
 
-/* **Returns** the scope for its fiber, or NULL if this shard cannot answer it. */
+/* Finds the replica for the call. **Returns** the scope for the call's fiber, or NULL if this shard
+ * cannot answer the call. */
 static struct skein_scope *
 find_replica(struct served *served)
 {
@@ -320,7 +324,8 @@ serve_on_call(struct partition_shard *shard, const struct mesh_head *head, struc
     int rc = served->scope ? 0 : -SKEIN_ENOTLEADER;
     if (rc == 0 && head->type == MESH_PACKED_CALL)
         rc = unpack(served);
-    /* Without a stamp, a write is a question for the term, or comes from a refused release. */
+    /* A write without a stamp is refused. It is either a question for the term, or comes from a
+     * release that is too old. */
     if (rc == 0 && call->kind == REPLICA_WRITE && !served->stamp.origin &&
         (served->call.op == PARTITION_SUBMIT || call->stale_ns == CALL_OFFERS_STAMP))
         rc = -SKEIN_ESTALE;
