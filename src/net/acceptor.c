@@ -21,14 +21,14 @@ skein_acceptor_init(struct skein_acceptor *acceptor, int listener, uint32_t live
     skein_waitq_init(&acceptor->released);
 }
 
-/* What no other try changes. */
+/* Whether the error is permanent, so that a retry cannot help. */
 static bool
 is_final(int rc)
 {
     return rc == -EBADF || rc == -ENOTSOCK || rc == -EINVAL || rc == -EOPNOTSUPP;
 }
 
-/* What concerned one connection, which is gone. */
+/* Whether the error concerned only one incoming connection, which is gone. */
 static bool
 is_of_the_peer(int rc)
 {
@@ -45,7 +45,8 @@ net_accept(int listener)
             continue;
         if (rc != -EMFILE || is_waiting)
             return rc;
-        /* The kernel reserves the descriptor first, and so fails even if nobody connects. */
+        /* The kernel reserves the descriptor first, so accept fails even if no client is
+         * connecting. Wait for a client, and then try once more. */
         if ((rc = skein_wait_readable(listener, SKEIN_NEVER)) < 0)
             return rc;
         is_waiting = true;
@@ -100,7 +101,8 @@ skein_acceptor_accept(struct skein_acceptor *acceptor, struct skein_addr *out_pe
 {
     USAGE_INITIALIZED(acceptor, live_count_max, "skein_acceptor_init");
     int rc = accept_one(acceptor, out_peer, deadline_ns);
-    /* The room that this one was woken for, and did not use, is for the next. */
+    /* This fiber may have been woken for a free slot that it did not use, so wake the next
+     * waiter. */
     if (rc < 0 && acceptor->live_count < acceptor->live_count_max)
         skein_wake_one(&acceptor->released);
     return rc;

@@ -19,7 +19,7 @@ dns_options_complete(const struct skein_dns_options *options)
 {
     static const struct skein_dns_options usual = SKEIN_DNS_OPTIONS_INIT;
     struct skein_dns_options own = options ? *options : usual;
-    if (!own.cache_count_max) { /* sparse */
+    if (!own.cache_count_max) { /* the options did not start from their _INIT value */
         OPTION_DEFAULT(resolv_conf_path);
         OPTION_DEFAULT(hosts_path);
         OPTION_DEFAULT(ttl_ns_max);
@@ -122,7 +122,7 @@ append(struct skein_dns_addresses *out, const struct skein_addr *addr)
         out->list[out->count++] = *addr;
 }
 
-/* "localhost" and what is below it never leave the host: RFC 6761 section 6.3. */
+/* "localhost" and its subdomains are never sent to a name server (RFC 6761 section 6.3). */
 static bool
 is_localhost(const char *name)
 {
@@ -157,7 +157,8 @@ append_hosts(const struct skein_dns *dns, const char *name, enum skein_dns_famil
     }
 }
 
-/* What is known without asking. @known: the name is, maybe in the other family. */
+/* Looks @name up without a query, among the hosts entries and as localhost. Sets *@known if the
+ * name exists, even if only in the other address family. */
 static void
 look_at_home(const struct skein_dns *dns, const char *name, enum skein_dns_family family,
              struct skein_dns_addresses *out, bool *known)
@@ -203,7 +204,7 @@ ask_v4(void *arg)
         ask_family(other->dns, other->name, DNS_A, &other->addresses, other->deadline_ns);
 }
 
-/* Both at once; one that answers suffices. */
+/* Queries both address families concurrently, and succeeds if either has an answer. */
 static int
 ask_both(struct skein_dns *dns, const char *name, struct skein_dns_addresses *out,
          uint64_t deadline_ns)
@@ -242,7 +243,8 @@ ask_name(struct skein_dns *dns, const char *name, enum skein_dns_family family,
     return ask_family(dns, name, family == SKEIN_DNS_V4 ? DNS_A : DNS_AAAA, out, deadline_ns);
 }
 
-/* The @index-th name to try: with few dots the search list comes first. False: no more. */
+/* Writes the @index-th name to try to @out, or returns false if there are no more. For a name with
+ * few dots, the search list comes first. */
 static bool
 candidate(const struct skein_dns *dns, const char *name, bool absolute, uint32_t index,
           char out[SKEIN_DNS_NAME_BYTES])
@@ -262,12 +264,13 @@ candidate(const struct skein_dns *dns, const char *name, bool absolute, uint32_t
         return false;
     int count = snprintf(out, SKEIN_DNS_NAME_BYTES, "%s.%s", name, config->search[which]);
     if (count > 253)
-        memcpy(out, name, strlen(name) + 1); /* too long to exist: the plain name once more */
+        memcpy(out, name, strlen(name) + 1); /* too long to exist, so try the plain name again */
     return true;
 }
 
-/* ask_name, for one family of two that are asked for side by side: a name that has addresses of the
- * other one is the name that is meant, so the search ends there. */
+/* Like ask_name, for a caller that looks up the two address families in parallel. If the name has
+ * addresses only in the other family, it is still the intended name, so *@out_known ends the
+ * search. */
 static int
 ask_side(struct skein_dns *dns, const char *name, enum skein_dns_family family,
          struct skein_dns_addresses *out, bool *out_known, uint64_t deadline_ns)
@@ -364,7 +367,8 @@ dns_lookup_side(struct skein_dns *dns, const char *name, enum skein_dns_family f
 
 /* ---- services ---- */
 
-/* Lower priorities first; within one, drawn in proportion to the weights: RFC 2782. */
+/* Sorts by ascending priority, and within a priority randomly in proportion to the weights (RFC
+ * 2782). */
 static void
 order_services(struct skein_dns_services *services)
 {
@@ -394,8 +398,8 @@ order_services(struct skein_dns_services *services)
     }
 }
 
-/* Where a service of @priority goes among @count; of too many those are kept that come first. NULL:
- * nowhere. */
+/* Returns the slot for a service of @priority, or NULL to drop it. A full list keeps the services
+ * with the lowest priority values. */
 static struct skein_dns_service *
 place_for(struct skein_dns_services *services, uint32_t *count, uint16_t priority)
 {

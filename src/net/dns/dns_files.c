@@ -11,7 +11,7 @@
 #include "skein/file.h"
 
 #define FILE_BYTES_MAX ((uint64_t)1 << 20)
-/* Between two looks whether the files have changed. */
+/* The interval between checks of whether the files have changed. */
 #define FOLLOW_NS (5 * SECOND_NS)
 
 static int
@@ -39,7 +39,7 @@ read_file(const char *path, char **out_text, size_t *out_count)
     return 0;
 }
 
-/* @stamp: zeroed: it was never there, and counts as empty. */
+/* A missing file counts as empty if it has never existed, which a zeroed @stamp shows. */
 static int
 read_one(const char *path, const struct dns_stamp *stamp, char **out_text, size_t *out_count)
 {
@@ -48,7 +48,7 @@ read_one(const char *path, const struct dns_stamp *stamp, char **out_text, size_
     return rc == -ENOENT && stamp->modified_ns == 0 ? 0 : rc;
 }
 
-/* What the options say beats what the files say. */
+/* The options override the settings from the files. */
 static void
 apply_options(const struct skein_dns *dns, struct dns_config *config)
 {
@@ -116,7 +116,7 @@ dns_files_read(struct skein_dns *dns)
     struct dns_stamp stamps[2];
     dns->followed_ns = skein_now_ns();
     memcpy(stamps, dns->stamps, sizeof(stamps));
-    /* Before the files: a change after this is seen the next time. */
+    /* Take the stamps before reading the files, so that the next check sees any later change. */
     read_stamps(dns, stamps);
     for (size_t i = 0; i < dns->entry_count; i++)
         dns_config_add_host(&config, dns->config.hosts[i].name, &dns->config.hosts[i].addr);
@@ -140,7 +140,8 @@ dns_files_follow(struct skein_dns *dns)
     if (now_ns - dns->followed_ns < FOLLOW_NS)
         return;
     dns->followed_ns = now_ns;
-    memcpy(stamps, dns->stamps, sizeof(stamps)); /* of a file that is gone nothing is forgotten */
+    /* A deleted file keeps its old stamp, so its settings stay in force. */
+    memcpy(stamps, dns->stamps, sizeof(stamps));
     read_stamps(dns, stamps);
     if (memcmp(stamps, dns->stamps, sizeof(stamps)) == 0 || dns_files_read(dns) < 0)
         return;

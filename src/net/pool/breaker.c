@@ -87,7 +87,7 @@ skein_breaker_allow(struct skein_breaker *breaker, struct skein_breaker_pass *ou
     return 0;
 }
 
-/* Empty the tenths that have left the window since the last report. */
+/* Clears the buckets, each a tenth of the window, that have expired since the last report. */
 static void
 move_window(struct skein_breaker *breaker, uint64_t now_ns)
 {

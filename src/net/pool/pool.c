@@ -12,7 +12,7 @@
 #include "net/pool/pool_internal.h"
 #include "skein/timer.h"
 
-/* Closing says what it waits for after this long. */
+/* After this long, skein_pool_close warns that it is waiting for acquired connections. */
 #define CLOSE_PATIENCE_NS UINT64_C(3000000000)
 
 int
@@ -101,7 +101,7 @@ drop_target(struct skein_pool *pool, struct pool_target *target)
     struct skein_list *link;
     target->removed = true;
     skein_breaker_metrics_remove(&target->breaker);
-    target->conn_count++; /* so that it stays until this is done */
+    target->conn_count++; /* keeps the target alive during the loop */
     while ((link = list_pop_front(&target->idle)))
         pool_conn_close(pool, LIST_ENTRY(link, struct pool_conn, link));
     pool_target_let_go(target);
@@ -131,7 +131,8 @@ pool_probe_open_targets(struct skein_pool *pool)
     }
 }
 
-/* Forgets every verdict against a target. Returns whether there was any. */
+/* Closes every target's breaker, and sets every target up. Returns whether that changed any
+ * target. */
 static bool
 readmit_targets(struct skein_pool *pool)
 {
@@ -149,7 +150,8 @@ readmit_targets(struct skein_pool *pool)
     return any;
 }
 
-/* The target has shown that it works, so a trial need not wait for the connection's release. */
+/* Reports success to a half-open breaker now. The target has shown that it works, so the trial need
+ * not wait for the connection's release. */
 static void
 end_trial(struct pool_conn *conn)
 {
@@ -162,17 +164,17 @@ end_trial(struct pool_conn *conn)
 
 /* ---- acquiring ---- */
 
-/* Targets that one round tries. */
+/* The most targets that one round tries. */
 #define TRIED_MAX 32
 
-/* One acquire's way through the targets. */
+/* The state of one acquire while it tries the targets. */
 struct search {
     struct skein_pool *pool;
     const struct skein_ask *ask;
     struct skein_target_id avoid[TRIED_MAX];
     uint32_t avoid_count;
     uint64_t deadline_ns;
-    int failure; /* the round's last one; 0: none yet */
+    int failure; /* the last error of this round, or 0 */
 };
 
 static void
@@ -184,7 +186,7 @@ start_over(struct search *search)
         search->avoid[search->avoid_count++] = search->ask->avoid[i];
 }
 
-/* An idle connection of the target that lives; NULL: none does. */
+/* Takes a live idle connection of @target, or returns NULL if it has none. */
 static struct pool_conn *
 take_idle(struct skein_pool *pool, struct pool_target *target)
 {
@@ -205,8 +207,8 @@ take_idle(struct skein_pool *pool, struct pool_target *target)
     return NULL;
 }
 
-/* Use @target, which was picked and whose breaker let us pass. The target is held by a count, as it
- * may be removed while this waits. */
+/* Reuses or opens a connection to @target, whose breaker has allowed the call. The caller holds a
+ * reference to the target, because it may be removed while this waits. */
 static int
 connect_to(struct search *search, struct pool_target *target, struct pool_conn **out_conn)
 {
@@ -247,7 +249,7 @@ try_target(struct search *search, struct pool_target *target, const struct skein
     return rc;
 }
 
-/* Once over the targets, until one gives a connection. */
+/* Tries each target once, until one gives a connection. */
 static int
 search_once(struct search *search, struct pool_conn **out_conn)
 {
@@ -268,7 +270,7 @@ search_once(struct search *search, struct pool_conn **out_conn)
         skein_balancer_done(pool->balancer, &pick, false, skein_now_ns());
         if (rc == -SKEIN_ECANCELED || skein_now_ns() >= search->deadline_ns)
             return rc;
-        /* That a breaker is open says less than what another target failed with. */
+        /* Prefer another target's error, which says more than an open breaker does. */
         if (rc != -SKEIN_EBUSY || search->failure == 0)
             search->failure = rc;
         if (search->avoid_count == TRIED_MAX)
@@ -277,7 +279,8 @@ search_once(struct search *search, struct pool_conn **out_conn)
     }
 }
 
-/* A caller that avoids some targets has other connections, and can do without this one. */
+/* With never_refuses, a failed search readmits all targets and tries again. That is skipped for a
+ * caller that avoids some targets, because it has other connections and can do without this one. */
 static int
 search_with_last_resort(struct search *search, struct pool_conn **out_conn)
 {
@@ -291,7 +294,7 @@ search_with_last_resort(struct search *search, struct pool_conn **out_conn)
     return search_once(search, out_conn);
 }
 
-/* Rounds over the targets, with pauses, as far as the budget goes. */
+/* Repeats the search, with pauses, for as long as the retry budget allows. */
 static int
 search_targets(struct search *search, struct pool_conn **out_conn)
 {

@@ -10,12 +10,12 @@
 
 /*
  * pool.c: opening, targets, acquire and release. pool_conn.c: one connection, from connect to
- * close. pool_keeper.c: what happens meanwhile.
+ * close. pool_keeper.c: background maintenance.
  *
- * open_count counts connections that are idle, in use, being connected or checked. A place
- * (semaphore) is held by whoever acquired or is acquiring, and by the keeper while it opens or
- * checks one; so who has a place and finds conn_count_max open finds an idle one among them, and
- * closes it first.
+ * open_count counts connections that are idle, in use, being connected or checked. A permit of the
+ * semaphore `places` is held by each caller that has acquired or is acquiring a connection, and by
+ * the keeper while it opens or checks one. So if a holder of a permit finds conn_count_max
+ * connections open, one of them is idle, and the holder closes it first.
  */
 
 struct pool_target {
@@ -23,17 +23,17 @@ struct pool_target {
     struct skein_target_id id;
     struct skein_endpoint endpoint;
     struct skein_breaker breaker;
-    struct skein_list idle; /* struct pool_conn; the one used last in front */
-    uint32_t conn_count;    /* all of its connections, and those who look at it meanwhile */
-    bool removed;           /* goes with its last connection */
-    bool down;              /* the keeper found it so, and tries it */
-    bool suspect;           /* an acquire ran out of time at it: the keeper will look */
-    uint64_t checked_ns;    /* while down: when it was tried last */
+    struct skein_list idle; /* struct pool_conn, most recently used first */
+    uint32_t conn_count;    /* its connections, plus temporary references */
+    bool removed;           /* the target is freed with its last connection */
+    bool down;              /* the keeper found it down, and keeps probing it */
+    bool suspect;           /* an acquire timed out on it, so the keeper will check it */
+    uint64_t checked_ns;    /* while it is down, the time of the last probe */
     uint64_t answered_ns;   /* of the last skein_pool_answered */
 };
 
 struct pool_conn {
-    struct skein_list link; /* in idle, while it is */
+    struct skein_list link; /* in the target's `idle` list, while it is idle */
     struct pool_target *target;
     int handle; /* owned by the stream */
     struct skein_stream *stream;
@@ -47,7 +47,7 @@ struct pool_conn {
 /*
  * For connections that a library dials and reads itself, such as libpq. The pool only ever closes
  * their streams. Both functions get the `arg` of the options. Such a pool has one target, which is
- * never marked down, because an acquire has nowhere else to go.
+ * never set down, because an acquire has nowhere else to go.
  */
 struct pool_connector {
     int (*open)(void *arg, struct skein_stream **out_stream, uint64_t deadline_ns);
@@ -67,27 +67,30 @@ struct skein_pool {
     struct skein_semaphore places;
     struct skein_gate gate;
     bool closed;
-    /* An acquire that finds no working target readmits those that are open or down, instead of
-     * failing fast. Breakers then only choose among targets. Set before the first acquire. */
+    /* If this is set, an acquire that finds no working target readmits the targets that are down or
+     * whose breakers are open, instead of failing fast. Breakers then only choose among targets.
+     * Set it before the first acquire. */
     bool never_refuses;
     uint32_t open_count, waiting_count;
     struct skein_scope keeper_scope;
     struct skein_pool_stats stats;
 };
 
-/* pool_target_let_go - one less; a removed target goes with its last. */
+/* pool_target_let_go - drop one reference. A removed target is freed with its last reference. */
 void pool_target_let_go(struct pool_target *target);
 /* pool_conn_open - connect and greet. **Returns** 0; else the target's error. */
 int pool_conn_open(struct skein_pool *pool, struct pool_target *target, struct pool_conn **out_conn,
                    uint64_t deadline_ns) SKEIN_MUST_CHECK;
-/* pool_conn_close - not idle any more. May free the target, when it was removed. */
+/* pool_conn_close - close @conn, which must not be in an idle list. This may free a removed
+ * target. */
 void pool_conn_close(struct skein_pool *pool, struct pool_conn *conn);
-/* pool_conn_lives - nothing has come and it is not closed; with @check, and it passes the check. */
+/* pool_conn_lives - whether an idle connection is open and has received nothing. With @check, it
+ * must also pass the pool's health check. */
 bool pool_conn_lives(struct skein_pool *pool, struct pool_conn *conn, bool check);
-/* pool_conn_rest - put it among the idle ones, or close it. */
+/* pool_conn_rest - add @conn to its target's idle list, or close it if it may not be reused. */
 void pool_conn_rest(struct skein_pool *pool, struct pool_conn *conn);
 uint32_t pool_idle_count(const struct skein_pool *pool);
-/* pool_make_room - close idle connections until one more may be opened; a target's own last. */
+/* pool_make_room - close idle connections, longest idle first, until one more may be opened. */
 void pool_make_room(struct skein_pool *pool);
 
 /* pool_keeper - the keeper's fiber. @arg: the pool. */

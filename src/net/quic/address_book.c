@@ -36,7 +36,7 @@ find(const struct skein_quic *quic, const struct skein_public_key *key)
     return NULL;
 }
 
-/* In a full book, the key that was dialed longest ago gives way. */
+/* If the book is full, this reuses the entry of the key that was dialed longest ago. */
 static struct entry *
 make_room(struct quic_book *book)
 {

@@ -5,16 +5,18 @@
 #include "net/quic/internal.h"
 
 /*
- * Where an endpoint with relays has last found its peers, so that it needs a relay only to meet
- * them. The addresses are hints, since a handshake proves the key. Only a key that this endpoint
- * has dialed gets an entry, so strangers cannot displace any.
+ * The addresses at which an endpoint with relays has last found its peers, so that it needs a relay
+ * only for the first contact. The addresses are hints, since a handshake proves the key. Only a key
+ * that this endpoint has dialed gets an entry, so strangers cannot displace any.
  */
 
-/* In the order in which a dial tries them. */
+/* The kinds of addresses, in the order in which a dial tries them. */
 enum quic_address_kind {
-    QUIC_ADDRESS_DIALED,    /* the last direct path of a connection from here */
-    QUIC_ADDRESS_ACCEPTED,  /* the same of one from the peer, which may be a tool with its key */
-    QUIC_ADDRESS_INSIDE_V4, /* these two are what the peer says of itself */
+    QUIC_ADDRESS_DIALED, /* the last direct path of an outgoing connection */
+    /* The last direct path of an incoming connection, which may be from a tool with the peer's
+     * key. */
+    QUIC_ADDRESS_ACCEPTED,
+    QUIC_ADDRESS_INSIDE_V4, /* these two are the local addresses that the peer reports */
     QUIC_ADDRESS_INSIDE_V6,
     QUIC_ADDRESS_OBSERVED, /* where a relay sees the peer */
     QUIC_ADDRESS_KIND_COUNT

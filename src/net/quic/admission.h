@@ -4,7 +4,8 @@
 
 #include "skein/quic.h"
 
-/* For a server that promises its users a number of peers, and tells them of every refusal. */
+/* Admission control for a server that promises its users a number of peers, and reports every
+ * refusal to them. */
 
 /*
  * quic_budget_for_all - extend the budget by the smallest window of each connection that
@@ -14,9 +15,9 @@
 void quic_budget_for_all(struct skein_quic *quic);
 
 /*
- * Is told of an incoming connection that skein_quic_accept will never return. @error is
- * -SKEIN_EBUSY at a limit, and otherwise says why the handshake failed. It must not suspend or call
- * the endpoint.
+ * A handler that is called for each incoming connection that skein_quic_accept will never return.
+ * @error is -SKEIN_EBUSY at a limit, and otherwise says why the handshake failed. It must not
+ * suspend or call the endpoint.
  */
 struct quic_rejection_handler {
     void (*on_rejection)(void *arg, const struct skein_addr *peer, int error, const char *why);

@@ -1,8 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Memory. A connection's window bounds what its peer may send beyond what the program has read. The
- * endpoint promises every connection its window, and matching room for writes and datagrams, out of
- * one budget. Credit cannot be taken back, so a window only grows.
+ * The memory budget. A connection's window bounds what its peer may send beyond what the program
+ * has read. The endpoint promises every connection its window, and matching room for writes and
+ * datagrams, out of one budget. Credit cannot be taken back, so a window only grows.
  */
 #include "net/quic/internal.h"
 
@@ -16,7 +16,8 @@ datagram_bytes(size_t window_bytes)
     return MIN(window_bytes / 4, DATAGRAM_QUEUE_BYTES_MAX);
 }
 
-/* Reading, writing, the extra room of urgent writers, and both datagram queues. */
+/* The memory reserved for one connection: for reading, for writing, for the extra space of urgent
+ * writers, and for both datagram queues. */
 static size_t
 promise_of(size_t window_bytes)
 {
@@ -106,7 +107,7 @@ quic_budget_datagram_bytes(const struct skein_quic_conn *conn)
 
 /*
  * ngtcp2 allocates for reordered data and for every control frame that it owes the peer, so a peer
- * could drive that without bound. The limit is checked between packets rather than in the
+ * could make it allocate without bound. The limit is checked between packets rather than in the
  * allocator, which keeps peers away from the library's rarely used paths for failed allocations.
  */
 bool

@@ -80,7 +80,8 @@ quic_conn_end_farewell(struct skein_quic_conn *conn)
     quic_conn_unref(conn);
 }
 
-/* CONNECTION_CLOSE may be lost, so for a while it is the answer to whatever the peer sends. */
+/* Sends CONNECTION_CLOSE (the "farewell"). It may be lost, so for a while it is repeated in answer
+ * to whatever the peer sends. */
 static void
 say_farewell(struct skein_quic_conn *conn, const ngtcp2_ccerr *reason)
 {
@@ -221,7 +222,8 @@ fail_and_tell_peer(struct skein_quic_conn *conn, int library_error)
                          (library_error == NGTCP2_ERR_CALLBACK_FAILURE && conn->established);
         error = no_memory ? -SKEIN_ENOMEM : -SKEIN_EPROTO;
     }
-    /* A packet may be half written after an allocation failed, and then no other can be. */
+    /* After an allocation has failed, a packet may be half written, so no CONNECTION_CLOSE can be
+     * written. */
     quic_conn_end(conn, error, library_error == NGTCP2_ERR_NOMEM ? NULL : &reason);
 }
 

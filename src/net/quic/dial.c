@@ -16,7 +16,7 @@ struct race {
     struct skein_quic_conn *conns[ROUTE_COUNT_MAX];
     struct skein_addr remotes[ROUTE_COUNT_MAX]; /* zero for the route through the relays */
     size_t started_count, route_count;
-    size_t given_count; /* the other routes are from the address book */
+    size_t given_count; /* the routes after these are from the address book */
     struct skein_waitq changed;
 };
 
@@ -31,7 +31,7 @@ explain(struct skein_tls_error *error, enum skein_tls_failure failure, int rc, c
 static bool
 may_relay(const struct skein_quic *quic, const struct quic_dial *dial)
 {
-    /* Only the connection to the relay itself asks for a packet size. */
+    /* Only the connection to a relay itself sets packet_bytes_min, and it must not be relayed. */
     return quic->relay_count > 0 && dial->peer->key && !dial->packet_bytes_min;
 }
 
@@ -45,7 +45,8 @@ add_remembered(struct race *race, const struct skein_addr *addr)
         race->remotes[race->route_count++] = *addr;
 }
 
-/* Remembered addresses come last, because they may be stale while a relay knows the present. */
+/* Remembered addresses come last, because they may be stale while a relay knows the peer's current
+ * address. */
 static void
 list_routes(struct race *race)
 {
@@ -128,8 +129,8 @@ run(struct race *race, struct skein_tls_error *errors, uint64_t deadline_ns)
     }
 }
 
-/* An answer says more than silence, so a refusal is reported in preference to a timeout. A
- * remembered address may be another node's by now, so its refusal says nothing. */
+/* An explicit refusal is reported in preference to a timeout, because it says more. A refusal at a
+ * remembered address is ignored, because that address may be another node's by now. */
 static int
 explain_race(const struct race *race, const struct skein_tls_error *errors, int rc,
              struct skein_tls_error *out_error)

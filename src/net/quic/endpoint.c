@@ -86,7 +86,7 @@ start_io(struct skein_quic *quic)
     return rc;
 }
 
-/* The sender is not cancelled, because it still has to send the farewells. */
+/* The sender is not cancelled, because it still has to send the CONNECTION_CLOSE packets. */
 static void
 stop_io(struct skein_quic *quic)
 {
@@ -99,7 +99,8 @@ stop_io(struct skein_quic *quic)
     quic_queue_clear(&quic->first_packets);
 }
 
-/* Endpoints that share a key must not reset each other's connections, so the address counts too. */
+/* Endpoints that share a key must not reset each other's connections, so the secret also depends on
+ * the address. */
 static void
 derive_secret(struct skein_quic *quic, const struct skein_key *key)
 {
@@ -206,7 +207,7 @@ quic_unref(struct skein_quic *quic)
     mem_free(quic);
 }
 
-/* The connection to the relay goes last, because it carries the others. */
+/* Skips the connections to relays, which are closed last because they carry the others. */
 static struct skein_quic_conn *
 first_own_conn(struct skein_quic *quic)
 {

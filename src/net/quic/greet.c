@@ -28,7 +28,8 @@ send_if_written(struct skein_quic *quic, const struct quic_route *route, const u
         quic_send_loose(quic, route, packet, (size_t)bytes);
 }
 
-/* The reset is shorter than its cause, so that two endpoints cannot answer each other forever. */
+/* The reset is shorter than the packet that caused it, so that two endpoints cannot answer each
+ * other forever. */
 static void
 send_reset(struct skein_quic *quic, const struct quic_route *route, const ngtcp2_version_cid *ids,
            size_t count)
@@ -148,7 +149,8 @@ is_same_host(const struct quic_route *a, const struct quic_route *b)
     return memcmp(a->remote.ip, b->remote.ip, sizeof(a->remote.ip)) == 0;
 }
 
-/* A host that floods us displaces its own handshakes first, and then those that may be forged. */
+/* Drops a handshake of the newcomer's own host if there is one, so that a flooding host displaces
+ * only itself. Otherwise it prefers a handshake whose address may be forged. */
 static void
 drop_one_handshake(struct skein_quic *quic, const struct quic_route *newcomer)
 {
@@ -206,7 +208,8 @@ start_handshake(struct skein_quic *quic, const struct quic_packet *packet)
         quic_conn_receive(conn, route, packet->data, packet->bytes);
 }
 
-/* A handshake takes as long as hundreds of other packets, so one is started in each turn. */
+/* A handshake takes as long as hundreds of other packets, so this fiber yields after starting each
+ * one. */
 int
 quic_greeter_main(void *arg)
 {

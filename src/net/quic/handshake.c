@@ -125,7 +125,8 @@ on_handshake_completed(ngtcp2_conn *ng, void *arg)
     return 0;
 }
 
-/* A client's handshake completes before the server has judged it. This is the server's answer. */
+/* A client's handshake completes before the server has admitted it, so a dialed connection is
+ * established only on this confirmation. */
 static int
 on_handshake_confirmed(ngtcp2_conn *ng, void *arg)
 {
@@ -248,8 +249,9 @@ prepare(struct skein_quic_conn *conn, uint32_t packet_bytes_min, struct setup *s
     ngtcp2_settings_default(settings);
     settings->initial_ts = conn->quic->now_ns;
     settings->initial_rtt = INITIAL_RTT_NS;
-    settings->handshake_timeout = UINT64_MAX; /* ours also covers the wait for admission */
-    settings->ack_thresh = 1; /* every packet carries what is owed; receive.c does the delaying */
+    /* Our own timeout also covers the wait for admission. */
+    settings->handshake_timeout = UINT64_MAX;
+    settings->ack_thresh = 1; /* every packet carries the pending ACKs; receive.c delays them */
     /* no_pmtud stays off even for a fixed size: with it, a peer that migrates and returns trips an
      * assertion in 0.12.1. */
     settings->no_tx_udp_payload_size_shaping = conn->fixed_packet_bytes != 0;

@@ -41,7 +41,7 @@
 #define QUIC_WINDOW_BYTES_MIN ((size_t)64 << 10)
 /* The credit announced in the handshake. ngtcp2 sends an update only for half of this or more. */
 #define QUIC_CREDIT_BYTES_FIRST ((size_t)16 << 10)
-/* Relayed paths and tunnels share a prefix, and differ in the port. */
+/* Relayed paths and tunnels share an address prefix, and differ in the port. */
 #define QUIC_TUNNEL_PORT 2
 #define QUIC_PROTOCOL_BYTES (SKEIN_TLS_PROTOCOL_BYTES_MAX + 1)
 
@@ -49,7 +49,7 @@
 struct quic_route {
     struct skein_addr local, remote; /* zero if relayed */
     bool relayed;
-    uint8_t relay;               /* which one, counted from 1; 0 sends through all */
+    uint8_t relay;               /* the relay's number, counted from 1; 0 sends through all */
     struct skein_public_key key; /* the other end, if relayed */
 };
 
@@ -86,8 +86,9 @@ struct skein_quic {
     unsigned ref_count; /* the handle, connections, pools, relays and calls that wait */
     struct skein_quic_options options;
     struct skein_quic_stats stats;
-    uint8_t secret[DIGEST_BYTES];       /* for reset tokens; may outlive a restart */
-    uint8_t retry_secret[DIGEST_BYTES]; /* never does, because the tokens hold monotonic time */
+    uint8_t secret[DIGEST_BYTES]; /* for reset tokens; may outlive a restart */
+    /* This secret is new at each start, because retry tokens hold monotonic time. */
+    uint8_t retry_secret[DIGEST_BYTES];
     /* ngtcp2 needs time that never goes back, so whoever is about to call it refreshes this. */
     uint64_t now_ns;
     bool closing;
@@ -117,7 +118,7 @@ struct skein_quic {
 
     struct skein_list due;       /* connections that the sender must visit */
     struct quic_queue loose;     /* finished packets that wait for the sender */
-    struct quic_queue forwarded; /* the same, of the channels of a relay on this endpoint */
+    struct quic_queue forwarded; /* likewise, packets that this endpoint's relay forwards */
     struct skein_waitq sender_idle;
 
     struct quic_relay_client *relays[QUIC_RELAY_COUNT_MAX];
@@ -136,18 +137,18 @@ struct quic_punch {
     struct skein_addr hints[SKEIN_QUIC_ADDR_COUNT_MAX];
     size_t hint_count;
     unsigned attempt_count;
-    bool awaits_answer; /* the next answer starts an attempt */
+    bool awaits_answer; /* the next RELAY_ANSWER starts an attempt at a direct path */
     uint64_t called_ns, answered_ns[QUIC_RELAY_COUNT_MAX];
     uint64_t next_ns;
     uint64_t heard_ns;
     bool is_suspect;  /* the direct path seems to have failed */
     uint64_t ping_ns; /* the pause after which the dialer pings; 0: it does not */
-    /* Sends since the peer was last heard. */
+    /* The number and times of the sends since the peer was last heard. */
     unsigned unanswered_count;
     uint64_t first_unanswered_ns, last_unanswered_ns;
 };
 
-/* See relay_channel.c. */
+/* A channel carries relayed packets outside the QUIC connection to the relay (relay_channel.c). */
 struct quic_channel {
     struct {
         uint8_t id[QUIC_ID_BYTES], mask[SKEIN_PUBLIC_KEY_BYTES];
@@ -159,7 +160,7 @@ struct quic_channel {
 struct skein_quic_conn {
     uint64_t magic; /* base/usage.h */
     struct skein_quic *quic;
-    unsigned ref_count; /* being alive, the farewell, the handle, and each stream */
+    unsigned ref_count; /* one each for being alive, the farewell, the handle and every stream */
     ngtcp2_conn *ng;    /* NULL once the connection has ended */
     int error;          /* why it ended */
     bool dialed, established, address_proved;
@@ -167,11 +168,12 @@ struct skein_quic_conn {
     bool finishing; /* ends as soon as everything is acknowledged */
     struct quic_route route;
     uint32_t fixed_packet_bytes; /* 0 if ngtcp2 discovers the size */
-    bool exceeded_mtu;           /* on this route */
+    bool exceeded_mtu;           /* a packet was too large for the current route */
     struct skein_list link;      /* in conns, and then in farewells */
     struct skein_list wait_link; /* in handshakes, and then in a listener's conns */
     struct skein_list ids;
-    /* The packet being written has a PATH_CHALLENGE; one of this validation was cut short. */
+    /* Whether the packet being written has a PATH_CHALLENGE, and whether a challenge of this path
+     * validation was sent in a packet below the minimum size. */
     bool writes_challenge, has_short_challenge;
 
     struct skein_list due_link;
@@ -180,7 +182,8 @@ struct skein_quic_conn {
     uint64_t expiry_ns;    /* ngtcp2's next timer, as of the last visit */
     uint64_t deadline_ns;  /* of the handshake, or of finishing */
     uint64_t idle_timeout_ns, keep_alive_ns;
-    /* Received since the last visit; see receive.c. */
+    /* The data received since the sender's last visit, whose acknowledgement is delayed
+     * (receive.c). */
     size_t held_bytes, held_count;
     bool delivered;
 
@@ -197,7 +200,7 @@ struct skein_quic_conn {
     struct skein_list starved;  /* streams that wait for the connection's credit */
     struct skein_list incoming; /* streams that were not accepted yet */
     size_t stream_count, stream_count_peak, held_stream_count, urgent_stream_count;
-    uint64_t asked_ns;          /* the first message to this relay since it was last heard, or 0 */
+    uint64_t asked_ns;          /* when the first unanswered message to this relay was sent, or 0 */
     uint64_t last_used_ns;      /* when a stream was last closed */
     struct skein_waitq changed; /* incoming streams, the stream limit, the end */
     struct skein_waitq roomier; /* writers that wait for the connection's buffer space */
@@ -215,7 +218,8 @@ struct skein_quic_conn {
     char protocol[QUIC_PROTOCOL_BYTES];
     char algorithms[128];
     uint64_t close_code;
-    uint8_t close_details[QUIC_RELAY_DETAILS_BYTES]; /* the peer's reason phrase, if so long */
+    /* The peer's reason phrase, if it has exactly this length. */
+    uint8_t close_details[QUIC_RELAY_DETAILS_BYTES];
     struct quic_packet *farewell;
     unsigned farewell_repeat_count;
     struct quic_punch *punch;
@@ -226,8 +230,8 @@ struct quic_stream {
     struct skein_stream base;
     struct skein_quic_conn *conn;
     int64_t id;
-    bool held;   /* by the program or by conn->incoming */
-    bool known;  /* to ngtcp2 */
+    bool held;   /* held by the program or by conn->incoming */
+    bool known;  /* ngtcp2 still has the stream */
     bool remote; /* the peer opened it */
     enum skein_quic_priority priority;
     struct skein_list link, send_link, incoming_link;
@@ -296,7 +300,7 @@ void quic_shards_forward(struct skein_quic *quic, unsigned shard, const struct q
 
 /* ---- receive.c ---- */
 int quic_receiver_main(void *quic);
-/* Takes what came from a socket or a tunnel, which is a packet or belongs to a channel. */
+/* Handles a datagram from a socket or a tunnel, which is a QUIC packet or belongs to a channel. */
 void quic_receive_datagram(struct skein_quic *quic, const struct quic_route *route, uint8_t *data,
                            size_t count);
 /* The entry point of every packet. The caller has refreshed quic->now_ns. */
@@ -306,7 +310,7 @@ void quic_conn_receive(struct skein_quic_conn *conn, const struct quic_route *ro
                        const uint8_t *data, size_t count);
 
 /* ---- refusal.c ---- */
-/* Handles one error that the socket has kept. Returns false if there is none. */
+/* Handles one error from the socket's error queue. Returns false if there is none. */
 bool quic_take_refusal(struct skein_quic *quic);
 
 /* ---- greet.c ---- */
@@ -322,10 +326,10 @@ void quic_note_rejection(struct skein_quic *quic, const struct quic_route *route
                          const char *why);
 
 /* ---- send.c ---- */
-/* How long an acknowledgement waits for a reply to travel with. */
+/* How long an acknowledgement is delayed so that it can share a packet with a reply. */
 #define QUIC_ACK_HOLD_NS (5 * MS_NS)
 int quic_sender_main(void *quic);
-/* Has the sender visit the connection after the fibers that are ready now. */
+/* Schedules a visit of the sender to the connection, after the fibers that are ready now. */
 void quic_conn_schedule(struct skein_quic_conn *conn);
 void quic_send_loose(struct skein_quic *quic, const struct quic_route *route, const void *data,
                      size_t count);
@@ -361,7 +365,7 @@ struct skein_quic_conn *quic_conn_new(struct skein_quic *quic, const struct quic
 void quic_conn_unref(struct skein_quic_conn *conn);
 /* Ends the connection and may free it. @reason is sent to the peer unless it is NULL. */
 void quic_conn_end(struct skein_quic_conn *conn, int error, const ngtcp2_ccerr *reason);
-/* The same, for an error that ngtcp2 has returned. */
+/* Like quic_conn_end, for an error that ngtcp2 has returned. */
 void quic_conn_fail(struct skein_quic_conn *conn, int library_error);
 /* As skein_quic_conn_abort. @details may be NULL, and become the peer's close_details. */
 void quic_conn_abort_with(struct skein_quic_conn *conn, uint64_t code, const uint8_t *details);
@@ -415,7 +419,7 @@ void quic_channel_put_header(const struct quic_channel *channel, const uint8_t *
 /* Queues a packet of @key for the client at @conn. Returns 0, or -SKEIN_EAGAIN. */
 int quic_channel_forward(struct skein_quic_conn *conn, const uint8_t *key, const uint8_t *data,
                          size_t count);
-/* For a datagram that begins with a zero. Returns false if it is of no channel. */
+/* Handles a datagram that begins with a zero byte. Returns false if it belongs to no channel. */
 bool quic_channel_receive(struct skein_quic *quic, const struct quic_route *route, uint8_t *data,
                           size_t count);
 
@@ -443,11 +447,12 @@ void quic_relay_forward_own(struct skein_quic_relay *relay, enum relay_kind kind
                             const struct skein_public_key *to, const void *body, size_t count);
 
 /* ---- punch.c ---- */
-/* Returns the keep-alive interval for a connection that has a `punch`, at most @keep_alive_ns. */
+/* Starts watching the path of a connection that has a `punch`. Returns its keep-alive interval, at
+ * most @keep_alive_ns. */
 uint64_t quic_punch_watch(struct skein_quic_conn *conn, uint64_t keep_alive_ns);
 /* Called on each visit of a connection that has a `punch`. Returns when to call again. */
 uint64_t quic_punch_tend(struct skein_quic_conn *conn, bool has_sent);
-/* Has every relayed connection look for a direct path again soon. */
+/* Makes every relayed connection look for a direct path again soon. */
 void quic_punch_again(struct skein_quic *quic);
 /* @observed is where the relay sees the sender, and @inside are this endpoint's own addresses. */
 void quic_punch_on_call(struct skein_quic *quic, const struct quic_route *from,

@@ -12,14 +12,14 @@
  */
 #include "net/quic/address_book.h"
 
-/* Longer than ngtcp2 takes to give up on a path. */
+/* This is longer than ngtcp2 takes to give up on a path. */
 #define PUNCH_INTERVAL_NS (1500 * MS_NS)
 #define PUNCH_SLOW_INTERVAL_NS (30 * SECOND_NS)
 #define PUNCH_FAST_ROUND_COUNT 4
 #define CANDIDATE_COUNT_MAX (SKEIN_QUIC_ADDR_COUNT_MAX + 4)
-/* With several relays, calls also find out which of them reach the peer. */
+/* With several relays, a RELAY_CALL is sent this often to find out which of them reach the peer. */
 #define SURVEY_INTERVAL_NS (2 * SECOND_NS)
-/* A path has failed when this many sends got no answer for the time of silence. */
+/* A path has failed when this many sends have got no answer within silence_ns(). */
 #define SILENT_SEND_COUNT 3
 #define SILENCE_NS_MIN (100 * MS_NS)
 #define SILENCE_NS_MAX (2 * SECOND_NS)
@@ -42,7 +42,8 @@ survey_interval_ns(const struct skein_quic *quic)
     return MAX(SURVEY_INTERVAL_NS, quic->quiet_ns);
 }
 
-/* A long path needs time for a ping, its repetition and the answer. */
+/* How long a path may be silent. A long path needs time for a ping, its repetition and the
+ * answer. */
 static uint64_t
 silence_ns(const struct skein_quic_conn *conn)
 {
@@ -52,8 +53,8 @@ silence_ns(const struct skein_quic_conn *conn)
     return MAX(conn->quic->silence_ns, MIN(needed_ns, SILENCE_NS_MAX));
 }
 
-/* Only the dialer can migrate (RFC 9000, section 9). If it merely receives, it needs pings to tell
- * a dead path from a quiet peer, and well before the idle timeout. */
+/* Only the dialer can migrate (RFC 9000, section 9). If it merely receives, it needs pings to
+ * distinguish a dead path from a quiet peer well before the idle timeout. */
 uint64_t
 quic_punch_watch(struct skein_quic_conn *conn, uint64_t keep_alive_ns)
 {
@@ -77,8 +78,8 @@ note_unanswered_send(struct quic_punch *punch, uint64_t limit_ns, uint64_t now_n
            now_ns - punch->first_unanswered_ns >= limit_ns;
 }
 
-/* A call goes through every relay, which also shows each of them a NAT's new mapping. Returns when
- * the next one is due. */
+/* Sends a RELAY_CALL through every relay if one is due, which also shows each relay a NAT's new
+ * mapping. Returns when the next call is due. */
 static uint64_t
 call_every(struct skein_quic_conn *conn, uint64_t interval_ns)
 {
@@ -182,8 +183,9 @@ add_candidate(struct candidates *candidates, const struct skein_addr *addr)
         candidates->list[candidates->count++] = *addr;
 }
 
-/* Attempts take turns among the addresses that the peer may have. Behind a NAT with a port for each
- * destination, only that of a connection which the peer has dialed itself leads there. */
+/* Attempts take turns among the addresses that the peer may have. If the peer's NAT maps a port for
+ * each destination, only the address of a connection that the peer has dialed itself reaches the
+ * peer. */
 static void
 try_direct_path(struct skein_quic_conn *conn, const struct skein_addr *observed)
 {
@@ -222,7 +224,8 @@ open_for(struct skein_quic *quic, const struct skein_addr *addr)
 }
 
 /* Only a peer that was admitted may learn our addresses. A connection that we have dialed counts
- * too: after our restart, the answer leads the peer's dead connection to its stateless reset. */
+ * too: after our restart, the answer makes the peer use its dead connection, which then gets a
+ * stateless reset. */
 void
 quic_punch_on_call(struct skein_quic *quic, const struct quic_route *from,
                    const struct skein_addr *observed, const struct skein_addr inside[2])
@@ -232,7 +235,8 @@ quic_punch_on_call(struct skein_quic *quic, const struct quic_route *from,
         is_known |= is_with(LIST_ENTRY(link, struct skein_quic_conn, link), &from->key);
     if (!is_known)
         return;
-    /* IPv6 has firewalls instead of NATs, so the caller's own address is the one that they see. */
+    /* IPv6 has firewalls instead of NATs, so the caller's own address is the address that a
+     * firewall sees. */
     const struct skein_addr v6 = quic_book_get(quic, &from->key, QUIC_ADDRESS_INSIDE_V6);
     open_for(quic, observed);
     if (!quic_addr_equal(&v6, observed))
@@ -286,7 +290,8 @@ quic_paths_to(struct skein_quic *quic, const struct skein_public_key *key, const
         const struct skein_quic_conn *conn = LIST_ENTRY(link, struct skein_quic_conn, link);
         if (!is_with(conn, key) || strcmp(conn->protocol, protocol) != 0)
             continue;
-        /* The newest connection is the last, and that of the peer's present process. */
+        /* The last connection in the list wins. It is the newest, and so belongs to the peer's
+         * current process. */
         paths.stream_count_max =
             ngtcp2_conn_get_remote_transport_params(conn->ng)->initial_max_streams_bidi;
         paths.direct_count += !conn->route.relayed;

@@ -10,14 +10,16 @@
 /* More than this is acknowledged at once. It is half of the smallest initial congestion window. */
 #define HOLD_BYTES_MAX 6000
 #define HOLD_COUNT_MAX 16
-/* A sender that filled two packets may be waiting for its congestion window to open. */
+/* Above this many bytes the acknowledgement is delayed only briefly, because a sender that filled
+ * two packets may be waiting for its congestion window to open. */
 #define SHORT_HOLD_BYTES 2000
 #define SHORT_HOLD_NS MS_NS
 #define FAREWELL_REPEAT_COUNT_MAX 4
 
 /*
  * A packet that only acknowledges costs both sides a system call, and the peer a wake-up. So after
- * a little data the sender is not called. The program's reply will do that, or else the timer.
+ * a little data the sender is not scheduled. The program's reply schedules it, or else the timer
+ * does.
  */
 static void
 schedule_answer(struct skein_quic_conn *conn, bool same_route, size_t count)

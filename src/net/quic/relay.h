@@ -11,7 +11,7 @@
 
 #define QUIC_RELAY_COUNT_MAX 8
 #define QUIC_RELAY_CREDENTIAL_BYTES_MAX 4096
-/* A relay's owner can say this much more about a refusal. All zero says nothing. */
+/* The size of the details that a relay's owner can add to a refusal. All zeros mean none. */
 #define QUIC_RELAY_DETAILS_BYTES 32
 /* What a client sends first on a TCP connection to a relay (tunnel.h). */
 #define QUIC_TUNNEL_MAGIC "SR"
@@ -30,8 +30,9 @@ struct quic_relay_use {
     void (*on_refused)(void *owner, const struct skein_public_key *relay, uint8_t reason,
                        const uint8_t details[QUIC_RELAY_DETAILS_BYTES]);
     void *owner;
-    /* Another endpoint with this key keeps taking the registration back. Returns whether to leave
-     * it to that endpoint for good. May be NULL, and must not suspend. */
+    /* Called when another endpoint with this key keeps taking the registration back. Returns
+     * whether to leave the registration to that endpoint permanently. May be NULL, and must not
+     * suspend. */
     bool (*on_twin)(void *owner);
     uint16_t tcp_port; /* tried if UDP does not reach the relay; 0: the same number as for UDP */
 };
@@ -47,11 +48,11 @@ const char *quic_relay_trouble(const struct skein_quic *quic, size_t index);
 /* quic_relay_is_over_tcp - whether the endpoint is registered with relay @index through TCP. */
 bool quic_relay_is_over_tcp(const struct skein_quic *quic, size_t index);
 
-/* These three precede the endpoint's first connection. */
+/* Call the following functions before the endpoint's first connection. */
 /* quic_relay_set_silence - leave a path that has been silent for @silence_ns, instead of 2 s. */
 void quic_relay_set_silence(struct skein_quic *quic, uint64_t silence_ns);
-/* quic_relay_set_keep_alive - with more than a second, use an idle path or a relay only this often.
- * A path that has failed is then noticed when it is next needed. */
+/* quic_relay_set_keep_alive - if @keep_alive_ns is over a second, send keep-alives on an idle path
+ * or to a relay only this often. A path that has failed is then noticed when it is next needed. */
 void quic_relay_set_keep_alive(struct skein_quic *quic, uint64_t keep_alive_ns);
 /* quic_relay_only_dial - register beside other endpoints of this key instead of replacing them.
  * Nobody can then dial this endpoint through a relay. */
@@ -62,8 +63,8 @@ void quic_reset_by_key(struct skein_quic *quic, const struct skein_key *key);
 /* The established connections with one key for one protocol, in both directions. */
 struct quic_paths {
     uint32_t direct_count, relayed_count;
-    uint32_t relay_mask;       /* the relays that could carry the relayed ones */
-    uint64_t stream_count_max; /* that the peer allows on a connection */
+    uint32_t relay_mask;       /* the relays that could carry the relayed connections */
+    uint64_t stream_count_max; /* the streams that the peer allows on a connection */
 };
 struct quic_paths quic_paths_to(struct skein_quic *quic, const struct skein_public_key *key,
                                 const char *protocol);
@@ -77,7 +78,7 @@ bool quic_book_knows(const struct skein_quic *quic, const struct skein_public_ke
 /* quic_book_export - append each peer's key and its QUIC_BOOK_ADDR_COUNT addresses, which have the
  * form of relay_wire.h. */
 void quic_book_export(const struct skein_quic *quic, struct wire_writer *out);
-/* quic_book_import - add what an earlier endpoint has exported. Takes any bytes. */
+/* quic_book_import - add what an earlier endpoint has exported. Malformed input is harmless. */
 void quic_book_import(struct skein_quic *quic, struct wire_reader in);
 
 /* ---- being a relay ---- */
@@ -87,8 +88,8 @@ struct quic_relay_grant {
     bool is_guest;             /* only a limited number of guests is admitted */
     uint8_t reason;            /* of a refusal, for the client's on_refused */
     bool is_undecided;         /* the refusal only means that the judge cannot tell yet */
-    uint16_t party;            /* unless it is 0, only a few guests may have the same */
-    uint8_t details[QUIC_RELAY_DETAILS_BYTES]; /* go with `reason` */
+    uint16_t party;            /* unless it is 0, only a few guests may share this number */
+    uint8_t details[QUIC_RELAY_DETAILS_BYTES]; /* sent with `reason` */
 };
 
 /* Called when a key registers, and then each second. Must not suspend. */

@@ -1,18 +1,20 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The life of a relay's client: its hello, its registration, and the repeated check of its right.
- */
+/* The life of a relay's client: its hello, its registration, and the repeated check that it is
+ * still admitted. */
 #include "net/addr.h"
 #include "net/quic/relay_server.h"
 #include "skein/log.h"
 
 #define BURST_BYTES_MIN 16384
-/* A judge's relay takes handshakes from any key, and shares its endpoint with other protocols. */
+/* A relay with a judge limits its clients, because it takes handshakes from any key, and shares its
+ * endpoint with other protocols. */
 #define APPLICANT_COUNT_MAX 32
 #define GUEST_COUNT_MAX 64
 #define PARTY_GUEST_COUNT_MAX 2
-#define TAGGED_COUNT_MAX 16 /* of one key */
+#define TAGGED_COUNT_MAX 16 /* tagged connections of one key */
 #define JUDGE_INTERVAL_NS SECOND_NS
-/* A node that was removed stays for so many checks, in which its peers can tell it. */
+/* A client is dropped only after this many refusals in a row, so that a removed node's peers have
+ * time to tell it of its removal. */
 #define REFUSAL_COUNT_MAX 5
 
 static void
@@ -80,7 +82,8 @@ apply_grant(struct relay_client *client, const struct quic_relay_grant *grant)
     client->party = grant->party;
 }
 
-/* A key that has restarted must not wait for its old connection to time out. */
+/* Evicts the key's older connection with the same tag, so that a restarted client need not wait for
+ * it to time out. */
 static void
 replace_older(struct relay_account *account, uint32_t tag)
 {
@@ -111,7 +114,7 @@ count_party(const struct relay_client *client, uint16_t party)
     return count;
 }
 
-/* **Returns** the code with which @client is turned away, or 0. */
+/* **Returns** the code with which @client is refused, or 0. */
 static uint64_t
 refusal_of(const struct relay_client *client, const struct quic_relay_grant *grant)
 {
@@ -211,7 +214,8 @@ serve_client(void *arg)
     if (client->account) {
         skein_log(client->tag ? SKEIN_LOG_DEBUG : SKEIN_LOG_INFO, "relay", "client left",
                   "key=%s reason=%s", client->conn->identity.name, skein_error_name(rc));
-        /* The account stays until its debt is paid, so that reconnecting refills no burst. */
+        /* The account stays until its rate-limit debt is paid, so that reconnecting does not refill
+         * the burst. */
         skein_sleep(client->account->paid_at_ns);
         relay_account_release(client->account);
     }
@@ -261,7 +265,8 @@ add_applicant(struct skein_quic_relay *relay, struct relay_client *client)
 void
 relay_accept_clients(struct skein_quic_relay *relay, const char *protocol)
 {
-    /* A judge checks signatures, and packets for the relay's own endpoint continue handshakes. */
+    /* A relay with a judge needs a large stack, because the judge checks signatures, and packets
+     * for the relay's own endpoint continue handshakes. */
     enum skein_stack_class stack = relay->judge ? SKEIN_STACK_LARGE : SKEIN_STACK_SMALL;
     struct skein_quic_conn *conn;
     while (skein_quic_accept(relay->quic, protocol, &conn, SKEIN_NEVER) == 0) {

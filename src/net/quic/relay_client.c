@@ -13,7 +13,8 @@
 
 #define RECONNECT_NS_MIN (100 * MS_NS)
 /* The keep-alive interval, which is also the longest pause between two attempts. It is well within
- * the lifetime of a NAT's mapping. The second is for an endpoint that has set its own silence. */
+ * the lifetime of a NAT's mapping. The short interval is for an endpoint that has called
+ * quic_relay_set_silence. */
 #define INTERVAL_NS (5 * SECOND_NS)
 #define SHORT_INTERVAL_NS SECOND_NS
 #define IDLE_NS_MIN (5 * SECOND_NS)
@@ -23,10 +24,11 @@
 #define UDP_PROBE_NS_MAX (16 * SECOND_NS)
 #define TUNNEL_LOOK_NS SECOND_NS
 #define FLUSH_NS (100 * MS_NS)
-/* A single replacement may come from a delayed hello of this endpoint or of its predecessor. */
+/* A twin is assumed only after this many replacements, because a single one may come from a delayed
+ * hello of this endpoint or of its predecessor. */
 #define REPLACED_COUNT_MAX 2u
 
-/* The way to a relay over TCP, and back to UDP. */
+/* The state of the fallback to TCP for one relay, and of the return to UDP. */
 struct fallback {
     struct skein_addr tunnel; /* zero if there is none */
     bool is_left;             /* the connection has moved to UDP */
@@ -42,14 +44,14 @@ struct quic_relay_client {
     size_t addr_count;
     struct skein_quic_conn *conn; /* NULL unless it is registered */
     struct skein_quic_relay *own; /* in place of `conn`, if the relay runs on this endpoint */
-    /* This host's own addresses; port 0: unknown. That in the family of the relay's is second,
-     * because release 0.7.0 keeps only the last one. */
+    /* This host's own addresses; a port of 0 means unknown. The address in the same family as the
+     * relay's comes second, because release 0.7.0 keeps only the last one. */
     struct skein_addr inside[2];
     struct fallback fallback;
     struct quic_channel channel;
     struct skein_scope scope;
-    unsigned replaced_count; /* brief registrations in a row that the relay gave to another */
-    bool has_lasted;         /* any registration */
+    unsigned replaced_count; /* brief registrations in a row that another endpoint took over */
+    bool has_lasted;         /* some registration has lasted longer than INTERVAL_NS */
     /* The outcome of the last attempt. */
     bool tried;
     int result;
@@ -121,10 +123,12 @@ quic_relay_receive(struct skein_quic *quic, size_t index, const uint8_t *message
     if ((!is_packet && body_bytes != RELAY_ADDR_BYTES) || !quic_stateless_allowed(quic))
         return;
     struct skein_addr addr = relay_addr_load(body + is_packet);
-    /* A relay that speaks for itself does not know at which address it is reached. */
+    /* A relay sends no address for its own endpoint, because it does not know where it is reached.
+     * Use the address of the connection to it. */
     if (addr.port == 0 && relay->conn)
         addr = relay->conn->route.remote;
-    /* The same address in another network would only lead back to this endpoint. */
+    /* Ignore a peer's local address that equals one of ours. It is in another network, and would
+     * only lead back to this endpoint. */
     bool is_own =
         quic_addr_equal(&addr, &relay->inside[0]) || quic_addr_equal(&addr, &relay->inside[1]);
     if (is_packet && !is_own && !net_addr_is_loopback(&addr))
@@ -170,7 +174,8 @@ close_fallback(struct quic_relay_client *relay)
     relay->fallback = (struct fallback){0};
 }
 
-/* The connection moves only once the relay has answered on the new path, and loses nothing. */
+/* Tries to migrate to UDP. The connection moves only once the relay has answered on the new path,
+ * and loses nothing. */
 static void
 probe_udp(struct quic_relay_client *relay)
 {
@@ -197,7 +202,7 @@ tend_fallback(struct quic_relay_client *relay)
         return SKEIN_NEVER;
     }
     if (!is_in_tunnel) {
-        /* The tunnel stays until the next look, because the relay may still be sending there. */
+        /* The tunnel stays until the next check, because the relay may still be sending there. */
         fallback->is_left = true;
         quic_punch_again(relay->quic);
         if (relay->use.owner)
@@ -227,7 +232,8 @@ own_addr_toward(const struct skein_quic *quic, struct skein_addr target)
     return addr;
 }
 
-/* A relay sees only one family, and a peer may share only the other with this host. */
+/* Finds this host's address in both families, because a relay sees only one family, and a peer may
+ * share only the other with this host. */
 static void
 find_inside_addrs(struct quic_relay_client *relay)
 {
@@ -250,7 +256,8 @@ serve(struct quic_relay_client *relay)
     for (;;) {
         if (skein_now_ns() >= look_ns)
             look_ns = tend_fallback(relay);
-        /* A quiet connection times out late, so it also ends when the relay ignores a message. */
+        /* With a long keep-alive interval the connection times out late, so it also ends when the
+         * relay ignores a message. */
         uint64_t wake_ns = look_ns, asked_ns = relay->conn->asked_ns;
         if (relay->quic->quiet_ns) {
             if (asked_ns && skein_now_ns() >= asked_ns + IDLE_NS_MIN)
@@ -347,7 +354,8 @@ dial_relay(struct quic_relay_client *relay, uint64_t interval_ns, struct skein_q
     return rc;
 }
 
-/* The caller of skein_quic_use_relay gets the outcome, and a tool reports it by itself. */
+/* Logs only for a relay with an owner, because the caller of skein_quic_use_relay gets the outcome,
+ * and a tool reports the outcome itself. */
 static void
 log_attempt(const struct quic_relay_client *relay, int rc, bool is_over_tcp,
             const struct skein_tls_error *error)
@@ -367,7 +375,8 @@ log_attempt(const struct quic_relay_client *relay, int rc, bool is_over_tcp,
 /*
  * Two endpoints with one key replace each other in turns, and the one that came later reaches the
  * limit first. After a restart of the relay either may come first, so an endpoint that has had a
- * lasting registration gets one more turn. In version 1 a tool replaces a node too.
+ * lasting registration gets one more turn. Replacements in protocol version 1 do not count, because
+ * there a tool replaces a node too.
  */
 static bool
 yields_to_twin(struct quic_relay_client *relay, const struct skein_quic_conn *conn, bool lasted)
@@ -523,7 +532,7 @@ quic_relay_await(struct skein_quic *quic, uint64_t deadline_ns)
 void
 quic_relay_stop(struct skein_quic *quic)
 {
-    /* The farewells of relayed connections are still in the queues. */
+    /* Flush first, because the CONNECTION_CLOSE packets of relayed connections are still queued. */
     uint64_t deadline_ns = skein_deadline_in(FLUSH_NS);
     while (quic->relay_count > 0) {
         struct quic_relay_client *relay = quic->relays[quic->relay_count - 1];

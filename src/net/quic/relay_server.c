@@ -9,7 +9,8 @@
 #include "skein/metrics.h"
 
 #define BYTES_PER_SECOND_DEFAULT (UINT64_C(8) << 20)
-/* A tiny message costs the relay nearly as much as a full one. */
+/* The least charge for a message, because a tiny message costs the relay nearly as much as a full
+ * one. */
 #define CHARGE_BYTES_MIN 128
 /* Where the destination connection ID begins (RFC 8999, section 5). */
 #define ID_AT_SHORT 1
@@ -17,7 +18,7 @@
 
 #define STAT(field) SKEIN_FIELD(struct skein_quic_relay, stats.field)
 
-/* Of a relay that runs in a node. */
+/* The metrics of a relay that runs in a node. */
 static const struct skein_metric metrics[] = {
     {"skein_link_relay_clients", "Nodes and tools that use this node as their relay.", SKEIN_GAUGE,
      STAT(client_count)},
@@ -188,7 +189,7 @@ forward(struct relay_client *from, uint8_t *message, size_t count)
     memcpy(to.bytes, message + 1, sizeof(to.bytes));
     memcpy(message + 1, from->key.bytes, sizeof(from->key.bytes));
     if (message[0] != RELAY_PACKET) {
-        /* For a client in a tunnel this is from the discard prefix, and leads nowhere. */
+        /* For a client in a tunnel, this address is from the discard prefix and is unreachable. */
         relay_addr_store(message + count, &from->conn->route.remote);
         count += RELAY_ADDR_BYTES;
     }
@@ -355,7 +356,7 @@ quic_relay_serve(struct skein_quic_relay **out_relay, struct skein_quic *quic,
         return rc;
     struct skein_quic_relay *relay = *out_relay;
     int index = quic_relay_add_own(quic, own_key, relay);
-    skein_assert(index >= 0); /* the caller's relays are few enough, and differ */
+    skein_assert(index >= 0); /* the caller has checked the limit and for duplicates */
     relay->takes_hellos = true;
     relay->judge = judge;
     relay->owner = owner;

@@ -29,7 +29,7 @@ struct relay_client {
     struct quic_channel channel;
     struct bytes credential;
     uint32_t tag;
-    struct skein_addr tunnel; /* that it registered through, which it holds; or zero */
+    struct skein_addr tunnel; /* the tunnel that it registered through and holds, or zero */
     bool is_guest;
     uint16_t party; /* of its grant */
 };
@@ -47,7 +47,7 @@ struct skein_quic_relay {
     struct skein_public_key own_key;
     size_t own_index;
 
-    struct skein_list applicants; /* clients that owe their hello, oldest first */
+    struct skein_list applicants; /* clients that have not sent their hello, oldest first */
     size_t guest_count;
     uint64_t tcp_client_count;
     struct skein_acceptor acceptor; /* of quic_relay_listen_tcp */

@@ -11,7 +11,7 @@
 #define GSO_COUNT_MAX 64
 /* What one connection may send before the others have a turn and pacing is applied. */
 #define VISIT_BYTES_MAX 64000
-/* With their headers, so many relayed packets still fit into one message. */
+/* This many relayed packets, with their headers, still fit into one GSO message. */
 #define VISIT_RELAYED_COUNT_MAX (GSO_BYTES_MAX / (QUIC_CHANNEL_HEADER_BYTES + RELAY_BODY_BYTES_MAX))
 #define LOOSE_BYTES_MAX ((size_t)1 << 20)
 #define STUCK_NS_MIN (500 * MS_NS)
@@ -185,7 +185,7 @@ note_path(struct skein_quic_conn *conn)
         return;
     conn->route = route;
     conn->exceeded_mtu = false;
-    if (conn->punch) /* a new path gets its whole time */
+    if (conn->punch) /* restart the silence timer for the new path */
         conn->punch->heard_ns = conn->quic->now_ns;
     conn->quic->stats.migration_count++;
     quic_book_note_path(conn);
@@ -291,7 +291,7 @@ batch_fill(struct batch *batch)
         memcpy(batch->data + batch->bytes, packet->data, packet->bytes);
         batch_add(batch, &packet->route, packet->bytes, true);
         mem_free(packet);
-        /* Answers to strangers leave half of the batch to the connections. */
+        /* Stop, so that stateless answers leave half of the batch to the connections. */
         if (batch->count == BATCH_COUNT / 2)
             break;
     }
@@ -299,7 +299,8 @@ batch_fill(struct batch *batch)
         visit(batch, LIST_ENTRY(list_pop_front(&quic->due), struct skein_quic_conn, due_link));
 }
 
-/* Those that arrive meanwhile wait until the endpoint's own connections have had a turn. */
+/* Sends the queued forwarded packets. Packets that arrive meanwhile wait until the endpoint's own
+ * connections have had a turn. */
 static void
 add_forwarded(struct batch *batch)
 {

@@ -11,7 +11,8 @@
 struct skein_quic_shards {
     uint64_t magic; /* base/usage.h */
     uint8_t secret[DIGEST_BYTES], retry_secret[DIGEST_BYTES];
-    /* Tells the endpoints of this object from those of an earlier one at the same address. */
+    /* Distinguishes the endpoints of this object from those of an earlier object at the same
+     * address. */
     uint64_t id;
 };
 
@@ -62,7 +63,8 @@ find(uint64_t shards_id)
     return at;
 }
 
-/* A simulated machine that crashes takes the member's memory along, but not this thread. */
+/* Unlinks the member when a simulated machine crashes, because the crash frees the member's memory
+ * while this thread's list lives on. */
 static void
 drop_member(void *member)
 {

@@ -38,7 +38,8 @@ quic_stream_check_unused(struct quic_stream *stream)
     struct skein_quic_conn *conn = stream->conn;
     if (stream->held || stream->known)
         return;
-    /* Only now may the peer open another, so its limit also covers streams that wait for us. */
+    /* Only now may the peer open another stream, so that its limit also covers the streams that the
+     * program has not finished with. */
     if (stream->remote && conn->ng) {
         ngtcp2_conn_extend_max_streams_bidi(conn->ng, 1);
         quic_conn_schedule(conn);
@@ -68,7 +69,7 @@ return_credit(struct quic_stream *stream, size_t count)
     struct skein_quic_conn *conn = stream->conn;
     quic_budget_return(conn, count);
     stream->unreturned_bytes += count;
-    /* ngtcp2 announces nothing less than half a window. */
+    /* Return credit in large steps, because ngtcp2 announces no less than half a window. */
     if (stream->unreturned_bytes <= conn->quic->options.stream_window_bytes / 2 || !stream->known)
         return;
     if (ngtcp2_conn_extend_max_stream_offset(conn->ng, stream->id, stream->unreturned_bytes) < 0) {

@@ -10,20 +10,21 @@
 #define LENGTH_BYTES 2
 #define DATAGRAM_BYTES_MAX QUIC_PACKET_BYTES_DISCOVERED
 #define READ_BYTES ((size_t)16 << 10)
-/* TCP loses nothing, so the connections inside would fill any queue. They are slowed by dropping
- * their full packets once the queue is late, while acknowledgements and heartbeats still pass. */
+/* TCP loses nothing, so the connections inside would fill any queue. To slow them, their full
+ * packets are dropped once the queue's delay is too long, while acknowledgements and heartbeats
+ * still pass. */
 #define QUEUE_BYTES_MAX ((size_t)256 << 10)
 #define QUEUE_NS_MAX (200 * MS_NS)
 #define SHORT_DATAGRAM_BYTES 512
 #define UNSENT_BYTES (16 << 10)
-/* For the last packets to a client that has left. */
+/* How long a released tunnel stays open, for the last packets to a client that has left. */
 #define LINGER_NS SECOND_NS
 
 struct tunnel {
     struct skein_quic *quic;
     struct skein_addr addr;          /* the prefix, then u32 slot and u32 serial number */
-    struct skein_addr peer;          /* of an accepted tunnel */
-    struct skein_dns_addresses dial; /* of a dialed one */
+    struct skein_addr peer;          /* the remote address of an accepted tunnel */
+    struct skein_dns_addresses dial; /* the addresses to try, for a dialed tunnel */
     int handle;                      /* -1 until it has connected */
     bool owes_magic;
     unsigned hold_count;
@@ -184,7 +185,7 @@ read_main(void *arg)
     if (tunnel->handle >= 0 && !skein_cancelled() &&
         skein_spawn(&tunnel->scope, "quic-tunnel-out", write_main, tunnel, SKEIN_STACK_SMALL) ==
             0) {
-        /* What waits in the kernel cannot be dropped any more. */
+        /* Keep the kernel's send queue short, because packets in it can no longer be dropped. */
         (void)!skein_net_set(tunnel->handle, SKEIN_SOCKET_UNSENT_BYTES, UNSENT_BYTES);
         (void)!skein_net_set(tunnel->handle, SKEIN_SOCKET_NODELAY, 1);
         read_frames(tunnel);
@@ -199,7 +200,8 @@ tunnel_free(struct tunnel *tunnel)
 {
     struct skein_quic *quic = tunnel->quic;
     int handle = tunnel->handle;
-    /* To a dialer this is silence, so that the outcome of its attempt over UDP is reported. */
+    /* End the tunnel's connections with a timeout, so that a dialer reports the outcome of its
+     * attempt over UDP instead. */
     list_for_each_safe (link, &quic->conns) {
         struct skein_quic_conn *conn = LIST_ENTRY(link, struct skein_quic_conn, link);
         if (quic_addr_equal(&conn->route.remote, &tunnel->addr))
@@ -274,8 +276,8 @@ quic_tunnel_dial(struct skein_quic *quic, const struct skein_addr *addrs, size_t
     return addr;
 }
 
-/* The oldest gives way, so that silent connections keep no client out. A host that floods the relay
- * displaces its own connections first. */
+/* At the limit, the oldest tunnel that is not held is closed, so that silent connections keep no
+ * client out. A host that floods the relay displaces its own connections first. */
 static void
 limit_strangers(struct skein_quic *quic, const struct skein_addr *newcomer)
 {

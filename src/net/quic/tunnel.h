@@ -15,7 +15,8 @@
  * an ordinary QUIC migration. The address of a tunnel that has ended leads nowhere.
  */
 
-/* No network routes such an address, so it is refused wherever it comes from outside. */
+/* No network routes a tunnel's address, so such an address is refused whenever it comes from
+ * outside. */
 static inline bool
 quic_is_tunnel(const struct skein_addr *addr)
 {

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * A write is a call to the stream's home shard. A read cannot be one, because it may wait for ever
+ * A write is a call to the stream's home shard. A read cannot be one, because it may wait forever
  * and the calls between two shards are limited. So a fiber at home reads, and offers each result in
  * a call to the borrower, which returns once the bytes are taken.
  */
@@ -30,7 +30,7 @@ struct borrowed {
     const uint8_t *offered;
     size_t offered_bytes;
     bool has_ended;
-    int error; /* with which it has ended, or 0 */
+    int error; /* the error that ended the stream, or 0 */
     struct skein_waitq changed;
 };
 
@@ -46,7 +46,8 @@ struct write {
     int iov_count;
 };
 
-/* For a function that returns 0, so that any other result is a cancellation or a lack of fibers. */
+/* Retries the call until @fn has run or the fiber is cancelled. @fn must return 0, so that any
+ * other result means a cancellation or a lack of fibers. */
 static void
 call_until_run(unsigned shard, int64_t (*fn)(void *arg), void *arg)
 {

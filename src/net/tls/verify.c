@@ -153,7 +153,8 @@ append_name(struct skein_identity *identity, const char *separator, const uint8_
     return fits;
 }
 
-/* The first one of a subject in the form of RFC 4514, where a backslash escapes a separator. */
+/* Appends the first common name of @subject, which has the form of RFC 4514, where a backslash
+ * escapes a separator. */
 static void
 append_common_name(struct skein_identity *identity, gnutls_datum_t subject)
 {
