@@ -41,7 +41,7 @@ struct skein_host_metrics {
     struct owner_hold hold;
     struct skein_shard *shard;
     struct sample shown;
-    struct sample next; /* the helper thread's, while it runs */
+    struct sample next; /* owned by the helper thread while it runs */
     char *directory;
     struct skein_scope scope;
 };
@@ -241,7 +241,8 @@ static int64_t
 read_blocking(void *arg)
 {
     struct skein_host_metrics *metrics = arg;
-    if (stand_in_has_main()) /* the real figures would make the replies of a replay differ */
+    /* Real figures would make a simulation's replies differ between runs. */
+    if (stand_in_has_main())
         return 0;
     read_process(&metrics->next);
     read_host(&metrics->next);
@@ -275,7 +276,7 @@ skein_host_metrics_open(struct skein_host_metrics **out_metrics, const char *dir
     metrics->directory = directory ? mem_strdup(directory) : NULL;
     skein_scope_init(&metrics->scope);
     refresh(metrics);
-    /* A full registry counts what it refuses. */
+    /* Errors are ignored, because a full metrics registry counts the metrics that it refuses. */
     (void)!skein_metrics_add(registry, metrics, rows, BASE_COUNT_OF(rows), NULL, 0);
     if (directory)
         (void)!skein_metrics_add(registry, metrics, disk_rows, BASE_COUNT_OF(disk_rows), NULL, 0);

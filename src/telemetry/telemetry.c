@@ -39,7 +39,7 @@ static void
 add_counter(const uint64_t *counter, const struct skein_metric *row, const char *name,
             const char *value)
 {
-    /* A full registry counts what it refuses. */
+    /* Errors are ignored, because a full metrics registry counts the metrics that it refuses. */
     struct skein_label label = {name, value};
     (void)!skein_metrics_add(skein_shard_metrics(), counter, row, 1, &label, name != NULL);
 }
@@ -99,7 +99,7 @@ drop_oldest(struct tracer *tracer, size_t count)
     }
 }
 
-/* The batch stays in the queue meanwhile, so the queue's limit bounds all spans. */
+/* The batch stays in the queue during the export, so the queue's limit bounds all spans. */
 static void
 export_batch(struct skein_telemetry *telemetry, const struct skein_span_data **batch)
 {
@@ -203,7 +203,7 @@ telemetry_options_complete(const struct skein_telemetry_options *options)
 {
     static const struct skein_telemetry_options usual = SKEIN_TELEMETRY_OPTIONS_INIT;
     struct skein_telemetry_options own = options ? *options : usual;
-    if (!own.queue_spans_max) { /* sparse */
+    if (!own.queue_spans_max) { /* the options did not start from their _INIT value */
         OPTION_DEFAULT(sample_ratio);
     }
     OPTION_DEFAULT(queue_spans_max);
