@@ -182,7 +182,9 @@ judge_replicas_of(struct health *health, const struct health_node *node)
             continue;
         quarantined += replica->state == REPLICA_REPORT_QUARANTINED;
         votes += !replica->is_root && replica_report_votes(replica);
-        if (replica->is_moving) /* it may be new or about to leave */
+        /* A moving replica may be new or about to leave. If it is needed, the check of the quorum
+         * reports that. */
+        if (replica->is_moving)
             continue;
         lagging +=
             replica->state == REPLICA_REPORT_EMPTY || replica->state == REPLICA_REPORT_BEHIND;
