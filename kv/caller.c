@@ -27,7 +27,7 @@ struct kv_caller {
     uint64_t round_trip_ns; /* the time that the last connection took to open */
     uint32_t connect_count; /* during this call */
     uint32_t refused_count; /* connections in a row */
-    int refusal;            /* of the last node, if all have refused and none ever had a command */
+    int refusal; /* the last node's error, if all nodes refused before any command was sent */
     char why[256];
 };
 
@@ -90,7 +90,8 @@ connect_node(void *arg, const struct redis_node *node, struct redis_wire *wire,
     caller->refused_count = rc == -ECONNREFUSED || rc == -EACCES ? caller->refused_count + 1 : 0;
     if (redis->stats.command_count == 0 && caller->refused_count >= redis->node_count) {
         caller->refusal = rc;
-        return redis_fail(reply, -SKEIN_EIDENTITY, "%s", skein_error_text(rc)); /* it is final */
+        /* This error is not retried. */
+        return redis_fail(reply, -SKEIN_EIDENTITY, "%s", skein_error_text(rc));
     }
     /* Whatever went wrong with this node, the next one may work. */
     if (rc < 0)

@@ -28,10 +28,11 @@
 #include "skein/shard.h"
 
 #define MIB (UINT64_C(1) << 20)
-/* Commands of so many bytes in the log are held in memory with what stands around them; a table on
- * disk is persisted sooner when its changes take more than this many times that. */
+/* The memory that commands take, with their overhead, as a multiple of their size in the log. A
+ * table on disk is persisted early when its changes exceed this multiple of
+ * checkpoint_log_bytes. */
 #define MEMORY_FOR_LOG 4
-/* What the replica gets for its own stop even when the clients used up the whole time. */
+/* The least time that the replica gets to stop, even if the clients used up the timeout. */
 #define REPLICA_STOP_NS_MIN (1 * SECOND_NS)
 
 struct kv_node {
@@ -58,7 +59,7 @@ explain_spawn(int rc, char out_why[512])
     return rc;
 }
 
-/* Before the first client, and on a data node after its partitions have started. */
+/* This runs before the first client is accepted, and on a data node after its partitions start. */
 static int
 start_server_fibers(struct kv_node *node, char out_why[512])
 {
@@ -156,7 +157,7 @@ open_server(struct kv_node *node, char out_why[512])
                                         .limits = options->server.limits,
                                         .timer.command_timeout_ns = options->command_timeout_ns};
     rc = kv_expirer_start(&node->expirer, &node->expirer_scope);
-    /* Otherwise the partition library looks after the transactions of dead coordinators. */
+    /* With shards, the partition library recovers the transactions of dead coordinators. */
     partition_router_init(&node->router, NULL, node->replicas.root);
     if (rc == 0 && !node->shards)
         rc = txn_recovery_start_all(&node->router.coordinator, node->replicas.root,
@@ -164,7 +165,7 @@ open_server(struct kv_node *node, char out_why[512])
     return explain_spawn(rc, out_why);
 }
 
-/* Where only the TLS port faces the network, that is the one that clients can use. */
+/* Advertises the TLS port if only that port is reachable from the network. */
 static void
 advertise(struct kv_node *node)
 {
@@ -204,7 +205,8 @@ check_options(const struct kv_node_options *options, char out_why[512])
     return 0;
 }
 
-/* A table on disk holds up to twice this, and as much again while it is written. */
+/* The memory budget of a table on disk. The table holds up to twice this, and as much again
+ * while it is being written. */
 static uint64_t
 table_memory_bytes(const struct kv_node_options *options)
 {

@@ -298,7 +298,7 @@ static const struct skein_option rows[] = {
 
 /* ---- checks ---- */
 
-/* What one SET needs beside its key and its value is far below 1 KiB. */
+/* The extra 1 KiB is far more than a SET needs in addition to its key and its value. */
 static uint64_t
 largest_set_bytes(const struct kv_server_options *server)
 {
@@ -396,7 +396,8 @@ check_read_level(const struct kv_settings *settings, char out_why[256])
     return -SKEIN_EINVALID;
 }
 
-/* Settings that had room for the earlier default of 1 MiB remain valid. */
+/* Lowers the value limit to fit @room_bytes, but not below the earlier default of 1 MiB.
+ * Settings that were large enough for that default remain valid. */
 static void
 fit_value_limit(struct kv_server_options *server, uint64_t room_bytes)
 {
@@ -439,8 +440,8 @@ derive(const struct skein_config *config, struct kv_settings *settings)
         if (has_query_limit)
             fit_value_limit(server, server->query_bytes_max);
     }
-    /* Earlier releases started with these two values whatever --value-bytes-max was. They are
-     * therefore no contradiction, and the lower limit holds. */
+    /* Earlier releases accepted these two values regardless of --value-bytes-max. So they are
+     * not reported as a contradiction, and the lower limit applies. */
     if (has_command_limit && *command_bytes == 16 * MIB)
         fit_value_limit(server, *command_bytes);
     if (has_query_limit && server->query_bytes_max == 32 * MIB)
@@ -550,6 +551,6 @@ kv_node_options_init(struct kv_node_options *options)
     kv_settings_options(settings, options);
     mem_free(settings);
     mem_free(all);
-    /* The row's default is for a program that has looked at its memory. */
+    /* The row's default suits only a program that lowers it to its memory limit. */
     options->server.limits.value_bytes_max = 16 * MIB;
 }

@@ -208,8 +208,8 @@ each_record(struct kv_stream *stream, record_fn *visit, void *owner)
     kv_tree_close(&outer);
 }
 
-/* The ids, in order, that are pending or in a producer's record although their entries were deleted
- * or trimmed. No command takes such an id, so each gets an entry for a while. */
+/* The sorted ids that are pending or in a producer's record although their entries were deleted
+ * or trimmed. No command accepts such an id, so each gets a temporary placeholder entry. */
 struct placeholders {
     struct kv_stream *stream;
     struct stream_id *ids;
@@ -263,7 +263,7 @@ find_placeholders(struct kv_stream *stream)
     return found;
 }
 
-/* Adds those from number @next on, up to the id @last. **Returns** the next number. */
+/* Adds the placeholders from index @next on, up to the id @last. **Returns** the next index. */
 static size_t
 put_placeholders(struct builder *builder, const struct placeholders *placeholders, size_t next,
                  struct stream_id last)
@@ -278,7 +278,8 @@ put_placeholders(struct builder *builder, const struct placeholders *placeholder
     return next;
 }
 
-/* The leading ones are trimmed, because XSETID cannot reset the highest deleted id to 0-0. */
+/* Placeholders before the first real entry are trimmed and not deleted, because XSETID cannot
+ * reset the highest deleted id to 0-0. */
 static void
 remove_placeholders(struct builder *builder, struct kv_stream *stream,
                     const struct placeholders *placeholders)
@@ -436,7 +437,7 @@ put_stream(struct builder *builder, struct keyspace *keys)
     struct placeholders placeholders = find_placeholders(&stream);
     put_entries(builder, &stream, &placeholders);
     struct stream_range range = kv_stream_groups(&stream);
-    /* Until the end, the counters must cover the placeholders and what the groups have read. */
+    /* The counters are raised temporarily to cover the placeholders and the groups' read counts. */
     if (placeholders.count > 0 || range.count > 0)
         put_counters(builder, &stream, STREAM_ID_MAX, INT64_MAX);
     kv_tree_at(&cursor, &stream.object, range.first);

@@ -25,7 +25,7 @@ kv_command_is_signed(struct kv_arg name)
     return name.count > 1 && name.data[0] >= 'a' && name.data[1] >= 'A' && name.data[1] <= 'Z';
 }
 
-/* What a server can be asked about a key, to tell whether it has a certain value. */
+/* The expected answer to a query that checks whether a key on a server has a certain value. */
 struct kv_probe {
     uint8_t type;   /* enum kv_type */
     bool is_length; /* the value is too large for a digest */
@@ -33,13 +33,14 @@ struct kv_probe {
     uint64_t length;
     uint8_t digest[SHA1_BYTES]; /* of the reply */
 };
-/* kv_probe_of - its type is KV_NONE if @key is absent. It has a digest up to @bytes_max. */
+/* kv_probe_of - the probe for @key. Its type is KV_NONE if the key is absent. It has a digest if
+ * the value has at most @bytes_max bytes. */
 struct kv_probe kv_probe_of(struct keyspace *keys, struct kv_arg key, size_t bytes_max);
 /* kv_probe_command - the name of the command to send, whose only argument is the key. */
 const char *kv_probe_command(const struct kv_probe *probe);
 
-/* kv_commands_of_small - one command, which is safe to repeat. **Returns** false, without a
- * command, for a value that is too large for that. */
+/* kv_commands_of_small - recreate @key with one command, which is safe to repeat. **Returns**
+ * false, and emits nothing, if the value is too large for one command. */
 bool kv_commands_of_small(struct keyspace *keys, struct kv_arg key, struct kv_command_sink *sink);
 /* kv_commands_of_large - a series of commands of moderate size, for any value. After a failure
  * the whole series must be repeated. */

@@ -13,13 +13,13 @@
 #include "kv/machine/txn_commands.h"
 #include "kv/machine/watcher.h"
 
-/* A small change of a large string must not cost a pass over all of it. */
+/* The checksum covers only this much, so a small change to a large string stays cheap. */
 #define SUMMED_BYTES_MAX ((size_t)16 << 10)
 #define EFFECTS_ARGC 4u
 
 struct touched_key {
     uint8_t db;
-    size_t offset; /* in the names, which move as they grow */
+    size_t offset; /* of the name within `names`, whose buffer moves as it grows */
     struct kv_arg name;
 };
 
@@ -29,7 +29,7 @@ struct watching {
     struct keyspace_observer observer;
     struct kv_write_visitor *visitor;
     struct replay_step command; /* that the replay is applying */
-    bool is_reported;           /* likewise */
+    bool is_reported;           /* whether the visitor is told of that command's writes */
     uint32_t position;          /* of the batch's next command */
 
     /* The write that is running. Its earlier state is in `view`, or else in `only_before`. */
@@ -74,7 +74,8 @@ compare_key(const struct comparing *comparing, uint8_t db, struct kv_arg key)
 {
     struct watching *watching = comparing->watching;
     struct kv_change change = {db, key, .after = state_of(watching->write.after, db, key)};
-    /* The only command of one key that reaches another database is MOVE, which overwrites none. */
+    /* MOVE is the only single-key command that reaches another database. It never overwrites a
+     * key there, so the earlier state in that database is "absent". */
     if (watching->view.table)
         change.before = state_of(&watching->view, db, key);
     else if (db == watching->only_db)
@@ -202,8 +203,8 @@ end_write(struct watching *watching)
     kv_keyspace_deinit(&watching->view);
 }
 
-/* @only_key: the only one that the write can touch, or NULL. A view would work for that too, but
- * the table would then copy a large value for each small change. */
+/* @only_key is the only key that the write can touch, or NULL. A view would also work for a
+ * single key, but the table would then copy a large value for each small change. */
 static void
 begin_write(struct watching *watching, const struct kv_arg *only_key, uint8_t db, bool is_multi)
 {

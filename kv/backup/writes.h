@@ -28,7 +28,7 @@ struct kv_change {
     struct kv_key_state before, after;
 };
 
-/* kv_change_keeps_row - the value may be the same. It surely differs otherwise. */
+/* kv_change_keeps_row - true if the value may be unchanged, false if it certainly differs. */
 static inline bool
 kv_change_keeps_row(const struct kv_change *change)
 {
@@ -47,7 +47,8 @@ struct kv_write {
     bool is_transaction;
     bool is_signed;        /* by an undo: see kv_command_is_signed */
     uint32_t replaced_dbs; /* a bit for each database that was emptied or swapped */
-    /* For reading. `before` is NULL if the write is outside the visitor's span of old values. */
+    /* Read-only keyspaces. `before` is NULL unless the write's time is between the visitor's
+     * values_from_ms and values_until_ms. */
     struct keyspace *before, *after;
 };
 
@@ -61,13 +62,13 @@ void kv_write_each_change(const struct kv_write *write, kv_change_fn *visit, voi
 struct kv_write_visitor {
     uint64_t from_ms;                         /* earlier writes need not be reported */
     uint64_t values_from_ms, values_until_ms; /* the span in which `before` is needed */
-    /* Forget everything. A replay begins again on disk if it does not fit in memory. */
+    /* The visitor must reset its state, because a replay restarts on disk if memory runs out. */
     void (*on_begin)(struct kv_write_visitor *visitor);
     void (*on_write)(struct kv_write_visitor *visitor, const struct kv_write *write);
-    /* @by_slot has the final keyspace of each slot. It may be NULL, and fails with @out_why. */
+    /* Optional. @by_slot has the final keyspace of each slot. A failure fills @out_why. */
     int (*on_end)(struct kv_write_visitor *visitor, struct keyspace *const *by_slot,
                   char out_why[512]);
-    /* Results: the span of time in which all writes were reported, except as in struct replay. */
+    /* Results: all writes in the `seen` span were reported, except in the gap (struct replay). */
     uint64_t seen_from_ms, seen_until_ms, gap_from_ms, gap_until_ms;
 };
 

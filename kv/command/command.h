@@ -19,24 +19,24 @@
 
 enum kv_command_kind { KV_LOCAL, KV_READ, KV_WRITE };
 
-/* What becomes of a command whose keys are in several groups, or which is for all of them
- * (kv/server/conn/conn_scatter.c): its parts, one a group, are executed in parallel, and
- * the replies made one. */
+/* How a command is handled if its keys are in several Raft groups, or if it addresses all of
+ * them (kv/server/conn/conn_scatter.c). One part for each group is executed in parallel, and the
+ * replies are merged. */
 enum kv_scatter {
-    KV_SCATTER_REFUSED, /* it is one write, or none: CROSSSLOT */
-    KV_SCATTER_SUM,     /* a number of each part */
-    KV_SCATTER_GATHER,  /* an array with an element a key, in their order */
-    KV_SCATTER_CONCAT,  /* an array of each part */
-    KV_SCATTER_OK,      /* OK of each part */
-    KV_SCATTER_ANY,     /* one part's reply, a null only when all are */
-    KV_SCATTER_WALK,    /* a cursor: all parts in step */
+    KV_SCATTER_REFUSED, /* it must be atomic, so it cannot be divided: CROSSSLOT */
+    KV_SCATTER_SUM,     /* the parts' numbers are added */
+    KV_SCATTER_GATHER,  /* an array with one element for each key, in the keys' order */
+    KV_SCATTER_CONCAT,  /* the parts' arrays are concatenated */
+    KV_SCATTER_OK,      /* OK if every part replies OK */
+    KV_SCATTER_ANY,     /* one part's reply, which is null only if all replies are null */
+    KV_SCATTER_WALK,    /* a cursor that advances through all parts together */
     KV_SCATTER_ANYWHERE /* not divided: any one group will do, and by default the first */
 };
 
 /* How many elements a command visits, from which kv/machine/long_work.c estimates its time. */
 enum kv_reach {
     KV_REACH_FEW,
-    KV_REACH_WHOLE,    /* all of each of its keys */
+    KV_REACH_WHOLE,    /* all elements of each of its keys */
     KV_REACH_EDIT,     /* a few in place, but a table on disk copies the whole string */
     KV_REACH_OFFSET,   /* as EDIT, and the string may grow to the offset in argv[2] */
     KV_REACH_STRING,   /* all of a string, and nothing of a collection */
@@ -44,7 +44,7 @@ enum kv_reach {
     KV_REACH_OUTSIDE,  /* all but those ranks */
     KV_REACH_RANGE,    /* between two scores, names or ids; LIMIT or COUNT may bound it */
     KV_REACH_NUMBER,   /* as many as argv[2] says */
-    KV_REACH_DRAWS,    /* the same, and a negative number may exceed the size */
+    KV_REACH_DRAWS,    /* as NUMBER, but a negative number may exceed the collection's size */
     KV_REACH_COUNTED,  /* as many as COUNT says, of any of its keys */
     KV_REACH_CURSOR,   /* as many as COUNT says */
     KV_REACH_KEYSPACE, /* all keys */
@@ -118,7 +118,7 @@ enum kv_needs {
     KV_NEEDS_MESSAGES,
     KV_NEEDS_SCRIPTS,
     KV_NEEDS_USERS,
-    KV_NEEDS_CLIENTS /* those of the other nodes */
+    KV_NEEDS_CLIENTS /* the clients of the other nodes */
 };
 
 /* Which arguments are channels. */
@@ -127,8 +127,8 @@ enum kv_channels { KV_CHANNELS_NONE, KV_CHANNELS_FIRST, KV_CHANNELS_EACH, KV_CHA
 struct kv_exec;  /* machine side: state, log time, reply (kv/machine/exec.h) */
 struct kv_local; /* server side: connection (kv/server/local.h) */
 
-/* Where a command's keys are: at `extra`, unless that is 0, and at first, first + step ... below
- * end. */
+/* The positions of a command's keys: `extra`, unless that is 0, and then first, first + step and
+ * so on, up to but excluding `end`. */
 struct kv_key_range {
     uint32_t first, end, step, extra;
 };
@@ -148,7 +148,7 @@ kv_key_at(struct kv_key_range keys, uint32_t n)
 
 struct kv_command {
     const char *name; /* lower case */
-    int arity;        /* as Redis: n exactly, -n at least; the name counts */
+    int arity;        /* as in Redis: n means exactly n, -n at least n, counting the name */
     enum kv_command_kind kind;
     uint32_t flags; /* enum kv_flag */
     int first_key, last_key, key_step;
@@ -164,16 +164,17 @@ struct kv_command {
     bool brief;      /* kv_command_replies_briefly */
     uint8_t revised; /* the last edition that changed its behaviour (kv/compat/commands.h), or 0 */
     bool has_new_options;   /* later editions than its own have added syntax */
-    bool script;            /* it runs Lua, or stands for such a command (kv/machine/scripting.h) */
+    bool script;            /* it runs Lua, or replaces such a command (kv/machine/scripting.h) */
     bool publishes;         /* kv/machine/publish.h */
     bool internal;          /* only nodes use it, and it runs even where nobody waits for a reply */
     bool lists_keys;        /* its reply names keys that are not among its arguments */
     bool caches_script;     /* EVAL or EVALSHA: argv[1] is a script or its digest */
     bool manages_functions; /* FUNCTION */
     bool of_patterns;       /* it subscribes to patterns, or unsubscribes from them */
-    bool wakes;             /* it can give a blocked client something to take */
-    /* The next five are for LOCAL commands. A passive one does not end its pipeline's turn: it
-     * never suspends, and neither sees the data nor changes how earlier replies are sent. */
+    bool wakes;             /* it can make data available to a blocked client */
+    /* The next five fields are for LOCAL commands. A passive command does not end its pipeline's
+     * turn: it never suspends, and neither sees the data nor changes how earlier replies are
+     * sent. */
     bool passive;
     bool any_shard;                  /* it needs nothing that only shard 0 has */
     bool for_subscribers;            /* a subscriber may send it in RESP2 */
@@ -182,8 +183,8 @@ struct kv_command {
     enum kv_growth growth;
     enum kv_reach reach;
     enum kv_channels channels;
-    /* Of its first key, and of the others if they differ. Without these, a command reads its keys,
-     * and updates them unless it has KV_FLAG_READONLY. */
+    /* The enum kv_key_use of the first key, and of the other keys if it differs. By default a
+     * command reads its keys, and updates them unless it has KV_FLAG_READONLY. */
     uint16_t uses[2];
     uint32_t categories; /* beyond what its group and flags imply (kv_command_categories) */
     const struct kv_subcommands *subcommands; /* ends with NULL names; may be NULL */
@@ -205,15 +206,17 @@ extern const size_t kv_data_command_count;
 extern const struct kv_command kv_local_commands[]; /* LOCAL: local_rows.h */
 extern const size_t kv_local_command_count;
 
-/* kv_data_command_find - among the machine's own rows, in any case; NULL if there is none. */
+/* kv_data_command_find - find a READ or WRITE command by name, ignoring case, or return NULL. */
 const struct kv_command *kv_data_command_find(struct kv_arg name);
-/* kv_command_find - by name, any case; NULL: unknown. The machine's rows
- * (kv/machine/exec/command_data.c) and the server's (kv/server/local/command_local.c). */
+/* kv_command_find - find a command by name, ignoring case, or return NULL. It searches the
+ * machine's rows (kv/machine/exec/command_data.c) and the server's
+ * (kv/server/local/command_local.c). */
 const struct kv_command *kv_command_find(struct kv_arg name);
-/* kv_command_at - the table in alphabetical order; NULL behind its end. */
+/* kv_command_at - the command at @index in alphabetical order, or NULL past the end. */
 const struct kv_command *kv_command_at(size_t index);
 bool kv_command_arity_ok(const struct kv_command *command, uint32_t argc);
-/* kv_command_keys - @argc: kv_command_arity_ok. An empty range: it names none. */
+/* kv_command_keys - the positions of the keys, or an empty range if there are none. @argc must
+ * satisfy kv_command_arity_ok. */
 struct kv_key_range kv_command_keys(const struct kv_command *command, const struct kv_arg *argv,
                                     uint32_t argc);
 
@@ -239,7 +242,7 @@ struct kv_key_range kv_keys_streams(const struct kv_arg *argv, uint32_t argc);
 struct kv_key_range kv_keys_sort(const struct kv_arg *argv, uint32_t argc);
 struct kv_key_range kv_keys_georadius(const struct kv_arg *argv, uint32_t argc);
 
-/* Keys of several groups in what is executed in one; Redis' words. */
+/* Redis' error for keys of several Raft groups in a command that must run in one group. */
 #define KV_REPLY_CROSSSLOT "CROSSSLOT Keys in request don't hash to the same slot"
 /* The same for a client that has not asked for redirections, and so expects a transaction. */
 #define KV_REPLY_NO_TRANSACTIONS                                                                \
@@ -251,8 +254,9 @@ struct kv_key_range kv_keys_georadius(const struct kv_arg *argv, uint32_t argc);
 #define KV_REPLY_NOSPACE \
     "NOSPACE command not allowed when the disk is nearly full; delete keys or free disk space."
 
-/* This byte and one error are the reply to a batch that has reached a limit on the leader. Nothing
- * of it was applied. A MULTI then fails, and a pipeline is divided and sent again. */
+/* This byte, followed by one error, is the reply to a batch that has reached a limit on the
+ * leader. No part of the batch was applied. A MULTI then fails, and a pipeline is divided and
+ * sent again. */
 #define KV_DISCARDED '?'
 
 #define KV_REPLY_NOTYET \
@@ -275,13 +279,14 @@ void kv_reply_aggregate(struct wire_writer *out, char kind, uint64_t count);
  * 'x' command", as Redis 7. */
 void kv_reply_unknown_command(struct wire_writer *out, const struct kv_arg *argv, uint32_t argc);
 void kv_reply_wrong_arity(struct wire_writer *out, const struct kv_command *command);
-/* kv_reply_too_large - the error that stands for a reply above @limits. */
+/* kv_reply_too_large - append the error that replaces a reply above @limits. */
 void kv_reply_too_large(struct wire_writer *out, const struct kv_limits *limits);
-/* kv_reply_has_no_room - whether @replies have that error or KV_REPLY_NO_ROOM, which are what a
- * command gets when the earlier ones of its batch have taken its room. A value may hold the text.
- */
+/* kv_reply_has_no_room - whether @replies contain the error of kv_reply_too_large or
+ * KV_REPLY_NO_ROOM. A command gets these errors when earlier commands of its batch have used up
+ * the space for replies. The match may be false, because a value may contain the same text. */
 bool kv_reply_has_no_room(struct bytes replies, const struct kv_limits *limits);
-/* kv_reply_has_too_large - whether that error occurs in @replies, possibly within a value. */
+/* kv_reply_has_too_large - whether the error of kv_reply_too_large occurs in @replies, possibly
+ * within a value. */
 bool kv_reply_has_too_large(struct bytes replies, const struct kv_limits *limits);
 
 #endif

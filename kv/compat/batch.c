@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The edition of a new batch, which must not exceed the one in force. */
+/* Raises the edition of a new batch as @command needs, but never above the edition in force. */
 #include "kv/compat/commands.h"
 
 void

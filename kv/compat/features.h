@@ -5,10 +5,10 @@
 #include "kv/command/edition.h"
 
 /*
- * What a server must do without while the edition in force is old. No running peer is that old
- * (replica/compat/oldest.h), but stored data can be, and so is a new log. The edition rises once
- * every member has reported, and until then nothing may be logged that would keep an old program
- * from starting again.
+ * The features that a server cannot use while the edition in force is old. No running peer is that
+ * old (replica/compat/oldest.h), but stored data can be, and so is a new log. The edition rises
+ * once every member has reported, and until then nothing may be logged that would keep an old
+ * program from starting again.
  */
 
 struct kv_conn;
@@ -29,7 +29,7 @@ enum kv_feature {
     KV_FEATURE_ORIGINS = KV_EDITION_FIELDS,  /* a batch names its tracking client */
     KV_FEATURE_USERS = KV_EDITION_USERS,
     /* 0.4.0 */
-    KV_FEATURE_MULTI_MARK = KV_EDITION_REDIS_8,      /* kv_context.in_multi */
+    KV_FEATURE_MULTI_MARK = KV_EDITION_REDIS_8,      /* the flag kv_context.in_multi */
     KV_FEATURE_RETRY_RULES = KV_EDITION_REDIS_8,     /* kv_batch_checksum ignores rules */
     KV_FEATURE_SCRIPT_SHORTAGE = KV_EDITION_REDIS_8, /* a script carries an enum kv_lack */
     KV_FEATURE_TXN_TIME = KV_EDITION_TXN_TIME,       /* which every transaction needs */
@@ -41,23 +41,25 @@ enum kv_feature {
 
 /* kv_server_has - whether every node is known to have @feature. */
 bool kv_server_has(const struct kv_server *server, enum kv_feature feature);
-/* kv_server_await - the same, but it waits while that is about to be so. Suspends. */
+/* kv_server_await - like kv_server_has, but waits if the edition is about to rise. Suspends. */
 bool kv_server_await(const struct kv_server *server, enum kv_feature feature, uint64_t deadline_ns);
-/* kv_conn_refuse_without - wait likewise, and then reply NOTYET and return true if it is absent. */
+/* kv_conn_refuse_without - wait like kv_server_await. If @feature is still absent, reply NOTYET
+ * and return true. */
 bool kv_conn_refuse_without(struct kv_conn *conn, enum kv_feature feature);
 /* kv_replica_has - whether one Raft group has @feature, as of its last applied entry. */
 bool kv_replica_has(const struct replica *replica, enum kv_feature feature);
 
-/* kv_compat_session_form - give a session's @batch its first (0) or its next form, or return false
- * if it has no more. The checksum of 0.3.0 covers the user's rules, and the retry of a write may
- * come on the other side of the upgrade. Suspends. */
+/* kv_compat_session_form - encode a session's @batch in its first form (@form 0) or its next
+ * form, or return false if there is no further form. Several forms exist because the checksum of
+ * 0.3.0 covers the user's rules, and a write may be sent before an upgrade and retried after it.
+ * Suspends. */
 bool kv_compat_session_form(struct kv_conn *conn, struct wire_writer *batch, uint32_t form);
 
 /* kv_compat_start_versions - unless @part is known to record key versions, make @batch one that
  * starts them, and return true. The batch must then go through the log. */
 bool kv_compat_start_versions(const struct kv_server *server, const struct kv_part *part,
                               struct wire_writer *batch);
-/* kv_compat_versions_started - the partition of @slot has applied such a batch. */
+/* kv_compat_versions_started - record that the partition of @slot now keeps key versions. */
 void kv_compat_versions_started(struct kv_server *server, uint16_t slot);
 
 #endif

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Whether a leader runs a batch on its fork before it logs it (docs/design/0095-writes.md). One
- * pass over the commands finds the batch's traits. Those settle most batches, and otherwise tell
- * which of the guards have to look at its keys. */
+/* Decides whether a leader runs a batch on its fork before it logs the batch
+ * (docs/design/0095-writes.md). One pass over the commands finds the batch's traits. The traits
+ * decide most batches, and otherwise select the guards that must look at the keys. */
 #include "base/mem.h"
 #include "base/sometimes.h"
 #include "kv/command/edition.h"
@@ -26,7 +26,7 @@ struct traits {
     enum kv_amplifies amplifies;
 };
 
-/* Adds the batch's writes to @writes. False if it is no valid batch. */
+/* Finds the traits of @batch and adds its writes to @writes. False if the batch is invalid. */
 static bool
 survey(struct bytes batch, struct kv_pending_writes *writes, struct traits *out)
 {
@@ -112,7 +112,8 @@ may_overflow_by_bound(struct machine *machine, struct bytes batch)
                                   kv_bound_by_keys(&machine->keys, &machine->pending, batch));
 }
 
-/* A needless trial costs less than blocking on the disk, because a trial is read ahead. */
+/* On a cold table the guard's answer may be assumed. A needless trial costs less than blocking
+ * on the disk, because a trial's data is read ahead. */
 static bool
 ask(struct machine *machine, bool (*guard)(struct machine *, struct bytes), struct bytes batch)
 {

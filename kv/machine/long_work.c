@@ -30,19 +30,20 @@
 #define MANY_ARGUMENTS 1024u
 #define COMMAND_US_MIN 500u
 #define LONG_READ_US 20000u
-/* Elements that trimming removes for the price of one, since it drops whole pages. */
+/* Trimming drops whole pages, so it removes this many elements for the cost of one. */
 #define PAGE_ELEMENTS 16u
 #define LCS_CELLS_PER_US 64u
 #define INSTALLED_BYTES_PER_US 64u
 #define SKETCH_ELEMENTS 32u
-/* No reply has room for more random elements. */
+/* More random elements than this fit in no reply. */
 #define DRAWS_MAX (KV_REPLY_BYTES_MAX / 6)
 /* A pattern this long can cost far more than reading the name that it is matched against. */
 #define LONG_PATTERN_BYTES 64u
-/* The elements that one command may read again. The repeats of smaller keys do not count. */
+/* The most elements that one command may re-read by naming a key repeatedly. Keys with fewer
+ * than REPEATED_SIZE_MIN elements do not count. */
 #define REPEATED_MAX (UINT64_C(1) << 20)
 #define REPEATED_SIZE_MIN 8u
-/* A batch is not timed if it has so few costly commands, or cannot visit so many elements. */
+/* A batch is not timed if its costly commands or its visited elements stay within these limits. */
 #define UNTIMED_COMMANDS_MAX 16u
 #define UNTIMED_ELEMENTS_MAX (UINT64_C(1) << 22)
 
@@ -52,7 +53,7 @@ smaller(uint64_t a, uint64_t b)
     return a < b ? a : b;
 }
 
-/* 0 unless @key holds a string. */
+/* The length of the string at @key, or 0 if the key holds no string. */
 static uint64_t
 length_of(struct keyspace *keys, struct kv_arg key)
 {
@@ -76,7 +77,8 @@ size_of(struct keyspace *keys, struct kv_arg key)
     return size;
 }
 
-/* Negative ranks count from the last member, and a large sorted set has two rows for each. */
+/* The number of ranks, from which negative ranks count back. It may differ from @size, because a
+ * large sorted set has two rows for each member. */
 static uint64_t
 rank_count(struct keyspace *keys, struct kv_arg key, uint64_t size)
 {
@@ -95,7 +97,7 @@ parse_score(struct kv_arg arg, double *out_score)
     return kv_exec_parse_double((struct kv_arg){arg.data + skip, arg.count - skip}, out_score);
 }
 
-/* The members of a sorted set between two scores, in either order; else the whole @size. */
+/* The number of members between two scores, given in either order, or @size if not counted. */
 static uint64_t
 between_scores(struct keyspace *keys, const struct kv_arg *argv, uint64_t size)
 {
@@ -124,7 +126,7 @@ magnitude(struct kv_arg arg)
     return value < 0 ? -(uint64_t)value : (uint64_t)value;
 }
 
-/* What the option COUNT or LIMIT allows; @otherwise without one. */
+/* The value of the option COUNT or LIMIT, or @otherwise if neither is given. */
 static uint64_t
 bound_of(const struct kv_arg *argv, uint32_t argc, uint64_t otherwise)
 {
@@ -221,14 +223,14 @@ kv_command_repeats_too_much(struct keyspace *keys, const struct kv_command *comm
     }
     qsort(large, large_count, sizeof(*large), compare_names);
     uint64_t repeated = 0;
-    /* A key may be both the destination and a source. */
+    /* Only the third and later uses count, as a key may be both destination and source. */
     for (uint32_t n = 2; n < large_count; n++)
         repeated += compare_names(&large[n - 2], &large[n]) == 0 ? large[n].size : 0;
     mem_free(large);
     return repeated > REPEATED_MAX;
 }
 
-/* How many times more than usual a name may cost, if there is a pattern. */
+/* The factor by which a long pattern raises the cost of each name. */
 static uint64_t
 pattern_factor(const struct kv_arg *argv, uint32_t argc)
 {
@@ -298,7 +300,7 @@ trimmed_entries(struct keyspace *keys, const struct kv_arg *argv, uint32_t argc)
     return KV_STREAM_OPTION(argv, argc, "delref", "acked") ? count : count / PAGE_ELEMENTS;
 }
 
-/* The rows of a stream beside its entries, for the subcommands that can visit them all. */
+/* The number of a stream's rows other than entries, for subcommands that can visit them all. */
 static uint64_t
 pending_rows(struct keyspace *keys, const struct kv_arg *argv, uint32_t argc,
              struct kv_key_range range)
@@ -430,7 +432,7 @@ weighed_us(struct keyspace *keys, struct kv_arg batch)
 uint64_t
 kv_command_expected_us(struct keyspace *keys, const struct kv_arg *argv, uint32_t argc)
 {
-    /* GET and SET need no lookup, but LCS does. */
+    /* Skip the lookup for three-letter commands such as GET and SET, except for LCS. */
     if (argv[0].count == 3 && (argv[0].data[0] | 0x20) != 'l' && argc < MANY_ARGUMENTS)
         return 0;
     const struct kv_command *command = kv_data_command_find(argv[0]);
@@ -467,7 +469,8 @@ takes_few(const struct kv_command *command, const struct kv_arg *argv, uint32_t 
     return count > 0 && count < COMMAND_US_MIN / WRITE_US;
 }
 
-/* The other commands remove what they visit, or are stopped by the limit of the replies. */
+/* Whether a batch can make the command visit the same elements again and again. The other
+ * commands remove what they visit, or are stopped by the size limit of the replies. */
 static bool
 can_repeat_work(const struct kv_command *command, const struct kv_arg *argv, uint32_t argc)
 {
@@ -490,7 +493,7 @@ can_repeat_work(const struct kv_command *command, const struct kv_arg *argv, uin
     }
 }
 
-/* What SETRANGE, SETBIT or BITFIELD fills if the batch has just deleted its key. */
+/* The padding that SETRANGE, SETBIT or BITFIELD writes if the batch has just deleted its key. */
 static uint64_t
 filled_steps(const struct kv_command *command, const struct kv_arg *argv, uint32_t argc,
              const struct kv_limits *limits)
@@ -515,12 +518,12 @@ kv_command_may_take_long(const struct kv_command *command, const struct kv_arg *
            can_repeat_work(command, argv, argc);
 }
 
-/* In elements. */
+/* An estimate of a batch's work, measured in elements. */
 struct batch_work {
     uint32_t costly_count; /* of the commands that can repeat work */
-    uint32_t move_count;   /* of those, the ones that only give a value another key */
-    uint64_t visited;      /* if no command saw what an earlier one has written */
-    uint64_t made;         /* at most what the writes add to any key */
+    uint32_t move_count;   /* the costly commands that only move a value to another key */
+    uint64_t visited;      /* assuming that no command sees an earlier command's writes */
+    uint64_t made;         /* an upper bound of the elements that the writes add to any key */
 };
 
 static void
@@ -546,8 +549,8 @@ add_work(struct batch_work *work, struct keyspace *keys, const struct kv_command
     work->made += argc + argv[argc - 1].count / STRING_STEP_BYTES;
 }
 
-/* Without @keys it looks nothing up, and finds only the count and what offsets fill. It stops once
- * the batch is known to visit too much. */
+/* If @keys is NULL, this looks nothing up, and only counts the costly commands and the padding.
+ * It stops once the batch is known to visit too many elements. */
 static struct batch_work
 survey_work(struct keyspace *keys, struct kv_batch_reader reader)
 {
@@ -590,7 +593,7 @@ kv_batch_may_take_long(struct keyspace *keys, struct bytes batch)
         return false;
     if (!keys)
         return true;
-    /* A table in memory moves a string at no cost. It is a trial that would copy it. */
+    /* A table in memory moves a string at no cost, whereas a trial run would copy it. */
     if (work.costly_count - work.move_count <= UNTIMED_COMMANDS_MAX && !keys->table->ops->disk &&
         !keys->table->ops->preserve && !kv_trial_is_needed(keys, batch))
         return false;
@@ -647,7 +650,7 @@ kv_machine_expected_ms(void *opaque, const struct bytes *batches, size_t count)
     return (us + 999) / 1000;
 }
 
-/* Whether a client's plain reads are all that @batch has. */
+/* Whether @batch consists only of plain reads from a client. */
 static __attribute__((cold)) bool
 has_only_reads(struct machine *machine, struct bytes batch)
 {
@@ -673,7 +676,7 @@ has_driver_command(struct machine *machine, struct bytes batch)
     return is_so;
 }
 
-/* On a cold table, some hundred elements can already be as many reads of the disk. */
+/* On a cold table, a few hundred elements can mean as many disk reads, which is already slow. */
 static bool
 is_long_when_cold(struct machine *machine, struct bytes batch)
 {

@@ -25,9 +25,9 @@
 #define SNAPSHOT_VERSION 2
 #define SNAPSHOT_FIELDS_BYTES_MAX 2048
 #define SNAPSHOT_HEAD_BYTES 25
-/* Some hundred rows of the index, whose keys are fetched together during a load. */
+/* During a load, a few hundred index rows are collected, and their keys are fetched together. */
 #define DEFERRED_BYTES 8192u
-/* A batch's arguments beyond this are not kept allocated for the next. */
+/* An argument array with more slots than this is freed after its batch. */
 #define ARGV_KEPT_MAX 4096
 /* What the machine puts before a key and before a value. */
 #define KEY_OVERHEAD_BYTES KEYSPACE_KEY_HEAD_BYTES_MAX
@@ -72,7 +72,8 @@ kv_machine_close(void *opaque)
     mem_free(machine);
 }
 
-/* Every command of the batch can be decoded: 0 or -SKEIN_EPROTO. */
+/* Checks the whole batch. **Returns** 0; -SKEIN_EFORMAT if its edition is too new; -SKEIN_EPROTO
+ * if a command cannot be decoded. */
 static int
 check_batch(struct machine *machine, struct bytes batch)
 {
@@ -129,14 +130,15 @@ run_command(struct machine *machine, struct kv_exec *exec, uint32_t argc, bool m
     } else if (command->kind == KV_WRITE || exec->out || command->internal) {
         kv_exec_run(exec, command, argv, argc);
     }
-    /* kv_exec_block clears the waiter, so this one has its answer. */
+    /* kv_exec_block clears exec->waiter, so a waiter that is still set has been answered. */
     if (waiter && exec->waiter && may_write && machine->keys.observer)
         machine->keys.observer->unblocked(machine->keys.observer, waiter);
     if (waiter)
         exec->waiter = 0;
 }
 
-/* A reply's buffer doubles, and is copied on its way to the client. */
+/* A reply gets only a third of the available memory, because its buffer grows by doubling and is
+ * copied on its way to the client. */
 void
 kv_machine_limit_query(struct kv_exec *exec, size_t start)
 {
@@ -148,7 +150,7 @@ kv_machine_limit_query(struct kv_exec *exec, size_t start)
         exec->out_bytes_max = start + bytes;
 }
 
-/* A read has changed nothing, so it can fail alone. Its reply began at @mark. */
+/* A read has changed nothing, so it can fail alone. Its reply began at the offset @mark. */
 static __attribute__((noinline)) void
 refuse_read(struct kv_exec *exec, size_t mark)
 {
@@ -158,7 +160,7 @@ refuse_read(struct kv_exec *exec, size_t mark)
     kv_exec_error(exec, KV_REPLY_NO_ROOM);
 }
 
-/* The commands that can be read; -SKEIN_EPROTO: there was one that cannot. */
+/* Runs the commands, and stops with -SKEIN_EPROTO at the first that cannot be decoded. */
 static int
 run_batch(struct machine *machine, const struct replica_command *command, struct wire_writer *reply,
           bool may_write)
@@ -191,7 +193,7 @@ run_batch(struct machine *machine, const struct replica_command *command, struct
            (rc = kv_batch_next(&reader, &machine->argv, &machine->argv_capacity, &argc)) == 0) {
         if (machine->watcher && may_write)
             machine->watcher->before_command(machine->watcher, &reader, machine->argv, argc);
-        if (!machine->keys.failure) /* the command that has failed keeps the blame */
+        if (!machine->keys.failure) /* a failure stays attributed to the command that caused it */
             kv_machine_running_name = machine->argv[0].data;
         machine->keys.db = reader.context.db;
         exec.resp3 = reader.context.resp3;
@@ -234,8 +236,9 @@ reply_since(const struct wire_writer *reply, size_t start)
                                          : (struct bytes){0};
 }
 
-/* All of it or nothing: it is read to its end before any of it is executed. One that others can
- * read and this build cannot is the end of this member's state: machine_failure says so. */
+/* A batch is applied entirely or not at all, so it is decoded to its end before any command
+ * runs. If its edition is too new for this build, the replica stops, and machine_failure reports
+ * why. */
 void
 kv_machine_apply(void *opaque, const struct replica_command *command, struct wire_writer *reply)
 {
@@ -276,7 +279,8 @@ kv_machine_apply(void *opaque, const struct replica_command *command, struct wir
     }
 }
 
-/* A query changes nothing: what cannot be read is found on the way. */
+/* A query changes nothing, so it needs no check in advance: a malformed command is detected when
+ * it is reached. */
 static void
 query(struct machine *machine, const struct replica_command *command, struct wire_writer *reply)
 {
@@ -321,7 +325,8 @@ kv_machine_query(void *opaque, const struct replica_command *command, struct wir
             kv_usage_record(&machine->keys, NULL);
         return;
     }
-    /* During a pause, other fibers parse batches with the machine's own arguments and database. */
+    /* The query runs on a copy, because other fibers overwrite the machine's argv and selected
+     * database while the query is paused. */
     struct machine *copy = mem_alloc(sizeof *copy);
     *copy = *machine;
     copy->keys.usage = NULL;
@@ -360,7 +365,7 @@ kv_machine_is_snapshot(const uint8_t *data, size_t count, bool is_all)
     if (fields_bytes > SNAPSHOT_FIELDS_BYTES_MAX)
         return false;
     (void)wire_get_raw(&in, fields_bytes);
-    /* The framing of table/table_stream.h must hold as far as it can be seen. */
+    /* The framing of table/table_stream.h must be valid in the bytes that are available. */
     uint64_t entry_count = 0;
     for (uint64_t left; (left = wire_get_u32(&in)) > 0 && !in.failed;) {
         for (; left > 0; entry_count++) {
@@ -405,7 +410,8 @@ kv_machine_snapshot_save(void *opaque, struct replica_sink *sink)
     return rc;
 }
 
-/* Only the rows: the head of a snapshot has counters, whose layout differs between releases. */
+/* The digest covers only the rows, because the layout of the counters in a snapshot's head
+ * differs between releases. */
 int
 kv_machine_digest(void *opaque, struct replica_sink *sink)
 {
@@ -591,7 +597,8 @@ next_expiry_ms(struct keyspace *keys)
     return key_ms < field_ms ? key_ms : field_ms;
 }
 
-/* If the indexes are not in memory, work counts as due. The entry for it then reads them ahead. */
+/* If the expiry indexes are not in memory, this reports that an expiry is due now. The log entry
+ * that performs the expiry then reads them ahead. */
 static uint64_t
 next_expiry_ms_when_cold(struct keyspace *keys)
 {
@@ -624,7 +631,7 @@ kv_machine_checksum(void *opaque)
     struct bytes key, value;
     uint32_t sum = 0;
     while (table->ops->cursor_next(cursor, &key, &value) == 0) {
-        sum += (uint32_t)key.count; /* where the key ends counts, too */
+        sum += (uint32_t)key.count; /* so that the boundary between key and value affects the sum */
         sum = crc32c(sum, key.data, key.count);
         sum = crc32c(sum, value.data, value.count);
     }

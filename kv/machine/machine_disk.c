@@ -11,7 +11,7 @@
 
 #define NOTE_VERSION 2
 #define NOTE_HEAD_BYTES 33u
-/* So many keys are read together. */
+/* The most keys that are read together. */
 #define WARM_KEYS_MAX 1024u
 
 int
@@ -90,7 +90,7 @@ struct warming {
     struct bytes keys[WARM_KEYS_MAX];
     size_t count;
     bool is_cancelled;
-    struct wire_writer room; /* of the keys' bytes */
+    struct wire_writer room; /* holds the bytes of the keys */
     size_t at[WARM_KEYS_MAX];
 };
 
@@ -114,7 +114,7 @@ add_key(void *owner, const struct keyspace *keys, struct kv_arg key)
     if (warming->count == WARM_KEYS_MAX) {
         read_keys(warming);
         store_pulse_beat(0);
-        skein_yield(); /* keys that are all in memory suspend nothing */
+        skein_yield(); /* read_keys does not suspend if all keys are in memory */
         warming->is_cancelled = skein_cancelled();
     }
     warming->at[warming->count] = warming->room.count;

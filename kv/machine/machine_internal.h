@@ -11,13 +11,14 @@
 
 #define MACHINE_MAGIC 0x6b766d6163686e65u
 
-/* Removed before a batch at the most, so that a crowd of expiries is spread over many. */
+/* The most keys and fields that expire before one batch, so that a burst of expiries is spread
+ * over many batches. */
 #define EXPIRE_COUNT_MAX 64
 #define EXPIRE_FIELDS_MAX 128
 /* Rows of garbage removed after a batch, plus two for each page that it created. */
 #define COLLECT_COUNT 64
 
-/* What the trial of the leader's last entry has taken from the room, until that is applied. */
+/* The memory that a trial has reserved for the leader's last entry, until that entry is applied. */
 struct kv_promise {
     uint64_t bytes, index, made_ns;
 };
@@ -25,8 +26,8 @@ struct kv_promise {
 struct machine {
     uint64_t magic;
     struct keyspace keys;
-    uint8_t edition_max; /* that it reads */
-    uint8_t unread;      /* the edition of a batch that it could not; 0: none */
+    uint8_t edition_max; /* the newest edition that it can read */
+    uint8_t unread;      /* the edition of a batch that was too new to read, or 0 */
     struct kv_arg *argv;
     size_t argv_capacity;
     struct kv_scripting *scripting; /* shared with the fork */
@@ -39,18 +40,19 @@ struct machine {
     bool closes_slowly;
     bool intercepts;             /* this is the fork, and the batch has scripts or needs a trial */
     bool replaces;               /* this is the fork, and the batch has scripts to replace */
-    uint8_t replacement_edition; /* by whose rules that batch runs */
+    uint8_t replacement_edition; /* the edition under which that batch runs */
 };
 
 struct machine *kv_machine_of(void *opaque);
 
-/* machine.c: what it does on any table. */
+/* machine.c: the operations that work on any table. */
 void kv_machine_close(void *opaque);
 void kv_machine_apply(void *opaque, const struct replica_command *command,
                       struct wire_writer *reply);
 void kv_machine_query(void *opaque, const struct replica_command *command,
                       struct wire_writer *reply);
-/* kv_machine_limit_query - by the room, which is limited. Its reply begins at @start. */
+/* kv_machine_limit_query - limit a query's reply, which begins at @start, by the available
+ * memory. Call it only if the memory is limited. */
 struct kv_exec;
 void kv_machine_limit_query(struct kv_exec *exec, size_t start);
 int kv_machine_digest(void *opaque, struct replica_sink *sink);
@@ -66,7 +68,8 @@ void kv_machine_summarize(struct bytes batch, command_summary_fn *visit, void *a
 bool kv_batch_may_be_replaced(struct bytes batch, uint16_t edition);
 unsigned kv_machine_classify(void *opaque, struct bytes batch, uint16_t edition,
                              enum replica_preceding preceding);
-/* kv_batch_reply_bound - the closest bound on its replies, if it is applied to exactly @keys. */
+/* kv_batch_reply_bound - the tightest bound on the size of @batch's replies, if it is applied to
+ * exactly @keys. */
 uint64_t kv_batch_reply_bound(struct keyspace *keys, struct bytes batch);
 
 /* machine_resolve.c */
@@ -79,25 +82,26 @@ bool kv_machine_replace(struct machine *machine, struct kv_exec *exec,
 
 /* trial_resolve.c: the trial of one batch on the fork (trial.h). */
 struct kv_trial {
-    uint64_t bytes_max; /* of all that the fork has written; 0: the batch is not tried */
+    uint64_t bytes_max; /* the limit on all that the fork has written; 0 if there is no trial */
     bool is_large, in_multi;
-    bool is_divisible;         /* a pipeline, which its node divides if any command finds no room */
-    uint64_t growth_bytes_max; /* of store_overlay_growth; 0: no limit */
-    bool is_first;             /* of its entry */
-    struct wire_writer refused; /* for each such command, u32: how many follow it */
+    bool is_divisible;          /* a pipeline, which its node divides if any command lacks memory */
+    uint64_t growth_bytes_max;  /* of store_overlay_growth; 0: no limit */
+    bool is_first;              /* it is the first batch of its log entry */
+    struct wire_writer refused; /* a u32 for each refused command: how many commands follow it */
     uint64_t end_ns;            /* no command begins after this; 0: the batch is not timed */
-    bool is_late;               /* so it has stopped */
+    bool is_late;               /* end_ns has passed, so the batch has stopped */
 };
 /* kv_trial_begin - an empty @batch is not tried. */
 void kv_trial_begin(struct kv_trial *trial, struct keyspace *keys, struct bytes batch,
                     uint16_t edition, bool is_first);
-/* kv_trial_end_ns - for a batch that may take long, and begins at @now_ns. */
+/* kv_trial_end_ns - the time limit of a batch that may take long and begins at @now_ns. */
 uint64_t kv_trial_end_ns(const struct replica_command *command, bool is_long, uint64_t now_ns);
-/* kv_trial_covers - whether a command of a valid arity is limited. */
+/* kv_trial_covers - whether the trial limits @command, whose arity must be valid. */
 bool kv_trial_covers(const struct kv_trial *trial, const struct kv_command *command,
                      const struct kv_arg *argv);
-/* kv_trial_enter, kv_trial_leave - around such a command. If the second returns true, the command
- * has found no room, and the caller undoes it and the keyspace's failure. */
+/* kv_trial_enter, kv_trial_leave - call these before and after a command that the trial covers.
+ * If kv_trial_leave returns true, the command ran out of memory, and the caller must undo it and
+ * clear the keyspace's failure. */
 void kv_trial_enter(const struct kv_trial *trial, struct keyspace *keys);
 bool kv_trial_leave(struct kv_trial *trial, struct keyspace *keys,
                     const struct kv_batch_reader *reader);
@@ -107,35 +111,38 @@ bool kv_trial_goes_on(const struct kv_trial *trial);
 void kv_trial_refuse_all(const struct kv_trial *trial, struct bytes batch, struct wire_writer *out);
 /* kv_trial_rewrite - append @batch, with an error in place of each refused command. */
 void kv_trial_rewrite(const struct kv_trial *trial, struct bytes batch, struct wire_writer *out);
-/* kv_trial_promise - the entry @index will take @bytes. This settles the previous promise. */
+/* kv_trial_promise - reserve @bytes of memory for the entry @index, and settle the previous
+ * reservation. */
 void kv_trial_promise(struct machine *machine, uint64_t index, uint64_t bytes);
 void kv_trial_forget_lost_entry(struct machine *machine);
-/* kv_trial_on_applied - after each batch of the entry @index. keys.room is set. */
+/* kv_trial_on_applied - call this after each batch of the entry @index, if keys.room is set. */
 void kv_trial_on_applied(struct machine *machine, uint64_t index);
 /* kv_machine_has_room - replica_machine_ops.has_room. */
 bool kv_machine_has_room(void *opaque, uint64_t reply_bytes);
 
 /* machine_prepare.c */
 typedef void kv_machine_key_fn(void *owner, const struct keyspace *keys, struct kv_arg key);
-/* kv_machine_each_key - the keys that the commands of these batches name, in order; what cannot be
- * read is left out. */
+/* kv_machine_each_key - visit the keys that the commands of these batches name, in order.
+ * Commands that cannot be decoded are skipped. */
 void kv_machine_each_key(struct machine *machine, const struct bytes *commands, size_t count,
                          kv_machine_key_fn *visit, void *owner);
 bool kv_machine_prepare(void *opaque, const struct bytes *commands, size_t count);
-/* kv_machine_is_long_batch - kv_machine_prepare leaves it to kv_machine_prepare_long. */
+/* kv_machine_is_long_batch - whether kv_machine_prepare leaves the batch to
+ * kv_machine_prepare_long. */
 bool kv_machine_is_long_batch(const struct machine *machine, const struct kv_batch_reader *reader);
-/* kv_machine_prepare_long - read the next few commands of a batch, and prefetch their keys. More
- * would leave the cache before their turn. **Returns** the last result of kv_batch_next. */
+/* kv_machine_prepare_long - read the next few commands of a batch, and prefetch their keys. With
+ * more commands, keys would leave the cache before they are used. **Returns** the last result of
+ * kv_batch_next. */
 int kv_machine_prepare_long(struct machine *machine, struct kv_batch_reader *reader);
 #define KV_PREPARED_COMMANDS 32u
 
-/* machine_disk.c: what it does on a table that keeps itself on disk. */
+/* machine_disk.c: the operations for a table that is stored on disk. */
 /*
  * The note of such a table: u8 version | u64 time_ms | u64 expired_total | u64 commands_total |
  * u64 expiring_count | kv_keyspace_save's fields | the replica's note.
  */
-/* kv_machine_restore - the machine's part of the note. 0; -SKEIN_ENOTFOUND: there is none;
- * -SKEIN_EFORMAT; a code of the table. */
+/* kv_machine_restore - load the machine's part of the note. **Returns** 0; -SKEIN_ENOTFOUND if
+ * there is no note; -SKEIN_EFORMAT; or an error of the table. */
 int kv_machine_restore(struct machine *machine) SKEIN_MUST_CHECK;
 bool kv_machine_disk_is_full(void *opaque);
 bool kv_machine_disk_prepare(void *opaque, const struct bytes *commands, size_t count);

@@ -47,7 +47,8 @@ is_there(const char *data_dir, const char *name)
     return skein_file_stat(path, &stat) == 0;
 }
 
-/* A directory is of the store that it was begun with: one on disk has its table there. */
+/* A data directory must keep the store that it was created with. The store on disk is recognized
+ * by its table's directory. */
 int
 kv_store_check(const char *data_dir, enum kv_store store, char out_why[512])
 {

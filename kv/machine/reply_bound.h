@@ -15,7 +15,7 @@ struct keyspace;
 /* This is above any limit on replies, and small enough that no sum overflows. */
 #define KV_UNBOUNDED_BYTES (UINT64_C(1) << 31)
 
-/* The most that writes which are not applied yet can do to the stored values. Zeroed: nothing. */
+/* An upper bound on how unapplied writes can change the stored values. Zeroed, it means none. */
 struct kv_pending_writes {
     uint64_t longest_bytes;  /* of a string or an element that they store */
     uint64_t appended_bytes; /* to all strings together */
@@ -25,7 +25,7 @@ struct kv_pending_writes {
     bool is_unknown;         /* they may do anything */
 };
 
-/* The most that commands return, as far as their arguments tell. Zeroed: nothing. */
+/* An upper bound on what commands return, judged by their arguments. Zeroed, it means nothing. */
 struct kv_returns {
     uint64_t fixed_bytes; /* framing, numbers and errors */
     uint64_t string_count, element_count;
@@ -41,7 +41,8 @@ bool kv_bound_add_plain(struct kv_pending_writes *writes, struct kv_returns *ret
 /* kv_bound_by_longest - the bound if every value is as long as the longest. It reads no key. */
 uint64_t kv_bound_by_longest(const struct keyspace *keys, const struct kv_pending_writes *writes,
                              const struct kv_returns *returns);
-/* kv_bound_by_keys - a closer bound, from the keys that @batch names. @writes include its own. */
+/* kv_bound_by_keys - a tighter bound, from the keys that @batch names. @writes must include the
+ * batch's own writes. */
 uint64_t kv_bound_by_keys(struct keyspace *keys, const struct kv_pending_writes *writes,
                           struct bytes batch);
 

@@ -1,7 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * The feed of one replica (kv/server/feed.h). Every replica records, whether anybody asks or not,
- * so that a follower can go on at any other. The feeds of a shard share one limit on memory.
+ * The feed of one replica (kv/server/feed.h). Every replica records its feed, whether or not it is
+ * asked, so that a follower can continue at any other replica. The feeds of a shard share one
+ * memory limit.
  */
 #include <string.h>
 
@@ -18,10 +19,11 @@
 #include "skein/timer.h"
 
 #define CHUNK_BYTES ((size_t)32 << 10)
-/* A chunk with so much takes no further entry, so that its last one rarely makes it grow. */
+/* A chunk of this size takes no further entry, so that its last entry rarely makes it grow. */
 #define CHUNK_FULL_BYTES (CHUNK_BYTES / 4 * 3)
 #define RECORD_HEAD_BYTES 10u
-/* A gap in the changed keys only empties caches, so they are recorded only while somebody asks. */
+/* Changed keys are recorded only for this long after the last request for them. That is safe,
+ * because a gap in them only makes clients empty their caches. */
 #define UNASKED_NS UINT64_C(30000000000)
 
 /* The records of some whole entries. */
@@ -67,7 +69,7 @@ put_record(struct wire_writer *out, const struct kv_feed_record *record)
 {
     uint8_t *head =
         wire_put_space(out, RECORD_HEAD_BYTES + record->name.count + record->text.count);
-    /* The chunk's memory was last used many megabytes ago. */
+    /* The chunk's memory has long since left the CPU cache. */
     __builtin_prefetch(head + 512, 1);
     head[0] = record->kind;
     head[1] = record->db;
@@ -85,7 +87,8 @@ put_entry(struct wire_writer *out, struct kv_feed_position position)
     put_record(out, &(struct kv_feed_record){KV_FEED_ENTRY, 0, {name, sizeof name}});
 }
 
-/* The oldest chunk does not count, so that a message above the limit stays for a while too. */
+/* Drops old chunks to keep within the memory limit. The oldest chunk does not count, so that
+ * even a message above the limit stays for a while. */
 static void
 make_room(struct kv_shard *shard)
 {
@@ -104,7 +107,8 @@ newest_chunk(const struct kv_feed *feed)
     return list_is_empty(&feed->chunks) ? NULL : LIST_ENTRY(feed->chunks.prev, struct chunk, link);
 }
 
-/* A feed that has filled a chunk will fill the next, which then need not grow in steps. */
+/* A feed that has filled a chunk will probably fill the next, so that gets its full size at
+ * once. */
 static struct chunk *
 add_chunk(struct kv_shard *shard, struct kv_feed *feed)
 {
@@ -161,7 +165,7 @@ append(struct kv_part_replica *part_replica, const struct kv_feed_record *record
     }
 }
 
-/* For want of memory. Followers see the gap, and ask another replica. */
+/* Skips a record for lack of memory. Followers see the gap, and ask another replica. */
 static void
 leave_out(struct kv_part_replica *part_replica, const struct kv_feed_record *record)
 {
@@ -201,8 +205,9 @@ kv_feed_expect_subscribers(void *owner)
         atomic_store(&shards->has_had_subscribers, true);
 }
 
-/* A follower begins where the feed ends. So nobody can ask a node that is alone for the events
- * before its first subscriber. They still count as lacking, so that no mistake here is silent. */
+/* A single node need not record events before its first subscriber, because a follower begins at
+ * the end of the feed and so cannot ask for them. They are still recorded as missing, so that a
+ * mistake here would show as a gap. */
 static bool
 skips_event(struct kv_part_replica *part_replica)
 {
@@ -295,8 +300,8 @@ is_wanted(const struct kv_feed_request *request, uint8_t kind)
            (class_of(kind) == KV_FEED_OF_CHANGES ? KV_FEED_CHANGES : KV_FEED_SUBSCRIBED);
 }
 
-/* Appends what is wanted up to @end, and moves the request's position there. Returns false if the
- * reply is full before that. */
+/* Appends the requested records up to @end, and moves the request's position there. Returns
+ * false if the reply fills up first. */
 static bool
 collect(const struct kv_feed *feed, struct kv_feed_request *request, struct kv_feed_position end,
         struct wire_writer *out)
@@ -374,7 +379,8 @@ kv_feed_read(struct kv_part_replica *part_replica, struct kv_feed_request *reque
     if (replica_leads(part_replica->replica) && !feed->is_closing)
         head[0] |= KV_FEED_LEADS;
     kv_feed_store_position(head + 1, is_whole ? end : request->position);
-    /* What an earlier turn of the wait has passed over is no loss. */
+    /* Gaps are reported only if they affect this request. Records that an earlier iteration of
+     * the wait has already passed are not lost. */
     for (size_t i = 0; i < KV_FEED_CLASSES; i++)
         kv_feed_store_position(head + 1 + (1 + i) * KV_FEED_POSITION_BYTES,
                                has_gap ? feed->lacked[i] : (struct kv_feed_position){0});
@@ -394,10 +400,11 @@ kv_feed_serve(struct kv_part_replica *part_replica, struct wire_reader *in,
     bool is_barrier = request.flags & KV_FEED_BARRIER;
     if (in->failed || request.reply_bytes > KV_FEED_REPLY_BYTES_MAX)
         return -SKEIN_EINVALID;
-    /* It may come from a node that this shard's map does not have yet. */
+    /* The request may come from a node that is not yet in this shard's map. */
     if (request.flags & KV_FEED_SUBSCRIBED)
         kv_feed_expect_subscribers(part_replica->shard->shards);
-    /* Otherwise each replica that is asked in turn would begin its changed keys with a gap. */
+    /* Only the leader serves this. Otherwise each replica that is asked in turn would start
+     * recording changed keys only then, and report a gap. */
     if (is_barrier && request.flags & KV_FEED_CHANGES && !replica_leads(part_replica->replica))
         return -SKEIN_ENOTLEADER;
     int rc = is_barrier ? control_catch_up(part_replica->replica, deadline_ns) : 0;

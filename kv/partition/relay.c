@@ -1,10 +1,12 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Notes between nodes. A node that is short of room or has a memory limit tells all others:
+/*
+ * Notes between nodes about shortages (this file has nothing to do with NAT relays). A node that
+ * is short of memory or disk space, or has a memory limit, tells all others:
  *
- *   u8 KV_NOTE_SHORTAGE | u8 KV_SHORT_OF_ bits | u64 room, or 0
+ *   u8 KV_NOTE_SHORTAGE | u8 KV_SHORT_OF_ bits | u64 available bytes, or 0
  *
- * Leaders of releases up to 0.7.0 also repeat each published message as a marked note, until the
- * node answers that it follows their feeds:
+ * Leaders of releases up to 0.7.0 also repeat each published message as a note with the flag
+ * is_marked, until the node answers that it follows their feeds:
  *
  *   u8 KV_NOTE_FOLLOWS
  */
@@ -24,8 +26,8 @@
 
 /* ---- the reports of other nodes ---- */
 
-/* An entry keeps its place, because other shards read it. In a full table, the oldest is that of a
- * node that has left the cluster. */
+/* Entries never move, because other shards read them. A full table reuses its oldest entry,
+ * which belongs to a node that has left the cluster. */
 static struct kv_node_report *
 place_report(struct kv_node_reports *reports, uint32_t node)
 {
@@ -146,7 +148,7 @@ kv_relay_shortage(struct kv_shards *shards, uint8_t own, uint32_t *out_node)
     return worst.reasons;
 }
 
-/* ---- whom a report concerns ---- */
+/* ---- which slots a report affects ---- */
 
 /* The partitions that own a range of slots. Without a map, the root owns them. */
 struct owners {

@@ -10,13 +10,13 @@
 #include "skein/shard.h"
 
 #define SPARE_NS (5 * SECOND_NS)
-/* Of all feeds of a node, and at most a 32nd of its memory. */
+/* The limit for all feeds of a node together. It is lowered to a 32nd of the node's memory. */
 #define FEED_BYTES_MAX (UINT64_C(32) << 20)
 
 /* ---- hooks ---- */
 
-/* Libraries that were loaded under an older version, or while the root had no leader, are not in
- * its spare copy. */
+/* Keeps the spare copy of the function libraries current. The copy lacks libraries that were
+ * loaded under an older version, or while the root had no leader. */
 static void
 keep_spare_functions(void *arg)
 {
@@ -218,7 +218,7 @@ kv_shards_close(struct kv_shards *shards, struct node_replicas *replicas, uint64
 {
     if (!shards)
         return;
-    if (shards->machine.room) /* the root's machines go on using it */
+    if (shards->machine.room) /* the root's machines still use machine.room */
         shards->machine.room->holders_room = NULL;
     skein_scope_cancel(&shards->scope);
     skein_scope_join(&shards->scope);

@@ -21,8 +21,8 @@
  *   part_replica.c     the machine of one partition on this node
  *   feed.c     what its latest entries have caused, for subscribers and caches on any node
  *   feed_shared.c      one request for the feeds of many partitions
- *   relay.c    shortages, between nodes
- *   serve.c    requests that need a partition's replica, but are no commands
+ *   relay.c    reports of shortages between nodes (not a NAT relay)
+ *   serve.c    requests that need a partition's replica, but are not commands
  */
 
 /* A replica on this shard, either of a partition or of one of the root's Raft groups. */
@@ -34,7 +34,7 @@ struct kv_part_replica {
     struct kv_slots first_slots; /* of a group of the root, before any fence */
     struct replica *replica;
     struct kv_feed feed;
-    /* The node runs these itself for the root. */
+    /* For the root's Raft groups, the node runs these itself. */
     struct kv_blocking *blocking;
     struct kv_expirer expirer;
     struct skein_scope scope;
@@ -51,12 +51,12 @@ struct kv_shard {
     bool is_alone;                 /* its map has one node */
     struct kv_machine_stats stats; /* of its partition replicas, by the last survey */
     struct kv_surplus surplus;
-    uint64_t stats_ns; /* when they were last tended */
+    uint64_t stats_ns; /* the time of the last survey with `tends` */
     struct kv_long_reads long_reads;
     struct transfer_sources sources;
 };
 
-/* What a node has last said of itself (relay.c). Shard 0 writes it, and all shards read it. */
+/* A node's latest report of its shortage (relay.c). Shard 0 writes it, and all shards read it. */
 struct kv_node_report {
     _Atomic uint32_t node;
     _Atomic uint8_t shortage;    /* KV_SHORT_ bits */
@@ -66,7 +66,8 @@ struct kv_node_report {
 
 struct kv_node_reports {
     struct kv_node_report own;
-    struct kv_node_report root; /* the worst in the members' status messages, as from a witness */
+    /* The worst shortage in the members' status messages, such as a witness's. */
+    struct kv_node_report root;
     _Atomic uint32_t count;
     struct kv_node_report others[SKEIN_PARTITION_NODES_MAX];
 };
@@ -84,7 +85,7 @@ struct kv_shards {
 
     /* The rest belongs to shard 0. */
     struct skein_scope scope;
-    uint64_t room_bytes;  /* as kv/server/shortage.h last judged */
+    uint64_t room_bytes;  /* the available memory, as kv/server/shortage.h last computed it */
     uint64_t limit_bytes; /* of the data in memory, above which it evicts or refuses writes */
     bool evicts;
     uint8_t reported_shortage;
@@ -98,15 +99,15 @@ kv_shard_here(const struct kv_shards *shards)
     return shards->of[skein_shard_index()];
 }
 
-/* ---- shards.c; on shard 0, and all suspend ---- */
+/* ---- shards.c: all of these run on shard 0 and suspend ---- */
 
-/* kv_shards_create - nothing runs yet. @options are copied. */
+/* kv_shards_create - allocate the shards' state without starting anything. Copies @options. */
 struct kv_shards *kv_shards_create(const struct kv_node_options *options,
                                    const struct kv_machine_config *machine);
 /* kv_shards_start - open this node's partitions for @server and its workers. */
 int kv_shards_start(struct kv_shards *shards, struct kv_server *server,
                     struct node_replicas *replicas, char out_why[512]) SKEIN_MUST_CHECK;
-/* kv_shards_close - after the servers, and before the root. @shards may be NULL. */
+/* kv_shards_close - call it after the servers close and before the root. @shards may be NULL. */
 void kv_shards_close(struct kv_shards *shards, struct node_replicas *replicas,
                      uint64_t deadline_ns);
 /* For kv_server_options. */
@@ -115,16 +116,17 @@ void kv_shards_forget_server(void *shards);
 
 /* ---- part_replica.c ---- */
 
-/* What kv/server/shortage.h wants of every partition replica. */
+/* The work and the figures that kv/server/shortage.h asks of every partition replica. */
 struct kv_survey {
     bool tends; /* free deleted data, and track the use of keys for `policy` */
     enum kv_evict_policy policy;
     bool checkpoints;
-    bool may_reuse;                /* the last result of a shard whose replicas are all dormant */
-    struct kv_machine_stats stats; /* set: the sum */
-    struct kv_surplus surplus;     /* set: of that */
+    bool may_reuse; /* a shard whose replicas are all dormant may return its last result */
+    struct kv_machine_stats stats; /* result: the sum over all replicas */
+    struct kv_surplus surplus;     /* result: the surplus of those replicas */
 };
-/* kv_part_replicas_surplus - on shard 0: @surveyed, with what the root's Raft groups have now. */
+/* kv_part_replicas_surplus - @surveyed plus the present surplus of the root's Raft groups. Runs
+ * on shard 0. */
 struct kv_surplus kv_part_replicas_surplus(struct kv_shards *shards, struct kv_surplus surveyed);
 /* kv_part_replicas_survey - on shard 0. Suspends. */
 void kv_part_replicas_survey(struct kv_shards *shards, struct kv_survey *survey);
@@ -135,7 +137,7 @@ void kv_part_replicas_visit(void *shards, kv_visit_part_replica_fn *visit, void 
 void kv_part_replicas_expect_work(struct kv_shards *shards, uint64_t ms);
 void kv_part_replicas_adopt_root(struct kv_shard *shard, struct replica *root);
 void kv_part_replicas_release_root(struct kv_shard *shard);
-/* kv_part_replica_of - @replica is open on this shard. */
+/* kv_part_replica_of - the entry for @replica, which must be open on this shard. */
 struct kv_part_replica *kv_part_replica_of(const struct kv_shard *shard,
                                            const struct replica *replica);
 /* The hooks of the same names. */
@@ -151,7 +153,7 @@ int kv_part_replica_open_offline(void *owner, struct replica **out_replica,
 int kv_part_replica_prune(void *shards, struct replica *replica, uint32_t generation,
                           const struct skein_partition_range *keep, struct wire_writer *cursor,
                           uint64_t deadline_ns);
-/* kv_part_replica_slots - those that it certainly owns as of its last applied entry. */
+/* kv_part_replica_slots - the slots that it certainly owns as of its last applied entry. */
 struct kv_slots kv_part_replica_slots(const struct kv_part_replica *part_replica);
 
 /* ---- relay.c ---- */
@@ -159,14 +161,16 @@ struct kv_slots kv_part_replica_slots(const struct kv_part_replica *part_replica
 enum { KV_NOTE_SHORTAGE = 2, KV_NOTE_FOLLOWS };
 
 void kv_relay_on_note(void *shards, uint32_t from, bool is_marked, struct bytes note);
-/* kv_relay_shortage - on shard 0: report this node's shortage to all, when that is due.
- * **Returns** the worst of another node, with its number, or 0. */
+/* kv_relay_shortage - report this node's shortage to all nodes, if a report is due. Runs on
+ * shard 0.
+ * **Returns** the worst shortage of another node, or 0. @out_node gets that node's number. */
 uint8_t kv_relay_shortage(struct kv_shards *shards, uint8_t own, uint32_t *out_node);
-/* kv_relay_room - the same for replica_report_room and replica_peer_room. The report goes with the
- * next kv_relay_shortage. */
+/* kv_relay_room - record this node's available memory, which the next kv_relay_shortage reports.
+ * **Returns** the least that another node has reported. It corresponds to replica_report_room
+ * and replica_peer_room. */
 uint64_t kv_relay_room(struct kv_shards *shards, uint64_t own_bytes);
-/* kv_relay_find_short, kv_relay_holders_room - the worst shortage and the least room among the
- * nodes that hold any of @slots. They run on any shard. */
+/* kv_relay_find_short, kv_relay_holders_room - the worst shortage and the least available memory
+ * among the nodes that hold any of @slots. They run on any shard. */
 struct kv_short_node kv_relay_find_short(struct kv_shards *shards, struct kv_slots slots);
 uint64_t kv_relay_holders_room(void *shards, struct kv_slots slots);
 

@@ -26,8 +26,8 @@ struct rdb_reader {
     void (*yield)(void);   /* called often during long work; it may suspend, and may be NULL */
     struct keyspace *keys; /* counts the expanded strings as working memory; may be NULL */
     bool is_valkey;
-    /* About what XADD IDMP and XNACK leave in a stream: whether to refuse it, as release 0.4.0
-     * does, and whether some was stored. */
+    /* For the state that XADD IDMP and XNACK leave in a stream: the first flag refuses such
+     * state, as release 0.4.0 does, and the second reports that some was stored. */
     bool wants_plain_streams, has_new_streams;
     /* The first failure: -SKEIN_ECORRUPT, -SKEIN_EFORMAT (unsupported) or -SKEIN_ETOOBIG. */
     int failure;
@@ -66,14 +66,15 @@ struct rdb_target {
     /* Takes an auxiliary field, likewise. */
     void (*add_aux)(struct rdb_target *target, struct rdb_reader *reader, struct kv_arg name,
                     struct kv_arg value);
-    /* Called after each key, also one that was skipped. It may call rdb_fail, and may be NULL. */
+    /* Called after each key, even a skipped key. It may call rdb_fail, and may be NULL. */
     void (*after_key)(struct rdb_target *target, struct rdb_reader *reader, struct keyspace *keys,
                       struct kv_arg key);
     const struct rdb_module_skipper *skipper; /* NULL: data of modules is refused */
     uint64_t key_count, expired_count, library_count, left_out_count;
 };
 
-/* rdb_read_file - read a whole file. Returns reader->failure; the target then holds a part. */
+/* rdb_read_file - read a whole file. Returns reader->failure. After a failure the target holds
+ * only part of the data. */
 int rdb_read_file(struct rdb_reader *reader, struct rdb_target *target) SKEIN_MUST_CHECK;
 
 /* rdb_payload_open - check the version and checksum at the end of a DUMP payload, and remove them
@@ -99,7 +100,7 @@ struct rdb_writer {
      * returns false to stop the writer. It may suspend. */
     bool (*flush)(struct rdb_writer *writer);
     size_t flush_bytes;
-    /* It stops at a string that passes flush_bytes, or for which there is no memory to spare. */
+    /* If set, the writer stops at a string that would exceed flush_bytes or the spare memory. */
     bool is_bounded;
     bool stopped;
     uint64_t checksum; /* of the bytes that were taken */
@@ -126,7 +127,8 @@ void rdb_write_value(struct rdb_writer *writer, struct keyspace *keys, struct kv
                      const struct keyspace_entry *entry);
 void rdb_write_payload_end(struct rdb_writer *writer);
 
-/* rdb_crc64 - the checksum of both: CRC-64 with the Jones polynomial, reflected, from 0. */
+/* rdb_crc64 - the checksum of files and payloads: CRC-64 with the Jones polynomial, reflected,
+ * starting from 0. */
 uint64_t rdb_crc64(uint64_t crc, const void *data, size_t count);
 
 #endif

@@ -74,7 +74,7 @@ note_user(void *found, struct bytes value)
     *(bool *)found = true;
 }
 
-/* Only the fiber calls this, so two writes of the file never overlap. */
+/* Only the fiber `follow` calls this, so two writes of the file never overlap. */
 static void
 save(struct cache *cache, struct store_table *registry)
 {
@@ -112,8 +112,9 @@ catch_up(struct kv_acl_cache *base, uint64_t deadline_ns)
     return rc;
 }
 
-/* A node that stays behind a known leader, or whose partitions work without the root, must still
- * serve a cluster that has no users. So it waits only once, and for a second. */
+/* Waits until the users are known to be current. Once the node could serve commands, it waits
+ * only one second, and only once: a node that lags behind a known leader, or whose partitions
+ * work without the root, must still serve a cluster that has no users. */
 static int
 settle(struct kv_acl_cache *base, uint64_t deadline_ns)
 {
@@ -131,7 +132,7 @@ settle(struct kv_acl_cache *base, uint64_t deadline_ns)
         int rc = catch_up(base, until_ns);
         if (rc == -SKEIN_ECANCELED || cache->server->stopping)
             return -SKEIN_ECLOSED;
-        /* A member that fails at once will fail the command too, which then says why. */
+        /* If a member fails at once, the command will fail too, and will report the cause. */
         if (rc < 0 && skein_now_ns() < until_ns && replica)
             return 0;
         if (rc < 0 && skein_now_ns() < until_ns && skein_sleep(skein_deadline_in(RETRY_NS)) < 0)
@@ -155,7 +156,8 @@ follow(void *arg)
             (void)catch_up(&cache->base,
                            timeouts_deadline(kv_server_timeouts(cache->server), TIMEOUT_ANSWER));
         cache->base.is_settled |= root->is_current;
-        /* A token expires without a change, and its subscriber sends no command. */
+        /* Check tokens every second: expiry changes no record, and a subscriber sends no
+         * command. */
         kv_access_follow(cache->server, ++ticks % (SECOND_NS / LOOK_NS) == 0);
         struct store_table *registry = view(&cache->base).registry;
         if (registry && version(&cache->base) != saved_version) {

@@ -6,7 +6,7 @@
  * 1. An attempt is held until that of the waiter before it is released, in each queue from which it
  *    could take something. All queues are in the order of the waiters' numbers, so no cycle forms.
  * 2. A waiter is *due* from the moment at which its queue has something for it. If its attempt is
- *    missing a grace period later, its node is taken for dead. The other nodes count from the same
+ *    missing a grace period later, its node is presumed dead. The other nodes count from the same
  *    entry, so their wait and the leader's do not add up.
  * 3. No attempt is held for longer than a grace period.
  */
@@ -39,7 +39,7 @@ place_at(struct skein_list *link)
     return LIST_ENTRY(link, struct kv_place, link);
 }
 
-/* Rule 2. */
+/* Works out which waiters of @queue are due (rule 2). */
 static void
 find_due(struct kv_blocking *blocking, struct kv_queue *queue)
 {
@@ -49,7 +49,7 @@ find_due(struct kv_blocking *blocking, struct kv_queue *queue)
     queue->last_due = 0;
     list_for_each (link, &queue->places) {
         struct kv_place *place = place_at(link);
-        if (!place->waiter->is_logged) /* those behind it get no turn until it has left */
+        if (!place->waiter->is_logged) /* later waiters get no turn until this waiter has left */
             left = (struct kv_supply){0};
         uint64_t *supply = kv_supply_for(&left, place->waiter);
         if (*supply > 0) {
@@ -71,7 +71,8 @@ is_missing(const struct kv_waiter *waiter)
     return waiter->arrived_round != waiter->blocking->round_count && waiter->request_count == 0;
 }
 
-/* When the leader stops expecting the attempt. None could arrive before this node led. */
+/* The time at which the leader stops expecting the attempt. The wait starts no earlier than this
+ * node's leadership, because no attempt could arrive before that. */
 static uint64_t
 overdue_ns(const struct kv_place *place, const struct sequencer_round *round)
 {
@@ -107,7 +108,7 @@ give_up_on_node_of(const struct kv_waiter *overdue)
     }
 }
 
-/* The missing waiter whose time ends first, or NULL. */
+/* The missing waiter that becomes overdue first, or NULL. */
 static struct kv_waiter *
 next_overdue(struct kv_queue *queue, const struct sequencer_round *round, uint64_t *out_end_ns)
 {
@@ -126,8 +127,8 @@ next_overdue(struct kv_queue *queue, const struct sequencer_round *round, uint64
     return first;
 }
 
-/* Rule 2. The attempt of one of its waiters has arrived, so the queue outlives the removal of
- * others.
+/* Removes overdue waiters (rule 2). The queue is not freed meanwhile, because it keeps the
+ * waiter whose attempt has arrived.
  * **Returns** when the next waiter will be overdue. */
 static uint64_t
 drop_overdue(struct kv_blocking *blocking, struct kv_queue *queue,
@@ -142,20 +143,20 @@ drop_overdue(struct kv_blocking *blocking, struct kv_queue *queue,
             forget_timed_out(queue, round);
         else
             give_up_on_node_of(overdue);
-        queue->changed_ns = amount_max(changed_ns, end_ns); /* the next has had its turn since */
+        queue->changed_ns = amount_max(changed_ns, end_ns); /* the next waiter's turn began then */
         find_due(blocking, queue);
     }
 }
 
-/* Rule 1. */
+/* Whether releasing the attempt would overtake an earlier waiter of the queue (rule 1). */
 static bool
 would_overtake(const struct kv_place *place, const struct sequencer_round *round)
 {
     const struct kv_waiter *waiter = place->waiter;
     struct kv_queue *queue = place->queue;
     bool has_supply = *kv_supply_for(&queue->supply, waiter) > 0;
-    /* A write ahead of it may refill an empty key. It can wait for that at no cost, unless it may
-     * have come for another key or for an idle entry. */
+    /* An earlier write may refill an empty key, so holding the attempt normally costs nothing.
+     * It is not held if it may have come for another key or for an idle stream entry. */
     if (!has_supply && (round->is_settled || waiter->place_count > 1 || waiter->claims))
         return false;
     for (struct skein_list *link = place->link.prev; link != &queue->places; link = link->prev) {
@@ -166,7 +167,7 @@ would_overtake(const struct kv_place *place, const struct sequencer_round *round
     return false;
 }
 
-/* If it is to be held, *@again_ns is lowered to when that may end. */
+/* Whether to hold the waiter's attempt. If so, *@again_ns is lowered to when the hold may end. */
 static bool
 must_hold(struct kv_waiter *waiter, uint64_t arrived_ns, const struct sequencer_round *round,
           uint64_t *again_ns)
@@ -214,7 +215,7 @@ arrange(struct replica_sequencer *sequencer, const struct sequencer_round *round
     blocking->round_count++;
     for (struct sequenced_write *write = round->writes; write < end; write++) {
         struct kv_waiter *waiter = kv_blocking_find(blocking, write->waiter);
-        write->rank = waiter ? waiter->number : UINT64_MAX; /* a first attempt has no place yet */
+        write->rank = waiter ? waiter->number : UINT64_MAX; /* a first attempt is in no queue yet */
         if (waiter)
             waiter->arrived_round = blocking->round_count;
     }

@@ -38,7 +38,8 @@ struct record {
 struct tally {
     struct record best; /* the leader's, or else any */
     uint32_t answer_count;
-    uint16_t named_leaders[PARTITION_HOLDERS_MAX]; /* by the first answers */
+    /* The leader that each of the first answers named. */
+    uint16_t named_leaders[PARTITION_HOLDERS_MAX];
     /* The replicas did not agree, so the partition itself was asked, and named this leader or 0. */
     bool was_asked;
     uint32_t asked_leader;
@@ -216,8 +217,8 @@ remember_leaderless(struct kv_census *census, struct kv_census *previous)
     }
 }
 
-/* A census has its own fiber, so that its clients can stop waiting. **Ownership**:
- * kv_census_unref. */
+/* A census runs on its own fiber, so that the clients that wait for it can give up.
+ * **Ownership**: release the result with kv_census_unref. */
 static struct kv_census *
 recent_census(struct kv_server *server)
 {
@@ -236,8 +237,7 @@ recent_census(struct kv_server *server)
             skein_spawn(&server->scope, "census", census_main, census, SKEIN_STACK_SMALL) < 0)
             census_main(census);
     }
-    /* A node that hangs delays clients by this much in each second, until it is known to be silent.
-     */
+    /* A hanging node delays clients by this much each second, until it is known to be silent. */
     await_end(census, timeouts_ns(kv_server_timeouts(server), TIMEOUT_EXCHANGE));
     return census;
 }
@@ -264,7 +264,7 @@ kv_census_count_keys(struct kv_server *server, struct kv_machine_stats *stats)
         take_own_answer(census);
     } else {
         census = recent_census(server);
-        /* All replicas of a partition may just be far away. */
+        /* Wait longer for a partition without any answer: its replicas may just be far away. */
         if (census->unheard_count > 0)
             await_end(census, AGE_NS_MAX);
     }
@@ -286,7 +286,8 @@ struct inquiry {
     struct wire_writer asked; /* u32 ids of the partitions that the census has left in doubt */
 };
 
-/* An idle leader goes on leading after it has lost its majority, so its word is not enough. */
+/* A majority must name the leader, because an idle leader keeps leading after it has lost its
+ * majority. */
 static bool
 is_agreed(const struct tally *tally, uint32_t majority)
 {
@@ -309,7 +310,7 @@ decide_leader(void *arg, struct partition_summary *summary)
     for (uint32_t i = 0; i < summary->holder_count; i++)
         voter_count += summary->holders[i].role == PARTITION_VOTER;
     uint32_t majority = voter_count / 2 + 1;
-    /* An answer does not say whether its replica votes, so none that might not is counted. */
+    /* Answers do not say whether a replica votes, so assume that every non-voter has answered. */
     uint32_t sure_count = majority + (summary->holder_count - voter_count);
     if (tally->was_asked) {
         summary->leader = tally->asked_leader;

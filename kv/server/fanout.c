@@ -161,8 +161,8 @@ kv_fanout_ask(struct kv_server *server, enum kv_fanout_kind kind, struct bytes r
     struct call call = {{server, .kind = kind, .body = request}, take, arg};
     struct wire_writer listed = {0};
     server->options.fanout_link->list_nodes(server, &listed);
-    /* A false suspicion only lets one node count a subscriber late, but it would make the other
-     * requests fail. */
+    /* Only requests about subscriptions give up early on a suspected node. There a false
+     * suspicion merely makes a node count a subscriber late, but the other requests would fail. */
     struct ask_once question = {.nodes = mem_alloc(listed.count),
                                 .patience = TIMEOUT_COMMIT,
                                 .is_hasty =
@@ -217,7 +217,7 @@ serve_main(void *arg)
     free_request(request);
 }
 
-/* Frames arrive on the fiber that also sends heartbeats, so the work is left to another. */
+/* Frames arrive on the fiber that also sends heartbeats, so a new fiber serves the request. */
 static void
 on_request(const struct message *borrowed)
 {

@@ -54,7 +54,8 @@ bool kv_fanout_is_on(const struct kv_server *server);
 /* It borrows @answer, which is empty if the node does not understand the request. */
 typedef void kv_fanout_take_fn(void *arg, struct bytes answer);
 /* kv_fanout_ask - send @request to all other nodes, and pass each answer to @take, which may be
- * NULL and must not suspend. It asks nobody unless kv_fanout_is_on, or @kind says so. Suspends.
+ * NULL and must not suspend. It asks nobody unless kv_fanout_is_on, or @kind is asked in every
+ * mode. Suspends.
  * **Returns** 0, or a node that seems to be up and has not answered. */
 uint32_t kv_fanout_ask(struct kv_server *server, enum kv_fanout_kind kind, struct bytes request,
                        kv_fanout_take_fn *take, void *arg);
@@ -64,7 +65,7 @@ struct kv_census **kv_fanout_census(struct kv_server *server);
 
 /* kv_fanout_on_frame - a frame has come from the node @from. Does not suspend. */
 void kv_fanout_on_frame(void *server, uint32_t from, struct bytes frame);
-/* kv_fanout_close - after the server's fibers have ended. */
+/* kv_fanout_close - free the state, after the server's fibers have ended. */
 void kv_fanout_close(struct kv_server *server);
 
 /* kv_fanout_serve - answer a request, on a fiber of its own (local/local_fanout.c). */

@@ -30,20 +30,21 @@
  * advanced, and the reader's next poll ends it. -SKEIN_ENOTFOUND asks for the whole filter.
  */
 
-/* How long a replica holds a request for which it has nothing. It is less than a replica that is
- * closing waits for its calls, so a follower leaves it with its last position. */
+/* How long a replica holds a request for which it has no records. This is shorter than a closing
+ * replica's wait for its calls, so a follower still learns that replica's last position. */
 #define KV_FEED_WAIT_NS UINT64_C(800000000)
 
-/* The bounds of those bytes, which follow the link (base/link_window.h). */
+/* The bounds of a reply's size limit, which adapts to the link (base/link_window.h). */
 #define KV_FEED_REPLY_BYTES_MIN (1u << 20)
 #define KV_FEED_REPLY_BYTES_MAX (8u << 20)
 
-/* Of a request. */
+/* Flags of a request. */
 #define KV_FEED_CHANGES 1u      /* include changed keys */
 #define KV_FEED_SUBSCRIBED 2u   /* include messages, and the events of the mask */
 #define KV_FEED_BARRIER 4u      /* catch up with the leader first, and then do not wait */
-#define KV_FEED_SEEKS_LEADER 8u /* a leader is not to wait, so that a shared request can follow */
-/* Of a reply. */
+#define KV_FEED_SEEKS_LEADER 8u /* a leader answers at once, so that a shared request can follow \
+                                 */
+/* Flags of a reply. */
 #define KV_FEED_MORE 1u  /* it was cut short */
 #define KV_FEED_LEADS 4u /* the replica leads, and its node takes shared requests */
 
@@ -62,8 +63,8 @@ struct kv_feed_record {
     struct kv_arg name, text;
 };
 
-/* The generation counts first. It tells what the child of a split has copied from what is its own,
- * and it rises when a recovery takes the log back. */
+/* Positions are ordered by generation first. The generation distinguishes the entries that the
+ * child of a split has copied from its own, and it rises when a recovery truncates the log. */
 struct kv_feed_position {
     uint32_t generation;
     uint64_t index;

@@ -12,7 +12,7 @@
 #include "replica/fence.h"
 #include "skein/shard.h"
 
-/* The partitions that are asked at once. Several may have been lost together. */
+/* The number of partitions that are asked at once, because several may have been lost together. */
 #define SOURCE_COUNT_MAX 8u
 /* A payload without libraries is a version and a checksum. */
 #define EMPTY_PAYLOAD_BYTES 10u
@@ -23,7 +23,7 @@ word(const char *text)
     return (struct kv_arg){(const uint8_t *)text, strlen(text)};
 }
 
-/* FUNCTION DUMP without a @policy, else FUNCTION RESTORE. */
+/* Builds a FUNCTION DUMP if @policy is NULL, and otherwise a FUNCTION RESTORE. */
 static struct replica_call
 call_of(const struct kv_limits *limits, uint32_t generation, struct kv_arg payload,
         const char *policy)
@@ -32,7 +32,7 @@ call_of(const struct kv_limits *limits, uint32_t generation, struct kv_arg paylo
                                   word(policy ? policy : "")};
     struct wire_writer out = {0};
     struct kv_limits own = *limits;
-    own.reply_bytes_max = KV_REPLY_BYTES_MAX; /* the flag is for replies to clients */
+    own.reply_bytes_max = KV_REPLY_BYTES_MAX; /* --reply-bytes-max is only for clients */
     kv_batch_begin(&out, &own);
     kv_batch_add(&out, argv, policy ? 4 : 2);
     struct replica_call call = {.kind = REPLICA_WRITE,
@@ -134,7 +134,7 @@ kv_functions_replenish(struct partition_shard *shard, struct replica *replica,
     /* An empty partition gains its features a moment after it starts. */
     if (!kv_replica_has(replica, KV_FEATURE_FUNCTIONS))
         return -SKEIN_EAGAIN;
-    /* A lost partition among those that are asked takes the whole time, so a short try is first. */
+    /* Try with a short timeout first, because a lost partition uses up the whole timeout. */
     dump_any(shard, limits, SOURCE_COUNT_MAX, skein_deadline_in(SECOND_NS / 10), &dump);
     if (dump.status < 0)
         dump_any(shard, limits, SOURCE_COUNT_MAX,
@@ -144,7 +144,7 @@ kv_functions_replenish(struct partition_shard *shard, struct replica *replica,
         /* Nothing is flushed, because the replica may have the last copy of a library. */
         struct replica_call restore =
             call_replica(replica, limits, payload_of(&dump), "replace", deadline_ns);
-        /* Repeating these would keep the keys unavailable too. */
+        /* A refusal counts as done, because retrying it would keep the keys unavailable too. */
         bool is_refused =
             restore.status == -SKEIN_ETOOBIG || kv_reply_error_code(restore.reply) != KV_NO_ERROR;
         rc = is_refused ? 0 : restore.status;

@@ -11,8 +11,7 @@
 #include "skein/shard.h"
 
 #define LOOK_NS (500 * MS_NS)
-/* A replica that shows no sign of trouble gets a barrier this often, so that an idle one can rest.
- */
+/* A healthy replica gets a barrier only this often, so that an idle replica can stay quiet. */
 #define ROUTINE_NS (8 * SECOND_NS)
 /* Each turn costs a log entry, so the pause grows with the number of blocked clients. */
 #define TURN_NS (200 * MS_NS)
@@ -24,7 +23,7 @@ struct watch {
     struct kv_server *server;
     uint32_t group;
     uint64_t routine_ns;
-    uint64_t behind_since_ns; /* 0: it has passed a barrier since it was last left behind */
+    uint64_t behind_since_ns; /* 0 if a barrier has passed since it last fell behind */
     bool is_barrier_open;
     struct skein_waitq barrier_ended;
 };
@@ -53,8 +52,8 @@ kv_leader_answers(struct kv_server *server, uint16_t slot)
     return can_read(server, slot, REPLICA_LINEARIZABLE);
 }
 
-/* A read of any age is answered at once, and a reply from another shard or node names the leader.
- */
+/* This uses a stale read, which is answered at once. A reply from another shard or node names
+ * the leader. */
 bool
 kv_leader_is_known(struct kv_server *server, uint16_t slot)
 {
@@ -82,8 +81,8 @@ barrier_main(void *arg)
     skein_wake_all(&watch->barrier_ended);
 }
 
-/* The replica has been behind since its barrier began at @barrier_ns. Counting from then keeps the
- * manual's promise between distant nodes too, where it takes several seconds to notice. */
+/* The replica has been behind since its barrier began at @barrier_ns. Counting from then keeps
+ * the manual's 30 s even between distant nodes, where noticing the lag takes several seconds. */
 static void
 serve_clients(struct watch *watch, uint64_t barrier_ns)
 {
@@ -99,7 +98,8 @@ serve_clients(struct watch *watch, uint64_t barrier_ns)
     }
 }
 
-/* Without a leader an attempt would only keep its client past the timeout, so nothing is done. */
+/* Runs a barrier, and serves the clients while it stays open. Nothing is done without a leader,
+ * because an attempt would only keep its client waiting past the timeout. */
 static void
 check(struct watch *watch)
 {

@@ -14,14 +14,14 @@
  * subscribers. Caching clients have barriers of their own (feed/follower.c).
  */
 
-/* kv_lag_main - the fiber of a server (arg) that has replicas. It ends with the first map. */
+/* kv_lag_main - the fiber of a @server that has replicas. It ends when the first map arrives. */
 void kv_lag_main(void *server);
 
 /* kv_leader_answers - whether the partition of @slot has a leader that this node reaches by any
  * route, and that a majority follows. Suspends for a second at most. */
 bool kv_leader_answers(struct kv_server *server, uint16_t slot);
-/* kv_leader_is_known - whether a replica of that partition follows a leader. Unlike the former,
- * this does not wait for a slow disk. It suspends likewise. */
+/* kv_leader_is_known - whether a replica of the partition of @slot follows a leader. Unlike
+ * kv_leader_answers, this does not wait for a slow disk. It suspends for at most as long. */
 bool kv_leader_is_known(struct kv_server *server, uint16_t slot);
 
 #endif

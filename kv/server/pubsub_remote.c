@@ -23,7 +23,7 @@
 #include "table/table.h"
 
 #define HEARTBEAT_NS UINT64_C(1000000000)
-/* Further topics of a node are not counted by the others. */
+/* The other nodes do not count a node's topics beyond this size. */
 #define RECORDS_BYTES_MAX (KV_FANOUT_BYTES_MAX - 2 * KV_PUBSUB_NAME_BYTES_MAX)
 #define RECORD_FRAME_BYTES 9u
 
@@ -45,7 +45,8 @@ struct kv_pubsub_remote {
 
     /* Sending. A round announces every change that was made before it began. */
     bool is_running, needs_full;
-    bool has_missed_answer; /* since the last heartbeat, and it may have asked for a full update */
+    /* A node missed an update since the last heartbeat, and may need a full one. */
+    bool has_missed_answer;
     struct wire_writer changes;
     uint64_t sequence;
     uint64_t begun_count, ended_count, wanted_count;
@@ -58,7 +59,8 @@ remote_of(struct kv_server *server)
     struct kv_pubsub_remote *remote = server->pubsub.remote;
     if (!remote) {
         remote = server->pubsub.remote = mem_zalloc(sizeof(*remote));
-        remote->sequence = skein_random(); /* so that it never continues an earlier process's */
+        /* The sequence starts at random, so that it never continues an earlier process's. */
+        remote->sequence = skein_random();
         skein_waitq_init(&remote->wanted);
         skein_waitq_init(&remote->ended);
     }
@@ -170,7 +172,7 @@ apply_update(struct kv_pubsub_remote *remote, uint32_t node, struct bytes update
     return APPLIED;
 }
 
-/* A copy outlasts a heartbeat that first waits for a dead node. */
+/* A copy must outlast a heartbeat that is delayed by waiting for a dead node. */
 static uint64_t
 life_ns_of(const struct kv_server *server)
 {
@@ -309,7 +311,7 @@ announcer_main(void *arg)
             continue;
         if (server->pubsub.client_count == 0)
             break;
-        /* Full updates are costly, so only a heartbeat makes up for a missed answer. */
+        /* Full updates are costly, so a missed answer causes one only at the next heartbeat. */
         if (skein_wait(&remote->wanted, skein_deadline_in(HEARTBEAT_NS)) == -SKEIN_ETIMEDOUT) {
             remote->needs_full |= remote->has_missed_answer;
             remote->has_missed_answer = false;
@@ -434,7 +436,7 @@ struct listing {
     enum kv_topic_kind kind;
     kv_topic_visit_fn *visit;
     void *arg;
-    size_t listed_count; /* of the copies */
+    size_t listed_count; /* the copies whose topics were already listed */
 };
 
 static void

@@ -33,7 +33,7 @@
 #define UNPARK_RETRY_NS (10 * MS_NS)
 /* Fewer clients leave too little memory behind to be worth giving back. */
 #define CROWD_COUNT_MIN 256u
-/* So many clients are admitted in any shortage, so that an operator can delete keys. */
+/* This many clients are admitted despite any shortage, so that an operator can delete keys. */
 #define CLIENT_COUNT_GRANTED 100u
 #define TRIMMED_DATA_BYTES_MAX (UINT64_C(128) << 20)
 
@@ -151,8 +151,9 @@ set_keepalive(int listener, uint64_t timeout_ns)
     }
 }
 
-/* Trimming the heap stops the shard for a time that grows with the data, beside which the memory
- * of the clients no longer matters. */
+/* Returns memory to the system after many clients have left. The heap is trimmed only if there
+ * is little data: trimming stalls the shard for a time that grows with the data, and next to
+ * much data the clients' memory does not matter. */
 static void
 give_memory_back(struct kv_server *server)
 {
@@ -167,7 +168,7 @@ give_memory_back(struct kv_server *server)
         shortage->resources.trim_heap();
 }
 
-/* False if the shard has no more fibers for now. */
+/* Returns false if the shard cannot start more fibers at the moment. */
 static bool
 unpark_conns(struct kv_server *server)
 {
@@ -177,7 +178,8 @@ unpark_conns(struct kv_server *server)
     return true;
 }
 
-/* It also applies the options that have changed, for which kv_node_update wakes it. */
+/* Frees closed connections and resumes parked ones. It also applies changed options, for which
+ * kv_node_update wakes it. */
 static void
 reaper_main(void *arg)
 {
@@ -200,7 +202,7 @@ reaper_main(void *arg)
             keepalive_ns = server->options.keepalive_ns;
             set_keepalive(server->ports.acceptor.listener, keepalive_ns);
             set_keepalive(server->ports.tls_acceptor.listener, keepalive_ns);
-            continue; /* that has suspended, and may have missed a wake-up */
+            continue; /* set_keepalive suspends, so a wake-up may have been missed */
         }
         if (server->options.idle_ns && skein_now_ns() >= sweep_ns) {
             close_idle_conns(server);
@@ -308,7 +310,8 @@ kv_server_create(const struct kv_server_options *options)
     for (uint32_t i = 0; i < server->group_count; i++)
         server->layout->parts[i].replica = kv_server_group(server, i);
     server->blocked.node = (uint32_t)skein_random();
-    server->edition.known = KV_FEATURE_PARTITIONS; /* a map needs it */
+    /* A partition map implies at least this edition. */
+    server->edition.known = KV_FEATURE_PARTITIONS;
     server->opened_ns = skein_now_ns();
     server->scripts.cache.bytes_max =
         kv_budget_bytes(options->process_bytes_max, KV_BUDGET_SCRIPT_CACHE);

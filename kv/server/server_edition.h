@@ -8,24 +8,27 @@ struct kv_server;
 
 /* The edition of the partitions (kv/compat/server). A worker is told by the main server. */
 struct kv_server_edition {
-    uint32_t known; /* all have at least this one */
+    uint32_t known; /* every partition has at least this edition */
     bool is_followed;
-    bool lacks_txn;            /* a partition has been seen without transactions */
-    uint64_t awaited_until_ns; /* kv_server_transacts; 0: it has not waited yet */
-    bool is_root_raised;       /* when that wait began */
+    bool lacks_txn; /* a partition has been seen without transactions */
+    /* The deadline of the wait in kv_server_transacts, or 0 before that wait. */
+    uint64_t awaited_until_ns;
+    bool is_root_raised; /* the root had raised its edition when that wait began */
 };
 
-/* kv_server_edition - of commands that every node reads, in every group (kv/command/edition.h). */
+/* kv_server_edition - the edition of commands that every node can read, in every Raft group
+ * (kv/command/edition.h). */
 uint32_t kv_server_edition(const struct kv_server *server);
 /* kv_server_edition_comes - no node is known to lack @edition, so it is worth waiting for. */
 bool kv_server_edition_comes(const struct kv_server *server, uint32_t edition);
 /* kv_server_transacts - false while some partition has no transactions (kv/server/txn.h). It
- * suspends where that is about to change. */
+ * waits if that is about to change. */
 bool kv_server_transacts(struct kv_server *server);
-/* kv_server_awaits_txn - some partition lacks transactions, but no node is known to. Only the main
- * server sees that change, so clients stay with it. */
+/* kv_server_awaits_txn - whether some partition lacks transactions although no node is known to
+ * lack them. Only the main server notices when that changes, so clients do not migrate
+ * meanwhile. */
 bool kv_server_awaits_txn(const struct kv_server *server);
-/* kv_server_follow_editions - there is a map: begin to ask its partitions. */
+/* kv_server_follow_editions - start polling the partitions' editions, once there is a map. */
 void kv_server_follow_editions(struct kv_server *server);
 
 #endif

@@ -5,7 +5,7 @@
 #include "cluster/partition/timeouts.h"
 #include "kv/server/server.h"
 
-/* kv_server_timeouts - for the server's waits for other nodes. */
+/* kv_server_timeouts - the timeouts with which the server waits for other nodes. */
 static inline struct timeouts
 kv_server_timeouts(const struct kv_server *server)
 {

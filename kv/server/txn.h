@@ -16,12 +16,15 @@ struct kv_scripting;
 
 #define KV_TXN_VIEW_COUNT 64u
 
-/* What keeps a forwarded request from overtaking its client's later writes (txn/forward.c). */
+/* State that keeps a forwarded request from overtaking its client's later writes
+ * (txn/forward.c). */
 struct kv_txn_views {
     uint64_t own; /* changes with any of the versions; 0 before its first use */
     struct kv_txn_version *versions;
     size_t version_count, version_capacity;
-    uint64_t told[KV_TXN_VIEW_COUNT]; /* by other servers, at their partitions' ids modulo this */
+    /* The last views that other servers reported, indexed by partition id modulo the array's
+     * size. */
+    uint64_t told[KV_TXN_VIEW_COUNT];
 };
 
 struct kv_server_txn {
@@ -36,7 +39,7 @@ struct kv_server_txn {
     uint32_t lent_count;                        /* interpreters in use */
     const struct kv_txn_request *last_borrower; /* while it has its interpreter; or NULL */
     uint8_t *scratch;                           /* a spare for keyspace.scratch, or NULL */
-    uint32_t paused_count;                      /* of scripts that have run for long */
+    uint32_t paused_count;                      /* long-running scripts that have paused */
     uint64_t kill_count;
     struct {
         uint32_t count;
@@ -68,15 +71,15 @@ kv_txn_kill(struct kv_server_txn *txn)
 int kv_txn_submit(struct kv_conn *conn, struct replica_call *call,
                   uint64_t deadline_ns) SKEIN_MUST_CHECK;
 
-/* kv_txn_submit_alone - the same, but it joins no group, so its commands run where their keys are.
- * If it has committed but some partitions have not replied, it returns -SKEIN_EUNKNOWN and sets the
- * reply nevertheless, with KV_TXN_REPLY_LOST for their commands. */
+/* kv_txn_submit_alone - the same, but it joins no transaction group, so its commands run where
+ * their keys are. If it has committed but some partitions have not replied, it returns
+ * -SKEIN_EUNKNOWN and sets the reply nevertheless, with KV_TXN_REPLY_LOST for their commands. */
 int kv_txn_submit_alone(struct kv_conn *conn, struct replica_call *call,
                         uint64_t deadline_ns) SKEIN_MUST_CHECK;
 
 /* A transaction that only saves commits, because its entries could run in sequence instead. */
 struct kv_txn_bulk {
-    uint64_t fetched_bytes_max; /* then it ends with KV_TXN_TOO_LARGE */
+    uint64_t fetched_bytes_max; /* above this it ends with KV_TXN_TOO_LARGE */
     bool yields;                /* it ends with -SKEIN_EBUSY at its first conflict */
     bool needs_one_clock;       /* it has a MULTI for several partitions */
 };
@@ -88,7 +91,7 @@ int kv_txn_submit_bulk(struct kv_conn *conn, struct replica_call *call,
  * @server may be NULL. Suspends. */
 int kv_txn_serve(struct kv_server *server, struct wire_reader *in, struct wire_writer *reply,
                  uint64_t deadline_ns);
-/* kv_txn_stop_serving - decline further ones, and wait for those that have begun. */
+/* kv_txn_stop_serving - decline further forwarded requests, and wait for those in progress. */
 void kv_txn_stop_serving(struct kv_server *server);
 
 /* kv_txn_explain - if @call has failed because one of its keys is locked, change its status to

@@ -39,7 +39,7 @@ decode(struct wire_reader *in, struct keyspace_waiter *wanted, struct kv_arg **o
     return !in->failed;
 }
 
-/* A write may have come between the client's attempt and this request. */
+/* Checks again, because a write may have come between the client's attempt and this request. */
 static bool
 finds_nothing(struct replica *replica, struct bytes batch, uint64_t deadline_ns)
 {
@@ -72,8 +72,8 @@ blocking_of(struct replica *replica)
     return kv_blocking_of(kv_machine_keys(replica_machine(replica)));
 }
 
-/* A follower may not have applied the attempt yet. It would put the client ahead of those who came
- * earlier, and give it a turn for an element that is gone. */
+/* A follower may not have applied the attempt yet. It would then put the client ahead of earlier
+ * waiters, and give it a turn for an element that is gone. */
 static bool
 may_lag(struct replica *replica, const struct keyspace_waiter *wanted)
 {
@@ -89,7 +89,7 @@ serve(struct replica *replica, const struct keyspace_waiter *wanted, uint32_t ge
     read_ns = read_ns < until_ns ? read_ns : until_ns;
     if (may_lag(replica, wanted) && control_catch_up(replica, read_ns) == -SKEIN_ECANCELED)
         return -SKEIN_ECANCELED;
-    /* A split's child that lags behind its fence may lack pages of the keys that it has. */
+    /* The child of a split may lack pages of its keys until it has applied its fence. */
     if (!blocking_of(replica) || (generation > 0 && fence_generation(replica) == 0))
         return -SKEIN_ENOTLEADER;
     struct kv_waiter *waiter = kv_blocking_adopt(blocking_of(replica), wanted);

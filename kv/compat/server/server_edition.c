@@ -2,8 +2,8 @@
 /*
  * The edition of commands that this node's clients may use (kv/command/edition.h). Each partition
  * is a Raft group with its own edition, and may lie on data nodes that the root does not wait for.
- * So a node with a partition map asks them all, until all have the newest edition. Editions never
- * decrease, and a new partition inherits its parent's.
+ * So a node with a partition map polls all partitions until they have the newest edition. Editions
+ * never decrease, and a new partition inherits its parent's.
  *
  * A partition that is down must not keep a node that has just started from serving the others. Its
  * edition is at least what any of its replicas has applied, and what another node has learned.
@@ -48,8 +48,9 @@ kv_server_edition_comes(const struct kv_server *server, uint32_t edition)
     return !root || replica_edition_comes(root, edition);
 }
 
-/* Without a map, a node that has just started must first apply its log. Meanwhile a map may arrive
- * or another fiber may finish, so only what the groups lack afterwards is recorded. */
+/* Without a map, a node that has just started must first apply its log. Meanwhile a map may
+ * arrive or another fiber may finish this check, so the result is based on the groups' editions
+ * after the wait. */
 static bool
 lacks_txn(struct kv_server *server)
 {
@@ -59,8 +60,9 @@ lacks_txn(struct kv_server *server)
     return server->edition.lacks_txn && kv_server_edition(server) < KV_EDITION_TXN_TIME;
 }
 
-/* The wait may have run out while the root still missed a member. The partitions can raise their
- * editions only from then on too, so it begins once more when the root has raised its own. */
+/* Starts the wait for the edition, and restarts it when the root has raised its own edition. The
+ * first wait may have expired while the root still missed a member, and the partitions can raise
+ * their editions only after the root. */
 static void
 begin_wait(struct kv_server *server)
 {
@@ -71,7 +73,7 @@ begin_wait(struct kv_server *server)
     server->edition.is_root_raised = is_raised;
 }
 
-/* In doubt it says yes, because a partition refuses a transaction that it cannot read. */
+/* In doubt this returns true, because a partition refuses a transaction that it cannot read. */
 bool
 kv_server_transacts(struct kv_server *server)
 {
@@ -92,7 +94,7 @@ kv_server_awaits_txn(const struct kv_server *server)
            kv_server_edition_comes(server, KV_EDITION_TXN_TIME);
 }
 
-/* 0 if the partition has not answered. */
+/* **Returns** the edition in the reply, or 0 if the partition has not answered. */
 static uint32_t
 edition_in(const struct replica_call *call)
 {
@@ -120,8 +122,8 @@ take_edition(void *server, struct bytes answer)
         learn(server, answer.data[0]);
 }
 
-/* Repeats @calls as stale reads, and **returns** the lowest edition. Such a replica may lag, so its
- * answer does not show that its partition lacks anything. */
+/* Repeats @calls as stale reads, and **returns** the lowest edition. The replica that answers
+ * may lag, so its answer does not show that its partition lacks anything. */
 static uint32_t
 ask_survivors(struct kv_server *server, struct kv_call *calls, uint32_t count, uint32_t lowest)
 {
@@ -164,7 +166,7 @@ ask_partitions(struct kv_server *server)
         }
         uint32_t one = edition_in(&calls[i].call);
         lowest = one < lowest ? one : lowest;
-        /* The first edition is that of a partition which was recovered empty a moment ago. */
+        /* Edition 1 is ignored: it belongs to a partition that was just recovered empty. */
         server->edition.lacks_txn |= one > 1 && one < KV_EDITION_TXN_TIME;
         bytes_unref(&calls[i].call.command);
         bytes_unref(&calls[i].call.reply);
@@ -191,8 +193,9 @@ kv_server_follow_editions(struct kv_server *server)
 {
     if (server->worker.main || server->edition.is_followed)
         return;
-    /* What the groups lacked when the cluster was new must not count until they are asked. That
-     * also holds for a server that is stopping, which asks no more but still finishes commands. */
+    /* Clear a flag that dates from when the cluster was new, until the partitions are asked
+     * again. This also applies to a stopping server, which no longer asks but still finishes
+     * commands. */
     server->edition.lacks_txn &= lowest_of_groups(server, UINT32_MAX) < KV_EDITION_TXN_TIME;
     if (server->stopping)
         return;

@@ -11,9 +11,10 @@
 #include "skein/timer.h"
 
 #define RETRY_NS (20 * MS_NS)
-/* Replicas hold a long reply for so long, and the session outlives it. */
+/* How long an unknown outcome is pursued. Replicas keep a long reply for this time, and the
+ * session lasts longer. */
 #define DOUBT_NS (60 * SECOND_NS)
-/* A repetition can fail at once, as when this node has no memory for the reply yet. */
+/* The pause between retries, which can fail at once, as when there is no memory for the reply. */
 #define DOUBT_PAUSE_NS (100 * MS_NS)
 /* A session that was idle for longer is abandoned, so that none expires while it is in use. */
 #define SESSION_IDLE_NS (30000 * MS_NS)
@@ -62,7 +63,8 @@ kv_block_may_learn_outcome(struct kv_server *server, uint16_t slot, uint64_t beg
     return false;
 }
 
-/* A call that had to send its write twice reports a refusal as unknown. A new call reports it. */
+/* Retries until the outcome is certain. A call that had to send its write twice reports a
+ * refusal as an unknown outcome, whereas a new call reports the refusal itself. */
 static int
 submit_until_certain(struct kv_server *server, struct kv_slots slots, struct replica_call *call,
                      uint64_t deadline_ns)

@@ -12,15 +12,15 @@ bool kv_block_session_borrow(struct kv_blocked *blocked, struct kv_block_session
                              uint64_t now_ns);
 void kv_block_session_return(struct kv_blocked *blocked, const struct kv_block_session *session);
 
-/* kv_block_may_learn_outcome - whether an attempt that began at @begun_ns, and whose outcome in the
- * partition of @slot is unknown at its deadline, is only slow. Suspends. */
+/* kv_block_may_learn_outcome - whether it is worth asking again about an attempt that began at
+ * @begun_ns, and whose outcome in the partition of @slot is unknown at its deadline. Suspends. */
 bool kv_block_may_learn_outcome(struct kv_server *server, uint16_t slot, uint64_t begun_ns);
 
 /*
  * kv_block_session_settle - decide the outcome of @attempt, which was submitted for @slots. The
  * harmless batch @leave takes the attempt's number in the session. If the number is taken already,
  * the attempt was applied, and repeating it only fetches its reply. Suspends, even if cancelled.
- * **Returns** 0: @attempt has its reply; -SKEIN_ECANCELED: it is never applied;
+ * **Returns** 0: @attempt has its reply; -SKEIN_ECANCELED: it will never be applied;
  * -SKEIN_EREPEATED: its reply is lost; -SKEIN_EUNKNOWN.
  */
 int kv_block_session_settle(struct kv_server *server, struct kv_slots slots,

@@ -85,8 +85,9 @@ only_listens(const struct kv_conn *conn)
     return conn->subscriber && !conn->resp3 && kv_conn_subscriptions(conn);
 }
 
-/* MEMORY and OBJECT have only subcommands with a key, so those without one, such as MEMORY DOCTOR,
- * fail the check of the arity although no argument would mend them. */
+/* The rows of MEMORY and OBJECT require a key. So a subcommand without a key, such as MEMORY
+ * DOCTOR, fails the arity check, although more arguments would not help. It gets a clearer
+ * error. */
 static void
 refuse_arity(struct wire_writer *out, const struct kv_command *command, uint32_t argc)
 {
@@ -254,7 +255,7 @@ may_pass_turn(const struct kv_conn *conn, const struct kv_turn *turn,
     return is_passive(conn, command);
 }
 
-/* A transaction without neighbours is measured and traced as EXEC. */
+/* A MULTI that is not part of a pipeline joins no turn, so it is measured and traced as EXEC. */
 static bool
 exec_joins_turn(const struct kv_conn *conn, const struct kv_turn *turn,
                 const struct kv_command *command)
@@ -263,7 +264,7 @@ exec_joins_turn(const struct kv_conn *conn, const struct kv_turn *turn,
            (turn->count > 0 || conn->input.begin < conn->input.end) && kv_conn_exec_may_share(conn);
 }
 
-/* Any command but one of the machine that is to run now. */
+/* Handles every command except a data command that is to run now. */
 static int
 handle_other(struct kv_conn *conn, struct kv_turn *turn, const struct kv_command *command,
              bool permitted, bool arity_ok)
@@ -339,7 +340,7 @@ count_command(struct kv_conn *conn, const struct kv_command *command)
     kv_server_metrics_command(conn->server, command);
 }
 
-/* Replies, and returns 1, if the command of the machine is not to run here and now. */
+/* Redirects or refuses a data command if necessary, and then returns 1. */
 static int
 turn_away(struct kv_conn *conn, struct kv_turn *turn, const struct kv_command *command)
 {
@@ -369,7 +370,7 @@ must_ask_nodes(const struct kv_server *server, const struct kv_command *command)
     return command->local == kv_local_evalsha && kv_fanout_is_on(server);
 }
 
-/* Returns the command that it is afterwards. Suspends. */
+/* Returns the command to run, which may have changed from EVALSHA to EVAL. Suspends. */
 static const struct kv_command *
 ask_nodes(struct kv_conn *conn, const struct kv_command *command)
 {
@@ -421,7 +422,7 @@ handle_command(struct kv_conn *conn, struct kv_turn *turn)
         if (status < 0 || (status = kv_conn_await_unpause(conn, command)) < 0)
             return status;
     }
-    if (!conn->migration.block_rest.batch.count) /* or the other shard has counted it */
+    if (!conn->migration.block_rest.batch.count) /* otherwise the other shard has counted it */
         count_command(conn, command);
     if (!is_plain(command))
         conn->migration.plain_count = 0;
@@ -435,7 +436,8 @@ handle_command(struct kv_conn *conn, struct kv_turn *turn)
         return runs || rc < 0 ? rc : 0;
     bool was_in_multi = conn->multi.open;
     rc = handle_other(conn, turn, command, permitted, arity_ok);
-    conn->redirect.asking &= !was_in_multi || conn->multi.open; /* it ends with its transaction */
+    /* ASKING ends with its transaction. */
+    conn->redirect.asking &= !was_in_multi || conn->multi.open;
     return rc;
 }
 
@@ -509,8 +511,9 @@ refuse_arguments(struct kv_conn *conn, struct kv_turn *turn)
     return conn->output.mode >= KV_REPLIES_SKIP_NEXT ? count_skipped(conn, turn) : 0;
 }
 
-/* A read that needed shard 0 has reset the count, and counts once however long it was. Otherwise a
- * client whose pipelines all have such a command would move back and forth for each. */
+/* Counts the socket reads that needed no shard 0, which decide when the connection migrates. A
+ * read that needed shard 0 has reset the count, and counts as one however long it was. Otherwise
+ * a client with such a command in every pipeline would move back and forth for each. */
 static void
 count_plain_read(struct kv_conn *conn, uint64_t command_count)
 {
@@ -602,8 +605,8 @@ handle_received(struct kv_conn *conn)
     return rc;
 }
 
-/* An idle connection's stack would be most of its memory, so its fiber ends. One that has a
- * deadline or no socket keeps it. */
+/* Ends the fiber of an idle connection, because the stack would be most of its memory. A
+ * connection with a login deadline or without a socket keeps its fiber. */
 static bool
 park(struct kv_conn *conn)
 {
@@ -644,8 +647,9 @@ receive(struct kv_conn *conn)
     return conn_output_send(conn);
 }
 
-/* The end of the stream and a full buffer are left for shard 0 to find again. A write cannot move
- * to another shard, so the connection stays as long as it can while it has unsent replies. */
+/* Serves a migrated connection. The end of the stream and a full buffer are left for shard 0 to
+ * detect again. A socket write in progress cannot move to another shard, so the connection stays
+ * as long as possible while it has unsent replies. */
 int
 kv_conn_serve_migration(struct kv_conn *conn)
 {
@@ -719,7 +723,7 @@ conn_main(void *arg)
         return;
     }
     conn->closing = true;
-    /* Only kv_conn_kill takes away the replies to commands that have been executed. */
+    /* Replies to executed commands are sent despite cancellation. Only kv_conn_kill drops them. */
     skein_shield(true);
     int drained = conn_output_drain(conn);
     skein_shield(false);

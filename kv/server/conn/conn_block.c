@@ -55,7 +55,7 @@
 #include "skein/error.h"
 #include "skein/timer.h"
 
-/* A first attempt usually ends sooner, and then no read is started. */
+/* The delay before reading ahead. A first attempt usually ends sooner, so that no read starts. */
 #define WATCH_AFTER_NS (100 * MS_NS)
 #define RETRY_NS (20 * MS_NS)
 #define SESSION_TTL_MS 120000
@@ -80,13 +80,14 @@ struct kv_block {
     bool is_attempting;
     bool has_input_ended;
     /* Each of these times is SKEIN_NEVER unless it applies. */
-    uint64_t deadline_ns;       /* of the client's timeout */
-    uint64_t handover_ns;       /* when the wait on another shard is over */
-    uint64_t retry_ns;          /* when to attempt the command again, even without a turn */
-    bool has_waited;            /* the client counts as blocked */
-    const char *ending;         /* the reply with which another fiber has ended the wait, or NULL */
-    struct skein_waitq changed; /* one of the last three fields, or has_input_ended */
-    struct skein_fiber *asker;  /* the connection's fiber while it asks for a turn, or NULL */
+    uint64_t deadline_ns; /* of the client's timeout */
+    uint64_t handover_ns; /* when the wait on another shard is over */
+    uint64_t retry_ns;    /* when to attempt the command again, even without a turn */
+    bool has_waited;      /* the client counts as blocked */
+    const char *ending;   /* the reply with which another fiber has ended the wait, or NULL */
+    /* Woken when retry_ns, has_waited, ending or has_input_ended changes. */
+    struct skein_waitq changed;
+    struct skein_fiber *asker; /* the connection's fiber while it asks for a turn, or NULL */
 };
 
 static const char timed_out[] = "*-1\r\n";
@@ -129,8 +130,9 @@ kv_conn_may_block(const struct kv_command *command, const struct kv_arg *argv, u
     return command->blocks != KV_BLOCKS_NEVER;
 }
 
-/* A released entry has been idle since 1970, by log time. A turn that finds nothing would repeat
- * without end, so this leaves a wide margin for the leader's clock. */
+/* Whether the CLAIM option would take a released entry, which counts as idle since 1970 by log
+ * time. The test leaves a wide margin for the leader's clock, because a turn that finds nothing
+ * would repeat endlessly. */
 static bool
 claims_released(const struct kv_arg *argv, uint32_t argc)
 {
@@ -241,8 +243,8 @@ has_stopped_waiting(const struct kv_block *block)
     return block->has_waited && (block->has_input_ended || block->ending);
 }
 
-/* As in withdraw, a batch that leaves the queues competes for the attempt's number. The attempt
- * goes on, though, so that it gets a reply of any length if it wins. */
+/* As in withdraw, a batch that leaves the queues competes for the attempt's sequence number.
+ * Here the attempt continues, so that it gets its reply, however long, if it wins. */
 static void
 retract_main(void *arg)
 {
@@ -282,8 +284,8 @@ submit_retractably(struct kv_block *block, struct replica_call *call, uint64_t d
     return rc == -SKEIN_EINVALID && retraction.has_begun ? -SKEIN_ECANCELED : rc;
 }
 
-/* Invariant 8. An earlier copy of @call may be applied, so a refusal of this one decides nothing.
- */
+/* Asks again for the outcome (invariant 8). An earlier copy of @call may have been applied, so a
+ * refusal of this copy proves nothing. */
 static int
 ask_again(struct kv_block *block, struct replica_call *call, uint64_t deadline_ns)
 {
@@ -294,7 +296,7 @@ ask_again(struct kv_block *block, struct replica_call *call, uint64_t deadline_n
         return rc == -SKEIN_ECANCELED && goes_on ? -SKEIN_EMOVED : rc;
     }
     int rc = submit_retractably(block, call, deadline_ns);
-    if (rc == -SKEIN_ESESSION) /* nothing remembers the outcome */
+    if (rc == -SKEIN_ESESSION) /* the session and its record of the outcome are gone */
         return -SKEIN_EREPEATED;
     return rc == 0 || rc == -SKEIN_EREPEATED || rc == -SKEIN_ECANCELED ? rc : -SKEIN_EUNKNOWN;
 }
@@ -338,7 +340,7 @@ submit_once(struct kv_block *block, struct bytes *out_reply)
     return rc == -SKEIN_EREPEATED ? -SKEIN_EUNKNOWN : rc;
 }
 
-/* A transaction has its reply before the commit, and needs no session for it. */
+/* A transaction knows its reply before the commit, so it needs no session to recover it. */
 static int
 submit(struct kv_block *block, struct bytes *out_reply)
 {
@@ -368,8 +370,9 @@ begin_waiting(struct kv_block *block, struct bytes reply, uint64_t begun_ns)
     if (block->command->blocks == KV_BLOCKS_READ &&
         reply.count == KV_BLOCKED_BYTES + (size_t)block->wanted.key_count * STREAM_ID_BYTES)
         pin_ids(block, reply.data + KV_BLOCKED_BYTES);
-    /* CLIENT UNBLOCK, changes of rules and shutdown find a client on shard 0, so it waits only
-     * briefly on another. The replicas of a fixed layout can be asked only from there. */
+    /* A client waits only briefly on another shard, because CLIENT UNBLOCK, rule changes and
+     * shutdown look for it on shard 0. It does not wait at all with a fixed layout, whose
+     * replicas can be asked only from shard 0. */
     if (block->conn->migration.current)
         block->handover_ns =
             block->conn->server->layout->epoch ? skein_deadline_in(KV_MIGRATION_IDLE_NS) : 0;
@@ -389,7 +392,8 @@ attempt(struct kv_block *block)
     block->is_attempting = false;
     server->stats.batches++;
     server->stats.failed_batches += rc < 0;
-    /* Invariant 5. A session that was opened just as its partition split is in only one half. */
+    /* Invariant 5. A session that was opened just as its partition split exists in only one
+     * half. */
     if (rc == -SKEIN_ESESSION ||
         (block->has_waited && (rc == -SKEIN_ENOLEADER || rc == -SKEIN_EBUSY || rc == -ENOLCK))) {
         block->retry_ns = 0;
@@ -419,7 +423,7 @@ attempt(struct kv_block *block)
 
 /* ---- waiting ---- */
 
-/* Invariant 2 allows this at any time. */
+/* Makes the client attempt its command now, which invariant 2 allows at any time. */
 static void
 give_turn(struct kv_block *block)
 {
@@ -496,7 +500,7 @@ wait_end_ns(const struct kv_block *block)
     return earlier(block->deadline_ns, earlier(block->retry_ns, block->handover_ns));
 }
 
-/* The connection's own fiber asks, because stacks are scarce before Linux 6.13. */
+/* The connection's own fiber asks for the turn, because stacks are scarce before Linux 6.13. */
 static void
 ask_until_change(struct asking *asking)
 {
@@ -512,8 +516,8 @@ ask_until_change(struct asking *asking)
     skein_timer_cancel(&timer);
 }
 
-/* Each partition after the first needs a further fiber. Without room for one, the client attempts
- * in its place. */
+/* Each partition after the first needs a further fiber. If a fiber cannot be started, the client
+ * retries its command periodically instead. */
 static enum block_state
 await_turn(struct kv_block *block)
 {
@@ -650,9 +654,10 @@ lacks_leader(const struct kv_conn *conn, uint16_t slot)
     return status.leader_node == 0;
 }
 
-/* An attempt goes on after the end of the input, because a session keeps only short replies, and a
- * transaction has none. Without a leader, though, the client has probably given up, and a later pop
- * would lose the element. */
+/* Whether an attempt is waiting for a partition without a leader. An attempt normally continues
+ * after the end of the input, because a session keeps only short replies, and a transaction has
+ * no session. But without a leader the client has probably given up, and a later pop would lose
+ * the element. */
 static bool
 is_stranded(const struct kv_block *block)
 {
@@ -660,7 +665,7 @@ is_stranded(const struct kv_block *block)
                                     lacks_leader(block->conn, block->slots.last));
 }
 
-/* Invariant 1. */
+/* Reads ahead in order to notice a disconnect (invariant 1). */
 static void
 read_ahead(void *arg)
 {
@@ -692,7 +697,8 @@ kv_conn_block(struct kv_conn *conn, struct kv_slots slots, const struct kv_comma
                              .handover_ns = SKEIN_NEVER,
                              .retry_ns = SKEIN_NEVER};
     struct skein_scope scope;
-    if (kv_slots_is_empty(slots)) /* it is malformed, and any partition can say how */
+    /* A command without slots is malformed, and any partition can report the error. */
+    if (kv_slots_is_empty(slots))
         block.slots = (struct kv_slots){0, 0};
     int rc = conn_output_send(conn);
     if (rc < 0)

@@ -82,7 +82,8 @@ kv_access_find(const struct kv_server *server, struct kv_arg name, struct kv_acc
         *out_account = preset_account(arg_of(listed->name), listed->preset);
         return true;
     }
-    /* The flags only ever close a node, so no record opens one that has passwords. */
+    /* Command-line flags can only restrict access, so no record can make a node with passwords
+     * open to everyone. */
     bool may_be_open = !server->access.has_passwords;
     if (find_record(server, "", name, out_account)) {
         out_account->needs_no_password &= may_be_open || !is_default(name);
@@ -226,8 +227,8 @@ escapes_certificate(const struct kv_conn *conn, struct kv_arg name)
     return escapes;
 }
 
-/* What a connection is before any AUTH: its certificate's user, or "default", or an unauthenticated
- * client. */
+/* The identity of a connection before any AUTH: its certificate's user, "default", or an
+ * unauthenticated client. */
 static struct kv_login
 implicit_login(const struct kv_conn *conn)
 {
@@ -288,8 +289,9 @@ refuse_login(struct kv_conn *conn, struct kv_arg name)
     kv_conn_count_refusal(conn);
 }
 
-/* The credentials may be right in the cluster, so they count as a failure only under a name of the
- * node's files. The reply is the same, and so reveals no name. */
+/* A witness does not know the cluster's users, so the credentials may be right. They count as a
+ * failed login only if the name is in this node's files. The reply is the same in both cases,
+ * and so reveals no name. */
 static void
 refuse_login_at_witness(struct kv_conn *conn, struct kv_arg name)
 {
@@ -350,7 +352,8 @@ kv_conn_log_in(struct kv_conn *conn, const struct kv_arg *given_name, struct kv_
 
 /* ---- changes of the rules ---- */
 
-/* Replaces the rules of @login, which does not own its present ones. False: it is revoked. */
+/* Looks up the rules of @login again. The old rules are not freed, because @login only borrows
+ * them. Returns false if the login has been revoked. */
 static bool
 look_up_again(const struct kv_conn *conn, struct kv_login *login)
 {
@@ -365,7 +368,7 @@ look_up_again(const struct kv_conn *conn, struct kv_login *login)
     }
     if (login->proof == KV_BY_PASSWORD && escapes_certificate(conn, arg_of(login->name)))
         return false;
-    /* A user of the files has taken the name if the account is predefined now. */
+    /* If the account is now a preset, a user from the files has taken over the name. */
     bool is_valid = kv_access_find(server, arg_of(login->name), &account) &&
                     (account.is_on || login->is_kept) &&
                     (account.preset == KV_PRESET_CUSTOM || login->proof == KV_BY_DEFAULT);
@@ -373,7 +376,7 @@ look_up_again(const struct kv_conn *conn, struct kv_login *login)
     return is_valid;
 }
 
-/* What the connection began under its old rules must be allowed by the new ones. */
+/* Checks the connection's subscriptions, transaction and blocked command against its new rules. */
 static void
 apply_new_rules(struct kv_conn *conn)
 {

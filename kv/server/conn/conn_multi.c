@@ -43,7 +43,7 @@ kv_conn_multi_reset(struct kv_conn *conn)
     *multi = (struct kv_conn_multi){0};
 }
 
-/* The batch is of no use any more: its memory is given back before EXEC comes. */
+/* The batch is useless now, so its memory is freed without waiting for EXEC. */
 void
 kv_conn_multi_spoil(struct kv_conn *conn)
 {
@@ -84,7 +84,8 @@ refusal(const struct kv_conn *conn, size_t bytes)
     return NULL;
 }
 
-/* The machine would refuse only this command, and apply the others. False after an error. */
+/* Checks the sizes of keys and values early, because the machine would refuse only this command
+ * and apply the others. Returns false after replying with an error. */
 static bool
 sizes_ok(struct kv_conn *conn, const struct kv_command *command, const struct kv_arg *argv,
          uint32_t argc, size_t bytes)
@@ -92,7 +93,7 @@ sizes_ok(struct kv_conn *conn, const struct kv_command *command, const struct kv
     const struct kv_limits *limits = &conn->server->options.limits;
     if (bytes <= limits->key_bytes_max && bytes <= limits->value_bytes_max)
         return true;
-    /* A library or a payload is no single value. */
+    /* A library or a payload is not a single value, so the limit does not apply. */
     if (!kv_command_may_grow(command, argv) || command->script ||
         command->group == KV_GROUP_GENERIC)
         return true;
@@ -181,7 +182,7 @@ queue(struct kv_conn *conn, const struct kv_command *command, const struct kv_ar
             kv_tracking_mark(conn, &multi->batch);
         struct kv_context context = kv_conn_context(conn);
         context.db = multi->db;
-        /* So that the leader refuses all of it or nothing (kv/machine/trial.h). */
+        /* This flag makes the leader refuse the whole MULTI or none of it (kv/machine/trial.h). */
         context.in_multi = !multi->is_marked && command->kind == KV_WRITE && !command->publishes &&
                            kv_room_is_limited(conn->server->options.room) &&
                            kv_server_has(conn->server, KV_FEATURE_MULTI_MARK);
@@ -202,7 +203,7 @@ queue(struct kv_conn *conn, const struct kv_command *command, const struct kv_ar
     conn->server->buffers.query_bytes += held_bytes(multi) - before;
 }
 
-/* These would change how the reply of EXEC is sent, in the middle of it. */
+/* The excluded commands would change how EXEC's reply is sent, in the middle of that reply. */
 static bool
 may_queue(const struct kv_command *command, const struct kv_arg *argv)
 {
@@ -325,7 +326,8 @@ kv_conn_is_exec(const struct kv_conn *conn, const struct kv_command *command)
            !multi->is_outdated && (held_bytes(multi) > 0 || conn->watch);
 }
 
-/* Scripts that only read share their limits, and nobody tries their batch first. */
+/* A read-only MULTI with scripts may not share a batch, because the scripts of a read share
+ * their limits, and the leader runs no trial of it. */
 bool
 kv_conn_exec_may_share(const struct kv_conn *conn)
 {
@@ -456,7 +458,8 @@ submit(struct kv_conn *conn, const struct locals *locals)
     }
     if (is_traced)
         kv_monitor_unwrap(conn, &reply);
-    /* A leader discards without the reply of WATCH's guard, and a coordinator may put it first. */
+    /* A leader's discard notice has no reply of WATCH's guard before it, but a coordinator's
+     * may. So look for the notice both before and after that reply. */
     if (report_discard(conn, reply) ||
         (conn->watch && (kv_conn_exec_stopped(conn, &reply) || report_discard(conn, reply)))) {
         bytes_unref(&reply);

@@ -55,7 +55,8 @@ kv_conn_is_misplaced(const struct kv_conn *conn, const struct kv_command *comman
            !(any_replica && kv_server_holds(conn->server, part));
 }
 
-/* Without this, two nodes with outdated knowledge would send a client back and forth. */
+/* Asks the partition who leads it. Otherwise two nodes with outdated knowledge would redirect a
+ * client back and forth. */
 static bool
 refresh_leader(struct kv_server *server, uint32_t id)
 {

@@ -36,7 +36,8 @@ add_piece(struct kv_scatter_gather *scatter, struct kv_slots slots, const struct
     *call =
         (struct kv_call){.slots = slots,
                          .call = kv_conn_call(conn, command->kind == KV_WRITE, spare_take(&out)),
-                         /* The keys in the replies to KEYS and SCAN can be filtered instead. */
+                         /* KEYS and SCAN need not wait for pruning, because their replies can be
+                          * filtered. */
                          .awaits_pruning = command->kind == KV_READ && !command->first_key &&
                                            (command->scatter == KV_SCATTER_SUM ||
                                             command->scatter == KV_SCATTER_ANY)};
@@ -50,7 +51,8 @@ divide_keys(struct kv_scatter_gather *scatter)
     const struct kv_layout *layout = layout_of(scatter);
     const struct kv_arg *argv = scatter->argv;
     uint32_t step = (uint32_t)scatter->command->key_step;
-    /* A list of keys for each partition: its first key, and after each key the next. */
+    /* A linked list of argument positions for each partition: `firsts` has the head, and `nexts`
+     * the successor of each key. */
     size_t link_count = (size_t)layout->count + scatter->argc;
     uint32_t *firsts = mem_try_alloc(link_count * sizeof(*firsts));
     struct kv_arg *own = mem_try_alloc(scatter->argc * sizeof(*own));
@@ -112,8 +114,9 @@ parse_cursor(struct kv_arg arg)
     return value;
 }
 
-/* A step of SCAN is begun anew after a split, and a scan at a cursor below the base. One that is
- * too large is left to the machine, which ends the scan or refuses it. */
+/* A step of SCAN starts over after a split, and the whole scan starts over if the cursor is
+ * below scan_base. A cursor that is too large is left to the machine, which ends the scan or
+ * refuses it. */
 static int
 divide_scan(struct kv_scatter_gather *scatter)
 {
@@ -136,7 +139,7 @@ divide_scan(struct kv_scatter_gather *scatter)
     return 0;
 }
 
-/* Adds the pieces that are missing after the calls from @begun on. */
+/* Adds the missing pieces, including replacements for the calls from @begun on that met a split. */
 static int
 divide(struct kv_scatter_gather *scatter, size_t begun)
 {
@@ -242,7 +245,8 @@ read_in_pieces(struct kv_scatter_gather *scatter)
         kv_conn_error(conn_buffer_out(conn), rc, true, timeout_ns);
 }
 
-/* Redirected clients keep CROSSSLOT, and add up what each node says about all keys. */
+/* Clients that want redirections get no transaction: they receive CROSSSLOT, and add up the
+ * nodes' answers themselves for commands about all keys. */
 static bool
 wants_transaction(const struct kv_conn *conn, const struct kv_command *command,
                   const struct kv_arg *argv, uint32_t argc)
@@ -256,7 +260,8 @@ wants_transaction(const struct kv_conn *conn, const struct kv_command *command,
            conn->redirect.asking;
 }
 
-/* False, without a reply, while the cluster has no transactions. */
+/* Runs the command as a transaction. Returns false, without a reply, if the cluster does not
+ * support transactions yet. */
 static bool
 transact(struct kv_conn *conn, const struct kv_command *command, const struct kv_arg *argv,
          uint32_t argc)
@@ -312,7 +317,7 @@ kv_conn_scatter(struct kv_conn *conn, const struct kv_command *command, const st
         kv_scatter_deinit(&scatter);
     } else if (!kv_conn_refuse_without(conn, KV_FEATURE_TXN_TIME) &&
                !transact(conn, command, argv, argc)) {
-        /* In pieces, a write could be applied in part, so it has waited for transactions. */
+        /* A write in pieces could be applied partially, so it is refused without transactions. */
         kv_reply_error(conn_buffer_out(conn), KV_REPLY_NOTYET);
     }
 }

@@ -1,7 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* One reply from those of a command's pieces (kv/server/conn/scatter.h). Each is consumed as it is
- * read.
- */
+/* Merges the replies of a command's pieces into one (kv/server/conn/scatter.h). Each reply is
+ * consumed as it is read. */
 #include <inttypes.h>
 #include <stdio.h>
 #include <string.h>
@@ -27,7 +26,7 @@ skip(struct bytes *reply, size_t count)
     reply->count -= count;
 }
 
-/* ":3\r\n" or "*3\r\n". */
+/* Parses a line such as ":3\r\n" or "*3\r\n". */
 static bool
 take_number(struct bytes *reply, uint8_t kind, int64_t *out_value)
 {
@@ -109,7 +108,7 @@ put_keys(struct kv_scatter_gather *scatter, uint64_t end, struct wire_writer *ou
     return ok;
 }
 
-/* The step ends where the first of its pieces did. */
+/* A step of SCAN ends at the lowest hash at which any of its pieces stopped. */
 static bool
 put_walked(struct kv_scatter_gather *scatter, struct wire_writer *out)
 {
@@ -177,8 +176,8 @@ put_pieces(struct kv_scatter_gather *scatter, struct wire_writer *out)
     return true;
 }
 
-/* Clients of a Redis Cluster add up what the masters say. The replies have just named the leaders.
- */
+/* Counts only the partitions that this node leads, because clients of a Redis Cluster add up the
+ * masters' answers. The replies have just updated the known leaders. */
 static void
 leave_out_followers(struct kv_scatter_gather *scatter)
 {
@@ -210,7 +209,7 @@ kv_scatter_reply(struct kv_scatter_gather *scatter, struct wire_writer *out)
         kv_reply_too_large(out, kv_scatter_limits(scatter));
     } else if (!spare_reserve(out, bytes) || (!scatter->call_of && !spare_allows(bytes))) {
         kv_reply_error(out, KV_REPLY_NO_ROOM); /* put_keys makes a second copy */
-    } else if (!put_pieces(scatter, out)) {    /* another node's mistake */
+    } else if (!put_pieces(scatter, out)) {    /* another node sent a malformed reply */
         out->count = begun;
         kv_conn_error(out, -SKEIN_EUNKNOWN, read, options->command_timeout_ns);
     }

@@ -49,7 +49,8 @@ uses_map(const struct kv_server *server)
     return server->layout->epoch || !server->options.replica;
 }
 
-/* A cluster that gets its map meanwhile may have copied its groups before they had the session. */
+/* If the cluster gets its map meanwhile, the session is opened again through the map, because
+ * the Raft groups may have been copied before they had the session. */
 static int
 open_everywhere(struct kv_conn *conn, uint64_t ttl_ms, uint64_t *out_id)
 {
@@ -133,7 +134,8 @@ find_write(struct kv_conn *conn, const struct kv_arg *argv, uint32_t argc)
     return NULL;
 }
 
-/* Whether the outcome says "not applied" without the session's word, so only of the last copy. */
+/* Whether the outcome means "not applied" but does not come from the session's record. It then
+ * says nothing about earlier copies of the write. */
 static bool
 is_refusal(int rc, struct bytes reply)
 {
@@ -179,8 +181,8 @@ submit_batch(struct kv_conn *conn, struct kv_slots slots, bool may_span,
     return -SKEIN_EUNKNOWN;
 }
 
-/* The write, as a batch of its own. False, without a reply, if it is for several partitions and
- * cannot be a transaction. */
+/* Submits the write as a batch of its own. Returns false, without a reply, if it spans several
+ * partitions and cannot be a transaction. */
 static bool
 submit_once(struct kv_conn *conn, struct kv_slots slots, uint64_t id, uint64_t sequence,
             const struct kv_arg *argv, uint32_t argc)
@@ -196,7 +198,7 @@ submit_once(struct kv_conn *conn, struct kv_slots slots, uint64_t id, uint64_t s
     const struct replica_call blank = {.kind = REPLICA_WRITE, .session = id, .sequence = sequence};
     struct replica_call call = blank;
     int rc = -SKEIN_EINVALID;
-    /* A sequence that is taken applies nothing, so trying the other form is safe. */
+    /* A sequence number that is already used applies nothing, so trying the other form is safe. */
     for (uint32_t form = 0; rc == -SKEIN_EINVALID && kv_compat_session_form(conn, &out, form);
          form++) {
         call = blank;

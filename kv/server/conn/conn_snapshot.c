@@ -52,7 +52,7 @@ kv_server_catch_up(const struct kv_server *server, uint64_t timeout_ns)
     replica_submit_all(calls, server->group_count, skein_deadline_in(timeout_ns));
     for (uint32_t i = 0; i < server->group_count; i++) {
         bytes_unref(&calls[i].reply);
-        /* A group that has been split says so only when it could have answered. */
+        /* A Raft group reports a split only after catching up, so that counts as success. */
         rc = rc < 0 || calls[i].status == -SKEIN_EMOVED ? rc : calls[i].status;
     }
     bytes_unref(&command);

@@ -14,7 +14,7 @@
 /* An entry as it is read back. A single command is in the argv of struct kv_turn_repeat. */
 struct repeated {
     struct kv_conn_multi multi;
-    bool needs_room; /* it must measure before it runs */
+    bool needs_room; /* the available memory must be checked before it runs */
     bool is_locked;  /* it has waited for a lock for as long as it would have alone */
 };
 
@@ -44,7 +44,8 @@ open_repetition(const struct kv_turn_end *ending)
     return again;
 }
 
-/* Reads the next command that a client has sent. A message has an internal form too. */
+/* Reads the next command that a client has sent. Internal commands are skipped, except for the
+ * internal form of PUBLISH. */
 static const struct kv_command *
 read_command(struct kv_turn_repeat *again, struct kv_batch_reader *reader)
 {
@@ -104,7 +105,7 @@ read_entry(const struct kv_turn_end *ending, uint32_t place, struct repeated *ou
     again->read_count++;
     for (uint32_t i = 0; i == 0 || i < entry->multi_count; i++) {
         const struct kv_command *command = read_command(again, reader);
-        /* No leader limits the growth of the new turns, so they assume the worst. */
+        /* No leader limits the growth of the repeated turns, so assume the worst case here. */
         if (ending->turn->traits & KV_TRAIT_LIMITS_GROWTH && !command->script)
             out->needs_room |=
                 !kv_conn_draw_allowance(conn, NULL, command, again->argv, again->argc);

@@ -17,15 +17,15 @@ struct kv_conn;
 #define KV_CONN_MULTI_COMMANDS (1u << 20)
 struct kv_conn_multi {
     bool open, spoilt;
-    bool is_outdated;                 /* the rules that judged its commands have changed since */
-    const struct kv_command *audited; /* the last flush among them; NULL: none */
+    bool is_outdated; /* the user's rules have changed since its commands were checked */
+    const struct kv_command *audited; /* the last audited command, such as a flush, or NULL */
     bool write;                       /* there is a WRITE among the commands */
     bool grows;                       /* one of them may add data */
     bool is_marked;                   /* a command has kv_context.in_multi */
     bool has_script;
-    bool is_traced;        /* a script of it is (kv/server/monitor.h) */
+    bool is_traced;        /* one of its scripts is traced (kv/server/monitor.h) */
     bool is_costly;        /* one of them does not suit a bulk turn */
-    uint32_t long_count;   /* of those whose replies may be long */
+    uint32_t long_count;   /* the commands whose replies may be long */
     uint8_t db;            /* after the queued SELECTs */
     uint32_t count;        /* in the batch */
     struct kv_slots slots; /* of all of them, if there are any */
@@ -38,7 +38,7 @@ struct kv_conn_multi {
 
 #define KV_EXECABORT "EXECABORT Transaction discarded because of: "
 
-/* kv_multi_note - update what @multi knows of its commands, when one has joined its batch. */
+/* kv_multi_note - update the summary fields of @multi after @command has joined its batch. */
 void kv_multi_note(struct kv_conn_multi *multi, const struct kv_command *command,
                    const struct kv_arg *argv, uint32_t argc);
 /* kv_conn_multi_queue - queue a command in the open transaction, and reply. False if none is open
@@ -46,13 +46,15 @@ void kv_multi_note(struct kv_conn_multi *multi, const struct kv_command *command
  * NULL if it is unknown. */
 bool kv_conn_multi_queue(struct kv_conn *conn, const struct kv_command *command, bool arity_ok,
                          const struct kv_arg *argv, uint32_t argc);
-/* kv_conn_is_exec - EXEC of a transaction with commands or watched keys, for kv_conn_exec. */
+/* kv_conn_is_exec - whether @command is the EXEC of a transaction with commands or watched keys,
+ * which kv_conn_exec handles. */
 bool kv_conn_is_exec(const struct kv_conn *conn, const struct kv_command *command);
 /* kv_conn_exec - execute EXEC, and append its reply. Suspends. */
 void kv_conn_exec(struct kv_conn *conn);
 /* kv_conn_exec_may_share - whether that EXEC needs only its batch applied, as a turn can do. */
 bool kv_conn_exec_may_share(const struct kv_conn *conn);
-/* kv_conn_exec_reply - append the reply to such an EXEC of @count commands, from its batch's. */
+/* kv_conn_exec_reply - append the reply to a shared EXEC of @count commands, given the @replies
+ * of its batch. */
 void kv_conn_exec_reply(struct kv_conn *conn, uint32_t count, struct bytes replies);
 /* kv_conn_multi_spoil - make EXEC refuse the open transaction. */
 void kv_conn_multi_spoil(struct kv_conn *conn);

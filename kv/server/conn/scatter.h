@@ -7,11 +7,12 @@
 
 /*
  * A command for several partitions (enum kv_scatter, kv/command/command.h). conn_scatter.c divides
- * it, and conn_scatter_reply.c makes one reply of those of its pieces.
+ * it, and conn_scatter_reply.c merges the replies of its pieces.
  *
- * The pieces are a transaction's (kv/server/txn.h). Only those of SCAN, and of other reads that
- * need or can have no transaction, are submitted each for itself. Such a piece whose
- * partition was split meanwhile keeps the status -SKEIN_EMOVED, and is replaced by further pieces.
+ * The pieces normally belong to a transaction (kv/server/txn.h). Only the pieces of SCAN, and of
+ * other reads that do not need or cannot have a transaction, are submitted independently. Such a
+ * piece whose partition was split meanwhile keeps the status -SKEIN_EMOVED, and is replaced by
+ * further pieces.
  *
  * SCAN visits all partitions in step, in the order of the hash, so that no split disturbs it. Its
  * cursor is a hash, plus 2^48 times the number of the root's last Raft group. Releases up to 0.4.0
@@ -48,7 +49,7 @@ bool kv_scatter_is_refused(const struct kv_limits *limits, const struct kv_comma
                            const struct kv_arg *argv, uint32_t argc);
 /* kv_scatter_divide - make the calls, each a batch of one command. 0 or -SKEIN_ENOMEM. */
 int kv_scatter_divide(struct kv_scatter_gather *scatter) SKEIN_MUST_CHECK;
-/* kv_scatter_reply - append the reply. Every call that counts has succeeded. */
+/* kv_scatter_reply - append the reply. Every call that was not replaced must have succeeded. */
 void kv_scatter_reply(struct kv_scatter_gather *scatter, struct wire_writer *out);
 void kv_scatter_deinit(struct kv_scatter_gather *scatter);
 

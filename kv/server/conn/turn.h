@@ -15,16 +15,17 @@ struct kv_conn_multi;
 /*
  * A turn: what a connection submits together (docs/design/0095-writes.md). conn_turn.c collects it,
  * turn_plan.h chooses how it is carried out, and turn_end.h describes the rest. What only a cluster
- * with several partitions needs is behind turn_partitions.h.
+ * with several partitions needs is in turn_partitions.h.
  *
  * Each entry is a command of the state machine or a whole MULTI. The replies of local commands
- * between them are pending in the connection already, and an entry notes where its own belongs.
+ * between them are pending in the connection already, and an entry notes where its own reply
+ * belongs.
  *
  * Invariants:
  * 1. Connections share the batches under construction, so a turn that has entries is ended before
  *    its fiber suspends. Nothing is sent before that.
- * 2. Sharing only saves commits. What is refused for a reason that need not concern each entry has
- *    applied nothing, and is repeated in smaller turns.
+ * 2. Sharing only saves commits. If a batch is refused for a reason that may not concern all of its
+ *    entries, nothing was applied, and the entries are repeated in smaller turns.
  * 3. A turn is a transaction only after the pipeline has needed several partitions.
  */
 
@@ -39,7 +40,7 @@ struct kv_conn_multi;
 struct kv_open_batch {
     struct wire_writer data;
     struct kv_slots slots;
-    uint16_t part;       /* its place in the layout */
+    uint16_t part;       /* the index of its partition in the layout */
     uint32_t long_count; /* commands whose replies may be long */
     bool writes, is_guarded;
 };
@@ -48,7 +49,8 @@ struct kv_open_batch {
 struct kv_turn_batches {
     struct kv_open_batch batches[KV_SERVER_BATCHES_MAX];
     bool is_open; /* invariant 1 */
-    /* The rest is for several partitions. 1 + the index of each one's batch, or 0. */
+    /* The remaining fields are used only with several partitions. This one has 1 + the index of
+     * each partition's batch, or 0. */
     uint8_t batch_of_part[KV_PHASE_COUNT][SKEIN_PARTITION_COUNT_MAX + KV_GROUPS_MAX];
     struct kv_turn_order order;
     uint64_t contended_until_ns; /* a short bulk turn has just met a conflict */
@@ -64,8 +66,8 @@ struct kv_turn_entry {
 
 /* How a turn is spread over partitions. It is zeroed in a plain turn. */
 struct kv_turn_spread {
-    uint64_t late_batches;    /* bit: this batch is of KV_PHASE_LATE */
-    uint32_t unordered_count; /* the latest entries of a bulk turn, which did not need it */
+    uint64_t late_batches;    /* a bit for each batch of KV_PHASE_LATE */
+    uint32_t unordered_count; /* the latest entries of a bulk turn that did not need a bulk turn */
     uint32_t spanning_count;  /* the entries of a bulk turn that are for several partitions */
     bool has_costly_multi, has_spanning_multi;
 };
@@ -88,10 +90,10 @@ struct kv_turn {
 struct kv_turn_history {
     uint8_t noop_count;          /* turns in a row that have changed nothing (kv/machine/noop.h) */
     bool had_bulk, follows_bulk; /* this window, or the last, has had a bulk turn of some length */
-    uint32_t cut_count;          /* turns that the order among partitions has ended */
-    size_t parsed_bytes;         /* of this window, since that count was 0 */
-    uint64_t bulk_paused_until_ns; /* after one that had to be repeated */
-    /* Of the next turn, if the last one has read long values. Otherwise 0. */
+    uint32_t cut_count;  /* turns that were ended early to keep the order among partitions */
+    size_t parsed_bytes; /* in this window, since cut_count was last 0 */
+    uint64_t bulk_paused_until_ns; /* set after a bulk turn had to be repeated */
+    /* The entry limit of the next turn, if the last turn has read long values. Otherwise 0. */
     uint16_t entries_max;
 };
 
@@ -103,8 +105,9 @@ kv_turn_begin(struct kv_turn *turn, uint32_t entries_max)
 }
 
 #define KV_TURN_ALONE 1
-/* kv_turn_add - add a command of the machine, after ending a turn that cannot take it. **Returns**
- * 0; KV_TURN_ALONE, with an empty turn, if it must run by itself; as kv_turn_end. */
+/* kv_turn_add - add a data command, first ending the turn if the command does not fit in it.
+ * **Returns** 0; KV_TURN_ALONE, with an empty turn, if the command must run by itself; or an
+ * error of kv_turn_end. */
 int kv_turn_add(struct kv_conn *conn, struct kv_turn *turn, const struct kv_command *command,
                 const struct kv_arg *argv, uint32_t argc) SKEIN_MUST_CHECK;
 /* kv_turn_add_multi - the same for the commands that @multi has queued. */
@@ -116,7 +119,7 @@ int kv_turn_end(struct kv_conn *conn, struct kv_turn *turn) SKEIN_MUST_CHECK;
 /* kv_turn_send_if_long - if much is pending, end the turn and send. Between turns, also send
  * replies that have waited for a command timeout. Returns as kv_turn_end. */
 int kv_turn_send_if_long(struct kv_conn *conn, struct kv_turn *turn) SKEIN_MUST_CHECK;
-/* kv_turn_end_window - the input that arrived together has been executed. */
+/* kv_turn_end_window - call this once a window, the input that arrived together, is executed. */
 void kv_turn_end_window(struct kv_turn_history *history);
 
 /* kv_turn_suits_bulk - whether a transaction's coordinator can run @command cheaply. */

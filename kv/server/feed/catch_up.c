@@ -1,13 +1,14 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Clients that wait for barriers. Each waits only for the partitions that it needs, and not for one
- * that is down. The barrier of such a partition stays open, and its success ends that state. */
+/* Clients that wait for read barriers. Each client waits only for the partitions that it needs,
+ * and skips a partition that is down. That partition's barrier stays open, and the partition
+ * counts as up again once the barrier succeeds. */
 #include "base/amount.h"
 #include "base/audit_act.h"
 #include "base/sometimes.h"
 #include "kv/server/feed/internal.h"
 #include "kv/server/timeouts.h"
 
-/* The failure detector can be wrong, so a partition that it calls down gets this long to answer. */
+/* The failure detector can be wrong, so a partition reported as down gets this long to answer. */
 #define GRACE_NS (100 * MS_NS)
 
 struct wait {
@@ -16,7 +17,7 @@ struct wait {
     size_t range_count;
     uint64_t ticket, begun_ns;
     bool joins;
-    uint64_t version; /* of a filter that has the topics that it joins */
+    uint64_t version; /* of the first filter that includes the topics being joined */
     bool has_missed;
 };
 
@@ -80,19 +81,20 @@ feed_has_live_majority(const struct feed_stream *stream)
     return 2 * census.live_voter_count > census.voter_count;
 }
 
-/* When the client goes on without @stream, whose barrier has been open since @since_ns. */
+/* The time at which the client gives up on @stream, whose barrier has been open since @since_ns. */
 static uint64_t
 deadline_of(const struct wait *wait, const struct feed_stream *stream, uint64_t since_ns)
 {
     struct census census = census_of(stream);
-    /* A position that came only later would close the subscriber, and any replica can give one. */
+    /* Wait longer for the stream's first position. If it came after the subscription, the
+     * subscriber would be closed, and any live replica can provide it. */
     if (wait->joins && stream->position.generation == FEED_UNKNOWN && census.live_count > 0)
         return since_ns + wait->follower->server->options.command_timeout_ns;
     if (!feed_has_live_majority(stream))
         return since_ns + GRACE_NS;
     if (stream->route.has_failed || feed_stream_awaits_parent(stream))
         return since_ns + timeouts_ns(kv_server_timeouts(wait->follower->server), TIMEOUT_ANSWER);
-    /* It is only slow, as with a backlog, so each client gets the whole time. */
+    /* The partition is only slow, as with a backlog, so each client gets the whole timeout. */
     return wait->begun_ns + timeouts_ns(kv_server_timeouts(wait->follower->server), TIMEOUT_ANSWER);
 }
 
@@ -128,7 +130,8 @@ await_stream(struct wait *wait, struct feed_stream *stream)
     }
 }
 
-/* If its barrier has not begun, a poll that lacks the new topics is still in flight. */
+/* Puts the subscription in force. If the stream's barrier has not begun, a poll without the new
+ * topics is still in flight and must be replaced. */
 static void
 confirm_stream(struct wait *wait, struct feed_stream *stream)
 {
@@ -161,7 +164,8 @@ await_streams(struct wait *wait)
 {
     struct kv_server *server = wait->follower->server;
     wait->version = wait->joins ? wait->follower->filter.version : 0;
-    /* A newer map may have a child that had taken writes before the wait began. */
+    /* Repeat if the map changed, because a new child may have taken writes before the wait
+     * began. */
     for (bool is_done = false; !is_done;) {
         struct kv_layout *layout = kv_layout_ref(server->layout);
         wait->has_missed = false;
@@ -217,7 +221,7 @@ run_wait(struct wait *wait)
         skein_wake_one(&follower->wake);
 }
 
-/* Such a node has applied whatever it has acknowledged. */
+/* A node that leads every Raft group has applied all acknowledged writes, and needs no barrier. */
 static bool
 leads_all(const struct kv_server *server)
 {
@@ -240,8 +244,8 @@ kv_follower_catch_up(struct kv_server *server, const struct kv_slots *ranges, si
     return !wait.has_missed;
 }
 
-/* A script or a transaction can publish to an ordinary channel in any partition.
- * **Ownership**: mem_free. */
+/* The slots that the topics depend on. An ordinary channel depends on all, because a script or a
+ * transaction can publish to it in any partition. **Ownership**: mem_free the result. */
 static struct kv_slots *
 ranges_of(enum kv_topic_kind kind, const struct kv_arg *names, uint32_t count, size_t *out_count)
 {

@@ -1,11 +1,12 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * The requests for feeds, each of which has a fiber.
+ * The requests for feeds. Each request runs on its own fiber.
  *
  * The streams that one shard of one node leads have a common source, and share its polls and
- * barriers. A shared request is tried once, and handles only success. After anything else a stream
- * is asked alone: the partition library then finds a replica, and the other streams do not wait.
- * That also serves older nodes. A stream gets a source again when a leader offers that.
+ * barriers. A shared request is tried once, and handles only success. After any other outcome, a
+ * stream is requested separately: the partition library then finds a replica, and the other streams
+ * do not wait. Separate requests also work with older nodes. A stream gets a source again when a
+ * leader replies with KV_FEED_LEADS.
  */
 #include "base/amount.h"
 #include "base/sometimes.h"
@@ -18,12 +19,12 @@
 /* This shard may be wrong about a leader for a while, and must not spin meanwhile. */
 #define SHARE_PAUSE_NS (200 * MS_NS)
 #define REQUEST_BYTES (6 + KV_FEED_POSITION_BYTES + 4)
-#define UNFILTERED UINT64_MAX /* as the version of a filter */
+#define UNFILTERED UINT64_MAX /* the filter version of a request without a filter */
 
 struct feed_source {
     struct skein_list link;
     uint32_t node, shard;
-    uint64_t reader;           /* names this node's filter there */
+    uint64_t reader;           /* identifies this node's filter at the source */
     uint64_t known_version;    /* of that filter */
     struct link_window window; /* the size of a reply */
     /* Only within feed_fetch_tend. */
@@ -32,7 +33,7 @@ struct feed_source {
 
 struct feed_fetch {
     struct kv_follower *follower;
-    struct feed_source *source; /* NULL: it has one stream, which is asked alone */
+    struct feed_source *source; /* NULL if its only stream is requested separately */
     bool is_barrier;
     uint64_t interest, version, ticket; /* as of its last request */
     struct fetch_item {
@@ -54,7 +55,7 @@ first_window(const struct kv_server *server)
 
 /* ---- sources ---- */
 
-/* That of the partition's leader, or NULL if this shard knows none. */
+/* The source for the partition's leader, or NULL if this shard knows no live leader. */
 static struct feed_source *
 find_source(const struct feed_stream *stream)
 {
@@ -126,7 +127,7 @@ make_call(const struct feed_fetch *fetch, struct partition_call *call, struct li
                                                         TIMEOUT_ROUND)));
     if (fetch->is_barrier)
         return;
-    /* Only a full reply shows the link's time, because the replica may have held any other. */
+    /* Only a full reply measures the link, because the replica may have delayed any other reply. */
     if (call->call.status < 0)
         *window = first_window(server);
     else if (call->call.reply.count > 0 && call->call.reply.data[0] & KV_FEED_MORE)
@@ -136,7 +137,7 @@ make_call(const struct feed_fetch *fetch, struct partition_call *call, struct li
 static enum feed_outcome
 end_barrier(const struct feed_fetch *fetch, struct feed_stream *stream, enum feed_outcome outcome)
 {
-    /* Behind a fence, a child that this shard does not know may have taken writes. */
+    /* After a split, a child that this shard does not know yet may have taken writes. */
     if (outcome == FEED_CURRENT && stream->position.generation > stream->generation)
         outcome = FEED_HELD;
     if (outcome == FEED_CURRENT)
@@ -161,7 +162,8 @@ take(const struct feed_fetch *fetch, const struct fetch_item *item, int status, 
         fetch->follower->in_touch_ns = skein_now_ns();
     if (fetch->is_barrier)
         outcome = end_barrier(fetch, stream, outcome);
-    if (stream->position.generation != generation) /* its children may begin, and it may end */
+    /* After a fence, the children's streams may start and this stream may end. */
+    if (stream->position.generation != generation)
         skein_wake_one(&fetch->follower->wake);
     if (outcome != FEED_FAILED)
         route->failing_since_ns = 0;
@@ -179,9 +181,9 @@ take(const struct feed_fetch *fetch, const struct fetch_item *item, int status, 
     return outcome;
 }
 
-/* ---- a stream that is alone ---- */
+/* ---- separate requests ---- */
 
-/* @node 0 is the leader, as far as it can be reached. */
+/* Asks the replica on @node, or the leader, if it is reachable, when @node is 0. */
 static enum feed_outcome
 ask_replica(struct feed_fetch *fetch, uint32_t node, bool accepts_gap)
 {
@@ -208,8 +210,8 @@ ask_replica(struct feed_fetch *fetch, uint32_t node, bool accepts_gap)
     return outcome;
 }
 
-/* A replica that has restarted or has been sent a snapshot lacks what another may still have.
- * False if none does. */
+/* Asks the other replicas for the missing records. A replica that has restarted or has been sent
+ * a snapshot lacks records that another may still have. Returns false if no replica has them. */
 static bool
 search_replicas(struct feed_fetch *fetch)
 {
@@ -283,7 +285,7 @@ take_shared_reply(const struct feed_fetch *fetch, struct bytes reply)
             return false;
         (void)take(fetch, &fetch->items[place], 0, bytes_borrow(body, bytes), false);
     }
-    if (count < fetch->count) /* the others have leaders, and nothing new */
+    if (count < fetch->count) /* the omitted partitions have leaders, but no new records */
         fetch->follower->in_touch_ns = skein_now_ns();
     return !in.failed;
 }
@@ -370,7 +372,7 @@ fetch_main(void *arg)
     fetch_free(fetch);
 }
 
-/* @fetch may be NULL. False if there is no fiber for it. */
+/* Starts the fiber of @fetch, which may be NULL. False if the fiber cannot be started. */
 static bool
 launch(struct feed_fetch *fetch)
 {
@@ -391,7 +393,7 @@ launch_alone(struct feed_stream *stream, bool is_barrier)
 
 /* ---- what is due ---- */
 
-/* Nobody needs its records, so it begins anew at the end of the feed when somebody does. */
+/* No client needs the stream's records. If one does later, it restarts at the end of the feed. */
 static void
 close_route(struct feed_stream *stream)
 {
@@ -402,7 +404,7 @@ close_route(struct feed_stream *stream)
         feed_tickets_serve(&stream->tickets, stream->tickets.wanted);
 }
 
-/* A poll that asks for too little would hold up the rest until it is answered. */
+/* A poll that lacks newly wanted records is replaced, or they would wait until it is answered. */
 static bool
 needs_poll(const struct feed_stream *stream, uint64_t interest)
 {
@@ -411,8 +413,9 @@ needs_poll(const struct feed_stream *stream, uint64_t interest)
            poll->version < stream->version_min;
 }
 
-/* A leader that hangs would hold a barrier until its deadline, although this shard's other calls
- * may have found the next leader long before, or the failure detector may have found it silent. */
+/* Detaches the stream from its source if the leader has changed or is silent. Otherwise a
+ * hanging leader would hold the barrier until its deadline, long after this shard's other calls
+ * or the failure detector have noticed. */
 static void
 leave_former_leader(struct feed_stream *stream)
 {
@@ -444,7 +447,7 @@ tend_stream(struct feed_stream *stream, uint64_t interest)
         leave_former_leader(stream);
     struct feed_source *source = route->source;
     bool needs_barrier = feed_tickets_are_open(&stream->tickets) && !route->barrier;
-    /* So a burst of subscriptions replaces the poll only once for each round trip. */
+    /* Raising this once per barrier lets a burst of subscriptions share one new poll. */
     if (needs_barrier)
         stream->version_min = amount_max(stream->version_min, stream->next_version);
     if (!source)
@@ -472,7 +475,7 @@ feed_fetch_tend(struct kv_follower *follower)
         else if (stream)
             close_route(stream);
     }
-    /* A source's new poll ends its old one, so it takes all the streams. */
+    /* A source's new poll ends its old poll, so it must include all of the source's streams. */
     for (uint32_t id = 0; id < follower->stream_count; id++) {
         struct feed_stream *stream = follower->streams[id];
         if (stream && stream->route.source && stream->route.source->next_poll)

@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The fiber that runs while a node has subscribers or caching clients, and what those want. */
+/* The fiber that follows the feeds while a node has subscribers or caching clients, and the
+ * record of what those clients need. */
 #include <string.h>
 
 #include "base/amount.h"
@@ -12,7 +13,7 @@
 /* The pause between two checks grows with the partitions, so that their cost is bounded. */
 #define CHECK_NS (200 * MS_NS)
 #define CHECK_NS_PER_PART (MS_NS / 2)
-/* Likewise the pause before the filter is built anew, which walks over all subscriptions. */
+/* The pause before the filter is rebuilt grows too, because that visits all subscriptions. */
 #define NARROW_NS (200 * MS_NS)
 #define NARROW_NS_PER_SUBSCRIPTION (MS_NS / 4)
 #define FLUSH_HOLD_NS (100 * MS_NS)
@@ -65,12 +66,12 @@ subscription_count(const struct kv_server *server)
     return counts[KV_CHANNEL] + counts[KV_PATTERN] + counts[KV_SHARD_CHANNEL];
 }
 
-/* Makes the filter and the slots those of the present clients. */
+/* Rebuilds the filter and the wanted slots from the present clients. */
 static void
 narrow(struct kv_follower *follower)
 {
     follower->narrow_ns = SKEIN_NEVER;
-    /* So long a walk would hold up the shard, and would probably give the same filter. */
+    /* Visiting so many topics would stall the shard, and would probably give the same filter. */
     if (follower->filter.passes_all &&
         subscription_count(follower->server) > KV_FEED_FILTER_CHANNELS_MAX)
         return;
@@ -136,9 +137,10 @@ flush_indirect_trackers(struct kv_server *server)
     }
 }
 
-/* A leader that was deposed unawares still answers polls, so only a barrier shows that the caches
- * are current. When one keeps failing, they are emptied. Once is enough for most clients, because
- * each later read from that partition is invalidated at once (kv_follower_misses_key). */
+/* Only a barrier shows that the clients' caches are current, because a leader that does not know
+ * it was deposed still answers polls. The caches are flushed when a barrier keeps failing. One
+ * flush is enough for most clients, because each later read from that partition is invalidated
+ * at once (kv_follower_misses_key). */
 static void
 check_caches(struct kv_follower *follower)
 {
@@ -180,7 +182,8 @@ plan_check(struct kv_follower *follower)
     follower->check_ns = skein_deadline_in(follower->wants_changes ? pause_ns : IDLE_NS);
 }
 
-/* A node that lags still forwards reads, so each failure counts. Suspends. */
+/* Runs the barrier of a fixed layout. Every failure flushes the caches, because a lagging node
+ * still forwards reads, whose results clients may cache. Suspends. */
 static void
 catch_up_fixed(struct kv_follower *follower)
 {
@@ -196,9 +199,9 @@ catch_up_fixed(struct kv_follower *follower)
     plan_check(follower);
 }
 
-/* A node cannot tell a long outage from a removal that it has missed, after which its subscribers
- * would wait for ever. One partition that answers suffices, so that the outage of another does not
- * disturb all subscribers. */
+/* Closes the subscribers if the node has reached no partition for a long time. It cannot tell a
+ * long outage from a removal that it has missed, after which they would wait forever. An answer
+ * from any partition suffices, so that one partition's outage does not disturb all subscribers. */
 static void
 close_if_cut_off(struct kv_follower *follower, bool was_idle)
 {
@@ -214,18 +217,20 @@ close_if_cut_off(struct kv_follower *follower, bool was_idle)
         kv_pubsub_report_gap(server);
         follower->in_touch_ns = now_ns;
     } else if (silent_ns >= CUT_OFF_NS / 2 && !follower->wants_all_slots) {
-        /* Perhaps only the partitions of its shard channels are down, so it tries the others. */
+        /* Perhaps only the partitions of the subscribed shard channels are down, so try the
+         * others. */
         follower->wants_all_slots = true;
         follower->narrow_ns = follower->stream_count ? now_ns + IDLE_NS : SKEIN_NEVER;
     }
-    /* It may never be admitted, and its subscribers should go to a node that is. */
+    /* This node may never join the cluster, so its subscribers should move to another node. */
     if (was_idle && server->pubsub.client_count &&
         (own.phase == REPLICA_JOINING || own.phase == REPLICA_FORMING))
         kv_pubsub_report_gap(server);
 }
 
-/* A partition whose voters are up, as the root's leader reports, probably commits although this
- * node gets no answer from it. One that is down has no messages that anybody could miss. */
+/* Closes the subscribers of a partition that this node cannot reach although the root's leader
+ * reports its voters as up, because it probably still commits. A partition that is down has no
+ * messages that anybody could miss. */
 static void
 close_if_unreached(struct kv_follower *follower)
 {
@@ -246,7 +251,7 @@ close_if_unreached(struct kv_follower *follower)
 
 /* ---- the fiber ---- */
 
-/* It suspends only after it has left the server, which may start another follower meanwhile. */
+/* This suspends only after detaching from the server, which may start a new follower meanwhile. */
 static void
 finish(struct kv_follower *follower)
 {
@@ -287,7 +292,7 @@ follower_main(void *arg)
             catch_up_fixed(follower);
             continue;
         }
-        /* Without any client it keeps its positions, for one that comes back before it ends. */
+        /* Without clients, keep the filter and the positions, in case a client returns soon. */
         if (feed_interest(server) && skein_now_ns() >= follower->narrow_ns)
             narrow(follower);
         uint64_t until_ns = amount_min(follower->check_ns, follower->in_touch_ns + CUT_OFF_NS);
@@ -356,13 +361,14 @@ kv_follower_on_map(struct kv_server *server, const struct kv_layout *old)
         return;
     if (follower->stream_count == 0)
         narrow(follower);
-    /* Until this moment these replicas have reported at once, so their feeds go on from there. */
+    /* These replicas have reported each entry directly until now, so their streams start here. */
     for (const struct kv_part *part = old->parts; part < old->parts + old->count; part++)
         if (part->replica && partition_map_find(partition_shard_map(server->partitions), part->id))
             feed_stream_add(follower, part->id, part->slots)->position = (struct kv_feed_position){
                 fence_generation(part->replica), control_figures(part->replica).applied_index};
     feed_adopt_map(follower);
-    /* A fence does not end a poll, and a child waits until its parent has reported it. */
+    /* Request a barrier: a fence does not end a poll, and a child waits for its parent to reach
+     * it. */
     for (uint32_t id = 0; id < follower->stream_count; id++) {
         struct feed_stream *stream = follower->streams[id];
         if (stream && stream->position.generation < stream->last_split)

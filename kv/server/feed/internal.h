@@ -12,25 +12,27 @@
 #include "skein/shard.h"
 
 /*
- * A partition whose replica is in the layout reports each entry at once (notify.c). Any other has a
- * stream. A poll waits at the leader for the stream's next records, and a barrier fetches those of
- * all writes that were acknowledged before it.
+ * A partition whose replica is in the layout reports each entry directly (notify.c). Any other
+ * partition has a stream. A poll waits at the leader for the stream's next records, and a barrier
+ * fetches the records of all writes that were acknowledged before it.
  *
  * - Requests overlap, and none is ever withdrawn. A stream's position decides which records are
- * new.
+ *   new.
  * - A position advances only by a reply that has everything that a confirmed client wants.
  * - A stream awaits one barrier at a time, and never waits for another stream, except that the
  *   child of a split waits for its parent.
  */
 
 #define FEED_RETRY_NS (10 * MS_NS)
-#define FEED_UNKNOWN UINT32_MAX /* as the generation of a position, which no record follows */
+/* The generation of an unknown position; it sorts after all records. */
+#define FEED_UNKNOWN UINT32_MAX
 
-/* Whoever needs a barrier draws a ticket. A barrier serves all that were drawn before it began. */
+/* A client that needs a barrier draws a ticket. A barrier serves all tickets that were drawn
+ * before it began. */
 struct feed_tickets {
     uint64_t wanted, served;
-    uint64_t since_ns; /* while one is open: since when none has been served */
-    bool has_flushed;  /* the caches have been emptied for that reason */
+    uint64_t since_ns; /* when the wait for the open tickets began */
+    bool has_flushed;  /* the clients' caches were flushed because of that wait */
     struct skein_waitq changed;
 };
 
@@ -43,22 +45,24 @@ struct feed_stream {
     const struct feed_stream *parent;
     uint32_t birth;
     uint32_t last_split; /* the generation of the last fence that gave or took slots */
-    /* Every child that it has had since this generation names it as its parent. */
+    /* Since this generation, every child of the partition has a stream whose `parent` is this
+     * one. */
     uint32_t traced_since;
     struct kv_feed_position position; /* everything up to here is delivered */
     bool has_subscribers;             /* a subscription that depends on it has been confirmed */
-    /* Versions of the filter: what the next barrier puts in force, and what a reply must have. */
+    /* The filter version that the next barrier puts in force, and the least that a reply must
+     * have. */
     uint64_t next_version, version_min;
     struct feed_tickets tickets;
 
     struct feed_route { /* fetch.c */
         bool is_open;
-        bool has_failed;            /* its last barrier */
-        struct feed_source *source; /* NULL: it is asked alone */
+        bool has_failed;            /* its last barrier has failed */
+        struct feed_source *source; /* NULL if the stream is requested separately */
         uint64_t failing_since_ns;  /* 0 if its last request was answered */
         uint64_t share_ns;          /* when it may get a source again */
         struct feed_fetch *poll, *barrier;
-        struct link_window window; /* the size of a reply while it is alone */
+        struct link_window window; /* the reply size of separate requests */
     } route;
 };
 
@@ -80,7 +84,7 @@ struct kv_follower {
     struct feed_tickets fixed; /* for all the Raft groups of a fixed layout */
     uint32_t waiter_count;
 
-    /* What is wanted. It grows at once, and shrinks at `narrow_ns`. */
+    /* What the clients need. These sets grow at once, and shrink at `narrow_ns`. */
     struct kv_feed_filter filter;
     bool wants_all_slots, wants_changes;
     uint64_t wanted_slots[KV_SLOT_COUNT / 64];
@@ -90,14 +94,14 @@ struct kv_follower {
     bool is_ending;
     uint64_t check_ns, flushed_ns;
     uint64_t tend_ns;     /* only within feed_fetch_tend */
-    uint64_t in_touch_ns; /* when it last had no reason to doubt that it is in the cluster */
+    uint64_t in_touch_ns; /* when the node last had evidence that it is in the cluster */
 };
 
 /* ---- follower.c ---- */
 
 /* feed_open - as kv_follower_start, even if nothing is wanted yet. **Returns** NULL on failure. */
 struct kv_follower *feed_open(struct kv_server *server);
-/* feed_interest - the bits of a request, with the event mask above them. */
+/* feed_interest - the flags of a feed request, with the event mask in the bits above them. */
 uint64_t feed_interest(const struct kv_server *server);
 void feed_want_topics(struct kv_follower *follower, const struct feed_joiner *joiner);
 /* feed_is_wanted - whether a client may need any further record of @stream. */
@@ -127,7 +131,7 @@ enum feed_outcome {
     FEED_FAILED
 };
 
-/* A partition's reply, and what it was asked. */
+/* A partition's reply, and the parameters of its request. */
 struct feed_reply {
     uint64_t interest, version;
     struct kv_feed_position asked;
@@ -139,7 +143,7 @@ struct feed_stream *feed_stream_add(struct kv_follower *follower, uint32_t id,
                                     struct kv_slots slots);
 /* feed_adopt_map - give each partition of this shard's map a stream. */
 void feed_adopt_map(struct kv_follower *follower);
-/* feed_stream_slots - those that its further records can concern. */
+/* feed_stream_slots - the slots that the further records of @stream can concern. */
 struct kv_slots feed_stream_slots(const struct feed_stream *stream);
 bool feed_stream_awaits_parent(const struct feed_stream *stream);
 /* feed_stream_take - deliver what is new. With @accepts_gap, a gap closes the subscribers. */

@@ -10,7 +10,7 @@ feed_lose_all(struct kv_server *server)
     kv_tracking_invalidate(server, NULL, 0);
 }
 
-/* An empty partition has none after its last fence, and so is followed only up to there. */
+/* An emptied partition has no slots after its last fence, so it is followed only up to there. */
 struct kv_slots
 feed_stream_slots(const struct feed_stream *stream)
 {
@@ -25,7 +25,7 @@ close_subscribers(const struct feed_stream *stream)
     kv_pubsub_report_gap_in(stream->follower->server, slots.first, slots.last);
 }
 
-/* For the clients that could not wait until @stream had a position. */
+/* Reports a gap to the clients that stopped waiting before @stream had a position. */
 static void
 lose(const struct feed_stream *stream)
 {
@@ -55,7 +55,7 @@ feed_stream_add(struct kv_follower *follower, uint32_t id, struct kv_slots slots
     return stream;
 }
 
-/* A child has a higher number than its parent, and takes over the slots from its first on. */
+/* A child has a higher number than its parent, and takes over the slots from its first_slot on. */
 static struct feed_stream *
 owner_of(const struct kv_follower *follower, uint32_t slot)
 {
@@ -74,8 +74,8 @@ first_slot_of(const struct partition *partition)
     return (uint32_t)(partition_bound_number(&partition->start) >> PARTITION_SLOT_SHIFT);
 }
 
-/* Whether @next has come with the same fence as @previous, which is new in @map too. Had it been
- * split from @previous, both would have a later generation. */
+/* Whether @next was created by the same fence as @previous, which is also new in @map. If @next
+ * had been split from @previous, both would have a later generation. */
 static bool
 is_sibling(struct partition_map *map, const struct feed_stream *previous,
            const struct partition *next)
@@ -106,7 +106,7 @@ feed_adopt_map(struct kv_follower *follower)
         struct feed_stream *stream = feed_stream_add(follower, id, slots);
         if (!parent)
             continue;
-        /* The child begins at the fence, and what its keys caused before that was never read. */
+        /* The child begins at the fence, so earlier records about its keys would never be read. */
         if (parent->position.generation == FEED_UNKNOWN)
             lose(parent);
         if (parent->id >= known_count && is_sibling(map, parent, partition)) {
@@ -137,7 +137,7 @@ feed_adopt_map(struct kv_follower *follower)
         follower->streams[map->partitions[i].id]->traced_since = map->partitions[i].generation;
 }
 
-/* What happened to a key before a split is delivered before what happened after it. */
+/* Whether @stream must wait, so that a key's records from before a split are delivered first. */
 bool
 feed_stream_awaits_parent(const struct feed_stream *stream)
 {
@@ -147,7 +147,8 @@ feed_stream_awaits_parent(const struct feed_stream *stream)
     return false;
 }
 
-/* After a split both halves have all keys for a while, and both would report an expiry. */
+/* Whether @stream's partition owned @key in @generation. After a split both halves hold all keys
+ * for a while, and both would report an expiry. */
 static bool
 owned(const struct feed_stream *stream, uint32_t generation, struct kv_arg key)
 {
@@ -167,7 +168,7 @@ deliver(const struct feed_stream *stream, uint32_t generation, const struct kv_f
     bool is_change = record->kind == KV_FEED_CHANGE || record->kind == KV_FEED_CHANGE_OF_ALL;
     skein_assert(generation <= stream->generation);
     bool is_event = record->kind > KV_FEED_CHANGE_OF_ALL;
-    /* Its key may now belong to a child whose stream has skipped what came next. */
+    /* The key may now belong to a child whose stream has skipped the records that follow. */
     if (!is_change && generation < stream->traced_since)
         kv_pubsub_report_gap(stream->follower->server);
     else if (!is_event || owned(stream, generation, record->text))
@@ -185,7 +186,7 @@ take_records(struct feed_stream *stream, const struct feed_reply *reply, struct 
     skein_assert(reply->version >= stream->version_min && !feed_stream_awaits_parent(stream));
     skein_assert(!kv_feed_precedes(begin, reply->asked) || !kv_feed_precedes(begin, end));
     while (kv_feed_next(in, &record, &at)) {
-        /* Beyond a fence only the next map tells whose keys these are. */
+        /* After a fence, only the next map tells which partition owns these keys. */
         if (at.generation > stream->generation)
             return FEED_HELD;
         if (!kv_feed_precedes(begin, at))
@@ -201,7 +202,8 @@ take_records(struct feed_stream *stream, const struct feed_reply *reply, struct 
     return FEED_CURRENT;
 }
 
-/* A replica that lags must not take the stream back to slots that a child is delivering. */
+/* Sets the first position, but not before the last split. Otherwise a lagging replica would take
+ * the stream back to slots that a child is delivering. */
 static void
 begin_at(struct feed_stream *stream, struct kv_feed_position end)
 {
@@ -227,10 +229,10 @@ feed_stream_take(struct feed_stream *stream, const struct feed_reply *reply, boo
         begin_at(stream, end);
     if (feed_stream_awaits_parent(stream))
         return FEED_HELD;
-    /* The request was made before more was wanted. */
+    /* The request was made before the clients needed more records than it asked for. */
     if (feed_interest(server) & ~reply->interest || reply->version < stream->version_min)
         return FEED_BEHIND;
-    /* It was made before the stream had this position, and there are entries between the two. */
+    /* The request began after the stream's present position, so the reply may skip entries. */
     if (kv_feed_precedes(stream->position, reply->asked) && kv_feed_precedes(stream->position, end))
         return FEED_BEHIND;
     if (server->pubsub.client_count &&

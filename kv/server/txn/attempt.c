@@ -178,8 +178,9 @@ take_answers(struct kv_attempt *attempt)
     }
 }
 
-/* Even a query without keys, for the time or the term, waits for a lock on the whole partition. Its
- * holder may in turn wait for this attempt's locks, so no partition is read without one. */
+/* Takes a lock in every partition that is read. Even a query without keys, for the time or the
+ * term, waits for a lock on the whole partition, whose holder may in turn wait for this
+ * attempt's locks. Reading without a lock could therefore deadlock. */
 static void
 want_read_partitions(struct kv_attempt *attempt)
 {
@@ -350,7 +351,7 @@ least_room(const struct kv_attempt *attempt, struct kv_room *room)
     return bytes;
 }
 
-/* Takes @bytes from the room of the participants' nodes, for a commit that logs @logged_bytes. */
+/* Reserves @bytes of memory on the participants' nodes, for a commit that logs @logged_bytes. */
 static int
 claim_room(struct kv_attempt *attempt, uint64_t bytes, uint64_t logged_bytes)
 {
@@ -365,7 +366,7 @@ claim_room(struct kv_attempt *attempt, uint64_t bytes, uint64_t logged_bytes)
     return 0;
 }
 
-/* A participant stores the writes from the LOCK on, and then makes its rows from them. */
+/* The writes count twice: a participant stores them at the LOCK, and later builds its rows. */
 static int
 claim_room_for_writes(struct kv_attempt *attempt)
 {
@@ -486,9 +487,9 @@ validate_sub_batch(struct kv_attempt *attempt, struct kv_sub_batch *sub, bool ch
     return rc;
 }
 
-/* A partition answers nothing while it tries the writes, and only their data decides how long that
- * takes. So a trial that outlasts its round is repeated once with ample time, and the commit gets
- * the time to do the same work again. */
+/* A partition answers nothing during its trial run of the writes, whose duration depends only on
+ * the data. So a trial that outlasts its round is repeated once with ample time, and the commit
+ * gets enough time to do the same work again. */
 static int
 prepare(struct kv_attempt *attempt)
 {
@@ -573,12 +574,13 @@ kv_attempt_finish(struct kv_attempt *attempt)
                    (attempt->extends && attempt->txn->locks_first);
     for (uint32_t i = 0; i < attempt->used_count; i++)
         commits |= attempt->used[i]->writes.count > 0;
-    /* A write that changes nothing must still shut out an abandoned one, which its LOCKs do. */
+    /* A write that changes nothing still commits, because its LOCKs shut out an abandoned write. */
     if (!commits && attempt->writes && attempt->used_count > 0)
         commits = !kv_barrier_is_passed(attempt->conn->server);
     for (uint32_t i = 0; i < attempt->request_count; i++)
         attempt->txn->asks_order |= attempt->requests[i]->view != 0;
-    if (commits && kv_attempt_should_join(attempt)) /* its locks would only disturb the groups */
+    /* Join a transaction group instead, because these locks would only disturb it. */
+    if (commits && kv_attempt_should_join(attempt))
         return KV_TXN_RESTART;
     kv_attempt_extend(attempt);
     int rc = commits ? claim_room_for_writes(attempt) : 0;
@@ -627,7 +629,7 @@ close_sub_batches(struct kv_attempt *attempt)
     kv_layout_unref(attempt->layout);
 }
 
-/* The guard's own reply comes first. A guard that stops the batch leaves no other. */
+/* Prepends the guard's own reply. If the guard stops the batch, that is the only reply. */
 static void
 add_guard_reply(struct kv_attempt *attempt)
 {
@@ -680,8 +682,9 @@ kv_attempt_note_reply(struct kv_attempt *attempt, size_t reply_at)
     }
 }
 
-/* A message has no lock. While its commit is left to recovery, the client's next one can pass it,
- * so its command or script must not be acknowledged. Returns whether there is such a message. */
+/* Replaces the reply of each command or script whose message is not confirmed as committed with
+ * KV_TXN_REPLY_LOST. A message holds no lock, so while its commit is left to recovery, the
+ * client's next message could overtake it. Returns whether there is such a message. */
 static bool
 doubt_messages(struct kv_attempt *attempt)
 {
@@ -690,7 +693,8 @@ doubt_messages(struct kv_attempt *attempt)
     size_t copied = 0;
     for (size_t at = 0; at < attempt->messages.count; at += sizeof(message)) {
         memcpy(&message, attempt->messages.data + at, sizeof(message));
-        if (message.part->is_committed || message.reply_at < copied) /* or doubted already */
+        /* Skip a message that is committed, or whose reply is already replaced. */
+        if (message.part->is_committed || message.reply_at < copied)
             continue;
         wire_put_raw(&out, reply->data + copied, message.reply_at - copied);
         wire_put_raw(&out, KV_TXN_REPLY_LOST, sizeof(KV_TXN_REPLY_LOST) - 1);

@@ -26,16 +26,16 @@ struct kv_sub_batch {
     struct txn_part *txn;
     struct wire_writer query;   /* the queries that the next round sends */
     struct wire_writer writes;  /* what the commit applies */
-    struct wire_writer events;  /* they follow the keys that they are about (remote_emit.c) */
+    struct wire_writer events;  /* keyspace events, which go where their keys are (remote_emit.c) */
     struct wire_writer weighed; /* the writes that may amplify, for KV_INTERNAL_WEIGH */
-    bool weighs_all;            /* one of those depends on what the other writes make */
+    bool weighs_all;            /* the weight of such a write depends on the other writes */
     struct wire_writer guard;   /* the command that checks its watched keys */
     /* The queries that validate the reads, and the key versions that they must find. */
     struct wire_writer checks, versions;
     uint64_t partition_version, term; /* of its first answer */
     bool has_answered;
     bool changes_version; /* the writes include KV_INSTALL_NEW_VERSION */
-    struct bytes replies; /* of the last round; a view that is consumed */
+    struct bytes replies; /* the unread replies of the last round, as a view */
 };
 
 /* What an attempt that executes its commands has done so far (large.c). */
@@ -44,7 +44,7 @@ struct kv_work {
     uint64_t took_ns;  /* since then, at the last check */
     uint32_t page_round_count;
     bool is_large;
-    /* Of all attempts. */
+    /* These fields cover all attempts. */
     uint32_t large_count;
     uint64_t usual_deadline_ns; /* before the first large one got more time */
 };
@@ -58,22 +58,22 @@ struct kv_attempt {
     struct kv_limits limits;
     struct kv_txn_request *request; /* whose commands are running */
     struct kv_layout *layout;
-    struct kv_sub_batch **subs; /* beside layout->parts; NULL where nothing is touched */
+    struct kv_sub_batch **subs; /* parallel to layout->parts; NULL for untouched partitions */
     struct kv_sub_batch **used;
     uint32_t used_count;
     uint32_t read_count; /* calls to partitions */
     bool writes;
     bool grows;              /* its writes may add data */
-    uint64_t promised_bytes; /* of the node's room, until the attempt ends */
+    uint64_t promised_bytes; /* reserved from the node's memory until the attempt ends */
     bool is_unconfirmed;     /* a leader has answered a read without asking a majority */
-    uint8_t guard_mode;      /* of the batch's first command; 0: it is no guard */
+    uint8_t guard_mode;      /* of the batch's first command; 0 if that is not a guard */
     bool is_guard_broken;
-    bool is_shared;                     /* KV_INTERNAL_SHARED, as is the next */
+    bool is_shared;                     /* set by KV_INTERNAL_SHARED, as is message_part */
     const struct kv_part *message_part; /* NULL: any participant */
     struct kv_arg origin;               /* KV_INTERNAL_ORIGIN; may be empty */
     struct wire_writer messages;        /* of kv_attempt_note_message */
-    bool has_peeked;                    /* so some reads need validation although locks are held */
-    bool advances_time;      /* it has seen an expiry before a partition has, and so must commit */
+    bool has_peeked;                    /* some reads need validation although locks are held */
+    bool advances_time; /* it saw a key expire before the key's partition did, and so must commit */
     uint64_t valid_until_ms; /* the next expiry among the keys that it has read without locks */
 
     /* These outlast the attempt. */
@@ -81,7 +81,7 @@ struct kv_attempt {
     bool has_time_to_weigh;
     struct kv_work work;
     uint64_t read_ns; /* spent waiting for partitions */
-    bool extends;     /* a partition has no versions yet, which a commit changes */
+    bool extends;     /* a partition has no key versions yet; a commit starts them */
     bool awaits_pruning;
 };
 
@@ -97,8 +97,9 @@ int kv_attempt_run(struct kv_attempt *attempt) SKEIN_MUST_CHECK;
  * 0, or KV_TXN_RESTART if the request should join a group or leave its group. */
 int kv_attempt_use_key(struct kv_attempt *attempt, struct kv_arg key) SKEIN_MUST_CHECK;
 
-/* kv_attempt_return_served - the running request takes long, and only a client's own node can wait
- * for that. **Returns** KV_TXN_RESTART if any request is another node's, and else 0. */
+/* kv_attempt_return_served - call this when the running request takes long, which only the
+ * client's own node can wait for. **Returns** KV_TXN_RESTART if any request was forwarded by
+ * another node, and otherwise 0. */
 int kv_attempt_return_served(struct kv_attempt *attempt) SKEIN_MUST_CHECK;
 
 /* kv_attempt_note_message - the running command or script sends a message through @sub. In a bulk
@@ -109,7 +110,8 @@ void kv_attempt_note_reply(struct kv_attempt *attempt, size_t reply_at);
 
 /* kv_attempt_commit - txn_commit, with more time if a request is a blocking command. */
 int kv_attempt_commit(struct kv_attempt *attempt) SKEIN_MUST_CHECK;
-/* kv_txn_call_all - txn_coordinator.call_all. A server that stops takes that extra time back. */
+/* kv_txn_call_all - txn_coordinator.call_all. A stopping server cuts a commit's extra time
+ * short. */
 void kv_txn_call_all(struct kv_server *server, struct txn_call *calls, uint32_t count,
                      uint64_t deadline_ns);
 /* kv_attempt_should_join - whether a key of a lone request has become contended meanwhile. */
@@ -143,10 +145,11 @@ void kv_attempt_add_fetch(const struct kv_attempt *attempt, struct kv_sub_batch 
                           enum kv_fetch_op op, const struct kv_arg *argv, uint32_t argc);
 /* kv_attempt_writes - the sub-batch's batch for the commit. */
 struct wire_writer *kv_attempt_writes(const struct kv_attempt *attempt, struct kv_sub_batch *sub);
-/* kv_attempt_want - the locks of a command whose keys are all the sub-batch's. */
+/* kv_attempt_want - request the locks of a command whose keys are all in @sub's partition. */
 void kv_attempt_want(struct kv_attempt *attempt, struct kv_sub_batch *sub,
                      const struct kv_command *command, const struct kv_arg *argv, uint32_t argc);
-/* kv_attempt_lock_whole - for a change of the whole partition. */
+/* kv_attempt_lock_whole - request an exclusive lock on the whole partition, in order to change
+ * it. */
 void kv_attempt_lock_whole(struct kv_attempt *attempt, struct kv_sub_batch *sub);
 /* kv_attempt_takes - consume the command if it only carries the client's watched keys (a guard) or
  * its id for tracking (an origin). False for any other command. */
@@ -156,8 +159,9 @@ bool kv_attempt_takes(struct kv_attempt *attempt, const struct kv_arg *argv, uin
 int kv_attempt_read(struct kv_attempt *attempt) SKEIN_MUST_CHECK;
 /* kv_attempt_fetch - the same for queries that peek if kv_attempt_peeks says so. */
 int kv_attempt_fetch(struct kv_attempt *attempt) SKEIN_MUST_CHECK;
-/* kv_attempt_ask_at - make the sub-batch's further queries run at @time_ms. They must be under
- * locks. kv_attempt_take_at takes the reply, which precedes theirs. */
+/* kv_attempt_ask_at - make the sub-batch's further queries run at @time_ms. They must run under
+ * locks. kv_attempt_take_at takes this command's reply, which precedes the replies to those
+ * queries. */
 void kv_attempt_ask_at(struct kv_attempt *attempt, struct kv_sub_batch *sub, uint64_t time_ms);
 int kv_attempt_take_at(struct kv_attempt *attempt, struct kv_sub_batch *sub,
                        uint64_t time_ms) SKEIN_MUST_CHECK;
@@ -190,21 +194,23 @@ int kv_attempt_check_views(struct kv_attempt *attempt) SKEIN_MUST_CHECK;
 
 /* ---- large.c; an error ends the attempt ---- */
 
-/* kv_attempt_begin_work - before each attempt, which is refused if earlier ones were in vain. */
+/* kv_attempt_begin_work - call this before each attempt. It refuses if earlier attempts show
+ * that another would fail too. */
 int kv_attempt_begin_work(struct kv_attempt *attempt) SKEIN_MUST_CHECK;
-/* kv_attempt_check_work - often while commands run, which have fetched @fetched_bytes. */
+/* kv_attempt_check_work - call this often while commands run, with the bytes fetched so far. */
 int kv_attempt_check_work(struct kv_attempt *attempt, uint64_t fetched_bytes) SKEIN_MUST_CHECK;
-/* kv_attempt_check_forecast - a command's pace over @sampled_ns says that it takes @expected_ns. */
+/* kv_attempt_check_forecast - refuse a command that would hold its locks too long. Its pace over
+ * @sampled_ns predicts that it takes @expected_ns. */
 int kv_attempt_check_forecast(const struct kv_attempt *attempt, uint64_t sampled_ns,
                               uint64_t expected_ns) SKEIN_MUST_CHECK;
-/* kv_attempt_extend - before a round that moves much data. A large attempt gets more time. */
+/* kv_attempt_extend - give a large attempt more time, before a round that moves much data. */
 void kv_attempt_extend(struct kv_attempt *attempt);
-/* kv_attempt_limit_writes - fails if one partition may not get so many. */
+/* kv_attempt_limit_writes - fail if @sub's writes exceed the size limit for one partition. */
 int kv_attempt_limit_writes(const struct kv_attempt *attempt,
                             const struct kv_sub_batch *sub) SKEIN_MUST_CHECK;
 /* kv_attempt_piece_bytes - how much of @total_bytes of writes may travel at once. */
 size_t kv_attempt_piece_bytes(const struct kv_attempt *attempt, size_t total_bytes);
-/* kv_attempt_store_writes - send the writes that the final LOCK has no room for. Suspends. */
+/* kv_attempt_store_writes - send ahead the writes that do not fit in the final LOCK. Suspends. */
 int kv_attempt_store_writes(struct kv_attempt *attempt) SKEIN_MUST_CHECK;
 
 /* ---- divide.c and execute.c ---- */

@@ -14,7 +14,7 @@
 
 /* A longer MSET has several keys for each partition, which are better sent as one command. */
 #define SHORT_MSET_ARGC_MAX 17u
-/* What dividing takes beside the copies of a command: for each argument, and for each piece. */
+/* The memory that dividing needs, apart from copies of the command, per argument and per piece. */
 #define ARGUMENT_BYTES 48u
 #define PIECE_BYTES 512u
 
@@ -33,7 +33,7 @@ struct division {
     size_t argv_capacity;
 };
 
-/* Outside a commit, each partition would count these replies from its own clock. */
+/* Outside a commit, each partition would compute the remaining time from its own clock. */
 static bool
 replies_with_time_left(const struct kv_command *command)
 {
@@ -84,7 +84,8 @@ add_check(struct kv_attempt *attempt, struct kv_sub_batch *sub, uint8_t db,
     mem_free(names);
 }
 
-/* A commit cannot fail, so the final LOCK tries what may need much memory (kv/machine/trial.h). */
+/* A commit must not fail, so the final LOCK runs a trial of the writes that may need much memory
+ * (kv/machine/trial.h). */
 static void
 note_growth(struct kv_attempt *attempt, struct kv_sub_batch *sub, const struct kv_context *context,
             const struct kv_command *command, const struct kv_arg *argv, uint32_t argc)
@@ -222,14 +223,14 @@ divide(struct division *division)
                                                       .layout = attempt->layout,
                                                       .limits = &attempt->limits};
         rc = add_pieces(division, source->scatter);
-        source->scatter->argv = NULL; /* the next command takes its place */
+        source->scatter->argv = NULL; /* the next command reuses the array */
     }
     mem_free(argv);
     return rc;
 }
 
-/* Nothing can stop a commit, so the final LOCK also tries what may take long. That LOCK has the
- * writes twice, and they must still fit into one log entry. */
+/* A commit cannot be stopped, so the final LOCK also runs a trial of writes that may take long.
+ * That LOCK carries the writes twice, and must still fit into one log entry. */
 static void
 weigh_long_sub_batches(struct kv_attempt *attempt)
 {
@@ -250,7 +251,7 @@ weigh_long_sub_batches(struct kv_attempt *attempt)
     }
 }
 
-/* Prepares the client's reply for all that the partitions have answered. */
+/* Reserves space in the client's reply for all the replies of the partitions. */
 static bool
 reserve_reply(struct kv_attempt *attempt)
 {
@@ -321,7 +322,7 @@ merge_reads(struct division *division)
     return merge(division) ? 0 : -SKEIN_EFORMAT;
 }
 
-/* The commit stands, so replies that find no memory count as lost. */
+/* The commit cannot be undone, so replies for which there is no memory count as lost. */
 static int
 run_writes(struct division *division)
 {

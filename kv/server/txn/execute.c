@@ -16,23 +16,24 @@
 
 /* A script pauses every 10 ms, and SCRIPT KILL is for those that have run for 0.1 s. */
 #define SHORT_PAUSE_COUNT 9u
-/* In place of a script's position, where its failure discards the whole batch. */
+/* Stands in for a script's position if the script's failure discards the whole batch. */
 #define WHOLE_BATCH UINT32_MAX
-/* A lone request waits for so many keys before it guesses, because a guess costs another run. */
+/* A lone request waits for this many missing keys before it starts to guess their values,
+ * because a guess costs another run. */
 #define FIRST_MISSES 4u
 /* From this run on, keys evidently depend on each other, and each run may wait for more of them. */
 #define CHAINED_RUN 5u
 #define SMALL_KEY_COUNT 64u
 #define GUESSES_MIN 16384u
-/* A script may choose its keys by the time, and then finds newer ones in each run. */
+/* A limit on reruns, because a script that chooses its keys by the time finds new ones each run. */
 #define TIME_RERUNS_MAX 3u
-/* About what a command without keys adds for each partition. */
+/* The approximate bytes that a command without keys adds for each partition. */
 #define PIECE_BYTES 64u
 
 /* A script that adds data on a full node, through a key that it has not declared. */
 struct short_script {
     const struct kv_txn_request *request;
-    uint32_t place; /* in its batch, from the end */
+    uint32_t place; /* its position in the batch, counted from the end */
     enum kv_lack lack;
 };
 
@@ -42,16 +43,16 @@ struct execution {
     struct kv_sub_batch *home;
     struct kv_scripting *scripting; /* during a run that has a script */
     struct keyspace_listener server;
-    struct replica_command long_work; /* for its pause */
+    struct replica_command long_work; /* carries the scripts' pause callback */
     uint32_t pause_count;
-    uint64_t kill_count;       /* the server's, when the scripts became long */
+    uint64_t kill_count;       /* the server's count when the scripts became long-running */
     size_t paused_guess_count; /* at the last pause */
     uint32_t time_rerun_count;
     struct kv_arg *argv;
     size_t argv_capacity;
     struct short_script *short_scripts;
     size_t short_count, short_capacity;
-    enum kv_lack found_lack; /* the worst that the running command has met */
+    enum kv_lack found_lack; /* the worst shortage that the running command has met */
     int status;
 };
 
@@ -213,7 +214,7 @@ sub_of_message(struct execution *run, const struct kv_command *command, const st
     return run->home;
 }
 
-/* A message is sent by the commit. Its command has the reply in it (kv/machine/publish.h). */
+/* A message is sent by the commit. The command carries its own reply (kv/machine/publish.h). */
 static void
 publish(struct execution *run, struct kv_exec *exec, const struct kv_command *command,
         const struct kv_arg *argv, uint32_t argc)
@@ -226,7 +227,7 @@ publish(struct execution *run, struct kv_exec *exec, const struct kv_command *co
     kv_exec_run(exec, command, argv, argc);
 }
 
-/* Every command comes here, also one that a script calls. */
+/* Every command passes through here, including those that a script calls. */
 static void
 run_command(void *owner, struct kv_exec *exec, const struct kv_command *command,
             const struct kv_arg *argv, uint32_t argc)
@@ -268,7 +269,8 @@ run_command(void *owner, struct kv_exec *exec, const struct kv_command *command,
         kv_remote_fail(run->remote, KV_TXN_NO_ROOM);
     else
         kv_remote_fail(run->remote, exec->keys->failure);
-    /* What a write returns cannot be refused while it runs, and the replies of a group add up. */
+    /* Charge the reply afterwards: a running write cannot be refused, and a group's replies add
+     * up. */
     if (kv_exec_mark(exec) > reply_at)
         kv_remote_fail(run->remote, kv_attempt_spend(run->attempt, kv_exec_mark(exec) - reply_at));
 }
@@ -298,7 +300,7 @@ pause_script(void *owner)
     if (kv_remote_has_guessed(run->remote) && run->remote->wanted_count == run->paused_guess_count)
         kv_remote_discard(run->remote);
     run->paused_guess_count = run->remote->wanted_count;
-    /* The script may be another client's, which must not take this for SCRIPT KILL. */
+    /* Report a cancellation as such, or another client's script would take it for SCRIPT KILL. */
     if (skein_cancelled())
         kv_remote_fail(run->remote, -SKEIN_ECANCELED);
     return kv_remote_is_stopped(run->remote) || is_killed(run);
@@ -354,7 +356,7 @@ are_interpreters_scarce(const struct execution *run)
 
 /* ---- the batch ---- */
 
-/* The keys that the commands name come in one round. Returns whether there is a script. */
+/* Requests the keys that the commands name, for one round. Returns whether there is a script. */
 static bool
 want_keys(struct execution *run, struct kv_batch_reader reader)
 {
@@ -409,8 +411,8 @@ stop_waiting(struct execution *run, uint64_t waiter)
                      (const struct kv_arg[]){{&name, 1}, {id, sizeof(id)}, {id, 0}}, 3);
 }
 
-/* The commands of a shared batch are repeated separately if one, whose reply is at @reply_at, may
- * have failed for what the others have used. */
+/* Whether the commands of a shared batch must be repeated separately, because @command, whose
+ * reply is at @reply_at, may have failed on a limit that the other commands used up. */
 static bool
 must_unshare(const struct execution *run, const struct kv_command *command, size_t reply_at)
 {
@@ -423,7 +425,8 @@ must_unshare(const struct execution *run, const struct kv_command *command, size
                                    limits));
 }
 
-/* What the script at @place is told: the lack of its declared keys, or what earlier runs found. */
+/* The shortage to report to the script at @place: the one that an earlier run found, or else
+ * @lack, which is that of its declared keys. */
 static uint8_t
 known_lack(const struct execution *run, uint32_t place, uint8_t lack)
 {
@@ -444,8 +447,8 @@ note_short_script(struct execution *run, uint32_t place)
         (struct short_script){run->attempt->request, place, run->found_lack};
 }
 
-/* False if a script has failed after it wrote. The keyspace cannot take that back, so the batch
- * is run again without the script. */
+/* Returns false if a script has failed after it wrote. The keyspace cannot undo those writes, so
+ * the batch is run again without the script. */
 static bool
 run_batch(struct execution *run, struct kv_batch_reader reader)
 {
@@ -496,7 +499,7 @@ run_batch(struct execution *run, struct kv_batch_reader reader)
             continue;
         if (kv_remote_has_guessed(remote) && !is_killed(run)) /* the guess may be to blame */
             return false;
-        /* No other attempt runs a script again that was stopped. */
+        /* A script that was stopped is not run again by later attempts. */
         bool is_stopped = run->scripting->ran_out || run->pause_count > 0;
         struct wire_writer *list = is_stopped ? &request->stopped : &request->undone;
         bool discards = command->counts_keys &&
@@ -535,14 +538,14 @@ run_requests(struct execution *run)
         attempt->conn->server->txn.paused_count -= run->pause_count > SHORT_PAUSE_COUNT;
         run->pause_count = 0;
     }
-    /* Those scripts run again, and know of the shortage from their start as any other does. */
+    /* Scripts that met a shortage run again, so that they know of it from the start. */
     if (run->short_count > short_count && !kv_remote_is_stopped(run->remote))
         kv_remote_discard(run->remote);
     return is_complete;
 }
 
-/* Answers after the first round may have later times. The batch must run at such a time if one of
- * its keys has expired by then, or if a script could see a value from its future. */
+/* Answers after the first round may have later times. The batch must run at such a time if one
+ * of its keys has expired by then, or if a script could see a value written after its own time. */
 static uint64_t
 time_of_next_run(struct execution *run)
 {
@@ -572,8 +575,9 @@ plan_run(struct execution *run, uint32_t number)
     run->paused_guess_count = 0;
 }
 
-/* Runs the requests until a run has guessed nothing, has had one time, and has no script to undo.
- * The reads of discarded runs are validated too, because a failed script's reply rests on them. */
+/* Runs the requests until a run has guessed nothing, has needed no later time, and has no script
+ * to undo. The reads of discarded runs are validated too, because a failed script's reply rests
+ * on them. */
 static int
 run_until_valid(struct execution *run, bool has_script)
 {
@@ -605,8 +609,8 @@ run_until_valid(struct execution *run, bool has_script)
                            attempt->request_count == 1 &&
                            (kv_batch_count_of(attempt->request->call->command) == 1 ||
                             repeat_discard(attempt->request));
-        /* A small transaction has lost its time to locks or faults, and dividing it would not help.
-         */
+        /* A small transaction times out only through locks or faults, so dividing it would not
+         * help. */
         bool is_small = number < CHAINED_RUN && remote->fetched_count <= SMALL_KEY_COUNT &&
                         !attempt->request->was_large;
         if (!is_answered && skein_now_ns() >= attempt->txn->deadline_ns)
@@ -662,7 +666,7 @@ execution_main(void *arg)
     run->status = execute(run);
 }
 
-/* In a fiber of its own, because commands need a larger stack than a connection has. */
+/* The commands run on their own fiber, because they need a larger stack than a connection has. */
 int
 kv_attempt_execute(struct kv_attempt *attempt)
 {

@@ -64,7 +64,7 @@ ask_round(struct kv_conn *conn, const struct replica_call *call, struct wire_rea
         bytes_unref(&calls[i].call.reply);
     }
     mem_free(calls);
-    if (!have_answered) /* an outage is the graver cause */
+    if (!have_answered) /* an outage is the more serious cause */
         return FOUND_SILENCE;
     if (locked >= count)
         return FOUND_NOTHING;
@@ -88,7 +88,7 @@ ask_about_keys(struct kv_conn *conn, const struct replica_call *call, struct byt
 }
 
 /* A coordinator cannot tell a partition without a leader from one that had too little time to
- * answer. So it is believed only if a partition does not answer a small question either. */
+ * answer. So its -SKEIN_ENOLEADER is trusted only if a partition fails a small query too. */
 static int
 explain_deadline(struct kv_txn_request *request, int rc)
 {

@@ -22,7 +22,7 @@
 #define LARGE_FETCHED_BYTES ((uint64_t)1 << 20)
 #define SHARED_FETCHED_BYTES_MAX ((uint64_t)8 << 20)
 #define LARGE_PAGE_ROUNDS 8u /* for each request */
-/* One without locks, one with those of its keys, and one with those of keys that it has found. */
+/* One attempt runs without locks, one locks the named keys, and one also the keys that it found. */
 #define LARGE_ATTEMPTS_MAX 3u
 #define PIECE_BYTES_MAX ((size_t)4 << 20)
 #define COMMITTED_BYTES_PER_MS 4096u
@@ -33,7 +33,8 @@ timeout_ns_of(const struct kv_attempt *attempt)
     return attempt->conn->server->options.command_timeout_ns;
 }
 
-/* A parked command gives up after 7/8 of the timeout, and the commit needs the difference. */
+/* A command that waits for a lock gives up after 7/8 of the timeout. Stopping at 3/4 leaves time
+ * for the commit. */
 static bool
 would_starve_others(const struct kv_attempt *attempt, uint64_t locked_ns)
 {
@@ -54,7 +55,7 @@ kv_attempt_begin_work(struct kv_attempt *attempt)
     return 0;
 }
 
-/* A request that has become large must not share the time of others. */
+/* A request that has become large must not use up the time of other requests. */
 static int
 become_large(struct kv_attempt *attempt)
 {
@@ -124,7 +125,7 @@ kv_attempt_limit_writes(const struct kv_attempt *attempt, const struct kv_sub_ba
 size_t
 kv_attempt_piece_bytes(const struct kv_attempt *attempt, size_t total_bytes)
 {
-    /* A LOCK also has locks and checks. */
+    /* A piece gets half the limit, because a LOCK also carries locks and checks. */
     uint64_t bytes = attempt->conn->server->options.command_bytes_max / 2;
     if (bytes == 0 || bytes > PIECE_BYTES_MAX)
         bytes = PIECE_BYTES_MAX;

@@ -31,7 +31,7 @@
 #define COMPARED_KEYS_MAX 32u
 #define GROUP_BYTES_MAX ((size_t)4 << 20)
 #define GROUPED_REQUEST_BYTES_MAX (GROUP_BYTES_MAX / 2)
-/* For the list of a batch's keys and the array of one command's arguments. */
+/* Copies of a batch to budget for: the list of its keys, and one command's argument array. */
 #define BATCH_COPY_COUNT 4u
 #define RETURN_NS_MAX UINT64_C(3000000)
 #define POP_COMMIT_NS UINT64_C(30000000000)
@@ -43,7 +43,8 @@ struct kv_txn_group {
     bool is_open;
     size_t bytes;
     uint64_t opened_ns;
-    uint32_t awaited_count; /* see await_previous_clients; unreachable until that group has ended */
+    /* For await_previous_clients; UINT32_MAX until the previous group ends. */
+    uint32_t awaited_count;
     struct kv_attempt attempt;
     struct kv_txn_request *requests[GROUP_REQUESTS_MAX]; /* the first leads */
 };
@@ -208,7 +209,8 @@ is_of_blocked_client(const struct kv_txn_request *request)
            name.data[0] == KV_INTERNAL_WAITER;
 }
 
-/* Slow locks may have left little time, and a pop whose commit is not awaited loses its element. */
+/* A blocking command gets extra time for its commit. Slow locks may have left little time, and a
+ * pop whose commit is not awaited would lose its element. */
 int
 kv_attempt_commit(struct kv_attempt *attempt)
 {
@@ -262,8 +264,9 @@ is_commit(const struct replica_call *call)
            request.op == TXN_COMMIT;
 }
 
-/* A commit ignores cancellation, so a long one runs in a fiber that can be cancelled in its place.
- * It then delays a stop no longer than any other write does, and recovery completes it. */
+/* A commit ignores cancellation, so a long commit runs on a separate fiber that can be
+ * cancelled. It then delays a shutdown no longer than any other write does, and recovery
+ * completes it. */
 void
 kv_txn_call_all(struct kv_server *server, struct txn_call *calls, uint32_t count,
                 uint64_t deadline_ns)
@@ -286,7 +289,8 @@ kv_txn_call_all(struct kv_server *server, struct txn_call *calls, uint32_t count
     skein_scope_cancel(&scope);
     skein_scope_join(&scope);
     skein_shield(false);
-    /* After a refusal, the coordinator would begin another round. */
+    /* Report failures as unknown, because after a refusal the coordinator would start another
+     * round. */
     for (uint32_t i = 0; i < count && server->stopping; i++)
         if (calls[i].call.status < 0)
             calls[i].call.status = -SKEIN_EUNKNOWN;
@@ -363,7 +367,7 @@ run_alone(struct kv_txn_request *request)
 
 /* ---- groups ---- */
 
-/* The latest group on @key that could have @request. Nodes may have different limits. */
+/* The latest group on @key with the same limits as @request. Nodes may have different limits. */
 static struct kv_txn_group *
 find_group(const struct kv_txn_request *request, struct kv_arg key)
 {
@@ -387,7 +391,7 @@ close_group(struct kv_txn_group *group)
         skein_assert(group->requests[i]->state == KV_TXN_WAITING);
         group->requests[i]->state = KV_TXN_RUNNING;
     }
-    /* Groups prevent conflicts, so it is their size that keeps the key hot. */
+    /* Groups prevent conflicts, so a group's size is what keeps its key counted as contended. */
     if (count > 1)
         kv_contention_note(&own->contention, (struct kv_arg){group->key.data, group->key.count},
                            count, skein_coarse_now_ns());
@@ -441,8 +445,9 @@ attempt_as_group(struct txn *txn, void *arg)
     note_conflict(&group->attempt);
     if (!txn_has_silent_part(txn))
         return rc;
-    /* Only the requests that need the silent partition are to wait for it. Their keys usually show
-     * that, but not if they need it for a sharded message. Running alone always does. */
+    /* Only the requests that need the silent partition should wait for it. Their keys usually
+     * show which those are, but not if they need it for a sharded message. So a request that
+     * stalls repeatedly runs alone. */
     for (uint32_t i = 0; i < group->attempt.request_count; i++)
         if (++group->requests[i]->stalled_count >= STALLED_GROUPS_MAX)
             group->requests[i]->may_group = false;
@@ -454,7 +459,7 @@ end_group(struct kv_txn_group *group, int rc)
 {
     uint32_t count = group->attempt.request_count;
     bool is_shared = rc == 0 || rc == -SKEIN_EUNKNOWN || count == 1; /* invariant 3 */
-    /* The leader's time or client has gone, which says nothing against grouping the others. */
+    /* If only the leading request timed out or was cancelled, the others may still be grouped. */
     bool is_leaders = rc == -SKEIN_ECANCELED || skein_now_ns() >= group->requests[0]->deadline_ns;
     sometimes_if(count > 1 && rc == 0, "txn.group_committed");
     sometimes_if(!is_shared, "txn.group_dissolved");
@@ -560,7 +565,7 @@ run_in_group(struct kv_txn_request *request, struct kv_arg key)
 
 /* ---- a request ---- */
 
-/* A request that needs a silent partition waits here, where it holds up no group. */
+/* A request that needs a silent partition waits here, so that it does not hold up a group. */
 static int
 await_partitions(const struct kv_txn_request *request)
 {
@@ -621,7 +626,8 @@ submit(struct kv_conn *conn, struct replica_call *call, bool may_group,
     if (!spare_allows(BATCH_COPY_COUNT * call->command.count))
         return call->status = KV_TXN_NO_ROOM;
     skein_waitq_init(&request.freed);
-    /* A participant's record has room for one session only. */
+    /* A write with a session joins no group, because a participant's record holds only one
+     * session. */
     request.may_group = kv_txn_list_keys(call->command, &request.keys) && may_group &&
                         call->kind == REPLICA_WRITE && !call->session &&
                         call->command.count <= GROUPED_REQUEST_BYTES_MAX &&
