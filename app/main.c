@@ -82,7 +82,7 @@ print_help(FILE *to)
             "\nskein COMMAND -h shows the common options, and skein help COMMAND all of them.\n");
 }
 
-/* Output that could not be written is a failure too, and no verdict of the command's. */
+/* Turns success into failure if the output could not be written. That has its own exit status. */
 static int
 finish(const char *name, int status)
 {
@@ -96,7 +96,7 @@ finish(const char *name, int status)
 int
 main(int argc, char **argv)
 {
-    /* A client that hangs up is an error code, not a signal. */
+    /* A client that hangs up must cause an error code, not a signal. */
     signal(SIGPIPE, SIG_IGN);
     /* If this was inherited as ignored, the kernel would discard the status of children. */
     signal(SIGCHLD, SIG_DFL);

@@ -12,7 +12,7 @@
 #include "app/history/history.h"
 #include "app/world.h"
 
-/* For one call of rclone, which a shipper repeats. */
+/* The timeout of one call of rclone. A shipper retries the call. */
 #define SHIPPING_PATIENCE_S 20u
 
 struct job {
@@ -21,7 +21,7 @@ struct job {
     struct bucket_restore restore;
     bool stale;
     const char *history;
-    /* For load, which checks them itself. */
+    /* These are passed to skein snapshot load, which validates them. */
     const char *pattern, *db;
     bool keep, replace, dry_run;
     const char *argument;
@@ -297,7 +297,7 @@ enum {
     FETCHES = 2,
     PRINTS_BACKUP = 4,
     LISTS = 8,
-    ONLY_SCRIPT = 16, /* skein-backup has released this meaning of the name */
+    ONLY_SCRIPT = 16, /* the meaning that the name has in the released skein-backup */
 };
 
 static const struct action {
@@ -321,7 +321,8 @@ static const struct action {
     {"erase", NULL, LISTS, erase},
 };
 
-/* Only a name such as save gives, and that no local file has, is sought in the bucket. */
+/* The argument means a backup in the bucket only if it has the form of a saved backup's name and
+ * no local file has that name. */
 static bool
 names_file(const struct job *job)
 {
@@ -334,7 +335,7 @@ names_file(const struct job *job)
             !ship_backup_parse(text, &time_ms));
 }
 
-/* A flag that an action ignored would make it report success for something else than was meant. */
+/* Refuses flags that the action would ignore, or it would report success for the wrong thing. */
 static const char *
 find_mistake(const struct job *job)
 {
@@ -385,7 +386,7 @@ use_folder(struct job *job)
     struct nodes *nodes = &job->cluster.options.nodes;
     const char *dir = job->nodes.access.context;
     *nodes = job->nodes;
-    /* Fetching must work with whatever is left of a folder. */
+    /* Only a restore needs a complete setup folder. Fetching must work with whatever is left. */
     if (job->action->run != restore && !folder_is_at(dir ? dir : "."))
         return 0;
     int status = nodes_use_context("backup", nodes);
@@ -420,7 +421,8 @@ run_in(void *arg, const char *work)
     if (job->action->run == restore)
         return nodes_run("backup", &job->cluster.options.nodes, action_main, job);
     umask(077);
-    /* What an interrupted replay leaves is not encrypted, so it goes with the work folder. */
+    /* An interrupted replay leaves unencrypted files, so put them in the work folder, which is
+     * removed. */
     if (job->action->traits & FETCHES)
         setenv("TMPDIR", work, 1);
     return world_run("backup", action_main, job);
@@ -431,7 +433,7 @@ run_on_bucket(struct job *job)
 {
     struct bucket *bucket = &job->bucket;
     int status = bucket_open(bucket, job->action->traits & STORES);
-    /* Such a backup then needs no space elsewhere, and is not copied. */
+    /* An unencrypted backup to a folder is written there directly, to save space and a copy. */
     bool works_in_place =
         job->action->run == save && bucket_is_folder(bucket) && bucket->recipients.count == 0;
     if (status == 0 && (job->action->traits & (STORES | FETCHES)))

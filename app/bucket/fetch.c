@@ -9,7 +9,7 @@
 #include "skein/file.h"
 
 #define ATTEMPT_COUNT 5
-/* Beside the exit statuses. */
+/* Internal results, which are distinct from the exit statuses. */
 #define NOT_ARRIVED (-1)
 #define BASE_UNREADABLE (-2)
 
@@ -62,7 +62,7 @@ bucket_times(struct bucket *bucket)
     return status;
 }
 
-/* rclone takes an object that it may not read for an empty folder, and succeeds. */
+/* Checks a download, because rclone treats an unreadable object as an empty folder and succeeds. */
 bool
 bucket_has_arrived(struct bucket *bucket, const char *path, const char *name, int64_t bytes)
 {
@@ -116,8 +116,9 @@ unpack(struct bucket *bucket, const struct ship_timeline *timeline, const struct
     return piece->kind == SHIP_LOG ? BUCKET_EXIT_DAMAGED : BASE_UNREADABLE;
 }
 
-/* The logs after the moment only end its open transactions, and the replay refuses if it misses
- * one. So the former key is enough for the last seconds before a new one. */
+/* Whether the restore can do without @piece, which has another key. The logs after the chosen
+ * moment only end the transactions that were open then, and the replay refuses if it needs a
+ * missing log. So the old key suffices to restore the last seconds before a change of keys. */
 static bool
 is_dispensable(const struct ship_choice *choice, const struct ship_piece *piece)
 {
@@ -154,8 +155,8 @@ download(struct bucket *bucket, const struct ship_choice *choice, size_t *out_co
     struct ship_piece *pieces = ship_choice_pieces(choice, out_count);
     const struct bucket_text own = bucket_text("%s/download", bucket->work);
     struct bucket_text folder = own;
-    /* The shipper of an idle cluster replaces the newest log in each round, so it might never
-     * outlast the copying of the others. */
+    /* Copy the newest log first. The shipper of an idle cluster replaces it in each round, so it
+     * might always be gone by the time the other pieces are copied. */
     const struct ship_piece *last = &pieces[*out_count - 1];
     bool is_last_early = last->kind == SHIP_LOG && last->number == timeline->last_number;
     struct place_files names = {0};
@@ -194,7 +195,8 @@ download(struct bucket *bucket, const struct ship_choice *choice, size_t *out_co
     return status;
 }
 
-/* A backup for a new key may reach back to times that the former key can restore too. */
+/* Chooses an older base that does not need this key. The backup for a new key may cover times
+ * that the old key can restore too. */
 static bool
 choose_other_key(struct ship_choice *choice)
 {
@@ -209,8 +211,8 @@ choose_other_key(struct ship_choice *choice)
     return false;
 }
 
-/* The names have only promised the time. A replay proves that it has every write up to the end of
- * its pieces, so this proves the rest. */
+/* Checks that the pieces really reach the requested time, which so far only their names claim.
+ * The replay proves only that it has every write up to the end of the pieces. */
 static int
 check_reach(struct bucket *bucket, const struct bucket_restore *restore)
 {
@@ -248,7 +250,7 @@ replay(struct bucket *bucket, const struct bucket_restore *restore, size_t piece
 {
     const struct bucket_text folder = pieces_folder(bucket);
     struct bucket_text at = bucket_text("%s", restore->at);
-    /* "10 minutes ago" must not have moved while the pieces were downloaded. */
+    /* Pass an absolute time, because "10 minutes ago" has moved during the download. */
     if (restore->moment.kind == MOMENT_TIME)
         at = bucket_text("@%" PRIu64 ".%03" PRIu64, restore->time_ms / 1000,
                          restore->time_ms % 1000);
@@ -313,7 +315,8 @@ fetch_from(struct bucket *bucket, const struct ship_inventory *inventory,
 int
 bucket_fetch_history(struct bucket *bucket, struct bucket_restore *restore)
 {
-    /* The shipper replaces the piece of an idle cluster, and removes old ones. */
+    /* Retry if a piece vanishes: the shipper replaces an idle cluster's piece, and removes old
+     * ones. */
     for (int attempt = 0; attempt < ATTEMPT_COUNT; attempt++) {
         struct ship_inventory inventory;
         restore->is_attempted = true;
@@ -331,7 +334,7 @@ bool
 bucket_has_history(struct bucket *bucket)
 {
     struct place_files folders = {0};
-    /* After a failure there may be some, and the attempt to read it says more. */
+    /* If the listing fails, assume that there is history, since reading it gives a better error. */
     bool has = ship_list_timelines(&bucket->place, &folders) < 0 || folders.count > 0;
     place_files_deinit(&folders);
     return has;

@@ -19,11 +19,11 @@
 #define READ_BYTES ((size_t)16 << 10)
 #define OUTPUT_BYTES_MAX ((size_t)1 << 30) /* a listing of ten million pieces */
 
-/* A process runs one command. */
+/* This state can be global, because a process runs only one command. */
 static struct {
     const char *name;
     struct bucket_text connect;
-    struct bucket_text path; /* of this program; an upgrade puts the new one there */
+    struct bucket_text path; /* of this program; an upgrade installs the new version there */
     bool has_journal;
 } own;
 
@@ -215,7 +215,8 @@ serve_stream(void *arg, size_t stream)
         return collect(run, SKEIN_CHILD_STDOUT, tool->output);
     if (stream == SKEIN_CHILD_STDERR)
         return collect(run, SKEIN_CHILD_STDERR, tool->errors);
-    /* The exit status tells whether the program has missed its input. */
+    /* Errors are ignored here, because the exit status tells whether the program missed its
+     * input. */
     if (tool->input.count > 0) {
         (void)!skein_child_write(run->child, tool->input.data, tool->input.count, run->deadline_ns);
         skein_child_end_input(run->child);

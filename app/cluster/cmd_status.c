@@ -11,9 +11,10 @@
 #include "net/addr.h"
 #include "skein/error.h"
 
-/* The node itself waits for the others. */
+/* Extra time for get-cluster, because the node that is asked waits for the other nodes. */
 #define VERDICT_NS (3000 * MS_NS)
-/* An election, as in a rolling restart, only delays requests. An outage outlasts it. */
+/* How long to retry before reporting an outage. An election, as in a rolling restart, ends
+ * sooner. */
 #define ELECTION_NS (3000 * MS_NS)
 #define PAUSE_NS (250 * MS_NS)
 
@@ -31,7 +32,7 @@ struct status {
     char waiting[192]; /* what a node says it waits for */
     json_t *map;       /* one node's result of list-partitions; may be NULL */
     json_t *history;   /* of describe-history; may be NULL */
-    json_t *verdict;   /* and of get-cluster; may be NULL */
+    json_t *verdict;   /* of get-cluster; may be NULL */
 };
 
 static const struct flags_row rows[] = {
@@ -89,7 +90,7 @@ ask_info(const struct skein_addr *addr, json_t *node, uint64_t deadline_ns)
     return rc;
 }
 
-/* Those of them that any service has. */
+/* The fields of INFO skein that every service has, from the management API. */
 static int
 ask_api(uint32_t at, json_t *node, uint64_t deadline_ns)
 {
@@ -170,7 +171,8 @@ print_json(const struct status *status, json_t *nodes)
         json_object_set(all, "nodes_without_udp",
                         json_object_get(status->verdict, "nodes_without_udp"));
     }
-    /* Scripts find a node's number in this output by searching for "node". */
+    /* Remove other uses of the key "node", because scripts find a node's number by searching for
+     * it. */
     json_t *problems = json_object_get(all, "problems");
     for (size_t i = 0; i < json_array_size(problems); i++)
         json_object_del(json_array_get(problems, i), "node");
@@ -197,7 +199,7 @@ print_row(const struct status *status, const json_t *node, int rc)
         snprintf(current, sizeof(current), "%u/%u", tally.current_count, tally.count);
         snprintf(lag, sizeof(lag), "%" PRIu64, tally.lag_entries);
     }
-    if (!json_is_null(json_object_get(node, "keys"))) /* a service need not count any */
+    if (!json_is_null(json_object_get(node, "keys"))) /* a service need not count its keys */
         snprintf(keys, sizeof(keys), "%" PRId64, admin_integer(node, "keys"));
     if (rc < 0) {
         printf("%-15s %-4s ", admin_text(node, "connect"), "-");
@@ -349,8 +351,8 @@ is_unavailable(const struct status *status)
     return cluster_field_is(status->verdict, "health", "unavailable");
 }
 
-/* Whether a later look may find a leader. The nodes are asked in turn, so leadership can also pass
- * from one that has yet to be asked to one that has been. */
+/* Whether asking again may find a leader. The nodes are asked in turn, so leadership may also
+ * have moved from a node that was not yet asked to a node that already was. */
 static bool
 may_be_electing(const json_t *nodes)
 {
@@ -368,7 +370,7 @@ may_be_electing(const json_t *nodes)
     return any_runs && is_in_doubt;
 }
 
-/* Replaces all that an earlier look has found. */
+/* Asks all nodes, and replaces the results of any earlier call. */
 static void
 look(struct status *status, json_t *nodes, int results[NODES_MAX])
 {
@@ -420,7 +422,7 @@ may_recover(const struct status *status, const json_t *nodes)
     return status->has_leader ? is_unavailable(status) : may_be_electing(nodes);
 }
 
-/* The table may look healthy, and --json has no words, so the exit status gets its own reason. */
+/* Prints the reason for the exit status, as the table may look healthy and --json has no prose. */
 static void
 explain_failure(const struct status *status, const json_t *nodes)
 {

@@ -1,12 +1,12 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * The log does not say which client sent a write, so a mistake is recognized by its shape. Writes
- * are counted by family (row_family) and in short intervals, and are judged in three steps:
+ * The log does not say which client sent a write, so a mistake is recognized by its pattern. Writes
+ * are counted by family (row_family) and in short intervals (ticks), and are judged in three steps:
  *
  * 1. Each family is judged against its own usual rate. Its spikes are bursts. The rest is routine
  *    if it goes on for most of the time or keeps hitting the same keys, and otherwise it forms
- *    bursts between its pauses. Hot keys do not count when the routine is searched for spikes
- *    once more, so that they cannot hide a mass.
+ *    bursts between its pauses. Hot keys do not count when the routine is searched for spikes once
+ *    more, so that they cannot hide a mass change.
  * 2. Families with few writes are pooled by command and judged again, because one mistake may hit
  *    keys of many kinds.
  * 3. Bursts of one command that begin and end together are one burst.
@@ -27,7 +27,7 @@
 #define TICK_COUNT_MAX ((size_t)1 << 19)
 #define LONGER_TICK_STEPS 5u
 
-/* A second with so many times its family's median stands out. */
+/* A second is a spike if it has this many times its family's median count. */
 #define SPIKE_FACTOR 3u
 
 #define ORDER_OF(a, b) (((a) > (b)) - ((a) < (b)))
@@ -87,7 +87,8 @@ join(struct burst *burst, const struct burst *other)
 
 /* ---- families ---- */
 
-/* Of "app:user:7f3a" it is "app:user:", of "lock17" "lock", and of a random name nothing. */
+/* The length of a key's stem, which is "app:user:" for "app:user:7f3a", "lock" for "lock17", and
+ * empty for a random name. */
 static size_t
 stem_bytes(const uint8_t *key, size_t key_bytes)
 {
@@ -128,7 +129,8 @@ row_stem(const struct row *row)
     return key_stem(row->db, row->key, row->key_bytes);
 }
 
-/* The parts of a flush or of a large transaction must meet, whichever key each begins with. */
+/* The parts of a flush or of a large transaction must have one family, whatever their first
+ * keys. */
 uint32_t
 row_family(const struct row *row)
 {
@@ -215,7 +217,7 @@ bursts_note_hot(struct bursts *bursts, uint32_t family, uint64_t time_ms)
 
 /* ---- one family or pool ---- */
 
-/* Its ticks are in the order of time. */
+/* The ticks that are judged together, in the order of time. */
 struct pool {
     struct bursts *bursts;
     struct burst *ticks;
@@ -245,7 +247,7 @@ pause_before(const struct burst *tick)
     return amount_less(tick->first.time_ms, tick[-1].last_ms);
 }
 
-/* Many writes of a few keys are no mass. */
+/* Quick repeats do not count, because many writes to a few keys are not a mass change. */
 static uint64_t
 distinct_count(const struct burst *burst)
 {
@@ -285,7 +287,7 @@ median(uint64_t *numbers, size_t count)
     return numbers[(count - 1) / 2];
 }
 
-/* **Returns** where the next second begins. */
+/* Sums the second that begins at tick @at. **Returns** the first tick of the next second. */
 static size_t
 sum_second(const struct pool *pool, size_t at, uint64_t *out_sum)
 {
@@ -318,8 +320,8 @@ find_usual(const struct pool *pool)
     return usual;
 }
 
-/* A mass may pass over its keys several times. **Returns** the last tick that goes on from @last
- * without a pause, or @last if they go on for as long as routine writes do. */
+/* A mass change may pass over its keys several times. **Returns** the last tick of the repeats
+ * that follow @last without a pause, or @last if they go on for as long as routine writes do. */
 static size_t
 end_of_repeats(const struct pool *pool, size_t last)
 {
@@ -343,7 +345,7 @@ take_spike(struct pool *pool, size_t at, size_t end, uint64_t level)
         first++;
     while (last > first && weight_at(pool, last) <= level)
         last--;
-    if (first == end) { /* it is as even as the routine */
+    if (first == end) { /* no single tick stands out from the routine */
         for (first = at; first < end && ticks[first].label;)
             first++;
         last = end - 1;
@@ -502,8 +504,9 @@ may_be_in_transaction(const struct row *row)
     return row->within || row->touched_count > 1 || strcmp(row->name, "script") == 0;
 }
 
-/* Each covers at least half of the other. Or they are on keys of one kind and touch, as when a
- * client deletes keys in chunks and the last chunk is short. */
+/* Two bursts belong together if each covers at least half of the other's time. They also do if
+ * they are on keys of one kind and are adjacent, as when a client deletes keys in chunks and the
+ * last chunk is short. */
 static bool
 belong_together(const struct burst *a, const struct burst *b)
 {
@@ -515,7 +518,7 @@ belong_together(const struct burst *a, const struct burst *b)
     if (is_alike && (x->is_transaction || y->is_transaction) && may_be_in_transaction(x) &&
         may_be_in_transaction(y))
         return from_ms < until_ms + LONG_PAUSE_MS;
-    /* The rest of that pipeline runs as single commands, before the transactions and among them. */
+    /* The rest of such a pipeline runs as single commands, before and among the transactions. */
     if (x->is_transaction && is_bulk(x) && !y->is_transaction && row_stem(x) == row_stem(y) &&
         strcmp(x->name, y->name) == 0)
         return b->last_ms <= a->last_ms && b->last_ms + SHORT_PAUSE_MS > x->time_ms &&
@@ -524,12 +527,13 @@ belong_together(const struct burst *a, const struct burst *b)
         return false;
     if (is_alike && is_bulk(x) != is_bulk(y))
         return from_ms <= until_ms + TICK_MS;
-    if (b->key_count - b->repeat_count < BULK_KEYS) /* so few coincide by chance */
+    if (b->key_count - b->repeat_count < BULK_KEYS) /* so few keys may coincide by chance */
         return false;
     return from_ms <= until_ms && 2 * (until_ms - from_ms + 1) >= longer_ms + 1;
 }
 
-/* Whether one of the first @count large bursts has taken @other. Only close ones can. */
+/* Merges @other into one of the first @count large bursts, if one is close in time and belongs
+ * with it. Returns whether it did. */
 static bool
 absorb(struct burst_list *large, size_t count, const struct burst *other, uint32_t *labels)
 {

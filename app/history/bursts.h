@@ -8,25 +8,25 @@
 
 /* Finds the mass deletions and changes among those that an application makes all the time. */
 
-/* So many keys in a second make a burst large. */
+/* A burst is large if it has this many keys in a second. */
 #define MANY_KEYS 100u
 /* Writes that go on for so long may be the application's ordinary work. */
 #define STEADY_SECONDS 4u
-/* A write of so many keys is not of the same family as a write of one. */
+/* A write of this many keys is in a different family from a write of one key. */
 #define BULK_KEYS 10u
-/* A long pause ends a burst. A short one ends it if the same keys follow, and also sets off a
+/* A long pause ends a burst. A short pause ends it if the same keys follow, and also separates a
  * stray write at its edge. */
 #define LONG_PAUSE_MS 900u
 #define SHORT_PAUSE_MS 200u
 #define KEY_SHOWN_BYTES 120u
 
-/* What a write has done to existing keys, in ascending order of gravity. */
+/* What a write has done to existing keys, in ascending order of severity. */
 enum harm { HARM_NONE, HARM_CHANGES, HARM_EXPIRES, HARM_DELETES };
 
 /* One write of a listing. */
 struct row {
     uint64_t time_ms, identity;
-    uint64_t order; /* in which it was found */
+    uint64_t order; /* the order in which it was found */
     struct history_write_id id;
     const char *name, *within;
     size_t bytes;
@@ -36,9 +36,9 @@ struct row {
     bool flushes, is_transaction;
     /* Only a replay knows these. */
     bool creates;
-    uint32_t repeat_count; /* of its keys, those that a similar write has just changed */
-    uint32_t quick_count;  /* of those, the ones that it changed within SHORT_PAUSE_MS */
-    uint32_t new_count;    /* of its keys, those that a similar write has just created */
+    uint32_t repeat_count; /* keys that a similar write has just changed */
+    uint32_t quick_count;  /* those of them that it changed within SHORT_PAUSE_MS */
+    uint32_t new_count;    /* keys that a similar write has just created */
     uint32_t touched_count, db_mask;
 
     uint8_t key_bytes;
@@ -58,10 +58,11 @@ row_is_large(const struct row *row)
     return row->flushes || (row->harm != HARM_NONE && row->key_count >= MANY_KEYS);
 }
 
-/* key_stem - equal for the keys of a database that begin alike. */
+/* key_stem - a hash that is equal for keys of one database with the same kind of prefix. */
 uint32_t key_stem(uint8_t db, const uint8_t *key, size_t bytes);
 uint32_t row_stem(const struct row *row);
-/* row_family - equal for the writes of one command and similar size, on keys that begin alike. */
+/* row_family - a hash that is equal for writes of one command and similar size, on keys with the
+ * same stem. */
 uint32_t row_family(const struct row *row);
 
 /* Writes that belong together. */
@@ -75,7 +76,7 @@ struct burst {
     uint32_t family;
     uint32_t pool;      /* the family, or the one with which it is judged */
     uint32_t label;     /* of the burst that it belongs to; 0: none */
-    uint64_t hot_count; /* of the keys that are no repeats, those that are then hit for seconds */
+    uint64_t hot_count; /* keys that are first written here, and then repeatedly for seconds */
 };
 
 struct burst_list {
@@ -83,7 +84,7 @@ struct burst_list {
     size_t count, capacity;
 };
 
-/* It begins zeroed. */
+/* The counted writes and the resulting bursts. A zeroed struct is empty. */
 struct bursts {
     struct burst_list ticks; /* a family's writes in one short interval */
     uint32_t *slots;         /* a hash table of their numbers, counted from 1 */
@@ -96,11 +97,11 @@ struct bursts {
 
 /* bursts_see - there was a write of any kind at that time. */
 void bursts_see(struct bursts *bursts, uint64_t time_ms);
-/* bursts_add - in any order. */
+/* bursts_add - count a write. Writes may be added in any order. */
 void bursts_add(struct bursts *bursts, const struct row *row);
 /* bursts_note_hot - the write of @family at that time was the first of many on its key. */
 void bursts_note_hot(struct bursts *bursts, uint32_t family, uint64_t time_ms);
-/* bursts_judge - set the results, once. */
+/* bursts_judge - compute the results. Call it only once. */
 void bursts_judge(struct bursts *bursts);
 void bursts_deinit(struct bursts *bursts);
 
@@ -116,7 +117,7 @@ struct burst_members {
 void burst_members_add(struct burst_members *members, const struct bursts *bursts,
                        const struct burst *burst);
 void burst_members_add_family(struct burst_members *members, struct burst_span span);
-/* burst_has - @slack_ms extends the burst's end. */
+/* burst_has - whether @row belongs to one of the bursts, whose end @slack_ms extends. */
 bool burst_has(const struct burst_members *members, const struct row *row, uint64_t slack_ms);
 
 #endif

@@ -20,7 +20,7 @@
 
 #define LISTED_COUNT 10u
 #define AROUND_MS 60000u
-#define KEY_BYTES_MAX 2000u /* so that it fits a bucket_text as a pattern */
+#define KEY_BYTES_MAX 2000u /* so that the escaped key fits in a bucket_text */
 
 struct undo {
     struct nodes nodes;
@@ -30,7 +30,7 @@ struct undo {
     bool exact, keep, replace, dry_run, lists_kept, shipped, yes;
 
     struct moment given;       /* with `at` */
-    struct bucket_text moment; /* to go back to, as --at takes it */
+    struct bucket_text moment; /* the moment to go back to, as --at takes it */
     struct bucket_text pieces, backup, replay;
     struct mistake_search search;
     struct mistake mistake;
@@ -201,7 +201,7 @@ advise(const struct undo *undo, FILE *to, const char *text, const char *at, cons
     wire_writer_deinit(&line);
 }
 
-/* The same search up to the same time finds the same writes, whatever has happened since. */
+/* The advice fixes the end of the search, so a retry finds the same writes whatever came since. */
 static void
 advise_retry(const struct undo *undo)
 {
@@ -213,8 +213,9 @@ advise_retry(const struct undo *undo)
            undo->db);
 }
 
-/* Going back in the other databases too would undo the changes that were rightly made there. A
- * deletion of some keys has never narrowed the scope, unless --key names one. */
+/* Restricts the undo to the mistake's database, because going back in the others would undo
+ * valid changes there. A deletion of some keys does not narrow the scope, unless --key names a
+ * key. */
 static uint32_t
 narrow_db(const struct undo *undo, uint32_t db, const struct row *first, uint32_t db_mask)
 {
@@ -230,7 +231,7 @@ advise_earlier(const struct undo *undo)
     const struct burst *earlier = &undo->mistake.earlier;
     const struct bucket_text until = time_text(undo->mistake.searched_ms);
     uint32_t db = undo->search.db < 0 ? KV_DB_COUNT : (uint32_t)undo->search.db;
-    /* It may have turned out to be a companion of the mistake. */
+    /* The earlier burst may have turned out to be part of the mistake (companions.c). */
     if (!undo->mistake.has_earlier ||
         (undo->exact && burst_has(&undo->mistake.members, &earlier->first, 0)))
         return;
@@ -369,7 +370,7 @@ save(struct undo *undo)
         return 0;
     if (undo->shipped)
         tool_add(&tool, "--history", undo->pieces.text);
-    else /* it fetches a piece of its own, with the latest base that will do */
+    else /* skein snapshot fetches its own piece, with the latest suitable base */
         (void)!skein_file_unlink(undo->pieces.text, 0);
     int status = tool_run(&tool);
     if (status == 0)
@@ -454,7 +455,7 @@ static int
 load(struct undo *undo, bool is_preview)
 {
     struct left_out left_out = {undo->lists_kept};
-    /* With --yes nobody reads the preview's report before the real one. */
+    /* With --yes the preview prints no report, because the real report follows at once. */
     bool reports = !is_preview || undo->dry_run || !undo->yes;
     int status = run_load(undo, is_preview, reports ? &left_out : NULL);
     if (status != 0 || !reports)
@@ -490,7 +491,7 @@ is_confirmed(struct undo *undo)
     return undo->keep || undo->replace || strcmp(answer.text, "yes") == 0;
 }
 
-/* Clients have gone on writing while the question was open. None of that is part of the mistake. */
+/* Fetches the writes that clients made during the prompt. They are not part of the mistake. */
 static int
 catch_up(struct undo *undo)
 {
@@ -561,7 +562,7 @@ run_in(void *arg, const char *work)
     return nodes_run("undo", &undo->nodes, undo_main, undo);
 }
 
-/* "10 minutes ago" must not move on between the steps. */
+/* Resolves relative times once, so that "10 minutes ago" does not move between the steps. */
 static bool
 read_times(struct undo *undo)
 {

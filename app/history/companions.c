@@ -3,7 +3,7 @@
  * A wrong loop may send several commands for each key, such as HSET and EXPIRE, or DEL and RPUSH,
  * and a burst has only one of them. Another family of writes is its companion if, for most of the
  * keys, it comes just before or after the wrong write. Distance is counted in wrong writes, so
- * other clients' traffic does not matter, and a mass that follows the whole mistake is no
+ * other clients' traffic does not matter, and a mass change that follows the whole mistake is no
  * companion.
  */
 #include <stdio.h>
@@ -14,7 +14,7 @@
 #define NEIGHBOUR_COUNT 4096u
 #define CANDIDATE_COUNT_MAX 64u
 
-/* The last write of a key. Keys share these, so it may have been forgotten. */
+/* The last write of a key. Keys share these slots, so the write may have been overwritten. */
 struct neighbour {
     uint64_t key_hash, wrong_count;
     bool is_wrong;
@@ -75,7 +75,8 @@ count_row(struct companions *companions, const struct row *row)
     own->key_count++;
 }
 
-/* Whatever comes just before or after a large write is close to all of its keys. */
+/* Whether the write can be one step of a loop. A large write does not count, because whatever
+ * comes just before or after it is close to all of its keys. */
 static bool
 is_step(const struct row *row)
 {

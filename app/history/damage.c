@@ -25,9 +25,9 @@
 #include "skein/shard.h"
 
 #define FLUSH_BYTES ((size_t)256 << 10)
-/* A burst is delimited by the keys that it has harmed, so it may create some more after its end. */
+/* A burst ends with the last key that it harmed, so it may create more keys for this long after. */
 #define CREATION_SLACK_MS 100u
-/* A node computes the digest of a value in one step, so a larger one is never overwritten. */
+/* A larger value is never compared or overwritten, because a node computes a digest in one step. */
 #define COMPARED_BYTES_MAX ((size_t)16 << 20)
 /* Each replay may find the next command of a wrong loop. */
 #define COMPANION_ROUNDS_MAX 8u
@@ -35,9 +35,9 @@
 struct record {
     uint64_t offset; /* at which the old value begins in the file */
     uint64_t old_expiry_ms;
-    uint64_t unsaved_write;      /* the identity of the last one, if the file lacks its result */
-    uint64_t early_count;        /* write_count, if it was created as the mistake began; or 0 */
-    struct kv_key_state wrong;   /* just after the mistake */
+    uint64_t unsaved_write;    /* the identity of the last write, if the file lacks its result */
+    uint64_t early_count;      /* write_count if the key was created as the mistake began, else 0 */
+    struct kv_key_state wrong; /* just after the mistake */
     struct kv_probe wrong_probe; /* likewise, but only with has_gap */
     bool is_created, exists;
     struct snapshot_guard guard;
@@ -77,7 +77,7 @@ get_record(struct damage *damage, uint8_t db, struct kv_arg key, struct record *
     return true;
 }
 
-/* Of the key that was looked up last. */
+/* Stores the record of the key that was looked up last. */
 static void
 put_record(struct damage *damage, const struct record *record)
 {
@@ -88,8 +88,8 @@ put_record(struct damage *damage, const struct record *record)
         note_failure(damage, index->ops->disk->relieve(index));
 }
 
-/* Moves row_key on to the next record; it begins empty. No cursor stays open, so the caller may
- * change the index. */
+/* Advances row_key, which is empty at first, to the next record. No cursor stays open, so the
+ * caller may change the index. */
 static bool
 next_record(struct damage *damage, struct kv_arg *out_key, struct record *out_record)
 {
@@ -205,7 +205,8 @@ on_wrong_change(void *arg, const struct kv_write *write, const struct kv_change 
     bool keeps_expiry = change->before.expiry_ms == change->after.expiry_ms;
     if (!is_known && keeps_expiry && keeps_value(write, change))
         return;
-    /* A client's value is free of the mistake only if the mistake had left nothing to build on. */
+    /* A client's later value replaces the saved value only if the mistake had left the key
+     * absent. Otherwise it may be derived from the wrong value. */
     bool is_first = !is_known || (record.guard.is_superseded && record.wrong.type == KV_NONE);
     /* The mistake's first millisecond may also have the last of the writes that filled the keys. */
     is_first |= is_known && record.early_count != 0 &&
@@ -235,8 +236,9 @@ compare_identities(const void *left, const void *right)
     return (*a > *b) - (*a < *b);
 }
 
-/* To save a large value after each write would take too long. It is saved at the end of the
- * history, or if it has expired by then, in another replay that knows its last write. */
+/* Whether to save the value after this write. Saving a large value after each write would take
+ * too long. It is saved at the end of the history or, if it has expired by then, in another
+ * replay that knows its last write. */
 static bool
 saves_after(const struct damage *damage, const struct kv_write *write,
             const struct kv_change *change)
@@ -266,7 +268,8 @@ on_other_change(void *arg, const struct kv_write *write, const struct kv_change 
     put_record(damage, &record);
 }
 
-/* An undo is no client. That of a later mistake may bring back what this one had left. */
+/* The writes of an undo do not count as a client's. Undoing a later mistake may bring back the
+ * value that this mistake had left. */
 static void
 on_undone_change(void *arg, const struct kv_write *write, const struct kv_change *change)
 {
@@ -332,7 +335,7 @@ on_begin(struct kv_write_visitor *visitor)
     rdb_write_head(&damage->writer);
 }
 
-/* Whether a key that is now @left may have been written in a gap of the history. */
+/* Whether a key whose final state is @left may have been written in a gap of the history. */
 static bool
 may_have_changed(const struct record *record, const struct kv_probe *left)
 {

@@ -21,15 +21,16 @@ struct api_source {
 };
 struct api_source api_source_of(uint64_t timeout_ns);
 
-/* history_parse_moment - outside nodes_run. False after printing why @text is none. */
+/* history_parse_moment - parse @text, or print why it is invalid and return false. It is called
+ * outside nodes_run. */
 bool history_parse_moment(const char *command, const char *text, struct moment *out_moment);
-/* history_print_reach - one line on a result of describe-history. */
+/* history_print_reach - print one line on how far back a result of describe-history reaches. */
 struct json_t;
 void history_print_reach(const struct json_t *described);
 
 /* ---- places.c ---- */
 
-/* history_print_places - the same for each place and its last rehearsal. */
+/* history_print_places - print the same for each backup destination and its last rehearsal. */
 void history_print_places(const struct json_t *described);
 
 /* ---- save.c ---- */
@@ -41,7 +42,7 @@ struct history_save {
     bool is_stale;       /* as for history_fetch_moment */
     uint64_t timeout_ns;
     const char *path;  /* of the backup, which is overwritten */
-    bool is_temporary; /* so there is no room beside it */
+    bool is_temporary; /* the path is temporary, so work files go elsewhere and not beside it */
 };
 /* history_save - write the backup as of the moment, and say on standard error which that was.
  * **Returns** 0; with @out_why, -SKEIN_ECORRUPT for a missing, damaged or foreign piece, or another
@@ -51,7 +52,7 @@ int history_save(const struct history_save *save, char out_why[512]) SKEIN_MUST_
 /* ---- list.c ---- */
 
 struct history_listing {
-    const char *history; /* as above */
+    const char *history; /* as in struct history_save */
     uint64_t timeout_ns;
     uint64_t from_ms, until_ms;
     uint64_t around_ms; /* the writes nearest to it are listed; 0: the last ones */

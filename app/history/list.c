@@ -31,8 +31,8 @@ compare_rows(const void *left, const void *right)
     return (a->order > b->order) - (a->order < b->order);
 }
 
-/* Sorts them, and keeps the first or the last @count_max. A split's parent is found before its
- * child, so its copy of a write stays. */
+/* Sorts the rows, drops duplicates, and keeps the first or the last @count_max. If a write is in
+ * both halves of a split, the parent's copy stays, because it is found first. */
 static void
 trim(struct rows *rows, size_t count_max, bool keeps_last)
 {
@@ -257,7 +257,7 @@ weight_of(const struct burst *burst)
     return burst->first.flushes ? UINT64_MAX : burst->key_count;
 }
 
-/* Among equals, the later ones are shown. */
+/* Among bursts of equal size, the later ones are shown. */
 static bool
 is_among_largest(const struct burst_list *bursts, size_t at)
 {

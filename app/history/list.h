@@ -11,7 +11,7 @@
 struct rows {
     struct row *list;
     size_t count, capacity;
-    /* Rows that are further than this from the wanted time were dropped. */
+    /* If is_cut is set, rows further from the wanted time than edge_ms were dropped. */
     bool is_cut;
     uint64_t edge_ms;
 };
@@ -24,19 +24,19 @@ struct lister {
     struct bursts bursts;
 };
 
-/* listing_selects - by its key or its pattern. */
+/* listing_selects - whether @key matches the listing's key or pattern. */
 bool listing_selects(const struct history_listing *listing, struct kv_arg key);
 void row_set_key(struct row *row, struct kv_arg key);
 
-/* lister_add - in any order. It sets the row's `order`. */
+/* lister_add - add a row, and set its `order`. Rows may be added in any order. */
 void lister_add(struct lister *lister, struct row *row);
 /* lister_finish - sort the rows and find the bursts. */
 void lister_finish(struct lister *lister);
-/* lister_print - @hint names the flags that show earlier writes. */
+/* lister_print - print the rows and the bursts. @hint names the flags that show earlier writes. */
 void lister_print(const struct lister *lister, const char *hint);
-/* row_print - one line. @burst, which may be NULL, is the one that @row begins. */
+/* row_print - print @row on one line. @burst is the burst that @row begins, or NULL. */
 void row_print(const struct row *row, const struct burst *burst);
-/* lister_deinit - it is then empty, and may be used again. */
+/* lister_deinit - free the rows. The lister is then empty, and may be used again. */
 void lister_deinit(struct lister *lister);
 
 #endif

@@ -8,7 +8,7 @@
 
 /* The two replays of skein undo (docs/design/0086-history.md). Everything here suspends. */
 
-/* Writes of one key that are so close together may be the steps of one operation. */
+/* Writes of one key that are this close together may be the steps of one operation. */
 #define FOLLOW_MS 100u
 #define FOLLOW_WRITES 4u
 
@@ -17,21 +17,22 @@
 struct mistake_search {
     const struct history_listing *listing; /* the pieces, the keys and the end of the search */
     const char *dir;                       /* for the replays; it is created and removed */
-    int db;                                /* the only one that matters, or -1 */
+    int db;                                /* the only database to search, or -1 for all */
     bool wants_vanished;                   /* only writes that made keys vanish are suspects */
-    bool goes_back;             /* the state before the mistake is wanted, and not only its keys */
-    bool takes_any_loss;        /* with `goes_back`: any mass will do, if there is no deletion */
+    bool goes_back;      /* restore the whole state before the mistake, and not only its keys */
+    bool takes_any_loss; /* with `goes_back`: accept any mass change if there is no deletion */
     const struct moment *given; /* the write that the operator has named; may be NULL */
 };
 
 struct mistake {
     bool is_found;
     struct row first;
-    uint64_t from_ms, until_ms; /* none of its writes is outside */
-    bool has_all_writes;        /* of that span. Otherwise it has `first` and the members. */
+    uint64_t from_ms, until_ms; /* all of its writes lie in this span */
+    /* If set, every write in that span is wrong. Otherwise only `first` and `members` are. */
+    bool has_all_writes;
     struct burst_members members;
     uint32_t db_mask;     /* of the keys that it has harmed */
-    bool may_create;      /* keys */
+    bool may_create;      /* it may have created keys */
     uint64_t searched_ms; /* where the search ended */
     bool has_earlier;
     struct burst earlier; /* the large burst before it */
@@ -41,11 +42,11 @@ struct mistake {
  * **Returns** as replay_backup. Free out_mistake->members in either case. */
 int mistake_find(const struct mistake_search *search, struct mistake *out_mistake,
                  char out_why[512]) SKEIN_MUST_CHECK;
-/* mistake_has - whether @write belongs to it. With @slack_ms, a similar write just after it does.
- */
+/* mistake_has - whether @write belongs to @mistake. A similar write up to @slack_ms after its
+ * end also counts. */
 bool mistake_has(const struct mistake *mistake, const struct mistake_search *search,
                  const struct kv_write *write, uint64_t slack_ms);
-/* mistake_row_of - enough of @write for row_family. */
+/* mistake_row_of - a row for @write, with only the fields that row_family needs. */
 struct row mistake_row_of(const struct mistake_search *search, const struct kv_write *write);
 bool mistake_selects(const struct mistake_search *search, uint8_t db, struct kv_arg key);
 
@@ -57,16 +58,16 @@ void companions_close(struct companions *companions);
 /* companions_begin - a replay begins. */
 void companions_begin(struct companions *companions);
 void companions_see(struct companions *companions, const struct kv_write *write, bool is_wrong);
-/* companions_adopt - add those that go with most of the mistake's keys to the mistake,
- * and print them. **Returns** whether there were any. */
+/* companions_adopt - add the families of writes that accompany most of the mistake's keys to the
+ * mistake, and print them. **Returns** whether there were any. */
 bool companions_adopt(struct companions *companions);
 
-/* ---- damage.c: which keys they have changed ---- */
+/* ---- damage.c: which keys the wrong writes have changed ---- */
 
-/* Set the first three, and zero the rest. */
+/* Set the first three fields, and zero the rest. */
 struct damage {
     const struct mistake_search *search;
-    struct mistake *mistake; /* it gains its companions */
+    struct mistake *mistake; /* damage_find adds the companions to it */
     /* An RDB file for each key's value before the mistake; NULL if only names are wanted. */
     const char *path;
 
@@ -79,9 +80,10 @@ struct damage {
     uint64_t file_bytes;
     int file_db;
     uint64_t write_count;
-    bool has_gap; /* after the mistake, so that some later writes are not seen */
+    bool has_gap; /* the history has a gap after the mistake, so some later writes are not seen */
     struct companions *companions;
-    /* The identities of the last writes to large keys that then expired; the first are sorted. */
+    /* The identities of the last writes to large keys that then expired. The first sorted_count
+     * of them are sorted. */
     uint64_t *last_writes;
     size_t last_write_count, sorted_count, last_write_capacity;
 };

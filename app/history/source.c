@@ -8,7 +8,7 @@
 #include "skein/shard.h"
 
 #define PIECE_BYTES ((size_t)256 << 10)
-/* A cluster that has a majority has elected a leader by then. */
+/* A cluster that has a majority elects a leader within this time. */
 #define ELECTION_NS UINT64_C(5000000000)
 
 static json_t *
@@ -44,8 +44,9 @@ lacks_leader(void)
     return lacks;
 }
 
-/* The node that answers this is asked for the files too. One that is cut off answers late, because
- * it waits for its marks, so a node of the majority comes first. */
+/* Sends the request for the list of files to several nodes. The node that answers first is asked
+ * for the files too. It is normally in the majority, because a node that is cut off waits for
+ * its replicas to catch up, and so answers late. */
 static bool
 send_survey(const struct api_source *source, const struct admin_request *call,
             struct manage_result *out_result)

@@ -9,14 +9,14 @@
 #include "skein/shard.h"
 
 #define RECENT_COUNT ((size_t)1 << 16)
-/* A key that similar writes change again within this time is one that the application works on. */
+/* A key that similar writes change again within this time is in routine use by the application. */
 #define REPEAT_MS 5000u
-/* The batches of one mistake are no further apart. */
+/* The longest pause between the batches of one mistake. */
 #define CHAIN_MS 2000u
 #define EDGE_MS 1000u
 #define SIMILAR_COUNT_MAX 10u
 
-/* The last write of a key. Keys share these, so it may have been forgotten. */
+/* The last write of a key. Keys share these slots, so the write may have been overwritten. */
 struct recent {
     uint64_t key_hash, time_ms, write_number;
     uint32_t family;
@@ -71,7 +71,7 @@ note_touched(void *arg, const struct kv_write *write, const struct kv_change *ch
     row_set_key(row, change->key);
 }
 
-/* It sets what the family depends on, which is the same in both replays. */
+/* Describes @write with the fields on which its family depends. They are equal in both replays. */
 static struct describing
 describe(const struct mistake_search *search, const struct kv_write *write)
 {
@@ -165,7 +165,8 @@ rate_change(void *arg, const struct kv_write *write, const struct kv_change *cha
         row->harm = harm > row->harm ? harm : row->harm;
         row->db_mask |= 1u << change->db;
     }
-    /* A lock is deleted again and again, although it is created in between. */
+    /* Keep the family across harmless writes, as when a lock is deleted and recreated
+     * repeatedly. */
     if (harm != HARM_NONE || age_ms > REPEAT_MS)
         recent->family = harm != HARM_NONE && !is_new ? describing->family : 0;
     *recent = (struct recent){
@@ -227,7 +228,8 @@ choose_write(const struct row *row, struct mistake *mistake)
     mistake->may_create = row->creates || row->is_transaction;
 }
 
-/* Without --exact, undo suspects what release 0.7.0 did, because scripts and habits rely on it. */
+/* Whether release 0.7.0 would suspect this write. Without --exact, undo suspects only those,
+ * because scripts and habits rely on that. */
 static bool
 is_plain_deletion(const struct row *row)
 {
@@ -238,8 +240,9 @@ is_plain_deletion(const struct row *row)
     return is_named && row->harm == HARM_DELETES;
 }
 
-/* Whether @later is the next batch of the same mistake. Going back to before the last of several
- * deletions would leave a part of it. A mass that hits the same keys again is another mistake. */
+/* Whether @later is the next batch of the same mistake. Batches are chained because going back
+ * only to before the last one would leave part of the mistake. A mass change that hits the same
+ * keys again is another mistake. */
 static bool
 continues(const struct mistake_search *search, const struct burst *earlier,
           const struct burst *later)
@@ -254,8 +257,8 @@ continues(const struct mistake_search *search, const struct burst *earlier,
            later->key_count - later->repeat_count >= MANY_KEYS;
 }
 
-/* The large burst at @at with its other batches: the later ones if it is given, or else the earlier
- * ones. @members, which may be NULL, gains their writes. */
+/* Joins the large burst at @at with its other batches: the later ones if the operator named the
+ * write, and otherwise the earlier ones. Their writes are added to @members, which may be NULL. */
 static struct burst
 chain(const struct survey *survey, size_t at, struct burst_members *members)
 {
@@ -320,8 +323,9 @@ find_last(const struct survey *survey)
     return survey->search->takes_any_loss && large->count > 0 ? large->count - 1 : SIZE_MAX;
 }
 
-/* An application deletes single keys all the time, so one of those must be asked for. Among several
- * small writes that match a pattern, nothing tells where the mistake began.
+/* Chooses the mistake. An application deletes single keys all the time, so a small write is
+ * chosen only if the operator selects it. If several small writes match a pattern, nothing tells
+ * where the mistake began.
  * **Returns** the burst, which has no keys if a single write or none was chosen. */
 static struct burst
 choose(const struct survey *survey, struct mistake *mistake)
@@ -343,7 +347,8 @@ choose(const struct survey *survey, struct mistake *mistake)
     return (struct burst){0};
 }
 
-/* A pause does not prove that a mistake has ended, nor its brevity that it has gone on. */
+/* Prints the batches and the similar writes for the operator to judge, because the length of a
+ * pause does not prove whether a mistake has ended. */
 static void
 print_batches(const struct survey *survey, const struct mistake *mistake,
               const struct burst *chosen)

@@ -13,7 +13,7 @@
 /* Where the commands of a batch come from. */
 struct origin {
     struct write write;
-    bool is_whole; /* nothing can be restored between them, so they share one id */
+    bool is_whole; /* no state between the commands can be restored, so they share one id */
     uint64_t salt;
 };
 
@@ -23,7 +23,7 @@ is_named(const struct kv_command *command, const char *name)
     return strcmp(command->name, name) == 0;
 }
 
-/* False for what no client has asked for, such as the pruning after a split. */
+/* Returns false for a command that no client has asked for, such as the pruning after a split. */
 static bool
 describe_internal(const struct kv_arg *argv, uint32_t argc, struct write *write)
 {
@@ -58,8 +58,8 @@ describe(const struct kv_arg *argv, uint32_t argc, struct write *write)
                                                : (struct kv_key_range){0, 0, 1};
     write->flushes = is_named(command, "flushall") || is_named(command, "flushdb");
     write->affects_all_keys = write->flushes || is_named(command, "swapdb");
-    /* A command that deletes from a string deletes its key. Only a replay knows about the others.
-     */
+    /* A command that deletes from a string deletes its key. For the other types, only a replay
+     * can tell. */
     write->deletes_keys = command->uses[0] & KV_KEY_RM ||
                           (command->uses[0] & KV_KEY_DELETE && command->group == KV_GROUP_STRING);
     return true;
@@ -148,7 +148,7 @@ scan_request(struct write_scan *scan, struct origin *origin, const struct txn_re
             pending = &scan->pending[scan->pending_count++];
             *pending = (struct pending_commands){request->id};
         }
-        if (request->step > pending->step) /* otherwise it is repeated */
+        if (request->step > pending->step) /* otherwise it is a repeated LOCK */
             wire_put_raw(&pending->commands, request->commands.data, request->commands.count);
         pending->step = request->step > pending->step ? request->step : pending->step;
     }

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* An operation by way of a node's RESP port. */
+/* Sends an operation of the management API through a node's RESP port. */
 #include <errno.h>
 #include <stdio.h>
 

@@ -105,7 +105,7 @@ run_mode(void *arg)
     return status;
 }
 
-/* The first signal ends the mode in good order. A second one ends the process. */
+/* The first signal ends the mode gracefully. A second signal ends the process. */
 static void
 watch_signals(void *arg)
 {

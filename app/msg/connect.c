@@ -151,9 +151,9 @@ tool_open(struct tool *tool)
 {
     const struct tool_options *o = &tool->options;
     bool proxy = tool->mode->run == tool_run_proxy;
-    /* These serve many peers, so none of them may hold up the others. */
+    /* A proxy or a router serves many peers, so one slow peer must not hold up the others. */
     bool serves = proxy || tool->mode->pattern == SKEIN_MSG_ROUTER;
-    /* Jobs are waited for as long as their worker is there, on closing as on sending. */
+    /* A PUSH waits as long as its worker is connected, both when sending and when closing. */
     bool patient = tool->mode->pattern == SKEIN_MSG_PUSH && o->timeout_ns == 0;
     struct skein_msg_options options = {
         .profile = o->profile ? o->profile - 1 : SKEIN_MSG_BALANCED,
@@ -218,7 +218,7 @@ tool_fail(struct tool *tool, const char *action, int code)
     return 1;
 }
 
-/* Whoever listens is a server, and waits for clients as long as it takes. */
+/* A socket that listens acts as a server, and waits for clients without a time limit. */
 static bool
 is_patient(const struct tool *tool)
 {
@@ -239,7 +239,8 @@ tool_wait_peers(struct tool *tool)
                                               tool->options.peers, deadline_ns)
                  : skein_msg_wait_peers(tool->socket, tool->options.peers, deadline_ns);
     if (rc == 0 && publishes && topic.count == 0) {
-        /* ZeroMQ subscribers may filter on the body, so a match is not certain to come. */
+        /* Wait only briefly, because ZeroMQ subscribers may filter on the body, and so never
+         * match. */
         rc = skein_msg_wait_subscribers(tool->socket, "", 0, tool->options.peers,
                                         skein_deadline_in(SUBSCRIPTION_NS));
     }
@@ -346,9 +347,9 @@ close_socket(struct tool *tool, struct skein_msg_socket *socket, int status)
     report_count(report.unsent_count, "messages left unsent", "");
     if (tool->back)
         report_count(report.unread_count, "messages that were not forwarded", "");
-    else if (tool->mode->pattern != SKEIN_MSG_SUB) /* which may stop listening at any time */
+    else if (tool->mode->pattern != SKEIN_MSG_SUB) /* a subscriber may stop listening at any time */
         report_count(report.unread_count, "messages that arrived but were discarded unread", "");
-    /* A PAIR or DEALER that has had no answer knows no more than a PUSH does. */
+    /* A PAIR or DEALER that got no answer cannot tell whether its messages arrived, like a PUSH. */
     bool unanswered = stats->traffic.received_count == 0 && tool->mode->run == tool_run_both &&
                       tool->mode->pattern != SKEIN_MSG_BUS;
     uint64_t doubtful_count = pushes || unanswered ? stats->unconfirmed_count : 0;

@@ -53,7 +53,7 @@ parse_mode(const struct flags_row *row, const char *text, void *field, char out_
     return 0;
 }
 
-/* To the library, 0 means the default. */
+/* The flag's 0 means never, but the library takes 0 for its default. */
 static int
 parse_heartbeat(const struct flags_row *row, const char *text, void *field, char out_why[256])
 {
@@ -63,7 +63,8 @@ parse_heartbeat(const struct flags_row *row, const char *text, void *field, char
     return rc;
 }
 
-/* SKEIN_DATA, SKEIN_LISTEN and others mean something else to other commands. */
+/* The variables get the prefix "msg-", because SKEIN_DATA, SKEIN_LISTEN and others mean
+ * something else to other commands. */
 #define ROW(flag, value, fallback, help, parse, member, ...)                          \
     {                                                                                 \
         flag, value, fallback, help, parse, FLAGS_FIELD(struct tool_options, member), \

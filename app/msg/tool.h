@@ -74,7 +74,7 @@ struct tool {
     struct skein_task task;   /* runs the mode */
     struct skein_scope scope; /* of that task and of the fibers that accompany it */
     bool had_peer, refused, interrupted;
-    char last_failure[SKEIN_MSG_WHY_BYTES]; /* that was reported */
+    char last_failure[SKEIN_MSG_WHY_BYTES]; /* the last failure that was reported */
     int last_error;
     uint64_t quiet_until_ns;
 
@@ -117,8 +117,8 @@ int tool_wait_peers(struct tool *tool);
 /* tool_send - send all @count messages, however slow the peers are. **Returns** 0 or an error. */
 int tool_send(struct tool *tool, const struct skein_msg *messages, size_t count);
 
-/* tool_flush - wait until everything was written, as patiently as tool_send. **Returns** 0 or an
- * exit status. */
+/* tool_flush - wait until everything was written, with the same timeouts as tool_send.
+ * **Returns** 0 or an exit status. */
 int tool_flush(struct tool *tool);
 
 /* tool_has_peer - whether any peer is connected. */
@@ -133,7 +133,8 @@ struct skein_bytes tool_topic(const struct tool *tool);
  * **Returns** 0 or an exit status. */
 int tool_secure(struct tool *tool);
 
-/* tool_transport_options - for an endpoint at @url; NULL if its transport does not encrypt. */
+/* tool_transport_options - the options for an endpoint at @url, or NULL if its transport does
+ * not encrypt. */
 const void *tool_transport_options(const struct tool *tool, const char *url);
 
 /* ---- metrics.c ---- */

@@ -132,7 +132,7 @@ parse_keys(struct key_list *list, const char *path, const char *text, size_t byt
     return true;
 }
 
-/* After a failure the previous keys still count. */
+/* After a failure the previous keys stay in force. */
 static bool
 load_keys(struct relay_command *relay, char out_why[WHY_BYTES])
 {

@@ -18,14 +18,14 @@
 /* What a batch adds to a command, and to each of its arguments. */
 #define BATCH_FRAME_BYTES 21u
 #define ARGUMENT_FRAME_BYTES 4u
-/* What a table in memory spends on a key beside its bytes: at least, and as MEMORY USAGE counts. */
+/* A key's overhead in a table in memory: the minimum, and the figure that MEMORY USAGE uses. */
 #define ROW_BYTES_MIN 24u
 #define ROW_BYTES 48u
 /* A node frees deleted keys in the background, so it is asked again while its memory falls. */
 #define FREEING_PAUSE_NS (400 * MS_NS)
 #define SHOWN_BYTES_MAX 60u
 
-/* The lowest of any node that answers. */
+/* Each limit is the lowest that any node reports. */
 struct room {
     uint64_t key_bytes, value_bytes, command_bytes, memory_bytes;
     uint64_t evicting_bytes; /* the limit of a store that evicts */
@@ -39,7 +39,7 @@ struct fitting {
     uint64_t memory_bytes;                  /* of the keys so far */
     uint64_t argument_bytes, command_bytes; /* the longest for the current key */
     struct wire_writer name;
-    struct snapshot_need *need; /* if the cluster had none of them */
+    struct snapshot_need *need; /* assuming that the cluster has none of the keys */
     uint64_t db_mask;           /* of the keys so far */
     char why[512];
 };
@@ -74,7 +74,7 @@ take_limits(struct room *room, struct bytes info)
     lower(&room->command_bytes, nodes_number(info, "command_bytes_max"));
     if (evicts(info))
         lower(&room->evicting_bytes, memory_limit(info));
-    else if (!nodes_number(info, "partition_epoch")) /* otherwise it holds only some keys */
+    else if (!nodes_number(info, "partition_epoch")) /* a partitioned node has fewer keys */
         lower(&room->memory_bytes, memory_limit(info));
 }
 
@@ -117,7 +117,7 @@ measure_key(struct fitting *fitting, struct keyspace *keys, struct kv_arg key)
     struct keyspace_entry entry = {0};
     fitting->argument_bytes = fitting->command_bytes = 0;
     bool is_small = kv_commands_of_small(keys, key, &fitting->sink);
-    /* The argument of RESTORE holds all elements, so a long one proves nothing. */
+    /* The argument of RESTORE holds all elements, so if it is too long, measure them one by one. */
     if (!is_small || fitting->argument_bytes > fitting->room.value_bytes) {
         uint64_t command_bytes = fitting->command_bytes;
         fitting->argument_bytes = 0;
@@ -287,8 +287,9 @@ await_space(const struct snapshot_load *load, uint32_t at, struct node_memory no
     return -SKEIN_ETOOBIG;
 }
 
-/* A load that ran out of memory halfway would leave the store full, and its clients unable to
- * write. Only if the keys might not fit does it look up which of them the cluster has. */
+/* Checks that the keys fit, because a load that ran out of memory halfway would leave the store
+ * full, and its clients unable to write. It looks up which keys the cluster already has only if
+ * they might not fit otherwise. */
 static int
 check_memory(const struct snapshot_load *load, const struct node_memory *nodes,
              struct snapshot_need *need, char out_why[512])

@@ -12,7 +12,7 @@
 /* SET key value NX PXAT time, or RESTORE key time payload REPLACE ABSTTL. */
 #define ARGUMENT_COUNT_MAX 6
 #define NX_POSITION 3u
-#define NO_KEY (-2) /* of PEXPIRETIME */
+#define NO_KEY (-2) /* the reply of PEXPIRETIME for an absent key */
 
 enum key_state {
     KEY_ABSENT,
@@ -22,10 +22,10 @@ enum key_state {
     /* Only with a guard. */
     KEY_REMOVED,     /* absent, after a client's write that followed the mistake */
     KEY_WRONG,       /* as the mistake left it */
-    KEY_WRONG_EXPIRY /* likewise, but its value is right */
+    KEY_WRONG_EXPIRY /* it has the mistake's expiry, but its value is right */
 };
 
-/* A key with the command that adds it. Of a large key, that has only the name. */
+/* A key with the command that adds it. For a large key, the command holds only the name. */
 struct merge_key {
     size_t offset; /* in merge->text */
     uint32_t argument_bytes[ARGUMENT_COUNT_MAX];
@@ -92,7 +92,7 @@ tally(struct merge *merge, const struct merge_key *key)
 
 /* ---- looking up ---- */
 
-/* The next command in the pipeline concerns the key of that number. */
+/* Records that the next command in the pipeline concerns the key with index @number. */
 static void
 note_asked(struct merge *merge, uint32_t number)
 {
@@ -166,7 +166,7 @@ on_value(struct pipeline *pipeline, uint32_t index, const struct kv_reply *reply
     key->state = is_equal ? KEY_IDENTICAL : KEY_PRESENT;
     if (reply->type == KV_REPLY_NULL)
         key->state = state_of_absent(merge_of(pipeline), key);
-    /* It has another type, or is too large to be dumped. */
+    /* These errors are no failure: the key has another type, or is too large to be dumped. */
     return pipeline_has_code(reply, "WRONGTYPE ") || pipeline_has_code(reply, "ERR ") ||
            pipeline_has_code(reply, "OOM ");
 }
@@ -202,7 +202,8 @@ find_wrong_values(struct merge *merge)
         if ((key->state != KEY_PRESENT && key->state != KEY_SAME_EXPIRY) ||
             key->guard.is_superseded || key->guard.left.type == KV_NONE)
             continue;
-        if (key->guard.left.is_length) { /* nothing would show a later write of the same length */
+        /* If only the wrong value's length is known, a later write might not show. */
+        if (key->guard.left.is_length) {
             key->state = KEY_SAME_EXPIRY;
             continue;
         }
@@ -246,7 +247,8 @@ on_usage(struct pipeline *pipeline, uint32_t index, const struct kv_reply *reply
     return false;
 }
 
-/* A key frees the value that it replaces, and a large one what an interrupted load has left. */
+/* Adds the memory that the keys need. A key frees the value that it replaces, and a large key
+ * also frees the staging key that an interrupted load has left. */
 static void
 measure(struct merge *merge)
 {
@@ -278,7 +280,7 @@ on_written(struct pipeline *pipeline, uint32_t index, const struct kv_reply *rep
     key->is_due = is_guarded && reply->integer == GUARDED_ABSENT;
     if (key->is_due) /* its wrong expiry has just passed, or it was removed */
         key->state = state_of_absent(merge_of(pipeline), key);
-    /* A client was faster, unless this is a repetition that has met its own write. */
+    /* A client wrote the key first, unless this is a retry that has met its own earlier write. */
     if ((exists || (is_guarded && reply->integer == GUARDED_DIFFERS)) && pipeline->give_up_ns == 0)
         key->state = KEY_PRESENT;
     return exists;
@@ -333,7 +335,7 @@ write_due_keys(struct merge *merge)
     run_batch(merge, on_written);
 }
 
-/* Everything but the value of a large key. */
+/* Looks up and writes the waiting keys, except for the value of a large key. */
 static void
 settle_keys(struct merge *merge)
 {
@@ -377,7 +379,7 @@ hold_command(struct kv_command_sink *sink, const struct kv_arg *argv, uint32_t a
     return true;
 }
 
-/* It is the only key that waits, and its value is not compared. */
+/* Merges a large key, which is the only waiting key. Its value is not compared. */
 static void
 merge_large(struct merge *merge, struct keyspace *keys, struct kv_arg name)
 {
@@ -391,7 +393,7 @@ merge_large(struct merge *merge, struct keyspace *keys, struct kv_arg name)
         enum guarded_reply outcome = staging_write(&merge->pipeline, merge->load, &staged);
         if (outcome != GUARDED_DONE)
             key->state = outcome == GUARDED_ABSENT ? KEY_REMOVED : KEY_PRESENT;
-    } else if (merge->writes) { /* an interrupted load may have left it */
+    } else if (merge->writes) { /* an interrupted load may have left a staging key */
         pipeline_add(&merge->pipeline,
                      (struct kv_arg[]){PIPELINE_WORD("DEL"), staging_name(merge->name, text)}, 2);
         run_batch(merge, NULL);

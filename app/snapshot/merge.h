@@ -13,7 +13,7 @@
  *
  * - A key appears whole or not at all. A large one is staged (staging.h).
  * - Unless all keys are replaced, each write is conditional, so a client's write after the look-up
- *   stays.
+ *   is not overwritten.
  */
 
 struct merge_key;
@@ -26,7 +26,7 @@ struct merge {
     struct snapshot_changes changes;
 
     struct kv_command_sink sink;
-    struct kv_arg name; /* in the cluster, of the key that is being read */
+    struct kv_arg name; /* the name in the cluster of the key that is being read */
     struct wire_writer name_room;
     struct merge_key *keys; /* those that wait for the look-up, all of one database */
     size_t key_count, key_capacity;

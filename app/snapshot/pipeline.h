@@ -32,7 +32,7 @@ struct pipeline {
     struct wire_writer batch; /* in RESP: for each command u32 bytes, and the bytes */
     uint32_t command_count;
     struct link_window window;
-    bool asks; /* the cluster redirects its clients, unless each command follows ASKING */
+    bool asks; /* the cluster redirects its clients, so each command is preceded by ASKING */
 };
 
 void pipeline_init(struct pipeline *pipeline, const struct nodes *nodes, uint64_t timeout_ns);
@@ -40,7 +40,7 @@ void pipeline_deinit(struct pipeline *pipeline);
 
 /* pipeline_add - append a copy of a command to the batch. */
 void pipeline_add(struct pipeline *pipeline, const struct kv_arg *argv, uint32_t argc);
-/* pipeline_would_fill - whether so many commands with so many bytes are enough for a batch. */
+/* pipeline_would_fill - whether @command_count commands of @bytes in all fill a batch. */
 bool pipeline_would_fill(const struct pipeline *pipeline, size_t command_count, size_t bytes);
 /* pipeline_flush - send and empty the batch. It sends nothing after a failure. Suspends.
  * **Returns** the sum of the integer replies. */

@@ -32,7 +32,8 @@ int snapshot_check_rdb(const char *path, uint32_t group_count,
 void snapshot_list_left_out(void *unused, const struct rdb_module_data *data);
 void snapshot_print_rdb(const struct kv_import *import, bool json);
 
-/* snapshot_open_scratch - tables in $TMPDIR without a name, which so cannot outlive the process. */
+/* snapshot_open_scratch - open tables in unlinked files in $TMPDIR, which therefore cannot
+ * outlive the process. */
 int snapshot_open_scratch(struct kv_scratch *scratch, uint32_t count,
                           char out_why[512]) SKEIN_MUST_CHECK;
 
@@ -44,7 +45,7 @@ int snapshot_import_rdb(const struct backup_restore *target, uint32_t group_coun
 
 /* What a load does about a key that the cluster has. */
 enum snapshot_existing {
-    SNAPSHOT_REFUSE, /* the cluster must be empty, or with a selection have no other value for it */
+    SNAPSHOT_REFUSE, /* the cluster must be empty, or with a selection have no different values */
     SNAPSHOT_KEEP,
     SNAPSHOT_REPLACE,
     SNAPSHOT_GUARDED /* it replaces only what a mistake has left, as the key's guard describes it */
@@ -52,9 +53,10 @@ enum snapshot_existing {
 
 /* What the history says about a key that a mistake has changed. */
 struct snapshot_guard {
-    bool is_superseded;   /* a client has written it since, so it stays as it is, even if absent */
-    bool has_only_expiry; /* its value is right, for as long as it has the expiry in `left` */
-    struct kv_probe left; /* by the mistake */
+    bool is_superseded; /* a client has written it since, so it stays as it is, even if absent */
+    /* Only its expiry is wrong, provided that it still has the expiry in `left`. */
+    bool has_only_expiry;
+    struct kv_probe left; /* the state that the mistake left */
 };
 
 /* Why a key that was not written is not, or may not be, what the file has. */
@@ -63,7 +65,7 @@ enum snapshot_kept { SNAPSHOT_DIFFERENT, SNAPSHOT_UNCOMPARED, SNAPSHOT_REMOVED }
 /* The memory that a load adds to the cluster. */
 struct snapshot_need {
     int64_t slot_bytes[KV_SLOT_COUNT];
-    uint64_t staging_bytes; /* beyond that, while a large key exists twice */
+    uint64_t staging_bytes; /* extra memory while a large key exists twice */
 };
 
 struct snapshot_load {
@@ -72,21 +74,23 @@ struct snapshot_load {
     uint64_t timeout_ns;
     enum snapshot_existing existing;
     const struct backup_progress *progress;
-    const struct rdb_module_skipper *skipper; /* may be NULL; it is told only while loading */
-    /* The selection. With one, functions are not loaded. */
+    const struct rdb_module_skipper *skipper; /* may be NULL; it is called only in the last pass */
+    /* The selection of keys. If there is one, functions are not loaded. */
     const char *pattern; /* NULL: any key */
     bool has_db;
     uint8_t db;
-    /* Where the keys go instead. This counts as a selection. */
+    /* Another name or database for the keys. Either counts as a selection. */
     const char *prefix; /* may be NULL */
     bool has_target_db;
     uint8_t target_db;
     bool is_dry_run;
-    /* Is told each key that is not written because the cluster has one; may be NULL. */
+    /* Called for each key that is not written because the cluster has it. May be NULL. */
     void (*on_kept)(uint8_t db, struct kv_arg key);
 
     /* For an undo. The functions may be NULL, and may suspend. */
-    bool signs; /* kv_command_is_signed. The caller then also says how to repeat a failed load. */
+    /* Sign the commands (kv_command_is_signed). The caller then explains how to repeat a failed
+     * load. */
+    bool signs;
     /* False leaves out the value that ends at @offset in the file. */
     bool (*guard)(void *arg, uint8_t db, struct kv_arg key, size_t offset,
                   struct snapshot_guard *out_guard);
@@ -109,7 +113,7 @@ struct snapshot_changes {
 /* snapshot_looks_up - whether @load compares with the cluster (merge.h), and counts changes. */
 bool snapshot_looks_up(const struct snapshot_load *load);
 bool snapshot_selects(const struct snapshot_load *load, uint8_t db, struct kv_arg key);
-/* snapshot_name_of - what @key is called in the cluster. It may lie in @room. */
+/* snapshot_name_of - the name of @key in the cluster. The result may point into @room. */
 struct kv_arg snapshot_name_of(const struct snapshot_load *load, struct kv_arg key,
                                struct wire_writer *room);
 /* snapshot_scan - show @visitor the content of any backup of the store. Close @import in either

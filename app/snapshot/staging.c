@@ -5,7 +5,7 @@
  * - The tool dies. So the unfinished key has a short expiry, its lease, which the tool renews.
  * - The key is evicted or expires, and the next command creates it again without its beginning.
  *   That key has no expiry, and a renewal never gives it one. So a renewal that succeeds proves
- *   that nothing is missing. After the last one no command creates the key, so the rename finds
+ *   that nothing is missing. After the last renewal no command creates the key, so the rename finds
  *   either all of it or nothing.
  */
 #include "app/snapshot/staging.h"
@@ -47,8 +47,8 @@ snapshot_is_staging(struct kv_arg name)
            memcmp(name.data, staging_prefix, sizeof staging_prefix - 1) == 0;
 }
 
-/* It is in the key's slot, so that renaming moves nothing between partitions. It depends only on
- * the key, so that the next load removes what an interrupted one has left. */
+/* The name is in the key's slot, so that renaming moves nothing between partitions. It depends
+ * only on the key, so that the next load removes what an interrupted load has left. */
 struct kv_arg
 staging_name(struct kv_arg name, char out[STAGING_NAME_BYTES])
 {
@@ -113,8 +113,10 @@ struct building {
     int64_t outcome; /* of the rename, as enum guarded_reply */
 };
 
-/* A lease may have been too short for a slow link or an election. Or it may have made the key the
- * first victim of volatile-ttl; a store that evicts removes a leftover anyway when it needs to. */
+/* The lease grows each time the key is lost, because it may have been too short for a slow link
+ * or an election. In a store that evicts, a short lease also makes the key the first victim of
+ * volatile-ttl, so it becomes very long there. Such a store evicts a leftover key when it needs
+ * to. */
 static uint64_t
 lease_ms_of(const struct snapshot_load *load, unsigned loss_count)
 {
@@ -140,7 +142,7 @@ on_built(struct pipeline *pipeline, uint32_t index, const struct kv_reply *reply
     struct building *building = pipeline->reply_arg;
     if (index + 1 == pipeline->command_count)
         building->is_lost |= reply->type == KV_REPLY_INTEGER && reply->integer == 0;
-    /* Some commands of a stream fail if it is gone. Whether it is shows at the batch's end. */
+    /* Some stream commands fail if the key is gone. The batch's last reply shows whether it is. */
     if (reply->type != KV_REPLY_ERROR || building->whole.type != KV_STREAM ||
         !(pipeline_has_code(reply, "ERR ") || pipeline_has_code(reply, "NOGROUP ")))
         return false;
@@ -194,8 +196,8 @@ build(struct building *building)
     } while (pipeline_tries_again(pipeline));
     pipeline->repeatable = true;
     pipeline->give_up_ns = 0;
-    /* Another load of the same key would use the same name. Fields that expire change the length.
-     */
+    /* Check the length, because a concurrent load of this key would use the same staging name.
+     * The check is skipped if fields expire, which changes the length. */
     if (pipeline->failure || building->is_lost || building->has_expiring_fields)
         return;
     const struct kv_probe length = {building->whole.type, .is_length = true};
@@ -240,7 +242,7 @@ rename_staged(struct building *building, const struct kv_probe *probe, bool repl
     pipeline->on_reply = NULL;
 }
 
-/* A deletion is accepted also by a store that is full. If no node answers, the lease ends. */
+/* Even a full store accepts a deletion. If no node answers, the key expires with its lease. */
 static void
 remove_staged(struct building *building)
 {
@@ -271,7 +273,8 @@ attempt(struct building *building)
     if (building->outcome == GUARDED_ABSENT && !building->pipeline->failure &&
         staging_has_expired(key->probe))
         rename_staged(building, NULL, false);
-    /* A repetition of the rename finds no such key too, so the next attempt may meet this one. */
+    /* A repeated rename finds no staging key either, so the next attempt may meet the key that
+     * this attempt wrote. A key that has expired does not count as lost. */
     if (staging_has_expired(&building->whole))
         building->is_lost = false;
 }
@@ -292,7 +295,8 @@ staging_write(struct pipeline *pipeline, const struct snapshot_load *load,
     building.has_expiring_fields = entry.field_expiry_ms != 0;
     kv_keyspace_entry_deinit(&entry);
     pipeline_flush(pipeline);
-    if (pipeline->failure || building.whole.type == KV_NONE) /* the reader reports the latter */
+    /* If the key cannot be read from the file, the reader reports that. */
+    if (pipeline->failure || building.whole.type == KV_NONE)
         return GUARDED_DONE;
     pipeline->reply_arg = &building;
     unsigned loss_count = 0;

@@ -9,7 +9,7 @@
 
 #define STAGING_NAME_BYTES 64
 
-/* staging_name - under which @name is built. It lies in @out. */
+/* staging_name - the name under which the key @name is built. The result points into @out. */
 struct kv_arg staging_name(struct kv_arg name, char out[STAGING_NAME_BYTES]);
 
 /* The replies to a guarded command. */
@@ -33,7 +33,8 @@ struct staged_key {
 };
 
 /* staging_write - write a large key, whole or not at all. Suspends, and leaves a failure in
- * @pipeline. **Returns** GUARDED_DONE unless the cluster's own key, or its absence, has stayed. */
+ * @pipeline. **Returns** GUARDED_DONE, unless the key was left as the cluster had it, present or
+ * absent. */
 enum guarded_reply staging_write(struct pipeline *pipeline, const struct snapshot_load *load,
                                  const struct staged_key *key);
 
