@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* What every call passes through. */
+/* The steps that are common to all calls. */
 #include "etcd/api/handlers.h"
 #include "etcd/api/token.h"
 #include "skein/timer.h"
@@ -26,7 +26,7 @@ identify(struct etcd_call *call, struct etcd_arena *arena)
     enum etcd_error error = etcd_server_store(call->server, ETCD_ANY_AGE, &store);
     if (error || etcd_token_verify(store, call->token, arena, &call->user))
         return error;
-    /* This node may lack the secret yet. */
+    /* This node may not have the token's signing secret yet, so catch up and try again. */
     error = etcd_server_store(call->server, ETCD_LINEARIZABLE, &store);
     if (!error && !etcd_token_verify(store, call->token, arena, &call->user))
         call->user = (struct etcd_user){etcd_text("?"), .password_revision = -1};
@@ -176,7 +176,7 @@ enum etcd_error
 etcd_call_write(struct etcd_call *call, enum etcd_command kind, const ProtobufCMessage *message,
                 struct etcd_reply *out_reply)
 {
-    /* `apply` decides, but a stranger's requests should not even fill the log. */
+    /* `apply` makes the decision, but unauthenticated requests should not even reach the log. */
     if (call->server->meta->auth_enabled &&
         (call->user.name.count == 0 || call->user.password_revision < 0)) {
         struct etcd_store *store;
@@ -208,7 +208,8 @@ etcd_call_write_and_respond(struct etcd_call *call, const ProtobufCMessage *mess
     struct etcd_reply reply;
     struct etcd_store *store;
     enum etcd_error error = etcd_call_write(call, call->method->command, message, &reply);
-    /* These take no revision, by which later local reads could tell that they have to wait. */
+    /* Catch up now, because admin commands get no revision for which later local reads could
+     * wait. */
     if (!error && etcd_command_needs_admin(call->method->command))
         (void)etcd_server_store(call->server, ETCD_LINEARIZABLE, &store);
     if (!error)

@@ -18,7 +18,7 @@ struct etcd_server;
 
 struct etcd_method {
     const char *grpc_path; /* "/etcdserverpb.KV/Range" */
-    const char *json_path; /* behind "/v3/": "kv/range" */
+    const char *json_path; /* the part after "/v3/": "kv/range" */
     const ProtobufCMessageDescriptor *request_type, *response_type;
     /* For etcd_call_run. @request is decoded, or NULL if the client streams. */
     enum etcd_error (*handle)(struct etcd_call *call, void *request);
@@ -41,7 +41,7 @@ struct etcd_transport {
     int (*send)(struct etcd_call *call, struct etcd_span piece, size_t remaining_bytes);
 };
 
-/* The transport fills the first part. */
+/* The transport sets the fields up to `requires_leader`. */
 struct etcd_call {
     const struct etcd_transport *transport;
     struct etcd_server *server;
@@ -50,7 +50,7 @@ struct etcd_call {
     const char *token;            /* the metadata `token` or `authorization`, or NULL */
     const char *certificate_name; /* the common name of a verified client certificate, or NULL */
     bool requires_leader;         /* the metadata `hasleader` is "true" */
-    bool awaits_changes;          /* of this node's own state, as a watch does */
+    bool awaits_changes; /* it waits for this node's own state to change, as a watch does */
 
     struct etcd_user user;
     const void *message;    /* the decoded request, unless the client streams */

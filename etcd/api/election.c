@@ -14,7 +14,7 @@
 #include "etcd/state/history.h"
 #include "skein/group.h"
 
-/* Of the lease of a candidate that brings none. */
+/* The TTL of the lease that is granted to a candidate without one. */
 #define DEFAULT_TTL_S 60
 
 enum { TXN_SUCCEEDED = 2, LEADER_KV = 2 };
@@ -22,7 +22,7 @@ enum { TXN_SUCCEEDED = 2, LEADER_KV = 2 };
 struct waiter {
     struct etcd_subscriber subscriber; /* first, for on_wake */
     struct skein_waitq *queue;
-    int64_t revision; /* that woke it */
+    int64_t revision; /* the revision that woke it */
 };
 
 struct contest {
@@ -127,7 +127,7 @@ grant_lease(struct etcd_call *call, int64_t *out_id)
     return error;
 }
 
-/* Creates the caller's key. One that exists keeps its place, and gets @value. */
+/* Creates the caller's key. An existing key keeps its position in the queue, and gets @value. */
 static enum etcd_error
 enter(struct etcd_call *call, struct contest *contest, ProtobufCBinaryData value)
 {
@@ -311,7 +311,8 @@ etcd_handle_resign(struct etcd_call *call, void *message)
                                                       : etcd_call_respond(call, revision, NULL);
 }
 
-/* Sends the leader's pair as of @revision, unless it is @sent, which is then updated. */
+/* Sends the leader's key and value as of @revision, unless @sent shows that they were already
+ * sent. Updates @sent. */
 static enum etcd_error
 send_leader(struct etcd_call *call, struct etcd_store *store, struct etcd_keys keys,
             int64_t revision, struct etcd_position *sent)

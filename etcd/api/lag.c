@@ -9,10 +9,11 @@
 #include "skein/log.h"
 
 #define PAUSE_NS (2000 * MS_NS)
-/* In peer timeouts: a barrier outlasts an election, and a query has time for its detour. */
+/* These are multiples of the peer timeout. A barrier must outlast an election, and a query needs
+ * time for a detour. */
 #define BARRIER_TIMEOUTS 5u
 #define ANSWER_TIMEOUTS 2u
-/* A leader may have been elected just after the first barrier has failed. */
+/* One failure is not enough, because a leader may have been elected just after it. */
 #define FAILURES_MIN 2u
 
 /* The query is empty, and takes a detour if the leader cannot be reached directly. */

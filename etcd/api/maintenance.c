@@ -81,7 +81,7 @@ etcd_handle_alarm(struct etcd_call *call, void *message)
         return error;
     struct etcd_buffer *out = etcd_call_begin(call, store->meta.revision);
     bool wants_all = request->alarm == ETCDSERVERPB__ALARM_TYPE__NONE;
-    /* A full quota is the cluster's, and is reported under the leader's id. */
+    /* A full quota concerns the whole cluster, and is reported under the leader's id. */
     skein_node_status(call->server->node, &status);
     if ((store->meta.wanted_bytes > 0 || call->server->memory.is_full) &&
         (wants_all || request->alarm == ETCDSERVERPB__ALARM_TYPE__NOSPACE))
@@ -97,8 +97,8 @@ etcd_handle_alarm(struct etcd_call *call, void *message)
     return error ? error : etcd_call_send(call, 0);
 }
 
-/* Nothing needs to be moved. A script that then reads the size should see the compaction's effect.
- */
+/* There is nothing to defragment. This only waits for the sweep, so that a script that then
+ * reads the size sees the effect of its compaction. */
 enum etcd_error
 etcd_handle_defragment(struct etcd_call *call, void *message)
 {

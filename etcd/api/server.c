@@ -5,7 +5,7 @@
 
 #include "etcd/proto/maintenance.pb-c.h"
 
-/* What gRPC reads beyond the limit of a request, so that such a request gets etcd's error. */
+/* gRPC reads this far beyond the request limit, so that an oversized request gets etcd's error. */
 #define REQUEST_SLACK_BYTES ((size_t)512 << 10)
 #define WATCH_BYTES_MAX (UINT64_C(512) << 20)
 #define INDEX_BYTES_MAX (UINT64_C(128) << 20)

@@ -12,12 +12,12 @@
 #include "skein/node.h"
 #include "skein/sync.h"
 
-/* What the calls of one node share, and their way to the replicated state. */
+/* The state that the calls of one node share, and their access to the replicated state. */
 
 struct etcd_limits {
-    uint64_t quota_bytes, history_bytes; /* the leader's count */
+    uint64_t quota_bytes, history_bytes; /* the leader's values apply */
     uint64_t request_bytes, txn_op_count;
-    uint64_t progress_ns, token_ns; /* the second may be SKEIN_NEVER */
+    uint64_t progress_ns, token_ns; /* token_ns may be SKEIN_NEVER */
 };
 
 struct etcd_server {
@@ -27,8 +27,8 @@ struct etcd_server {
     struct skein_scope scope;
     const struct etcd_meta *meta; /* for reports; zeros until the store was first read */
     int64_t answered_revision;    /* the newest in a reply to this node's writes */
-    bool is_leaderless;           /* for so long that streams with `hasleader` end */
-    bool is_left_behind;          /* so calls that wait for its own state end (lag.c) */
+    bool is_leaderless; /* there has been no leader for so long that streams with `hasleader` end */
+    bool is_left_behind; /* calls that wait for this node's state then end (lag.c) */
     bool is_ready, is_stopping;
     bool is_leaving; /* its removal is planned, so it is not offered to clients */
     struct etcd_memory memory;
@@ -40,10 +40,11 @@ struct etcd_server {
     uint64_t call_count, failed_count, watch_count, event_count;
 };
 
-/* etcd_server_start - @memory_bytes_max is the process's limit, or 0. */
+/* etcd_server_start - start the server. @memory_bytes_max is the process's limit, or 0. */
 int etcd_server_start(struct etcd_server *server, struct skein_node *node,
                       const struct etcd_limits *limits, uint64_t memory_bytes_max, bool has_tls);
-/* etcd_server_stop - after all calls have ended, which streams do once `is_stopping` is set. */
+/* etcd_server_stop - call this after all calls have ended. Streams end once `is_stopping` is
+ * set. */
 void etcd_server_stop(struct etcd_server *server);
 
 /* etcd_error_of - translate the result of a call on the node. */
@@ -66,7 +67,7 @@ enum etcd_error etcd_server_store(struct etcd_server *server, enum etcd_freshnes
 struct etcd_reply {
     int64_t revision;
     struct etcd_span fields;  /* the response without its header */
-    struct skein_bytes bytes; /* release them, whatever the result */
+    struct skein_bytes bytes; /* the caller releases these, whatever the result */
 };
 
 /* etcd_server_write - replicate @command, from etcd_command_begin, and free it. */

@@ -12,21 +12,21 @@
 
 #define POLL_NS (100 * MS_NS)
 #define CLOCK_STEP_MS_MIN 200
-/* History is freed between one and two of these after its compaction. */
+/* History is freed between one and two such periods after its compaction. */
 #define SETTLE_NS (2000 * MS_NS)
 #define LEADERLESS_TIMEOUTS 3u
-/* The index is freed between one and two of these after its last use. */
+/* The index is freed between one and two such periods after its last use. */
 #define INDEX_IDLE_NS (10000 * MS_NS)
 #define SWEEP_COUNT_MIN 2000
 #define SWEEP_COUNT_MAX 100000
 
 struct ticker {
     struct etcd_server *server;
-    int64_t clock_ms;                 /* this reading of the lease clock ... */
-    uint64_t counted_ns;              /* ... includes no time after this */
+    int64_t clock_ms;                 /* a reading of the lease clock */
+    uint64_t counted_ns;              /* the time up to which that reading has counted */
     struct etcd_meta recent, settled; /* samples, of which `settled` is SETTLE_NS old at least */
     uint64_t sampled_ns;
-    int64_t change_count; /* at the last look */
+    int64_t change_count; /* at the previous step */
     uint64_t led_ns;      /* when a leader was last known */
     uint64_t index_use_count, index_look_ns;
 };
@@ -98,7 +98,7 @@ plan_relief(struct ticker *ticker, struct etcd_store *store, Skeinetcd__Tick *ti
     return tick->floor > 0;
 }
 
-/* Returns whether a tick was applied, so that more work may wait. */
+/* Returns whether a tick was applied, in which case more work may be waiting. */
 static bool
 step(struct ticker *ticker, bool leads)
 {
@@ -139,7 +139,7 @@ free_caches(struct ticker *ticker)
     ticker->index_look_ns = skein_now_ns();
 }
 
-/* A node that replays its log passes through the terms of earlier leaders. */
+/* Count only when ready, because a node that replays its log passes through old terms. */
 static void
 count_leaders(struct etcd_server *server, uint64_t term)
 {

@@ -24,7 +24,7 @@ struct watch {
     TAILQ_ENTRY(watch) link;
     int64_t id;
     int64_t start, next; /* revisions; `start` is as it was asked for */
-    int64_t compacted;   /* when it was created */
+    int64_t compacted;   /* the compacted revision when the watch was created */
     int64_t auth_epoch;  /* at which its permission was last checked */
     unsigned flags;      /* enum etcd_slice_flag */
     bool fragments, wants_progress;
@@ -166,7 +166,7 @@ oldest_start(const struct etcd_meta *meta)
 static enum etcd_error
 send_fragments(struct stream *stream, int64_t id, int64_t revision, struct etcd_span events)
 {
-    /* The slice does not outlast a send. */
+    /* Copy the events, because the slice may be freed while a send suspends. */
     struct etcd_buffer copy = {.pool = &stream->server->memory.pool};
     etcd_put_raw(&copy, events.data, events.count);
     struct etcd_span rest = etcd_buffer_span(&copy);
@@ -255,7 +255,7 @@ slice_flags(const struct watch *watch, const struct etcd_meta *meta)
     return watch->flags;
 }
 
-/* Sends one slice, up to @ceiling at most, and puts the watch to sleep or to the queue's end. */
+/* Sends one slice, up to @ceiling, and then puts the watch to sleep or at the end of the queue. */
 static enum etcd_error
 serve(struct stream *stream, struct watch *watch, int64_t ceiling)
 {
@@ -308,7 +308,7 @@ serve_round(struct stream *stream, int64_t ceiling)
     enum etcd_error error = ETCD_OK;
     for (size_t count = stream->ready_count; count > 0 && !error; count--) {
         error = serve(stream, TAILQ_FIRST(&stream->ready), ceiling);
-        /* A slow client holds its stream up in the same way. */
+        /* This simulates a slow client, which holds up its stream in the same way. */
         if (SKEIN_BUGGIFY("watch.send_is_slow"))
             (void)!skein_sleep(skein_deadline_in(skein_random() % (100 * MS_NS)));
         if (skein_should_yield())
@@ -340,7 +340,7 @@ answer_progress(struct stream *stream)
         if ((error = serve_round(stream, revision)) || (error = etcd_call_check(stream->call)))
             return error;
     }
-    /* A client resumes from the reported revision, which would take a later watch back in time. */
+    /* Report nothing if a watch starts later, because its client would resume from too early. */
     for (size_t i = 0; i < stream->watch_count; i++)
         if (watches_of(stream)[i]->start > revision)
             return ETCD_OK;
@@ -400,8 +400,8 @@ unused_id(struct stream *stream)
     return stream->next_id++;
 }
 
-/* A watch from now should not get a write that another node has just answered. etcd promises
- * nothing of the kind and needs no leader for a watch, so a failure is ignored. */
+/* A watch that starts now should not get a write that another node has just answered. This is
+ * best effort, because etcd does not promise it and needs no leader for a watch. */
 static void
 try_to_catch_up(struct etcd_server *server)
 {

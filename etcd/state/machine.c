@@ -110,7 +110,7 @@ etcd_command_apply(struct etcd_store *store, struct etcd_span command, int64_t t
         error = etcd_decode(&context.arena, commands[kind].type, command, &message);
     if (!error)
         error = commands[kind].apply(&context, message);
-    /* The other nodes have the memory and execute the command, so this one cannot go on. */
+    /* The other nodes have enough memory and execute the command, so this node cannot continue. */
     if (context.arena.failed)
         etcd_store_fail(store, -SKEIN_ENOMEM);
     etcd_context_deinit(&context);
@@ -124,8 +124,8 @@ etcd_command_apply(struct etcd_store *store, struct etcd_span command, int64_t t
     return error;
 }
 
-/* skein_reply_put cannot fail. A node has estimated each response before it proposed the command,
- * but the state may have grown since. */
+/* Limits the size of a reply here, because skein_reply_put cannot fail. A node estimated each
+ * response before it proposed the command, but the state may have grown since. */
 static struct etcd_pool
 pool_for_reply(struct etcd_store *store, uint64_t index)
 {
@@ -145,7 +145,7 @@ apply(void *machine, const struct skein_command *command, struct skein_reply *re
     struct etcd_store *store = machine;
     struct etcd_pool pool = pool_for_reply(store, command->index);
     struct etcd_buffer out = {.pool = &pool};
-    /* No edition has changed a rule yet. Asking tells the library that this was considered. */
+    /* No edition changes a rule yet. This call tells the library that editions were considered. */
     (void)skein_command_edition();
     enum etcd_error error =
         etcd_command_apply(store, (struct etcd_span){command->data, command->count},
@@ -258,7 +258,8 @@ struct upcoming {
     size_t reply_bytes_max;
 };
 
-/* A reply reads rows too, and any node may be the one that builds it. */
+/* Makes a dry run of a command, to read its rows ahead. It builds the reply too, because that
+ * also reads rows, and any node may have to build it. */
 static void
 rehearse_command(struct etcd_store *scratch, const void *arg, size_t index)
 {
