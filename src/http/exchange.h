@@ -9,8 +9,9 @@
 #include "skein/http.h"
 
 /*
- * What an exchange is in every version and on both sides. h1/ and h2/ embed the struct and supply
- * the framing through the table of functions; limits, lengths and content codings are done here.
+ * The part of an exchange that is common to all HTTP versions and both sides. h1/ and h2/ embed the
+ * struct and supply the framing through the table of functions. Limits, lengths and content codings
+ * are handled here.
  */
 
 #define HTTP_FIELD_COUNT_MAX 128
@@ -61,7 +62,7 @@ struct http_incoming {
 
 struct http_outgoing {
     struct http_fields headers, trailers;
-    size_t field_bytes; /* an upper bound for all those as HTTP/1 text */
+    size_t field_bytes; /* an upper bound on the size of those fields as HTTP/1 text */
     uint64_t length;    /* or HTTP_LENGTH_UNKNOWN */
     uint64_t bytes;
     uint64_t piece_ns;
@@ -70,7 +71,7 @@ struct http_outgoing {
     int failure;
     bool head_sent, ended, close, has_date;
     bool refused;         /* a field was invalid, so the message must not go out without it */
-    bool has_cors_policy; /* middleware has decided on CORS, if only by adding no header */
+    bool has_cors_policy; /* middleware has decided on CORS, even if it added no header */
 };
 
 /* What a client knows about a request that has failed without a response. */
@@ -99,7 +100,7 @@ struct http_routing {
     const struct skein_http_router *router;
     const struct http_route *route;
     const struct http_route *other_methods; /* for 405 */
-    size_t next;                            /* middleware */
+    size_t next;                            /* the index of the next middleware */
 };
 
 struct skein_http_exchange {
@@ -119,12 +120,13 @@ struct skein_http_exchange {
     int version, status;
     enum http_loss loss;
     uint32_t reset_code;
-    bool secure;     /* a client's scheme */
+    bool secure;     /* on a client: the scheme is https */
     bool decompress; /* a client decodes gzip */
     bool is_head, aborted, finished, upgraded;
     bool failing; /* on_error was called */
     enum http_blame blame;
-    const char *rpc_status; /* its name, for the access log; NULL unless this is a gRPC call */
+    /* The name of the gRPC status, for the access log; NULL for other calls. */
+    const char *rpc_status;
     struct http_incoming in;
     struct http_outgoing out;
     struct http_routing routing;
@@ -133,7 +135,8 @@ struct skein_http_exchange {
     struct http_block *blocks;
 };
 
-/* http_exchange_init - @memory, aligned to 16, serves the first allocations. */
+/* http_exchange_init - initialize @x. Its first allocations come from @memory, which must be
+ * aligned to 16 bytes. */
 void http_exchange_init(struct skein_http_exchange *x, const struct http_exchange_ops *ops,
                         struct skein_budget *budget, void *memory, size_t memory_bytes);
 void http_exchange_deinit(struct skein_http_exchange *x);

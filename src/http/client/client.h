@@ -12,7 +12,7 @@
 /* A "HOST:PORT" or "unix:PATH" to connect to. */
 struct http_backend {
     struct skein_endpoint endpoint;
-    char host[HTTP_HOST_BYTES]; /* to be looked up; "" if `endpoint` is all there is to know */
+    char host[HTTP_HOST_BYTES]; /* to be resolved; "" if `endpoint` is already complete */
 };
 
 struct skein_http_client {
@@ -30,8 +30,9 @@ struct skein_http_client {
     struct skein_once tls_opened, dns_opened;
     struct skein_list origins; /* the one used last comes first */
     uint32_t origin_count;
-    /* For a reverse proxy, whose requests are unrelated: the breakers only choose among servers,
-     * and do not hold a slow route against them (verdict.c). Set before the first request. */
+    /* For a reverse proxy, whose requests are unrelated: the circuit breakers only choose among
+     * servers, and do not blame a server for a slow route (verdict.c). Set before the first
+     * request. */
     bool is_patient;
 };
 
@@ -47,7 +48,7 @@ struct http_sessions {
     struct skein_scope fibers;
     struct skein_waitq changed;
     uint32_t waiting_count;
-    bool dialing; /* while HTTP/2 may come of it, one request at a time opens a connection */
+    bool dialing; /* while a connection may become HTTP/2, only one request at a time opens one */
     bool spreading;
     uint64_t spread_after_ns;
     uint64_t ungreeted_count; /* connections that ended before the server's SETTINGS */
@@ -60,8 +61,7 @@ struct http_failure {
     char text[SKEIN_WHY_BYTES];
 };
 
-/* When any server of an origin has last answered a route. Routes that collide replace each other.
- */
+/* When any server of an origin last answered a route. Routes that collide replace each other. */
 #define HTTP_ANSWER_COUNT 64
 struct http_answer {
     uint64_t route_hash, answered_ns;
@@ -72,7 +72,7 @@ struct http_origin {
     struct skein_list link;
     struct skein_http_client *client;
     bool secure, h1_only;
-    bool upgrades; /* its requests take their connections over */
+    bool upgrades; /* its requests upgrade their connections and keep them */
     uint16_t port;
     char host[HTTP_HOST_BYTES];
     char name[HTTP_AUTHORITY_BYTES + 64];
@@ -85,13 +85,14 @@ struct http_origin {
     struct http_target *targets;
     uint32_t target_count, last_id;
     uint64_t resolved_until_ns;
-    struct skein_mutex resolving; /* for the first addresses */
-    struct skein_scope refresher; /* for later ones */
+    struct skein_mutex resolving; /* held during the first resolution */
+    struct skein_scope refresher; /* runs the later resolutions */
     struct skein_waitq refreshed;
     bool speaks_h1;
     struct http_sessions sessions;
     struct http_failure failure;
-    uint64_t shut_since_ns; /* since when, or since which probe, all breakers are open; else 0 */
+    /* When all breakers opened, or the last probe since; 0 if one is closed. */
+    uint64_t shut_since_ns;
     struct http_answer answers[HTTP_ANSWER_COUNT];
 };
 
@@ -102,7 +103,7 @@ struct http_lease {
     bool reused; /* `conn` has been idle */
 };
 
-/* What an exchange has of its origin. */
+/* An exchange's link to its origin and its connection. */
 struct http_call {
     struct http_origin *origin;
     struct skein_pool_conn pooled; /* `stream` is NULL on HTTP/2 */
@@ -135,7 +136,7 @@ int http_begin_tapped(struct skein_http_client *client, const struct skein_http_
 
 /* http_verdict_answered - the head of the response has arrived. */
 void http_verdict_answered(struct skein_http_exchange *x);
-/* http_verdict_excuses - whether @x has timed out without that telling against its server. */
+/* http_verdict_excuses - whether @x has timed out for a reason that is not its server's fault. */
 bool http_verdict_excuses(const struct skein_http_exchange *x);
 
 /* ---- resolve.c ---- */

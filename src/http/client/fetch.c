@@ -15,7 +15,7 @@ struct hop {
     struct skein_http_request request;
     struct http_url url;
     struct http_tap *tap; /* may be NULL */
-    bool foreign;         /* the chain has left the first origin, so credentials stay behind */
+    bool foreign;         /* the chain has left the first origin, so no credentials are sent */
     bool bodiless;        /* a redirect has turned the request into a GET */
     bool may_have_acted;  /* a server may have processed this request or an earlier one */
     struct failures *paused;
@@ -28,7 +28,7 @@ is_any(const char *name, const char *list)
     return http_list_find(list, name) != NULL;
 }
 
-/* Returns @rc. */
+/* Records @text as the reason for the failure, and returns @rc. */
 static int
 explain(const struct hop *hop, int rc, const char *text)
 {
@@ -77,7 +77,7 @@ hop_init(struct hop *hop, const struct skein_http_request *request, struct http_
     return 0;
 }
 
-/* Returns @rc. */
+/* Records the failure, if there is one, and returns @rc. */
 static int
 hop_finish(const struct hop *hop, int rc)
 {
@@ -228,7 +228,7 @@ send_and_await(struct skein_http_exchange *x, struct hop *hop, uint64_t deadline
 /* The attempts at one request. */
 struct attempts {
     bool idempotent;
-    bool verify; /* check an idle connection first, because a failure could not be undone */
+    bool verify; /* check an idle connection first, because the request cannot be retried */
     uint32_t retry_count;
     struct http_resend resend;
 };
@@ -241,7 +241,7 @@ may_repeat(struct http_origin *origin, struct attempts *attempts,
         return http_resend_take(&attempts->resend, x, out_delay_ns);
     if (!is_lost_connection(rc) || !attempts->idempotent)
         return false;
-    /* We took the risk of an unchecked connection, so this failure says nothing of the server. */
+    /* A stale connection that was used unchecked is not the server's fault, and costs no retry. */
     bool stale = x->loss == HTTP_LOSS_STALE && !attempts->verify;
     attempts->verify = true;
     *out_delay_ns = 0;

@@ -129,8 +129,9 @@ acquire(struct http_origin *origin, const struct skein_ask *ask, struct skein_po
     return skein_pool_acquire(origin->pool, ask, out_conn, deadline_ns);
 }
 
-/* Breakers stay open ever longer, which suits an address that has alternatives. When all are open,
- * that would only prolong the outage after the servers are back. */
+/* Probes the targets early if all their breakers are open. A breaker stays open longer after
+ * each failure, which suits an address with alternatives. Without any, that would only prolong
+ * the outage after the servers are back. */
 static bool
 probes_early(struct http_origin *origin)
 {

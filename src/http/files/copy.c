@@ -11,7 +11,7 @@
 #include "http/front/front.h"
 
 #define PIECE_BYTES ((size_t)32 << 10)
-/* A larger copy would save nothing, and could take any time to read. */
+/* A copy that exceeds its source by more than this saves nothing, and could take long to read. */
 #define GROWTH_BYTES_MAX 1024u
 
 struct pieces {
@@ -49,7 +49,7 @@ compare(struct flate *flate, struct pieces *pieces, int source, int copy,
             return 0;
         source_at += bytes;
     }
-    /* Some clients would also decode whatever follows the end. */
+    /* Trailing bytes make the copy inexact, because some clients would decode them too. */
     return source_at == sizes->source_bytes && copy_at - flate->in_bytes == sizes->copy_bytes;
 }
 

@@ -141,7 +141,7 @@ skein_http_send_file(struct skein_http_exchange *x, const char *path,
         return rc;
     if (!is_missing(rc) && rc != -EISDIR)
         return failure_of(rc, 0, path);
-    /* Below a root the name is usually a client's, whose mistakes need no warning. */
+    /* With a root, the name usually comes from a client, whose mistakes need no warning. */
     log_missing(options->root ? SKEIN_LOG_INFO : SKEIN_LOG_WARN, "cannot send a file", path, rc);
     return x->failing ? skein_http_reply_error(x, x->status) : reply_not_found(x, options->root);
 }

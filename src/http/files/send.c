@@ -145,7 +145,7 @@ answer(struct skein_http_exchange *x, const struct skein_http_send_file_options 
 {
     char text[80];
     uint64_t size = file->stat.size_bytes, begin = 0, end = size;
-    /* An error page, or the result of a POST, is not the resource that the conditions speak of. */
+    /* Conditions apply only to the resource, and not to an error page or the result of a POST. */
     bool is_resource = x->status == 200 && (x->is_head || strcmp(x->method, "GET") == 0);
     int status = is_resource ? check_conditions(x, file) : x->status;
     if (is_resource && status == 200 && !x->is_head)
@@ -203,7 +203,7 @@ open_copy(struct skein_http_exchange *x, const struct file *file, const char *su
     int handle = skein_file_open(path, SKEIN_FILE_RDONLY, 0);
     if (handle < 0 || copies == HTTP_COPIES_TRUSTED)
         return handle;
-    /* The verdict is kept under the size and the time, so those must be of the open file. */
+    /* The result is cached by size and time, so check that those belong to the open file. */
     if (skein_file_stat(path, &again) == 0 && again.modified_ns == stat.modified_ns &&
         again.size_bytes == stat.size_bytes &&
         http_copy_is_exact(x, file->path, &file->stat, handle, &stat))
@@ -261,7 +261,7 @@ http_file_send(struct skein_http_exchange *x, const char *path, const struct ske
         return handle;
     if (copies != HTTP_COPIES_NONE)
         vary_by_encoding(x);
-    /* The name may have been given to another file in between. */
+    /* Take the size from the handle, because the file may have been replaced since the stat. */
     int rc = skein_file_size(handle, &file.stat.size_bytes);
     if (rc == 0)
         rc = make_tag(x, &file, handle);

@@ -37,7 +37,7 @@ parse_ip(const char *text, struct skein_addr *out_addr)
     return inet_pton(AF_INET6, text, out_addr->ip) == 1 ? 128 : 0;
 }
 
-/* **Returns** 1 if @network holds @endpoint; 0; -SKEIN_EINVALID. */
+/* **Returns** 1 if @network contains @endpoint, 0 if it does not, or -SKEIN_EINVALID. */
 static int
 match_network(char *network, const struct skein_endpoint *endpoint)
 {
@@ -97,8 +97,8 @@ parse_node(const char *begin, const char *end, struct skein_endpoint *out)
     return true;
 }
 
-/* Finds a parameter such as "for=" in "proto=https;for=192.0.2.1". A second one can only come from
- * text that a proxy has copied, so then there is none. */
+/* Finds a parameter such as "for=" in "proto=https;for=192.0.2.1". A duplicate can only come
+ * from text that a proxy has copied, so it counts as not found. */
 static bool
 find_parameter(struct http_text element, const char *name, struct http_text *out_value)
 {
@@ -121,8 +121,9 @@ parse_element(struct http_text element, bool is_forwarded, struct skein_endpoint
            parse_node(node.begin, node.end, out);
 }
 
-/* The value is split from its end, so no quote of the client's can swallow what a proxy has added.
- * **Returns** like http_is_trusted_proxy, for the address that it stops at; -SKEIN_EPROTO. */
+/* The value is split from its end, so that a quote from the client cannot swallow what a proxy
+ * has added.
+ * **Returns** as http_is_trusted_proxy for the address at which it stops, or -SKEIN_EPROTO. */
 static int
 walk_back(const char *value, bool is_forwarded, const char *trusted, struct http_remote *remote)
 {

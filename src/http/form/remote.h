@@ -12,11 +12,11 @@ struct http_text {
     const char *begin, *end;
 };
 
-/* Where a request has entered the first trusted proxy. */
+/* The address from which a request reached the first trusted proxy. */
 struct http_remote {
     struct skein_endpoint endpoint;
     bool is_behind_proxy;     /* the connection's peer is trusted */
-    struct http_text element; /* of `proxies.header`, which that proxy has added; may be empty */
+    struct http_text element; /* what that proxy added to `proxies.header`; may be empty */
 };
 
 /* http_is_trusted_proxy - whether @list, as in struct skein_http_proxies, covers @endpoint.
@@ -29,8 +29,9 @@ int http_remote_find(const struct skein_http_exchange *x, const struct skein_htt
                      const struct skein_endpoint *peer,
                      struct http_remote *out_remote) SKEIN_MUST_CHECK;
 
-/* http_remote_report - what the trusted proxies say in one form: in a @parameter such as "proto="
- * if they use Forwarded, and else in @header. They may pass the other form on from the client. */
+/* http_remote_report - what the trusted proxies report: a @parameter such as "proto=" if they
+ * use Forwarded, and otherwise @header. The other form is ignored, because it may come from the
+ * client. */
 struct http_text http_remote_report(const struct skein_http_exchange *x,
                                     const struct skein_http_proxies *proxies,
                                     const struct http_remote *remote, const char *parameter,

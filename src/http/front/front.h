@@ -23,7 +23,7 @@ struct http_proxy_client {
     struct skein_http_client *client;
 };
 
-/* One shard's part of a server. */
+/* The size of a shard's cache of verified .gz copies. */
 #define HTTP_CHECKED_COPY_COUNT 256u
 
 /* Whether NAME.gz has the contents of NAME, for as long as neither changes (http/files/copy.h). */

@@ -9,7 +9,8 @@
 
 /*
  * A server may refuse a request after its head and stop reading. So while a large body is sent and
- * the caller does not wait for the response, a fiber does (RFC 9112, section 9.5).
+ * the caller is not waiting for the response, a separate fiber waits for it (RFC 9112, section
+ * 9.5).
  */
 struct lookout {
     struct skein_scope fiber;
@@ -164,7 +165,8 @@ call_send(struct skein_http_exchange *x, const void *data, size_t count, bool la
     if (lookout->body_refused)
         return -EPIPE;
     int rc = x->out.head_sent ? 0 : put_head(h1_of(x));
-    /* The buffers of a connection take a small body whether or not the server reads it. */
+    /* A small body needs no lookout, because it fits in the socket buffers even if nobody reads
+     * it. */
     if (rc == 0 && x->out.bytes + count >= HTTP_PIECE_BYTES && x->status == 0 &&
         call->h1.read_failure == 0 && !lookout->caller_awaits && lookout->fiber.live_count == 0) {
         skein_scope_init(&lookout->fiber);
@@ -197,7 +199,7 @@ call_upgrade(struct skein_http_exchange *x, struct skein_stream **out_stream, ui
     return 0;
 }
 
-/* A body that the caller ignored need not cost the connection, if all of it has arrived. */
+/* Skips an unread body that has fully arrived, so that the connection can be reused. */
 static void
 skip_buffered_body(struct call *call)
 {

@@ -33,7 +33,7 @@ struct h1_exchange {
     struct h1_chunks chunks; /* `left` also counts down a Content-Length */
     int read_failure;
     bool peer_closes, sends_chunks;
-    bool sends_until_close; /* only the end of the connection marks the end of the body */
+    bool sends_until_close; /* only the end of the connection ends the body */
     /* Unsent output. On a server it outlasts the exchange, to collect a pipeline's responses. */
     struct http_buffer output;
     struct skein_mutex output_lock; /* the reading fiber also flushes, and sends 100 Continue */
@@ -72,12 +72,13 @@ struct skein_stream *h1_transport(struct skein_http_exchange *x);
 
 /* ---- output.c: the caller holds output_lock if another fiber may use the exchange ---- */
 
-/* Room for the start line without its target, and the headers that Skein adds. */
+/* Space for the start line without its target, and for the headers that Skein adds. */
 #define H1_HEAD_SPARE_BYTES 256
 
 /* h1_put_hints - append a whole "103 Early Hints". Returns 0 or -SKEIN_ENOMEM. */
 int h1_put_hints(struct h1_exchange *h1, const struct http_fields *hints) SKEIN_MUST_CHECK;
-/* h1_put_headers - append the framing, the caller's headers and the empty line to reserved room. */
+/* h1_put_headers - append the framing, the caller's headers and the empty line. The space must
+ * be reserved. */
 void h1_put_headers(struct h1_exchange *h1, bool framed);
 /* h1_put_body - append or send body bytes; @hold allows them to stay in the buffer. */
 int h1_put_body(struct h1_exchange *h1, const void *data, size_t count, bool last, bool hold,

@@ -4,7 +4,7 @@
 
 #include "http/h1/h1.h"
 
-/* Larger pieces are sent from where they lie. */
+/* Larger pieces are sent from the caller's memory, without a copy. */
 #define COPY_BYTES_MAX 4096
 #define HOLD_BYTES_MAX 32768
 #define CHUNK_SPARE_BYTES 32

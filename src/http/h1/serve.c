@@ -7,7 +7,7 @@
 #include "http/front/front.h"
 #include "skein/timer.h"
 
-/* With the frames above it, this is all that an idle connection holds. */
+/* This buffer and the stack frames above it are all the memory of an idle connection. */
 #define SMALL_BYTES 4096
 /* An unread body up to this size is skipped, to keep the connection. */
 #define SKIP_BYTES_MAX 262144
@@ -37,7 +37,7 @@ acquire_exchange(struct serving *serving)
         return -SKEIN_ENOMEM;
     h1->output = (struct http_buffer){0};
     skein_mutex_init(&h1->output_lock);
-    /* This room lets a 503 go out after the budget has run out. */
+    /* This reserve lets a 503 go out after the budget has run out. */
     if (http_buffer_reserve(&h1->output, &front->budget, OUTPUT_BYTES_MIN) < 0) {
         mem_free(h1);
         return -SKEIN_ENOMEM;
@@ -92,9 +92,9 @@ put_head(struct h1_exchange *h1, bool last)
     int rc = http_buffer_reserve(output, x->budget, H1_HEAD_SPARE_BYTES + x->out.field_bytes);
     if (rc < 0)
         return rc;
-    /* A handler that refuses a request will hardly read on, even if it streams its response. The
-     * client must learn now that the connection will end, or it would send its next request here.
-     */
+    /* A handler that refuses a request is unlikely to read the rest of the body, even if it
+     * streams its response. The client must learn now that the connection will end, or it would
+     * send its next request here. */
     bool leaves_body = last || x->status >= 300;
     /* A client that still waits for 100 Continue may or may not send its body. */
     bool stranded = h1->body != H1_BODY_DONE &&
@@ -159,7 +159,7 @@ serve_send_hints(struct skein_http_exchange *x, const struct http_fields *hints)
 {
     struct h1_exchange *h1 = h1_of(x);
     uint64_t deadline_ns = write_deadline(x->front->options);
-    if (x->version == 10) /* it has no interim responses */
+    if (x->version == 10) /* HTTP/1.0 has no interim responses */
         return 0;
     int rc = skein_mutex_lock(&h1->output_lock, deadline_ns);
     if (rc < 0)
@@ -226,7 +226,8 @@ skein_http_wait_gone(struct skein_http_exchange *x, uint64_t deadline_ns)
     struct h1_conn *wire = x->ops == &serve_ops ? h1_of(x)->conn : NULL;
     if (!x->front || x->upgraded || (wire && h1_of(x)->body != H1_BODY_DONE))
         return -SKEIN_EINVALID;
-    /* A line break may follow a body. More is the next request, which stays in the buffer. */
+    /* A line break may follow a body. Anything more is the next request, which stays in the
+     * buffer. */
     while (wire && wire->end - wire->begin <= 2) {
         int rc = h1_fill(wire, deadline_ns);
         if (rc == -SKEIN_ETIMEDOUT || rc == -SKEIN_ECANCELED || rc == -SKEIN_ENOMEM)

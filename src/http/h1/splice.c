@@ -8,9 +8,9 @@
 #include "http/h1/h1.h"
 #include "net/stream/socket.h"
 
-/* Below this, a copy costs less than the connection loses by doing without read-ahead. */
+/* For a smaller body, copying costs less than giving up the connection's read-ahead. */
 #define BODY_BYTES_MIN 65536
-/* This many units of the write timeout fill a pipe. */
+/* A full pipe holds this many pieces, each of which gets one write timeout. */
 #define PIECE_COUNT (SPLICE_HELD_BYTES_MAX / HTTP_PIECE_BYTES)
 
 static bool

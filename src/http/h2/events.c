@@ -17,7 +17,7 @@
 #define RESET_CREDIT_MAX 1000
 #define RESET_CREDIT_NS UINT64_C(10000000)
 
-/* Each frame and each header field asks, so it is usually the same stream as last time. */
+/* Caches the last stream, because every frame and header field looks up its stream. */
 static struct h2_stream *
 stream_of(struct h2_session *session, int32_t id)
 {
@@ -153,7 +153,8 @@ on_headers_end(struct h2_stream *stream)
     } else if (stream->refusal != 0) {
         h2_stream_reset(stream, NGHTTP2_CANCEL, stream->refusal);
     } else if (!stream->head_received && stream->status < 200) {
-        /* An interim response. Its memory stays, so their number is limited. */
+        /* This is an interim response. Their total size is limited, because their memory is not
+         * freed. */
         int rc = http_keep_hints(x, stream->status);
         x->in.headers.count = 0;
         stream->discarded_bytes += stream->head_bytes;
@@ -179,7 +180,7 @@ on_frame_of_server(struct h2_session *session, const nghttp2_frame *frame)
         session->keepalive.pinged = false;
         client->served_some = true;
     } else if (type == NGHTTP2_GOAWAY) {
-        /* The largest number only announces a later GOAWAY. */
+        /* The largest stream id only announces a later GOAWAY. */
         int32_t last_id = frame->goaway.last_stream_id;
         client->served_some |= last_id > 0 && last_id < INT32_MAX;
         skein_wake_all(client->changed);

@@ -17,7 +17,7 @@ struct h2_limits {
     uint64_t idle_ns;   /* without any stream */
     uint64_t answer_ns; /* for the rest of a header block, a server's preface, or an early probe */
     uint64_t write_ns;
-    uint64_t ping_ns, ping_timeout_ns; /* of silence until a probe, and for its answer */
+    uint64_t ping_ns, ping_timeout_ns; /* the silence before a probe, and the wait for its answer */
     uint64_t aged_ns;                  /* the time from which no new streams are taken */
     uint64_t age_grace_ns;             /* from then until the connection is cut; 0: no limit */
 };
@@ -33,14 +33,15 @@ enum h2_client_state {
 /* h2_serve - serve @conn until it ends. @data is input that was read from it already. */
 void h2_serve(struct http_conn *conn, const char *data, size_t count);
 /* h2_defer_cancel - if the connection closes while @x is a complete request that may write, fire
- * @timer and let the handler go on. NULL ends this, and cancels a handler that was spared. */
+ * @timer and let the handler go on. A NULL @timer ends the deferral, and cancels the handler if
+ * the connection has closed meanwhile. */
 void h2_defer_cancel(struct skein_http_exchange *x, struct skein_timer *timer);
 
 /* h2_client_open - a client's session on @stream, which it owns. It has one reference. Fibers
  * in @changed are woken when its state changes or it has room for another stream. */
 struct h2_session *h2_client_open(struct skein_stream *stream, struct skein_budget *budget,
                                   const struct h2_limits *limits, struct skein_waitq *changed);
-/* h2_client_run - work the connection until it ends or the fiber is cancelled.
+/* h2_client_run - run the connection until it ends or the fiber is cancelled.
  * **Returns** 0 if the server had greeted us; else the reason for the end. */
 int h2_client_run(struct h2_session *session);
 enum h2_client_state h2_client_state(const struct h2_session *session);
@@ -48,8 +49,8 @@ enum h2_client_state h2_client_state(const struct h2_session *session);
 uint64_t h2_client_heard_ns(const struct h2_session *session);
 /* h2_client_retire - take no more streams, and end when the current ones have. */
 void h2_client_retire(struct h2_session *session);
-/* h2_client_load - the number of exchanges, and more while the server is suspect; UINT32_MAX
- * if the session takes no more. */
+/* h2_client_load - the number of exchanges, plus a large penalty while the server owes an
+ * answer; UINT32_MAX if the session takes no more. */
 uint32_t h2_client_load(const struct h2_session *session);
 /* h2_call_open - a new exchange, which holds a reference. NULL if there is no memory. */
 struct skein_http_exchange *h2_call_open(struct h2_session *session);

@@ -24,7 +24,7 @@ const bool h2_available = true;
 static void
 open_nghttp2(struct h2_session *session)
 {
-    /* nghttp2 allocates as node code does, so that the simulator can crash a node that uses it. */
+    /* nghttp2 uses Skein's allocator, so that the simulator can crash a node that uses it. */
     nghttp2_mem mem = {session->front ? &session->front->h2_blocks : NULL, h2_block_alloc,
                        h2_block_free, h2_block_calloc, h2_block_realloc};
     nghttp2_session_callbacks *callbacks;
@@ -128,8 +128,8 @@ fill_output(struct h2_session *session)
 void
 h2_frame_early(struct h2_session *session)
 {
-    /* A woken writer will send the frames, and deal with a failure. A drain's notice has to leave
-     * in the writer's own order. */
+    /* This needs a woken writer, which will send the frames and handle a failure. It is skipped
+     * during a drain, whose notice must be sent in the writer's own order. */
     if (session->dirty && !session->keepalive.writing && session->failure == 0 &&
         session->drain == H2_DRAIN_NONE)
         fail(session, fill_output(session));
@@ -318,8 +318,8 @@ has_undeferred_write(struct h2_session *session)
     return false;
 }
 
-/* A write that came with the connection's end gets a moment to reach h2_defer_cancel. Short sleeps
- * give its handler several turns, however busy the shard is. */
+/* A write request that arrived just before the connection ended gets a moment to reach
+ * h2_defer_cancel. Short sleeps give its handler several turns, however busy the shard is. */
 static void
 await_last_writes(struct h2_session *session)
 {
@@ -450,7 +450,7 @@ h2_client_load(const struct h2_session *session)
         nghttp2_session_get_remote_settings(session->ng, NGHTTP2_SETTINGS_MAX_CONCURRENT_STREAMS);
     if (session->held_count >= allowed)
         return UINT32_MAX;
-    /* A frozen server soon has the fewest streams, so one that owes an answer comes last. */
+    /* A frozen server soon has the fewest streams, so a server that owes an answer ranks last. */
     return session->held_count + (session->keepalive.answer_due_ns != SKEIN_NEVER ? INT32_MAX : 0);
 }
 

@@ -26,7 +26,7 @@
 enum h2_drain {
     H2_DRAIN_NONE,
     H2_DRAIN_NOTICED, /* a GOAWAY that refuses nothing is queued */
-    H2_DRAIN_PINGED,  /* the answer will come after all requests that were in flight */
+    H2_DRAIN_PINGED,  /* a PING was sent; its answer follows all requests that were in flight */
     H2_DRAIN_FINAL
 };
 
@@ -61,17 +61,18 @@ struct h2_client {
 
 /* The requests of a server's session whose handlers have not begun (stream.c). */
 struct h2_runners {
-    const struct skein_fiber *connection; /* whose fiber-local values they see */
+    const struct skein_fiber *connection; /* the handlers see this fiber's local values */
     struct skein_list waiting;
     uint32_t waiting_count;
-    uint32_t spawned_count; /* fibers that have not begun either; at least 1 while any waits */
+    /* Runner fibers that have not started; at least 1 while a request waits. */
+    uint32_t spawned_count;
 };
 
 struct h2_session {
     nghttp2_session *ng;
     struct skein_stream *stream; /* NULL once a client's connection is closed */
     struct http_front *front;    /* NULL on a client */
-    struct http_conn *conn;      /* likewise */
+    struct http_conn *conn;      /* NULL on a client */
     struct skein_budget *budget;
     struct h2_limits limits;
     struct skein_list streams;
@@ -79,7 +80,7 @@ struct h2_session {
     bool released;
     struct skein_scope fibers;
     struct h2_runners runners;
-    struct h2_stream *found; /* by the last lookup of events.c, while it is open */
+    struct h2_stream *found; /* the result of the last lookup in events.c, while it is open */
     struct skein_waitq work;
     bool dirty;
     struct http_io reading;
@@ -117,7 +118,7 @@ struct h2_stream {
     struct http_buffer in, out;
     struct skein_waitq readable, writable;
     struct skein_abort reset;        /* cancels the handler */
-    struct skein_timer *close_timer; /* h2_defer_cancel */
+    struct skein_timer *close_timer; /* set by h2_defer_cancel */
     _Alignas(16) char memory[1280];
 };
 
@@ -174,7 +175,7 @@ void h2_stream_start(struct h2_stream *stream);
 void h2_stream_reset(struct h2_stream *stream, uint32_t code, int failure);
 /* h2_stream_closed - nghttp2 has forgotten the stream; this may free it. */
 void h2_stream_closed(struct h2_stream *stream, int failure);
-/* h2_stream_is_write - whether a handler has a complete request that may write, to answer yet. */
+/* h2_stream_is_write - whether a handler has yet to answer a complete request that may write. */
 bool h2_stream_is_write(const struct h2_stream *stream);
 /* h2_stream_orphaned - h2_stream_closed, because the connection has ended. */
 void h2_stream_orphaned(struct h2_stream *stream, int failure);

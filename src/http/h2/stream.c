@@ -11,7 +11,7 @@
 #include "skein/memory.h"
 #include "skein/timer.h"
 
-/* Room for the pseudo-headers and the headers that Skein adds. */
+/* Space for the pseudo-headers and the headers that Skein adds. */
 #define OWN_FIELD_COUNT 6
 #define STACK_FIELD_COUNT 24
 
@@ -467,9 +467,10 @@ run_handler(struct h2_stream *stream)
 }
 
 /*
- * A fiber for each request would touch a cold stack for each. So one runner calls the handlers of a
- * burst in turn, with a second one ready behind it. If that one still finds requests, a handler has
- * suspended. The others probably will too, so each of them then gets a fiber at once.
+ * A new fiber for each request would touch a cold stack each time. So one runner fiber calls the
+ * handlers of a burst in turn, and a standby fiber is queued after it. If the standby still finds
+ * waiting requests, a handler has suspended. The other handlers probably will too, so each request
+ * then gets its own fiber at once.
  */
 
 static const char runner_name[] = "http2-request";
@@ -524,7 +525,8 @@ runner_main(void *arg)
     skein_assert(runners->waiting_count == 0 || runners->spawned_count > 0);
 }
 
-/* The burst's streams end here, so the next connection's streams reuse their warm memory. */
+/* Frames the responses at once, which ends the burst's streams, so that the next connection's
+ * streams reuse their memory while it is still in the CPU cache. */
 static void
 first_runner_main(void *arg)
 {

@@ -138,7 +138,7 @@ proxy_sets_itself(const char *name)
     return is_among(with_hyphens(name, spelling), names);
 }
 
-/* Backends take these for a proxy's word on the client, the scheme or the host. */
+/* Backends trust these headers as a proxy's report of the client, the scheme or the host. */
 static bool
 is_forwarding(const char *name)
 {
@@ -157,7 +157,7 @@ may_pass(const struct skein_http_proxy *proxy, bool is_behind_proxy, const char 
     char spelling[NAME_BYTES];
     if (proxy_sets_itself(name))
         return false;
-    if (listed && http_list_find(listed, name)) /* the host goes into both forms instead */
+    if (listed && http_list_find(listed, name)) /* add_forwarding sets the host header instead */
         return is_behind_proxy && strcmp(name, "x-forwarded-host") != 0;
     if (listed && http_list_find(listed, with_hyphens(name, spelling)))
         return false;
@@ -184,7 +184,7 @@ add_copy(struct skein_http_exchange *x, struct http_fields *headers, const char 
     return copy ? http_fields_add(x, headers, name, copy) : -SKEIN_ENOMEM;
 }
 
-/* Where the request entered the first trusted proxy. */
+/* The client's address, host and scheme, as the first trusted proxy saw them. */
 struct origin {
     const char *address, *host;
     bool is_secure, is_behind_proxy;
@@ -251,8 +251,8 @@ add_forwarding(struct skein_http_exchange *x, const struct origin *origin, bool 
     return rc;
 }
 
-/* Within a span, the client adds the context of a span of its own. Otherwise the caller's context
- * passes through, if it is valid. */
+/* Within a span, the HTTP client adds the context of its own span. Otherwise the caller's
+ * context is passed on, if it is valid. */
 static int
 add_trace_context(struct skein_http_exchange *x, struct http_fields *headers)
 {

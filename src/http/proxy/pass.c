@@ -27,7 +27,7 @@ struct pass {
     struct http_tap tap;
     struct proxy_watch watch;
     char *request_piece;
-    /* Its `body` is what had arrived at the start: all of it, unless `is_uploading`. */
+    /* Its `body` is the part that had arrived at the start, which is all unless `is_uploading`. */
     struct skein_http_request request;
     uint64_t request_length;
     struct skein_scope fibers;
@@ -43,7 +43,7 @@ next_deadline(const struct pass *pass)
     return http_after(skein_coarse_now_ns(), pass->options->timeout_ns);
 }
 
-/* Returns -SKEIN_ETIMEDOUT if nothing has arrived, which is not held against the sender. */
+/* Returns -SKEIN_ETIMEDOUT if nothing has arrived, without recording a failure of the sender. */
 static ssize_t
 read_without_waiting(struct skein_http_exchange *from, char *piece, size_t count)
 {
@@ -219,7 +219,7 @@ extend_for_upload(const struct pass *pass, uint64_t *deadline_ns)
     return since_ns > 0 && *deadline_ns > now_ns;
 }
 
-/* A client that cannot take hints cannot take the response either, so that will report it. */
+/* Errors are ignored here, because sending the response will fail too and report them. */
 static void
 pass_hints_on(struct http_tap *tap, const struct http_fields *hints)
 {
@@ -341,7 +341,7 @@ copy_response(struct pass *pass)
     bool has_events = skein_http_header_has(upstream, "content-type", "text/event-stream");
     size_t piece_bytes =
         http_min(has_events ? EVENT_PIECE_BYTES : PROXY_PIECE_BYTES, upstream->in.length);
-    /* The backend has acted, so its response also has to pass when the memory budget is used up. */
+    /* Fall back to the stack if the budget is used up, because the backend has already acted. */
     char small[2048],
         *large = piece_bytes > sizeof(small) ? skein_http_alloc(x, piece_bytes) : NULL;
     const struct piece piece = {large ? large : small, large ? piece_bytes : sizeof(small)};

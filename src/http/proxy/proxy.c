@@ -13,7 +13,7 @@
 
 #define TIMEOUT_NS (60 * SECOND_NS)
 #define IDLE_NS (3600 * SECOND_NS)
-/* As many as a shard has fibers by default. The server already limits the requests. */
+/* This is a shard's default fiber limit. The server already limits the number of requests. */
 #define CONNECTION_COUNT_MAX 65536
 
 static const char *
@@ -148,7 +148,8 @@ proxy_client(struct skein_http_exchange *x, const struct skein_http_proxy *proxy
         skein_http_client_close(opened);
         return 0;
     }
-    /* The client serves all requests, whichever group the first one runs in. */
+    /* The client serves all requests, so it must not inherit the first request's scheduling
+     * group. */
     opened->group = skein_group_preset(SKEIN_PRIORITY_NORMAL);
     opened->is_patient = !proxy->extras.fail_fast;
     struct http_proxy_client *entry = mem_alloc(sizeof(*entry));

@@ -31,7 +31,7 @@ int proxy_client(struct skein_http_exchange *x, const struct skein_http_proxy *p
 
 /* proxy_url - the URL of the request at the backend; NULL if there is no memory. */
 const char *proxy_url(struct skein_http_exchange *x, const struct skein_http_proxy *proxy);
-/* proxy_sets_itself - whether no peer's header of this name, in lower case, is ever passed on. */
+/* proxy_sets_itself - whether a peer's header with this lower-case @name is never passed on. */
 bool proxy_sets_itself(const char *name);
 /* proxy_request_headers - the headers for the backend, without Content-Length. Returns 0;
  * -SKEIN_EINVALID if the request's host cannot be forwarded; -SKEIN_ENOMEM. */
@@ -60,9 +60,10 @@ struct proxy_watch {
 
 void proxy_watch_init(struct proxy_watch *watch, struct skein_http_exchange *x,
                       struct http_tap *tap);
-/* proxy_watch_start - the request's body has been read. The watch now counts as its reader. */
+/* proxy_watch_start - start watching, once the request's body has been read. From then on the
+ * watch is the connection's reader. */
 void proxy_watch_start(struct proxy_watch *watch);
-/* proxy_watch_stop - may suspend, and may be repeated. */
+/* proxy_watch_stop - stop watching. It may suspend, and may be called more than once. */
 void proxy_watch_stop(struct proxy_watch *watch);
 /* proxy_abandon - abort the current attempt, and let no other begin. */
 void proxy_abandon(struct http_tap *tap);

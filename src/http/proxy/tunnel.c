@@ -2,13 +2,14 @@
 /*
  * A WebSocket connection through a reverse proxy. It copies the bytes as they are, and only follows
  * where the frames end. When the server stops, each side gets a close frame after the frame that is
- * under way, so that it can tell a shutdown from a failure (RFC 6455, section 7.4.1).
+ * in progress, so that it can tell a shutdown from a failure (RFC 6455, section 7.4.1).
  */
 #include "http/front/front.h"
 #include "http/proxy/proxy.h"
 #include "skein/websocket.h"
 
-/* At shutdown: for the frames under way to end, and then for the answers to our close frames. */
+/* At shutdown: the time for frames in progress to end, and then for the answers to our close
+ * frames. */
 #define LEAVE_NS (3 * SECOND_NS)
 #define ANSWER_NS SECOND_NS
 

@@ -1,8 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Noticing that an HTTP/1 client has left, which takes a fiber that reads from it. Most requests
- * end before that fiber is due, and pay only for a timer. HTTP/2 cancels the handler by itself, so
- * there the watch only delays that for a write.
+ * Detects that an HTTP/1 client has left, which needs a fiber that reads from the connection. Most
+ * requests end before that fiber starts, and cost only a timer. HTTP/2 cancels the handler by
+ * itself, so there the watch only delays the cancellation of a write request.
  */
 #include "http/h1/h1.h"
 #include "http/h2/h2.h"
@@ -35,7 +35,7 @@ await_delivery(const struct http_tap *tap)
     return 0;
 }
 
-/* Returns whether the client has left. On HTTP/2 the watch only runs once it has. */
+/* Returns whether the client has left. On HTTP/2 the watch runs only after it has left. */
 static bool
 await_departure(struct skein_http_exchange *x)
 {

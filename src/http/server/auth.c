@@ -44,8 +44,8 @@ credentials_of(const struct skein_http_exchange *x, const char *scheme)
     return rest && rest[0] == ' ' ? rest + strspn(rest, " ") : NULL;
 }
 
-/* If `check` has met an outage since @mark, the credentials may well be right, and 401 would make
- * the client discard them. */
+/* Answers 401, unless `check` has met an outage since the position @mark. In that case the
+ * credentials may well be right, and 401 would make the client discard them. */
 static int
 challenge(struct skein_http_exchange *x, const struct skein_http_auth_options *options,
           const char *scheme, const char *suffix, uint64_t mark)

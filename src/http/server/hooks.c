@@ -25,7 +25,7 @@ struct part {
     bool needs_stop;
 };
 
-/* The simulator runs the shards of all machines on one thread. */
+/* A thread-local variable is not enough in the simulator, where all shards share one thread. */
 static void **
 part_slot(void)
 {

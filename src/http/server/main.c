@@ -19,7 +19,7 @@
 
 #define DRAIN_NS (10 * SECOND_NS)
 #define RELOAD_NS SECOND_NS
-/* For a scrape of the metrics that is in flight when all other requests have ended. */
+/* The time allowed for a metrics scrape that is still running after all other requests end. */
 #define ADMIN_DRAIN_NS SECOND_NS
 
 struct program {
@@ -84,7 +84,8 @@ report_listening(const struct program *program)
     }
 }
 
-/* A server of its own has its own limits, so it still answers while the main port is full. */
+/* The admin port has a separate server with its own limits, so it answers while the main port is
+ * full. */
 static int
 start_admin(struct program *program)
 {
@@ -243,8 +244,8 @@ run_shards(struct program *program)
     struct skein_runtime_options runtime = program->extras.runtime;
     if (options->shard_count > 0) {
         runtime.shard_count = options->shard_count;
-        /* Services that each take a part of a machine would all be pinned to its first processors.
-         */
+        /* Pin only to explicit CPUs, or services that share a machine would all use its first
+         * ones. */
         runtime.pin = runtime.pin && runtime.cpus;
     }
     int result = 0;
@@ -279,8 +280,9 @@ run_program(struct program *program, const struct skein_http_main_extras *extras
     struct skein_log_sink sink = skein_log_stderr(SKEIN_LOG_INFO);
     if (program->is_service)
         sink = skein_log_stderr_as(SKEIN_LOG_INFO, options->log_format);
+    /* Released programs rely on no rate limit for their own access logs. */
     else
-        sink.lines_per_second = 0; /* released programs rely on it for access logs of their own */
+        sink.lines_per_second = 0;
     sink.levels = options->log_levels;
     struct skein_log_sink *before = skein_log_set_sink(&sink);
     if (before)
@@ -318,7 +320,7 @@ http_main_service(const struct skein_http_main_options *options,
     return run_program(&program, extras);
 }
 
-/* Where the telemetry layer is built, it has these functions. */
+/* If the telemetry layer is built, it defines these functions instead. */
 #ifdef WITHOUT_TELEMETRY
 int
 skein_http_main_with_extras(const struct skein_http_main_options *options,

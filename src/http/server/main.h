@@ -7,7 +7,7 @@
 #include "skein/http_main.h"
 #include "skein/service.h"
 
-/* Only a program that is serving is ready, on whichever port it is asked. */
+/* A program is ready only in HTTP_SERVING, regardless of the port on which it is probed. */
 enum http_phase { HTTP_STARTING, HTTP_SERVING, HTTP_STOPPING };
 
 /* ---- main.c ---- */

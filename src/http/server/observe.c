@@ -119,7 +119,7 @@ stats_of(struct http_front *front, const char *pattern)
     return stats;
 }
 
-/* An aborted response counts as an error of whoever caused that, whatever its head said. */
+/* An aborted response counts as an error of the side that caused it, whatever status was sent. */
 static int
 effective_status(const struct skein_http_exchange *x)
 {

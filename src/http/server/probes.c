@@ -7,7 +7,7 @@
 #include "http/server/main.h"
 #include "http/server/server.h"
 
-/* It visits one shard after the other, so no two shards write to it at once. */
+/* A survey visits one shard after the other, so no two shards write to it at once. */
 struct survey {
     const struct skein_http_server *server;
     const struct skein_health *given;

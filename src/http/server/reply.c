@@ -85,7 +85,7 @@ reply_instead(struct skein_http_exchange *x, int result)
     return rc < 0 || x->out.ended ? rc : skein_http_end(x, NULL, 0, SKEIN_NEVER);
 }
 
-/* The response cannot be completed, so no status will tell whose fault @result is. */
+/* Aborts a response that cannot be completed, and records the blame, which no status can show. */
 static __attribute__((cold)) void
 give_up(struct skein_http_exchange *x, int result)
 {

@@ -40,7 +40,8 @@ void http_front_serve(struct http_front *front, struct skein_stream *stream, boo
 
 /* ---- auth.c ---- */
 
-/* http_count_failed_login - end the connection of @x with its @count_max-th failure. */
+/* http_count_failed_login - count a failed login, and end the connection of @x once it has had
+ * @count_max of them. */
 void http_count_failed_login(struct skein_http_exchange *x, uint32_t count_max);
 
 /* ---- listen.c ---- */
@@ -52,7 +53,7 @@ void http_stop_accepting(struct skein_http_server *server);
 
 /* http_start_reloading - read the certificates again every `tls_reload_ns`, if that is set. */
 int http_start_reloading(struct skein_http_server *server) SKEIN_MUST_CHECK;
-/* http_reload_now - do not wait for that time. */
+/* http_reload_now - read the certificates now, without waiting for the interval. */
 void http_reload_now(struct skein_http_server *server);
 
 /* ---- reply.c ---- */

@@ -77,7 +77,8 @@ probe(struct skein_ws *ws)
 static void
 on_silence(struct skein_ws *ws)
 {
-    /* While the writer waits, `write_ns` judges the peer, and a ping would only queue up. */
+    /* Send no ping while the writer waits: it would only queue up, and `write_ns` already
+     * applies. */
     if (ws->writing)
         ws->probed = false;
     else if (ws->probed)
@@ -96,8 +97,8 @@ ws_on_input(struct skein_ws *ws, size_t count)
     ws->probed = false;
 }
 
-/* One read. Returns an error only if the caller's wait is over; the connection's is in `failure`.
- */
+/* Reads once. Returns an error only if the caller's wait is over. An error of the connection is
+ * stored in `failure`. */
 static int
 receive(struct skein_ws *ws, uint64_t deadline_ns)
 {
