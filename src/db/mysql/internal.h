@@ -29,7 +29,7 @@ struct mariadb {
     bool cancellable;  /* false while connecting or closing, and for the sender of a KILL */
     size_t host_index; /* in the URL */
     bool kills;        /* it is the sender of a KILL, and tries only host_index */
-    /* What tells this run of the server from all others; "": it would not say. */
+    /* Identifies this run of the server. It is "" if the server did not tell. */
     char identity[MARIADB_IDENTITY_BYTES];
     int64_t packet_bytes_max; /* the session's max_allowed_packet; 0: unknown */
     const char *refusal;      /* why our own check refused the server's certificate; static */
@@ -94,8 +94,8 @@ char *db_mysql_next_part(struct skein_db *db, struct mariadb_parts *parts);
 
 /* placeholders.c */
 /*
- * db_mysql_rewrite - replace each $N of the statement's text by ?, and set numbers, mark_count and
- * param_count.
+ * db_mysql_rewrite - replace each $N of the statement's text by ?, and set numbers, mark_count (the
+ * number of ? placeholders) and param_count.
  * **Returns** the new text, for mem_free; NULL if the text has both $N and ?.
  */
 char *db_mysql_rewrite(struct skein_db *db, struct mariadb_statement *statement);

@@ -150,7 +150,7 @@ fetch_truncated(struct mariadb *my, MYSQL_STMT *stmt, size_t index)
 }
 
 /* A BIT value comes as big-endian bytes from a table, and as decimal digits from an expression.
- * A window function is marked as an expression, but sends bytes. */
+ * A window function is flagged as an expression, but sends bytes. */
 static struct skein_db_value
 value_of_bits(struct mariadb_column *column)
 {

@@ -10,8 +10,7 @@
 #define CHUNK_BYTES ((size_t)64 << 10)
 #define ROWS_PER_TURN 256
 
-/* A fast server and a fast user never wait, so other fibers and the deadline get their turn here.
- */
+/* Yields and checks the deadline, because with a fast server and a fast callback nothing waits. */
 static int
 take_turns(struct skein_db *db)
 {

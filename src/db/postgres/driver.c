@@ -129,7 +129,7 @@ postgres_receive(struct postgres *pg, uint32_t what)
     return rc < 0 || PQconsumeInput(pg->conn) ? rc : postgres_lose(pg);
 }
 
-/* Without a listener they are dropped, or they would pile up in libpq. */
+/* Without a listener, notifications are dropped, or they would pile up in libpq. */
 static void
 take_notifications(struct postgres *pg)
 {
@@ -424,7 +424,7 @@ take_description(struct postgres *pg, PGresult *result, void *statement)
 bool
 postgres_send_prepare(struct postgres *pg, struct postgres_statement *statement)
 {
-    /* Should a pooler go unnoticed, the random prefix keeps other clients' statements apart. */
+    /* If a pooler goes undetected, the random prefix keeps the clients' statement names apart. */
     if (!pg->base.shares_sessions)
         snprintf(statement->name, sizeof(statement->name), "skein_%" PRIx64 "_%" PRIu64,
                  pg->name_prefix, ++pg->prepared_count);

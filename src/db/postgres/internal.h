@@ -9,10 +9,11 @@
 struct postgres {
     struct skein_db base;
     PGconn *conn;
-    int (*ssl_pending)(const void *ssl);  /* of the OpenSSL that libpq loaded; NULL: no TLS */
-    PGresult *row;                        /* holds the bytes of base.values */
-    uint64_t name_prefix, prepared_count; /* name the statements; the prefix is random */
-    bool probed;                          /* base.shares_sessions is known */
+    int (*ssl_pending)(const void *ssl); /* of the OpenSSL that libpq loaded; NULL: no TLS */
+    PGresult *row;                       /* holds the bytes of base.values */
+    /* These form the statements' names; the prefix is random. */
+    uint64_t name_prefix, prepared_count;
+    bool probed;        /* base.shares_sessions is known */
     bool doomed_commit; /* the running statement is a COMMIT of a transaction that has failed */
     struct wire_writer deallocates; /* a script that drops evicted statements */
     struct wire_writer scratch;     /* the parameters of one statement, as libpq wants them */

@@ -16,9 +16,9 @@
 enum { TRY_AGAIN = 1, DECLINED };
 
 struct call {
-    /* This stands for a connection that the statement has to itself. It holds the error, the span
-     * and the current row, so that src/db/sql judges a failure as it does on any connection. Its
-     * `conn` is valid only while a shared connection is held. */
+    /* A stand-in for a private connection. It holds the error, the span and the current row, so
+     * that src/db/sql judges a failure as it does on any connection. Its `conn` is valid only
+     * while a shared connection is held. */
     struct postgres own;
     struct db_sharing *sharing;
     const struct db_request *request;
@@ -65,9 +65,10 @@ has_waiters(const struct skein_db_pool *pool)
     return stats.waiting_count > 0;
 }
 
-/* The oldest free connection is taken, so that statements share as much as they can. The next
- * choices are a new one, one of the pool's ordinary connections, and a busy one. A failure to
- * connect is left to the ordinary connections too, which report it or get by. */
+/* Takes the oldest free connection, so that statements share as much as they can. The next
+ * choices are a new connection, one of the pool's ordinary connections, and a busy one. After a
+ * failure to connect, the ordinary connections are used too, and either work or report the
+ * failure. */
 static int
 choose(struct call *call, struct shared_conn **out_conn)
 {
@@ -138,7 +139,7 @@ prepare(struct call *call, struct shared_conn *conn, struct db_statement **out_s
     int rc = shared_conn_exchange(conn, postgres_send_prepare(conn->pg, statement), call->bytes,
                                   &reply, call->own.base.deadline_ns);
     if (rc < 0) {
-        statement->exists = statement->name[0] != 0; /* or it will, if the connection lasts */
+        statement->exists = statement->name[0] != 0; /* or it will exist, if the connection lasts */
         shared_conn_forget(conn, base);
         return rc == -SKEIN_ECLOSED ? TRY_AGAIN : give_up(call, rc, "the statement was not sent");
     }
@@ -167,7 +168,7 @@ fail_without_reply(struct call *call, struct shared_conn *conn, int rc)
         return db_fail(db, rc, "%s", conn->pg->base.error.text);
     }
     rc = give_up(call, rc, "the statement may still run on its shared connection");
-    /* As on any connection, the code of a timeout is for statements that do not seem to write. */
+    /* As on any connection, only a statement that seems read-only gets the timeout's own code. */
     if (!db_text_is_query(db, call->request->sql))
         rc = db->error.code = -SKEIN_EUNKNOWN;
     return rc;

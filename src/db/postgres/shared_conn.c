@@ -116,8 +116,8 @@ take_result(struct shared_conn *conn, struct shared_entry *entry, PGresult *resu
     }
 }
 
-/* Hands out the results that libpq has read. It also reads when a write would block, so this must
- * follow every write. */
+/* Hands out the results that libpq has read. libpq also reads when a write would block, so this
+ * must follow every write. */
 static void
 collect(struct shared_conn *conn)
 {
@@ -229,7 +229,8 @@ send_chore(struct shared_conn *conn, const char *sql)
     submit(conn, entry, PQsendQueryParams(conn->pg->conn, sql, 0, NULL, NULL, NULL, NULL, 0));
 }
 
-/* The server runs them after the statements that are in flight, which may use those names. */
+/* Sends the DEALLOCATEs. The server runs them after the statements in flight, which may still
+ * use those names. */
 static void
 send_deallocates(struct shared_conn *conn)
 {
@@ -306,7 +307,8 @@ shared_conn_release(struct shared_conn *conn)
 
 /* ---- the keeper ---- */
 
-/* Only statements that nobody awaits are in flight. **Returns** when to look again. */
+/* Cancels the statements in flight, none of which is awaited any more. **Returns** when to check
+ * again. */
 static uint64_t
 cancel_abandoned(struct shared_conn *conn)
 {
@@ -352,8 +354,8 @@ is_finished(const struct shared_conn *conn)
            (conn->state == SHARED_DRAINING && list_is_empty(&conn->sent));
 }
 
-/* Does what is due, and waits for more. Wake-ups are not remembered, so the last tests before the
- * wait follow the only other step that suspends. */
+/* Does the work that is due, and waits for more. A wake-up is lost unless the keeper is waiting,
+ * so the final checks come after cancel_abandoned, the only other step that suspends. */
 static void
 keep_once(struct shared_conn *conn)
 {

@@ -33,7 +33,7 @@ has_bytes(const struct skein_db_value *value)
     return value->type == SKEIN_DB_TEXT || value->type == SKEIN_DB_BLOB;
 }
 
-/* libpq would cut the value at the NUL without a word. */
+/* Refuses a NUL byte in a text, because libpq would silently truncate the value there. */
 int
 postgres_check(struct postgres *pg, const struct postgres_statement *statement,
                const struct skein_db_value *params)

@@ -15,7 +15,7 @@
 #define PAUSE_NS_MIN UINT64_C(5000000)
 #define PAUSE_NS_MAX UINT64_C(250000000)
 #define WORD_COUNT_MAX 32
-/* Attempts in a row without a pause: a redirect may lead to another one. */
+/* The most attempts in a row without a pause. One redirect may lead to another. */
 #define HURRIED_COUNT_MAX 3
 
 /* The results of an attempt, besides 0 and final errors. */
@@ -85,7 +85,8 @@ redis_deliver(int rc, struct skein_redis_reply *reply, struct skein_redis_reply 
     return rc;
 }
 
-/* Whether this refusal can come before the session is consulted, and so speaks of one attempt. */
+/* Whether this refusal can come before the server consults the session. It then applies only to
+ * this attempt, and says nothing about earlier ones. */
 static bool
 may_precede_session(const struct skein_redis_reply *reply)
 {
@@ -116,7 +117,7 @@ judge_session_error(struct skein_redis *redis, struct redis_call *call)
         call->session_id[0] = 0;
         return call->doubtful ? -SKEIN_EUNKNOWN : AGAIN_NOW;
     }
-    /* A node that is not upgraded yet speaks only of this attempt, not of earlier ones. */
+    /* NOTYET from a node that is not upgraded applies only to this attempt, not to earlier ones. */
     if (call->doubtful && redis_is_error(reply, "NOTYET"))
         return AGAIN_LATER;
     if (call->doubtful && may_precede_session(reply))
@@ -152,7 +153,7 @@ judge_error(struct skein_redis *redis, struct redis_call *call, struct redis_nod
     bool demoted = redis_node_demoted(redis, node, reply);
     if (redis_may_come_from_script(call))
         return -SKEIN_EREFUSED;
-    /* The only host may be a replica on purpose, so it gets just one new connection. */
+    /* A single host may be a replica on purpose, so reconnect to it only once. */
     if (demoted && !call->doubtful && (redis->node_count > 1 || !call->met_replica)) {
         call->met_replica = true;
         return AGAIN_NOW;
@@ -200,7 +201,8 @@ exchange(struct skein_redis *redis, struct redis_call *call, struct redis_node *
     int rc = 0;
     request->sent = false;
     if (call->in_session && !call->session_id[0]) {
-        /* An owner that connects makes one call at a time, and one link serves them all. */
+        /* A client with its own `connect` function makes one call at a time, so one link serves
+         * all. */
         bool reused = redis->connect != NULL;
         if (!redis->session.id[0])
             rc = redis_node_link(redis, node, reused, &link, &request->reply, deadline_ns);
@@ -249,7 +251,7 @@ attempt(struct skein_redis *redis, struct redis_call *call, uint64_t deadline_ns
                     rc == -SKEIN_ETOOBIG || rc == -SKEIN_EPROTO || rc == -SKEIN_ENOMEM ||
                     rc == -SKEIN_EINVALID ||
                     (rc == -SKEIN_ETIMEDOUT && skein_now_ns() >= deadline_ns);
-    /* A host that swallows connection attempts is left also by callers with short deadlines. */
+    /* A connect timeout counts against the host, so even callers with short deadlines move on. */
     if (!hopeless || (rc == -SKEIN_ETIMEDOUT && !call->request.sent))
         redis_node_failed(redis, node);
     if (call->doubtful && rc != -SKEIN_ECANCELED && (hopeless || !call->in_session))

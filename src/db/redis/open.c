@@ -106,7 +106,7 @@ redis_options_complete(const struct skein_redis_options *options)
 {
     static const struct skein_redis_options usual = SKEIN_REDIS_OPTIONS_INIT;
     struct skein_redis_options own = options ? *options : usual;
-    if (!own.connect_ns) { /* sparse */
+    if (!own.connect_ns) { /* the caller did not start from the _INIT value */
         OPTION_DEFAULT(retry_ns);
     }
     OPTION_DEFAULT(protocol);

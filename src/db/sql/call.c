@@ -70,13 +70,13 @@ is_answer(const struct skein_db_error *error)
            strcmp(error->state, "P0002") == 0;
 }
 
-/* Tells the request on whose behalf the call ran whose fault db->error is. */
+/* Records db->error, and whose fault it is, for the request on whose behalf the call ran. */
 static void
 record_failure(const struct skein_db *db)
 {
     int rc = db->error.code;
     bool is_refusal = rc == -SKEIN_EEXIST || rc == -SKEIN_EREFUSED;
-    /* The source or the sink of a COPY has failed, and has answered for that itself. */
+    /* The source or the sink of a COPY has failed, and has recorded that failure itself. */
     if (rc == db->interruption && db->callback_failed)
         return;
     if (is_refusal && (db->error.state[0] || db->error.server_code))
@@ -87,7 +87,8 @@ record_failure(const struct skein_db *db)
     }
     bool may_have_acted = db->partial || (db->busy && db->exposed);
     unsigned flags = may_have_acted ? FAILURE_MAY_HAVE_ACTED : 0;
-    /* A pool, whose login is the program's own, records a refused one anew. */
+    /* A pool records a refused login again as an outage, because that login is the program's
+     * own. */
     if (is_answer(&db->error))
         flags |= FAILURE_ANSWER;
     failure_record(rc, flags, "database: %s", db->error.text);
@@ -100,7 +101,7 @@ db_fail(struct skein_db *db, int code, const char *format, ...)
     va_start(args, format);
     set_error(&db->error, code, format, args);
     va_end(args);
-    if (!db->busy) /* otherwise db_leave has the last word */
+    if (!db->busy) /* otherwise db_leave records it */
         record_failure(db);
     return code;
 }
@@ -213,7 +214,7 @@ db_enter(struct skein_db *db, const char *operation, const char *sql, uint64_t d
     return rc < 0 ? db_leave(db, rc) : 0;
 }
 
-/* Runs a driver's question in a cleanup period of its own, and leaves the call as it was. */
+/* Runs a driver's @question with its own cleanup period, and then restores the call's state. */
 static bool
 ask_aside(struct skein_db *db, bool (*question)(struct skein_db *db))
 {

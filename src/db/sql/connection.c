@@ -84,7 +84,7 @@ destroy(struct skein_stream *stream)
     struct skein_db *db = BASE_CONTAINER_OF(stream, struct skein_db, stream);
     skein_assert(!db->busy);
     db->deadline_ns = skein_deadline_in(db->options.cleanup_ns);
-    /* A polite goodbye would first have to read the rest of the result. */
+    /* A graceful close would first have to read the rest of the result. */
     if (db->running)
         db_break(db);
     db->driver->close(db);

@@ -20,7 +20,7 @@
 struct db_request;
 struct db_sharing;
 
-/* What a column holds, where the type of its values does not tell. JSON output needs this. */
+/* What a column holds, if the type of its values does not show that. JSON output needs this. */
 enum db_form {
     DB_FORM_PLAIN,
     DB_FORM_BOOL,
@@ -73,7 +73,8 @@ struct db_driver {
     /* Asks the server to stop the running statement, by db->deadline_ns. **Returns** 0 once the
      * request cannot hit a later statement any more. Only for drivers that call db_wait. */
     int (*cancel)(struct skein_db *db);
-    /* The rest may be NULL. Whether a backslash escapes within an ordinary string. */
+    /* The remaining functions may be NULL. This one tells whether a backslash is an escape
+     * character in an ordinary string. */
     bool (*escapes)(struct skein_db *db);
     /* Asks the server whether its commits wait for a replica. True if that cannot be learned. */
     bool (*commits_wait)(struct skein_db *db);
@@ -125,7 +126,7 @@ struct skein_db {
     bool misplaced;   /* set by the driver: the statement failed because the server is read-only */
     bool callback_failed; /* set by the driver: a COPY was stopped by its source or sink */
     bool unconfirmed;     /* set by the driver: a commit has stopped waiting for its replicas */
-    /* Part of the call, or of its transaction, may be committed whatever becomes of the rest. */
+    /* Part of the call, or of its transaction, may be committed even if the rest fails. */
     bool partial;
 
     /* The result that is being read. */
@@ -187,8 +188,9 @@ struct skein_db *db_create(const struct db_driver *driver, char *url,
 /* db_connect - connect @db, or free it. **Returns** like skein_db_open. */
 int db_connect(struct skein_db *db, struct skein_db_error *out_error,
                uint64_t deadline_ns) SKEIN_MUST_CHECK;
-/* db_host_deadline - when to give up one host and try the next. A silent host leaves half the time
- * for the others of the @left_count. @timeout_s: the URL's connect_timeout, or 0. */
+/* db_host_deadline - when to give up on one host and try the next. If @left_count shows that
+ * other hosts remain, a silent host gets only half the time. @timeout_s is the URL's
+ * connect_timeout, or 0. */
 uint64_t db_host_deadline(const struct skein_db *db, int64_t timeout_s, size_t left_count);
 /* db_outdate_statements - have every cached statement prepared anew before its next use. */
 void db_outdate_statements(struct skein_db *db);
@@ -219,8 +221,8 @@ struct db_name {
 };
 /* db_name_between - what follows the last @before in @text, up to @after. */
 struct db_name db_name_between(const char *text, const char *before, const char *after);
-/* db_error_set_names - add to @error, whose text is set, what skein_db_error_table and its like
- * get. */
+/* db_error_set_names - add the names that skein_db_error_table and its relatives return to
+ * @error, whose text must be set. */
 void db_error_set_names(struct skein_db_error *error, struct db_name table, struct db_name column,
                         struct db_name constraint);
 
@@ -236,7 +238,7 @@ void db_error_note_rejection(const struct skein_db_error *error);
 /* db_check_target - find the driver for a trimmed @url, and check @options. */
 int db_check_target(const char *url, const struct db_driver **out_driver,
                     struct skein_db_error *out_error) SKEIN_MUST_CHECK;
-/* A released connection stays open in its pool, so its magic does not give it away. */
+/* A released connection stays open in its pool, so checking its magic cannot detect this misuse. */
 #define DB_CHECK_HELD(db)                           \
     USAGE_REQUIRE(!(db)->pool || (db)->lease.owned, \
                   "the connection was released to its pool; get another with skein_db_acquire")

@@ -140,7 +140,7 @@ db_pool_options_complete(const struct skein_db_pool_options *options)
 {
     static const struct skein_db_pool_options usual = SKEIN_DB_POOL_OPTIONS_INIT;
     struct skein_db_pool_options own = options ? *options : usual;
-    if (!own.check_ns) { /* sparse */
+    if (!own.check_ns) { /* the caller did not start from the _INIT value */
         OPTION_DEFAULT(waiter_count_max);
     }
     OPTION_DEFAULT(name);

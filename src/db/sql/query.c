@@ -24,8 +24,8 @@ db_check_params(struct skein_db *db, const struct db_statement *statement,
     return 0;
 }
 
-/* Notes what the server may commit from here on. A COMMIT that is not ours to track either
- * happens or fails as a whole. */
+/* Notes what the server may commit from here on. A COMMIT of a transaction that skein_db_begin
+ * did not start either happens or fails as a whole. */
 static void
 expose(struct skein_db *db, const struct db_statement *statement)
 {
@@ -44,7 +44,8 @@ note_verdict(struct skein_db *db, int rc)
     return rc;
 }
 
-/* After COMMIT as plain SQL, or DDL on MySQL, later statements would be committed one by one. */
+/* Fails if the statement ended our transaction, as a plain COMMIT or DDL on MySQL does. Later
+ * statements would otherwise be committed one by one. */
 static int
 check_success(struct skein_db *db)
 {
@@ -67,8 +68,8 @@ fetch(struct skein_db *db)
     return rc == 0 ? check_success(db) : note_verdict(db, rc);
 }
 
-/* The server has completed @sql, and @cause has kept its rows from the caller. Nothing undoes it,
- * unless it is in a transaction of skein_db_begin, which now fails. */
+/* The server has completed @sql, but @cause kept its rows from the caller. The statement cannot
+ * be undone, unless it is in a transaction of skein_db_begin, which now fails. */
 static int
 lose_rows(struct skein_db *db, const char *sql, int cause)
 {
@@ -179,7 +180,7 @@ skein_db_exec(struct skein_db *db, const char *sql, const struct skein_db_value 
     return rc < 0 ? rc : affected_count(db);
 }
 
-/* Copies the current row into one block, since the driver's buffers go with the next fetch. */
+/* Copies the current row into one block, since the next fetch reuses the driver's buffers. */
 static int
 keep_row(struct skein_db *db, struct skein_db_row *out_row)
 {
@@ -352,7 +353,7 @@ skein_db_copy_out(struct skein_db *db, const char *sql, skein_db_sink_fn *sink, 
     const struct db_copy copy = {sql, .sink = sink, .arg = arg};
     if (!db->driver->copy || db->depth > 0 || db->driver->in_transaction(db))
         return run_copy(db, &copy, deadline_ns);
-    /* The server would commit a DELETE ... RETURNING before the sink has stored its rows. */
+    /* Use a transaction, or a DELETE ... RETURNING would commit before the sink stores its rows. */
     int rc = skein_db_begin(db, 0, deadline_ns);
     if (rc < 0)
         return rc;
@@ -438,7 +439,7 @@ run_batch(struct skein_db *db, const struct batch *batch, uint64_t deadline_ns)
     struct db_statement **statements = mem_try_alloc(batch->count * sizeof(struct db_statement *));
     rc = statements ? run_prepared(db, batch, statements) : -SKEIN_ENOMEM;
     mem_free(statements);
-    /* on_row may have seen rows already, so the caller has to repeat the batch. */
+    /* This does not retry, because on_row may have seen rows already. The caller must repeat it. */
     if (db->stale)
         db_forget_statements(db);
     return db_leave(db, rc);

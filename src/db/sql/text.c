@@ -125,8 +125,9 @@ is_among(const char *token, const char *words)
 
 /* ---- statements ---- */
 
-/* Semicolons do not count in parentheses (PostgreSQL's CREATE RULE), nor in the body of an SQLite
- * trigger or of a function with BEGIN ATOMIC. A body ends with an END where a statement is due. */
+/* Semicolons do not count in parentheses (PostgreSQL's CREATE RULE), nor in the body of an
+ * SQLite trigger or of a function with BEGIN ATOMIC. A body ends with an END where a statement
+ * would begin. */
 const char *
 db_text_end(struct skein_db *db, const char *text)
 {
@@ -178,7 +179,7 @@ db_text_is_query(struct skein_db *db, const char *text)
     return db_text_begins(db, text, "SELECT VALUES TABLE SHOW");
 }
 
-/* Most kinds of statement commit implicitly, so it is the others that are listed. */
+/* Most kinds of statement commit implicitly, so this lists those that do not. */
 static bool
 mysql_may_commit(struct skein_db *db, const char *text, bool inside)
 {

@@ -134,7 +134,7 @@ fail(struct sqlite *lite, int status)
 
 /* ---- scripts ---- */
 
-/* Outside a write transaction SQLite would simply begin one. */
+/* This must be checked here, because SQLite would simply turn the transaction into a write. */
 static bool
 is_forbidden_write(const struct sqlite *lite, sqlite3_stmt *stmt)
 {
@@ -402,8 +402,8 @@ open_file(void *arg)
     return sqlite3_open_v2(lite->sql, &lite->conn, flags, NULL);
 }
 
-/* SQLite ends a URI at a #, and Skein 0.2.0 let it. A database that got its name that way must not
- * be silently replaced by an empty one. */
+/* SQLite ends a URI at a #, and Skein 0.2.0 did not escape it. A database that got its truncated
+ * name that way must not be silently replaced by an empty one. */
 static int
 check_cut_name(struct skein_db *db, const char *path)
 {

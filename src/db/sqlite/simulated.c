@@ -340,7 +340,7 @@ vfs_delete(sqlite3_vfs *vfs, const char *path, int syncs)
     return syncs && sync_directory_of(path) < 0 ? SQLITE_IOERR_DIR_FSYNC : SQLITE_OK;
 }
 
-/* SQLite takes an empty journal for none. */
+/* An empty file counts as absent, because SQLite treats an empty journal as no journal. */
 static int
 vfs_access(sqlite3_vfs *vfs, const char *path, int flags, int *out_result)
 {
@@ -411,7 +411,7 @@ register_vfs(void)
                               .xFullPathname = vfs_full_path,
                               .xSleep = vfs_sleep,
                               .xCurrentTimeInt64 = vfs_time};
-    /* The generator, which salts the log, is seeded now so that no machine is blamed for that. */
+    /* Seed SQLite's generator, which salts the log, now and outside any simulated machine. */
     struct stand_in *left = stand_in_leave();
     sqlite3_vfs_register(&vfs, 0);
     sqlite3_randomness(1, &(char){0});
