@@ -49,7 +49,8 @@ rpc_end(struct skein_rpc_call *call, int code, const char *format, ...)
     set_text(call, format, arguments);
     va_end(arguments);
     call->code = code;
-    /* This wakes a client's other fiber. A server sends the status when its handler returns. */
+    /* The abort wakes the client's other fiber. A server sends the status when its handler
+     * returns. */
     if (call->channel && call->x && !call->receiving_ended)
         skein_http_abort(call->x, SKEIN_HTTP_RESET_CANCEL);
     if (call->connector)
@@ -264,7 +265,8 @@ read_bytes(struct skein_rpc_call *call, size_t count)
         if (n == 0)
             n = skein_http_read(call->x, call->in.data + call->in.end, step, call->deadline_ns);
         call->receiving_ended = n == 0;
-        /* A handler has to cancel its receiving fiber in order to return, and keeps its status. */
+        /* A handler that cancels its receiving fiber in order to return must keep its own
+         * status. */
         if (n == -SKEIN_ECANCELED && call->handler && call->handler != skein_fiber_self()) {
             call->receiver_cancelled = true;
             return -SKEIN_ECANCELED;
@@ -450,7 +452,8 @@ add_field(struct skein_rpc_call *call, bool trailer, const char *key, const void
         trailer ? skein_http_add_trailer : skein_http_add_header;
     struct wire_writer entry = {0};
     int rc = put_entry(&entry, key, value, count);
-    /* A block that cannot be sent would take the status with it. */
+    /* Refuse metadata that makes the header block too large, or the status would be lost with
+     * it. */
     if (rc == 0 && !rpc_block_has_room(trailer ? &out->trailers : &out->headers, entry.count))
         rc = -SKEIN_ETOOBIG;
     if (rc == 0)

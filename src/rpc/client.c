@@ -185,7 +185,8 @@ count_end(struct skein_rpc_call *call)
     uint64_t now_ns = skein_now_ns();
     rpc_metrics_end(call->metrics, call->code, now_ns - call->begun_ns);
     call->metrics = NULL;
-    /* A call that has found no connection has no exchange, whose span would show the failure. */
+    /* A call that got no connection has no exchange and so no span. Add one that shows the
+     * failure. */
     struct skein_span span;
     if (!call->x && trace_current_span() &&
         trace_begin_detached(&span, "grpc", SKEIN_SPAN_CLIENT, NULL)) {

@@ -10,7 +10,8 @@
 #include "core/sched/internal.h"
 #include "skein/metrics.h"
 
-/* On each side. Further methods share one set of series, as do those that a server lacks. */
+/* The limit for each side. Further methods share one set of series, as do methods that a server
+ * lacks. */
 #define METHOD_COUNT_MAX 256
 
 /* As grpc-go spells them. */
@@ -25,7 +26,7 @@ struct status_metrics {
     struct skein_histogram *durations; /* NULL if there was no memory for it */
 };
 
-/* A series appears with its first call, because most methods and codes never have one. */
+/* A series is created by its first call, because most methods and codes never occur. */
 struct rpc_method_metrics {
     uint64_t started_count;
     struct status_metrics statuses[BASE_COUNT_OF(code_names)];

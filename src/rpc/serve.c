@@ -60,7 +60,7 @@ code_of_failure(const struct failure *failure)
     return status == 502 || status == 503 ? SKEIN_RPC_UNAVAILABLE : SKEIN_RPC_INTERNAL;
 }
 
-/* The division is that of OpenTelemetry's conventions for gRPC. */
+/* The split between server and client errors follows OpenTelemetry's conventions for gRPC. */
 static bool
 is_server_error(int code)
 {
@@ -117,10 +117,10 @@ skein_rpc_next(struct skein_rpc_call *call)
     int rc = at < server->interceptor_count
                  ? server->interceptors[at].run(call, server->interceptors[at].arg)
                  : run_handler(call);
-    /* A failure of the call itself counts, whatever the handler made of it. */
+    /* A failure of the call itself takes precedence over the handler's result. */
     if (call->code != RPC_UNDECIDED)
         return call->code;
-    /* The old forms return a back end's status as it is, but the back end may have acted. */
+    /* The old API forms return a back end's status unchanged, but the back end may have acted. */
     if (rc == SKEIN_RPC_UNAVAILABLE && !call->text && failure_find(-ENOTCONN))
         rc = -ENOTCONN;
     if (rc >= 0)
@@ -191,7 +191,7 @@ send_status(struct skein_rpc_call *call, int code)
 }
 
 /* Decides whose fault it is that the call ends with @code. Returns the status to report, which
- * differs from @code where the client will never receive that. */
+ * differs from @code if the client will never receive @code. */
 static int
 assign_blame(struct skein_rpc_call *call, int code)
 {

@@ -39,7 +39,7 @@ read_method(const struct service *service, struct pb_bytes descriptor)
                        .client_streams = pb_get(descriptor, PB_METHOD_CLIENT_STREAMS).value,
                        .server_streams = pb_get(descriptor, PB_METHOD_SERVER_STREAMS).value};
     m.lower = spell(m.name, SPELL_STUB);
-    /* Stubs do not include those of imports, so only this file's names can collide. */
+    /* A file's stubs do not include the stubs of its imports, so only its own names can collide. */
     while (!names_claim(service->file, service->file->name,
                         text_of("%s_%s_method", service->prefix, m.lower)))
         m.lower = text_of("%s_", m.lower);
@@ -70,7 +70,8 @@ print_stub(struct output *out, const char *prefix, const struct method *m, const
           prefix, m->lower, function);
 }
 
-/* Its constant, its client stub, the adapter to its typed handler, and that handler's member. */
+/* Prints a method's constant, its client stub, the adapter to its typed handler, and that
+ * handler's struct member. */
 static void
 print_method(struct output *out, struct service *service, struct pb_bytes descriptor)
 {
