@@ -80,14 +80,15 @@ extern const struct replica_resolver_ops kv_machine_resolver;
 bool kv_machine_replace(struct machine *machine, struct kv_exec *exec,
                         const struct kv_batch_reader *reader, uint32_t argc);
 
-/* trial_resolve.c: the trial of one batch on the fork (trial.h). */
+/* trial_resolve.c: the trial of one batch on the fork (trial.h). `is_first` says that the batch
+ * is the first of its log entry, and `refused` lists the commands that lacked memory. */
 struct kv_trial {
     uint64_t bytes_max; /* the limit on all that the fork has written; 0 if there is no trial */
     bool is_large, in_multi;
-    bool is_divisible;          /* a pipeline, which its node divides if any command lacks memory */
-    uint64_t growth_bytes_max;  /* of store_overlay_growth; 0: no limit */
-    bool is_first;              /* it is the first batch of its log entry */
-    struct wire_writer refused; /* a u32 for each refused command: how many commands follow it */
+    bool is_divisible;         /* a pipeline, which its node divides if any command finds no room */
+    uint64_t growth_bytes_max; /* of store_overlay_growth; 0: no limit */
+    bool is_first;             /* of its entry */
+    struct wire_writer refused; /* for each such command, u32: how many follow it */
     uint64_t end_ns;            /* no command begins after this; 0: the batch is not timed */
     bool is_late;               /* end_ns has passed, so the batch has stopped */
 };
