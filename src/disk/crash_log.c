@@ -25,16 +25,18 @@
 
 #define MAGIC "SKEINCRS"
 #define VERSION 1
-/* Shards beyond this number share marks, which may hide a death but never invents one. */
+/* Each shard has a slot in `marks`, where it records the log entry that it is applying. Shards
+ * beyond this count share slots, which may hide a crash but never invents one. */
 #define MARK_COUNT 128u
 #define KILLED_FOR_MEMORY "killed, probably by the kernel for lack of memory"
 
-/* The file. Nothing in it is trusted, because it is written without syncs and by dying processes.
- */
+/* The layout of the file. Its content is not trusted, because it is written without syncs and by
+ * dying processes. */
 struct crash_page {
     char magic[8];
     uint64_t version;
-    uint64_t build, oom_kill_count; /* of the process that mapped it last, at its start */
+    /* Both values are from the start of the process that last mapped the file. */
+    uint64_t build, oom_kill_count;
     struct crash_report last;
     struct crash_record record;
     struct crash_entry marks[MARK_COUNT];
@@ -67,7 +69,8 @@ unmap_simulated(void *arg)
     munmap(((struct crash_log *)arg)->page, sizeof(struct crash_page));
 }
 
-/* The simulator maps no files, but lends a real one that lives as long as the simulated one. */
+/* The simulator cannot map its files. It lends a real file instead, which lives as long as the
+ * simulated file. */
 static int
 map_simulated(struct crash_log *log, struct backend *backend, const char *path)
 {
@@ -95,7 +98,8 @@ map_file(struct crash_log *log, const char *path)
     ssize_t got = skein_file_pread(log->handle, &log->found, sizeof log->found, 0);
     if (got != (ssize_t)sizeof log->found)
         memset(&log->found, 0, sizeof log->found);
-    /* On a full disk this write fails, where a store to the mapping would raise SIGBUS. */
+    /* Write the page before mapping it. On a full disk the write returns an error, whereas a store
+     * to the mapping would raise SIGBUS. */
     rc = skein_file_pwrite(log->handle, &log->found, sizeof log->found, 0, 0);
     if (rc == 0)
         rc = skein_map_open(&log->map, log->handle, 0, sizeof log->found, SKEIN_FILE_RDWR);
@@ -125,7 +129,8 @@ crash_log_close(struct crash_log *log)
 
 /* ---- what the system knows ---- */
 
-/* A service has no version that the library could see, but another build is another file. */
+/* Identifies the build by the library's version and the executable's size and modification time,
+ * because the library cannot see the service's own version. */
 static uint64_t
 find_build(bool is_simulated)
 {
@@ -137,7 +142,8 @@ find_build(bool is_simulated)
            crc32c(0, facts, sizeof facts);
 }
 
-/* The count of the whole machine, because a container that restarts gets a new cgroup. */
+/* Returns the number of OOM kills on the whole machine. The cgroup's count is useless, because a
+ * container that restarts gets a new cgroup. */
 static uint64_t
 count_oom_kills(void)
 {
@@ -191,8 +197,8 @@ resolve_stack(void *arg)
     return 0;
 }
 
-/* A process that the kernel has killed gets a record now. It names the entry only if one shard was
- * applying any. */
+/* Creates the crash record that a process killed for lack of memory could not write. The record
+ * names a log entry only if exactly one shard was applying an entry. */
 static void
 record_oom_kill(struct crash_page *found)
 {
@@ -217,7 +223,8 @@ take_record(struct crash_log *log)
     log->has_crashed = true;
     *last = (struct crash_report){log->found.record, last->count + 1};
     clean_record(&last->record);
-    log->page->record.frame_count = 0; /* if resolving crashes, the next start does without */
+    /* If resolving the stack crashes, the next start skips that step. */
+    log->page->record.frame_count = 0;
     if (last->record.frame_count > 0)
         (void)!work_own(resolve_stack, log);
     crash_format(&last->record, what, sizeof what);
@@ -286,7 +293,8 @@ crash_log_death(const struct crash_log *log, uint64_t lineage, uint32_t group,
                                       .is_crash = log->was_oom_killed,
                                       .cause = log->has_crashed ? record->cause : "killed",
                                       .command = ""};
-    /* A crash on another shard counts as a kill, since this entry may have taken its memory. */
+    /* If this Raft group was applying an entry while another shard crashed, report a kill, because
+     * the entry may have used up the memory that the other shard needed. */
     for (uint32_t i = 0; i < MARK_COUNT; i++)
         if (is_of_group(&log->found.marks[i], lineage, group))
             out_death->entry = log->found.marks[i];

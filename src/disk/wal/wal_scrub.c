@@ -16,7 +16,7 @@
 struct pass {
     struct wal *wal;
     uint8_t *chunk;
-    uint32_t number;     /* the segment that is read */
+    uint32_t number;     /* the segment being read */
     uint64_t generation; /* 0: its header was not read yet */
     bool sectored;
     uint64_t pause_ns; /* between two reads */
@@ -98,7 +98,7 @@ request_checkpoints(struct wal *wal, uint32_t number)
     }
 }
 
-/* @durable: blocks below it were synced before they were read. */
+/* Verifies the chunk's blocks below block number @durable, which were synced before the read. */
 static void
 chunk_check(struct pass *pass, uint64_t offset, size_t count, uint64_t durable)
 {
@@ -174,8 +174,9 @@ segment_read(struct pass *pass)
             break;
         ssize_t got = 0;
         int rc = chunk_read(pass, offset, &got);
+        /* The segment was removed during the read, and its file may have been recycled. */
         if (!segment_find(wal, pass->number))
-            break; /* it was removed during the read, and may be recycled */
+            break;
         if (rc < 0)
             return rc;
         if (got < 0)
