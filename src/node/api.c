@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* skein/node.h: from options and flags to a node, as a call or as a whole program. */
+/* Implements skein/node.h: builds a node from options and flags, either inside the caller's runtime
+ * or as a whole program. */
 #include <stdio.h>
 #include <string.h>
 #include <sysexits.h>
@@ -53,7 +54,7 @@ check_rows(const struct skein_node_options *options, const struct skein_config_s
     return 0;
 }
 
-/* Whether @row only gives another default to an option that a node may have. */
+/* Returns whether @row only overrides the default of a built-in node option. */
 static bool
 is_default(const struct skein_option *row)
 {
@@ -335,7 +336,8 @@ skein_node_recover(const struct skein_node_options *options, const char *data_di
     return skein_node_recover_with(options, NULL, data_dir, out_why);
 }
 
-/* @lost_writes gets the writes of fatal entries that are left out; if it is NULL, the log does. */
+/* Recovery skips fatal log entries, and reports their writes to @lost_writes, or to the log if
+ * @lost_writes is NULL. */
 static int
 recover_directory(const struct skein_node_options *options,
                   const struct skein_machine_extras *extras, const char *data_dir,
@@ -348,7 +350,7 @@ recover_directory(const struct skein_node_options *options,
         return rc;
     node_machine_init(&machine, options, extras);
     machine.adapter->wants_disk = has_table_on_disk(data_dir);
-    if (machine.adapter->wants_disk) /* the directory knows better than a flag's default */
+    if (machine.adapter->wants_disk) /* A table found on disk overrides the flag's default. */
         machine.adapter->extras.is_durable = NULL;
     adapter_choose_storage(machine.adapter);
     const struct rescue_options rescue = {.data_dir = data_dir,
@@ -386,7 +388,8 @@ recover_main(void *arg)
 {
     const struct recovery *recovery = arg;
     char why[512];
-    /* A machine that cannot be opened gives its reason only to the log. */
+    /* Log errors to stderr, because a state machine that fails to open reports why only in the
+     * log. */
     struct skein_log_sink sink = skein_log_stderr(SKEIN_LOG_ERROR);
     struct skein_log_sink *previous = skein_log_set_sink(&sink);
     int rc = recover_directory(recovery->options, recovery->extras, recovery->dir, stdout, why);
@@ -400,7 +403,8 @@ recover_main(void *arg)
     return 0;
 }
 
-/* The machine may need the service's own options, so any of the node's flags may follow. */
+/* Runs the `recover` subcommand. It accepts all of the node's flags, because the state machine may
+ * need the service's own options. */
 static int
 recover(struct skein_node *user, const struct skein_machine_extras *extras, const char *program,
         int argc, char **argv)
@@ -478,7 +482,7 @@ replay_main(void *arg)
     return 0;
 }
 
-/* As for a recovery, the node's usual flags may follow. */
+/* Runs the `replay` subcommand. Like `recover`, it accepts all of the node's flags. */
 static int
 replay(struct skein_node *user, const char *program, int argc, char **argv)
 {
@@ -513,7 +517,8 @@ replay(struct skein_node *user, const char *program, int argc, char **argv)
 static int
 check(struct skein_node *user, const char *program, int argc, char **argv)
 {
-    (void)load(user, argc, argv); /* the configuration keeps its problems */
+    /* The configuration records any problems, which are printed below. */
+    (void)load(user, argc, argv);
     return node_print_check(program, user->node.settings->config);
 }
 

@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* What no row of the table can see alone. Nothing here needs a running node. */
+/* Checks the rules that involve several options, which a single row of the option table cannot
+ * check. None of these checks needs a running node. */
 #include <inttypes.h>
 #include <stdio.h>
 #include <string.h>
@@ -22,8 +23,9 @@ object_to_discovery(const struct node_settings *settings)
                        cluster->learner
                    ? "--expect, --secret-file, --gossip and --spare-learner need --discover"
                    : NULL;
+    /* The node number and the peers came from the node assignment, not from flags. */
     if (cluster->reconciler)
-        return NULL; /* the number and the peers are from its node assignment */
+        return NULL;
     if (replica->node || settings->peers.count || node_keys_has_ticket(&settings->keys))
         return "--discover finds the node's number and peers: leave out --node, --peers and "
                "--ticket";
@@ -90,7 +92,7 @@ check_keys(const struct node_settings *settings, char out_why[256])
     struct replica_peers peers = settings->peers;
     char why[256];
     if (keys->ticket.count || settings->discovery.discover)
-        return 0; /* the rest is from the ticket, or from the other nodes */
+        return 0; /* The remaining settings come from the ticket or from the other nodes. */
     const char *objection = object_to_keys(settings);
     if (objection) {
         snprintf(out_why, 256, "%s", objection);
@@ -182,7 +184,7 @@ check_plaintext(const struct node_settings *settings, char out_why[256])
         return 0;
     for (uint32_t i = 0; i < settings->peers.count && !open_addr; i++) {
         const struct replica_peer *peer = &settings->peers.list[i];
-        /* The link checks a name whenever it resolves it. */
+        /* Skip unresolved host names. The link checks their addresses whenever it resolves them. */
         bool unresolved = peer->host[0] && net_addr_is_unspecified(&peer->addr);
         if (!unresolved && !net_addr_is_loopback(&peer->addr))
             open_addr = &peer->addr;
@@ -240,8 +242,8 @@ check_metrics(const struct node_settings *settings, char out_why[256])
     return node_refuse_open_port("--metrics", &settings->metrics.addr, "", out_why);
 }
 
-/* These are independent of each other, so that all their problems can be reported at once. A node
- * with a ticket has no peers yet, and is checked again when the ticket has been read. */
+/* The checks are independent of each other, so that all their problems can be reported at once. A
+ * node with a ticket has no peers yet, and is checked again when the ticket has been read. */
 static int (*const checks[])(const struct node_settings *settings, char out_why[256]) = {
     check_discovery, check_keys,      check_self,       check_lease,  check_metrics,
     check_admin,     check_plaintext, check_partitions, check_relays,

@@ -21,7 +21,8 @@
 #define SECRET_FILE_BYTES_MAX 4096
 #define PEER_PORT_BELOW 200
 
-/* Editors and shells add a byte order mark or a line ending, which must not change the secret. */
+/* Reads and trims the secret. Editors and shells add a byte order mark or a line ending, which must
+ * not change the secret. */
 static int
 read_secret(const char *path, void **out_file, struct skein_cluster_options *options,
             char out_why[512])
@@ -56,7 +57,8 @@ fill_defaults(struct node_settings *settings)
     struct skein_addr *gossip = &settings->discovery.gossip;
     if (!settings->replica.data_dir)
         settings->replica.data_dir = "skein-node";
-    /* The others dial Raft at the address that they know from gossip. */
+    /* Gossip and Raft default to the same IP address, because other nodes dial Raft at the address
+     * that they know from gossip. */
     if (!gossip->port) {
         *gossip = settings->peer_listen.port ? settings->peer_listen
                                              : (struct skein_addr){.ip = {[10] = 0xff, 0xff}};
@@ -171,8 +173,8 @@ node_discovery_on_end(struct node_settings *settings, struct replica *replica, i
         !(settings->partitions.replace_after_ns || cluster->must_retire) ||
         reconciler_retire(cluster->reconciler) < 0)
         return failure;
-    /* A node that has not applied its removal was away, so no operator asked it to stop. It exits
-     * with a failure, after which a supervisor starts it again. */
+    /* A node that has not applied its own removal was offline at the time, so no operator asked it
+     * to stop. It exits with a failure, so that a supervisor restarts it. */
     bool was_away = false;
     for (uint32_t i = replica_members(replica, members); i-- > 0;)
         was_away |= members[i].node == settings->replica.node;
@@ -190,7 +192,7 @@ node_discovery_close(struct node_discovery *cluster)
     cluster->reconciler = NULL;
 }
 
-#else /* Opening fails, so there is never anything to do. */
+#else /* Without discovery, opening fails and the other functions have nothing to do. */
 
 int
 node_discovery_open(struct node *node, char out_why[512])

@@ -69,7 +69,11 @@ read_ticket(struct node_keys *keys, struct ticket *out_ticket, char out_why[512]
     return rc;
 }
 
-/* Two clusters may have one name. A recovery changes the id, and the node keeps its flags. */
+/*
+ * Checks by cluster id that the directory belongs to the ticket's cluster, because two clusters may
+ * share a name. A recovered directory is exempt: recovery changes the id, while the node still
+ * starts with its old ticket.
+ */
 static int
 check_cluster(const char *dir, const struct ticket *ticket, char out_why[512])
 {
@@ -98,7 +102,8 @@ add_relays(struct replica_relays *relays, const struct replica_relays *more)
     }
 }
 
-/* The two numbers make one timeout, so a node that has chosen either takes neither. */
+/* Adopts the ticket's tick length and election ticks, unless the node sets either of them. The two
+ * go together, because their product is the election timeout. */
 static void
 adopt_timing(struct node_settings *settings, const struct ticket *ticket)
 {
@@ -138,17 +143,19 @@ follow_ticket(struct node *node, char out_why[512])
         replica->data_dir = keys->data_dir;
     if (keys->transport == SKEIN_PEER_DEFAULT && ticket.over_tcp)
         keys->transport = SKEIN_PEER_TLS;
-    /* As in skein dev, so that it works beside other nodes: node 4 serves on port 7004. */
+    /* Offset the client port by the node number, as skein dev does, so that several nodes can share
+     * a host: node 4 serves on port 7004. */
     if (!keys->listen_given && replica->node - 1 <= UINT16_MAX - (uint32_t)settings->listen.port)
         settings->listen.port += (uint16_t)(replica->node - 1);
-    /* Before a key is made in the directory. */
+    /* Check the settings and the directory before a key is created in the directory. */
     rc = node_settings_check(settings, out_why);
     if (rc == 0)
         rc = node->service->check_directory(node, out_why);
     return rc < 0 ? rc : check_cluster(replica->data_dir, &ticket, out_why);
 }
 
-/* Such a node has a key that no flag names. Without it, it would talk plaintext to no avail. */
+/* Refuses the directory of a node that was started with --discover. That node has a key that no
+ * flag names, and without the key it would send plaintext that its peers reject. */
 static int
 check_not_discovered(const char *dir, char out_why[512])
 {
@@ -164,7 +171,8 @@ check_not_discovered(const char *dir, char out_why[512])
     return -SKEIN_EIDENTITY;
 }
 
-/* With --peer-listen, a router may forward another port to this node. */
+/* Checks that a node that is itself a relay is listed with its peer port. The check is skipped with
+ * --peer-listen, because a router may then forward a different port to this node. */
 static int
 check_own_relay(const struct node_settings *settings, char out_why[512])
 {
@@ -221,7 +229,8 @@ node_keys_apply(struct node_settings *settings, struct link_tcp_options *link)
     link->data_dir = settings->replica.data_dir;
     link->migrating = keys->migrate;
     link->over_tcp = keys->transport == SKEIN_PEER_TLS;
-    /* A migration keeps the addresses, because the member list may be from before names. */
+    /* Forget the resolved addresses of peers that have host names. A migration to keys keeps the
+     * addresses, because its member list may predate support for host names. */
     for (uint32_t i = 0; i < settings->peers.count && !keys->migrate && !keys->ticket.count; i++) {
         struct replica_peer *peer = &settings->peers.list[i];
         if (peer->node == link->node && !link->listen) {

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* skein/node.h: what a service can learn from its own node, without a command. */
+/* Implements the calls of skein/node.h that inspect the local node without submitting a command. */
 #include <errno.h>
 #include <stdio.h>
 
@@ -17,12 +17,12 @@
 #include "skein/shard.h"
 #include "skein/timer.h"
 
-/* Between two looks at a machine that is loading a snapshot. */
+/* The polling interval while the state machine is loading a snapshot. */
 #define LOAD_CHECK_NS UINT64_C(5000000)
 
 _Static_assert(SKEIN_NODE_ADDRESS_BYTES >= REPLICA_PLACE_BYTES, "every address fits");
 
-/* Whether the root's machine holds the whole state of the service. */
+/* Returns 0 if the state machine of the root Raft group holds the service's whole state. */
 static int
 check_has_state(const struct skein_node *node)
 {
@@ -57,14 +57,16 @@ skein_node_local(struct skein_node *node, bool linearizable, void **out_machine,
     int rc = check_has_state(node);
     deadline_ns = node_command_deadline(node, deadline_ns);
     if (rc == 0 && linearizable) {
-        /* An empty query lacks the prefix of a user's command, so the machine does not see it. */
+        /* An empty query serves as a read barrier. It lacks the prefix of a user's command, so the
+         * user's state machine does not see it. */
         struct bytes reply = {0};
         uint64_t began_ns = skein_coarse_now_ns();
         rc = replica_read(root, REPLICA_FOLLOWER, 0, (struct bytes){0}, deadline_ns, &reply);
         node_record_request(node, false, began_ns, rc);
         bytes_unref(&reply);
     }
-    /* The cluster may be partitioned while this fiber waits. */
+    /* Check again after the wait, because the data may have been split into partitions
+     * meanwhile. */
     if (rc < 0 || (rc = await_loaded(root, deadline_ns)) < 0 || (rc = check_has_state(node)) < 0)
         return rc;
     const struct adapted *adapted = replica_machine(root);
@@ -108,7 +110,8 @@ skein_node_status(struct skein_node *node, struct skein_node_status *out_status)
     out_status->leads = replica_leads(root);
 }
 
-/* It is rounded, and never 0, which would mean no limit. */
+/* Returns the available disk space, rounded, or UINT64_MAX if there is plenty. It never returns 0,
+ * which would mean no limit. */
 static uint64_t
 disk_room(const struct account *account)
 {
@@ -164,7 +167,8 @@ skein_node_client_address(struct skein_node *node, uint32_t number,
     const struct node_settings *settings = node->node.settings;
     struct skein_config_entry advertise;
     out_address[0] = '\0';
-    /* The parsed form has "localhost" as an address, for which a certificate may not be valid. */
+    /* Return --advertise as it was written. The parsed form turns "localhost" into an IP address,
+     * for which a certificate may not be valid. */
     if (number == settings->replica.node && settings->advertise.addr.port != 0 &&
         skein_config_get(settings->config, "advertise", &advertise) == 0 && advertise.value)
         snprintf(out_address, SKEIN_NODE_ADDRESS_BYTES, "%s", advertise.value);

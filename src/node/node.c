@@ -16,12 +16,13 @@
 #include "skein/shard.h"
 #include "skein/tls.h"
 
-/* Between two looks for names that do not resolve yet, and for a node assignment. */
+/* The polling intervals for host names that do not resolve yet, and for a node assignment. */
 #define NAMES_NS UINT64_C(1000000000)
 #define ASSIGNMENT_NS UINT64_C(100000000)
-/* Less than the 90 s for which systemd waits for a start. */
+/* How long to wait for the network. This is below systemd's start timeout of 90 s. */
 #define NETWORK_NS UINT64_C(60000000000)
-/* Longer than the detection of duplicates, until which an IPv6 address is unusable (RFC 4862). */
+/* This outlasts duplicate address detection, during which an IPv6 address is unusable (RFC
+ * 4862). */
 #define TENTATIVE_NS UINT64_C(5000000000)
 
 void
@@ -38,7 +39,7 @@ node_interrupt(struct node *node)
     skein_wake_all(&node->ended);
 }
 
-/* ---- finding the node's place ---- */
+/* ---- finding the node's identity and cluster ---- */
 
 static int
 pause_for(struct node *node, uint64_t ns, char out_why[512])
@@ -49,8 +50,11 @@ pause_for(struct node *node, uint64_t ns, char out_why[512])
     return -SKEIN_ECANCELED;
 }
 
-/* Whoever wrote 0.0.0.0 beside names, as skein setup does, could not know what they resolve to.
- * This changes only a node that no peer could reach otherwise. */
+/*
+ * Changes listeners from 0.0.0.0 to [::] if the peers' names have only IPv6 addresses. The author
+ * of the configuration, such as skein setup, could not know how the names would resolve. This
+ * affects only a node that no peer could otherwise reach.
+ */
 static void
 listen_on_ipv6_too(struct node_settings *settings)
 {
@@ -66,7 +70,7 @@ listen_on_ipv6_too(struct node_settings *settings)
         char text[32], why[256];
         if (skein_config_get(settings->config, listeners[i], &entry) < 0 || !entry.value ||
             strncmp(entry.value, wildcard, strlen(wildcard)) != 0 ||
-            entry.option->field_bytes < sizeof(struct skein_addr)) /* a service keeps the text */
+            entry.option->field_bytes < sizeof(struct skein_addr)) /* a service's text option */
             continue;
         snprintf(text, sizeof(text), "[::]:%.8s", entry.value + strlen(wildcard));
         if (entry.option->parse(entry.option, text, (char *)settings + entry.option->field_offset,
@@ -76,7 +80,7 @@ listen_on_ipv6_too(struct node_settings *settings)
     }
 }
 
-/* Until this node knows the address to listen on. */
+/* Retries the names in --peers until this node knows the address to listen on. */
 static int
 await_names(struct node *node, char out_why[512])
 {
@@ -111,8 +115,11 @@ await_names(struct node *node, char out_why[512])
     return rc;
 }
 
-/* At boot, DHCP may be slower than the node. A host that has a route but not the address is more
- * likely misconfigured, which listening then reports. */
+/*
+ * Waits until an interface has @addr, because at boot DHCP may be slower than the node. A host that
+ * has a route but lacks the address is more likely misconfigured, so it waits briefly at most, and
+ * the attempt to listen reports the error.
+ */
 static int
 await_address(struct node *node, const struct skein_addr *addr, uint64_t deadline_ns,
               char out_why[512])
@@ -143,7 +150,8 @@ await_network(struct node *node, char out_why[512])
                                       &settings->listen, &settings->admin.http,
                                       &settings->metrics.addr};
     int rc = 0;
-    if (skein_shard_backend()->ops->virtual_time) /* a simulated host is made with its address */
+    /* A simulated host has its address from the start. */
+    if (skein_shard_backend()->ops->virtual_time)
         return 0;
     uint64_t deadline_ns = skein_deadline_in(NETWORK_NS);
     for (uint32_t i = 0; i < settings->peers.count && !settings->peer_listen.port; i++)
@@ -154,7 +162,7 @@ await_network(struct node *node, char out_why[512])
     return rc;
 }
 
-/* Until this node is a founder or is invited. A standby stays here. */
+/* Waits until this node is chosen as a founder or is invited. A standby keeps waiting here. */
 static int
 await_assignment(struct node *node, void (*on_standby)(void), char out_why[512])
 {
@@ -195,14 +203,16 @@ open_link(struct node_settings *settings, char out_why[512])
                                     .peer_count = replica->peer_count,
                                     .queue_bytes_max = replica->pending_bytes_max};
     link.listen = settings->peer_listen.port ? &settings->peer_listen : NULL;
-    link.awaits_members = !settings->discovery.discover; /* gossip has looked already */
+    /* Discovery has already looked for existing members by gossip. */
+    link.awaits_members = !settings->discovery.discover;
     link.loopback_only = !settings->allow_plaintext;
     link.tick_ns = replica->tick_ns;
     link.election_ns = replica->tick_ns * replica->election_ticks;
     node_keys_apply(settings, &link);
     node_discovery_apply(&settings->discovery, &link);
     for (uint32_t i = 0; settings->partitions.is_data_node && i < link.peer_count; i++) {
-        if (link.peers[i].node == link.node) { /* its link is there only for the port */
+        /* A data node needs the link only to listen on its peer port. */
+        if (link.peers[i].node == link.node) {
             link.peers += i;
             link.peer_count = 1;
         }
@@ -237,7 +247,8 @@ apply_change(void *owner, const void *changed)
     memcpy(&before, &node->settings->log_levels, sizeof before);
     for (size_t i = 0; skein_config_at(node->settings->config, i, &entry); i++)
         option_copy_live(entry.option, 1, 0, node->settings, changed, SIZE_MAX);
-    /* A program that has opened the node keeps its own levels until it is given others. */
+    /* Set the log levels only if they have changed, so that a program that embeds the node keeps
+     * its own levels until then. */
     if (memcmp(&before, &node->settings->log_levels, sizeof before) != 0)
         (void)!skein_log_set_levels(&node->settings->log_levels);
     if (!node->is_open || node->is_stopping)
@@ -299,7 +310,7 @@ open_admin(struct node *node, char out_why[512])
     return rc;
 }
 
-/* The first failure counts. */
+/* Records the node's failure and wakes node_wait. Only the first failure is kept. */
 static void
 end_with(struct node *node, int rc, const char why[512])
 {
@@ -325,7 +336,8 @@ watch_cluster(void *arg)
     end_with(arg, node_discovery_run(arg, why), why);
 }
 
-/* A node with a damaged directory waits for the others for as long as they take to start. */
+/* Tells a node with a damaged directory to keep waiting for its peers, however long they take to
+ * start, until the node is interrupted. */
 static bool
 keeps_waiting(void *arg)
 {
@@ -358,7 +370,7 @@ node_start(struct node *node, char out_why[512])
     return rc;
 }
 
-/* ---- the end ---- */
+/* ---- stopping ---- */
 
 static void
 stop_watching(struct node *node)
@@ -416,7 +428,8 @@ timeout_of(const struct node *node, enum skein_shutdown_phase phase)
     if (phase == SKEIN_SHUTDOWN_DRAIN ||
         (phase == SKEIN_SHUTDOWN_SHARDS && timeout_ns > NODE_STOP_NS))
         return timeout_ns;
-    /* The management API drains its requests and its audit records. */
+    /* The metrics phase gets twice the time, because the management API drains both its requests
+     * and its audit records. */
     return phase == SKEIN_SHUTDOWN_METRICS ? 2 * NODE_STOP_NS : NODE_STOP_NS;
 }
 
@@ -427,8 +440,12 @@ struct planned_step {
     bool *has_skipped; /* shared by all steps */
 };
 
-/* The last phases free what a stuck step of the service may use when it wakes up, so they are then
- * left out. Nothing that was acknowledged depends on them. The service's steps begin the plan. */
+/*
+ * Runs one of the service's shutdown steps. If an earlier step is stuck, the last phases are
+ * skipped, because they free resources that the stuck step may use when it wakes up. No
+ * acknowledged write depends on those phases. The service's steps are the first entries of the
+ * shutdown plan.
+ */
 static int
 run_step(void *arg, uint64_t deadline_ns)
 {
@@ -439,7 +456,8 @@ run_step(void *arg, uint64_t deadline_ns)
         if (skein_shutdown_entry(planned->shutdown, i, &entry) &&
             entry.outcome == SKEIN_SHUTDOWN_STUCK)
             *planned->has_skipped = true;
-    /* Even if the stuck step has returned since, because each step relies on those before it. */
+    /* Keep skipping even if the stuck step has returned since, because each step relies on the
+     * steps before it. */
     if (frees && *planned->has_skipped)
         return -SKEIN_EBUSY;
     return planned->step->stop(planned->node, deadline_ns);

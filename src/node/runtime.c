@@ -11,9 +11,11 @@
 #include "skein/runtime.h"
 #include "skein/shard.h"
 
-/* Listing directories, work ops and the log's zero-filling: rarely two at once. */
+/* Helper threads list directories, run work ops and zero-fill the log. Two of these tasks rarely
+ * run at once. */
 #define HELPER_COUNT 2
-/* Over twice what an idle shard takes, as a cgroup and as a resource limit count it. */
+/* The memory to allow for each shard, which is over twice what an idle shard uses. A cgroup counts
+ * touched memory, and a resource limit counts mapped memory. */
 #define SHARD_TOUCHED_BYTES (8u << 20)
 #define SHARD_MAPPED_BYTES (56u << 20)
 
@@ -54,7 +56,8 @@ spans_numa_nodes(void)
     return spans;
 }
 
-/* A node that got all the shards of a careless --shards would run out of memory as it starts. */
+/* Reduces --shards to fit the memory limit. With too many shards, the node would run out of memory
+ * as it starts. */
 static unsigned
 fit_given_shards(unsigned shard_count)
 {
@@ -84,14 +87,15 @@ node_run_shards(const char *program, unsigned shard_count, struct skein_backend_
         fprintf(stderr, "%s: %s\n", program, why);
         return 1;
     }
-    /* The runtime does not say which backend it chose, or why. */
+    /* Open a backend just to fill in @out_choice, because the runtime does not report which backend
+     * it chose, or why. */
     if (skein_backend_open(&backend, &wanted, out_choice) < 0) {
         fprintf(stderr, "%s: %s\n", program, out_choice->why);
         return 1;
     }
     skein_backend_close(backend);
-    /* Pinning hurts when other programs share the cores. It is worth that only on a NUMA machine,
-     * where it keeps each shard beside its memory, and only if the node has all cores. */
+    /* Pin the shards only on a NUMA machine, where pinning keeps each shard near its memory, and
+     * only if the node uses all cores. Pinning hurts when other programs share the cores. */
     bool pins = shard_count == 0 && spans_numa_nodes();
     struct skein_runtime_options options = {.shard_count = fit_given_shards(shard_count),
                                             .pin = pins,

@@ -99,7 +99,8 @@ open_replicas(struct skein_node *user, char out_why[512])
         node_replicas_open(&user->replicas, &settings->replica, &settings->partitions, out_why);
     if (rc < 0)
         return rc;
-    if (settings->partitions.is_data_node) /* it has no root that would record this */
+    /* A data node has no root replica, which would otherwise record the name. */
+    if (settings->partitions.is_data_node)
         machine_name_write(settings->replica.data_dir, user->machine.name);
     if (user->options.start)
         node_replicas_advertise(&user->replicas, &settings->advertise, &settings->listen);
@@ -132,7 +133,7 @@ start_port(struct skein_node *user, char out_why[512])
     user->node.addr = settings->listen;
     user->node.addr.port = (uint16_t)port;
     node_replicas_advertise(&user->replicas, &settings->advertise, &user->node.addr);
-    /* A node that listens on every address tells the others its best guess. */
+    /* A node that listens on a wildcard address advertises its best guess at its own address. */
     struct replica_peer guess = {0};
     char why[128];
     if (replica_place_parse(user->replicas.client, &guess, why) == 0)
@@ -207,7 +208,8 @@ save_partitions(void *arg, struct backup_sink *sink, char out_why[512])
 {
     struct skein_node *user = arg;
     struct partition_editions editions;
-    /* Such a partition would refuse too, but could not say why. */
+    /* Refuse a backup during a migration. A migrating partition would also refuse, but could not
+     * report why. */
     if (user->machine.adapter->extras.migrate && user->options.machine->edition > 1 &&
         partition_api_editions(user->machine.partitions, NULL, &editions,
                                skein_deadline_in(EDITIONS_NS)) == 0 &&
@@ -239,7 +241,7 @@ static int
 manage(struct node *node, struct skein_admin_options *options, char out_why[512])
 {
     struct skein_node *user = user_of(node);
-    /* Only now, because a binding describes its commands in `start`. */
+    /* Start exchanging versions only now, because a binding describes its commands in `start`. */
     int rc = node_versions_start(user);
     if (rc < 0) {
         snprintf(out_why, 512, "cannot start another fiber: %s", skein_error_text(rc));

@@ -396,7 +396,7 @@ _Static_assert(BASE_COUNT_OF(common_rows) + BASE_COUNT_OF(partition_rows) +
                    NODE_ROW_COUNT_MAX,
                "callers reserve this many");
 
-/* One node that needs no further flag. */
+/* A single node that runs without any further flags. */
 static const struct skein_setting development[] = {
     {"node", "1"},           {"peers", "1=127.0.0.1:7101"}, {"data", "skein-node-1"},
     {"segment-bytes", "8M"}, {"log-level", "debug"},
@@ -408,13 +408,15 @@ static const struct skein_setting testing[] = {
     {"keep-log-bytes", "256K"}, {"scrub-hours", "0"},    {"shutdown-timeout-ms", "1000"},
 };
 
-/* Elections that tolerate short pauses, recent backups, and snapshots that spare the network. */
+/* This preset makes elections tolerate short pauses, keeps recent checkpoints as backups, and
+ * limits the bandwidth of snapshots. */
 static const struct skein_setting production[] = {
     {"election-ticks", "20"},  {"checkpoint-interval-ms", "1h"},      {"checkpoints-kept", "3"},
     {"keep-log-bytes", "64M"}, {"snapshot-bytes-per-second", "100M"},
 };
 
-/* Little traffic, for nodes on home lines and laptops. It sets only what a ticket carries. */
+/* This preset reduces traffic for nodes on home connections and laptops. It sets only options that
+ * a ticket carries. */
 static const struct skein_setting distant[] = {{"tick-ms", "1000"}, {"election-ticks", "3"}};
 
 static const struct skein_preset presets[] = {

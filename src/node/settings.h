@@ -26,7 +26,7 @@ struct node_admin {
     bool has_http;
     struct skein_addr http;
     const char *tls_certificate_file, *tls_key_file, *backup_dir;
-    const char *password_file; /* NODE_ROWS_PASSWORD */
+    const char *password_file; /* set only with NODE_ROWS_PASSWORD */
     struct admin_verification verification;
 };
 
@@ -35,8 +35,9 @@ struct node_settings {
     struct replica_options replica;
     struct node_partition_options partitions;
     struct replica_peers peers;
-    struct node_names names;       /* of peers that were given by name */
-    struct skein_addr peer_listen; /* port 0: at this node's entry in peers */
+    struct node_names names; /* the host names of peers that were given by name */
+    /* If the port is 0, the node listens at its own entry in `peers`. */
+    struct skein_addr peer_listen;
     struct node_keys keys;
     struct node_discovery discovery;
     struct skein_addr listen;      /* for the service's clients */
@@ -47,16 +48,16 @@ struct node_settings {
     struct node_admin admin;
     struct skein_log_levels log_levels;
     bool logs_json;
-    bool is_table_on_disk; /* NODE_ROWS_TABLE */
-    /* NODE_ROWS_PROCESS */
+    bool is_table_on_disk; /* set only with NODE_ROWS_TABLE */
+    /* The next three fields are set only with NODE_ROWS_PROCESS. */
     const char *io_properties; /* a file of skein iotune; NULL: none */
     struct skein_backend_options backend;
     uint32_t shard_count; /* 0: one for each core */
 
-    struct skein_config *config; /* that filled these settings */
+    struct skein_config *config; /* the configuration that filled in these settings */
 };
 
-/* The rows that only some nodes have. */
+/* Flags for the sets of options that only some nodes have. */
 enum {
     NODE_ROWS_PARTITIONS = 1,
     NODE_ROWS_PROCESS = 2,
@@ -66,22 +67,26 @@ enum {
 #define NODE_ROW_COUNT_MAX 80
 
 /*
- * node_schema - a node's rows, followed by a service's, whose fields are moved by @own_offset. The
- * caller sets settings_bytes and env_prefix.
- * @out_rows: has room for NODE_ROW_COUNT_MAX + @own_count rows, and must outlive the schema.
+ * node_schema - build a schema from the node's option rows, followed by the service's rows, whose
+ * field offsets are increased by @own_offset. The caller sets settings_bytes and env_prefix.
+ * @out_rows: has space for NODE_ROW_COUNT_MAX + @own_count rows, and must outlive the schema.
  */
 struct skein_config_schema node_schema(struct skein_option *out_rows, unsigned sets,
                                        const struct skein_option *own_rows, size_t own_count,
                                        size_t own_offset);
 
-/* node_settings_complain - a schema's `check`: the node is among its peers, the options fit each
- * other, and plaintext stays on loopback. */
+/* node_settings_complain - the schema's `check` callback. It reports a problem unless the node is
+ * among its peers, the options are compatible, and plaintext is confined to loopback. */
 void node_settings_complain(struct skein_config *config, void *settings);
-/* node_settings_check - the same, after a ticket or a node assignment has changed the settings.
- * **Returns** 0; -SKEIN_EINVALID with the first problem in @out_why. */
+/*
+ * node_settings_check - repeat those checks after a ticket or a node assignment has changed the
+ * settings.
+ * **Returns** 0; -SKEIN_EINVALID with the first problem in @out_why.
+ */
 int node_settings_check(struct node_settings *settings, char out_why[256]) SKEIN_MUST_CHECK;
 
-/* node_command_timeout_ns - --command-timeout-ms, whose default follows the election timeout. */
+/* node_command_timeout_ns - return --command-timeout-ms, whose default grows with the election
+ * timeout. */
 uint64_t node_command_timeout_ns(const struct node_settings *settings);
 
 /* node_trusts_network - whether a port without authentication may face the network. */
@@ -91,8 +96,11 @@ node_trusts_network(const struct node_settings *settings)
     return settings->allow_plaintext || settings->allow_unauthenticated;
 }
 
-/* node_refuse_open_port - say that @flag's port may not. @fix: another way out, or "".
- * **Returns** -SKEIN_EINVALID. */
+/*
+ * node_refuse_open_port - explain in @out_why that the port of @flag must not face the network
+ * without authentication. @fix is an additional remedy to suggest, or "".
+ * **Returns** -SKEIN_EINVALID.
+ */
 int node_refuse_open_port(const char *flag, const struct skein_addr *addr, const char *fix,
                           char out_why[256]);
 

@@ -21,7 +21,7 @@
 #define FORMER_COUNT_MAX 4
 #define CALL_NS UINT64_C(500000000)
 #define ROUND_NS UINT64_C(500000000)
-/* Between rounds while writes wait for the first. */
+/* The interval between rounds until the versions are known. Writes wait during that time. */
 #define FIRST_ROUND_NS UINT64_C(20000000)
 
 enum call_kind { CALL_HELLO, CALL_TRY };
@@ -58,7 +58,8 @@ is_partitioned(const struct skein_node *node)
     return !node->replicas.root || (node->replicas.host && partition_shard_map(shard_of(node)));
 }
 
-/* A witness applies nothing, so it does not know which edition is in force. */
+/* Returns the highest edition known to be in force in any Raft group. A witness's own replica is
+ * ignored, because it applies nothing and so does not know the edition. */
 static uint16_t
 highest_in_force(const struct skein_node *node)
 {
@@ -114,7 +115,7 @@ add(struct node_versions *versions, uint32_t number, uint16_t edition, struct by
     return &versions->list[versions->count++];
 }
 
-/* Records that there has been a version of which nothing more is known. */
+/* Records that a different version ran in the past, although its description is unknown. */
 static void
 note_unknown_past(struct node_versions *versions)
 {
@@ -124,8 +125,8 @@ note_unknown_past(struct node_versions *versions)
     versions->is_unsaved = true;
 }
 
-/* The node of @version runs it no more. Sessions may still hold its commands, so the latest few
- * descriptions stay. */
+/* Records that the node of @version no longer runs that version. The latest few retired
+ * descriptions are kept, because sessions may still hold their commands. */
 static void
 retire(struct node_versions *versions, struct node_version *version)
 {
@@ -163,7 +164,8 @@ note(struct skein_node *node, uint32_t number, uint16_t edition, struct bytes de
     judge(node);
 }
 
-/* The file is only a cache, so a node without one starts as a new node does. */
+/* Loads the saved versions. The file is only a cache, so without it the node starts like a new
+ * node. */
 static void
 load(struct skein_node *node)
 {
@@ -233,7 +235,8 @@ take_hello(struct skein_node *node, struct bytes hello)
         return 0;
     versions->highest = larger(versions->highest, highest);
     versions->lowest = larger(versions->lowest, lowest);
-    /* A node without a description has no fiber that would prune the list. */
+    /* Record the sender only if this node has a description. Otherwise no fiber would prune the
+     * list. */
     if (versions->description.count > 0)
         note(node, number, edition, bytes_borrow(wire_get_raw(&in, count), count));
     if (have_changed)
@@ -267,8 +270,8 @@ node_versions_serve(void *owner, struct bytes request, struct wire_writer *reply
     return 0;
 }
 
-/* The node with @description that has the lowest number above @after; or 0. The list changes its
- * order while a call is in progress. */
+/* Returns the lowest node number above @after that runs @description and is not silent, or 0.
+ * Callers iterate by number, because the list may be reordered while a call is in progress. */
 static uint32_t
 next_to_ask(const struct node_versions *versions, struct bytes description, uint32_t after)
 {
@@ -311,8 +314,10 @@ node_versions_try(struct skein_node *node, struct bytes description, struct byte
 
 /* ---- rounds ---- */
 
-/* This node is the first of @nodes.
- * **Returns** the lowest edition among this node and those that were asked; 0 if one was silent. */
+/*
+ * Exchanges versions with the other @nodes. This node must be first in that list.
+ * **Returns** the lowest edition among this node and those asked, or 0 if any did not answer.
+ */
 static uint16_t
 greet(struct skein_node *node, const struct node_list *nodes, bool asks_all)
 {
@@ -362,7 +367,8 @@ visit_replicas(struct skein_node *node, void (*visit)(void *arg, struct replica 
     partition_map_unref(map);
 }
 
-/* Lets this node's leaders raise their editions up to @allowed, and finds out how far all have. */
+/* Lets the leaders on this node raise their editions up to @allowed, and then finds the lowest and
+ * highest editions of all partitions. */
 static void
 raise_partitions(struct skein_node *node, uint16_t allowed)
 {
@@ -402,13 +408,15 @@ run_round(struct skein_node *node)
             retire(versions, &versions->list[i]);
     judge(node);
     save(node);
-    /* Nodes of release 0.5.0 do not tell a data node which edition is in force. */
+    /* Nodes of release 0.5.0 do not tell a data node which edition is in force, so the data node
+     * consults its own replicas. */
     if (awaits_edition && common == 0 && !node->replicas.root) {
         uint16_t highest = 0;
         visit_replicas(node, note_edition, &highest);
         versions->highest = larger(versions->highest, highest);
     }
-    /* Once one Raft group has an edition, there is no way back, and all others should follow. */
+    /* Once any Raft group has reached an edition, a rollback is impossible, so all other Raft
+     * groups may follow. */
     if (has_map)
         raise_partitions(node, larger(awaits_edition ? common : 0, highest_in_force(node)));
 }
@@ -468,7 +476,8 @@ node_edition(struct skein_node *node)
                                 : replica_edition(node->replicas.root).machine;
 }
 
-/* A partition that is down must not hold up the commands for the others. */
+/* Falls back to asking only the partition of @key, so that a partition that is down does not hold
+ * up commands for the others. */
 bool
 node_has_edition(struct skein_node *node, uint16_t edition, struct bytes key, uint64_t deadline_ns)
 {

@@ -12,8 +12,8 @@
 #define REST_FACTOR 20u
 #define REST_NS_PER_WATCH UINT64_C(100000)
 #define TURN_NS UINT64_C(200000)
-/* Where the state is on other nodes or shards, the watches poll, up to 2,000 times a second in all.
- */
+/* If the state is on other nodes or shards, the watches poll, at a combined rate of up to 2,000
+ * times a second. */
 #define POLL_NS_MIN UINT64_C(50000000)
 #define POLL_NS_PER_WATCH UINT64_C(500000)
 
@@ -53,7 +53,11 @@ has_changed(const struct skein_node *node, const struct watch *watch)
     return hash != watch->answer_hash;
 }
 
-/* Watches come and go while this yields, so it rotates the list. **Returns** how long to rest. */
+/*
+ * Re-runs each watch's query, and wakes the watches whose answer has changed. It rotates the list
+ * instead of iterating, because watches are added and removed while it yields.
+ * **Returns** how long to sleep before the next sweep.
+ */
 static uint64_t
 sweep(struct skein_node *node)
 {

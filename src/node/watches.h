@@ -8,29 +8,29 @@
 #include "skein/fiber.h"
 
 /*
- * Fibers that wait until a query has another answer. One fiber repeats all their queries on the
- * node's own state, and then rests, so that idle watches take a bounded share of shard 0 however
- * much is written. Its answers are only hints, which no client sees.
+ * A watch is a fiber that waits until the answer to a query changes. One background fiber repeats
+ * all watched queries on the node's local state and then sleeps, so that idle watches take a
+ * bounded share of shard 0 at any write rate. Its answers are only hints, which no client sees.
  */
 
 struct skein_node;
 
-struct node_watches { /* zeroed before the first watch */
+struct node_watches { /* must be zeroed before the first watch */
     struct skein_list list;
     uint32_t count;
     bool is_open;
     struct skein_scope scope;
 };
 
-/* node_watch - suspend until the answer to the user's @query may no longer have the FNV-1a hash
- * @answer_hash, and for a second at most. **Returns** 0; -SKEIN_ECANCELED. */
+/* node_watch - suspend until the FNV-1a hash of the answer to the user's @query may differ from
+ * @answer_hash, or for at most a second. **Returns** 0; -SKEIN_ECANCELED. */
 int node_watch(struct skein_node *node, struct bytes query, uint64_t answer_hash) SKEIN_MUST_CHECK;
 
-/* node_query_local - append the answer to the user's @query on the state of skein_node_local, which
- * must have succeeded since the fiber last suspended. */
+/* node_query_local - run the user's @query on the local state, and append the answer to @out.
+ * skein_node_local must have succeeded since the fiber last suspended. */
 void node_query_local(const struct skein_node *node, struct bytes query, struct wire_writer *out);
 
-/* node_watches_stop - once no fiber waits. */
+/* node_watches_stop - stop the background fiber. No fiber may be in node_watch. */
 void node_watches_stop(struct node_watches *watches);
 
 #endif

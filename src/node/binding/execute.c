@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* What each kind of a gateway's call does on a node. */
+/* Executes each kind of gateway call on a node. */
 #include <errno.h>
 #include <inttypes.h>
 #include <stdio.h>
@@ -18,11 +18,12 @@
 #include "skein/timer.h"
 
 #define WAIT_NS_MAX UINT64_C(1000000000)
-/* Between two looks at what wakes no fiber: the edition, and a state on other nodes or shards. */
+/* The polling interval for changes that wake no fiber: a new edition, and changes to state that is
+ * on other nodes or shards. */
 #define POLL_NS UINT64_C(50000000)
-/* The gateway keeps a buffer of this size. */
+/* The size limit for a write in binding_start, because the gateway keeps a buffer of this size. */
 #define STARTED_BYTES_MAX ((size_t)64 << 10)
-/* More than any command_bytes_max. */
+/* This limit is above any valid command_bytes_max. */
 #define REQUEST_BYTES_MAX ((size_t)64 << 20)
 
 static uint64_t
@@ -31,8 +32,8 @@ binding_deadline_ns(void *node, uint64_t timeout_ns)
     return node_command_deadline(node, timeout_ns ? skein_deadline_in(timeout_ns) : SKEIN_NEVER);
 }
 
-/* Waits until every node will understand the write. If that takes another form of its command, it
- * is put into @form. */
+/* Waits until every node can understand the write. If the command must be encoded differently for
+ * that, @form receives the new encoding. */
 static int
 await_upgrade(struct skein_node *node, const struct skein_gateway_call *call,
               struct wire_writer *form)
@@ -59,7 +60,8 @@ await_upgrade(struct skein_node *node, const struct skein_gateway_call *call,
     }
 }
 
-/* A code that is not known to mean "not applied" must not be taken for that. */
+/* Passes on the errors that guarantee that the write was not applied. Any other error becomes
+ * -SKEIN_EUNKNOWN, so that the caller does not assume that the write had no effect. */
 static int
 outcome_of_write(int rc)
 {
@@ -125,7 +127,8 @@ on_written(void *call, int status, struct bytes reply, const struct trace_stages
     gateway_end_started(call, status == -SKEIN_EMOVED ? status : outcome_of_write(status), reply);
 }
 
-/* A plain write on the leader of an unpartitioned cluster has nothing to route or to repeat. */
+/* Starts a write without waiting for it, and returns whether it did. Only a plain write on the
+ * leader of an unpartitioned cluster qualifies, because it needs no routing or retries. */
 static bool
 binding_start(void *owner, struct skein_gateway_call *call, struct wire_writer *scratch)
 {
@@ -210,7 +213,10 @@ put_event(void *out, const struct skein_node_event *event)
         wire_put_raw(out, texts[i], strlen(texts[i]) + 1);
 }
 
-/* @out_text is zeroed. **Returns** false if the bytes do not fit it, or contain a NUL. */
+/*
+ * Copies @data to @out_text, which the caller has zeroed.
+ * **Returns** false if the bytes do not fit or contain a NUL.
+ */
 static bool
 copy_text(const void *data, size_t count, char *out_text, size_t capacity)
 {
@@ -236,7 +242,8 @@ wait_for_events(struct skein_node *node, const struct skein_partition_request *r
     return 0;
 }
 
-/* A code that is not known to mean "nothing was changed" must not be taken for that. */
+/* Passes on the errors that guarantee that nothing was changed. Any other error becomes
+ * -SKEIN_EUNKNOWN, so that the caller does not assume that the operation had no effect. */
 static int
 outcome_of_operation(int rc)
 {

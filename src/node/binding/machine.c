@@ -20,7 +20,7 @@ _Static_assert(SKEIN_BINDING_STACK_BYTES == DEEP_STACK_BYTES, "as the public hea
 
 enum frame_kind { FRAME_PLAIN, FRAME_KEYED, FRAME_TIMER };
 
-/* The machine of a node whose state is a value. */
+/* A state machine whose state is one object of the binding's language, instead of a table. */
 struct value {
     struct binding *binding;
     void *state;
@@ -106,7 +106,8 @@ enum callback {
     CALLBACK_ROUTING_KEY
 };
 
-/* The arguments and the results of any callback. It is small, because each command fills one. */
+/* The arguments and results of any callback. Keep this struct small, because it is initialized for
+ * every command. */
 struct invocation {
     enum callback callback;
     const struct binding *binding;
@@ -149,7 +150,8 @@ dispatch(void *arg)
     }
 }
 
-/* Reports a failure. A fatal one ends a real process here. **Returns** whether there was none. */
+/* Runs a callback and reports its failure, if any. Outside a simulation, a failure with @is_fatal
+ * ends the process. **Returns** whether the callback succeeded. */
 static bool
 invoke(struct binding *binding, struct invocation *it, bool is_fatal)
 {
@@ -194,7 +196,7 @@ encode(struct binding *binding, void *state, struct wire_writer *out)
 static bool
 decode(struct binding *binding, const struct wire_writer *bytes, void **out_state)
 {
-    /* NULL would ask for the initial value. */
+    /* Never pass NULL, because `load` takes that as a request for the initial value. */
     const void *data = bytes->data ? bytes->data : (const void *)"";
     struct invocation it = {CALLBACK_LOAD,
                             .input = &(struct skein_command){.data = data, .count = bytes->count}};
@@ -234,7 +236,8 @@ has_storage_error(const struct binding *binding, const void *state)
     return !binding->machine->load && ((const struct skein_table *)state)->guard->failure != 0;
 }
 
-/* Adds @data to @crc, in an upgrade as the new version would write it. */
+/* Adds @data to @crc. During a simulated upgrade, @data is first re-encoded as the new version
+ * would write it, so that both versions get the same checksum. */
 static uint32_t
 checksum(struct binding *binding, enum skein_binding_type type, uint32_t crc, const void *data,
          size_t count)
@@ -284,7 +287,8 @@ compare_results(struct binding *binding, void *state, const struct skein_command
     bool with_state = history_wants_state(&binding->checks->history, command->index);
     if (with_state && !summarize(binding, state, &after))
         return;
-    /* Only the leader acts on its timer, so a wrong one would otherwise just be late. */
+    /* Compare the next timer too. Only the leader acts on its timer, so a wrong timer would
+     * otherwise show up only as a delay. */
     uint64_t timer_ms = find_timer_ms(binding, state);
     if (has_storage_error(binding, state))
         return;
@@ -303,14 +307,16 @@ static void
 apply_and_compare(struct binding *binding, skein_binding_run_fn *fn, void *state,
                   const struct skein_command *command, struct skein_reply *reply)
 {
-    struct wire_writer own = {0}; /* most replicas are not asked for a reply */
+    /* Always collect the reply, although most replicas are not asked for it. */
+    struct wire_writer own = {0};
     if (run(binding, fn, state, command, &(struct skein_reply){&own}, true))
         compare_results(binding, state, command, &own);
     skein_reply_put(reply, own.data, own.count);
     wire_writer_deinit(&own);
 }
 
-/* A value is copied as a snapshot would copy it, which also gives its hash tables another order. */
+/* Repeats a query to check that it is deterministic. A value state is first copied by saving and
+ * loading it, as a snapshot would, which also reorders its hash tables. */
 static bool
 ask_again(struct binding *binding, void *state, const struct skein_command *query,
           struct wire_writer *out)
@@ -357,7 +363,7 @@ machine_apply(void *machine, const struct skein_command *command, struct skein_r
 {
     struct binding *binding = current();
     struct frame frame = frame_of(command);
-    /* Skipping it would make this replica differ from those that understand it. */
+    /* Skipping an unknown command would make this replica diverge from those that understand it. */
     if (!frame.is_valid)
         skein_crash("the log has a command that another kind of program, or a later one, wrote");
     skein_binding_run_fn *fn =
@@ -474,7 +480,8 @@ can_decode(struct binding *binding, const struct wire_writer *bytes)
     return true;
 }
 
-/* The whole value is encoded before the first put, during which commands are applied. */
+/* Encodes the whole value before the first skein_sink_put, because that call may suspend, and
+ * commands are applied meanwhile. */
 static int
 put_value(const struct value *value, bool is_checked, struct skein_sink *sink)
 {
@@ -494,7 +501,8 @@ put_value(const struct value *value, bool is_checked, struct skein_sink *sink)
     return rc;
 }
 
-/* The log is dropped after a checkpoint, so a state that could not be loaded again must fail it. */
+/* Fails the checkpoint if the saved state cannot be loaded again, because the log is dropped after
+ * a checkpoint. */
 static int
 value_save(void *machine, struct skein_sink *sink)
 {
@@ -507,7 +515,8 @@ value_digest(void *machine, struct skein_sink *sink)
     return put_value(machine, false, sink);
 }
 
-/* The buffer grows only with the bytes that have come, whatever the length claims. */
+/* Reads a length-prefixed value. The buffer grows only as bytes arrive, so that a wrong length
+ * cannot cause a huge allocation. */
 static int
 read_value(struct skein_source *source, struct wire_writer *out)
 {
@@ -529,7 +538,8 @@ value_load(void *machine, struct skein_source *source)
     struct wire_writer bytes = {0};
     void *state = NULL;
     int rc = read_value(source, &bytes);
-    /* The checksums were right, so the program is to blame, and the file must not be set aside. */
+    /* The checksums were correct, so a decoding failure is the program's fault. Report a format
+     * error, which does not quarantine the file. */
     if (rc == 0 && !decode(binding, &bytes, &state))
         rc = -SKEIN_EFORMAT;
     wire_writer_deinit(&bytes);
@@ -540,8 +550,11 @@ value_load(void *machine, struct skein_source *source)
     return rc;
 }
 
-/* A table's snapshot begins with the lengths of its first chunk and first key, or with zeros. Read
- * as a value's length, that is 0 or at least 4 GiB. */
+/*
+ * Converts a snapshot of a value state into a table, and returns 1, or 0 if the snapshot is already
+ * a table's. A table's snapshot begins with the lengths of its first chunk and first key, or with
+ * zeros. Read as a value's length, those bytes give 0 or at least 4 GiB.
+ */
 static int
 convert(void *table, struct skein_source *source)
 {

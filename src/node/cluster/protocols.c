@@ -1,8 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * A service's own protocols on the node's QUIC endpoint. The endpoint completes a handshake with
- * any key, because a new node must be able to show its ticket. So the keys are judged here, and the
- * connections are limited so that Raft always finds room on the endpoint.
+ * Serves a service's own protocols on the node's QUIC endpoint. The endpoint completes a handshake
+ * with any key, because a new node must be able to present its ticket. This file therefore
+ * authorizes the keys. It also limits the connections, so that the endpoint always has capacity
+ * left for Raft.
  */
 #include <errno.h>
 #include <stdio.h>
@@ -53,8 +54,11 @@ matches(const struct replica_peer *peer, uint32_t number, const struct skein_pub
     return key ? skein_public_key_equal(&peer->key, key) : peer->node == number;
 }
 
-/* The member or data node that has @key, or without a key @number. It is borrowed until the caller
- * suspends. The map follows the members late, so a member takes only the data nodes from it. */
+/*
+ * Returns the member or data node that has @key, or that has @number if @key is NULL. The result is
+ * valid until the caller suspends. The partition map lags behind membership changes, so a member
+ * looks up only data nodes in the map.
+ */
 static const struct replica_peer *
 find_node(const struct skein_node *node, uint32_t number, const struct skein_public_key *key)
 {
@@ -72,7 +76,8 @@ find_node(const struct skein_node *node, uint32_t number, const struct skein_pub
 
 /* ---- serving ---- */
 
-/* A handler may trust `from`, so a node that has been removed does not stay on as an outsider. */
+/* Returns whether the connection is still authorized. A removed node loses its connection even if
+ * its key has a sufficient role, because the handler may trust the node number in `from`. */
 static bool
 is_allowed(const struct served *served)
 {

@@ -46,7 +46,7 @@ bool
 fleet_begin_node(struct fleet *fleet, uint32_t number)
 {
     struct fleet_node *self = &fleet->nodes[number];
-    /* A node that has crashed may have had this address. */
+    /* A crashed node's runtime may have had the same memory address, so clear stale pointers. */
     for (uint32_t i = 1; i <= fleet->node_count; i++)
         if (fleet->nodes[i].runtime == skein_runtime_self())
             fleet->nodes[i].runtime = NULL;
@@ -106,7 +106,8 @@ struct agent {
     struct skein_node *node;
 };
 
-/* Reports how far the node has come, and stops it for the next order. */
+/* Reports the node's progress in the upgrade to the fleet, and stops the node when the schedule
+ * orders its next restart. */
 static void
 follow_orders(void *arg)
 {
@@ -133,8 +134,11 @@ follow_orders(void *arg)
     node_interrupt(&node->node);
 }
 
-/* A pause or a slow disk can outlast a step of the shutdown, but nothing else may. A real process
- * then ends at once, and mem_exhausted ends a simulated one. */
+/*
+ * Stops the node. Only an injected pause or a slow disk may make a shutdown step time out; any
+ * other timeout is recorded as a hang. A real process exits at once after such a timeout, and
+ * mem_exhausted ends a simulated process in the same way.
+ */
 static void
 stop(struct agent *agent)
 {
@@ -175,7 +179,8 @@ fleet_run_node(struct fleet *fleet, uint32_t number, const struct skein_node_opt
                  i > 1 ? "," : "", i, i);
     int argc = make_flags(fleet, node_flag, peers, &argv);
     int rc = skein_node_open_with(&agent.node, options, extras, argc, argv, why);
-    /* Any other error may be a fault's, and the node is started again. */
+    /* Report only configuration errors. An injected fault may have caused any other error, and the
+     * node is then restarted. */
     snprintf(out_why, 512, "%s", rc == -SKEIN_EINVALID || rc == -ENOTSUP ? why : "");
     if (rc == 0)
         rc = serve(&agent, why);
@@ -214,7 +219,8 @@ restart(const struct schedule *schedule, uint64_t place, bool wants_old)
     await(schedule, &node->has_served);
 }
 
-/* The last node keeps the edition from rising, so until its turn the others can go back. */
+/* Upgrades all nodes but one, rolls them back, and then upgrades all of them. The rollback is
+ * possible because the remaining old node keeps the edition from rising. */
 void
 fleet_upgrade(void *arg)
 {
