@@ -5,10 +5,11 @@
 #include "raft/raft.h"
 
 /*
- * raft_time_answer - the follower's answer that is stepped next has arrived at @now_ns.
+ * raft_time_answer - report that the follower's response that is passed to raft_step next arrived
+ * at @now_ns.
  *
- * A leader that is told this sends committed entries under the congestion control of
- * base/link_window.h, because no client waits for them. Other entries are not held back.
+ * A leader that gets these times sends already committed entries under the congestion control of
+ * base/link_window.h, because no client waits for them. Other entries are not delayed.
  */
 void raft_time_answer(struct raft *raft, uint64_t now_ns);
 

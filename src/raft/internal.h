@@ -9,7 +9,7 @@
 #include "raft/raft.h"
 
 /*
- * The inside of the core: one struct raft, and one file for each event.
+ * The internals of the Raft core: one struct raft, and one file for each event.
  *
  *   open.c      what the disk holds -> a follower       step.c      validate, terms, dispatch
  *   log.c       the log in memory                       recv_*.c    one message type each
@@ -23,8 +23,8 @@
  *   failover.c  elections without the timeout
  *   ready.c     everything pending moves out            status.c    views
  *
- * Sends are lazy: an event only marks a peer (raft_progress.send); raft_flush, at the next Ready,
- * makes the messages, so that a turn's proposals travel together.
+ * Sends are lazy: an event only flags a peer (raft_progress.send); raft_flush, at the next Ready,
+ * creates the messages, so that all proposals since the last Ready travel together.
  *
  * Log positions, always in this order:
  *
@@ -34,60 +34,71 @@
  * apply_with_write.
  */
 
-/* What an entry is charged beside its data, so that empty ones are bounded, too. */
+/* The bytes charged for each entry in addition to its data, so that the limits also bound the
+ * number of empty entries. */
 #define RAFT_ENTRY_OVERHEAD_BYTES 32
 
 /* log.c */
 
 struct raft_log {
-    struct raft_entry *entries; /* slots [head, head + count) hold base_index + 1 .. */
+    /* Slots [head, head + count) hold the entries from base_index + 1 on. */
+    struct raft_entry *entries;
     size_t head;
     size_t count;
     size_t capacity;
-    uint64_t base_index; /* the entry before the first: compacted, or 0 */
+    uint64_t base_index; /* the last compacted index, just before the first entry; or 0 */
     uint64_t base_term;
     uint64_t stable;   /* durable up to here */
     uint64_t taken;    /* handed to the driver up to here */
     uint64_t commit;   /* known committed */
     uint64_t applying; /* handed out for apply */
     uint64_t applied;
-    uint64_t bytes;     /* payload of all entries */
-    uint64_t witnessed; /* how many of them are RAFT_ENTRY_WITNESSED */
-    /* Handed out for apply and not applied: its size, and whether that is enough for now. */
+    uint64_t bytes;     /* total payload of all entries */
+    uint64_t witnessed; /* the number of RAFT_ENTRY_WITNESSED entries */
+    /* The size of the entries that were handed out but are not applied yet, and whether that size
+     * has reached its limit. */
     uint64_t applying_bytes;
     bool applying_paused;
-    bool etcd_sizes; /* raft_entry_size as in etcd */
+    bool etcd_sizes; /* raft_entry_size counts as etcd does */
 };
 
-/* raft_entry_size - what @entry counts in a message and in a Ready. etcd's: its protobuf encoding.
- */
+/* raft_entry_size - the size that @entry counts for in a message and in a Ready. With @etcd_sizes,
+ * this is the size of its protobuf encoding. */
 uint64_t raft_entry_size(bool etcd_sizes, const struct raft_entry *entry);
 
 uint64_t raft_log_last(const struct raft_log *log);
-/* raft_log_term - of @index, base_index included; 0 where nothing is known. */
+/* raft_log_term - the term at @index, which may be base_index; 0 if the term is unknown. */
 uint64_t raft_log_term(const struct raft_log *log, uint64_t index);
 uint64_t raft_log_last_term(const struct raft_log *log);
-/* raft_log_at - the entry; base_index < @index <= last. */
+/* raft_log_at - the entry at @index. Requires base_index < @index <= last. */
 const struct raft_entry *raft_log_at(const struct raft_log *log, uint64_t index);
 bool raft_log_matches(const struct raft_log *log, uint64_t index, uint64_t term);
-/* raft_log_denies - an entry of @term at @index cannot be in a log that also holds what is
- * committed here. What is compacted away is known only by its last term, above which nothing before
- * it is. */
+/*
+ * raft_log_denies - whether an entry of @term at @index would contradict the entries committed
+ * here. Of the compacted entries only the last term is known, and none of them has a higher term.
+ */
 bool raft_log_denies(const struct raft_log *log, uint64_t index, uint64_t term);
-/* raft_log_push - append; @entry's index is last + 1. **Ownership**: takes its reference. */
+/*
+ * raft_log_push - append @entry, whose index must be last + 1.
+ * **Ownership**: takes over the entry's reference.
+ */
 void raft_log_push(struct raft_log *log, struct raft_entry entry);
 /* raft_log_truncate - drop the entries from @from on; @from > base_index. */
 void raft_log_truncate(struct raft_log *log, uint64_t from);
 /* raft_log_compact - drop the entries below @keep_from, whose predecessor stays as the base. */
 void raft_log_compact(struct raft_log *log, uint64_t keep_from);
-/* raft_log_reset - empty, behind a snapshot, everything up to it committed and applied. */
+/* raft_log_reset - empty the log and restart it after a snapshot at @index. Everything up to @index
+ * counts as committed and applied. */
 void raft_log_reset(struct raft_log *log, uint64_t index, uint64_t term);
-/* raft_log_hint - the last index <= @index whose term is <= @term, and (*out_term) its term, 0 when
- * it is not known. Both sides of a conflict skip a whole term with it (section 5.3, at the end). */
+/*
+ * raft_log_hint - return the last index <= @index whose term is <= @term. *@out_term receives that
+ * entry's term, or 0 if it is unknown. Leader and follower both use this to skip a whole term of
+ * conflicting entries (end of section 5.3).
+ */
 uint64_t raft_log_hint(const struct raft_log *log, uint64_t index, uint64_t term,
                        uint64_t *out_term);
-/* raft_log_copy - entries [from, from + n) with references, n <= count and as many as fit into
- * @bytes_max, at least one. NULL when there are none. */
+/* raft_log_copy - copy the entries from @from up to @to, each with a new reference. It copies as
+ * many as fit into @bytes_max, but at least one. Returns NULL if the range is empty. */
 struct raft_entry *raft_log_copy(const struct raft_log *log, uint64_t from, uint64_t to,
                                  uint64_t bytes_max, size_t *out_count);
 void raft_log_deinit(struct raft_log *log);
@@ -95,7 +106,7 @@ void raft_log_deinit(struct raft_log *log);
 /* progress.c */
 
 struct raft_inflight {
-    uint64_t index; /* last one of the message */
+    uint64_t index; /* the last index in the message */
     uint64_t bytes;
 };
 
@@ -121,49 +132,54 @@ enum raft_send { RAFT_SEND_NOTHING, RAFT_SEND_ENTRIES, RAFT_SEND_ALWAYS };
  */
 struct raft_progress {
     uint64_t id;
-    uint64_t match;            /* durable there, as far as is known */
-    uint64_t next;             /* the next one to send */
-    uint64_t pending_snapshot; /* SNAPSHOTTING */
-    uint64_t sent_commit;      /* the highest commit index it was told */
+    uint64_t match;            /* the highest index known to be durable on the peer */
+    uint64_t next;             /* the next index to send */
+    uint64_t pending_snapshot; /* in RAFT_SNAPSHOTTING, the index of the snapshot */
+    uint64_t sent_commit;      /* the highest commit index sent to the peer */
     uint64_t read_seq;         /* the highest read round it has confirmed */
-    uint64_t beat_ns;          /* when the latest heartbeat was sent that it has answered */
+    uint64_t beat_ns; /* the send time of the latest heartbeat that the peer has answered */
     enum raft_progress_state state;
     enum raft_send send; /* what raft_flush is to do */
     bool recent_active;
     bool learner;
     bool witness;
-    /* witnesses_trail: the leader's last index of round_ticks ago, until the peer has matched it */
+    /* With witnesses_trail, round_index is the leader's last index as of round_ticks ago. It stays
+     * fixed until the peer has matched it, which shows whether the peer lags. */
     uint64_t round_index;
     uint32_t round_ticks;
     bool lags;
-    bool paused;         /* PROBE: one is on its way; REPLICATE: as much as may be is on its way */
-    bool needs_snapshot; /* said so itself */
+    bool paused; /* In RAFT_PROBE, a probe is in flight. In RAFT_REPLICATE, the window is full. */
+    bool needs_snapshot; /* the peer has asked for a snapshot */
     struct raft_inflights inflights;
-    int64_t credit_bytes; /* raft_pace_learners: what may be sent now, and was paced so far */
+    /* For raft_pace_learners: the bytes that may be sent now, and the bytes paced so far. */
+    int64_t credit_bytes;
     uint64_t paced_bytes;
-    struct link_flow *catch_up; /* raft/catch_up.h; NULL until it has needed committed entries */
+    /* Congestion control (raft/catch_up.h). It is NULL until the peer needs committed entries. */
+    struct link_flow *catch_up;
 };
 
 void raft_progress_become_probe(struct raft_progress *p);
 void raft_progress_become_replicate(struct raft_progress *p);
 void raft_progress_become_snapshot(struct raft_progress *p, uint64_t index);
-/* raft_progress_update - @index is matched. Returns whether that is news. */
+/* raft_progress_update - record that the peer matches up to @index. Returns whether match rose. */
 bool raft_progress_update(struct raft_progress *p, uint64_t index);
-/* raft_progress_rejected - the append after @rejected was refused; @hint: where it may match. What
- * is matched stays matched, however late a refusal comes: only RAFT_CONTEXT_SHORTER takes it back.
- * Returns whether @p moved (false: an old answer). */
+/*
+ * raft_progress_rejected - handle the rejection of the append that followed index @rejected. @hint
+ * is where the logs may match. A rejection never lowers match, however late it arrives; only
+ * RAFT_CONTEXT_SHORTER does. Returns whether @p changed, which is false for a stale response.
+ */
 bool raft_progress_rejected(struct raft_progress *p, uint64_t rejected, uint64_t hint);
-/* raft_progress_sent - @count entries, the last of which is next + count - 1, are on their way. */
+/* raft_progress_sent - record that @count entries, from index next on, are in flight. */
 void raft_progress_sent(struct raft_progress *p, size_t count, uint64_t bytes,
                         const struct raft_options *options);
-/* raft_progress_can_bump_commit - would it learn of a commit if it were told of @commit? */
+/* raft_progress_can_bump_commit - whether sending @commit could advance the peer's commit index. */
 bool raft_progress_can_bump_commit(const struct raft_progress *p, uint64_t commit);
 bool raft_progress_is_paused(const struct raft_progress *p);
 bool raft_inflights_full(const struct raft_inflights *f, const struct raft_options *options);
 void raft_inflights_free_to(struct raft_inflights *f, uint64_t index);
 void raft_progress_deinit(struct raft_progress *p);
 
-/* The machine. */
+/* The state of the Raft core. */
 
 struct raft_messages {
     struct raft_message *items;
@@ -172,23 +188,24 @@ struct raft_messages {
 };
 
 struct raft_read {
-    uint64_t seq;   /* its round's number in this leadership, from 1; what heartbeats carry */
-    uint64_t index; /* 0: waits for the term's first commit */
+    /* The number of its read round, which heartbeats carry. Each leadership counts from 1. */
+    uint64_t seq;
+    uint64_t index; /* 0 while the read waits for the term's first commit */
     uint64_t context;
-    uint64_t from; /* who asked */
+    uint64_t from; /* the member that requested the read */
 };
 
 /* failover.c */
 struct raft_failover {
-    uint32_t left_ticks;         /* of the attempt; 0: there is none */
-    uint32_t wait_ticks;         /* until this node may stand */
-    uint32_t ignored_ticks;      /* for so long `ignored` is worth an answer */
-    uint64_t leader, term;       /* that the evidence is about */
+    uint32_t left_ticks;         /* ticks left in the fast failover attempt; 0 if there is none */
+    uint32_t wait_ticks;         /* ticks until this node may campaign */
+    uint32_t ignored_ticks;      /* ticks for which `ignored` is still worth answering */
+    uint64_t leader, term;       /* the leader that was reported down, and its term */
     struct raft_message ignored; /* the last pre-vote that came while the leader seemed alive */
 };
 
-/* What a tick and a beat look at comes first: with thousands of groups each line of it is a miss.
- */
+/* The fields that ticks and heartbeats use come first, because with thousands of Raft groups every
+ * cache line that they touch is a miss. */
 struct raft {
     uint32_t magic;
     enum raft_role role;
@@ -200,68 +217,73 @@ struct raft {
 
     uint32_t election_elapsed;
     uint32_t heartbeat_elapsed;
-    uint32_t election_timeout; /* drawn */
+    uint32_t election_timeout; /* chosen at random */
     /* quiesce.c */
     bool asleep;
     uint32_t idle_ticks;
     /* lease.c */
-    uint32_t promise_ticks; /* for so long it helps nobody but promised_to to lead */
+    /* For this many ticks, this node helps elect no member but promised_to. */
+    uint32_t promise_ticks;
     uint64_t promised_to;
     uint64_t now_ns;
-    bool lease_void;  /* somebody was ordered to lead in this term */
-    bool was_witness; /* in a configuration that this core has seen: what it holds has no data */
+    bool lease_void; /* a leadership transfer was ordered in this term, so there is no lease */
+    /* This node was a witness in a configuration that this core has seen, so its entries lack
+     * data. */
+    bool was_witness;
 
-    /* out */
+    /* Output that waits for the next Ready. */
     bool read_round_wanted;
-    bool reads_forwarded; /* to the leader of now, and not known to be answered */
+    bool reads_forwarded; /* Reads were forwarded to the current leader and may be unanswered. */
     bool reads_dropped;
     bool flush_wanted;
-    bool apply_deferred; /* by the last Ready */
+    bool apply_deferred; /* the last Ready deferred its committed entries */
     struct raft_messages messages;
     struct raft_messages after_append;
     struct raft_read_state *read_states;
     size_t read_state_count, read_state_capacity;
-    struct raft_hard_state hard_taken; /* the last Ready's */
+    struct raft_hard_state hard_taken; /* the hard state as of the last Ready */
     uint64_t seen_leader, seen_term;
     enum raft_role seen_role;
 
-    /* log writes, numbered; the number travels in RAFT_STORAGE_APPENDED.context */
-    uint64_t write_seq;    /* the last one handed out */
-    uint64_t durable_seq;  /* the last one known durable */
+    /* Log writes are numbered, and RAFT_STORAGE_APPENDED carries the number in its context. */
+    uint64_t write_seq;    /* the last write handed out */
+    uint64_t durable_seq;  /* the last write known to be durable */
     uint64_t snapshot_seq; /* the write that holds the restored snapshot */
 
     struct raft_log log;
     uint64_t dropped;
     struct raft_failover failover;
 
-    /* leader */
+    /* State that only a leader uses. */
     uint64_t transferee;
-    uint64_t pending_config_index; /* no change may be proposed before this one is applied */
-    uint64_t leaving_index;        /* raft_config_foresee */
+    /* No configuration change may be proposed until this index is applied. */
+    uint64_t pending_config_index;
+    uint64_t leaving_index; /* see raft_config_foresee */
     uint64_t uncommitted_bytes;
     struct raft_read *reads; /* [read_head, read_head + read_count), seq ascending */
     size_t read_head, read_count, read_capacity;
-    uint64_t read_seq_last; /* of this leadership */
+    uint64_t read_seq_last; /* the last read round of this leadership */
 
     struct raft_options options;   /* its entries and snapshot are not kept here */
-    struct raft_config config;     /* in force: as of config_index */
+    struct raft_config config;     /* the configuration in force, as of config_index */
     struct raft_snapshot restored; /* to be written with the next append; index 0: none */
-    uint32_t pace_tick_bytes;      /* these two: raft_pace_learners */
+    uint32_t pace_tick_bytes;      /* this field and the next are set by raft_pace_learners */
     uint64_t pace_bytes_max;
-    uint64_t answer_ns;                           /* raft_time_answer; 0: never told */
-    struct raft_progress peers[RAFT_MEMBERS_MAX]; /* beside config.ids; a leader's */
+    uint64_t answer_ns; /* set by raft_time_answer; 0 if that was never called */
+    struct raft_progress peers[RAFT_MEMBERS_MAX]; /* parallel to config.ids; used by a leader */
 
-    enum raft_ballot ballots[RAFT_MEMBERS_MAX]; /* beside config.ids */
-    struct raft_snapshot snapshot;              /* the newest complete one, to send */
-    bool requires_snapshot;                     /* raft_require_snapshot */
-    uint64_t abandoned_index;  /* members that are known to be below it do not count for that: */
+    enum raft_ballot ballots[RAFT_MEMBERS_MAX]; /* parallel to config.ids */
+    struct raft_snapshot snapshot; /* the newest complete snapshot, for sending to peers */
+    bool requires_snapshot;        /* raft_require_snapshot */
+    /* Members known to be below this index do not count for replicated_index. */
+    uint64_t abandoned_index;
     uint64_t replicated_index; /* every member had the log up to here (raft_drop_replicated) */
     struct prng prng;
 };
 
 #define RAFT_MAGIC 0x72616674u
 
-/* raft_peer_at - the progress of the member at @place in the configuration. */
+/* raft_peer_at - the progress of the member at position @place in the configuration. */
 static inline struct raft_progress *
 raft_peer_at(struct raft *raft, uint32_t place)
 {
@@ -270,15 +292,15 @@ raft_peer_at(struct raft *raft, uint32_t place)
 }
 
 /* config.c */
-/* raft_config_set - in force from @index on; peers that stay keep their progress. */
+/* raft_config_set - put @next into force as of @index. Remaining peers keep their progress. */
 void raft_config_set(struct raft *raft, const struct raft_next *next, uint64_t index);
 /* raft_config_maybe_leave - the leader proposes to leave a joint configuration when it is time. */
 void raft_config_maybe_leave(struct raft *raft);
 /*
- * raft_config_foresee - whether an entry that is not applied yet takes this leader out (its index
- * stands in leaving_index; 0: none), while witnesses vote. They are told of it, and of what is
- * behind it, only what a full voter that stays has on its disk: else a witness would remember more
- * than anybody who may still lead, and vote for nobody, for ever.
+ * raft_config_foresee - if witnesses vote, set leaving_index to the unapplied entry that removes
+ * this leader, or to 0 if there is none. Witnesses receive that entry and later ones only once a
+ * remaining full voter has them on disk. Otherwise a witness could have a longer log than every
+ * member that may still lead, and would never vote for any of them.
  */
 void raft_config_foresee(struct raft *raft);
 struct raft_progress *raft_peer(struct raft *raft, uint64_t id);
@@ -292,27 +314,33 @@ void raft_become_candidate(struct raft *raft);
 void raft_become_leader(struct raft *raft);
 
 /* repair.c */
-/* raft_repair_refuses - a vote for a log with this end would break what the lost part promised. */
+/* raft_repair_refuses - whether this node must refuse its vote because the candidate's log is
+ * behind the entries that this node acknowledged and then lost. */
 bool raft_repair_refuses(const struct raft *raft, uint64_t candidate_term,
                          uint64_t candidate_index);
-/* raft_repair_ask - tell @leader, who believes in more, up to where the logs are the same. */
+/* raft_repair_ask - tell @leader, which believes that this node has more entries than it does, up
+ * to which index the logs still match. */
 void raft_repair_ask(struct raft *raft, uint64_t leader);
-/* raft_repair_on_asked - @p's node said so: it is sent what it lost. @m: its refusal. */
+/* raft_repair_on_asked - handle the rejection @m, in which the peer @p reports lost entries, and
+ * resend those entries. */
 void raft_repair_on_asked(struct raft *raft, struct raft_progress *p, const struct raft_message *m);
 
 /* campaign.c */
 /* raft_promotable - may this node stand for election at all? */
 bool raft_promotable(const struct raft *raft);
-/* raft_start_campaign - pre-vote first when it is on and this is no transfer. */
+/* raft_start_campaign - start an election. It begins with a pre-vote if pre_vote is enabled and
+ * this is not a leadership transfer. */
 void raft_start_campaign(struct raft *raft, bool transfer);
-/* raft_repeat_pre_vote - a pre-candidate asks again, and keeps the answers that granted it. */
+/* raft_repeat_pre_vote - repeat a pre-candidate's requests, and keep the grants received so far. */
 void raft_repeat_pre_vote(struct raft *raft);
-/* raft_count_ballot - a vote or pre-vote of @from; decides when there is a majority either way. */
+/* raft_count_ballot - count the vote or pre-vote of @from, and decide the election once a majority
+ * has granted or refused. */
 void raft_count_ballot(struct raft *raft, uint64_t from, bool granted);
 
 /* failover.c */
 void raft_failover_tick(struct raft *raft);
-/* raft_failover_note_ignored - the request @m gets no answer, because the leader seems alive. */
+/* raft_failover_note_ignored - remember the request @m, which gets no answer for now because the
+ * leader seems alive. */
 void raft_failover_note_ignored(struct raft *raft, const struct raft_message *m);
 /* raft_failover_goes_first - whether this node wins a tie with the sender of the pre-vote @m. */
 bool raft_failover_goes_first(const struct raft *raft, const struct raft_message *m);
@@ -321,14 +349,17 @@ void raft_failover_yield(struct raft *raft);
 void raft_failover_on_elected(struct raft *raft);
 
 /* send.c */
-/* raft_send - fills in from and the term where they are 0; what depends on the log write in
- * progress waits for it. */
+/* raft_send - queue @message, and fill in its sender and term if they are 0. A message that depends
+ * on the log write in progress waits for that write. */
 void raft_send(struct raft *raft, struct raft_message message);
-/* The ways to send appends; with eager_sends now, else at the next raft_flush. Nothing to
- * this node itself, nothing to whoever is paused.
- * raft_send_append - one to @p, an empty one if there is nothing new. raft_send_appends - one to
- * everybody. raft_send_one - one to @p if there is something new. raft_send_rest - to @p, as many
- * as fit into its window, none of them empty. */
+/*
+ * These functions send appends: at once with eager_sends, and otherwise at the next raft_flush.
+ * They send nothing to this node itself or to a paused peer.
+ * - raft_send_append sends one append to @p, which is empty if there are no new entries.
+ * - raft_send_appends sends one append to every peer.
+ * - raft_send_one sends one append to @p if there are new entries.
+ * - raft_send_rest sends @p as many non-empty appends as fit into its window.
+ */
 void raft_send_append(struct raft *raft, struct raft_progress *p);
 void raft_send_appends(struct raft *raft);
 void raft_send_one(struct raft *raft, struct raft_progress *p);
@@ -337,45 +368,49 @@ void raft_send_rest(struct raft *raft, struct raft_progress *p);
 void raft_pace_tick(struct raft *raft);
 void raft_pace_append(struct raft *raft, uint64_t bytes);
 void raft_send_heartbeats(struct raft *raft);
-/* raft_has_usable_snapshot - there is one, and the log in memory continues it. */
+/* raft_has_usable_snapshot - whether a snapshot exists that the log in memory continues. This is
+ * always true with caller_catches_up. */
 bool raft_has_usable_snapshot(const struct raft *raft);
-/* raft_flush - the appends that wait. */
+/* raft_flush - create the appends for all peers that were flagged since the last flush. */
 void raft_flush(struct raft *raft);
 
 /* commit.c */
 void raft_commit_to(struct raft *raft, uint64_t index);
-/* raft_maybe_commit - what a majority has. Returns whether commit moved. */
+/* raft_maybe_commit - commit the entries that a majority has. Returns whether commit advanced. */
 bool raft_maybe_commit(struct raft *raft);
 bool raft_committed_in_term(const struct raft *raft);
 
 /* propose.c */
-/* raft_append_own - a leader's entries: type and data of @entries; takes references of its own. */
+/* raft_append_own - append to the leader's log, using only the type and data of @entries. It takes
+ * its own references. */
 void raft_append_own(struct raft *raft, const struct raft_entry *entries, size_t count);
-/* raft_entry_charge - what @entry counts in windows and against uncommitted_bytes_max. */
+/* raft_entry_charge - the bytes that @entry counts for in windows and against
+ * uncommitted_bytes_max. */
 uint64_t raft_entry_charge(const struct raft *raft, const struct raft_entry *entry);
 /* raft_on_propose - see raft_propose. */
 int raft_on_propose(struct raft *raft, struct raft_message *m);
 
 /* lease.c */
-/* raft_promise - @leader was heard; RAFT_NONE: this node has just started and does not know. */
+/* raft_promise - note contact with @leader, and promise to help elect no other member for a while.
+ * @leader is RAFT_NONE if this node has just started and does not know the leader. */
 void raft_promise(struct raft *raft, uint64_t leader);
 /* raft_promised - would a vote for @candidate break what this node has promised? */
 bool raft_promised(const struct raft *raft, uint64_t candidate);
 void raft_lease_on_answer(struct raft *raft, struct raft_progress *p, uint64_t beat_ns);
 
 /* quiesce.c */
-/* raft_quiesce_tick - of a leader. Returns whether it fell asleep. */
+/* raft_quiesce_tick - count a leader's idle tick. Returns whether the leader fell asleep. */
 bool raft_quiesce_tick(struct raft *raft);
 /* raft_quiesce_on_heartbeat - returns whether this node fell asleep. */
 bool raft_quiesce_on_heartbeat(struct raft *raft, const struct raft_message *m);
 
 /* read_index.c */
-/* raft_votes_alone - nobody else's vote counts. */
+/* raft_votes_alone - whether this node is the only voter. */
 bool raft_votes_alone(const struct raft *raft);
 void raft_reads_start(struct raft *raft);
 void raft_reads_settle(struct raft *raft);
 void raft_reads_drop(struct raft *raft);
-/* raft_reads_seq - the read round that a heartbeat of now asks for; 0: none. */
+/* raft_reads_seq - the read round that a heartbeat sent now should confirm; 0 if there is none. */
 uint64_t raft_reads_seq(const struct raft *raft);
 int raft_on_read_index(struct raft *raft, const struct raft_message *m);
 int raft_on_read_index_response(struct raft *raft, const struct raft_message *m);
@@ -386,7 +421,7 @@ int raft_on_vote_response(struct raft *raft, const struct raft_message *m);
 int raft_on_append(struct raft *raft, struct raft_message *m);
 int raft_on_append_response(struct raft *raft, const struct raft_message *m);
 int raft_on_heartbeat(struct raft *raft, const struct raft_message *m);
-/* raft_follow_commit - what the leader says is committed. */
+/* raft_follow_commit - adopt the commit index from the leader's message @m. */
 int raft_follow_commit(struct raft *raft, const struct raft_message *m);
 int raft_on_heartbeat_response(struct raft *raft, const struct raft_message *m);
 int raft_on_snapshot(struct raft *raft, const struct raft_message *m);

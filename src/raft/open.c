@@ -39,7 +39,7 @@ take_options(struct raft *raft, const struct raft_options *options)
     prng_init(&raft->prng, o->seed + o->id * 0x9e3779b97f4a7c15u);
 }
 
-/* Each of the next three functions returns a line on what is wrong, or NULL. */
+/* Each of the next three functions returns a description of the problem, or NULL. */
 static const char *
 fault_of_options(const struct raft_options *o)
 {
@@ -63,7 +63,8 @@ fault_of_options(const struct raft_options *o)
     return NULL;
 }
 
-/* One run of indices whose terms do not fall, none above the hard state's. */
+/* Checks that the indexes are contiguous, and that the terms never decrease or exceed the hard
+ * state's term. */
 static const char *
 fault_of_entries(const struct raft_options *o)
 {
@@ -109,7 +110,7 @@ fault_of_disk(const struct raft_options *o)
     return NULL;
 }
 
-/* Entries behind the checkpoint are kept: they serve followers that are a little late. */
+/* Loads the log. Entries that the checkpoint covers are kept for followers that lag slightly. */
 static void
 take_log(struct raft_log *log, const struct raft_options *o)
 {
@@ -135,7 +136,8 @@ take_log(struct raft_log *log, const struct raft_options *o)
     log->commit = o->hard_state.commit > o->applied ? o->hard_state.commit : o->applied;
 }
 
-/* What the machine has applied behind the checkpoint it will not apply again: changes included. */
+/* Replays the configuration changes between the checkpoint and the applied index. The state machine
+ * has already applied those entries, so they are not handed out again. */
 static void
 replay_config(struct raft *raft, const struct raft_options *o)
 {

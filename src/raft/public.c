@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* skein/raft.h: the core with plain data at its edges. */
+/* Implements skein/raft.h, which wraps the Raft core in an interface of plain data types. */
 #include "raft/public.h"
 
 #include <stdio.h>
@@ -16,7 +16,7 @@ _Static_assert((int)SKEIN_RAFT_ENTRY_WITNESSED == (int)RAFT_ENTRY_WITNESSED, "en
 _Static_assert((int)SKEIN_RAFT_ADD_WITNESS == (int)RAFT_CHANGE_ADD_WITNESS, "changes");
 _Static_assert((int)SKEIN_RAFT_LEADER == (int)RAFT_LEADER, "roles");
 
-/* Plain data in and out. */
+/* Conversions between public and internal types. */
 
 struct raft_config
 public_config_of(const struct skein_raft_members *members)
@@ -154,7 +154,7 @@ skein_raft_close(struct skein_raft *raft)
     mem_free(raft);
 }
 
-/* What happens, and what is asked. */
+/* Events and requests. */
 
 void
 skein_raft_tick(struct skein_raft *raft)
@@ -319,7 +319,7 @@ skein_raft_applied(struct skein_raft *raft, const struct skein_raft_entry *entry
                                .index = entry->index,
                                .type = (enum raft_entry_type)entry->type,
                                .data = bytes_borrow(entry->data, entry->bytes)};
-    /* What cannot be done is skipped, by every member alike. */
+    /* Every member skips an invalid configuration change in the same way. */
     if (raft_entry_is_config(inner.type))
         (void)!raft_apply_config(raft->core, &inner);
     raft_applied(raft->core, entry->index);

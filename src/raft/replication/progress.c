@@ -120,7 +120,8 @@ raft_progress_sent(struct raft_progress *p, size_t count, uint64_t bytes,
         p->next += count;
         inflights_add(&p->inflights, p->next - 1, bytes);
     }
-    /* With a full window this was a probe; the next one waits for a sign of life. */
+    /* If the window is full, pause until the peer responds. An append that was sent despite a full
+     * window served only as a probe. */
     p->paused = raft_inflights_full(&p->inflights, options);
 }
 

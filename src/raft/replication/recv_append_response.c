@@ -9,8 +9,8 @@ static void
 on_rejected(struct raft *raft, struct raft_progress *p, const struct raft_message *m)
 {
     if (m->context == RAFT_CONTEXT_NEEDS_SNAPSHOT) {
-        /* With a match it is a late one: this disk held something since. One that lost it all says
-         * RAFT_CONTEXT_SHORTER first. */
+        /* If match is above 0, the request is stale, because the peer has stored entries since. A
+         * peer that lost its whole log sends RAFT_CONTEXT_SHORTER first. */
         sometimes_if(p->match > 0, "raft.late_snapshot_request");
         if (p->state == RAFT_SNAPSHOTTING || p->match)
             return;
@@ -23,12 +23,13 @@ on_rejected(struct raft *raft, struct raft_progress *p, const struct raft_messag
         raft_repair_on_asked(raft, p, m);
         return;
     }
-    /* Skip what the follower cannot hold of a term (section 5.3, at the end), from our side. */
+    /* Skip the leader's entries whose terms are too high to match the follower's log (end of
+     * section 5.3). */
     uint64_t hint = m->reject_hint;
     uint64_t unused;
     if (m->log_term > 0)
         hint = raft_log_hint(&raft->log, hint, m->log_term, &unused);
-    /* A lower hint only repeats entries that the follower has. */
+    /* Lowering the hint is safe, because it only resends entries that the follower has. */
     if (hint > raft->log.base_index && buggify("raft.probe_further_back"))
         hint--;
     if (raft_progress_rejected(p, m->index, hint))
@@ -47,7 +48,8 @@ on_accepted(struct raft *raft, struct raft_progress *p, const struct raft_messag
         break;
     case RAFT_SNAPSHOTTING:
         sometimes_if(p->match < raft->log.base_index, "raft.ack_below_log_during_snapshot");
-        /* Whatever brought it here, our log reaches it again. */
+        /* The leader's log can continue from the follower's position again, however the follower
+         * got there. */
         if (p->match >= raft->log.base_index)
             raft_progress_become_replicate(p);
         break;
@@ -62,7 +64,7 @@ on_accepted(struct raft *raft, struct raft_progress *p, const struct raft_messag
         raft_send_appends(raft);
     } else if (raft->leaving_index || (raft->options.witnesses_trail && !p->witness &&
                                        raft_config_count(&raft->config, RAFT_WITNESS))) {
-        raft_send_appends(raft); /* witnesses wait for it */
+        raft_send_appends(raft); /* witnesses may be waiting for this acknowledgement */
     } else if (raft->options.eager_sends && p->id != raft->id &&
                raft_progress_can_bump_commit(p, raft->log.commit)) {
         raft_send_append(raft, p);
@@ -94,7 +96,7 @@ raft_report_unreachable(struct raft *raft, uint64_t peer)
 {
     struct raft_progress *p = raft->role == RAFT_LEADER ? raft_peer(raft, peer) : NULL;
     if (raft->leader == peer)
-        raft_wake(raft); /* it could not wake us any more */
+        raft_wake(raft); /* an unreachable leader can no longer wake this node */
     if (p && p->id != raft->id && p->state == RAFT_REPLICATE)
         raft_progress_become_probe(p);
 }

@@ -17,7 +17,7 @@ put(struct raft_messages *list, struct raft_message message)
     list->items[list->count++] = message;
 }
 
-/* Messages that promise something about this node's disk. */
+/* Returns whether @m makes a promise about this node's disk, and so must wait for the log write. */
 static bool
 waits_for_append(const struct raft *raft, const struct raft_message *m)
 {
@@ -28,8 +28,8 @@ waits_for_append(const struct raft *raft, const struct raft_message *m)
         return !mutation_on(MUTATION_ACK_BEFORE_SYNC) || m->to == raft->id;
     case RAFT_PRE_VOTE_RESPONSE:
         return true;
-    /* A candidate that forgot its term would ask once more in the same term, with what is left of
-     * its log, and the vote that was granted to the longer one would count for it. */
+    /* A vote request waits too. A candidate that lost its term in a crash would ask again in the
+     * same term with a shorter log, and a vote granted to the longer log would count for it. */
     case RAFT_VOTE:
         return !raft->options.etcd_rules;
     case RAFT_APPEND:
@@ -102,7 +102,8 @@ send_snapshot(struct raft *raft, struct raft_progress *p)
     return true;
 }
 
-/* A witness is told that there is an entry; what configurations say it has to know. */
+/* Strips the data from entries for a witness. Configuration entries stay intact, because the
+ * witness must know the members. */
 static void
 strip(struct raft_entry *entries, size_t count)
 {
@@ -114,7 +115,8 @@ strip(struct raft_entry *entries, size_t count)
     }
 }
 
-/* How far the best full voter is that keeps up; UINT64_MAX if there is none besides the leader. */
+/* Returns the highest match index among the other full voters that do not lag, or UINT64_MAX if
+ * there is no such voter or witnesses_trail is off. */
 static uint64_t
 second_copy_end(const struct raft *raft)
 {
@@ -129,9 +131,9 @@ second_copy_end(const struct raft *raft)
 }
 
 /*
- * The last entry that @p may be told of. A witness votes for nobody who lacks what it remembers, so
- * that has to be on the disk of somebody who may lead: else this node's crash could leave a group
- * that never elects anybody again.
+ * Returns the last index that may be sent to @p. A witness never votes for a log shorter than its
+ * own, so its entries must first be on the disk of a member that may lead. Otherwise a crash of
+ * this node could leave the Raft group permanently unable to elect a leader.
  */
 static uint64_t
 end_for(const struct raft *raft, const struct raft_progress *p)
@@ -193,7 +195,8 @@ raft_time_answer(struct raft *raft, uint64_t now_ns)
     raft->answer_ns = now_ns;
 }
 
-/* A witness gets no data, so its appends are small. */
+/* Returns whether appends to @p are under congestion control. A witness is exempt, because it gets
+ * no data and its appends are small. */
 static bool
 is_catching_up(const struct raft *raft, const struct raft_progress *p)
 {
@@ -223,12 +226,12 @@ room_for(const struct raft *raft, struct raft_progress *p)
     }
     if (!is_paced(raft, p))
         return bytes;
-    /* The first tick's credit is advanced, so that a short log does not wait for it. */
+    /* Grant the first tick's credit in advance, so that a short log is sent without waiting. */
     int64_t credit = p->credit_bytes + (p->paced_bytes ? 0 : raft->pace_tick_bytes);
     return credit <= 0 ? 0 : (uint64_t)credit < bytes ? (uint64_t)credit : bytes;
 }
 
-/* One append, or a snapshot. Returns whether anything was sent. */
+/* Sends one append, or a snapshot if the peer needs it. Returns whether anything was sent. */
 static bool
 send_append(struct raft *raft, struct raft_progress *p, bool even_empty)
 {
@@ -340,9 +343,9 @@ raft_send_rest(struct raft *raft, struct raft_progress *p)
 }
 
 /*
- * A commit index alone is not worth a message: it goes with the next entries, or the next
- * heartbeat. But whether a configuration is in force decides what its members may do, and one that
- * it removes gets no heartbeats.
+ * Returns whether @p needs an append just for the commit index. Normally that index travels with
+ * the next entries or heartbeat. A committed configuration is announced at once, because it decides
+ * what members may do, and a removed member gets no more heartbeats.
  */
 static bool
 tells_commit_now(const struct raft *raft, const struct raft_progress *p)
