@@ -23,10 +23,10 @@ enum delivery_kind {
 
 /* How the outcome of an attempt can be found out without its reply. */
 enum delivery_form {
-    DELIVERY_INERT,    /* it can have no effect */
-    DELIVERY_BLIND,    /* nobody can look it up */
+    DELIVERY_INERT,    /* the attempt cannot change any data */
+    DELIVERY_BLIND,    /* the outcome cannot be looked up */
     DELIVERY_NUMBERED, /* this process can inquire */
-    DELIVERY_RELAYED   /* the process that it came from can inquire */
+    DELIVERY_RELAYED   /* the process that originated the request can inquire */
 };
 
 enum delivery_state {
@@ -37,30 +37,33 @@ enum delivery_state {
     DELIVERY_DONE
 };
 
-/* It starts idle, with its kind and a status. After that, only delivery_step changes it. */
+/* Initialize only `kind` and `status`, which leaves it idle. After that, only delivery_step may
+ * change it. */
 struct delivery {
     enum delivery_kind kind;
     enum delivery_state state;
-    enum delivery_form form;  /* of the last attempt */
-    int status;               /* the last refusal, and in the end the status for the caller */
-    uint64_t attempt;         /* the id of the last one */
-    uint32_t suspicion_count; /* how often it has given up on a target (replica/peer_path.h) */
-    bool has_open_attempt;    /* an attempt that is no longer awaited may still be executed */
-    bool is_reply_lost;       /* of the last attempt */
+    enum delivery_form form; /* of the last attempt */
+    int status;              /* the last refusal, and in the end the status for the caller */
+    uint64_t attempt;        /* the id of the last attempt */
+    /* How often the request has given up on a target (replica/peer_path.h). */
+    uint32_t suspicion_count;
+    bool has_open_attempt; /* an attempt that is no longer awaited may still be executed */
+    bool is_reply_lost;    /* the last attempt's reply is lost */
 };
 
 /* An event that names an attempt other than the awaited one is ignored, unless it is a result. */
 enum delivery_event_type {
-    DELIVERY_ON_SENT,      /* only while idle */
-    DELIVERY_ON_REPLY,     /* the status is 0, -SKEIN_EUNKNOWN or a final refusal */
-    DELIVERY_ON_REDIRECT,  /* a refusal that another target, form or time may avoid */
-    DELIVERY_ON_LOST,      /* no reply is to be expected */
-    DELIVERY_ON_BROKEN,    /* the connection broke; the next of the three below acts on that */
-    DELIVERY_ON_TICK,      /* nothing else is known against the target */
+    DELIVERY_ON_SENT,     /* only while idle */
+    DELIVERY_ON_REPLY,    /* the status is 0, -SKEIN_EUNKNOWN or a final refusal */
+    DELIVERY_ON_REDIRECT, /* refused, but another target, form or time may succeed */
+    DELIVERY_ON_LOST,     /* no reply is to be expected */
+    /* The connection broke. The next TICK, SUSPECTED or GONE event acts on that. */
+    DELIVERY_ON_BROKEN,
+    DELIVERY_ON_TICK,      /* time has passed, and the target is not suspected */
     DELIVERY_ON_SUSPECTED, /* the target is deposed or mute, but may still reply */
     DELIVERY_ON_GONE,      /* the target has been suspected for too long */
     DELIVERY_ON_ANSWER,    /* the inquiry has ended; a negative status means that it failed */
-    DELIVERY_ON_END        /* the deadline, or any other end with this status, in any state */
+    DELIVERY_ON_END /* the request ends with this status, as at its deadline; valid in any state */
 };
 
 struct delivery_event {
@@ -73,9 +76,10 @@ struct delivery_event {
 
 enum delivery_action {
     DELIVERY_WAIT,
-    DELIVERY_SEND,    /* a new attempt, when and where the owner sees fit */
-    DELIVERY_INQUIRE, /* about the last attempt */
-    DELIVERY_FINISH   /* with the status. If that is 0, the reply came with this event. */
+    DELIVERY_SEND,    /* send a new attempt; the owner chooses when and where */
+    DELIVERY_INQUIRE, /* ask for the outcome of the last attempt */
+    /* End the request with `status`. If that is 0, the reply came with this event. */
+    DELIVERY_FINISH
 };
 
 /* delivery_step - take one event. After DELIVERY_SEND, the machine is idle. */
@@ -88,7 +92,8 @@ bool delivery_takes_reply(const struct delivery *delivery, uint64_t attempt, int
  * its origin must raise the serial (replica/order.h). */
 bool delivery_is_abandoned(const struct delivery *delivery);
 
-/* delivery_is_repeatable - whether it may be sent again whatever became of its earlier attempts. */
+/* delivery_is_repeatable - whether the request may be resent regardless of what happened to its
+ * earlier attempts. */
 static inline bool
 delivery_is_repeatable(const struct delivery *delivery)
 {

@@ -8,18 +8,19 @@
 #include "base/bytes.h"
 
 /*
- * Frames on a byte stream between two nodes: pure, for link_tcp and its fuzzer.
+ * Frames on a byte stream between two nodes. This code does no I/O, and serves link_tcp and its
+ * fuzzer.
  *
  *   u32 bytes | u32 crc32c of the payload | payload
  *
  * A frame has 1 to `limit_bytes` bytes. Beyond the size of an ordinary message, memory grows with
  * the bytes that have arrived, not with what a header claims. Each payload gets a buffer of its
- * own: a log entry that is kept keeps nothing else alive.
+ * own, so that a retained log entry pins no other frames.
  */
 
 #define LINK_FRAME_HEADER_BYTES 8u
 
-/* Zeroed with a limit set is a parser at the start of a stream. */
+/* To initialize a parser for a new stream, zero it and set limit_bytes. */
 struct link_frame_parser {
     uint32_t limit_bytes;
     bool trusted; /* the sender is authenticated: allocate once, and never copy to grow */
@@ -31,10 +32,10 @@ struct link_frame_parser {
 
 /*
  * link_frame_feed - take bytes off the front of (*data, *count) up to the end of one frame.
- * **Ownership**: bytes_unref @out_payload when 1 comes back.
+ * **Ownership**: bytes_unref @out_payload if the result is 1.
  * **Returns** 1: a frame; 0: all bytes are taken, more have to follow; -SKEIN_ETOOBIG: an empty or
  * too large frame; -SKEIN_ECORRUPT: its checksum is wrong; -SKEIN_ENOMEM. After a failure the
- * stream is of no use.
+ * stream is unusable.
  */
 int link_frame_feed(struct link_frame_parser *parser, const uint8_t **data, size_t *count,
                     struct bytes *out_payload) SKEIN_MUST_CHECK;
@@ -46,14 +47,14 @@ void link_frame_header(uint8_t out_header[LINK_FRAME_HEADER_BYTES], const void *
                        size_t count);
 
 /*
- * Versions of the protocol, so that a cluster goes over to a newer build node by node. Each side
- * says the range it speaks, and the two use the highest version that is in both:
+ * The protocol has versions, so that a cluster can be upgraded node by node. Each side announces
+ * the range that it speaks, and the two use the highest version that is in both:
  *
  *   dialler [4, 5] -- hello 5, from 4 ---> [4, 4]   welcome: 4
  *   dialler [4, 5] -- hello 5, from 4 ---> [6, 7]   another version: 6 to 7
  *
  * Every later hello begins like that of version 4, and from version 5 on it ends with a claim.
- * Releases 0.1.0 and 0.2.0 speak version 4. They are welcome so that they report their edition, by
+ * Releases 0.1.0 and 0.2.0 speak version 4. They are accepted so that they report their edition, by
  * which the replica then refuses them (replica/compat/refusal.h).
  */
 #define LINK_VERSION_MIN 4u
@@ -61,22 +62,24 @@ void link_frame_header(uint8_t out_header[LINK_FRAME_HEADER_BYTES], const void *
 #define LINK_VERSION_CLAIMS 5u
 
 struct link_versions {
-    uint16_t min, max; /* from 1; both 0: not said */
+    uint16_t min, max; /* versions start at 1; both are 0 if none were announced */
 };
-/* link_versions_choose - the highest that is in both; 0: none. */
+/* link_versions_choose - the highest version in both ranges, or 0 if there is none. */
 uint16_t link_versions_choose(struct link_versions ours, struct link_versions theirs);
 
-/* What a node says about its cluster (replica/peer/foreign_cluster.h). 16 bytes id | u8 flags (1,
- * 2) */
+/*
+ * A *claim* is what a node reports about its cluster (replica/peer/foreign_cluster.h).
+ * Format: 16 bytes id | u8 flags (1 serves, 2 yields)
+ */
 struct link_claim {
-    uint8_t cluster[16]; /* all zero: it has none yet, or does not say */
+    uint8_t cluster[16]; /* all zero if the node has no cluster yet, or does not report it */
     bool serves;         /* the cluster has a leader */
     bool yields;         /* the cluster has met an older one, and all its nodes are to stop */
 };
 struct wire_reader;
 struct wire_writer;
 void link_claim_encode(struct wire_writer *out, const struct link_claim *claim);
-/* link_claim_decode - a claim that is cut short fails @in. */
+/* link_claim_decode - read a claim. If it is truncated, this sets the `failed` flag of @in. */
 void link_claim_decode(struct wire_reader *in, struct link_claim *out_claim);
 
 /* The first frame of a dialler. u64 magic | u16 highest version | u32 from | u32 to |
@@ -91,8 +94,8 @@ struct link_hello {
     struct link_claim claim;
 };
 void link_hello_encode(struct wire_writer *out, const struct link_hello *hello);
-/* link_hello_decode - -SKEIN_EPROTO: not a hello; -SKEIN_EFORMAT: of a version below
- * LINK_VERSION_MIN. */
+/* link_hello_decode - **Returns** 0; -SKEIN_EPROTO if @payload is not a hello; -SKEIN_EFORMAT if
+ * its version is below LINK_VERSION_MIN. */
 int link_hello_decode(struct bytes payload, struct link_hello *out_hello) SKEIN_MUST_CHECK;
 
 /*
@@ -119,8 +122,11 @@ int link_keyed_hello_decode(struct bytes payload, struct link_hello *out_hello,
                             enum link_channel *out_channel,
                             struct bytes *out_credential) SKEIN_MUST_CHECK;
 
-/* The answer. u8 verdict | u16 lowest | u16 highest version: in a welcome both are the one that is
- * used, else what the answering side speaks. A hello below LINK_VERSION_MIN gets only the verdict.
+/*
+ * The answer to a hello: u8 verdict | u16 lowest version | u16 highest version
+ *
+ * With LINK_WELCOME, both versions are the chosen version. Otherwise they give the range that the
+ * answering side speaks. A hello below LINK_VERSION_MIN gets only the verdict.
  */
 #define LINK_ANSWER_BYTES_MAX 5u
 enum link_verdict {
@@ -131,8 +137,9 @@ enum link_verdict {
     /* Only nodes with keys give the following answers. */
     LINK_WRONG_KEY,
     LINK_NEEDS_KEY,
-    LINK_NOT_YET, /* to a ticket: only the leader redeems it, one at a time; see also link_loading
-                   */
+    /* Try again later: the node is loading (link_loading), or cannot redeem the ticket now. Only
+     * the leader redeems tickets, one at a time. */
+    LINK_NOT_YET,
     LINK_TICKET_INVALID,
     LINK_TICKET_EXPIRED,
     LINK_TICKET_USED,
@@ -145,17 +152,17 @@ struct link_answer {
     enum link_verdict verdict;
     struct link_versions versions; /* {0, 0}: the answer is one byte */
 };
-/* link_answer_encode - **Returns** how many bytes of @out. */
+/* link_answer_encode - **Returns** the number of bytes written to @out. */
 size_t link_answer_encode(uint8_t out[LINK_ANSWER_BYTES_MAX], const struct link_answer *answer);
-/* link_answer_decode - -SKEIN_EPROTO: not an answer. A verdict that this build does not know is
- * LINK_VERDICT_END. */
+/* link_answer_decode - **Returns** 0, or -SKEIN_EPROTO if @payload is not an answer. A verdict that
+ * this build does not know is decoded as LINK_VERDICT_END. */
 int link_answer_decode(struct bytes payload, struct link_answer *out_answer) SKEIN_MUST_CHECK;
 
 /* A node that is loading answers every hello with LINK_NOT_YET, and then with this frame.
  * u64 count | u64 done bytes | u64 total bytes | i32 seconds left | u32 seconds elapsed */
 #define LINK_LOADING_BYTES 32u
 struct link_loading {
-    uint64_t count; /* grows while the node advances */
+    uint64_t count; /* a counter that grows while the load makes progress */
     uint64_t done_bytes, total_bytes;
     int32_t left_s; /* negative if that is unknown */
     uint32_t elapsed_s;

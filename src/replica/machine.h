@@ -27,10 +27,11 @@
  * persisted.
  */
 
-/* Which kinds of entries may be in the log (replica/edition.h): two numbers, each from 1 on. */
+/* The edition says which kinds of entries may be in the log (replica/edition.h). Both numbers start
+ * at 1. */
 struct replica_edition {
-    uint16_t log;     /* the replica's own */
-    uint16_t machine; /* its machine's commands */
+    uint16_t log;     /* the edition of the replica's own entry formats */
+    uint16_t machine; /* the edition of the state machine's commands */
 };
 
 struct log_timer_ops;
@@ -46,25 +47,33 @@ struct replica_command {
     uint64_t index;    /* of the log entry; several commands may share one */
     uint64_t time_ms;  /* log time */
     struct bytes data; /* borrowed for the call; take a reference to keep parts of it */
-    /* Only for query and resolve, because members differ in them. */
+    /* The next fields are set only for query and resolve, because their values differ between
+     * members. */
     uint64_t now_ms;  /* the log time that an entry would get now */
-    uint16_t edition; /* of the machine's commands, in force */
-    bool is_long;     /* a query that was given up runs again, and the peers wait for long_ms */
+    uint16_t edition; /* the edition in force for the state machine's commands */
+    /* This is the rerun of an abandoned query, and the peers wait for up to long_ms. */
+    bool is_long;
     /* Only for apply: the reply is a spare copy (replica/outcome.h), which may be left unfinished
      * once it is longer than OUTCOME_REPLY_BYTES_MAX. */
     bool is_spare;
-    /* NULL, or to be called every few milliseconds of long work: other fibers run, but nothing is
-     * applied. True if the work is to be given up (replica/send/pause.h). */
+    /*
+     * If this is not NULL, call it every few milliseconds during long work. It lets other fibers
+     * run, but nothing is applied meanwhile. It returns true if the work must be abandoned
+     * (replica/send/pause.h).
+     */
     bool (*pause)(void *owner);
     void *pause_owner;
-    uint64_t
-        deadline_ns; /* of long work: its client waits until then; 0 or SKEIN_NEVER: for ever */
-    const struct txn_locks *locks; /* of transactions (replica/locks/locks.h); NULL: none is held */
-    uint64_t term;                 /* only for query: that of the last applied entry */
+    uint64_t deadline_ns; /* the client's deadline for long work; 0 or SKEIN_NEVER if it has none */
+    /* The locks of transactions (replica/locks/locks.h), or NULL if none is held. */
+    const struct txn_locks *locks;
+    uint64_t term; /* only for query: the term of the last applied entry */
     /* Only for apply: the time of the command's transaction, which is not after time_ms; or 0. */
     uint64_t txn_time_ms;
-    /* Only for a query on a follower, and else NULL. The machine may append what the query has
-     * used, up to REPLICA_USE_MARKS_BYTES_MAX in all, for take_use_marks on the leader. */
+    /*
+     * A buffer for usage records, which is set only for a query on a follower. The machine may
+     * append which data the query used, up to REPLICA_USE_MARKS_BYTES_MAX in total. The leader
+     * receives these records in take_use_marks.
+     */
     struct wire_writer *use_marks;
 };
 
@@ -74,8 +83,8 @@ struct replica_sink {
     struct table_range *range; /* only for a digest: the rows to write; NULL: all */
 };
 struct replica_source {
-    /* exactly @count bytes; -SKEIN_EEOF: none left; -SKEIN_ECORRUPT: damaged (the caller reports
-     * where). */
+    /* Reads exactly @count bytes. Returns 0; -SKEIN_EEOF at the end; -SKEIN_ECORRUPT if the data is
+     * damaged, whose location the caller reports. */
     int (*read)(struct replica_source *source, void *data, size_t count);
 };
 
@@ -85,16 +94,19 @@ struct replica_source {
  * deterministic command with the same effect in its place. None of these suspends.
  */
 enum {
-    REPLICA_RESOLVE_NEEDED = 1, /* otherwise the command only precedes one that needs it */
+    /* The command needs resolving. Without this flag, it only precedes a command that does. */
+    REPLICA_RESOLVE_NEEDED = 1,
     REPLICA_RESOLVE_IN_SESSION = 2,
     REPLICA_RESOLVE_LONG = 4, /* the peers wait for up to long_ms (replica/send/busy.h) */
-    REPLICA_RESOLVE_TRIAL = 8 /* in place of NEEDED: it stays as it is if nothing is appended */
+    /* Used instead of NEEDED. The command is logged unchanged if `resolve` appends nothing. */
+    REPLICA_RESOLVE_TRIAL = 8
 };
 enum replica_resolved {
     REPLICA_RESOLVED,
     REPLICA_RESOLVED_LAST,     /* the entry has taken long enough, and ends with this command */
-    REPLICA_RESOLVED_TOO_LONG, /* given up: begin again with REPLICA_RESOLVE_LONG */
-    REPLICA_RESOLVED_REFUSED   /* it stays out of the log, and what was appended is its reply */
+    REPLICA_RESOLVED_TOO_LONG, /* abandoned; start again with REPLICA_RESOLVE_LONG */
+    /* The command is not logged, and the bytes that `resolve` appended are its reply. */
+    REPLICA_RESOLVED_REFUSED
 };
 /* The writes that lie between the applied state and a command that is about to be logged. */
 enum replica_preceding {
@@ -113,33 +125,43 @@ struct replica_resolver_ops {
      * append its replacement to @out. */
     enum replica_resolved (*resolve)(void *machine, const struct replica_command *command,
                                      unsigned flags, struct wire_writer *out);
-    /* gave_up - the last query needs long_ms. Its reply is dropped, and it is made again. */
+    /* gave_up - whether the last query was abandoned because it needs long_ms. If so, its reply is
+     * dropped and it runs again. */
     bool (*gave_up)(void *machine);
-    /* original_checksum - get the checksum by which sessions recognize a retry of @command; for a
-     * replacement, that of the original. If false, it is the CRC-32C behind head_bytes. */
+    /*
+     * original_checksum - get the checksum by which sessions recognize a retry of @command; for a
+     * replacement, that of the original. If this returns false, the checksum is the CRC-32C of the
+     * bytes after head_bytes.
+     */
     bool (*original_checksum)(struct bytes command, uint32_t *out_checksum);
-    /* classify - REPLICA_RESOLVE_NEEDED; REPLICA_RESOLVE_TRIAL if @command is to run on the scratch
-     * copy only so that it can be refused; else 0. A leader asks in the order of its log, and may
-     * ask again. @command may be any bytes, and is empty for a write of the replica's own. If this
-     * is NULL, is_needed alone decides. */
+    /*
+     * classify - return REPLICA_RESOLVE_NEEDED if @command must be resolved; REPLICA_RESOLVE_TRIAL
+     * if @command is to run on the scratch copy only so that it can be refused; else 0. A leader
+     * asks in the order of its log, and may ask again. @command may be any bytes, and is empty for
+     * a write of the replica's own. If this is NULL, is_needed alone decides.
+     */
     unsigned (*classify)(void *machine, struct bytes command, uint16_t edition,
                          enum replica_preceding preceding);
-    /* replay - apply a logged @command that is not yet applied to the scratch copy, before anything
-     * is resolved. If it returns false or is NULL, the leader waits until its log is applied. */
+    /*
+     * replay - run @command, which is logged but not yet applied, on the scratch copy, before
+     * anything is resolved. If it returns false or is NULL, the leader waits until its log is
+     * applied.
+     */
     bool (*replay)(void *machine, const struct replica_command *command);
 };
 
 /* One of the operations in a command, as far as an operator may see it. It has no values. */
 struct command_summary {
     const char *name;
-    char script[48];  /* its digest, or a function's name; else empty */
-    struct bytes key; /* the first; without data if there is none */
+    char script[48];  /* the script's digest or a function's name; otherwise empty */
+    struct bytes key; /* the first key; its data is NULL if there is none */
     bool has_more_keys, writes;
-    bool is_running; /* on this thread */
+    bool is_running; /* the operation is running on this thread */
 };
 typedef void command_summary_fn(void *arg, const struct command_summary *summary);
 
-/* What a user's machine has for its later versions (docs/design/0093-service-upgrades.md). */
+/* The callbacks that support upgrades of a user's state machine
+ * (docs/design/0093-service-upgrades.md). */
 struct replica_upgrade_ops {
     /* edition_allowed - the highest edition that a leader may set, as far as the nodes outside its
      * Raft group are concerned. */
@@ -154,52 +176,61 @@ struct replica_upgrade_ops {
     void (*on_applied)(void *machine, uint64_t ns);
     /* saves_at_stop - whether replica_stop is to write a checkpoint. */
     bool (*saves_at_stop)(void *machine);
-    /* digest_tag - differs between versions whose digests of one state may differ. */
+    /* digest_tag - a tag that differs between versions that may compute different digests for the
+     * same state. */
     uint16_t (*digest_tag)(void *machine);
 };
 
 struct replica_machine_ops {
     const char *name; /* recorded in the data directory (replica/recovery/machine_name.h) */
-    /* The newest edition of commands that apply reads; 0: 1. A command of edition N is submitted
-     * only when replica_edition says N: every member reads it then, and goes on doing so. */
+    /* The newest edition of commands that apply can read; 0 means 1. A command of edition N is
+     * submitted only once replica_edition reports N. From then on, every member can read it. */
     uint16_t edition;
-    /* In front of each command: what is not the command, but of the node that submits it. In a
-     * session the same command may come by way of several. */
+    /*
+     * The length of a prefix of each command that belongs to the submitting node, and not to the
+     * command itself. A session ignores the prefix when it compares commands, because retries may
+     * come through different nodes.
+     */
     uint32_t head_bytes;
-    /* open - an empty machine. @dir: the directory of its group, which exists; borrowed. @config:
-     * what the program gave to replica_open. */
+    /* open - create an empty machine. @dir is its Raft group's directory, which exists; the string
+     * is borrowed. @config is the value that the program gave to replica_open. */
     int (*open)(void **out_machine, const char *dir, void *config);
     /*
-     * apply - one committed command. @reply: NULL where nobody can ask for it; else the reply's
-     * bytes are appended to it. A command that cannot be executed is answered in the reply;
-     * apply itself does not fail. Bytes that are no command at all (a peer's fault) change nothing
-     * and reply an error.
+     * apply - execute one committed command, and append its reply to @reply, which is NULL if no
+     * caller can ask for it. apply itself never fails: it reports in the reply that a command
+     * cannot be executed. Malformed bytes from a faulty peer must change nothing and get an error
+     * reply.
      */
     void (*apply)(void *machine, const struct replica_command *command, struct wire_writer *reply);
-    /* query - a read that changes nothing; log time as of the last applied command in
-     * @command->time_ms. */
+    /* query - execute a read that changes nothing. @command->time_ms is the log time of the last
+     * applied command. */
     void (*query)(void *machine, const struct replica_command *command, struct wire_writer *reply);
-    /* snapshot_save - the state as it is at the call: whatever it needs it captures before its
-     * first write (which may suspend, and commands are applied meanwhile). */
+    /* snapshot_save - write the state as of the start of the call. It must capture that state
+     * before its first write, because a write may suspend, and commands are applied meanwhile. */
     int (*snapshot_save)(void *machine, struct replica_sink *sink);
     /* snapshot_load - replace the whole state. On failure the machine is empty. */
     int (*snapshot_load)(void *machine, struct replica_source *source);
     void (*close)(void *machine);
 
-    /* What not every machine has; NULL else. */
+    /* The remaining fields are optional, and may be NULL or zero. */
 
-    /* Several snapshot_save may run at a time, so backups and followers need no file. */
+    /* Whether several calls of snapshot_save may run at once. If so, backups and followers can be
+     * served without a checkpoint file. */
     bool saves_overlap;
-    /* apply gets a reply only where a caller waits, or in a session. A write whose reply is lost
-     * with its leader then ends as unknown (replica/outcome.h). */
+    /*
+     * If set, apply gets a reply buffer only if a caller waits on this node, or in a session. A
+     * write whose reply is lost with its leader then ends with an unknown outcome
+     * (replica/outcome.h).
+     */
     bool replies_only_to_callers;
     const struct replica_resolver_ops *resolver;
     const struct replica_upgrade_ops *upgrade;
-    /* Without it, each child of a split begins as a whole copy. It needs `failure`. */
+    /* Without these callbacks, each child of a split begins as a full copy. They require
+     * `failure`. */
     const struct replica_divide_ops *divide;
     /* The replica runs this timer (replica/log_timer.h) for as long as it is open. */
     const struct log_timer_ops *timer;
-    /* attach - right after open: the replica that the machine belongs to. */
+    /* attach - called right after open, with the replica that the machine belongs to. */
     void (*attach)(void *machine, const struct replica *replica);
 
     /* summarize - visit the operations of @command, which may be any bytes. It runs in the handler
@@ -214,48 +245,61 @@ struct replica_machine_ops {
     uint16_t txn_edition;
     /* From this edition on, it honours replica_command.txn_time_ms; 0: never. */
     uint16_t txn_time_edition;
-    /* blocker - the first txn_locks_blocker that is not 0 among the keys of @command, which may be
-     * any bytes. It must be deterministic. @writes is false for a query. */
+    /*
+     * blocker - call txn_locks_blocker for each key of @command, and return the first result that
+     * is not 0. @command may be any bytes. It must be deterministic. @writes is false for a query.
+     */
     uint64_t (*blocker)(void *machine, const struct txn_locks *locks, struct bytes command,
                         bool writes);
 
-    /* The name in its group's directory under which it keeps its state, if it does. */
+    /* If the machine keeps its state on disk, the name of its subdirectory in the Raft group's
+     * directory. */
     const char *directory;
 
     /*
-     * failure - 0, or why the machine cannot go on (memory is out, its table is damaged); @out_why:
-     * one line with the remedy. Asked after each apply and query, and never undone: what was
-     * replied since the last time counts for nothing, and the replica stops serving. For what only
-     * this member suffers from: what is every member's is answered in the reply.
+     * failure - return 0, or an error if the machine cannot continue, as when memory is exhausted
+     * or its table is damaged. @out_why receives one line with the remedy. It is called after each
+     * apply and query. A failure is permanent: the replies since the previous call are discarded,
+     * and the replica stops serving. Use it only for problems of this member. An error that all
+     * members share belongs in the reply.
      */
     int (*failure)(void *machine, char out_why[512]);
     /* digest - like snapshot_save, but write only what is the same on every member, whatever its
      * storage (replica/digest.h). It may overlap snapshot_save. A machine that has it is repaired
      * from a peer when its failure is -SKEIN_ECORRUPT, so its snapshot_load must end a failure. */
     int (*digest)(void *machine, struct replica_sink *sink);
-    /* measure - add the machine's tables to @size, after any entry. False: it has none. */
+    /* measure - add the machine's tables to @size, after any entry. Returns false if it has no
+     * tables. */
     bool (*measure)(void *machine, struct store_size *size);
     /* has_room - whether the node has the memory to pass on a long reply. If not, a read ends with
      * -SKEIN_EBUSY and a write with -SKEIN_EUNKNOWN. */
     bool (*has_room)(void *machine, uint64_t reply_bytes);
-    /* take_use_marks - learn what the queries of a follower have used. @marks may be any bytes, and
-     * must not affect the replicated state. */
+    /*
+     * take_use_marks - receive the usage records of a follower's queries
+     * (replica_command.use_marks). @marks may be any bytes, and must not affect the replicated
+     * state.
+     */
     void (*take_use_marks)(void *machine, struct bytes marks);
-    /* prepare - these commands are applied or queried soon: the chance to read ahead, or to hold
-     * back a little whoever writes faster than the disk. Suspends, for some milliseconds: its node
-     * does nothing else meanwhile. true: it wants to be persisted soon. */
+    /*
+     * prepare - announce commands that will soon be applied or queried. The machine may read ahead,
+     * or briefly throttle writers that outpace the disk. It may suspend for some milliseconds,
+     * during which its node does nothing else. Returns true if the machine wants to be persisted
+     * soon.
+     */
     bool (*prepare)(void *machine, const struct bytes *commands, size_t count);
     /* expected_ms - a generous estimate of how long these commands take, after prepare; 0 if
      * they are quick. Peers are asked to wait that long (replica/send/busy.h). */
     uint64_t (*expected_ms)(void *machine, const struct bytes *commands, size_t count);
-    /* is_full - nothing more can be applied before a persist that is in progress has ended. Does
-     * not suspend. */
+    /* is_full - whether nothing more can be applied before a persist that is in progress has ended.
+     * Does not suspend. */
     bool (*is_full)(void *machine);
     /* persist - make the state as it is at the call durable with @note, in one step. Suspends;
      * commands are applied and queried meanwhile, snapshots are saved. A failure is permanent. */
     int (*persist)(void *machine, struct bytes note);
-    /* note - of the state that open found; **Ownership**: bytes_unref. -SKEIN_ENOTFOUND: it found
-     * nothing. */
+    /*
+     * note - get the note that was persisted with the state that open found.
+     * **Ownership**: bytes_unref @out_note. **Returns** 0; -SKEIN_ENOTFOUND if open found no state.
+     */
     int (*note)(void *machine, struct bytes *out_note);
 };
 

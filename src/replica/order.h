@@ -7,10 +7,10 @@
 #include "base/wire.h"
 
 /*
- * An abandoned write never overtakes a later write of its node (docs/design/0095-writes.md).
- * A write is abandoned if its call ends while a copy of it may still wait somewhere.
+ * An abandoned write never overtakes a later write of its node (docs/design/0095-writes.md). A
+ * write is abandoned if its call ends while a copy of it may still wait somewhere.
  *
- * 1. A write leaves its origin with a stamp, which no relay changes.
+ * 1. A write leaves its origin with a stamp, which stays the same on a detour through another node.
  * 2. The origin raises its serial above that of an abandoned write before the call returns.
  * 3. A leader appends a write only in the stamp's term, and only if it has admitted no higher
  *    serial of that origin. It refuses any other with -SKEIN_ESTALE.
@@ -23,18 +23,20 @@
 
 struct replica;
 
-/* A node's process. All its shards and Raft groups share one. */
+/* The origin of writes, which is a node's process. All its shards and Raft groups share this
+ * struct. */
 struct order_origin {
     uint64_t id; /* random, and not 0 */
     _Atomic uint64_t serial, last_number;
-    _Atomic size_t held_reply_bytes; /* session/last_replies.h */
+    _Atomic size_t held_reply_bytes; /* memory used by session/last_replies.h */
 };
 
 struct order_stamp {
     uint64_t origin; /* 0: there is no stamp, and a write that has left its process is refused */
     uint64_t serial;
-    uint64_t term; /* 0: the origin knows none, and learns it from the refusal */
-    /* Of this attempt (replica/outcome.h), or 0. It is no part of the ORDER_STAMP_BYTES. */
+    uint64_t term; /* 0 if the origin knows no term; it then learns the term from the refusal */
+    /* The number of this attempt (replica/outcome.h), or 0. It is not encoded in
+     * ORDER_STAMP_BYTES. */
     uint64_t number;
 };
 
@@ -50,7 +52,8 @@ order_next_number(struct order_origin *origin)
     return atomic_fetch_add_explicit(&origin->last_number, 1, memory_order_relaxed) + 1;
 }
 
-/* order_abandon - rule 2. Writes that time out together raise the serial only once. */
+/* order_abandon - raise the serial above that of the abandoned @stamp (rule 2). Writes that time
+ * out together raise the serial only once. */
 static inline void
 order_abandon(struct order_origin *origin, struct order_stamp stamp)
 {
@@ -83,13 +86,15 @@ order_get_stamp(struct wire_reader *in)
 
 /* ---- state/order.c ---- */
 
-/* order_origin_of - its node's. It lasts as long as @replica, and any shard may use it. */
+/* order_origin_of - the origin of the replica's node. It lives as long as @replica, and any shard
+ * may use it. */
 struct order_origin *order_origin_of(const struct replica *replica);
 /* order_term - the latest term that is known to have had a leader, or 0. */
 uint64_t order_term(struct replica *replica);
-/* order_learn_term - a refusal has named @term. */
+/* order_learn_term - record a @term that was learned from a refusal. */
 void order_learn_term(struct replica *replica, uint64_t term);
-/* order_take_serial - on a leader. False if it has taken a higher one of the stamp's origin. */
+/* order_take_serial - admit the serial of @stamp on a leader. Returns false if the leader has
+ * already admitted a higher serial from the same origin. */
 bool order_take_serial(struct replica *replica, struct order_stamp stamp);
 /* order_version - a number, never 0, that changes with the applied term and with each new serial
  * that this replica takes. */

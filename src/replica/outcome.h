@@ -32,8 +32,8 @@ struct asked_write {
     struct order_stamp stamp;
     struct bytes command;
     uint64_t sent_ns;
-    uint32_t target, leader;   /* where it went, and who leads now */
-    uint32_t unanswered_count; /* of the probes of its target */
+    uint32_t target, leader;   /* the node that the write was sent to, and the current leader */
+    uint32_t unanswered_count; /* the number of unanswered probes to the target */
 };
 
 /* outcome_index - an index that every write which is sent from now on will follow. It is 0 while

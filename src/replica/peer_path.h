@@ -10,12 +10,12 @@
  * is the part of the table of peers that belongs to a single shard. While a request is overdue, or
  * before one is sent to a quiet peer, the path's owner sends a probe once a tick. A path that
  * leaves several probes unanswered is *mute*. Probes are counted instead of timed, so a stall of
- * the sender accuses nobody.
+ * the sender does not make a peer look mute.
  *
  * The owner only encodes probes and recognizes answers. Nothing here suspends.
  */
 
-/* A long command takes longer to send and to commit. */
+/* The extra time allowed per byte, because a long command takes longer to send and to commit. */
 #define PEER_PATH_NS_PER_BYTE 250u
 
 struct peer_table;
@@ -24,10 +24,10 @@ struct replica_options;
 
 /* The owner keeps one of these for each peer. It starts zeroed. */
 struct path_evidence {
-    uint64_t asked_ns;      /* the first probe since the last answer; 0: none */
-    uint64_t last_ns;       /* the last probe or answer */
-    uint64_t slow_until_ns; /* the peer is busy, and gets more time */
-    uint64_t checked_ns;    /* the last probe for the table's sake, which is not counted */
+    uint64_t asked_ns;      /* when the first probe since the last answer was sent; 0 if none */
+    uint64_t last_ns;       /* the time of the last probe or answer */
+    uint64_t slow_until_ns; /* until then the peer counts as busy, and gets more time */
+    uint64_t checked_ns;    /* the time of peer_path_check's last probe, which is not counted */
     uint32_t unanswered_count;
     bool is_timed; /* the next answer to a probe belongs to the one at `checked_ns` */
 };
@@ -38,7 +38,7 @@ struct peer_path {
     struct peer_table *table; /* may be NULL */
     const struct replica_options *options;
     uint32_t node;
-    uint64_t heard_ns; /* the last message of any kind on this path; 0: none */
+    uint64_t heard_ns; /* when any message last arrived on this path; 0 if none has */
     void (*send_probe)(void *owner, uint32_t node);
     void *owner;
 };
@@ -64,15 +64,16 @@ void peer_path_probe(const struct peer_path *path, uint64_t now_ns);
 /* peer_path_check - send a probe if the table wants one, either to test a verdict of the pings or
  * to measure the round trip. */
 void peer_path_check(const struct peer_path *path, uint64_t now_ns);
-/* peer_path_check_ns - when that is next needed to prevent a false verdict, or SKEIN_NEVER. */
+/* peer_path_check_ns - when peer_path_check must next run to prevent a false verdict, or
+ * SKEIN_NEVER. */
 uint64_t peer_path_check_ns(const struct peer_path *path);
 
-/* ---- may a request go there? ---- */
+/* ---- deciding whether to send a request on the path ---- */
 
 /* peer_path_is_silent - whether the peer's process is silent, or this path is mute. */
 bool peer_path_is_silent(const struct peer_path *path, uint64_t now_ns);
-/* peer_path_reach - the same before a request is sent, on a path that has no heartbeats. It probes
- * a peer that is quiet or silent. */
+/* peer_path_reach - check a path that has no heartbeats before sending a request on it. It probes a
+ * peer that is quiet or silent. */
 enum peer_reach peer_path_reach(const struct peer_path *path, uint64_t now_ns);
 /* peer_path_unanswered_ns - for how long the peer has demonstrably left this node without an
  * answer, or 0. */
@@ -80,8 +81,11 @@ uint64_t peer_path_unanswered_ns(const struct peer_path *path, uint64_t now_ns);
 
 /* peer_path_patience_ticks - a nearby path is mute once more probes than this are unanswered. */
 uint32_t peer_path_patience_ticks(const struct replica_options *options);
-/* peer_path_grace_ns - how long a request of @bytes stays with a silent peer, if it has already
- * left @suspicion_count of them. The time doubles, so that it also gets through a slow link. */
+/*
+ * peer_path_grace_ns - how long a request of @bytes waits for a silent peer before it tries another
+ * route. The time doubles for each of the @suspicion_count peers that it has already given up on,
+ * so that it eventually gets through a slow link.
+ */
 uint64_t peer_path_grace_ns(const struct replica_options *options, uint64_t bytes,
                             uint32_t suspicion_count);
 

@@ -34,7 +34,8 @@ struct skein_public_key;
 struct peer_table *link_peer_table(const struct replica_link *link);
 /* replica_peer_table - the table of the replica's node, or NULL. */
 struct peer_table *replica_peer_table(const struct replica *replica);
-/* replica_driver_use_peer_table - for the replicas of a shared driver, whose links have none. */
+/* replica_driver_use_peer_table - set the table for the replicas of a shared driver, whose own
+ * links have no table. */
 void replica_driver_use_peer_table(struct driver *driver, struct peer_table *table);
 
 /* ---- evidence ---- */
@@ -43,8 +44,8 @@ void replica_driver_use_peer_table(struct driver *driver, struct peer_table *tab
  * @addr is where it can be pinged, or NULL. @key is the key that it has proved, or NULL. */
 void peer_table_on_connected(struct peer_table *table, uint32_t node, const struct skein_addr *addr,
                              const struct skein_public_key *key);
-/* peer_table_on_heard - a message of @node has arrived. That ends no silence, because @node may be
- * unable to hear this node. */
+/* peer_table_on_heard - a message of @node has arrived. This does not end its silence, because
+ * @node may be unable to hear this node. */
 void peer_table_on_heard(struct peer_table *table, uint32_t node, uint64_t now_ns);
 /* peer_table_on_answer - @node has answered a message of this node, which ends its silence. */
 void peer_table_on_answer(struct peer_table *table, uint32_t node, uint64_t now_ns);
@@ -55,7 +56,7 @@ void peer_table_on_round_trip(struct peer_table *table, uint32_t node, uint64_t 
 uint64_t peer_table_heard_ns(const struct peer_table *table, uint32_t node);
 /* peer_table_round_trip_ns - the measured round trip to @node, or 0 if it is unknown. */
 uint64_t peer_table_round_trip_ns(const struct peer_table *table, uint32_t node);
-/* peer_table_round_trip_max_ns - the longest of these to any peer that has not left, or 0. */
+/* peer_table_round_trip_max_ns - the longest round trip to any peer that has not left, or 0. */
 uint64_t peer_table_round_trip_max_ns(const struct peer_table *table);
 /* peer_table_timeout_ns - the length of a wait of this @kind for @node. */
 uint64_t peer_table_timeout_ns(const struct peer_table *table, uint32_t node, enum timeout kind);
@@ -67,9 +68,12 @@ void peer_table_ping(struct peer_table *table, uint32_t node);
 /* peer_table_verdict_ns - when to check peer_table_is_silent again; SKEIN_NEVER if no verdict is
  * pending. */
 uint64_t peer_table_verdict_ns(const struct peer_table *table, uint32_t node);
-/* peer_table_await - both of these, for a caller that has waited for @node since @since_ns. A short
- * wait causes no ping, a long one causes few, and none is sent while other answers arrive.
- * **Returns** when to call it again, which is in the future and may be SKEIN_NEVER. */
+/*
+ * peer_table_await - combine peer_table_ping and peer_table_verdict_ns for a caller that has waited
+ * for @node since @since_ns. A short wait causes no ping, a long one causes few, and none is sent
+ * while other answers arrive.
+ * **Returns** when to call it again, which is in the future and may be SKEIN_NEVER.
+ */
 uint64_t peer_table_await(struct peer_table *table, uint32_t node, uint64_t since_ns);
 /* peer_table_watch - as peer_table_await, for a wait that is meant to be long. All such waits for
  * one node together cause at most two pings in each election timeout. */
@@ -77,10 +81,11 @@ uint64_t peer_table_watch(struct peer_table *table, uint32_t node, uint64_t sinc
 /* peer_table_doubt_ns - from when the other paths to @node should be probed, because a ping is
  * overdue and only its own connection may be at fault; SKEIN_NEVER if no verdict is pending. */
 uint64_t peer_table_doubt_ns(const struct peer_table *table, uint32_t node);
-/* peer_table_needs_round_trip - whether a probe should measure it, because no pings do. */
+/* peer_table_needs_round_trip - whether a probe should measure the round trip to @node, because no
+ * pings are measuring it. */
 bool peer_table_needs_round_trip(const struct peer_table *table, uint32_t node, uint64_t now_ns);
 
-/* ---- may a request go there? ---- */
+/* ---- deciding whether to send a request to a peer ---- */
 
 bool peer_table_is_silent(const struct peer_table *table, uint32_t node);
 /* peer_table_silent_since_ns - when the pings of a silent @node began; otherwise SKEIN_NEVER. */
@@ -89,29 +94,30 @@ uint64_t peer_table_silent_since_ns(const struct peer_table *table, uint32_t nod
  * now. A detour is then faster. */
 bool peer_table_is_unreliable(const struct peer_table *table, uint32_t node);
 
-/* ---- should it lead? ---- */
+/* ---- deciding whether a node should lead ---- */
 
 bool peer_table_may_lead(const struct peer_table *table, uint32_t node);
 /* peer_table_decline - record for all shards that this node is too unreliable to lead. */
 void peer_table_decline(struct peer_table *table, uint64_t until_ns);
 uint64_t peer_table_declines_until_ns(const struct peer_table *table);
-/* peer_table_has_just_declined - whether that is so recent that its cause probably persists. */
+/* peer_table_has_just_declined - whether this node declined to lead so recently that the cause
+ * probably persists. */
 bool peer_table_has_just_declined(const struct peer_table *table);
 
-/* ---- is it gone? The root's leader decides that (cluster/failure/detector.h). ---- */
+/* ---- timing for the failure detector of the root's leader (cluster/failure/detector.h) ---- */
 
-/* replica_keep_alive_ns - how often what has not changed is reported to @node again. For this
- * node's own number, it is the interval that this node would like. */
+/* replica_keep_alive_ns - the interval at which an unchanged status is repeated to @node. For this
+ * node's own number, it is the interval that this node prefers. */
 uint64_t replica_keep_alive_ns(const struct replica *replica, uint32_t node);
 /* replica_lapse_ns - for how long a message or a report of @node shows that it is up. */
 uint64_t replica_lapse_ns(const struct replica *replica, uint32_t node);
 
-/* ---- has a write ended it? (replica/outcome.h) ---- */
+/* ---- deciding whether a write has crashed a peer (replica/outcome.h) ---- */
 
-/* peer_table_announce_crash - tell the peers that a write which is in no log may be ending this
- * process. It may run in a signal handler. */
+/* peer_table_announce_crash - tell the peers that this process is crashing, possibly because of a
+ * write that is not in any log. It may run in a signal handler. */
 void peer_table_announce_crash(struct peer_table *table);
-/* peer_table_has_heard_crash - whether any peer has announced that since @since_ns. */
+/* peer_table_has_heard_crash - whether any peer has announced a crash since @since_ns. */
 bool peer_table_has_heard_crash(const struct peer_table *table, uint64_t since_ns);
 /* peer_table_could_miss_crash - whether @node has a key, but lacks the authenticated
  * connection on which it would announce a crash. */

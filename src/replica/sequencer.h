@@ -7,9 +7,9 @@
 #include "base/bytes.h"
 
 /*
- * A sequencer tells a leader in which order to log the attempts of clients that have waited for
- * their turn (docs/design/0095-writes.md). It only delays and reorders writes that are
- * concurrent and not yet in the log, so it may use knowledge that is not replicated.
+ * A sequencer tells a leader in which order to log the attempts of blocked clients (*waiters*)
+ * (docs/design/0095-writes.md). It only delays and reorders writes that are concurrent and not yet
+ * in the log, so it may use knowledge that is not replicated.
  */
 
 struct replica;
@@ -19,7 +19,7 @@ struct sequenced_write {
     uint64_t arrived_ns;
     bool is_released; /* it is on its way into the log, or in it and not yet applied */
     uint64_t rank;    /* for the sequencer's own use */
-    size_t position;  /* in the array as the sequencer got it */
+    size_t position;  /* the original index in the array, before sorting */
     struct request *request;
 };
 
@@ -38,7 +38,7 @@ struct replica_sequencer {
     /* arrange - sort the writes, and release those that may be logged. It is called before every
      * entry. **Returns** when to call it again at the latest, if any write is still held. */
     uint64_t (*arrange)(struct replica_sequencer *sequencer, const struct sequencer_round *round);
-    /* Set by the replica, once every member would use its sequencer as the leader. */
+    /* The replica sets this once every member would use its sequencer if it became the leader. */
     bool is_in_force;
     /* Set by the replica: when it first heard the leader's process, which may have missed what was
      * applied before then. It is 0 on the leader. */

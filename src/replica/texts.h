@@ -38,13 +38,14 @@ struct texts {
 enum texts_form {
     TEXTS_BY_DIGEST,
     TEXTS_ONCE,    /* each text is sent in full where it first occurs in the command */
-    TEXTS_UNPACKED /* for a receiver that could not even keep those */
+    TEXTS_UNPACKED /* for a receiver that could not cache even the texts sent in full */
 };
 
 void texts_deinit(struct texts *texts);
 /* texts_keep - copy @text, which replaces any other of that @digest. */
 void texts_keep(struct texts *texts, const uint8_t digest[SHA1_BYTES], struct bytes text);
-/* texts_find - a view that lasts until the cache changes, or an empty one. */
+/* texts_find - the text with @digest, which is valid until the cache changes; empty if it is
+ * missing. */
 struct bytes texts_find(struct texts *texts, const uint8_t digest[SHA1_BYTES]);
 
 /* texts_measure - how many bytes of the machine's @command are texts. */

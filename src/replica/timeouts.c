@@ -6,15 +6,19 @@
 #include "base/units.h"
 #include "skein/shard.h"
 
-/* Schedulers and CPU quotas delay a healthy process for as long, whatever the election timeout. */
+/* The minimum delay that counts as an outage. Schedulers and CPU quotas can delay a healthy process
+ * for this long, whatever the election timeout. */
 #define OUTAGE_NS_MIN (500 * MS_NS)
-/* A peer needs time for its disk and its other work, however near it is. */
+/* The minimum unit of time. A peer needs time for its disk and its other work, however near it
+ * is. */
 #define UNIT_NS_MIN SECOND_NS
 /* The manual advises an election timeout of at least this many round trips. */
 #define ROUND_TRIPS_PER_ELECTION 5u
-/* Opening a connection with TLS takes three, and a barrier at a follower up to four more. */
+/* Opening a connection with TLS takes three round trips, and a read barrier at a follower takes up
+ * to four more. */
 #define ROUND_TRIPS_PER_UNIT 8u
-/* Home routers forget a UDP mapping after 30 s, which leaves time to repeat a lost packet. */
+/* Home routers forget a UDP mapping after 30 s. Half of that leaves time to repeat a lost
+ * packet. */
 #define QUIET_KEEP_ALIVE_NS (15 * SECOND_NS)
 
 uint64_t
@@ -49,7 +53,8 @@ timeout_for(enum timeout kind, uint64_t election_ns, uint64_t round_trip_ns)
         [TIMEOUT_ANSWER] = 4,     [TIMEOUT_COMMIT] = 8,  [TIMEOUT_FAILOVER] = 12,
         [TIMEOUT_OPERATION] = 20, [TIMEOUT_ABANDON] = 40};
     uint64_t outage_ns = amount_max(election_ns, OUTAGE_NS_MIN);
-    /* No leader could be elected over a longer round trip, so such a sample includes a stall. */
+    /* Cap the sample. No leader could be elected over a longer round trip, so a longer sample must
+     * include a stall. */
     round_trip_ns = amount_min(round_trip_ns, near_unit_ns(election_ns));
 
     switch (kind) {
@@ -75,7 +80,8 @@ timeouts_deadline(struct timeouts timeouts, enum timeout kind)
     return skein_deadline_in(timeouts_ns(timeouts, kind));
 }
 
-/* Raft draws each timeout from one to two election timeouts, so within that factor they overlap. */
+/* Raft picks each timeout at random between one and two election timeouts, so the ranges of two
+ * nodes overlap if they differ by less than a factor of two. */
 bool
 timeouts_differ_much(uint64_t election_ns, uint64_t other_election_ns)
 {

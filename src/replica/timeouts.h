@@ -6,14 +6,14 @@
 #include <stdint.h>
 
 /*
- * How long a node waits for another node (docs/design/0098-silence.md). Code that waits names the
- * kind of its wait, and has no duration of its own.
+ * How long a node waits for another node (docs/design/0098-silence.md). Callers name the kind of
+ * their wait instead of hard-coding a duration.
  *
  * The kinds from TIMEOUT_EXCHANGE to TIMEOUT_ABANDON are multiples of one unit, which is the
  * longest of a second, the election timeout, and eight round trips. They therefore keep their order
  * at every distance: a caller that waits with a later kind outlasts a callee that waits with an
  * earlier one. The election timeout counts because the peer may in turn wait for a more distant
- * node, but only up to 32 round trips, so that a long one slows nothing else on a LAN.
+ * node, but only up to 32 round trips, so that a long election timeout slows nothing else on a LAN.
  *
  * A timeout decides when something happens, and never whether it is safe. Raft's own timer and the
  * leases are not derived here, because all nodes must agree on those.
@@ -27,12 +27,14 @@ enum timeout {
     TIMEOUT_SILENCE, /* a peer that leaves pings unanswered for this long is silent */
     TIMEOUT_OUTAGE,  /* a longer delay is an outage, even on a busy machine */
 
-    TIMEOUT_EXCHANGE,  /* 1/4: a request and its reply, on a connection that is open */
-    TIMEOUT_BARRIER,   /* 1/2: also a round of the peer with its majority, as for a read barrier */
-    TIMEOUT_ROUND,     /* 3/4: such a round at several leaders, some of which may have moved */
-    TIMEOUT_ANSWER,    /* 1: any one question, for which a connection may have to be opened */
-    TIMEOUT_COMMIT,    /* 2: finding the leader, connecting to it, and committing an entry */
-    TIMEOUT_FAILOVER,  /* 3: also an election. A report that is repeated each second has lapsed. */
+    TIMEOUT_EXCHANGE, /* 1/4: a request and its reply, on a connection that is open */
+    TIMEOUT_BARRIER,  /* 1/2: an exchange plus the peer's quorum round, as for a read barrier */
+    TIMEOUT_ROUND,    /* 3/4: such a round at several leaders, some of which may have moved */
+    TIMEOUT_ANSWER,   /* 1: any one question, for which a connection may have to be opened */
+    TIMEOUT_COMMIT,   /* 2: finding the leader, connecting to it, and committing an entry */
+    /* 3: a commit plus an election. After this long, a report that is sent each second has
+     * expired. */
+    TIMEOUT_FAILOVER,
     TIMEOUT_OPERATION, /* 5: several such steps, as in a change of members */
     TIMEOUT_ABANDON,   /* 10: the other side has given up, so what it began can be dropped */
 
@@ -47,13 +49,13 @@ enum timeout {
  * the peer, or the longest to any peer if several may be involved. It is 0 if it is unknown. */
 uint64_t timeout_for(enum timeout kind, uint64_t election_ns, uint64_t round_trip_ns);
 
-/* What a node's timeouts follow at this moment. All zeros give those of a LAN. */
+/* The current inputs of a node's timeouts. All zeros give the timeouts of a LAN. */
 struct timeouts {
     uint64_t election_ns;
     uint64_t round_trip_ns; /* the longest to any peer, or 0 */
 };
 
-/* replica_timeouts - those of the replica's node. It runs on any shard. */
+/* replica_timeouts - the current inputs for the replica's node. It runs on any shard. */
 struct timeouts replica_timeouts(const struct replica *replica);
 
 static inline uint64_t

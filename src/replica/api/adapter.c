@@ -28,17 +28,17 @@
 
 struct skein_sink {
     struct replica_sink *inner;
-    struct wire_writer held; /* the first SKEIN_SINK_HELD_BYTES */
+    struct wire_writer held; /* buffers the first SKEIN_SINK_HELD_BYTES */
     bool flows;
     uint64_t cluster_id;
     uint16_t edition;
-    uint64_t captured_ns; /* when the first bytes left, which may suspend */
+    uint64_t captured_ns; /* when the first bytes were passed to `inner`, which may suspend */
 };
 
 struct skein_source {
     struct replica_source *inner;
     uint64_t cluster_id;
-    uint8_t peeked[8]; /* the last peeked_bytes of these come next */
+    uint8_t peeked[8]; /* the last peeked_bytes of this array are read next */
     size_t peeked_bytes;
 };
 
@@ -143,8 +143,8 @@ skein_machine_fail(int code, const char *format, ...)
     return why_report(code, text);
 }
 
-/* The command in a user's `apply`, which cannot suspend. struct skein_command has no room for it.
- */
+/* The command that a user's `apply` is running. A thread-local is safe because `apply` cannot
+ * suspend, and is needed because struct skein_command has no field for the buffer. */
 static _Thread_local const struct bytes *applying;
 
 /* The machine whose `apply`, `query`, `migrate` or `next_timer_ms` runs. */
@@ -155,7 +155,7 @@ skein_command_edition(void)
 {
     if (!running)
         return UINT16_MAX;
-    /* The shards would fight for the cache line if each call wrote it. */
+    /* Write the flag only once, so that the shards do not contend for its cache line. */
     if (applying && !running->adapter->upgrade.has_asked)
         running->adapter->upgrade.has_asked = true;
     return adapter_edition(running);
@@ -207,7 +207,8 @@ put_timer_command(struct log_timer *timer, struct wire_writer *out)
 
 static const struct log_timer_ops timer_ops = {next_timer_ms, set_alarm, put_timer_command};
 
-/* Wakes the timer's fiber for a new timer that it would sleep through. Only a leader's fires. */
+/* Wakes the timer fiber if a new timer is due before that fiber would wake by itself. Timers fire
+ * only on the leader. */
 static void
 check_alarm(struct adapted *adapted, uint64_t time_ms)
 {
@@ -226,14 +227,15 @@ open_user(const struct adapter *adapter, const char *group_dir, void **out_user)
     char dir[4200];
     struct skein_stat stat;
     snprintf(dir, sizeof dir, "%.4000s/" ADAPTER_DIR, group_dir);
-    /* A witness persists nothing, but the machine may have no other way to open. */
+    /* A witness persists nothing, but must use open_durable if the state machine has no `open`. */
     if (adapter->ops.persist || !adapter->user.open) {
         int rc = skein_file_mkdir(dir, 0700);
         if (rc == 0 || rc == -EEXIST)
             rc = skein_file_sync_directory(group_dir);
         return rc < 0 ? rc : adapter->extras.open_durable(out_user, dir, adapter->config);
     }
-    /* The log before that state is gone, so going on would look like corruption. */
+    /* Refuse to open in memory if the state is on disk. The log before that state is gone, so
+     * continuing would look like corruption. */
     if (adapter->extras.persist && skein_file_stat(dir, &stat) == 0) {
         return skein_machine_fail(
             -SKEIN_EIDENTITY,
@@ -243,7 +245,8 @@ open_user(const struct adapter *adapter, const char *group_dir, void **out_user)
     return adapter->user.open(out_user, adapter->config);
 }
 
-/* A table may outlive the machine that has opened it. */
+/* Unlinks the tables before freeing, because a table may outlive the state machine that opened
+ * it. */
 static void
 free_adapted(struct adapted *adapted)
 {
@@ -429,7 +432,7 @@ save_with(struct adapted *adapted, const char *name,
     uint64_t begun_ns = skein_now_ns();
     int rc = save(adapted->user, &sink);
     if (rc < 0)
-        sink.flows = true; /* what is held is of no use */
+        sink.flows = true; /* discard the buffered bytes */
     int released = release_held(&sink);
     if (!adapted->adapter->is_table) {
         adapted->capture_ms = (sink.captured_ns - begun_ns) / 1000000;
@@ -513,7 +516,7 @@ adapter_note(void *machine, struct bytes *out_note)
     if (rc < 0)
         return rc;
     *out_note = bytes_of_public(position);
-    note_change(adapted); /* as loading a checkpoint would be */
+    note_change(adapted); /* this changes the state, as loading a checkpoint does */
     return 0;
 }
 
@@ -576,7 +579,7 @@ adapter_is_full(void *machine)
 
 /* ---- the table of functions ---- */
 
-/* As release 0.4.0 had the struct. */
+/* The sizes that struct skein_machine_extras had in releases 0.4.0, 0.5 and 0.6. */
 #define EXTRAS_BYTES_MIN \
     (offsetof(struct skein_machine_extras, timer_command_bytes) + sizeof(size_t))
 #define EXTRAS_BYTES_0_5 offsetof(struct skein_machine_extras, digest_value)
@@ -651,7 +654,8 @@ adapter_init(struct adapter *adapter, const struct skein_machine_ops *ops,
         table_machine_complete(&adapter->user, &adapter->extras);
     else if (!extras)
         return;
-    /* A digest may run beside snapshot_save, so a function that is both can overlap itself. */
+    /* A digest may run concurrently with snapshot_save, so a function that serves as both must
+     * already tolerate overlapping calls. */
     adapter->ops.saves_overlap =
         adapter->is_table || adapter->extras.digest == adapter->user.snapshot_save;
     adapter->ops.failure = adapter_failure;

@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* include/skein/replica.h over the replica: options with defaults, a link, and requests. */
+/* Implements include/skein/replica.h on top of the internal replica. It fills in default options,
+ * opens a link and submits requests. */
 #include "skein/replica.h"
 
 #include <stdio.h>
@@ -21,7 +22,8 @@
 #include "skein/call.h"
 #include "skein/fiber.h"
 
-/* A node frames its commands and stops its replica itself. */
+/* Rejects a handle that is borrowed from a node, because a node frames its commands and stops its
+ * replica itself. */
 #define REQUIRE_NOT_LENT(replica)  \
     USAGE_REQUIRE(                 \
         !(replica)->node->is_lent, \
@@ -455,7 +457,8 @@ skein_replica_status(struct skein_replica *replica, struct skein_replica_status 
 {
     OBJECT_CHECK(replica);
     if (api_is_remote(replica)) {
-        *out_status = (struct skein_replica_status){.phase = "failed"}; /* if it has stopped */
+        /* This default is the result if the replica has stopped. */
+        *out_status = (struct skein_replica_status){.phase = "failed"};
         (void)api_remote(
             &(struct api_call){.function = API_STATUS, .replica = replica, .out = out_status});
         return;

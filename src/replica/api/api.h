@@ -11,7 +11,7 @@
 
 /* The handle of one Raft group. The handle of group 0 also stands for the node. */
 struct skein_replica {
-    uint64_t magic; /* base/usage.h */
+    uint64_t magic; /* for the handle checks of base/usage.h */
     struct replica *replica;
     struct skein_replica *node; /* the handle of group 0 */
     /* The rest is set in the node's handle only. */
@@ -22,24 +22,27 @@ struct skein_replica {
     unsigned shard_index;
     struct owner_hold hold;
     bool stopping;
-    bool is_lent;                  /* by skein_node_replica */
+    bool is_lent;                  /* the handle came from skein_node_replica */
     _Atomic uint64_t remote_count; /* calls from other shards that are in flight */
 };
 
 struct replica_peers;
-/* api_prepare - check @options, and make those of the inner replica with an unstarted link.
- * @replica has only its adapter set, and must outlive all that use the options. */
+/*
+ * api_prepare - check @options, and fill in the internal replica's options, including a link that
+ * is not started yet. Only the adapter of @replica must be set. @replica must outlive every user of
+ * @out_options.
+ */
 int api_prepare(struct skein_replica *replica, const struct skein_replica_options *options,
                 const struct replica_peers *peers, struct replica_options *out_options,
                 char out_why[SKEIN_REPLICA_WHY_BYTES]) SKEIN_MUST_CHECK;
 
-/* What the files of struct skein_replica_options hold (api_files.c). */
+/* The contents of the files that struct skein_replica_options names (api_files.c). */
 struct api_files {
     struct skein_key key, previous_key;
     void *ticket;
 };
 /* api_files_load - read the files that @options name, and point @options at the content. Suspends.
- * Call api_files_deinit in either case. */
+ * Call api_files_deinit even after a failure. */
 int api_files_load(struct api_files *files, struct skein_replica_options *options,
                    char out_why[SKEIN_REPLICA_WHY_BYTES]) SKEIN_MUST_CHECK;
 void api_files_deinit(struct api_files *files);
@@ -47,7 +50,8 @@ void api_files_deinit(struct api_files *files);
 /* api_attach - make @replica, whose `replica` was opened on this shard, usable as a handle. */
 void api_attach(struct skein_replica *replica);
 
-/* api_replica - what is behind a handle of skein/replica.h. **Runs on** the replica's shard. */
+/* api_replica - return the internal replica for a handle of skein/replica.h. **Runs on** the
+ * replica's shard. */
 struct replica *api_replica(const struct skein_replica *replica);
 
 /* api_is_remote - whether the caller is not on the replica's shard. */
@@ -72,7 +76,7 @@ enum api_function {
     API_MEMBERS_TRANSFER,
     API_MEMBERS_INVITE,
     API_MEMBERS_KEY,
-    /* From here on they cannot report that the call failed. */
+    /* The functions from here on have no way to report that the cross-shard call failed. */
     API_STATUS,
     API_EDITION,
     API_FAILURE,
@@ -93,11 +97,11 @@ struct api_call {
     char *out_why;
     uint64_t number; /* a session, a time to live, a staleness or a node */
     uint64_t sequence;
-    int kind; /* of a read or of a membership change */
+    int kind; /* the read level, or the kind of membership change */
     bool force;
     uint64_t deadline_ns;
     const struct skein_trace_context *trace; /* of the caller's span, or NULL */
-    bool started;                            /* on the replica's shard */
+    bool started;                            /* the call has begun to run on the replica's shard */
 };
 
 /* api_remote - make @call on the replica's shard and return its result. **Runs on** a fiber of

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* include/skein/members.h over replica/membership/member_change.h. */
+/* Implements include/skein/members.h on top of replica/membership/member_change.h. */
 #include "skein/members.h"
 
 #include <stdio.h>
@@ -58,7 +58,8 @@ skein_members_status(struct skein_replica *replica, struct skein_members_status 
 {
     OBJECT_CHECK(replica);
     if (api_is_remote(replica)) {
-        *out_status = (struct skein_members_status){.id = 0}; /* if it has stopped */
+        /* This default is the result if the replica has stopped. */
+        *out_status = (struct skein_members_status){.id = 0};
         (void)api_remote(&(struct api_call){
             .function = API_MEMBERS_STATUS, .replica = replica, .out = out_status});
         return;

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Calls of skein/replica.h and skein/members.h from other shards. Each is repeated by a fiber on
- * the replica's shard, which borrows the caller's arguments while the caller waits. */
+/* Calls of skein/replica.h and skein/members.h from other shards. Each call is made again by a
+ * fiber on the replica's shard, which borrows the caller's arguments while the caller waits. */
 #include <errno.h>
 #include <stdio.h>
 
@@ -9,8 +9,8 @@
 #include "skein/call.h"
 #include "skein/fiber.h"
 
-/* The replica knows best what became of a request that ran out of time, so the caller waits this
- * much longer for its verdict. */
+/* The caller waits this long past its deadline, because the replica can report more precisely what
+ * happened to a request that timed out. */
 #define VERDICT_NS UINT64_C(1000000000)
 #define RETRY_NS UINT64_C(1000000)
 
@@ -88,7 +88,7 @@ on_replica_shard(void *arg)
     struct api_call *call = arg;
     if (call->function != API_BACKUP && call->function != API_STOP)
         return start(call);
-    /* These two run the user's state machine, which may count on a large stack. */
+    /* Backup and stop run the user's state machine, which may need a large stack. */
     struct skein_scope scope;
     struct skein_task task;
     skein_scope_init(&scope);
@@ -114,7 +114,8 @@ call_surely(struct api_call *call, unsigned shard)
     return rc;
 }
 
-/* Errors of the call itself become those that the function documents. */
+/* Makes the call once, and maps errors of the cross-shard call to those that the public function
+ * documents. */
 static int64_t
 call_once(struct api_call *call, unsigned shard)
 {

@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* A table as the state of a machine: saving and loading it, and the machine that is only that. */
+/* Saves and loads a table that is a state machine's state, and provides the callbacks for a state
+ * machine that consists of only a table. */
 #include "replica/api/table_machine.h"
 
 #include "base/callback.h"
@@ -8,7 +9,8 @@
 #include "table/api.h"
 #include "table/table_stream.h"
 
-/* Part of the meaning of a log entry, so it must never change. */
+/* The number of rows that one migration step visits. It determines the effect of a log entry, so it
+ * must never change. */
 #define MIGRATE_VISIT_COUNT 256u
 
 static int
@@ -43,7 +45,8 @@ read_from_source(void *context, void *data, size_t count)
     int rc = store->ops->disk ? store->ops->disk->relieve(store) : 0;
     if (rc >= 0)
         rc = skein_source_get(loading->source, data, count);
-    /* Another fiber may have opened a cursor meanwhile. */
+    /* Invalidate cursors, because another fiber may have opened a cursor while this fiber was
+     * suspended. */
     loading->table->version++;
     return rc;
 }
@@ -85,7 +88,7 @@ skein_table_migrate(struct skein_table *table, const struct skein_command *step,
     OBJECT_CHECK(table);
     TABLE_CHECK_CURRENT(table);
     USAGE_REQUIRE(step && next && visit, "`step`, `next` or `visit` is NULL; all are required");
-    /* A snapshot's cursor survives the changes. */
+    /* Iterate over a snapshot, whose cursor stays valid while `visit` changes the table. */
     struct skein_table *frozen = skein_table_snapshot(table);
     struct skein_table_cursor *cursor =
         skein_table_cursor_open(frozen, step->count ? step->data : "", step->count);
@@ -96,7 +99,8 @@ skein_table_migrate(struct skein_table *table, const struct skein_command *step,
         CALLBACK(visit(arg, key, value));
         rc = skein_table_cursor_next(cursor, &key, &value);
     }
-    if (rc == 0) /* only the first key of a table can be empty */
+    /* An empty cursor would end the migration, but only a table's first key can be empty. */
+    if (rc == 0)
         skein_reply_put(next, key.data, key.count);
     skein_table_cursor_close(cursor);
     skein_table_close(frozen);
@@ -105,7 +109,8 @@ skein_table_migrate(struct skein_table *table, const struct skein_command *step,
 
 /* ---- the callbacks of a machine that is a table ---- */
 
-/* skein_table_open reports its reason to whoever opens the machine. */
+/* No buffer for the reason is needed, because skein_table_open reports a failure to the code that
+ * opens the state machine. */
 static int
 open_durable(void **out_machine, const char *dir, void *config)
 {

@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Committed entries reach the machine, and their replies whoever waits for them. */
+/* Applies committed entries to the state machine, and passes the replies to the waiting
+ * requests. */
 #include "base/audit_act.h"
 #include "base/mem.h"
 #include "base/mutation.h"
@@ -31,7 +32,8 @@
 
 #include <inttypes.h>
 
-/* Only the store has blocked clients, and it needs their replies at any length. */
+/* Keeps a reply that the session itself did not keep. This is done only with a sequencer: only the
+ * store has blocked clients, and it needs their replies at any length. */
 static void
 hold_long_reply(struct replica *replica, struct bytes reply)
 {
@@ -64,9 +66,10 @@ finish_proposal(struct replica *replica, struct proposal *proposal, int status)
 }
 
 /*
- * The proposal that became @entry, or NULL. Another one that hoped for this index has lost it, and
- * will never be applied: a term's entry is in one place only. Nor will one of an earlier term that
- * hoped for a later index, because the terms in a log never decrease.
+ * Returns the proposal that became @entry, or NULL, and fails the proposals that can never be
+ * applied. Those are proposals for the same index in another term, because an entry has only one
+ * position, and proposals of an earlier term for a later index, because the terms in a log never
+ * decrease.
  */
 static struct proposal *
 claim(struct replica *replica, const struct raft_entry *entry)
@@ -96,7 +99,8 @@ waiter_of(struct proposal *proposal, uint32_t ordinal)
     return first->ordinal == ordinal || mutation_on(MUTATION_REPLY_TO_NEXT) ? first : NULL;
 }
 
-/* True if the command is a transaction's request or waits for a lock, and has been dealt with. */
+/* Handles a command that is a transaction's request or is blocked by a lock. Returns false for any
+ * other command. */
 static bool
 apply_locking(struct replica *replica, struct replica_command *command, bool in_session,
               struct request *waiter)
@@ -114,13 +118,14 @@ apply_locking(struct replica *replica, struct replica_command *command, bool in_
     if (waiter && !has_failed)
         request_finish(replica, waiter, 0, out->data, out->count);
     out->count = 0;
-    /* The next command of the entry may lock the same keys again. */
+    /* Answer parked requests now, because the entry's next command may lock the same keys again. */
     if (!has_failed && request.op != TXN_LOCK)
         txn_answer_parked(replica);
     return true;
 }
 
-/* An inquiry changes nothing, so only the replica where it waits looks at it. */
+/* Answers an inquiry into a write's outcome. An inquiry changes no state, so only the replica with
+ * the waiting request evaluates it. */
 static void
 answer_inquiry(struct replica *replica, struct bytes command, struct request *waiter)
 {
@@ -134,7 +139,8 @@ answer_inquiry(struct replica *replica, struct bytes command, struct request *wa
     out->count = 0;
 }
 
-/* One command of an entry, and the answer to whoever waits for it. @stamp has its logged number. */
+/* Applies one command of an entry, and replies to @waiter, if any. @stamp holds the number that was
+ * logged with the command. */
 static void
 apply_one(struct replica *replica, struct replica_command *command, bool in_session,
           uint32_t ordinal, const struct order_stamp *stamp, struct request *waiter)
@@ -142,7 +148,7 @@ apply_one(struct replica *replica, struct replica_command *command, bool in_sess
     const struct replica_machine_ops *ops = replica->host->options.machine_ops;
     struct wire_writer *out = &replica->host->reply;
     struct bytes kept = {0}, whole = command->data;
-    /* A tool that replays the log records nothing. */
+    /* An offline tool that replays the log has no Raft core, and records no outcomes. */
     bool records = stamp->number && replica->raft;
     int rc = 1;
     if (in_session && inquiry_is(command->data)) {
@@ -183,7 +189,8 @@ apply_one(struct replica *replica, struct replica_command *command, bool in_sess
         hold_long_reply(replica, bytes_borrow(out->data, out->count));
     if (records) {
         const struct bytes reply = rc == 1 ? bytes_borrow(out->data, out->count) : kept;
-        /* A write without a reply is recorded too, or an inquiry would have it sent again. */
+        /* Record a write even if it has no reply. Otherwise an inquiry would find nothing, and the
+         * write would be sent again. */
         bool has_reply = rc == 1 ? builds_reply : rc == 0;
         outcomes_record(replica, *stamp, ordinal, has_reply ? &reply : NULL);
     }
@@ -221,7 +228,8 @@ apply_commands(struct replica *replica, const struct raft_entry *entry, struct p
     }
     if (reader.time_ms > replica->log_time_ms)
         replica->log_time_ms = reader.time_ms;
-    if (reader.time_ms > replica->clock.time_ms) /* the log of an earlier start */
+    /* This happens when replaying the log from before a restart. */
+    if (reader.time_ms > replica->clock.time_ms)
         log_clock_see(&replica->clock, reader.time_ms, skein_now_ns());
     const struct replica_upgrade_ops *upgrade = replica->host->options.machine_ops->upgrade;
     uint64_t begun_ns = upgrade ? skein_now_ns() : 0;
@@ -266,7 +274,10 @@ apply_config(struct replica *replica, const struct raft_entry *entry)
     membership_refresh(replica);
 }
 
-/* **Returns** false if the replica has failed meanwhile. */
+/*
+ * Lets the state machine prepare for @entry, which may suspend.
+ * **Returns** false if the replica has failed meanwhile.
+ */
 static bool
 prepare_entry(struct replica *replica, const struct raft_entry *entry)
 {
@@ -274,13 +285,16 @@ prepare_entry(struct replica *replica, const struct raft_entry *entry)
     persist_prepare_entry(replica, entry);
     if (ops->persist && entry->type == RAFT_ENTRY_NORMAL)
         delta_read_ahead(replica, entry->data);
-    /* A step of a migration has no commands, but fills the buffer of a table on disk as they do. */
+    /* A migration step has no commands, but it also fills the write buffer of a table on disk, so
+     * it needs `prepare` too. */
     if (ops->upgrade && ops->prepare && entry->type == RAFT_ENTRY_NORMAL &&
         entry_is_word(entry->data) && ops->prepare(replica->machine, NULL, 0)) {
         replica->checkpoint.persist_wanted = true;
         checkpoint_signal(replica);
     }
-    if (replica->fatal.mark) /* that may have suspended, and the shard's replicas share the mark */
+    /* Record the entry in the crash log again. Preparing may have suspended, and all replicas of
+     * the shard share one slot. */
+    if (replica->fatal.mark)
         fatal_set_mark(replica, entry);
     return replica->phase != REPLICA_FAILED;
 }
@@ -313,8 +327,10 @@ apply_entries(struct replica *replica, const struct raft_entry *entries, size_t 
         else if (entry->type == RAFT_ENTRY_NORMAL && !replica->host->options.witness)
             apply_commands(replica, entry, proposal);
         fatal_leave(replica);
+        /* A quarantined replica skips the remaining entries, because a copy will replace its
+         * state. */
         if (replica_is_halted(replica))
-            return; /* a quarantined replica needs none of the rest, because a copy replaces it */
+            return;
         replica->applied_index = entry->index;
         replica->applied_term = entry->term;
         replica->entries_applied++;
@@ -346,8 +362,8 @@ apply_entries(struct replica *replica, const struct raft_entry *entries, size_t 
         apply_reads(replica);
 }
 
-/* As apply_config and the core do it: what cannot be read ends it, what cannot be done is skipped.
- */
+/* Applies a configuration entry without a Raft core, by the rules of apply_config: an undecodable
+ * entry fails the replica, and an invalid change is skipped. */
 static void
 apply_config_alone(struct replica *replica, const struct raft_entry *entry)
 {
@@ -364,7 +380,8 @@ apply_alone(struct replica *replica, const struct raft_entry *entry)
 {
     skein_assert(entry->index == replica->applied_index + 1);
     fatal_enter(replica, entry);
-    /* Reading ahead for the commands that are left out may be just what ends the process. */
+    /* Do not prepare an entry whose commands are left out, because reading ahead for them may be
+     * the very thing that crashes the process. */
     bool is_ready = left_out_begin(replica, entry) || prepare_entry(replica, entry);
     if (is_ready && entry->type == RAFT_ENTRY_NORMAL)
         apply_commands(replica, entry, NULL);
@@ -387,7 +404,8 @@ apply_command_alone(struct replica *replica, struct bytes data, bool in_session)
     apply_one(replica, &command, in_session, 0, &(struct order_stamp){0}, NULL);
 }
 
-/* What was proposed up to there may or may not be in the state that is installed. */
+/* Proposals up to @index end with an unknown outcome, because the installed snapshot may or may not
+ * include them. */
 void
 apply_forget_proposals(struct replica *replica, uint64_t index)
 {

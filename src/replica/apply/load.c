@@ -52,7 +52,7 @@ struct loaded {
 struct load {
     struct raft_snapshot snapshot;
     struct loaded loaded;
-    bool is_early; /* Raft has yet to accept a snapshot (early_load.h) */
+    bool is_early; /* the load began before Raft accepted a snapshot (early_load.h) */
     bool done;
     int result;
     char why[512];
@@ -78,8 +78,11 @@ tell_relay(const struct replica *replica, const struct roster *roster)
         link_relay_admit_stored(host->link, roster);
 }
 
-/* Loads the machine and the sessions, and closes @reader, whose header is in @out_loaded. It does
- * not change the applied index. With @file_bytes 0, the caller reports the progress. */
+/*
+ * Loads the state machine and the sessions from @reader, and closes it. @out_loaded must already
+ * hold the file's header. The applied index is not changed. If @file_bytes is 0, the caller reports
+ * the progress.
+ */
 static int
 read_state(struct replica *replica, struct checkpoint_reader *reader, const char *path,
            uint64_t file_bytes, struct loaded *out_loaded, char out_why[512])
@@ -348,7 +351,8 @@ end_quarantine(struct replica *replica)
     replica->quarantine.odd_until_ns = 0;
     if (replica->quarantine.cause == QUARANTINE_NONE)
         return;
-    /* A failure that outlasts the load stops the node, or the state would be copied for ever. */
+    /* If the state machine still fails after the load, stop the node. Otherwise it would copy the
+     * state again and again. */
     if (persist_machine_failed(replica))
         return;
     quarantine_lift(replica);
@@ -364,7 +368,8 @@ load_complete(struct replica *replica)
     if (!load || !load->done)
         return;
     if (load->is_early) {
-        /* The sender may have died before its message to Raft. A Ready then calls load_begin. */
+        /* Make Raft adopt the snapshot, because the sender may have died before sending its
+         * RAFT_SNAPSHOT message. The next Ready then calls load_begin. */
         (void)raft_adopt_snapshot(replica->raft, &load->snapshot);
         return;
     }

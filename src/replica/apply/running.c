@@ -1,6 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Says in a crash record what a host was applying or asking, and warns its peers of a write that
- * must not be sent again (replica/state/outcomes.c). It runs in a signal handler. */
+/*
+ * Writes into a crash record which entry or request a host was executing. It also notifies the
+ * peers of the crash, so that they do not resend the write that may have caused it
+ * (replica/state/outcomes.c). This code runs in a signal handler.
+ */
 #include <stdio.h>
 
 #include "disk/crash_log.h"
@@ -33,12 +36,14 @@ running_machine_command(struct bytes command, bool in_session)
     if (control_is(command))
         return control_untag(command, NULL, &tagged) ? tagged : (struct bytes){0};
     uint64_t sequence = wire_load(command.data + 8, 8);
-    if (sequence == SESSIONS_OPEN || sequence == SESSIONS_CLOSE) /* so are transactions' requests */
+    /* Transaction requests use these sequences too. */
+    if (sequence == SESSIONS_OPEN || sequence == SESSIONS_CLOSE)
         return (struct bytes){0};
     return bytes_borrow(command.data + SESSIONS_HEAD_BYTES, command.count - SESSIONS_HEAD_BYTES);
 }
 
-/* If the crash came between two commands, or before the first, the first one stands for all. */
+/* Records the operation that was running. If the crash came before or between operations, the first
+ * operation is recorded instead. */
 static void
 note_summary(void *arg, const struct command_summary *summary)
 {
@@ -86,7 +91,8 @@ describe(const void *subject, struct crash_record *record)
     const struct host *host = subject;
     const struct host_running *running = &host->running;
     const struct request *request = running->request;
-    bool is_crash = record->wall_ms != 0; /* others ask only for the command's place */
+    /* Other callers only want to know which command is running. */
+    bool is_crash = record->wall_ms != 0;
     if (is_crash && !running->entry && (!request || request->kind == REPLICA_WRITE))
         peer_table_announce_crash(host->driver->peer_table);
     if (running->entry) {

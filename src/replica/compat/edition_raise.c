@@ -1,6 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* A Raft group whose members may run earlier releases. 0.1.0 reads log edition 2, so it knows no
- * keys, host names or control commands. Each release has its own edition of the store. */
+/*
+ * Raises the edition of a Raft group, whose members may run earlier releases. Release 0.1.0 reads
+ * log edition 2, so it knows no keys, host names or control commands. Each release has its own
+ * edition of the store.
+ */
 #include "replica/compat/edition_raise.h"
 #include "replica/compat/migration.h"
 #include "replica/edition.h"
@@ -46,8 +49,11 @@ smaller(uint16_t a, uint16_t b)
     return a < b ? a : b;
 }
 
-/* Every cluster needs the outcomes of its writes. The builds before those raised the log edition
- * only for keys, host names or control commands, and edition_max imitates them. */
+/*
+ * Returns the edition that this node wants. Current builds want the newest, because every cluster
+ * needs write outcomes. Builds from before outcomes raised the log edition only for keys, host
+ * names or control commands, and a host with edition_max imitates them.
+ */
 static struct replica_edition
 wanted(const struct replica *replica)
 {
@@ -64,8 +70,11 @@ wanted(const struct replica *replica)
     return edition;
 }
 
-/* Whether this process has founded the cluster with @node, and so knows what that node reads. An
- * upgrade restarts the process, so a silent member holds back every later edition. */
+/*
+ * Returns whether this process founded the cluster together with @node, and so knows which edition
+ * that node reads. An upgrade restarts the process and loses this knowledge, so a silent member
+ * holds back every later edition.
+ */
 static bool
 is_fellow_founder(const struct replica *replica, uint32_t node)
 {
@@ -75,9 +84,12 @@ is_fellow_founder(const struct replica *replica, uint32_t node)
            bootstrap_map_has(&bootstrap->map, replica->config.ids[place]);
 }
 
-/* What @member is known to read. One that can connect only with its key knows keys, whether it has
- * said so or not. Otherwise a founder that is lost before the edition first rises could never be
- * removed, because the list of those who stay has keys. */
+/*
+ * Returns the edition that @member is known to read, or 0.0. A member that can connect only with
+ * its key must support keys, even if it has not reported so. Without this rule, a founder that is
+ * lost before the edition first rises could never be removed, because the list of remaining members
+ * has keys.
+ */
 static struct replica_edition
 read_by(const struct replica *replica, const struct replica_peer *member)
 {
@@ -85,8 +97,11 @@ read_by(const struct replica *replica, const struct replica_peer *member)
     const struct replica_keys *keys = replica->host->keys.own;
     if (peer && peer->edition.log)
         return peer->edition;
-    /* No member of the first Raft group can run without reading its edition. One that is down must
-     * not keep the other groups from the splits and transactions that the first has allowed. */
+    /*
+     * Every member of the first Raft group must be able to read that group's edition. Assume the
+     * same here, so that a member that is down does not keep other Raft groups from the splits and
+     * transactions that the first already allows.
+     */
     const struct replica *first = replica->group ? replica->host->groups[0] : NULL;
     if (first && first->edition.log >= REPLICA_EDITION_CONTROL &&
         roster_find(members_roster(first), member->node))
@@ -168,7 +183,8 @@ edition_admits(const struct replica *replica, uint32_t node)
 void
 edition_heard(struct host *host)
 {
-    /* A node that has gone back to an older build must not be shut out when it next restarts. */
+    /* If a peer has been downgraded, forget the founders' edition, so that the peer is not shut out
+     * when it next restarts. */
     for (uint32_t i = 0; i < host->peer_count; i++) {
         struct replica_edition read = peer_at(host, i)->edition;
         if (read.log && !edition_covers(read, host->bootstrap.founders_edition))
@@ -192,8 +208,11 @@ edition_drains_locks(const struct replica *replica)
     return replica->edition_drain_until_ns && skein_now_ns() < replica->edition_drain_until_ns;
 }
 
-/* Whether @next could come between a transaction's reads and its writes, which the new rules might
- * then refuse in one partition alone. Any entry that is not yet applied may take a lock. */
+/*
+ * Returns whether raising the edition to @next could fall between a transaction's reads and its
+ * writes. The new rules might then refuse the writes in only one partition. Unapplied entries count
+ * too, because they may take a lock.
+ */
 static bool
 would_divide_transaction(const struct replica *replica, struct replica_edition next)
 {
@@ -214,15 +233,16 @@ edition_tick(struct replica *replica, uint64_t now_ns)
     if (now_ns < replica->next_edition_ns || !replica_is_leader(replica) ||
         replica->applied_term != raft_term(replica->raft))
         return;
-    /* The copy in a split begins with one member, and must still admit the older ones. */
+    /* Do not raise the edition during a split. The new Raft group begins with one member, and must
+     * still be able to admit members that run older releases. */
     if (fence_generation(replica) < replica->fence.least_generation)
         return;
     replica->next_edition_ns = now_ns + LOOK_NS;
     next = common(replica);
     if (would_divide_transaction(replica, next)) {
         uint64_t *until_ns = &replica->edition_drain_until_ns;
-        /* A lock may be stuck behind a partition that is down, so new transactions wait only in
-         * turns. */
+        /* Hold back new transactions until the locks drain, but only for limited periods with rests
+         * between them, because a lock may be waiting for a partition that is down. */
         if (*until_ns == 0 || now_ns >= *until_ns + DRAIN_REST_NS)
             *until_ns = now_ns + timeouts_ns(replica_timeouts(replica), TIMEOUT_ANSWER);
         replica->next_edition_ns = 0;
@@ -232,14 +252,15 @@ edition_tick(struct replica *replica, uint64_t now_ns)
     if (migration_is_pending(replica) && migration_is_paused())
         return;
     if (migration_is_pending(replica))
-        next = replica->edition; /* the same entry again runs the next step */
+        next = replica->edition; /* repeating the entry runs the migration's next step */
     else if (!edition_covers(next, replica->edition) || edition_covers(replica->edition, next))
         return;
     skein_assert(edition_covers(next, replica->edition));
     skein_assert(next.machine == replica->edition.machine || !migration_is_pending(replica));
     skein_assert(!would_divide_transaction(replica, next));
     struct bytes data = entry_of_edition(next, replica_stamp(replica));
-    /* Refused (too much is in flight, a successor is awaited): the next time. */
+    /* If Raft refuses, because too much is in flight or a transfer is in progress, a later tick
+     * tries again. */
     if (raft_propose(replica->raft, data, &index, &term) == 0)
         replica_signal(replica);
     bytes_unref(&data);
@@ -257,8 +278,8 @@ has_member_below(const struct replica *replica, uint16_t log_edition)
     return edition_known(replica->host).log < log_edition;
 }
 
-/* Whether a user's machine would apply a write by the rules of its first version, although all
- * members are about to report a later one. */
+/* Returns whether a user's state machine would apply a write by the rules of its first edition,
+ * although all members are about to report a later edition. */
 static bool
 awaits_first_rules(const struct replica *replica)
 {
@@ -342,6 +363,7 @@ replica_edition_comes(const struct replica *replica, uint32_t machine)
 struct replica_edition
 replica_edition(const struct replica *replica)
 {
-    /* A witness sees no entry that raises it. Its requests are refused for being a witness's. */
+    /* A witness never sees the entries that raise the edition. Report the newest edition, so that
+     * its requests are refused because it is a witness, and not because of the edition. */
     return witness_is_self(replica) ? edition_known(replica->host) : replica->edition;
 }

@@ -10,20 +10,23 @@
 bool
 refusal_applies(const struct host *host, struct replica_edition edition)
 {
-    /* A host that imitates such a release (edition_max) accepts its own kind. */
+    /* A host that itself imitates an old release (edition_max) accepts old peers. */
     return edition.log != 0 && edition.log < OLDEST_PEER_LOG_EDITION &&
            edition_known(host).log >= OLDEST_PEER_LOG_EDITION;
 }
 
-/* Whether this node was upgraded too far ahead of its cluster. If the log is already beyond the old
- * releases, the mistake is on the other nodes, and must not stop this one. */
+/*
+ * Returns whether at least half of the voters are too old, which means that this node was upgraded
+ * too far ahead of its cluster. If the log edition is already beyond the old releases, the other
+ * nodes are at fault, and this node must not stop.
+ */
 static bool
 is_outnumbered(struct host *host)
 {
     const struct replica *replica = host->groups[0];
     uint32_t voter_count = 0, refused_count = 0;
-    /* A partition's failure ends the process, so one forgotten data node would stop every member
-     * with which it shares a partition of two replicas. */
+    /* Partitions are exempt. A partition's failure ends the process, so one outdated data node
+     * would stop every member with which it shares a partition of two replicas. */
     if (host->options.is_partition || replica->edition.log >= OLDEST_PEER_LOG_EDITION)
         return false;
     for (uint32_t i = 0; i < replica->config.count; i++) {

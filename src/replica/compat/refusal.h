@@ -10,9 +10,8 @@
  * Refusing a peer whose release is too old (oldest.h).
  *
  * Invariants:
- * - Of such a peer only status messages are read, and of those only the edition. To Raft, the peer
- *   is down.
- * - Its edition still holds back that of the Raft group, so nothing is stored that it cannot read.
+ * - Only the edition in such a peer's status messages is read. Raft sees it as down.
+ * - The peer still holds back the Raft group's edition, so nothing is stored that it cannot read.
  * - The few messages that precede its first status message are handled as usual. That is safe,
  *   because Raft's messages and the log's entries mean the same in all releases.
  */
@@ -24,8 +23,8 @@ struct peer;
  * stands for a peer that has not reported yet. */
 bool refusal_applies(const struct host *host, struct replica_edition edition);
 
-/* refusal_note - @peer has reported @edition, which is too old. If the other voters are no
- * majority, the host fails with -SKEIN_EFORMAT, because it could never serve. */
+/* refusal_note - @peer has reported @edition, which is too old. If the remaining voters do not form
+ * a majority, the host fails with -SKEIN_EFORMAT, because it could never serve. */
 void refusal_note(struct host *host, struct peer *peer, struct replica_edition edition);
 
 #endif

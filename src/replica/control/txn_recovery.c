@@ -43,9 +43,9 @@ struct recovery {
 };
 
 enum job_state {
-    JOB_FREEZING_SELF, /* the local record is frozen, and names the participants */
-    JOB_FREEZING_ALL,  /* their answers decide the outcome */
-    JOB_COMMITTING,    /* one has committed, so the others are forced to */
+    JOB_FREEZING_SELF, /* freezing the local record, which lists the participants */
+    JOB_FREEZING_ALL,  /* freezing all participants, whose answers decide the outcome */
+    JOB_COMMITTING,    /* one participant has committed, so the others must too */
     JOB_FORGETTING,    /* all have committed, so the records are dropped */
     JOB_ABORTING,
     JOB_DONE /* finished, or left to a later job */
@@ -55,7 +55,7 @@ struct job {
     struct recovery *recovery;
     struct txn_id id;
     struct wire_writer participants; /* with record numbers once a commit is known */
-    uint64_t time_ms;                /* of that commit, or 0 */
+    uint64_t time_ms;                /* the commit's log time, or 0 */
 };
 
 /* What the participants have answered. */
@@ -106,8 +106,8 @@ count_answer(struct job *job, enum txn_op op, struct replica_call *call, struct 
     bytes_unref(&call->reply);
 }
 
-/* Sends a request to the local partition. The list of participants lacks that partition if it has
- * inherited a committed record in a split. */
+/* Sends a request to the local partition. This is needed in addition to tell_all, because a
+ * partition that inherited a committed record in a split is not in the list of participants. */
 static struct tally
 tell_self(struct job *job, enum txn_op op)
 {
@@ -188,9 +188,11 @@ freeze_all(struct job *job)
         sometimes("txn.recovery_commits");
         return decide(job, JOB_COMMITTING);
     }
-    /* A participant without a record has never prepared or has aborted, so nobody can commit. Or it
-     * has forgotten the commit: then all have applied it (invariant 3), and an ABORT removes only
-     * records that late copies of a LOCK have created. */
+    /*
+     * Abort if a participant has no record. Either it never prepared or has aborted, so that no
+     * participant can commit. Or it has forgotten the commit, in which case all have applied it
+     * (invariant 3), and an ABORT removes only records that late copies of a LOCK have created.
+     */
     if (tally.counts[TXN_ABSENT]) {
         sometimes("txn.recovery_aborts_absent");
         return decide(job, JOB_ABORTING);
@@ -264,7 +266,7 @@ job_main(void *arg)
     } else if (record) {
         run_job(job, JOB_FREEZING_SELF);
     }
-    /* A record that is left gets another job, and at once if it holds locks. */
+    /* If the record remains, schedule another job for it, immediately if it holds locks. */
     record = txn_record_find(&recovery->replica->sessions->locks, job->id);
     if (record)
         record->due_ns = skein_deadline_in(
@@ -277,8 +279,11 @@ job_main(void *arg)
     mem_free(job);
 }
 
-/* How long a record may stay unchanged. A committed record holds no locks and can wait longer. Its
- * jitter usually lets one participant's job clean up for all. */
+/*
+ * Returns how long a record may stay unchanged before recovery starts. A committed record holds no
+ * locks and can wait longer. Its wait has jitter, so that one participant's job usually cleans up
+ * for all.
+ */
 static uint64_t
 patience_ns(const struct txn_record *record)
 {

@@ -8,7 +8,8 @@
 #include "skein/group.h"
 #include "skein/shard.h"
 
-/* One for the next round, and one for the case that it suspends. */
+/* The limit on idle driver fibers: one for the next round, and a spare in case that round
+ * suspends. */
 #define IDLE_COUNT_MAX 2u
 
 struct driver *
@@ -92,7 +93,8 @@ run(void *arg)
             continue;
         }
         driver->idle_count--;
-        /* Without room for a spare, the other hosts wait for a round that suspends. */
+        /* Start a spare fiber. If that fails, the other hosts have to wait whenever a round
+         * suspends. */
         if (driver->host_count > 1 && driver->idle_count == 0)
             (void)!add_fiber(driver);
         for (struct skein_list *link; (link = list_pop_front(&driver->due));) {

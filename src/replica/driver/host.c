@@ -45,12 +45,13 @@
 #include "skein/error.h"
 #include "skein/group.h"
 
-/* How often a stop looks whether it is done. */
+/* The interval at which a stopping host checks its progress. */
 #define STOP_POLL_NS UINT64_C(5000000)
 
 #define GROUP_LOG_BYTES_MIN (UINT64_C(256) << 10)
 
-/* What a host may have is shared out to its groups, down to a size that is worth a file. */
+/* Divides a host's budget of @bytes among its Raft groups. A share is not reduced below
+ * GROUP_LOG_BYTES_MIN, because less log is not worth a checkpoint file. */
 static uint64_t
 share_of(uint64_t bytes, uint32_t group_count)
 {
@@ -195,8 +196,9 @@ check_options(const struct replica_options *options, uint32_t nodes[REPLICA_NODE
 }
 
 /*
- * What an earlier process has renamed and died before it could sync is to be seen now, and would be
- * gone with the power: nothing is built on it before it is durable.
+ * Syncs the data directory. An earlier process may have renamed a file and died before syncing.
+ * Such a rename is visible now but would be lost in a power failure, so it must be durable before
+ * anything relies on it.
  */
 static int
 sync_names(struct host *host, char out_why[512])
@@ -216,8 +218,11 @@ host_lock(struct host *host, char out_why[512])
     int rc = skein_file_mkdir(host->data_dir, 0700);
     bool is_new = rc == 0;
     if (is_new || rc == -EEXIST) {
-        /* Also when it is there: whoever made it may have died, or failed, before this. A parent
-         * that may not be opened was not made by us. */
+        /*
+         * Sync the parent even if the directory existed, because its creator may have died or
+         * failed before syncing. If the parent cannot be opened, Skein did not create the directory
+         * in it, so the error is ignored.
+         */
         snprintf(parent, sizeof parent, "%s/..", host->data_dir);
         rc = skein_file_sync_directory(parent);
         if (!is_new && (rc == -EACCES || rc == -EPERM || rc == -EROFS))
@@ -246,7 +251,8 @@ host_lock(struct host *host, char out_why[512])
     return -SKEIN_EBUSY;
 }
 
-/* A directory without an identity must not hold anything that an identity should speak for. */
+/* Checks that a directory without an identity file has no log, Raft groups or checkpoints
+ * either. */
 static int
 check_new(struct host *host, char out_why[512])
 {
@@ -308,7 +314,8 @@ open_directory(struct host *host, const char *name, const uint32_t *nodes, char 
         rc = foreign_cluster_open(host, out_why);
     if (rc == 0)
         rc = recover_make_directories(host, out_why);
-    /* A machine may have its state in the directory: not before that is this process' own. */
+    /* Open the state machines only now that the directory is known to be this node's, because they
+     * may keep their state in it. */
     for (uint32_t i = 0; i < host->group_count && rc == 0; i++)
         rc = replica_open_machine(host->groups[i], out_why);
     if (rc < 0)
@@ -361,12 +368,12 @@ drop_inbox(struct host *host)
     mem_free(host->inbox.spare);
 }
 
-/* Ends everything, in the order in which one stands on the other. */
+/* Stops and frees everything. Each part is stopped before the parts that it depends on. */
 void
 host_free(struct host *host)
 {
     list_remove(&host->busy.ring);
-    list_init(&host->busy.ring); /* the driver still ends its round */
+    list_init(&host->busy.ring); /* the driver may use the ring as it finishes its round */
     host_metrics_close(host);
     host->ending = true;
     for (uint32_t i = 0; i < host->group_count; i++)
@@ -406,7 +413,8 @@ host_free(struct host *host)
     mem_free(host);
 }
 
-/* What is quarantined should be complete. */
+/* Exports a shared log into this host's own directory, so that the quarantined state is
+ * complete. */
 static bool
 own_log(struct host *host)
 {
@@ -461,7 +469,8 @@ replace_damaged(struct host *host, const struct identity *damaged, const uint32_
                 char why[512])
 {
     if (!host->options.is_partition) {
-        /* This identity is only for asking. It is never stored, and never applies for admission. */
+        /* This temporary identity serves only to query the peers. It is never stored, and never
+         * applies for admission. */
         identity_draw(&host->identity, damaged->name, damaged->node);
         host->identity.let_in_index = damaged->let_in_index;
         bootstrap_init(&host->bootstrap, damaged->name, damaged->node, host->identity.incarnation,
@@ -515,7 +524,8 @@ replica_open(struct replica **out_replica, const struct replica_options *options
         skein_shield(false);
         return rc;
     }
-    /* Not earlier: an exporter reads them at any time, and opening the groups suspends. */
+    /* Register the metrics last, because an exporter may read them at any time, and opening the
+     * Raft groups suspends. */
     if (!options->no_metrics)
         host_metrics_open(host);
     *out_replica = host->groups[0];
@@ -531,7 +541,7 @@ led_count(const struct host *host)
     return count;
 }
 
-/* At most an election's time, and not past @deadline_ns. */
+/* Returns the time one election timeout from now, or @deadline_ns if that is earlier. */
 static uint64_t
 election_deadline(const struct host *host, uint64_t deadline_ns)
 {
@@ -539,7 +549,8 @@ election_deadline(const struct host *host, uint64_t deadline_ns)
     return deadline_ns < limit_ns ? deadline_ns : limit_ns;
 }
 
-/* Returns whether there was anything to hand over. */
+/* Transfers the leadership of all Raft groups that this node leads, and waits for the transfers.
+ * Returns whether any transfer began. */
 static bool
 hand_leadership_over(struct host *host, uint64_t deadline_ns)
 {
@@ -569,10 +580,11 @@ has_remotes(const struct host *host)
 }
 
 /*
- * What other nodes have handed to this one while it led: the entries are in the next leader's log,
- * but their writers would wait in vain for an answer and be told "unknown". What comes yet is from
- * nodes that have not heard of the hand-over, and is told "not the leader". A tick without any: the
- * answers have left, and nobody hands on more. Likewise what it relays (relay.h).
+ * Keeps answering the requests that other nodes forwarded while this node led, and those that it
+ * passes on as a detour (relay.h). Their entries are in the next leader's log, but without an
+ * answer their clients would time out with an unknown outcome. Further requests come from nodes
+ * that have not heard of the transfer, and are refused with "not the leader". After one tick
+ * without any such request, all answers have been sent and no node is still forwarding.
  */
 static void
 answer_remotes(struct host *host, uint64_t deadline_ns)
@@ -585,8 +597,10 @@ answer_remotes(struct host *host, uint64_t deadline_ns)
     }
 }
 
-/* The next version of a user's machine then has little to replay. A checkpoint that is given up
- * needs time to end, so this takes only half of what is left. */
+/*
+ * Writes a checkpoint at shutdown, so that the next version of a user's state machine has little to
+ * replay. It uses only half of the remaining time, because abandoning a checkpoint takes time too.
+ */
 static void
 save_at_stop(struct replica *replica, uint64_t deadline_ns)
 {
@@ -611,7 +625,8 @@ save_at_stop(struct replica *replica, uint64_t deadline_ns)
     }
 }
 
-/* A ticket that has just been handed out must reach the log, or its number could be given again. */
+/* Waits until newly issued tickets are recorded in the log. Otherwise a ticket's node number could
+ * be issued again. */
 static void
 await_ticket_records(struct host *host, uint64_t deadline_ns)
 {

@@ -47,8 +47,11 @@ is_for_service(struct bytes message)
            message.data[ENVELOPE_SIDE_HEADER_BYTES] == CONTROL_SIDE_SERVICE;
 }
 
-/* The service answers its own clients while the driver pauses in long work, and so it can answer
- * other nodes too. A peer's messages to it stay in order. */
+/*
+ * Returns whether @message may bypass the driver. While the driver pauses in long work, the service
+ * answers its own clients, so it can answer other nodes too. A message never overtakes a queued
+ * service message from the same peer.
+ */
 static bool
 passes_driver(const struct host *host, uint32_t from, struct bytes message)
 {
@@ -77,7 +80,7 @@ inbox_on_message(void *owner, uint32_t from, struct bytes message)
     if (message.data[0] == ENVELOPE_BEAT) {
         busy_on_beat(host, from, message);
         pause_on_beat(host, from, message);
-        beat_heard(host, from); /* which is all: the driver sleeps on */
+        beat_heard(host, from); /* a beat needs nothing more, so do not wake the driver */
         return;
     }
     if (passes_driver(host, from, message)) {
@@ -107,7 +110,7 @@ inbox_on_lost(void *owner, uint32_t node)
     peer->busy_until_ns = 0;
     peer->pauses = false;
     peer->shares_timing = false;
-    peer->edition = (struct replica_edition){0}; /* who comes back may be of another build */
+    peer->edition = (struct replica_edition){0}; /* the peer may return with another build */
     for (uint32_t g = 0; g < host->group_count; g++)
         read_round_on_lost(host->groups[g], (uint32_t)(peer - host->peers));
     driver_signal(host);
@@ -123,7 +126,8 @@ inbox_on_down(void *owner, uint32_t node)
     inbox_on_lost(owner, node);
 }
 
-/* The sender is who the link says, whatever the message claims. */
+/* Returns whether @message is addressed to this replica and really comes from node @from. The link
+ * identifies the sender, whatever the message claims. */
 static bool
 is_genuine(struct replica *replica, uint32_t from, const struct raft_message *message)
 {
@@ -146,7 +150,8 @@ is_genuine(struct replica *replica, uint32_t from, const struct raft_message *me
     return message->type != RAFT_STORAGE_APPENDED;
 }
 
-/* Entries stay in memory until a load has ended, and a whole transfer's may be waiting. */
+/* Returns whether more entries fit in memory. Entries stay in memory until a load has ended, and
+ * all those written during the snapshot transfer may be waiting. */
 static bool
 has_room_for_entries(const struct replica *replica)
 {
@@ -156,8 +161,11 @@ has_room_for_entries(const struct replica *replica)
                                  account_memory_room(replica->host->options.account) / 2;
 }
 
-/* A snapshot's file has to be here; who loads one does not take over, and who is far behind with
- * applying takes no more. */
+/*
+ * Returns whether Raft may process @message now. A snapshot needs its file to have arrived. A
+ * replica that is loading or unfit does not take over leadership, and a replica that is far behind
+ * in applying accepts no more entries.
+ */
 static bool
 may_step(const struct replica *replica, const struct raft_message *message)
 {
@@ -168,7 +176,8 @@ may_step(const struct replica *replica, const struct raft_message *message)
     return message->type != RAFT_TIMEOUT_NOW || (!replica->load && !quarantine_is_unfit(replica));
 }
 
-/* A group that has nothing to do answers a beat, or hears the answer, and that is all. */
+/* The fast path for an idle Raft group: after a heartbeat or its response, send any messages
+ * directly. Returns true if the replica needs no further turn. */
 static bool
 was_only_beat(struct replica *replica, enum raft_message_type type)
 {
@@ -177,8 +186,9 @@ was_only_beat(struct replica *replica, enum raft_message_type type)
 }
 
 /*
- * Entries may be in memory until their group's next checkpoint, and keep alive all that they came
- * in: those of a group that writes little must not keep what a busy one was sent along with them.
+ * Copies the entries out of the shared receive buffer. Entries may stay in memory until their Raft
+ * group's next checkpoint, so a rarely written group would otherwise pin buffers that mostly hold a
+ * busy group's data.
  */
 static void
 own_entries(struct raft_message *message)
@@ -359,7 +369,8 @@ dispatch(struct host *host, uint32_t from, struct bytes data)
 void
 inbox_process(struct host *host)
 {
-    /* membership_on_message may suspend: what comes meanwhile goes into the other array. */
+    /* Swap the two arrays, because membership_on_message may suspend, and messages that arrive
+     * meanwhile need their own array. */
     struct inbox_message *messages = host->inbox.messages;
     size_t count = host->inbox.count, capacity = host->inbox.capacity;
     uint64_t bytes = host->inbox.bytes;

@@ -13,10 +13,11 @@
 #include "skein/error.h"
 #include "skein/shard.h"
 
-/* Commands in one round, of all Raft groups together. */
+/* The limit on timer commands in one round, for all Raft groups together. */
 #define ROUND_COMMANDS_MAX 256u
 #define DORMANT_CHECK_MS 5000u
-/* Clients wait behind a round. On a cold table its work takes far longer than its commit. */
+/* The limit on a round's work, because clients wait behind it. On a cold table the work takes far
+ * longer than the commit. */
 #define ROUND_WORK_NS (25 * MS_NS)
 
 static void
@@ -27,8 +28,8 @@ wake_reads(struct replica *replica)
     replica_signal(replica);
 }
 
-/* Tells the reads that wait of a command that was submitted at @begun_ns. Those that began later,
- * and all after a failure, ask again. */
+/* Wakes the reads that wait for log time, after a timer command that was submitted at @begun_ns.
+ * Reads that began later ask for another command, and so do all reads if @status is a failure. */
 static int
 release_reads(struct replica *replica, int status, uint64_t begun_ns, uint64_t deadline_ns)
 {
@@ -79,8 +80,8 @@ next_ms_of(const struct log_timer *timer, struct replica *replica)
                                         : timer->ops->next_ms(replica_machine(replica));
 }
 
-/* Work that was due before the last applied entry remains. What a transaction has locked stays,
- * however many commands come. */
+/* Returns whether work remains that was already due at the last applied entry. It is false while a
+ * transaction holds locks, because more commands could not touch the locked keys. */
 static bool
 is_behind(const struct log_timer *timer, struct replica *replica)
 {
@@ -94,8 +95,8 @@ group_of(const struct log_timer *timer, uint32_t index)
     return timer->group_count > 1 ? timer->replica->host->groups[index] : timer->replica;
 }
 
-/* Whether the last round's work was too much. *@least_ns follows the quickest recent rounds, which
- * stand for the commit alone. */
+/* Returns whether the last round did too much work. *@least_ns tracks the fastest recent round, as
+ * an estimate of the time for the commit alone. */
 static bool
 was_slow(const struct log_timer *timer, uint64_t *least_ns)
 {
@@ -166,8 +167,11 @@ attach(struct log_timer *timer, bool is_running)
     }
 }
 
-/* Nothing is written while a replica is dormant, so only time can make a timer due. Log time
- * follows a clock that may be set, so a distant timer is looked at again now and then. */
+/*
+ * Returns when a dormant replica must next check its timer. Nothing is written while a replica is
+ * dormant, so only the passing of time can make a timer due. A distant timer is rechecked
+ * periodically, because log time follows a clock that may be changed.
+ */
 static uint64_t
 dormant_deadline_ns(const struct log_timer *timer)
 {
@@ -200,7 +204,8 @@ log_timer_run(void *arg)
         }
         uint64_t deadline_ns = wait_ns == LOG_TIMER_CHECK_NS ? housekeeping_deadline(wait_ns)
                                                              : skein_deadline_in(wait_ns);
-        /* The gap between rounds is kept whatever is written meanwhile. */
+        /* Ignore the alarm during the minimum gap between rounds, so that writes cannot shorten the
+         * gap. */
         rc = wait_ns <= LOG_TIMER_GAP_NS ? skein_sleep(deadline_ns)
                                          : skein_wait(&timer->alarm, deadline_ns);
     }

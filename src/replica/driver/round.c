@@ -52,7 +52,7 @@
 #define CLOCK_LOOK_NS (10000 * MS_NS)
 #define CLOCK_AHEAD_MS 10000u
 
-/* Nobody waits here, and its core needs no ticks. */
+/* Returns whether the replica has no waiting work and its Raft core needs no ticks. */
 static bool
 may_sleep(struct replica *replica, uint64_t now_ns)
 {
@@ -74,8 +74,8 @@ tick_replica(struct replica *replica, uint64_t now_ns)
         beat_tick_group(replica, now_ns);
         silence_tick_group(replica, now_ns);
         state_copy_tick(replica, now_ns);
-        /* A follower whose machine is being loaded could not serve: it leaves the next election to
-         * others until then. */
+        /* Do not tick a follower that is loading its state machine. It could not serve as leader,
+         * so it leaves elections to the others. */
         if (!busy_tick(replica, now_ns) &&
             (!replica->load || load_is_early(replica) || raft_role(replica->raft) != RAFT_FOLLOWER))
             raft_tick(replica->raft);
@@ -109,7 +109,8 @@ tick_replica(struct replica *replica, uint64_t now_ns)
     }
 }
 
-/* A tick takes no group off the list but its own, which the walk ahead has left behind. */
+/* Ticks all awake Raft groups. The prefetch pointer `ahead` stays valid, because a tick removes
+ * only its own group from the list, and `ahead` has already passed that group. */
 static void
 tick_awake(struct host *host, uint64_t now_ns)
 {
@@ -126,8 +127,11 @@ tick_awake(struct host *host, uint64_t now_ns)
     }
 }
 
-/* Log time is ahead after a leader's clock was, and for long: 64 times as long. Meanwhile keys that
- * end at a given time end too early, and nobody would know why. */
+/*
+ * Warns if log time is ahead of the wall clock. This happens after a leader's clock was ahead, and
+ * lasts 64 times as long as the clock's error. Meanwhile keys with an absolute expiry time expire
+ * too early, for no visible reason.
+ */
 static void
 watch_clock(struct host *host, uint64_t now_ns)
 {
@@ -155,8 +159,8 @@ tick(struct host *host, uint64_t now_ns)
 {
     if (now_ns < host->schedule.next_tick_ns)
         return;
-    /* After a stall one tick, not all that were missed: a paused process does not depose anybody.
-     */
+    /* After a stall, run one tick instead of all the missed ticks, so that a paused process does
+     * not depose a leader. */
     host->schedule.next_tick_ns = housekeeping_deadline(host->options.tick_ns);
     tick_awake(host, now_ns);
     members_tick(host, now_ns);
@@ -180,11 +184,11 @@ report_lost_to(struct replica *replica, const struct peer *peer)
     for (uint32_t v = 0; replica->raft && v < replica->config.count; v++)
         if (replica_raft_node(id_at(&replica->config, v)) == node)
             raft_report_unreachable(replica->raft, id_at(&replica->config, v));
-    /* While it loads a snapshot it leaves elections to the others, as in tick_replica. */
+    /* A replica that is loading a snapshot leaves elections to the others, as in tick_replica. */
     if (peer->is_down && replica->raft && !replica->load && !quarantine_is_unfit(replica) &&
         replica_raft_node(raft_leader(replica->raft)) == node)
         raft_report_down(replica->raft, raft_leader(replica->raft));
-    /* It may have been woken by that. */
+    /* The reports above may have woken the Raft core. */
     if (replica->raft && (raft_has_ready(replica->raft) || !raft_asleep(replica->raft)))
         replica_signal(replica);
 }
@@ -245,9 +249,8 @@ turn(struct replica *replica)
     driver_note_awaiting(replica);
 }
 
-/* One turn for each group that has work now; what they leave or get meanwhile is for the next
- * round.
- */
+/* Gives one turn to each Raft group that has work now. Work that remains or arrives meanwhile waits
+ * for the next round. */
 static void
 take_turns(struct host *host)
 {
@@ -271,17 +274,23 @@ end_batching(struct host *host, uint64_t now_ns)
     }
 }
 
-/* A dormant host answers a status message with its own, so each node that keeps a rhythm of its own
- * causes one more exchange. The wall clock gives them a common one; if it is wrong, only that
- * saving is lost. The extra millisecond keeps a timer that is a little fast from firing twice. */
+/*
+ * Returns when a dormant host next wakes. A dormant host answers a status message with its own, so
+ * each node on a different schedule would cause an extra exchange. Aligning to the wall clock gives
+ * all nodes the same schedule, and a wrong clock loses only that saving. The extra millisecond
+ * keeps a slightly fast timer from firing twice.
+ */
 static uint64_t
 dormant_deadline_ns(void)
 {
     return skein_deadline_in(BEAT_DORMANT_NS - skein_wall_ns() % BEAT_DORMANT_NS + MS_NS);
 }
 
-/* While all groups sleep the ticks are only for the beats; whoever wakes a group wakes the driver,
- * and the tick that is overdue then comes at once. */
+/*
+ * Returns when the host needs its next round. While all its Raft groups sleep, it ticks only as
+ * often as the beats require. Waking a Raft group also wakes the driver, which then runs the
+ * overdue tick at once.
+ */
 static uint64_t
 next_deadline_ns(struct host *host)
 {

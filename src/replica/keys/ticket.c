@@ -18,7 +18,8 @@
 #define ELECTION_TICKS_BITS 16
 
 static const char prefix[] = "skein-";
-/* The same key signs handshakes and endorsements, which must never pass for a ticket. */
+/* This prefix is signed along with a ticket. The same key signs handshakes and endorsements, whose
+ * signatures must never be valid for a ticket. */
 static const char context[] = "skein ticket";
 
 static void
@@ -71,7 +72,8 @@ get_relays(struct wire_reader *in, struct replica_relays *relays)
     return true;
 }
 
-/* A member that loses its name here is reached through a relay, until the log has named it. */
+/* Appends the member list, and drops host names until the ticket fits its size limit. The new node
+ * reaches a member without a name through a relay, until it learns the name from the log. */
 static void
 put_members(struct wire_writer *body, const struct ticket *ticket)
 {
@@ -82,7 +84,7 @@ put_members(struct wire_writer *body, const struct ticket *ticket)
     members.ticket_floor = ticket->tick_ns << ELECTION_TICKS_BITS | ticket->election_ticks;
     roster_encode(body, &members);
     for (uint32_t i = members.count; body->count > bytes_max;) {
-        skein_assert(i > 0); /* the longest relays take less than all names */
+        skein_assert(i > 0); /* dropping all names frees more than the longest relay list needs */
         struct replica_peer *member = &members.peers[--i];
         if (member->host[0])
             member->addr = (struct skein_addr){0};
@@ -116,7 +118,7 @@ ticket_encode(struct wire_writer *out, const struct ticket *ticket, const struct
     wire_writer_deinit(&body);
 }
 
-/* A timing that no flag could set counts as none. */
+/* Extracts the issuer's timing. Values outside the range of the flags are ignored. */
 static void
 take_timing(struct ticket *ticket)
 {

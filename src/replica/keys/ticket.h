@@ -38,25 +38,26 @@ struct ticket {
     bool learner;
     bool over_tcp;
     uint32_t issuer;             /* one of the members */
-    struct replica_peer invited; /* its number; and its address, unless the port is 0 */
+    struct replica_peer invited; /* the new node's number, and its address unless the port is 0 */
     struct roster members;
     struct replica_relays relays;
 };
 
 /* ticket_encode - append the bytes of @ticket, signed with the current key of @keys. If the relays
- * leave no room for the members' host names, those members are listed by their keys alone. */
+ * leave no space for the members' host names, those members are listed by their keys alone. */
 void ticket_encode(struct wire_writer *out, const struct ticket *ticket,
                    const struct replica_keys *keys);
 /* ticket_decode - takes any bytes and does not check the signature.
  * **Returns** 0; -SKEIN_EFORMAT if it is of a later version; -SKEIN_EPROTO if it is malformed. */
 int ticket_decode(struct bytes data, struct ticket *out_ticket) SKEIN_MUST_CHECK;
-/* ticket_is_signed_by - @data, which has decoded, bears the signature of @key. */
+/* ticket_is_signed_by - whether @data bears the signature of @key. ticket_decode must have accepted
+ * @data. */
 bool ticket_is_signed_by(struct bytes data, const struct skein_public_key *key,
                          bool (*verify)(const struct skein_public_key *key, const void *data,
                                         size_t count,
                                         const uint8_t signature[SKEIN_SIGNATURE_BYTES]));
 
-/* ticket_format - the text of at most TICKET_BYTES_MAX bytes. */
+/* ticket_format - convert an encoded ticket of at most TICKET_BYTES_MAX bytes to its text form. */
 void ticket_format(struct bytes data, char out_text[TICKET_TEXT_BYTES]);
 /*
  * ticket_parse - read @count bytes of text, and check that its issuer has signed it. A byte order

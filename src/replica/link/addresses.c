@@ -74,7 +74,8 @@ link_addresses_restore(const struct link_addresses *addresses, struct skein_quic
         quic_book_import(quic, entries);
 }
 
-/* A node that has met nobody writes nothing, so its directory stays as empty as it was. */
+/* Stores the file if its content has changed. A node that knows no peer's address writes nothing,
+ * so that an empty directory stays empty. */
 static int
 store_if_changed(struct link_addresses *addresses, struct skein_quic *quic)
 {

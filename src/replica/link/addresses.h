@@ -20,7 +20,10 @@ struct link_addresses {
     struct wire_writer file; /* as last read or written */
 };
 
-/* link_addresses_decode - any bytes. **Returns** false if they are no such file. */
+/*
+ * link_addresses_decode - parse the file's content, which is untrusted.
+ * **Returns** false if it is not a valid addresses file.
+ */
 bool link_addresses_decode(const void *data, size_t count, uint16_t *out_port,
                            struct wire_reader *out_entries);
 

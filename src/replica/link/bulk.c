@@ -14,14 +14,15 @@
 /* No event reports an acknowledgement, so the stream is polled. The pause grows with the wait. */
 #define LOOK_NS_MIN (MS_NS / 10)
 #define LOOK_NS_MAX (5 * MS_NS)
-/* After a longer gap between two looks, it is unknown when an acknowledgement came. */
+/* If two polls are further apart than this, the arrival time of an acknowledgement is unknown. */
 #define GAP_NS_MAX (4 * LOOK_NS_MAX)
-/* A longer wait means a reader that has stalled, and it costs less to look rarely. */
+/* A wait longer than STALL_NS means that the reader has stalled, so polling slows down to save
+ * CPU. */
 #define STALL_NS (2 * SECOND_NS)
 #define STALL_LOOK_NS (100 * MS_NS)
 
-/* Raft's flow cannot divide an entry, and a longer one would exceed its target on the slowest
- * lines. */
+/* A larger entry is sent as bulk data. Raft's congestion control cannot split an entry, so a larger
+ * one would exceed its delay target on the slowest links. */
 #define ENTRY_BYTES_MAX (4u << 10)
 
 bool

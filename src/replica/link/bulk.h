@@ -27,15 +27,18 @@ struct bulk_writer {
 ssize_t bulk_writer_await(struct bulk_writer *writer, struct skein_stream *stream, size_t count,
                           uint64_t deadline_ns) SKEIN_MUST_CHECK;
 
-/* bulk_write - write all @count bytes at the pace of the line. @timeout_ns applies to each piece.
- * **Returns** as skein_stream_write. */
+/*
+ * bulk_write - write all @count bytes at the rate that congestion control allows. @timeout_ns
+ * applies to each piece.
+ * **Returns** as skein_stream_write.
+ */
 int bulk_write(struct bulk_writer *writer, struct skein_stream *stream, const void *data,
                size_t count, uint64_t timeout_ns) SKEIN_MUST_CHECK;
 
 /* bulk_is_append - whether @message has a large entry that is committed, so that no client waits
  * for it. Such an append is sent in a message of its own, with link_send_bulk. */
 bool bulk_is_append(const struct raft_message *message);
-/* bulk_is_message - the same for an encoded message between replicas. */
+/* bulk_is_message - like bulk_is_append, for an encoded message between replicas. */
 bool bulk_is_message(struct bytes message);
 
 /* link_send_bulk - like the link's `send`, but the TCP and QUIC link writes @message with

@@ -11,11 +11,12 @@
 #include "skein/group.h"
 #include "skein/shard.h"
 
-/* What one key may send through this node's relay. A node sends snapshots and backups, while a tool
- * or the holder of a ticket only sends requests. */
+/* The rate limits for each key that uses this node's relay. A node sends snapshots and backups,
+ * while a tool or the holder of a ticket only sends requests. */
 #define NODE_BYTES_PER_SECOND (UINT64_C(256) << 20)
 #define GUEST_BYTES_PER_SECOND (UINT64_C(8) << 20)
-/* For the relays to answer a search for a twin, and again for the twin. */
+/* The timeout for each step of the search for a twin, which is another process with this node's
+ * key: first for the relays to answer, and then for the twin. */
 #define TWIN_NS UINT64_C(2000000000)
 
 _Static_assert(REPLICA_RELAYS_MAX <= QUIC_RELAY_COUNT_MAX, "an endpoint takes them all");
@@ -40,7 +41,8 @@ resolve(const void *place, struct skein_addr out_addrs[SKEIN_QUIC_ADDR_COUNT_MAX
     return (int)count;
 }
 
-/* The member that has @key, or 0. The endpoint outlives the handler. */
+/* Returns the node number of the member that has @key, or 0. It checks for a handler, because the
+ * QUIC endpoint outlives the handler. */
 static uint32_t
 member_with(const struct link_tcp *tcp, const struct skein_public_key *key)
 {
@@ -54,7 +56,8 @@ member_with(const struct link_tcp *tcp, const struct skein_public_key *key)
     return 0;
 }
 
-/* Whoever has a ticket can join with it, so only a member sees the credential. */
+/* Sends the credential only to a relay that is a member, because any holder of a ticket can join
+ * with it. */
 static void
 put_credential(void *owner, const struct skein_public_key *relay, struct wire_writer *out)
 {
@@ -65,9 +68,11 @@ put_credential(void *owner, const struct skein_public_key *relay, struct wire_wr
     tcp->handler->credential(tcp->handler->owner, out);
 }
 
-/* A void ticket ends the node at once, because its holder may be unable to reach the leader. Any
- * other verdict can come from a relay whose log is behind, so the replica or the guest judges it by
- * its details. */
+/*
+ * Handles a relay's refusal. An expired or used ticket stops the node at once, because the node may
+ * be unable to reach the leader to learn that. Any other verdict may come from a relay whose log is
+ * behind, so the replica or the link's guest decides from the details.
+ */
 static void
 on_refused(void *owner, const struct skein_public_key *relay, uint8_t verdict,
            const uint8_t details[QUIC_RELAY_DETAILS_BYTES])
@@ -114,7 +119,8 @@ struct twin_search {
     const struct skein_key *key;
 };
 
-/* The link's endpoint would take the twin's registration away, so this dials as a tool does. */
+/* Dials this node's own key from a separate endpoint, as a tool would, because the link's endpoint
+ * would displace the twin's registration at the relay. */
 static int
 dial_twin(void *arg)
 {
@@ -153,7 +159,7 @@ link_relay_finds_twin(const struct replica_link *link, const struct skein_key *k
     struct skein_task task;
     if (!search.relays || !key)
         return false;
-    skein_assert(!link_tcp_of(link)->listens); /* it would find itself */
+    skein_assert(!link_tcp_of(link)->listens); /* a listening link would find itself */
     skein_scope_init(&scope);
     int rc = skein_task_spawn(&task, &scope, "link-twin", dial_twin, &search, SKEIN_STACK_LARGE);
     skein_scope_join(&scope);
@@ -170,7 +176,8 @@ link_relay_watch_twin(struct replica_link *link, void (*on_twin)(void *arg), voi
     tcp->relaying.twin_arg = arg;
 }
 
-/* A member has no watcher, because its peers tell it which process must end (peer/twin.h). */
+/* Reports a twin to the watcher, if there is one. A member has no watcher, because its peers tell
+ * it which process must end (peer/twin.h). */
 static bool
 report_twin(void *owner)
 {
@@ -218,7 +225,8 @@ judge(void *owner, const struct skein_public_key *key, struct bytes credential)
         verdict = tcp->handler->admit(tcp->handler->owner, LINK_RELAY_APPLICANT, key, credential);
     struct wire_reader in = wire_reader_of(credential.data, credential.count);
     uint16_t node = wire_get_u16(&in);
-    /* A ticket fits any number of keys, but only the one node number that precedes it. */
+    /* Identify the applicant by the node number that precedes its ticket, because a ticket is valid
+     * for any number of keys but for only one node number. */
     if (verdict == LINK_WELCOME)
         return (struct quic_relay_grant){GUEST_BYTES_PER_SECOND, .is_guest = true, .party = node};
     struct quic_relay_grant refusal = {.reason = (uint8_t)verdict,
@@ -312,9 +320,11 @@ link_relay_start(struct link_tcp *tcp, const struct skein_addr *local)
         return 0;
     if (!quic)
         return -EOPNOTSUPP;
-    /* The other half of the timeout is for the call, the migration and the next heartbeat. */
+    /* Give up on a silent path after half an election timeout. The other half is left for calling
+     * the peer, migrating the connection and the next heartbeat. */
     quic_relay_set_silence(quic, tcp->relaying.election_ns / 2);
-    /* The new fibers inherit the scheduling group, and carry heartbeats. */
+    /* Switch to the critical scheduling group, which the new fibers inherit, because they carry
+     * heartbeats. */
     struct skein_group *critical = skein_group_preset(SKEIN_PRIORITY_CRITICAL);
     struct skein_group *own = skein_group_switch(critical ? critical : skein_group_self());
     int rc = 0;

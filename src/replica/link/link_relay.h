@@ -5,13 +5,16 @@
 #include "replica/link/link_tcp.h"
 
 /*
- * A link's use of relays, and its service as one (docs/design/0096-relays.md). These functions take
- * a link of any kind. They run on its shard and do not suspend, unless they say otherwise.
+ * How a link uses relays, and how it serves as a relay (docs/design/0096-relays.md). These
+ * functions take a link of any kind. They run on its shard and do not suspend, unless they say
+ * otherwise.
  */
 
-/* With this in place of a node, a link asks its handler's `admit` whether a key may use the relay.
- * The credential is then preceded by the u16 node that the key claims to be. In on_ticket_refused,
- * it means that a relay has refused. */
+/*
+ * A link passes this node number to its handler's `admit` to ask whether a key may use the relay.
+ * The credential then starts with the u16 node number that the key's holder claims. In
+ * on_ticket_refused, this value means that a relay refused the ticket.
+ */
 #define LINK_RELAY_APPLICANT 0u
 
 struct replica;
@@ -28,7 +31,7 @@ const char *link_relay_trouble(const struct replica_link *link, uint32_t index);
 /* link_relay_is_over_tcp - whether the node reaches relay @index only by TCP. */
 bool link_relay_is_over_tcp(const struct replica_link *link, uint32_t index);
 /* link_relay_admit_keys - if this node is a relay, it also admits the keys for which @has_role is
- * true. NULL ends that. */
+ * true. A NULL @has_role turns this off. */
 void link_relay_admit_keys(struct replica_link *link,
                            bool (*has_role)(void *arg, const struct skein_public_key *key),
                            void *arg);
@@ -38,13 +41,14 @@ void link_relay_admit_stored(struct replica_link *link, const struct roster *ros
 
 #define LINK_REFUSAL_DETAILS_BYTES 32
 
-/* Fills in what a relay tells the holder of @key, which it refuses as @node. @owner is the link's
- * handler's. */
+/* Fills in the details that a relay sends when it refuses @key as node @node. @owner is the `owner`
+ * of the link's handler. */
 typedef void link_explain_fn(void *owner, uint32_t node, const struct skein_public_key *key,
                              uint8_t out_details[LINK_REFUSAL_DETAILS_BYTES]);
 void link_relay_explain_refusals(struct replica_link *link, link_explain_fn *explain);
 
-/* The same for the nodes that only the link's guest knows, which show no credential. */
+/* Callbacks for refusals of nodes that present no credential and that only the link's guest knows.
+ * The guest is the protocol that shares the link's port (link_tcp.h). */
 struct link_guest_refusals {
     /* Fills in what this node's relay tells a key that it refuses. */
     void (*explain)(struct link_guest *guest, uint8_t out_details[LINK_REFUSAL_DETAILS_BYTES]);
@@ -61,16 +65,17 @@ struct link_refusal {
     enum link_verdict verdict;
     uint8_t details[LINK_REFUSAL_DETAILS_BYTES];
 };
-/* link_relay_refusal - the last refusal by relay @index of link_relays. Only a relay that has the
- * key of one of the link's peers is heard. */
+/* link_relay_refusal - the last refusal by relay @index of link_relays. Refusals are recorded only
+ * from relays that are peers of the link. */
 const struct link_refusal *link_relay_refusal(const struct replica_link *link, uint32_t index);
 
 struct link_path {
     enum { LINK_PATH_NONE, LINK_PATH_DIRECT, LINK_PATH_RELAYED } kind;
-    uint32_t relay_mask; /* if it is relayed: those of link_relays that can carry it */
+    uint32_t relay_mask; /* for a relayed path, the entries of link_relays that can carry it */
     bool peer_has_relays;
 };
-/* link_path_to - the QUIC connections with @key. They count as relayed if either direction is. */
+/* link_path_to - describe the QUIC connections with @key. The path counts as relayed if either
+ * direction is relayed. */
 struct link_path link_path_to(const struct replica_link *link, const struct skein_public_key *key);
 
 /* link_relay_dial - open a stream to the guest of @peer, on the link's own connection with that
@@ -78,15 +83,15 @@ struct link_path link_path_to(const struct replica_link *link, const struct skei
 int link_relay_dial(struct replica_link *link, const struct replica_peer *peer,
                     struct skein_stream **out_stream, uint64_t deadline_ns) SKEIN_MUST_CHECK;
 
-/* link_relay_finds_twin - whether a node with @key, which is the link's own, answers through a
- * relay. It precedes the link's start, and suspends for a few seconds. */
+/* link_relay_finds_twin - whether another process with @key, which is the link's own key, answers
+ * through a relay. Call it before the link starts. It suspends for up to a few seconds. */
 bool link_relay_finds_twin(const struct replica_link *link, const struct skein_key *key);
 /* link_relay_watch_twin - call @on_twin, and give up the registration, if another process with the
  * link's key turns out to have been at a relay first. @arg must outlive the link. */
 void link_relay_watch_twin(struct replica_link *link, void (*on_twin)(void *arg), void *arg);
 
-/* link_relay_use_for_tool - let a new endpoint that is no node's dial through @relays, which it
- * borrows. **Returns** as quic_relay_add. */
+/* link_relay_use_for_tool - let a tool's new endpoint, which belongs to no node, dial through
+ * @relays. The endpoint borrows @relays. **Returns** as quic_relay_add. */
 int link_relay_use_for_tool(struct skein_quic *quic,
                             const struct replica_relays *relays) SKEIN_MUST_CHECK;
 

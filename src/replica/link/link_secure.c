@@ -19,19 +19,23 @@
 #include "skein/quic.h"
 #include "skein/shard.h"
 
-/* Congestion control follows the link, so this only has to exceed what a long one holds. Windows
- * and the budget are promises: memory is taken by data that waits. */
+/*
+ * The flow control window only has to exceed the data in flight on a long link, because congestion
+ * control adapts the rate. Windows and the budget are only limits: memory is used only for data
+ * that is waiting.
+ */
 #define LINK_QUIC_WINDOW_BYTES ((size_t)16 << 20)
 #define IDLE_NS (5 * SECOND_NS)
-/* A connection whose key is no peer's ends after so long, or when so many newer ones have come. */
+/* A connection whose key belongs to no peer is closed after this time, or once this many newer such
+ * connections have arrived. */
 #define UNKNOWN_NS (5 * SECOND_NS)
 #define UNKNOWN_COUNT_MAX 32u
 /* How long a node that stops waits for its last messages to be acknowledged. */
 #define LINGER_NS (SECOND_NS / 10)
 /* How long a dial waits for a relay if it also has remembered addresses to try. */
 #define RELAY_WAIT_NS (250 * MS_NS)
-/* With relays: two streams for each of 256 shards and as many that are closing, and for each node a
- * connection of the link and one of the relay, beside those of the tools. */
+/* The limits with relays. Streams: two for each of 256 shards, and as many again that are closing.
+ * Connections: one link connection and one relay connection for each node, plus those of tools. */
 #define RELAYED_STREAM_COUNT (LINK_STREAM_COUNT + 1024u)
 #define RELAYED_CONNECTION_COUNT 1024u
 
@@ -94,7 +98,7 @@ link_secure_keys(struct link_secure *secure)
 struct skein_quic *
 link_secure_quic(const struct replica_link *link)
 {
-    /* The simulator's links have keys of their own kind. */
+    /* Check the type of the keys, because the simulator's links use a different implementation. */
     return link->keys && link->keys->sign == sign ? ((const struct link_secure *)link->keys)->quic
                                                   : NULL;
 }
@@ -163,8 +167,8 @@ accept_connections(void *arg)
     }
 }
 
-/* The endpoint's fibers inherit the scheduling group. They carry the heartbeats, which must not
- * wait for a turn of every busy client. */
+/* Opens the endpoint in the critical scheduling group, which its fibers inherit. They carry the
+ * heartbeats, which must not wait behind all busy clients. */
 static int
 open_endpoint(struct link_secure *secure, const struct skein_addr *local,
               const struct skein_quic_options *options)
@@ -176,7 +180,7 @@ open_endpoint(struct link_secure *secure, const struct skein_addr *local,
         const struct skein_addr ipv4 = {.ip = {[10] = 0xff, 0xff}, .port = local->port};
         rc = skein_quic_open(&secure->quic, &ipv4, options);
     }
-    if (rc == 0 && secure->has_relays) /* the next start may be at another address */
+    if (rc == 0 && secure->has_relays) /* the node may restart at another address */
         quic_reset_by_key(secure->quic, &secure->key);
     skein_group_switch(own);
     return rc;
@@ -207,7 +211,8 @@ link_secure_start(struct link_secure *secure, const struct skein_addr *local, ui
         quic.stream_count_max = RELAYED_STREAM_COUNT;
         quic.connection_count_max = RELAYED_CONNECTION_COUNT;
     }
-    /* The peers remember the last port, but another program may have taken it. */
+    /* Prefer the last port, which the peers remember. If another program has taken it, use any
+     * port. */
     struct skein_addr wanted = *local;
     if (wanted.port == 0)
         wanted.port = last_port;
@@ -267,7 +272,8 @@ link_secure_dial(struct link_secure *secure, const struct skein_public_key *key,
                                          .addr_count = addr_count < SKEIN_QUIC_ADDR_COUNT_MAX
                                                            ? addr_count
                                                            : SKEIN_QUIC_ADDR_COUNT_MAX};
-    /* A first packet that finds no relay is lost, and repeated only after a growing pause. */
+    /* With no address to dial, first wait for a relay. A first packet that is sent without a relay
+     * is lost, and is retransmitted only after a backoff. */
     if (addr_count == 0 && quic_paths_to(secure->quic, key, LINK_PROTOCOL).direct_count == 0) {
         bool is_known = quic_book_knows(secure->quic, key);
         uint64_t until_ns =
@@ -285,7 +291,8 @@ link_secure_prioritize(struct skein_stream *stream, enum link_channel channel)
     struct skein_tls_info info;
     if (channel == LINK_PLAIN || skein_tls_info(stream, &info) == 0)
         return;
-    /* Snapshots take turns with the rest: a follower must catch up under any load. */
+    /* Only the control channel is urgent. Snapshots have the same priority as the remaining
+     * traffic, because a follower must be able to catch up under any load. */
     if (channel == LINK_CONTROL)
         skein_quic_stream_set_priority(stream, SKEIN_QUIC_URGENT);
 }

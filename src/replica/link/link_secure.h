@@ -7,13 +7,13 @@
 
 /*
  * Authenticated streams for the link, over QUIC or TLS with raw public keys. The handshake accepts
- * any key, because a new node has to show its ticket; the link judges the key with the hello.
- * Everything but link_secure_open and link_secure_keys runs on a fiber and may suspend.
+ * any key, because a new node has to show its ticket; the link authorizes the key when it reads the
+ * hello. Everything but link_secure_open and link_secure_keys runs on a fiber and may suspend.
  */
 
 #define LINK_PROTOCOL "skein-raft/1"
-/* The streams that a peer may open. Only a node with relays allows more, which are for partitions,
- * and its peers recognize it by that. */
+/* The number of streams that a peer may open. Only a node with relays allows more, for its
+ * partitions, so a higher limit tells peers that a node has relays. */
 #define LINK_STREAM_COUNT (4u * LINK_CHANNEL_END)
 
 struct link_secure;
@@ -29,14 +29,14 @@ struct link_secure_handler {
 /* link_secure_open - copies the keys of @options. Does not fail. */
 struct link_secure *link_secure_open(const struct link_tcp_options *options);
 const struct replica_keys *link_secure_keys(struct link_secure *secure);
-/* link_secure_start - accept QUIC at @local. If that has no port, @last_port is preferred to any
- * other. **Returns** 0, or as skein_quic_open. */
+/* link_secure_start - accept QUIC at @local. If its port is 0, @last_port is tried first.
+ * **Returns** 0, or as skein_quic_open. */
 int link_secure_start(struct link_secure *secure, const struct skein_addr *local,
                       uint16_t last_port,
                       const struct link_secure_handler *handler) SKEIN_MUST_CHECK;
 /* link_secure_stop_accepting - the handler is not called afterwards. @secure may be NULL. */
 void link_secure_stop_accepting(struct link_secure *secure);
-/* link_secure_close - after all its streams are closed. @secure may be NULL. */
+/* link_secure_close - free @secure, which may be NULL. All its streams must be closed already. */
 void link_secure_close(struct link_secure *secure);
 
 /* link_secure_dial - open a QUIC stream to @key. All streams to one key share a connection.
@@ -44,7 +44,7 @@ void link_secure_close(struct link_secure *secure);
 int link_secure_dial(struct link_secure *secure, const struct skein_public_key *key,
                      const struct skein_addr *addrs, size_t addr_count,
                      struct skein_stream **out_stream, uint64_t deadline_ns) SKEIN_MUST_CHECK;
-/* link_secure_prioritize - order what @stream sends by its channel, if it is a QUIC stream. */
+/* link_secure_prioritize - set the priority of @stream according to @channel, if it is QUIC. */
 void link_secure_prioritize(struct skein_stream *stream, enum link_channel channel);
 
 /* link_secure_connect - as skein_tls_connect, to @key. */

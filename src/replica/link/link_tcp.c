@@ -142,7 +142,7 @@ channel_of(struct bytes message)
 {
     switch (message.data[0]) {
     case ENVELOPE_RAFT:
-        return LINK_APPENDS; /* everything else of Raft is sent ahead */
+        return LINK_APPENDS; /* all other Raft messages use send_ahead */
     case ENVELOPE_SNAP_CHUNK:
         return LINK_SNAPSHOTS;
     case ENVELOPE_FORWARD:
@@ -153,7 +153,8 @@ channel_of(struct bytes message)
     }
 }
 
-/* The first that is up of @channel, the control channel and plaintext; if none is, any of them. */
+/* Returns the first connected outbound among @channel, the control channel and plaintext. If none
+ * is connected, it returns any that exists. */
 static struct link_tcp_outbound *
 choose(struct link_tcp *tcp, uint32_t node, enum link_channel channel)
 {
@@ -192,9 +193,11 @@ link_send_bulk(struct replica_link *link, uint32_t node, struct bytes message)
     return rc;
 }
 
-/* Over TLS each channel is a TCP connection, and one that is used in only one direction costs a
- * bare ACK for each message. So Raft's short messages share that of the appends while nothing is
- * queued there. */
+/*
+ * Chooses the outbound for a short message. Over TLS each channel is a TCP connection, and a
+ * connection that is used in only one direction costs a bare ACK for each message. Raft's short
+ * messages therefore use the appends' connection while its queue is empty.
+ */
 static struct link_tcp_outbound *
 choose_ahead(struct link_tcp *tcp, uint32_t node, struct bytes message)
 {
@@ -207,8 +210,8 @@ choose_ahead(struct link_tcp *tcp, uint32_t node, struct bytes message)
     return choose(tcp, node, LINK_CONTROL);
 }
 
-/* By the same connection as all others unless that is busy: an answer then takes TCP's
- * acknowledgement along. */
+/* Sends a short message on the same connection as the other messages, so that TCP's acknowledgement
+ * is piggybacked on the answer. If that connection is busy, it uses the standby connection. */
 static int
 tcp_send_ahead(struct replica_link *link, uint32_t node, struct bytes message)
 {
@@ -324,7 +327,8 @@ drop_outbound(struct link_tcp_outbound *out)
     out->gone = true;
     out->accepted = NULL;
     skein_scope_cancel(&out->scope);
-    /* Its reader could deliver more before the dialler has passed the cancellation on. */
+    /* Cancel the reader directly. It could otherwise deliver more messages before the dialler
+     * passes the cancellation on. */
     if (out->dialled)
         skein_scope_cancel(out->dialled->scope);
     link_tcp_cancel_inbound(out, NULL);
@@ -357,7 +361,8 @@ is_allowed(const struct link_tcp *tcp, const struct replica_peer *peer, enum lin
            (net_addr_is_loopback(&peer->addr) && net_addr_is_loopback(&tcp->self.addr));
 }
 
-/* A connection that was admitted by an endorsement of the new key goes on. */
+/* Closes the connections that did not prove the new @key. A connection that was admitted by an
+ * endorsement of the new key stays open. */
 static void
 change_key(struct link_tcp_outbound *out, const struct skein_public_key *key)
 {
@@ -477,7 +482,8 @@ link_tcp_locate(struct replica_link *link, const struct skein_public_key *key,
         of_link(link)->locate(of_link(link)->locate_arg, key, addr);
 }
 
-/* A node without an address listens on all, at a free port unless it is a relay. */
+/* Sets up the relays. A node without an address listens on all interfaces, at a free port unless it
+ * is itself a relay. */
 static void
 take_relays(struct link_tcp *tcp, const struct link_tcp_options *options)
 {
@@ -491,7 +497,8 @@ take_relays(struct link_tcp *tcp, const struct link_tcp_options *options)
         tcp->self = (struct replica_peer){.addr.port = own ? own->addr.port : 0};
 }
 
-/* Data nodes are no peers of the link, so only the partitions know their keys. */
+/* Returns whether @key belongs to a node of the cluster. It asks the guest too, because data nodes
+ * are not peers of the link, and only the partitions know their keys. */
 static bool
 is_key_listed(void *owner, const struct skein_public_key *key)
 {
@@ -502,7 +509,8 @@ is_key_listed(void *owner, const struct skein_public_key *key)
 static void
 open_peer_table(struct link_tcp *tcp, uint64_t election_ns)
 {
-    /* Relayed traffic can take another path than pings would. */
+    /* Disable pings with relays, because relayed traffic can take a different path than pings
+     * would. */
     bool has_pings = tcp->relaying.relays.count == 0;
     tcp->peer_table =
         peer_table_open(tcp->node, tcp->cluster_name, election_ns, tcp->secure, has_pings);
@@ -510,8 +518,11 @@ open_peer_table(struct link_tcp *tcp, uint64_t election_ns)
     tcp->peer_table->owner = tcp;
 }
 
-/* A member that dials this node needs its longest pause and a handshake to be heard. Nothing has
- * been measured yet, so only the election timeout shows how far away the members may be. */
+/*
+ * Returns how long a new node waits for existing members to dial it. A member may need its longest
+ * redial pause plus a handshake. No round trip has been measured yet, so the election timeout
+ * serves as the estimate of distance.
+ */
 static uint64_t
 await_members_ns(const struct link_tcp_options *options)
 {
@@ -557,7 +568,8 @@ link_tcp_open(struct replica_link **out_link, const struct link_tcp_options *opt
     }
     if (options->election_ns != 0)
         open_peer_table(tcp, options->election_ns);
-    /* Plaintext on loopback is for development, where a quick first start is worth more. */
+    /* Skip the wait for plaintext on loopback. That setup is for development, where a quick first
+     * start matters more. */
     if (options->awaits_members && (options->key || !net_addr_is_loopback(&tcp->self.addr)))
         tcp->base.await_members_ns = await_members_ns(options);
     skein_scope_init(&tcp->scope);
@@ -567,7 +579,8 @@ link_tcp_open(struct replica_link **out_link, const struct link_tcp_options *opt
         struct replica_peer peer = *peer_at(options, i);
         (void)roster_put(&tcp->given, &peer);
         peer.key_unrecorded = true;
-        (void)tcp_set_peer(&tcp->base, &peer); /* reported when the replica sets it again */
+        /* An error is reported later, when the replica sets the peer again. */
+        (void)tcp_set_peer(&tcp->base, &peer);
     }
     *out_link = &tcp->base;
     return 0;

@@ -13,74 +13,81 @@
  *   dialler of 2 <--- connection ----> accepted      carries, both ways
  *   accepted     <--- connection ----> dialler of 1  stands by
  *
- * Each node listens on its peer address and dials every other. The dialler says who it is
- * (link_frame.h), the other side answers with a verdict, then frames follow, both ways. While both
- * connections of a pair are up, both sides send by the one that the lower node dialled: so an
- * answer takes TCP's acknowledgement of what it answers along, instead of a packet for each. What
- * is sent ahead goes by the other one while that one is busy with long messages: a value that takes
- * longer than an election timeout deposes nobody. A newer connection of a node takes the place of
- * its older one. Who dials is believed: plain TCP is for loopback and for networks where nobody
- * else can connect. Two nodes of different builds use the newest version of the protocol that both
- * speak, or refuse each other and say why.
+ * Each node listens on its peer address and dials every other. The dialler identifies itself in a
+ * hello (link_frame.h), the other side answers with a verdict, and then frames follow in both
+ * directions. While both connections of a pair are up, both sides send on the *carrier*, which is
+ * the connection that the lower-numbered node dialled. TCP's acknowledgement is then piggybacked on
+ * the answer instead of needing its own packet. While the carrier is busy with long messages,
+ * send_ahead uses the other, *standby* connection, so that a value that takes longer than an
+ * election timeout to send does not depose the leader. A node's newer connection replaces its older
+ * one. Plain TCP does not authenticate the dialler, so it is only for loopback and for networks
+ * where nobody else can connect. Two nodes of different builds use the newest version of the
+ * protocol that both speak, or refuse each other and say why.
  *
  * A node with a key accepts QUIC and TLS on the UDP and TCP port of its address, and dials with one
  * of them. Each pair then has one such pair of streams for each enum link_channel, and a peer must
  * prove the key that is listed for the number in its hello. Plaintext remains possible only with a
  * peer that has no key, on loopback, and during a migration (docs/design/0034-keyed-members.md).
  *
- * Limits: queue_bytes_max a peer and channel; 64 connections that are accepted at a time, of which
- * the oldest that has not said who it is gives way to a new one; a hello in 5 s; a frame of
- * REPLICA_MESSAGE_BYTES_MAX. A peer that takes nothing, or answers nothing, for 10 s is
- * disconnected.
+ * Each peer and channel may queue queue_bytes_max. At most 64 connections are accepted at a time,
+ * and a new connection evicts the oldest that has sent no hello. A hello must arrive within 5 s,
+ * and a frame has at most REPLICA_MESSAGE_BYTES_MAX. A peer that reads nothing, or acknowledges
+ * nothing, for 10 s is disconnected.
  */
 struct link_tcp_options {
     const char *cluster_name;
     uint32_t node;
-    const struct replica_peer *peers; /* this node's included: where to listen */
+    const struct replica_peer *peers; /* includes this node, whose entry says where to listen */
     uint32_t peer_count;
     uint64_t queue_bytes_max; /* 64 MiB */
-    /* Of the protocol (link_frame.h); {0, 0}: all that this build speaks. */
+    /* The protocol versions to offer (link_frame.h); {0, 0} means all that this build speaks. */
     struct link_versions versions;
     const struct skein_addr *listen; /* NULL: at this node's address or host name among the peers */
     const char *listen_host;         /* with listen: a name that replaces its address; or NULL */
-    bool loopback_only; /* never dial in plaintext a name that resolves to another machine */
-    const struct skein_key *key;          /* NULL: plaintext only */
+    bool loopback_only;          /* refuse to dial in plaintext a host name that is not loopback */
+    const struct skein_key *key; /* NULL: plaintext only */
     const struct skein_key *previous_key; /* during a rotation, or NULL */
     /* Called before each connection attempt; it may replace *@addr with where @key is now. */
     void (*locate)(void *arg, const struct skein_public_key *key, struct skein_addr *addr);
     void *locate_arg;
     bool awaits_members;      /* see replica_link.await_members_ns */
     bool migrating, over_tcp; /* as in struct replica_keys */
-    /* They need a key and QUIC. If one has this node's key, the node is that relay. May be NULL. */
+    /* Relays need a key and QUIC. If a relay has this node's key, this node serves as that relay.
+     * May be NULL. */
     const struct replica_relays *relays;
     const char *data_dir; /* where a link with relays keeps its peers' addresses; may be NULL */
     uint64_t election_ns; /* the election timeout; 0: the link has no table of peers */
     uint64_t tick_ns;     /* the heartbeat interval, for timeout_keep_alive_ns */
 };
 
-/* link_tcp_open - everything is copied; nothing happens before start (which gives -EADDRINUSE).
- * **Ownership**: stop frees it. **Returns** 0; -SKEIN_EINVALID: @node is not among the peers, a
- * count, or versions that this build does not speak. */
+/*
+ * link_tcp_open - create a link, and copy @options. The link does nothing until its `start`, which
+ * may return -EADDRINUSE.
+ * **Ownership**: the link's `stop` frees it. **Returns** 0; -SKEIN_EINVALID if @node is not among
+ * the peers, a count is out of range, or this build does not speak the versions.
+ */
 int link_tcp_open(struct replica_link **out_link,
                   const struct link_tcp_options *options) SKEIN_MUST_CHECK;
 
-/* A first frame that begins with this is no hello: its connection is for another protocol. */
+/* A first frame that begins with this magic is not a hello. Its connection belongs to another
+ * protocol that shares the port, such as the link's *guest*. */
 #define LINK_GUEST_MAGIC UINT64_C(0x545345554745494b)
 
 struct skein_stream;
 
 struct link_guest {
-    /* It owns @handle, on which nothing after @frame has been read if the dialler waits for an
-     * answer. */
+    /* Takes ownership of @handle, whose first frame was @frame. Nothing after that frame has been
+     * read, provided that the dialler waits for an answer. */
     void (*on_connection)(struct link_guest *guest, int handle, struct bytes frame);
-    /* The same for a QUIC stream. Only a link with relays calls this. */
+    /* Like on_connection, for a QUIC stream. Only a link with relays calls this. */
     void (*on_stream)(struct link_guest *guest, struct skein_stream *stream, struct bytes frame);
-    /* Whether @key is that of a node which is no peer of the link. Must not suspend. */
+    /* Returns whether @key belongs to a node that the guest knows, even if it is not a peer of the
+     * link. Must not suspend. */
     bool (*knows_key)(struct link_guest *guest, const struct skein_public_key *key);
 };
 
-/* link_tcp_share_port - give such connections to @guest; NULL refuses them. Does nothing if @link
- * is of another kind. */
+/* link_tcp_share_port - pass connections that begin with LINK_GUEST_MAGIC to @guest; NULL refuses
+ * them. Does nothing if @link is of another kind. */
 void link_tcp_share_port(struct replica_link *link, struct link_guest *guest);
 
 /* link_tcp_listen_addr - where @link listens; all zero if it is of another kind. */

@@ -26,8 +26,11 @@ link_tcp_conn_deinit(struct link_tcp_conn *conn)
     mem_free(conn->bulk);
 }
 
-/* Who has lost its power, or is cut off, answers nothing and does not say that it is gone: without
- * this, TCP goes on trying for a quarter of an hour, and long after the way is open again. */
+/*
+ * Enables keepalives and a user timeout. A peer that loses power or is cut off does not close its
+ * connection. TCP would otherwise retry for a quarter of an hour, and stall long after the network
+ * has recovered.
+ */
 void
 link_watch(int handle)
 {
@@ -57,7 +60,8 @@ link_tcp_conn_up(struct link_tcp_conn *conn, struct link_tcp_outbound *out, bool
             skein_wake_all(&LIST_ENTRY(link, struct link_tcp_outbound, link)->control_up);
     int handle = skein_stream_socket(conn->stream);
     link_watch(handle); /* may suspend: @out may be gone afterwards */
-    /* The buffer then holds only what is in flight, and so limits a long link's throughput. */
+    /* Enlarge the send buffer. With unsent bytes limited, it holds little but data in flight, so
+     * its size limits the throughput of a long link. */
     if (handle >= 0 && skein_net_set(handle, SKEIN_SOCKET_UNSENT_BYTES, LINK_TCP_UNSENT_BYTES) == 0)
         (void)!net_enlarge_send_buffer(handle);
 }
@@ -74,7 +78,8 @@ link_tcp_carrier(const struct link_tcp_outbound *out)
 struct link_tcp_conn *
 link_tcp_standby(const struct link_tcp_outbound *out)
 {
-    /* What carries may have changed while a message was in flight. */
+    /* Prefer the connection that is actually being written, because the carrier may have changed
+     * during that write. */
     const struct link_tcp_conn *busy =
         out->main.writing ? out->main.writing : link_tcp_carrier(out);
     return busy == out->dialled ? out->accepted : out->dialled;
@@ -142,7 +147,9 @@ link_tcp_conn_take(struct link_tcp_conn *conn, const uint8_t *data, size_t count
         if (conn->node == 0) {
             rc = on_hello(conn, payload);
         } else if (conn->channel != LINK_PLAIN && skein_cancelled()) {
-            rc = -SKEIN_ECANCELED; /* its key was revoked, and buffered data does not suspend */
+            /* The key was revoked. Check explicitly, because buffered data is read without
+             * suspending. */
+            rc = -SKEIN_ECANCELED;
         } else {
             tcp->stats.received++;
             tcp->stats.received_bytes += payload.count + LINK_FRAME_HEADER_BYTES;
@@ -154,7 +161,8 @@ link_tcp_conn_take(struct link_tcp_conn *conn, const uint8_t *data, size_t count
     }
 }
 
-/* Who is sending on @conn: a peer that is dropped is not found by its number any more. */
+/* Returns the outbound that is writing on @conn, or NULL. It searches all outbounds, because
+ * link_tcp_find does not find a dropped peer. */
 static struct link_tcp_outbound *
 writer_on(const struct link_tcp_conn *conn)
 {
@@ -194,7 +202,8 @@ link_tcp_conn_close(struct link_tcp_conn *conn)
         (void)!skein_wait(&out->idle, SKEIN_NEVER);
     skein_stream_close(conn->stream);
     skein_shield(false);
-    /* Also if this reader was cancelled because a send has failed or a key was revoked. */
+    /* Report the loss even if this reader was cancelled because a send failed or a key was
+     * revoked. */
     if (carried && !conn->tcp->stopping)
         conn->tcp->handler->on_lost(conn->tcp->handler->owner, conn->node);
 }

@@ -45,7 +45,8 @@ authorize(const struct link_tcp_conn *conn, uint32_t node, struct bytes credenti
 {
     const struct replica_link_handler *handler = conn->tcp->handler;
     const struct link_tcp_outbound *out = link_tcp_find(conn->tcp, node, conn->channel);
-    /* The members are not known yet, and a refusal would tell one that it has been removed. */
+    /* The members are not known yet, and a refusal would wrongly tell a member that it was
+     * removed. */
     if (!handler)
         return LINK_NOT_YET;
     if (conn->channel == LINK_PLAIN && out)
@@ -59,7 +60,8 @@ authorize(const struct link_tcp_conn *conn, uint32_t node, struct bytes credenti
     return handler->admit(handler->owner, node, &conn->key, credential);
 }
 
-/* A peer that is welcome makes its claims in status messages instead. */
+/* Returns whether a refused peer belongs to another cluster, judging by the claim in its hello. An
+ * accepted peer sends its claims in status messages instead. */
 static bool
 is_of_other_cluster(const struct link_tcp *tcp, enum link_verdict verdict,
                     const struct link_hello *hello, struct bytes credential)
@@ -129,8 +131,8 @@ give_to_guest(struct link_tcp_conn *conn, struct bytes payload)
         ping_accept(conn->tcp->peer_table, socket_stream_take(in->innermost), payload);
         return true;
     }
-    /* The port opens before the other protocol starts, and closes after it, so this is no warning.
-     */
+    /* Refuse without a warning, because the port opens before the guest starts and closes after it
+     * stops. */
     if (!guest) {
         conn->tcp->stats.refused++;
     } else if (in->is_socket) {
@@ -150,7 +152,8 @@ put_loading(uint8_t *frame, const struct link_loading *loading)
     return LINK_FRAME_HEADER_BYTES + LINK_LOADING_BYTES;
 }
 
-/* The text is padded with zeros, so that the frame's length distinguishes it from the figures. */
+/* The text is padded with zeros, so that the frame's length distinguishes it from a struct
+ * link_loading. */
 static size_t
 put_reason(uint8_t *frame, const struct replica_link_handler *handler, uint32_t node)
 {
@@ -197,12 +200,16 @@ answer_hello(struct link_tcp_conn *conn, struct bytes payload)
         deny(conn, node, answer.verdict);
         return -SKEIN_EPROTO;
     }
-    /* The write has suspended: the peer may have been dropped, or its key replaced. */
+    /* Look the peer up again. It may have been dropped, or its key replaced, while the write was
+     * suspended. */
     out = link_tcp_find(tcp, node, conn->channel);
     if (!out || (conn->channel != LINK_PLAIN && !skein_public_key_equal(&out->peer.key, &listed)))
         return -SKEIN_ECLOSED;
-    /* A dialler that connects again has given its older connection up. It may also have restarted
-     * after a power loss, and then no connection breaks until something is sent. */
+    /*
+     * Report the old connection as lost, because a dialler that reconnects has abandoned it. The
+     * dialler may also have restarted after a power loss, in which case no connection breaks until
+     * something is sent.
+     */
     if (out->accepted && link_tcp_carrier(out) == out->accepted)
         tcp->handler->on_lost(tcp->handler->owner, node);
     link_tcp_cancel_inbound(out, conn);
@@ -270,7 +277,7 @@ read_inbound(void *arg)
 static void
 free_inbound(struct link_tcp *tcp, struct link_tcp_inbound *in)
 {
-    list_remove(&in->link); /* first: the join suspends, and several fibers accept */
+    list_remove(&in->link); /* unlink first, because the join suspends and other fibers accept */
     skein_scope_join(&in->scope);
     tcp->inbound_count--;
     link_tcp_conn_deinit(&in->conn);
@@ -306,7 +313,8 @@ begin_inbound(struct link_tcp *tcp, struct skein_stream *stream, bool is_socket)
     }
 }
 
-/* Whoever said nothing for longest gives way: 64 silent ones keep nobody out. */
+/* Returns whether another connection may be accepted. At the limit, it evicts the oldest connection
+ * that has sent no hello, so that silent connections cannot lock out peers. */
 static bool
 has_room(struct link_tcp *tcp)
 {

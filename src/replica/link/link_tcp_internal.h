@@ -15,13 +15,13 @@
 #include "replica/membership/roster.h"
 
 #define LINK_TCP_INBOUND_MAX 64u
-/* In addition, on a link with keys. */
+/* The additional inbound connections that a link with keys allows. */
 #define LINK_TCP_INBOUND_KEYED (REPLICA_NODES_MAX * (LINK_CHANNEL_END - 1u))
 #define LINK_TCP_RECEIVE_BYTES ((size_t)32 << 10)
 #define LINK_TCP_HELLO_NS (5 * SECOND_NS)
 #define LINK_TCP_SEND_NS (10 * SECOND_NS)
-/* So much may wait in a connection's own buffer, behind what is on its way: what counts as queued
- * here is then all that a message has to wait for. */
+/* The limit on unsent bytes in a socket's buffer. It is small, so that the link's own queue shows
+ * nearly all the data that a new message has to wait for. */
 #define LINK_TCP_UNSENT_BYTES (128u << 10)
 #define LINK_TCP_BACKOFF_MIN_NS (50 * MS_NS)
 #define LINK_TCP_BACKOFF_MAX_NS (1000 * MS_NS)
@@ -32,36 +32,34 @@
 
 struct link_tcp_message {
     uint8_t header[LINK_FRAME_HEADER_BYTES];
-    bool is_bulk; /* link_send_bulk */
+    bool is_bulk; /* queued by link_send_bulk */
     struct bytes payload;
 };
 
-/*
- * One connection, dialled or accepted, once both sides know each other: it carries messages both
- * ways. A reader fiber owns it; the writer of the peer may be sending on it.
- */
+/* One connection, dialled or accepted, which carries messages in both directions after the hello. A
+ * reader fiber owns it, and the peer's writer fibers send on it. */
 struct link_tcp_conn {
     struct link_tcp *tcp;
-    struct skein_scope *scope; /* the reader's: to cancel it alone */
+    struct skein_scope *scope; /* the reader's scope, so that it can be cancelled alone */
     struct skein_stream *stream;
     uint32_t node; /* 0 before the hello */
     enum link_channel channel;
-    struct skein_public_key key; /* that the peer has proved; all zero on plaintext */
+    struct skein_public_key key; /* the key that the peer has proved; all zero on plaintext */
     struct link_frame_parser parser;
     uint8_t *buffer;
     struct bulk_writer *bulk; /* NULL until it has carried a bulk message */
-    bool hung_up;             /* link_is_hang_up, of a read or a write */
+    bool hung_up;             /* a read or write has failed with an error of link_is_hang_up */
 };
 
-/* What is queued for a peer, and a fiber that writes it. */
+/* A queue of messages for a peer, which has its own writer fiber. */
 struct link_tcp_lane {
     struct link_tcp_outbound *out;
-    struct link_tcp_conn *writing; /* it is sending on this one */
+    struct link_tcp_conn *writing; /* the connection being written to, or NULL */
     struct link_tcp_message *queue;
     size_t count;
     size_t capacity;
-    uint64_t bytes;      /* with those that are being sent */
-    uint32_t bulk_count; /* likewise */
+    uint64_t bytes;      /* the size of the queue, including messages being sent */
+    uint32_t bulk_count; /* the number of bulk messages, including those being sent */
     struct skein_waitq wake;
 };
 
@@ -71,18 +69,18 @@ struct link_tcp_outbound {
     struct skein_list link;
     struct link_tcp *tcp;
     struct skein_scope scope; /* of its fibers */
-    bool gone;                /* dropped: is no peer any more and ends */
-    uint32_t live_count;      /* fibers */
+    bool gone;                /* the peer was dropped, and the fibers are ending */
+    uint32_t live_count;      /* the number of running fibers */
     struct replica_peer peer;
     enum link_channel channel;
-    struct skein_waitq control_up;            /* the peer's control channel has been dialled */
-    struct link_tcp_conn *dialled, *accepted; /* that are up; NULL: none */
-    struct link_tcp_lane main;                /* by the connection that carries */
-    struct link_tcp_lane ahead;               /* past it, by the one that stands by */
-    struct skein_waitq idle;                  /* a writer has stopped writing on a connection */
+    struct skein_waitq control_up; /* signalled when the peer's control channel is connected */
+    struct link_tcp_conn *dialled, *accepted; /* each is NULL unless that connection is up */
+    struct link_tcp_lane main;                /* sends on the carrier connection */
+    struct link_tcp_lane ahead;               /* bypasses `main` on the standby connection */
+    struct skein_waitq idle;                  /* signalled when a writer finishes a write */
     struct skein_addr dialled_addr;           /* of the last attempt */
     int last_error;                           /* logged when it changes */
-    int lookup_error;                         /* of its name; logged when it changes */
+    int lookup_error; /* of resolving the peer's host name; logged when it changes */
     bool dials_given; /* the last attempt went to the address in the options */
 };
 
@@ -92,7 +90,7 @@ struct link_tcp_inbound {
     struct skein_scope scope;
     struct link_tcp_conn conn;
     bool is_socket;                 /* from the TCP port, and not a QUIC stream */
-    struct skein_stream *innermost; /* of conn.stream, which may have been wrapped */
+    struct skein_stream *innermost; /* the original stream, which conn.stream may wrap */
     bool done;
 };
 
@@ -128,10 +126,11 @@ struct link_tcp {
     struct link_relaying relaying;
     bool lacks_tcp_port; /* the node has no address, so only QUIC reaches it */
     struct skein_scope scope;
-    struct skein_acceptor acceptor; /* the limit is kept by refusing: a peer then tries again */
+    /* It has no limit of its own. The link closes excess connections, and their peers try again. */
+    struct skein_acceptor acceptor;
     bool listens, started, stopping, loopback_only;
-    int listen_failure;          /* after the TCP port was opened */
-    struct link_loading loading; /* the answer while there is no handler */
+    int listen_failure;          /* the result of the setup that follows opening the TCP port */
+    struct link_loading loading; /* sent in answer to hellos while there is no handler */
     void (*locate)(void *arg, const struct skein_public_key *key, struct skein_addr *addr);
     void *locate_arg;
     struct skein_list outbounds;
@@ -150,22 +149,33 @@ int link_relay_start(struct link_tcp *tcp, const struct skein_addr *local) SKEIN
 void link_tcp_conn_init(struct link_tcp_conn *conn, struct link_tcp *tcp, struct skein_scope *scope,
                         struct skein_stream *stream);
 void link_tcp_conn_deinit(struct link_tcp_conn *conn);
-/* link_tcp_conn_up - messages may go both ways from now on. */
+/* link_tcp_conn_up - attach @conn to @out after the hello, so that it carries messages both
+ * ways. */
 void link_tcp_conn_up(struct link_tcp_conn *conn, struct link_tcp_outbound *out, bool dialled);
-/* link_tcp_conn_read - into its buffer, or into a long frame.
- * **Returns** the count of bytes at *@out_data; -SKEIN_EEOF; the stream's error. */
+/*
+ * link_tcp_conn_read - read into the connection's buffer, or directly into a long frame's payload.
+ * **Returns** the count of bytes at *@out_data; -SKEIN_EEOF; the stream's error.
+ */
 ssize_t link_tcp_conn_read(struct link_tcp_conn *conn, uint8_t **out_data, uint64_t deadline_ns);
-/* link_tcp_conn_take - frames out of @count bytes; before the hello, one goes to @on_hello.
- * Negative: the connection is to end. */
+/*
+ * link_tcp_conn_take - parse @count bytes and deliver the complete frames. The first frame goes to
+ * @on_hello if the peer is not identified yet. A negative result means that the connection must be
+ * closed.
+ */
 int link_tcp_conn_take(struct link_tcp_conn *conn, const uint8_t *data, size_t count,
                        int (*on_hello)(struct link_tcp_conn *conn, struct bytes payload));
-/* link_tcp_conn_close - out of use, and closed when nobody writes on it. **Runs on** the reader. */
-void link_tcp_conn_close(struct link_tcp_conn *conn);
-/* link_tcp_carrier - the connection that messages for @out go by. Both sides prefer the one that
- * the lower node dialled, so that answers travel with acknowledgements; NULL: there is none. */
-struct link_tcp_conn *link_tcp_carrier(const struct link_tcp_outbound *out);
-/* link_tcp_standby - one that messages may go by while the other one is busy; NULL: there is none.
+/*
+ * link_tcp_conn_close - stop using @conn, and close it once no writer is sending on it.
+ * **Runs on** the reader fiber.
  */
+void link_tcp_conn_close(struct link_tcp_conn *conn);
+/*
+ * link_tcp_carrier - the connection that carries the messages of @out, or NULL. Both sides prefer
+ * the connection that the lower-numbered node dialled, so that TCP's acknowledgements are
+ * piggybacked on answers.
+ */
+struct link_tcp_conn *link_tcp_carrier(const struct link_tcp_outbound *out);
+/* link_tcp_standby - the other connection, for use while the carrier is busy; or NULL. */
 struct link_tcp_conn *link_tcp_standby(const struct link_tcp_outbound *out);
 /* link_tcp_on_hang_up - report @node as down, unless a connection with it is left. */
 void link_tcp_on_hang_up(struct link_tcp *tcp, uint32_t node);
@@ -181,17 +191,18 @@ void link_tcp_dial(void *arg);
 void link_tcp_accept(void *arg);
 /* link_tcp_end_inbounds - cancel, join and free every accepted connection. */
 void link_tcp_end_inbounds(struct link_tcp *tcp);
-/* link_tcp_find - @channel to @node; NULL if that is no peer, or not one on this channel. */
+/* link_tcp_find - the outbound for @channel to @node; NULL if @node is not a peer on that
+ * channel. */
 struct link_tcp_outbound *link_tcp_find(struct link_tcp *tcp, uint32_t node,
                                         enum link_channel channel);
-/* link_tcp_stack - for the link's fibers: cryptography needs more than plaintext. */
+/* link_tcp_stack - the stack class for the link's fibers. Cryptography needs a large stack. */
 enum skein_stack_class link_tcp_stack(const struct link_tcp *tcp);
 /* link_tcp_on_stream, link_tcp_knows_key - for struct link_secure_handler. */
 void link_tcp_on_stream(void *owner, struct skein_stream *stream);
 bool link_tcp_knows_key(void *owner, const struct skein_public_key *key);
-/* link_tcp_reap_outbounds - free those that are dropped and done. */
+/* link_tcp_reap_outbounds - free the dropped outbounds whose fibers have ended. */
 void link_tcp_reap_outbounds(struct link_tcp *tcp);
-/* link_tcp_cancel_inbound - end the connections of @out that its peer dialled, but @except. */
+/* link_tcp_cancel_inbound - close the accepted connections of @out, other than @except. */
 void link_tcp_cancel_inbound(const struct link_tcp_outbound *out,
                              const struct link_tcp_conn *except);
 

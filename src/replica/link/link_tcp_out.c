@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The sending half: one fiber a peer that dials, says hello and writes what is queued. */
+/* The dialling half: for each peer and channel, a fiber dials, sends the hello and redials after a
+ * failure. */
 #include "core/backoff.h"
 #include "replica/link/link_tcp_internal.h"
 
@@ -22,7 +23,8 @@ transport_name(const struct link_tcp_outbound *out)
     return out->channel == LINK_PLAIN ? "tcp" : out->tcp->base.keys->over_tcp ? "tls" : "quic";
 }
 
-/* The other channels come and go with the control channel. */
+/* Logs a connection error when it changes. Only the control channel and plaintext log, because the
+ * other channels connect and fail along with the control channel. */
 static void
 report(struct link_tcp_outbound *out, int rc, const char *what)
 {
@@ -36,7 +38,7 @@ report(struct link_tcp_outbound *out, int rc, const char *what)
                 : "");
 }
 
-/* Messages may follow at once: so not a byte more than the answer. */
+/* Reads exactly the answer to the hello and no more, because messages may follow it immediately. */
 static int
 receive_answer(struct skein_stream *stream, struct link_answer *out_answer, uint64_t deadline_ns)
 {
@@ -100,7 +102,7 @@ receive_details(struct skein_stream *stream, uint8_t out_payload[LINK_REASON_BYT
     return memcmp(header, wanted, sizeof header) == 0 ? count : 0;
 }
 
-/* After LINK_NOT_YET, a node that is loading sends its figures, and a leader its reason. Any other
+/* After LINK_NOT_YET, a node that is loading sends its progress, and a leader its reason. Any other
  * node closes the connection. */
 static void
 read_details(struct link_tcp_outbound *out, struct skein_stream *stream, uint64_t deadline_ns)
@@ -240,7 +242,8 @@ open_resolver(struct skein_dns **out_dns)
 {
     struct skein_dns_options options = SKEIN_DNS_OPTIONS_INIT;
     struct skein_dns *dns;
-    /* A name is looked up only after a connection has failed, so the node may well have moved. */
+    /* Cache only briefly. A name is looked up only after a connection has failed, so the node may
+     * well have moved. */
     options.ttl_ns_max = options.negative_ns_max = LINK_TCP_BACKOFF_MAX_NS;
     int rc = skein_dns_open(&dns, &options);
     if (rc == 0 && *out_dns) /* another dialler was faster */
@@ -328,7 +331,8 @@ open_stream(struct link_tcp_outbound *out, const struct replica_peer *peer, uint
     return rc;
 }
 
-/* Only the control channel knocks at a peer that is down or refuses this node. */
+/* Makes the other channels wait until the control channel is connected, so that only one channel
+ * keeps dialling a peer that is down or refuses this node. */
 static int
 wait_for_control(struct link_tcp_outbound *out)
 {
@@ -344,9 +348,10 @@ wait_for_control(struct link_tcp_outbound *out)
 }
 
 /*
- * The member list overrides the options, but only a leader can change it. So that a cluster can
- * come back with all addresses changed, a node without a leader tries both places in turn. The
- * other channels follow the control channel.
+ * Chooses the address to dial. The member list overrides the options, but only a leader can change
+ * that list. A node without a leader therefore alternates between both addresses, so that a cluster
+ * can recover after all its addresses have changed. The other channels follow the control channel's
+ * choice.
  */
 static struct replica_peer
 choose_place(struct link_tcp_outbound *out)
@@ -374,7 +379,8 @@ dial_again_and_again(struct link_tcp_outbound *out)
     struct link_outage outage = {0};
     uint32_t attempt = 0;
     while (!skein_cancelled() && wait_for_control(out) == 0) {
-        const struct replica_peer peer = choose_place(out); /* set_peer may change it meanwhile */
+        /* Take a copy, because set_peer may change the peer during the attempt. */
+        const struct replica_peer peer = choose_place(out);
         uint64_t deadline_ns = skein_deadline_in(LINK_TCP_HELLO_NS);
         struct skein_stream *stream;
         int rc = open_stream(out, &peer, attempt, &stream, deadline_ns);

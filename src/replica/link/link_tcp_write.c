@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The sending half: what is queued for a peer goes by whichever connection carries. */
+/* The sending half: writes the messages that are queued for a peer to its current connection. */
 #include "base/mem.h"
 #include "replica/link/bulk.h"
 #include "replica/link/link_tcp_internal.h"
@@ -7,8 +7,11 @@
 #include "skein/fiber.h"
 #include "skein/shard.h"
 
-/* In one vectored send: messages, of two pieces each, and bytes. The peer has LINK_TCP_SEND_NS for
- * each send: a long message on a slow way is no stuck connection. */
+/*
+ * The limits on messages (two iovecs each) and on bytes in one vectored send. The timeout
+ * LINK_TCP_SEND_NS applies to each send, so that a long message on a slow link is not mistaken for
+ * a stuck connection.
+ */
 #define BATCH_MAX 128
 #define SEND_BYTES ((size_t)1 << 20)
 
@@ -25,7 +28,8 @@ add(struct sending *sending, const void *data, size_t count)
     sending->bytes += count;
 }
 
-/* What fits of @message behind its first *@sent payload bytes. Returns whether that was all. */
+/* Adds the next part of @message, of whose payload *@sent bytes were added before. Returns whether
+ * the message is now complete. */
 static bool
 add_message(struct sending *sending, const struct link_tcp_message *message, size_t *sent)
 {
@@ -82,7 +86,8 @@ send_batch(struct link_tcp_conn *conn, struct link_tcp_message *batch, size_t co
     return 0;
 }
 
-/* The one that stood by may have come to carry while a short message is in flight on it. */
+/* Waits while the `ahead` lane is writing on the carrier. This happens if the standby connection
+ * becomes the carrier during a write. */
 static int
 wait_for_carrier(struct link_tcp_outbound *out)
 {
@@ -92,7 +97,8 @@ wait_for_carrier(struct link_tcp_outbound *out)
     return rc;
 }
 
-/* A failed or stuck connection is given up: its reader ends, and closes it. */
+/* Sends a batch on the lane's connection. If the connection fails or is stuck, this cancels its
+ * reader, which closes it. */
 static int
 send_by(struct link_tcp_lane *lane, struct link_tcp_message *batch, size_t count)
 {
@@ -116,7 +122,7 @@ send_by(struct link_tcp_lane *lane, struct link_tcp_message *batch, size_t count
     return rc == -SKEIN_ECANCELED ? rc : 0;
 }
 
-/* Everything queued is taken over and sent; meanwhile the queue fills anew. */
+/* The writer takes the whole queue and sends it, while new messages collect in a second array. */
 void
 link_tcp_write(void *arg)
 {

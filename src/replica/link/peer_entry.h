@@ -12,7 +12,7 @@
 #include "replica/peer_table.h"
 #include "skein/fiber.h"
 
-/* The inside of the table of peers, for the link and the pings. */
+/* The internals of the peer table, for the link and the pings. */
 
 #define PEER_TABLE_BUCKETS 64u
 
@@ -25,22 +25,24 @@ struct peer_entry {
     struct peer_table *table;
     uint32_t node;
 
-    /* The evidence of all paths. */
+    /* When the peer was last heard from, and when it last answered, on any path. */
     _Atomic uint64_t heard_ns, answered_ns;
     _Atomic uint64_t round_trip_ns[2], measured_ns; /* the last two samples, and when */
     _Atomic uint64_t silent_since_ns;               /* 0: it is not silent */
 
-    /* The pings. */
+    /* The state of the pings. */
     atomic_bool is_asked; /* a ping is wanted, or is unanswered */
     atomic_bool is_connected;
-    _Atomic uint64_t doubt_ns, verdict_ns; /* if the current ping stays unanswered */
+    /* When the peer becomes doubtful, and when it counts as silent, if the current ping stays
+     * unanswered. */
+    _Atomic uint64_t doubt_ns, verdict_ns;
     _Atomic uint64_t outage_ns, unreliable_until_ns;
 
-    /* The notices of a crash. */
+    /* The state for crash notices, which are also called alarms. */
     atomic_bool has_key;           /* never cleared, so a removed peer cannot use plaintext */
     atomic_bool has_proved_key;    /* on a connection for pings that the peer has dialled */
     atomic_bool lacks_keyed_pings; /* the peer accepted only PING_PLAINTEXT at the last attempt */
-    atomic_int handle;        /* of the connection; -1 without one, or while it carries an alarm */
+    atomic_int handle; /* the ping socket; -1 if there is none, or while an alarm is being sent */
     struct echo_record alarm; /* constant while `handle` is not -1 */
 
     struct skein_addr addr; /* port 0: it cannot be pinged */
@@ -62,7 +64,7 @@ struct peer_table {
     struct peer_entry *_Atomic buckets[PEER_TABLE_BUCKETS];
     _Atomic uint64_t round_trip_max_ns;
     _Atomic uint64_t declined_ns, declines_until_ns;
-    atomic_uint reference_count; /* the link, and each post that is on its way */
+    atomic_uint reference_count; /* one for the link, and one for each post in flight */
 
     bool is_closed;
     struct link_secure *secure; /* NULL without a key */
@@ -80,7 +82,8 @@ struct peer_table *peer_table_open(uint32_t node, const char *cluster_name, uint
                                    struct link_secure *secure, bool has_pings);
 /* peer_table_close - @table may be NULL. Suspends. */
 void peer_table_close(struct peer_table *table);
-/* peer_table_find - on any shard. **Returns** NULL if @table is, or @node was never connected. */
+/* peer_table_find - look up @node, on any shard. **Returns** NULL if @table is NULL or @node was
+ * never connected. */
 struct peer_entry *peer_table_find(const struct peer_table *table, uint32_t node);
 /* peer_entry_is_revoked - whether @peer has a key that the cluster no longer lists. */
 bool peer_entry_is_revoked(const struct peer_entry *peer);

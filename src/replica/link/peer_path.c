@@ -7,7 +7,8 @@
 #include "replica/peer_table.h"
 #include "skein/fiber.h"
 
-/* A peer that has answered only just too late gets a whole election timeout for this long. */
+/* After a peer has answered only slightly too late, it is allowed a whole election timeout to
+ * answer for this long. */
 #define SLOW_NS (60 * SECOND_NS)
 /* A probe or its answer may first need a connection, with its handshakes. */
 #define DIAL_ROUND_TRIPS 6u
@@ -28,7 +29,8 @@ round_trip_ns(const struct peer_path *path)
     return peer_table_round_trip_ns(path->table, path->node);
 }
 
-/* Probes can be lost, so those that nobody has followed up prove nothing any more. */
+/* Returns whether the unanswered probes are too old to count. Probes can be lost, so they prove
+ * nothing unless further probes followed. */
 static bool
 has_lapsed(const struct peer_path *path, uint64_t now_ns)
 {
@@ -82,7 +84,8 @@ void
 peer_path_probe(const struct peer_path *path, uint64_t now_ns)
 {
     struct path_evidence *evidence = path->evidence;
-    /* Ticks are not evenly spaced. */
+    /* Probe about once per tick. The threshold is lower than a tick, because ticks are not evenly
+     * spaced. */
     if (now_ns < evidence->last_ns + path->options->tick_ns / 4 * 3)
         return;
     if (has_lapsed(path, now_ns)) {
@@ -111,7 +114,8 @@ peer_path_check_ns(const struct peer_path *path)
     return doubt_ns == SKEIN_NEVER ? doubt_ns : amount_max(doubt_ns, earliest_check_ns(path));
 }
 
-/* Probes have no ids, so only one that follows a pause can be matched with its answer. */
+/* Returns whether a probe sent now can measure the round trip. Probes have no ids, so an answer can
+ * be matched only to a probe that follows a pause. */
 static bool
 can_time_probe(const struct peer_path *path, uint64_t now_ns)
 {
@@ -178,11 +182,11 @@ peer_path_reach(const struct peer_path *path, uint64_t now_ns)
     if (quiet_ns < election_ns(path))
         return PEER_ANSWERS;
     peer_path_probe(path, now_ns);
-    /* Rare requests send too few probes to count. */
+    /* Also judge by elapsed time, because infrequent requests send too few probes for is_mute. */
     uint64_t patience_ns = election_ns(path) / 2 + DIAL_ROUND_TRIPS * round_trip_ns(path);
     if (evidence->asked_ns > path->heard_ns && now_ns >= evidence->asked_ns + patience_ns)
         return PEER_SILENT;
-    /* A follower trusts its leader for up to this long too. */
+    /* Allow two election timeouts, which is also how long a follower may trust its leader. */
     return quiet_ns < 2 * election_ns(path) ? PEER_ANSWERS : PEER_ASKED;
 }
 

@@ -16,13 +16,15 @@
 #include "skein/group.h"
 #include "skein/shard.h"
 
-/* All shards read an entry's cache line, so a time in it is renewed only when it is this old. */
+/* A timestamp in an entry is updated only when it is this old, because all shards read the entry's
+ * cache line. */
 #define GRAIN_NS (2 * MS_NS)
 /* After giving up on a peer, do not dial it for this long unless another path connects to it. */
 #define RETRY_NS (30 * SECOND_NS)
-/* Dormant partitions repeat a complaint only every ten seconds. */
+/* How long a decision to decline leadership counts as recent. Dormant partitions repeat a complaint
+ * only every ten seconds. */
 #define RECENT_NS (11 * SECOND_NS)
-/* The distance of a peer that has left stops counting after this long. */
+/* The round trip of a peer that has left is ignored after this long. */
 #define LEFT_NS (300 * SECOND_NS)
 
 struct peer_entry *
@@ -87,7 +89,7 @@ peer_table_close(struct peer_table *table)
 struct errand {
     struct peer_table *table;
     uint32_t node;
-    bool is_connected;           /* otherwise it is only to be pinged */
+    bool is_connected;           /* false if the request is only for a ping */
     struct skein_addr addr;      /* port 0: unknown */
     struct skein_public_key key; /* all zero: none was proved */
 };
@@ -107,7 +109,7 @@ add_peer(struct peer_table *table, uint32_t node)
     return peer;
 }
 
-/* The peer has to open a new connection for pings, and so has this node. */
+/* Closes the ping connections in both directions, so that both nodes must dial again. */
 static void
 close_connections(struct peer_entry *peer)
 {
@@ -141,8 +143,8 @@ peer_table_review_keys(struct peer_table *table)
     }
 }
 
-/* While a cluster migrates to keys, two nodes also have plaintext connections. Those report no key,
- * and must not erase the one that is known. */
+/* Records the peer's key. While a cluster migrates to keys, two nodes also have plaintext
+ * connections, which report no key and must not erase the known key. */
 static void
 take_key(struct peer_entry *peer, const struct skein_public_key *key)
 {
@@ -166,7 +168,7 @@ note_connection(struct peer_entry *peer, const struct errand *errand)
             peer->addr.port != addr->port || memcmp(peer->addr.ip, addr->ip, sizeof addr->ip) != 0;
         peer->addr = *addr;
     }
-    /* If the peer has restarted, a ping reveals that the connection is closed. */
+    /* Request a ping. If the peer has restarted, it reveals that the old connection is closed. */
     atomic_store(&peer->is_asked, true);
 }
 
@@ -261,7 +263,8 @@ peer_table_on_answer(struct peer_table *table, uint32_t node, uint64_t now_ns)
         obs_log(OBS_INFO, "link", "peer answers again", "node=%u peer=%u", table->node, node);
 }
 
-/* Two shards may do this at once, and the next sample corrects a wrong result. */
+/* Recomputes the maximum without a lock. Two shards may race here, and the next sample corrects a
+ * wrong result. */
 static void
 find_longest_round_trip(struct peer_table *table, uint64_t now_ns)
 {
@@ -296,7 +299,7 @@ peer_table_heard_ns(const struct peer_table *table, uint32_t node)
     return peer ? atomic_load(&peer->heard_ns) : 0;
 }
 
-/* The lower of two samples, because either may include a stall. */
+/* Returns the lower of the last two samples, because either may include a stall. */
 uint64_t
 peer_table_round_trip_ns(const struct peer_table *table, uint32_t node)
 {
@@ -332,7 +335,7 @@ peer_table_ping(struct peer_table *table, uint32_t node)
         atomic_store(&peer->is_asked, false);
 }
 
-/* **Returns** NULL unless a ping may yet make @node silent. */
+/* **Returns** the entry of @node if a pending ping could still get it declared silent, or NULL. */
 static const struct peer_entry *
 find_pinged(const struct peer_table *table, uint32_t node)
 {
@@ -448,7 +451,8 @@ peer_table_may_lead(const struct peer_table *table, uint32_t node)
 {
     if (peer_table_is_silent(table, node))
         return false;
-    /* While this node is itself unreliable, all peers seem unreliable to it, so that is ignored. */
+    /* Ignore the peer's unreliability while this node itself declines to lead, because all peers
+     * look unreliable to an unreliable node. */
     return !peer_table_is_unreliable(table, node) ||
            skein_now_ns() < peer_table_declines_until_ns(table);
 }

@@ -19,14 +19,15 @@
 #include "obs/log.h"
 #include "skein/shard.h"
 
-/* Longer than the link's and the mesh's connections take to time out. */
+/* How long to keep dialling. It exceeds the timeouts of the link's and the mesh's connections. */
 #define DIAL_NS (15 * SECOND_NS)
 /* An idle peer is pinged this often, to renew its round trip and to notice that it has left. */
 #define IDLE_NS (60 * SECOND_NS)
-/* After an outage, a peer is pinged every so many periods, for so many election timeouts. */
+/* After an outage, a peer is pinged every PROBATION_PERIODS ping periods, for PROBATION_TIMEOUTS
+ * election timeouts. */
 #define PROBATION_PERIODS 5u
 #define PROBATION_TIMEOUTS 20u
-/* A timer that is this many periods late shows that the observer was stalled itself. */
+/* A timer that is this many periods late shows that this shard itself has stalled. */
 #define STALL_PERIODS 2u
 #define LAST_LOOK_NS MS_NS
 
@@ -41,7 +42,7 @@ struct line {
     /* The current wait. */
     uint64_t begun_ns, threshold_ns;
     uint64_t waited_ns; /* it counts only the time in which this shard was running */
-    bool has_stalled;   /* this shard stalled during the wait, which is therefore no sample */
+    bool has_stalled;   /* this shard stalled during the wait, so the wait is not a valid sample */
 };
 
 static bool
@@ -78,8 +79,11 @@ note_losses(struct line *line)
 
 /* ---- one wait for an answer ---- */
 
-/* The queue of a slow line can grow by seconds, and delays a ping while the peer's messages keep
- * arriving. So the part of the wait in which a peer beyond the LAN was heard is no outage. */
+/*
+ * Returns how much of the current wait counts as an outage. A slow link's queue can grow by
+ * seconds, and delay a ping while the peer's other messages keep arriving. For a peer beyond the
+ * LAN, the time during which it was still heard therefore does not count.
+ */
 static uint64_t
 outage_ns(const struct line *line)
 {
@@ -91,7 +95,8 @@ outage_ns(const struct line *line)
     return amount_min(line->waited_ns, amount_less(skein_now_ns(), heard_ns));
 }
 
-/* An answer on another path shows that the peer is there, whatever has happened to the ping. */
+/* Returns how long the peer has answered nothing. An answer on another path shows that the peer is
+ * alive, whatever happened to the ping. */
 static uint64_t
 unanswered_ns(const struct line *line)
 {
@@ -135,7 +140,8 @@ await_echoes(struct line *line, uint64_t count, uint64_t wait_ns)
     }
     uint64_t elapsed_ns = skein_now_ns() - begun_ns;
     line->waited_ns += amount_min(elapsed_ns, wait_ns);
-    /* What has stalled this node may have stalled the peer too, as on a shared machine. */
+    /* Restart the wait after a local stall, because its cause may have stalled the peer too, as on
+     * a shared machine. */
     if (elapsed_ns > wait_ns + STALL_PERIODS * line->peer->table->period_ns &&
         !is_silent(line->peer)) {
         line->waited_ns = 0;
@@ -163,7 +169,8 @@ ping_once(struct line *line, uint64_t first)
         return rc == -SKEIN_ETIMEDOUT ? -ETIMEDOUT : rc;
     line->sent_count++;
     rc = await_echoes(line, first, wait_ns);
-    /* The timer may have overtaken an answer that had already arrived. */
+    /* Check once more before a verdict, because the timer may have fired ahead of an answer that
+     * had already arrived. */
     if (rc == -SKEIN_ETIMEDOUT && unanswered_ns(line) >= line->threshold_ns && !is_silent(peer))
         rc = await_echoes(line, first, LAST_LOOK_NS);
     return rc;
@@ -207,9 +214,11 @@ ping_until_answered(struct line *line)
     if (rc < 0)
         return rc;
     sometimes_if(is_silent(peer), "pulse.silent_peer_answers");
-    /* Tell a stall of the peer from distance. After a stall all answers arrive together, whereas a
-     * distant peer's arrive one period apart. So each answer that is already here shortens the
-     * sample of the round trip by one period. */
+    /*
+     * Distinguish a stalled peer from a distant peer. After a stall all answers arrive together,
+     * whereas a distant peer's arrive one period apart. So each answer that is already here
+     * shortens the sample of the round trip by one period.
+     */
     skein_assert(line->echoed_count >= first);
     uint64_t waited_ns = line->waited_ns;
     rc = await_echoes(line, line->sent_count, LAST_LOOK_NS);
@@ -256,14 +265,17 @@ keep_pinging(struct line *line)
     return rc;
 }
 
-/* Anybody could forge the answers of a peer that has a key but speaks only PING_PLAINTEXT, as
- * release 0.7.0 does. It is not pinged, but it still needs the notice if this node crashes. */
+/*
+ * Keeps a connection open only for crash notices. This is for a peer that has a key but speaks only
+ * PING_PLAINTEXT, as release 0.7.0 does. Such a peer is not pinged, because anybody could forge its
+ * answers.
+ */
 static int
 keep_for_alarm(struct line *line)
 {
     struct peer_entry *peer = line->peer;
-    /* The refusal of keys was not authenticated either, so they are offered again from time to
-     * time. */
+    /* Redial periodically to offer keys again, because the peer's refusal of keys was not
+     * authenticated either. */
     uint64_t until_ns = skein_deadline_in(IDLE_NS);
     uint8_t byte;
     ssize_t n;
@@ -283,7 +295,8 @@ use_connection(struct line *line, bool is_trusted)
     peer->alarm = echo_record(&line->seal, ECHO_ALARM, 0);
     atomic_store(&peer->handle, line->handle);
     int rc = is_trusted ? keep_pinging(line) : keep_for_alarm(line);
-    /* Another thread may be crashing, and its alarm must not go to a reused descriptor. */
+    /* Do not close the socket if a crashing thread has taken it, because its alarm must not go to a
+     * reused descriptor. */
     if (atomic_exchange(&peer->handle, -1) == line->handle)
         skein_close(line->handle);
     return rc;
@@ -347,7 +360,8 @@ connect_once(struct peer_entry *peer, bool *out_was_accepted)
     return use_connection(&line, is_trusted);
 }
 
-/* The process that was measured has ended, which the link reports by itself. */
+/* Forgets the measurements of a peer whose process has ended. The link reports that event
+ * separately. */
 static void
 forget(struct peer_entry *peer)
 {

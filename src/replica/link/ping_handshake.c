@@ -26,8 +26,11 @@
 
 _Static_assert(ECHO_MAC_BYTES == DIGEST_BYTES, "a seal uses HMAC-SHA-256");
 
-/* The link and the mesh prove the same keys. Without this, somebody on the path could splice one of
- * their connections in here, and its predictable first bytes would become the secret. */
+/*
+ * This label precedes the secret, because the link and the mesh authenticate with the same keys.
+ * Without it, an attacker on the path could splice in one of their connections, whose predictable
+ * first bytes would become the secret.
+ */
 static const char label[16] = "skein-ping/1";
 
 /* A stream on a socket that outlives it. */
@@ -73,7 +76,8 @@ lend(struct lent_socket *lent, int handle)
     return &lent->base;
 }
 
-/* The peer would take TLS's closing alert for a record. */
+/* Closes the TLS stream without sending its closing alert, which the peer would mistake for a ping
+ * record. */
 static void
 take_back(struct lent_socket *lent, struct skein_stream *stream)
 {

@@ -6,14 +6,15 @@
 #include "replica/timeouts.h"
 
 #define WINDOW_NS (300 * SECOND_NS)
-/* A longer round trip has left the LAN, or has waited in a queue. */
+/* A round trip above this either leaves the LAN or includes time in a queue. */
 #define NEAR_NS (5 * MS_NS)
 #define PEAK_FACTOR 4u
-/* A lone delay raises the threshold for only so many election timeouts. */
+/* An isolated delay raises the threshold for only this many election timeouts. */
 #define LONE_TIMEOUTS 10u
-/* A peer may be out for this fraction of the time without ever becoming unreliable. */
+/* A peer may be in outage for 1/LEAK_DIVISOR of the time without ever counting as unreliable. */
 #define LEAK_DIVISOR 50u
-/* In election timeouts: the bucket holds three long outages, and two stay below its limit. */
+/* These are in election timeouts. The leaky bucket holds three long outages, and two outages stay
+ * below the limit at which the peer is unreliable. */
 #define BUCKET_TIMEOUTS 6u
 #define LIMIT_TIMEOUTS 5u
 #define UNRELIABLE_TIMEOUTS 10u
@@ -35,7 +36,7 @@ advance_window(struct ping_meter *meter, uint64_t now_ns)
     meter->window = window;
 }
 
-/* The lower of two samples, because either may include a stall. */
+/* Returns the lower of the last two round trips, because either may include a stall. */
 static uint64_t
 distance_ns(const struct ping_meter *meter)
 {
@@ -68,7 +69,8 @@ add_outage(struct ping_meter *meter, uint64_t added_ns, uint64_t now_ns)
     meter->outage_ns = now_ns;
 }
 
-/* The adapted threshold plays no part here, or a starved peer would soon look normal. */
+/* Outages are measured against the fixed minimum threshold. With the adaptive threshold, a starved
+ * peer would soon look normal. */
 void
 ping_meter_on_wait(struct ping_meter *meter, uint64_t waited_ns, uint64_t now_ns)
 {
@@ -78,7 +80,8 @@ ping_meter_on_wait(struct ping_meter *meter, uint64_t waited_ns, uint64_t now_ns
         add_outage(meter, waited_ns - meter->counted_ns, now_ns);
 }
 
-/* Further pings repair a loss quickly, but a lone request would have waited for TCP's timeout. */
+/* A loss counts as an outage. Further pings repair a loss quickly, but a single request would have
+ * waited for TCP's retransmission timeout. */
 void
 ping_meter_on_loss(struct ping_meter *meter, uint64_t now_ns)
 {
@@ -86,8 +89,11 @@ ping_meter_on_loss(struct ping_meter *meter, uint64_t now_ns)
         add_outage(meter, least_threshold_ns(meter), now_ns);
 }
 
-/* One outage of a peer that is otherwise prompt, as when a cable is replugged, says little about
- * the next minutes. A busy machine shows shorter delays too, or soon has a second long one. */
+/*
+ * Records a delay for the adaptive threshold. A single outage of an otherwise prompt peer, as when
+ * a cable is replugged, says little about the next minutes, so it counts only briefly. A busy
+ * machine differs in that it also shows shorter delays, or soon has a second long delay.
+ */
 static void
 note_delay(struct ping_meter *meter, uint64_t delay_ns, uint64_t now_ns)
 {

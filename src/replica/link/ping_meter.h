@@ -6,11 +6,12 @@
 #include <stdint.h>
 
 /*
- * What the delays of one peer's pings say about it (docs/design/0098-silence.md). It does no I/O.
- * A new meter is all zero but for its election timeout.
+ * Judges from the delays of a peer's pings when it is silent or unreliable
+ * (docs/design/0098-silence.md). It does no I/O. To initialize a meter, zero it and set timeout_ns
+ * to the election timeout.
  */
 
-/* No stall raises the threshold beyond so many election timeouts, and no outage counts for more. */
+/* The cap, in election timeouts, on the adaptive threshold and on what one outage counts for. */
 #define PING_TIMEOUTS_MAX 2u
 
 struct ping_meter {
@@ -18,10 +19,10 @@ struct ping_meter {
     uint64_t peak_ns[2]; /* the longest delay in the current window and in the one before */
     uint64_t window;
     uint64_t lone_delay_ns, lone_ns; /* a long delay of an otherwise prompt peer, and its time */
-    uint64_t round_trip_ns[2];       /* the last two */
+    uint64_t round_trip_ns[2];       /* the last two samples */
     uint64_t bucket_ns;              /* the leaky bucket of outages, as of `outage_ns` */
     uint64_t outage_ns;              /* when the last outage was last seen; 0: there was none */
-    uint64_t counted_ns;             /* of the current outage; 0: there is none */
+    uint64_t counted_ns; /* how much of the current outage is in the bucket; 0 without an outage */
 };
 
 /* ping_meter_threshold_ns - the wait after which the peer is silent. */
@@ -36,7 +37,8 @@ void ping_meter_on_loss(struct ping_meter *meter, uint64_t now_ns);
  */
 void ping_meter_on_answer(struct ping_meter *meter, uint64_t waited_ns, uint64_t round_trip_ns,
                           uint64_t now_ns);
-/* ping_meter_unreliable_until_ns - 0, or a past time, if the peer is reliable. */
+/* ping_meter_unreliable_until_ns - the time until which the peer counts as unreliable. It is 0 or
+ * in the past if the peer is reliable. */
 uint64_t ping_meter_unreliable_until_ns(const struct ping_meter *meter);
 
 #endif

@@ -47,7 +47,7 @@ replica_relays_format_place(const struct replica_relays *relays, uint32_t index,
     return out;
 }
 
-/* Makes @out_one a list of that one relay. */
+/* Parses a single relay into the one-element list @out_one. */
 static int
 parse_relay(const char *text, struct replica_relays *out_one, char out_why[256])
 {

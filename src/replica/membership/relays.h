@@ -7,13 +7,14 @@
 /* A list of relays, and nodes that are reached only by key (docs/design/0096-relays.md). */
 
 #define REPLICA_RELAYS_MAX 8
-/* What stands in place of the address of a node that has none. */
+/* The text that is shown instead of an address for a node that has none. */
 #define REPLICA_PLACE_RELAY "relay"
 #define REPLICA_RELAY_PLACE_BYTES (REPLICA_HOST_BYTES + sizeof ":65535/tcp=65535" + 2)
 
 struct replica_relays {
-    struct replica_peer list[REPLICA_RELAYS_MAX]; /* each has a key and a place, but no number */
-    uint16_t tcp_ports[REPLICA_RELAYS_MAX];       /* 0: the same number as for UDP */
+    /* Each has a key and an address, but no node number. */
+    struct replica_peer list[REPLICA_RELAYS_MAX];
+    uint16_t tcp_ports[REPLICA_RELAYS_MAX]; /* 0 means the same port as for UDP */
     uint32_t count;
 };
 
@@ -21,8 +22,12 @@ struct replica_relays {
  * **Returns** 0; -SKEIN_EINVALID, with what was expected in @out_why. */
 int replica_relays_parse(const char *text, struct replica_relays *relays,
                          char out_why[256]) SKEIN_MUST_CHECK;
-/* replica_relays_parse_place, replica_relays_format_place - "HOST:PORT[/tcp=PORT]" of relay @index.
- * **Returns** 0, or -SKEIN_EINVALID with the reason in @out_why; @out. */
+/*
+ * replica_relays_parse_place, replica_relays_format_place - parse or format the address of relay
+ * @index as "HOST:PORT[/tcp=PORT]".
+ * **Returns**: parsing returns 0, or -SKEIN_EINVALID with the reason in @out_why. Formatting
+ * returns @out.
+ */
 int replica_relays_parse_place(const char *text, struct replica_relays *relays, uint32_t index,
                                char out_why[128]) SKEIN_MUST_CHECK;
 const char *replica_relays_format_place(const struct replica_relays *relays, uint32_t index,

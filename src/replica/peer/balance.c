@@ -11,12 +11,12 @@
 #include "replica/state/replica.h"
 #include "skein/error.h"
 
-/* Of what was seen before, an eighth is forgotten each second. */
+/* The load decays by 1/FADE each second. */
 #define FADE 8u
-/* Three measures, faded: a group that is led for less has no load yet, and its node neither gives
- * nor takes. */
+/* The decayed time span of three measurements. A Raft group that has been led for less time has no
+ * known load yet, and its node neither gives up nor takes on leadership for balance. */
 #define KNOWN_MS 2500u
-/* The load in a status message is ignored after this long. */
+/* A candidate transfer of leadership, and the improvement in balance that it would bring. */
 
 struct move {
     struct replica *replica;
@@ -35,7 +35,8 @@ balance_led(struct replica *replica, uint64_t now_ns)
 {
     struct host *host = replica->host;
     replica->load_now = (struct group_load){.from_ns = now_ns};
-    /* Before others give it more: its load is not known for a while. */
+    /* Report this node's load as unknown at once, so that peers do not give it more Raft groups
+     * before the new load is measured. */
     if (is_on(host) && replica_is_leader(replica)) {
         host->balance.load = BALANCE_UNKNOWN;
         host->status_msg.next_ns = 0;
@@ -56,7 +57,7 @@ balance_measure(struct host *host, uint64_t now_ns)
 {
     uint64_t total = 0;
     bool known = true;
-    /* A group that sleeps has nothing to do. */
+    /* Sleeping Raft groups have no load, so only the awake groups are measured. */
     list_for_each (link, &host->schedule.awake) {
         struct replica *replica = LIST_ENTRY(link, struct replica, awake_link);
         struct group_load *load = &replica->load_now;
@@ -86,7 +87,8 @@ has_load(const struct host *host, const struct peer *peer, uint64_t now_ns)
            reach_has_fresh_status(host, peer, now_ns);
 }
 
-/* One node gives at a time: that with most, of several the one with the lowest number. */
+/* Returns whether this node has the highest load, with ties going to the lowest node number. Only
+ * that node gives up leadership, so that one node acts at a time. */
 static bool
 has_most(const struct host *host, uint64_t now_ns)
 {
@@ -101,9 +103,9 @@ has_most(const struct host *host, uint64_t now_ns)
 }
 
 /*
- * What the busier of the two has less of afterwards. A group that is most of the difference would
- * only make the other one the busier, so it stays: what was moved never comes back for the same
- * load.
+ * Returns by how much a transfer reduces the load of the busier of two nodes. A Raft group whose
+ * load is most of the difference gains little, because it would only make the other node the
+ * busier, so it stays. Under a constant load, a transferred group therefore never moves back.
  */
 static uint64_t
 gain_of(uint64_t load, uint64_t difference)
@@ -112,7 +114,10 @@ gain_of(uint64_t load, uint64_t difference)
     return load < left ? load : left;
 }
 
-/* Forwarding a write costs its node more than proposing it, and every node applies it either way.
+/*
+ * Returns whether over three quarters of the load comes from this node's own clients. Such a Raft
+ * group stays, because forwarding a write costs a node more than proposing it, and every node
+ * applies it either way.
  */
 static bool
 is_at_its_writers(const struct replica *replica)
@@ -121,7 +126,7 @@ is_at_its_writers(const struct replica *replica)
     return load->faded_own_bytes > load->faded_bytes - load->faded_bytes / 4;
 }
 
-/* The best one for @peer, if it is better than @best. */
+/* Replaces @best if a transfer of some Raft group to @peer would gain more. */
 static void
 look_for(struct host *host, const struct peer *peer, uint64_t now_ns, struct move *best)
 {
@@ -147,7 +152,7 @@ balance_turn(struct host *host, uint64_t now_ns)
         return;
     for (uint32_t i = 0; i < host->peer_count; i++) {
         const struct peer *peer = peer_at(host, i);
-        /* Three quarters of this node's load are near enough. */
+        /* A peer with at least three quarters of this node's load counts as balanced. */
         if (has_load(host, peer, now_ns) && peer->rank == host->options.election_rank &&
             peer->load < host->balance.load - host->balance.load / 4)
             look_for(host, peer, now_ns, &best);

@@ -11,13 +11,15 @@
 #include "skein/error.h"
 #include "skein/shard.h"
 
-/* A status message can also be due early. */
+/* The minimum time between turns. It is below a second, because a status message can be due
+ * early. */
 #define TURN_NS UINT64_C(900000000)
 #define AFTER_WORK_NS UINT64_C(3000000000)
-/* When all disks recover together, one node is the last to notice. */
+/* A slow disk must be seen for this many turns, because when all disks recover together, one node
+ * is the last to notice. */
 #define CONFIRM_TURNS 3u
-/* A node declines for this long after it was last sick. Leading may itself be what makes it so,
- * so the time doubles with each episode, until a quiet hour has passed. */
+/* A node declines to lead for this long after it was last sick. Leading may itself be the cause, so
+ * the time doubles with each episode, and is reset after an hour without one. */
 #define DECLINE_NS UINT64_C(30000000000)
 #define DOUBLINGS_MAX 6u
 #define FORGET_NS UINT64_C(3600000000000)
@@ -32,7 +34,8 @@ bool
 replica_peer_declines(const struct replica *replica, uint32_t node)
 {
     const struct peer *peer = host_peer(replica->host, node);
-    /* A peer that has just come back has yet to hear the complaints, so the table counts too. */
+    /* Consult the peer table too, because a peer that has just returned has not heard the
+     * complaints about it yet. */
     return (peer && peer->declines) || !peer_table_may_lead(replica_peer_table(replica), node);
 }
 
@@ -70,12 +73,13 @@ is_outpaced(const struct host *host, struct sync_speed own, uint64_t now_ns)
     return false;
 }
 
-/* True in every third turn of a slow disk. Writes pause during a transfer, so one that fails is
- * not repeated at once either. */
+/* Returns true in every third consecutive turn with a slow disk. This also spaces out retries of a
+ * failed transfer, which matters because writes pause during a transfer. */
 static bool
 confirms_slow_disk(struct host *host, uint64_t now_ns)
 {
-    /* Long work on the shard delays the news of a sync, and would move with the leadership. */
+    /* Ignore slow syncs after long work on the shard. Such work delays their completions, and would
+     * move along with the leadership. */
     bool is_busy = host->busy.worked_ns && now_ns < host->busy.worked_ns + AFTER_WORK_NS;
     if (is_busy || !is_outpaced(host, replica_sync_speed(host->groups[0]), now_ns)) {
         host->sickness.turn_count = 0;
@@ -124,8 +128,8 @@ sickness_on_complaint(struct host *host, uint64_t now_ns)
     peer_table_decline(host->driver->peer_table, host->sickness.declines_until_ns);
 }
 
-/* To the healthy voter of the highest priority. Each Raft group begins its search at another peer.
- */
+/* Transfers leadership to the healthy voter with the highest priority. Each Raft group starts its
+ * search at a different peer, to spread the groups. */
 static void
 hand_over(struct replica *replica, bool needs_faster_disk, uint64_t now_ns)
 {
@@ -155,8 +159,11 @@ hand_over(struct replica *replica, bool needs_faster_disk, uint64_t now_ns)
                 "node=%u group=%u to=%u result=%s", host->options.node, group, best->node, result);
 }
 
-/* A partition follows the node's verdict, because a dormant one hears few complaints. The root
- * needs current ones, so that an operator's transfer to a node that has recovered stands. */
+/*
+ * Returns whether to give up leadership as unreliable. A partition follows the node's verdict,
+ * because a dormant partition hears few complaints. The root Raft group requires current
+ * complaints, so that it does not undo an operator's transfer to a node that has recovered.
+ */
 static bool
 yields_as_unreliable(const struct host *host, uint64_t now_ns)
 {

@@ -15,16 +15,17 @@
 struct host;
 struct replica;
 
-/* replica_sync_speed - of the replica's log. */
+/* replica_sync_speed - the recent speed of the syncs of the replica's log. */
 struct sync_speed replica_sync_speed(const struct replica *replica);
 /* replica_peer_declines - whether @node has asked not to be given leadership, or is about to. */
 bool replica_peer_declines(const struct replica *replica, uint32_t node);
 
-/* sickness_declines - whether this host declines, for any cause. */
+/* sickness_declines - whether this host declines to lead, for any reason. */
 bool sickness_declines(const struct host *host);
 /* sickness_on_complaint - a status message has said that this node is unreliable. */
 void sickness_on_complaint(struct host *host, uint64_t now_ns);
-/* sickness_turn - once a second: judge this node, and hand over what it leads. */
+/* sickness_turn - check this node's health, and transfer its leaderships if it is sick. Call it
+ * once a second. */
 void sickness_turn(struct host *host, uint64_t now_ns);
 
 #endif

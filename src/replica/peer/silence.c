@@ -14,7 +14,7 @@
 #include "replica/state/reach.h"
 #include "skein/shard.h"
 
-/* The longest gap between a leader's messages fades by this fraction with each message. */
+/* The recorded longest gap between a leader's messages decays by 1/32 with each message. */
 #define GAP_DECAY_DIVISOR 32u
 
 static uint64_t
@@ -69,8 +69,10 @@ silence_on_leader(struct replica *replica, struct peer *peer)
         raft_asleep(replica->raft) ? 0 : peer->heard_ns + patience_ns(host, silence);
 }
 
-/* A node that is heard for other partitions needs no ping. After two ticks,
- * silence_tick_group takes over. */
+/*
+ * Returns whether a leader's message is overdue, so that the peer should be pinged. A node that is
+ * still heard for other partitions needs no ping. After two ticks, silence_tick_group takes over.
+ */
 static bool
 misses_leader(const struct host *host, struct peer *peer, uint64_t now_ns)
 {
@@ -84,8 +86,8 @@ misses_leader(const struct host *host, struct peer *peer, uint64_t now_ns)
     return now_ns >= due_ns;
 }
 
-/* A leader that can send but not receive wins its followers back with each heartbeat. They must
- * give it up at the same time to elect another. */
+/* Checks the leader when another member campaigns. A leader that can send but not receive wins its
+ * followers back with each heartbeat, so they must abandon it at the same time to elect another. */
 void
 silence_on_pre_vote(struct replica *replica)
 {
@@ -122,7 +124,8 @@ silence_tick_group(struct replica *replica, uint64_t now_ns)
         depose(replica, leader);
 }
 
-/* Sleeping groups elect too, so that their next request finds a leader. */
+/* Deposes a silent peer wherever it leads. This includes sleeping Raft groups, so that their next
+ * request finds a leader. */
 static void
 on_silent(struct host *host, const struct peer *peer)
 {
@@ -135,7 +138,8 @@ on_silent(struct host *host, const struct peer *peer)
     }
 }
 
-/* Members keep sending status messages, which lets a sick one be found before it leads. */
+/* Returns whether a member's status message is overdue. All members send them regularly, so a sick
+ * member can be detected before it leads. */
 static bool
 misses_status(struct host *host, struct peer *peer, uint64_t now_ns)
 {
@@ -147,8 +151,11 @@ misses_status(struct host *host, struct peer *peer, uint64_t now_ns)
     return host->link->ops->connected(host->link, peer->node);
 }
 
-/* The link may work while the pings' connection does not, as with QUIC when TCP is blocked. The
- * partitions' hosts are too many to find that out, and the mesh does it for them. */
+/*
+ * Returns whether this host probes the link when a ping is overdue. The link may work while the
+ * ping connection does not, as with QUIC when TCP is blocked. The partitions' hosts are too many to
+ * probe individually, so the mesh does it for them.
+ */
 static bool
 checks_pings(const struct host *host, const struct peer *peer)
 {

@@ -26,17 +26,20 @@
 #include "skein/shard.h"
 
 #define TIMING_WARNING_GAP_NS (3600 * SECOND_NS)
-/* Election timeouts: of leading before it is yielded, and between two tries. */
+/* In election timeouts: how long a node leads before it yields to a higher priority, and the time
+ * between two attempts to transfer. */
 #define SETTLED_TIMEOUTS 2u
 #define YIELD_TIMEOUTS 10u
-/* Entries that may be on their way to an heir: in a busy group it never has all
+/* How many entries a successor may lag by. In a busy Raft group, a follower never has all of them
  * (deferred_append.h). */
 #define BEHIND_MAX 64u
 
-/* A wall clock that has moved by this much more or less than the steady clock is news. */
+/* If the wall clock jumps by this much relative to the steady clock, the status counts as
+ * changed. */
 #define CLOCK_JUMP_MS 250u
 
-/* The hosts of partitions fall dormant instead. */
+/* Returns whether this host repeats an unchanged status only rarely. The hosts of partitions never
+ * do, because they become dormant instead. */
 static bool
 is_quiet(const struct host *host)
 {
@@ -54,7 +57,8 @@ digest_without_clock(struct envelope_status_msg status_msg)
     return digest;
 }
 
-/* Whether @peer has had this very status so recently that the next turn is early enough. */
+/* Returns whether @peer was sent the same status so recently that the repeat can wait for the next
+ * turn. */
 static bool
 knows(const struct host *host, const struct peer *peer, const struct peer_told *now)
 {
@@ -65,7 +69,8 @@ knows(const struct host *host, const struct peer *peer, const struct peer_told *
            now->wall_ms < expected_ms + CLOCK_JUMP_MS && expected_ms < now->wall_ms + CLOCK_JUMP_MS;
 }
 
-/* With @only_news, a quiet peer is spared what it knows. */
+/* Sends this node's status to @peer. With @only_news, it does not send a quiet peer a status that
+ * the peer already has. */
 static void
 tell(struct host *host, struct peer *peer, bool only_news)
 {
@@ -96,7 +101,8 @@ tell(struct host *host, struct peer *peer, bool only_news)
         peer->told = told;
     }
     envelope_put_status_msg(&out, &status_msg);
-    /* The second process has only the connection that it dialled, which may not be in use. */
+    /* When reporting a duplicate process (twin.h), also use the standby connection. The duplicate
+     * has only the connection that it dialled, which may not be the one in use. */
     if (status_msg.first && host->link->ops->send_aside) {
         struct bytes message = bytes_copy(out.data, out.count);
         (void)host->link->ops->send_aside(host->link, peer->node, message);
@@ -112,8 +118,11 @@ status_msg_tick(struct host *host, uint64_t now_ns)
     bool is_due = now_ns >= host->status_msg.next_ns;
     if (host->bootstrap.state == BOOTSTRAP_UNINITIALIZED)
         return;
-    /* A link that has come back must not stand in an operator's way for another second, nor a new
-     * peer's unknown clock in that of a new leader's writes. */
+    /*
+     * Send the status at once when the links change. Otherwise a restored link would block an
+     * operator's change for up to a second, and a new peer's unknown clock would delay a new
+     * leader's writes.
+     */
     uint32_t digest = reach_digest(host);
     bool has_same_links = digest == host->status_msg.reach_digest;
     if (!is_due && has_same_links)
@@ -177,7 +186,8 @@ status_msg_on_message(struct host *host, uint32_t from, struct bytes message)
         return;
     }
     foreign_cluster_on_claim(host, from, &status_msg.claim);
-    /* It may be new here, and not know ours. */
+    /* Reply at once to a peer's first status, because the peer may not know this node's status
+     * yet. */
     bool is_asked = twin_heard(host, peer, &status_msg) || !peer->has_status_msg;
     if (is_asked && host->bootstrap.state != BOOTSTRAP_UNINITIALIZED)
         tell(host, peer, false);
@@ -264,7 +274,8 @@ replica_report_shortage(struct replica *replica, uint8_t shortage)
     driver_signal(host);
 }
 
-/* Clients are sent elsewhere and limits are lifted on this verdict, so it allows some more time. */
+/* Returns whether @peer counts as up. It allows extra time, because once a peer counts as down,
+ * clients are redirected and its limits on writes are lifted. */
 static bool
 is_up(const struct host *host, const struct peer *peer, uint64_t now_ns)
 {
@@ -380,7 +391,8 @@ status_msg_heir(const struct replica *replica, uint32_t node)
     return RAFT_NONE;
 }
 
-/* Of the voters that may lead, the one of the lowest rank below this node's. */
+/* Returns the eligible voter with the lowest rank, if that rank is below this node's; otherwise
+ * RAFT_NONE. */
 static uint64_t
 find_better(const struct replica *replica)
 {

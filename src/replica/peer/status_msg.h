@@ -28,15 +28,16 @@
 struct host;
 struct replica;
 
-/* status_msg_write_rate - the lowest that this node or a live voter asks for; 0: none does. */
+/* status_msg_write_rate - the lowest limit on the write rate that this node or a live voter asks
+ * for; 0 if there is no limit. */
 uint64_t status_msg_write_rate(const struct host *host, uint64_t now_ns);
-/* status_msg_tick - tell the others when it is time. */
+/* status_msg_tick - send the status to the peers when it is due. */
 void status_msg_tick(struct host *host, uint64_t now_ns);
 
-/* status_msg_on_message - an ENVELOPE_STATUS_MSG. */
+/* status_msg_on_message - handle an ENVELOPE_STATUS_MSG from node @from. */
 void status_msg_on_message(struct host *host, uint32_t from, struct bytes message);
 
-/* status_msg_client - where the clients of @node connect; port 0: it has not said. */
+/* status_msg_client - the client address of @node. Its port is 0 if @node has not reported it. */
 struct skein_addr status_msg_client(struct host *host, uint32_t node);
 
 /* status_msg_may_yield - whether the replica may transfer its leadership: it has committed in its
@@ -50,8 +51,11 @@ uint64_t status_msg_heir(const struct replica *replica, uint32_t node);
 /* status_msg_has_yielded - record a transfer attempt. The next waits for ten election timeouts. */
 void status_msg_has_yielded(struct replica *replica, uint64_t now_ns);
 
-/* status_msg_yield - a leader hands over to a voter of a lower rank that has what it has, and
- * answers. It looks for one once an election timeout, and tries at most once in ten. */
+/*
+ * status_msg_yield - on a leader, transfer leadership to a responsive voter that has a lower rank
+ * and has caught up. It looks for such a voter once per election timeout, and attempts a transfer
+ * at most once in ten.
+ */
 void status_msg_yield(struct replica *replica, uint64_t now_ns);
 
 #endif

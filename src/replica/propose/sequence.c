@@ -54,9 +54,10 @@ sequence_begin_turn(struct replica *replica)
 }
 
 /*
- * A copy of an attempt that is applied already only fetches its reply, and a write that has lost
- * its number in a session to another only learns that. Both are answered at once. While commits are
- * slow, each copy would otherwise time out in the log as the first has.
+ * Answers a repeated write from the session's state, without logging it, and returns whether it
+ * did. This covers a retry of a blocked client's attempt that is already applied, and a write whose
+ * sequence number another write has taken. While commits are slow, each retry would otherwise time
+ * out in the log just as the original did.
  */
 static bool
 answer_repetition(struct replica *replica, struct request *request, bool is_attempt)
@@ -73,7 +74,10 @@ answer_repetition(struct replica *replica, struct request *request, bool is_atte
     return answers;
 }
 
-/* **Returns** false if the request has ended. */
+/*
+ * Determines whether @request is a blocked client's attempt, which the sequencer must order.
+ * **Returns** false if the request has been answered instead.
+ */
 static bool
 classify(struct replica *replica, struct request *request, uint64_t now_ns)
 {
@@ -156,8 +160,8 @@ sequence_writes(struct replica *replica, uint64_t now_ns)
     if (!is_in_force)
         return;
     if (has_undecided) {
-        /* An attempt that cannot move to the end is refused first, so that none is released behind
-         * it. */
+        /* First refuse stale attempts, which could not be moved to the end of the queue, so that no
+         * attempt is released after one that will be refused. */
         request_admit_writes(replica);
         gather(replica, &round);
     }
@@ -174,7 +178,8 @@ sequence_writes(struct replica *replica, uint64_t now_ns)
     request_admit_writes(replica);
 }
 
-/* An attempt that has let one entry pass keeps its place, so that scripts cannot starve it. */
+/* Returns whether a released attempt may let a script go first. It may do so only until one entry
+ * has passed it, so that scripts cannot starve it. */
 static bool
 may_yield(const struct request *request, uint64_t last_index)
 {

@@ -44,13 +44,13 @@ own_rate(struct host *host, uint64_t now_ns)
     return amount_min(least, host->room.split_rate);
 }
 
-/* **Returns** whether the peers are to be told. */
+/* Recomputes the limit on the write rate. **Returns** whether the peers must be told. */
 static bool
 update(struct host *host, uint64_t now_ns)
 {
     struct host_room *room = &host->room;
     uint64_t rate = own_rate(host, now_ns);
-    /* Each change costs a message to every peer. */
+    /* Ignore changes of less than an eighth, because each change costs a message to every peer. */
     bool has_changed = rate < room->own_rate / 8 * 7 || rate / 8 * 7 > room->own_rate;
     if (has_changed) {
         room->own_rate = rate;
@@ -60,7 +60,7 @@ update(struct host *host, uint64_t now_ns)
     return has_changed;
 }
 
-/* A bulk load writes tens of megabytes between two ticks. */
+/* Updates the limit between ticks too, because a bulk load writes tens of megabytes in one tick. */
 void
 write_limit_on_applied(struct host *host, uint64_t before_bytes, uint64_t after_bytes)
 {
@@ -77,7 +77,8 @@ write_limit_tick(struct host *host, uint64_t now_ns)
         (void)wal_free_space(host->wal);
 }
 
-/* The bytes of the writes that wait. *@until_ns is lowered so that each has time to commit. */
+/* Returns the total size of the queued writes, and lowers *@until_ns so that each still has time to
+ * commit before its deadline. */
 static uint64_t
 survey_queue(const struct replica *replica, uint64_t *until_ns)
 {
@@ -105,7 +106,8 @@ write_limit_admits(struct replica *replica, uint64_t now_ns)
     }
     if (room->admitted_bytes == 0) {
         uint64_t queued_bytes = survey_queue(replica, &until_ns);
-        until_ns = amount_min(until_ns, now_ns + replica->host->options.tick_ns); /* it may end */
+        /* Check again within a tick, because the limit may be lifted. */
+        until_ns = amount_min(until_ns, now_ns + replica->host->options.tick_ns);
         if (group_commit_until(replica, until_ns, now_ns)) {
             room->held_since_ns = room->held_since_ns ? room->held_since_ns : now_ns;
             return false;

@@ -147,7 +147,8 @@ redeem(struct host *host, uint32_t node, const struct skein_public_key *key, str
     return LINK_WELCOME;
 }
 
-/* Any member can tell whether a ticket is worth relaying to the leader, which judges it again. */
+/* Decides whether a ticket's holder may use this node's relay. Any member can decide that, because
+ * the leader checks the ticket again. */
 static enum link_verdict
 check_for_relay(const struct host *host, uint32_t node, const struct skein_public_key *key,
                 struct wire_reader in)
@@ -208,7 +209,7 @@ replica_has_key(const struct replica *replica)
 
 /* ---- issuing ---- */
 
-/* A ticket that has been handed out while a fiber still records it. */
+/* A ticket that has been issued, and that a fiber is still recording in the log. */
 struct ticket_recording {
     struct ticket_recording *next;
     struct host *host;
@@ -284,7 +285,8 @@ object(const struct host *host, const struct replica_invitation *invitation)
     return NULL;
 }
 
-/* Without a record, the next leader would choose the same number. */
+/* Refuses to choose a node number that cannot be recorded, because the next leader would choose the
+ * same number. */
 static int
 refuse_to_choose(char out_why[512])
 {
@@ -371,12 +373,12 @@ replica_invite_durably(struct replica *replica, const struct replica_invitation 
     struct open_ticket open;
     size_t begin = out_ticket->count;
     int rc;
-    /* The first use of the registry waits for every member. Half of the time is kept for issuing
-     * the ticket without a record. */
+    /* The first use of the registry waits for every member. Use only half of the time for that, and
+     * keep the rest for issuing the ticket without a record. */
     uint64_t now_ns = skein_now_ns();
     if (replica->host->groups[0]->edition.log < REPLICA_EDITION_CONTROL && deadline_ns > now_ns)
         deadline_ns = now_ns + (deadline_ns - now_ns) / 2;
-    /* A deposed leader may record the same number meanwhile, and then another one is chosen. */
+    /* Retry with another number if a deposed leader has recorded the same number meanwhile. */
     do {
         out_ticket->count = begin;
         rc = issue(replica, invitation, out_ticket, &open, out_why);
@@ -388,8 +390,11 @@ replica_invite_durably(struct replica *replica, const struct replica_invitation 
         out_ticket->count = begin;
         return refuse_to_choose(out_why);
     }
-    /* A member that is down must remain replaceable, and a number that the operator has chosen
-     * needs no record. */
+    /*
+     * Issue the ticket without a record in two cases: the edition cannot rise, because a member
+     * that is down must remain replaceable; or the registry is full, because a number that the
+     * operator chose needs no record.
+     */
     bool is_unrecorded = rc == -SKEIN_EFORMAT || rc == -SKEIN_EAGAIN;
     if (is_unrecorded)
         warn_unrecorded(replica->host, &open, rc);

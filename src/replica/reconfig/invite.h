@@ -9,9 +9,10 @@
 struct replica;
 
 struct replica_invitation {
-    struct replica_peer invited; /* number 0: the next free one; port 0: the node chooses */
-    bool learner;                /* it is not promoted once it has caught up */
-    uint64_t valid_s;            /* 1 to REPLICA_TICKET_VALID_S_MAX */
+    /* Node number 0 means the next free number. Port 0 lets the new node choose its address. */
+    struct replica_peer invited;
+    bool learner;     /* the node stays a learner after it has caught up */
+    uint64_t valid_s; /* 1 to REPLICA_TICKET_VALID_S_MAX */
 };
 
 #define REPLICA_TICKET_VALID_S_MAX (UINT64_C(30) * 86400)
@@ -24,12 +25,15 @@ struct replica_invitation {
 int replica_invite(struct replica *replica, const struct replica_invitation *invitation,
                    struct wire_writer *out_ticket, char out_why[512]) SKEIN_MUST_CHECK;
 
-/* replica_invite_durably - the same, once the log has recorded the number (open_tickets.h).
- * Suspends. **Returns** also as control_update, with a line in @out_why. */
+/*
+ * replica_invite_durably - like replica_invite, but return only once the log has recorded the node
+ * number (open_tickets.h). Suspends. **Returns** also as control_update, with a line in @out_why.
+ */
 int replica_invite_durably(struct replica *replica, const struct replica_invitation *invitation,
                            struct wire_writer *out_ticket, char out_why[512],
                            uint64_t deadline_ns) SKEIN_MUST_CHECK;
-/* replica_invite_now - the same without suspending. The number is recorded in the background. */
+/* replica_invite_now - like replica_invite_durably, but without suspending. The number is recorded
+ * in the background. */
 int replica_invite_now(struct replica *replica, const struct replica_invitation *invitation,
                        struct wire_writer *out_ticket, char out_why[512]) SKEIN_MUST_CHECK;
 

@@ -87,7 +87,8 @@ keys_complete(struct host *host, struct roster *peers)
     bool behind = keys->newer_index > host->groups[0]->applied_index;
     /* A new node replays rosters that are older than the list that it was started with. */
     keys->catching_up = is_catching_up(host);
-    /* That ends once it has reached a roster that the leader sent, which may have rotated keys. */
+    /* Stop preferring the options once the node has applied up to a roster that the leader sent,
+     * because that roster may have rotated keys. */
     bool prefers_options = keys->catching_up && (behind || keys->newer_index == 0);
     if (behind)
         roster_put_missing(peers, &keys->newer);
@@ -172,7 +173,8 @@ keys_may_change(const struct host *host)
            (first->change.is_automatic ? STALLED_AUTOMATIC_NS : STALLED_REQUESTED_NS);
 }
 
-/* The link reports a key other than the listed one only if the listed one has endorsed it. */
+/* Gets the key that @peer has proved, and returns whether there is one. The link reports a key
+ * other than the listed key only if the listed key has endorsed it. */
 static bool
 proved_key(struct host *host, const struct replica_peer *peer, struct skein_public_key *out_key)
 {
@@ -184,8 +186,11 @@ proved_key(struct host *host, const struct replica_peer *peer, struct skein_publ
     return !replica_key_is_set(&peer->key) || skein_public_key_equal(&peer->key, &own->previous);
 }
 
-/* Recording a key ends plaintext with that member, so nothing is recorded before each of them has
- * shown that its encrypted connection works. */
+/*
+ * Adds the members' configured keys to @target, and returns whether any were missing. It adds none
+ * until each such member has shown that its encrypted connection works, because recording a key
+ * ends plaintext with that member.
+ */
 static bool
 record_keys(struct host *host, struct roster *target)
 {
@@ -222,7 +227,8 @@ keys_rotate(struct host *host, struct roster *target)
     return changed;
 }
 
-/* A node whose ticket is being redeemed is connected, and so is not put off again. */
+/* Records why an admission is still waiting. A node whose ticket is being redeemed is already
+ * connected, so it gets no further LINK_NOT_YET that would record the reason. */
 static void
 note_unfinished_admission(struct host *host)
 {
@@ -247,7 +253,8 @@ begin_due_change(struct host *host)
     bool is_running = first->change.status.state == REPLICA_CHANGE_RUNNING;
     if (is_running)
         note_unfinished_admission(host);
-    /* A change would wait for a node without a disk, and block the operator's changes meanwhile. */
+    /* Record no keys while a listed node has no replica in the configuration. The change would wait
+     * for that node, and block the operator's changes meanwhile. */
     bool may_record = !is_running && keys_may_change(host) && !members_without_disk(first, &target);
     const char *what;
     if (may_record && keys_rotate(host, &target))
@@ -315,7 +322,8 @@ check_refusals(struct host *host, uint64_t now_ns)
         other_count++;
         refused_count += peer->key_refused_ns && peer->key_refused_ns + REFUSED_NS > now_ns;
     }
-    /* If its own roster has this key, then a member that is further ahead has seen it replaced. */
+    /* If this node's own roster lists its key, a relay's refusal proves that a member with a newer
+     * log has seen the key replaced. */
     const struct replica_peer *self = roster_find(members_roster(first), host->options.node);
     bool is_replaced = self && host->keys.own &&
                        skein_public_key_equal(&self->key, &host->keys.own->key) &&

@@ -42,7 +42,7 @@ want(struct wanted *wanted, const struct replica_peer *peer, uint8_t role)
     struct wanted old = *wanted;
     bool known = roster_find(&old.roster, peer->node);
     if (!roster_put(&wanted->roster, peer))
-        return; /* want_added has checked that there is room */
+        return; /* want_added has checked that there is space */
     for (uint32_t i = 0, from = 0; i < wanted->roster.count; i++) {
         bool it = wanted->roster.peers[i].node == peer->node;
         wanted->roles[i] = it ? role : old.roles[from];
@@ -188,7 +188,8 @@ want_set(struct wanted *wanted, const struct replica_change *change)
 static bool
 is_as_named(const struct replica_peer *listed, const struct replica_peer *named)
 {
-    /* Beside older members a host name is recorded as its address. */
+    /* A host name matches any address, because a cluster with older members records it as its
+     * address. */
     bool has_place = named->addr.port == 0 || named->host[0] || roster_same_place(listed, named);
     return has_place &&
            (!replica_key_is_set(&named->key) || skein_public_key_equal(&listed->key, &named->key));
@@ -214,7 +215,8 @@ want_replaced(struct wanted *wanted, const struct replica_peer *old,
         sometimes("members.replacement_already_done");
         return 0;
     }
-    /* A witness votes at once, and so before a leader that it replaces has handed over. */
+    /* Refuse a successor that is already a voter, unless it is a witness. A witness becomes a voter
+     * at once, even before a leader that it replaces has handed over. */
     if (at >= 0 && (config->roles[at] & RAFT_VOTER) && successor_at >= 0 &&
         (config->roles[successor_at] & RAFT_VOTER) && !witness_is(config->ids[successor_at]))
         return complain(
@@ -320,8 +322,8 @@ check_wanted(struct wanted *wanted, const struct replica_change *change)
         return complain(wanted, -SKEIN_EINVALID,
                         "the old and the new nodes together would be more than %u",
                         REPLICA_NODES_MAX);
-    /* The holder of a ticket keeps trying, because the member in question may just be restarting.
-     */
+    /* Give a ticket's holder a temporary error, so that it retries, because the member that blocks
+     * it may just be restarting. */
     if (replica_find_relay_user(change->peers, change->peer_count) &&
         relay_users_are_barred(replica->host, &wanted->roster, wanted->why))
         return change->peers[0].ticket ? -SKEIN_EBUSY : -SKEIN_EINVALID;

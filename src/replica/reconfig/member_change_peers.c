@@ -32,7 +32,8 @@
 #include <inttypes.h>
 #include <sys/param.h>
 
-/* A removed node stays connected for this many election timeouts, so that it learns of that. */
+/* A removed node stays connected for this many election timeouts, so that it learns of its
+ * removal. */
 #define LINGER_TIMEOUTS 4u
 /* Refusals by peers prove a removal only after this many election timeouts without a leader. */
 #define LONELY_TIMEOUTS 20u
@@ -140,7 +141,8 @@ sync_peers(struct host *host)
         if (peer->gone || roster_find(&all, peer->node) || peer->leaving_ns ||
             roster_find(&host->former.left_behind, peer->node))
             continue;
-        /* A removed member that the options still name must not get in at every restart. */
+        /* At startup, drop the peer at once. Otherwise a removed member that the options still list
+         * could connect at every restart. */
         if (host->keys.own && !host->started_ns)
             forget_peer(host, peer);
         else
@@ -159,7 +161,8 @@ void
 members_add_contacts(struct host *host, const struct roster *nodes)
 {
     bool has_changed = false;
-    /* Founders must agree on their lists, so only a node that founds nothing may change its own. */
+    /* Founders must agree on their peer lists, so only a node that merely joins may change its
+     * list. */
     skein_assert(host->link_started && host->bootstrap.join_only);
     for (uint32_t i = 0; i < nodes->count; i++) {
         const struct replica_peer *peer = roster_at(nodes, i);
@@ -336,21 +339,24 @@ is_forgotten(const struct replica *replica, uint64_t now_ns)
     uint32_t others = 0, refused = 0;
     if (is_turned_away(replica, now_ns))
         return true;
-    /* It has a term once a leader has admitted it, before its own log shows that. */
+    /* A joining node has a term as soon as a leader has admitted it, before its own log shows
+     * that. */
     bool joins =
         replica->group == 0 && replica->phase == REPLICA_JOINING && raft_term(replica->raft) > 0;
     if ((replica->phase != REPLICA_RUNNING && !joins) || replica_is_leader(replica) ||
         now_ns - leader_heard_ns(replica) < lonely_ns ||
         now_ns - replica->host->started_ns < lonely_ns)
         return false;
-    /* Only a witness is dropped by the first group while it still votes in another. */
+    /* The first Raft group's roster decides for all groups, except for a witness, which the first
+     * group may drop while it still votes in another. */
     if (is_unlisted(replica->host) && (replica->group == 0 || !witness_is_self(replica)))
         return true;
     if (is_accepted_learner(replica, now_ns - lonely_ns))
         return false;
     for (uint32_t i = 0; i < replica->host->peer_count; i++) {
         const struct peer *peer = peer_at(replica->host, i);
-        /* The configuration of a node that joins may be long outdated. */
+        /* A joining node's configuration may be far out of date, so it counts the peers that have
+         * responded instead. */
         if (peer->gone ||
             (joins ? !peer->heard_ns && !peer->refused_ns : members_find(replica, peer->node) < 0))
             continue;

@@ -142,7 +142,7 @@ int
 open_tickets_record(struct replica *replica, const struct open_ticket *ticket, uint64_t deadline_ns)
 {
     for (;;) {
-        /* Only a witness and a node that is taking a snapshot in have no registry. */
+        /* The registry is missing only on a witness, or while a snapshot is being loaded. */
         if (!control_registry(replica))
             return -SKEIN_ENOTLEADER;
         int rc = try_swap(replica, ticket, deadline_ns);

@@ -35,14 +35,14 @@ struct open_tickets {
     } ranges[OPEN_TICKETS_RANGE_COUNT_MAX];
 };
 
-/* open_tickets_decode - any bytes. It leaves out what has expired at @now_s, and a malformed record
- * has no tickets. */
+/* open_tickets_decode - parse an untrusted record, and omit the ranges that have expired at @now_s.
+ * A malformed record yields no tickets. */
 struct open_tickets open_tickets_decode(struct bytes record, uint64_t now_s);
 void open_tickets_encode(struct wire_writer *out, const struct open_tickets *tickets);
 bool open_tickets_hold(const struct open_tickets *tickets, uint32_t node);
 void open_tickets_add(struct open_tickets *tickets, const struct open_ticket *ticket);
 
-/* open_tickets_read - as of the last applied entry. A witness knows none. */
+/* open_tickets_read - the open tickets as of the last applied entry. A witness knows none. */
 struct open_tickets open_tickets_read(const struct replica *replica);
 /* open_tickets_have_space - false if the registry became full before it had this record. */
 bool open_tickets_have_space(const struct replica *replica);

@@ -12,7 +12,8 @@ bool
 relay_users_are_barred(const struct host *host, const struct roster *target, char out_why[512])
 {
     const struct roster *present = members_roster(host->groups[0]);
-    /* All have shown it before, so one that is down now does not block its own replacement. */
+    /* If a member already needs a relay, all members have shown before that they support relays.
+     * Skip the check, so that a member that is down does not block its own replacement. */
     if (replica_find_relay_user(present->peers, present->count))
         return false;
     for (uint32_t i = 0; i < present->count; i++) {

@@ -7,7 +7,7 @@
 /*
  * The nodes that operators are about to stop, or have stopped
  * (docs/design/0008-members-at-run-time.md). Every guard counts them as lost. They are one record
- * of the first Raft group's registry, so that a compare-and-swap puts two operators in order.
+ * of the first Raft group's registry, so that a compare-and-swap serializes concurrent operators.
  * cluster/partition/reserve.c makes and ends them.
  *
  *   "stops" -> u8 version 1 | u8 count x (u16 node | u64 id | u64 process | u32 seconds)
@@ -25,13 +25,13 @@ struct reservations {
         uint32_t node;
         uint32_t valid_s;
         uint64_t id;      /* random */
-        uint64_t process; /* of the node that is to be stopped; 0 if it did not answer */
+        uint64_t process; /* the process id of the node to be stopped; 0 if it did not answer */
     } list[RESERVATION_COUNT_MAX];
 };
 
-/* reservations_decode - any bytes. A malformed record reserves nothing. */
+/* reservations_decode - parse an untrusted record. A malformed record reserves nothing. */
 struct reservations reservations_decode(struct bytes record);
-/* reservations_read - as of the last applied entry. A witness knows none. */
+/* reservations_read - the reservations as of the last applied entry. A witness knows none. */
 struct reservations reservations_read(const struct replica *replica);
 bool reservations_hold(const struct reservations *reservations, uint32_t node);
 

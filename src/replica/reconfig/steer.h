@@ -18,7 +18,8 @@ struct replica;
 const struct raft_config *replica_config(const struct replica *replica);
 /* replica_roster - the members with their addresses. */
 const struct roster *replica_roster(const struct replica *replica);
-/* replica_known_nodes - all that this process talks to: the members, and those about to be. */
+/* replica_known_nodes - all nodes that this process talks to: the members, and those being
+ * added. */
 const struct roster *replica_known_nodes(const struct replica *replica);
 
 struct replica_assignment {
@@ -32,15 +33,18 @@ struct replica_assignment replica_assignment(const struct replica *replica, uint
 
 /* replica_hears - whether this node is connected to @node, and has heard it in the last 3 s. */
 bool replica_hears(const struct replica *replica, uint32_t node);
-/* replica_future_voters - on the leader, the voters that the running change of members is to leave.
- * **Returns** their number, or 0 if no change runs. */
+/*
+ * replica_future_voters - on the leader, list the nodes that will be voters once the running change
+ * of members has finished.
+ * **Returns** their number, or 0 if no change runs.
+ */
 uint32_t replica_future_voters(const struct replica *replica,
                                uint16_t out_nodes[REPLICA_NODES_MAX]);
 
 /* The members that a Raft group is to have. */
 struct replica_goal {
     struct roster roster;
-    uint8_t roles[REPLICA_NODES_MAX]; /* RAFT_VOTER or RAFT_LEARNER, beside roster.peers */
+    uint8_t roles[REPLICA_NODES_MAX]; /* RAFT_VOTER or RAFT_LEARNER, parallel to roster.peers */
 };
 
 enum replica_goal_state {
@@ -69,8 +73,8 @@ struct replica_pace {
     uint64_t snapshot_bytes_per_second;
     uint32_t learner_bytes_per_tick; /* see raft_pace_learners for both learner limits */
     uint64_t learner_bytes_max;
-    /* Replicas with the same clock share the rate, also across shards. It starts at 0, or is NULL.
-     */
+    /* Replicas that share this clock also share the rate, even across shards. The clock must start
+     * at 0. The pointer may be NULL. */
     _Atomic uint64_t *shared_clock_ns;
 };
 void replica_pace(struct replica *replica, struct replica_pace pace);

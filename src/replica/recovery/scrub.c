@@ -28,8 +28,11 @@ scrub_on_rot(void *owner, uint32_t group)
     checkpoint_signal(replica);
 }
 
-/* A pause can last for hours, and an open file keeps its disk space after it is deleted.
- * **Returns** -SKEIN_ESTALE as soon as the checkpoint at @index has been replaced. */
+/*
+ * Pauses between two reads, but stops if the checkpoint is replaced. A pause can last for hours,
+ * and an open file keeps its disk space after it is deleted.
+ * **Returns** -SKEIN_ESTALE as soon as the checkpoint at @index has been replaced.
+ */
 static int
 pause_reading(struct replica *replica, uint64_t index, uint64_t pause_ns)
 {
@@ -80,7 +83,7 @@ scrub_group(struct replica *replica)
     uint64_t index = replica->checkpoint.file_index, bytes = 0;
     int rc = index > 0 && !replica->checkpoint.busy ? file_check(replica, index, &bytes) : 0;
     replica->counters.scrubbed_bytes += bytes;
-    /* Another checkpoint may have taken its place meanwhile. */
+    /* Ignore the error if another checkpoint has replaced this file meanwhile. */
     bool lost = rc == -SKEIN_ECORRUPT || rc == -EIO || rc == -ENOENT;
     if (!lost || replica->checkpoint.file_index != index || replica->checkpoint.busy)
         return;

@@ -1,8 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Replaces the state of a quarantined replica by a peer's, and keeps an unfit replica from leading.
- * The replica repeats one message, which says what it is and whom it asks. Neither side waits for
- * an answer, so a lost message or a restart needs no handling of its own.
+ * Replaces the state of a quarantined replica with a peer's copy, and keeps an unfit replica from
+ * leading. A replica is *unfit* if it is quarantined or *odd*, which means that a digest has shown
+ * its state to differ. It repeats one message, which reports its condition and the node that it
+ * asks for a copy. Neither side waits for an answer, so a lost message or a restart needs no
+ * special handling.
  */
 #include "replica/recovery/state_copy.h"
 
@@ -23,7 +25,8 @@
 
 #define ANNOUNCE_NS SECOND_NS
 #define VIEW_NS (5 * SECOND_NS)
-/* In election timeouts. It is longer than a voter of the lowest priority waits. */
+/* How long an unfit replica waits before it campaigns, in election timeouts. This is longer than a
+ * voter of the lowest priority waits. */
 #define CAMPAIGN_DELAY (2 * REPLICA_RANK_MAX + 4)
 
 static uint32_t
@@ -39,12 +42,13 @@ is_fit_copy(const struct replica *replica, uint32_t place)
     uint32_t node = node_at(replica, place);
     if (!quarantine_is_other_copy(replica, place) || quarantine_peer_is_unfit(replica, node))
         return false;
-    /* Followers hear each other too seldom to tell by that. */
+    /* A follower checks only the connection, because followers hear from each other too rarely. */
     return replica_is_leader(replica) ? members_answers(replica, node)
                                       : link->ops->connected(link, node);
 }
 
-/* The place of the first member after @node that @accepts, wrapping around; -1 if there is none. */
+/* Returns the position of the first member after @node for which @accepts is true, wrapping around,
+ * or -1 if there is none. */
 static int
 next_member(const struct replica *replica, uint32_t node,
             bool (*accepts)(const struct replica *replica, uint32_t place))
@@ -64,9 +68,12 @@ is_heir(const struct replica *replica, uint32_t place)
     return is_fit_copy(replica, place) && (replica->config.roles[place] & RAFT_VOTER);
 }
 
-/* An unfit replica must still be able to win an election, because no other survivor may have its
- * last entries. It then sends them to its heir. Without an heir an odd replica serves as well as it
- * can, while a quarantined one leaves the group without a leader, so that requests fail cleanly. */
+/*
+ * Delays an unfit replica's campaigns, and transfers its leadership to a fit voter, the *heir*. The
+ * replica must still be able to win an election, because it may be the only survivor with the last
+ * entries, which it then sends to its heir. Without an heir, an odd replica serves as well as it
+ * can, while a quarantined replica leaves the Raft group leaderless, so that requests fail cleanly.
+ */
 static void
 avoid_leading(struct replica *replica, uint64_t now_ns)
 {
@@ -80,7 +87,8 @@ avoid_leading(struct replica *replica, uint64_t now_ns)
         uint32_t ticks = CAMPAIGN_DELAY * options->election_ticks + 2 * stagger;
         raft_set_election_timeout(replica->raft, is_useless ? UINT32_MAX : ticks);
         quarantine->useless_since_ns = 0;
-        /* Without a timeout it would believe in a leader that has stepped down, for ever. */
+        /* Forget a silent leader explicitly. Without an election timeout, the replica would keep
+         * following a leader that has stepped down. */
         if (is_useless && raft_leader(replica->raft) != RAFT_NONE &&
             now_ns > replica->leader_heard_ns + 2 * timeout_ns) {
             raft_step_down(replica->raft);
@@ -92,7 +100,8 @@ avoid_leading(struct replica *replica, uint64_t now_ns)
         quarantine->useless_since_ns = 0;
     else if (quarantine->useless_since_ns == 0)
         quarantine->useless_since_ns = now_ns;
-    /* By now its heartbeats have told the followers what is committed. */
+    /* Step down only after an election timeout, by which time heartbeats have told the followers
+     * what is committed. */
     if (is_useless && now_ns - quarantine->useless_since_ns >= timeout_ns) {
         raft_step_down(replica->raft);
         replica_signal(replica);
@@ -129,9 +138,12 @@ choose_source(struct replica *replica, uint64_t now_ns)
     const struct snapshot_receive *receive = &replica->receive;
     if (quarantine->cause == QUARANTINE_NONE || has_copy(replica))
         return 0;
-    /* A second sender would end the transfer in progress, as it should if that one is stuck. */
-    /* A source that makes no progress for so long may be unable to send, and the next one is asked.
-     * It finishes the checkpoint that it is writing, and sends that when its turn comes again. */
+    /* Keep the source while its transfer makes progress, because a second sender would abort it. */
+    /*
+     * A source that makes no progress for TIMEOUT_OPERATION may be unable to send, so the next
+     * source is asked. The old source still finishes the checkpoint that it is writing, and sends
+     * it when its turn comes again.
+     */
     if (receive->transfer &&
         now_ns - receive->progress_ns < timeouts_ns(replica_timeouts(replica), TIMEOUT_OPERATION))
         return receive->from;
@@ -167,7 +179,8 @@ announce(struct replica *replica, uint64_t now_ns)
                                           .applied_index = replica->applied_index};
     memcpy(message.cluster, host->identity.map.cluster, sizeof message.cluster);
     struct wire_writer out = {0};
-    /* The configuration stands still during a quarantine, so the leader may be missing from it. */
+    /* Send to all peers, because the configuration is frozen during a quarantine and may lack the
+     * current leader. */
     for (uint32_t i = 0; i < host->peer_count; i++) {
         const struct peer *peer = peer_at(host, i);
         if (peer->gone || peer->edition.log < REPLICA_EDITION_DIGESTS)
@@ -192,8 +205,11 @@ is_every_copy_damaged(struct replica *replica, uint64_t now_ns)
     return true;
 }
 
-/* Waiting would be an outage without end, while a restart gets past a read that failed. What a
- * peer has said may be out of date, so this waits until each has had to say it again. */
+/*
+ * Fails the node if all copies are damaged. Waiting would be an endless outage, whereas a restart
+ * may get past a failed read. A peer's report may be out of date, so the condition must last for
+ * VIEW_NS, within which every peer has to repeat its report.
+ */
 static void
 give_up_if_hopeless(struct replica *replica, uint64_t now_ns)
 {
@@ -216,8 +232,8 @@ requeue_all(struct replica *replica, struct skein_list *requests)
         request_requeue(replica, LIST_ENTRY(requests->next, struct request, link));
 }
 
-/* Nothing would answer these requests before the copy has come. From the queue they go to the next
- * leader. */
+/* Takes back the pending requests, which cannot be answered here until the copy has arrived. From
+ * the queue they are forwarded to the next leader. */
 static void
 send_requests_away(struct replica *replica)
 {
@@ -233,7 +249,7 @@ adopt_copy(struct replica *replica)
     const struct raft_snapshot copy = replica->receive.installed;
     enum raft_adoption adoption = raft_adopt_snapshot(replica->raft, &copy);
     if (adoption != RAFT_ADOPTED_IN_LOG)
-        return; /* a Ready brings it, or the next turn tries again */
+        return; /* a Ready will start the load, or the next turn tries again */
     load_begin(replica, &copy);
     wal_compact(replica->host->wal, replica->log_group, copy.index, copy.term);
 }
@@ -250,9 +266,10 @@ state_copy_turn(struct replica *replica)
         adopt_copy(replica);
 }
 
-/* ---- its peers ---- */
+/* ---- the peers of a quarantined replica ---- */
 
-/* The copy must be newer than the state that it replaces, which an idle log does not allow. */
+/* Appends an empty entry if the log ends at @beyond_index, because the copy must be newer than the
+ * state that it replaces. */
 static void
 extend_log(struct replica *replica, uint64_t beyond_index)
 {

@@ -12,14 +12,19 @@ is_waiting(const struct delivery *delivery)
     return delivery->state != DELIVERY_IDLE && delivery->state != DELIVERY_DONE;
 }
 
-/* The target has applied the write and lost its reply, but an earlier attempt may bring that. */
+/* Returns whether the target has applied the write but no longer has its reply. The reply to an
+ * earlier attempt may still bring the result. */
 static bool
 awaits_result(const struct delivery *delivery)
 {
     return delivery->state == DELIVERY_UNDECIDED && delivery->status == -SKEIN_EREPEATED;
 }
 
-/* Rule 4. A cancellation says nothing of the outcome, and -SKEIN_EREPEATED says "applied". */
+/*
+ * Ends the delivery. By rule 4, a definite error becomes -SKEIN_EUNKNOWN if an attempt may still be
+ * applied. Two errors are not definite: a cancellation says nothing about the outcome, and
+ * -SKEIN_EREPEATED means that the write was applied.
+ */
 static enum delivery_action
 finish(struct delivery *delivery, int status)
 {
@@ -51,7 +56,8 @@ send_again(struct delivery *delivery, int status)
     return DELIVERY_SEND;
 }
 
-/* The target may never reply. That suspicion can be false, so no rule may depend on it. */
+/* Handles the suspicion that the target will never reply. The suspicion can be false, so no safety
+ * rule may depend on it. */
 static enum delivery_action
 distrust(struct delivery *delivery, enum delivery_event_type type)
 {
@@ -69,7 +75,7 @@ distrust(struct delivery *delivery, enum delivery_event_type type)
         delivery->state = DELIVERY_INQUIRING;
         return DELIVERY_INQUIRE;
     }
-    /* A relay tells the origin at once, because the origin can find out more. */
+    /* A node on a detour reports the unknown outcome at once, because the origin can inquire. */
     if (type == DELIVERY_ON_GONE || delivery->is_reply_lost || delivery->form == DELIVERY_RELAYED)
         return end(delivery, -SKEIN_EUNKNOWN);
     return DELIVERY_WAIT;
@@ -148,7 +154,8 @@ delivery_step(struct delivery *delivery, struct delivery_event event)
     case DELIVERY_ON_REDIRECT:
         return send_again(delivery, event.status);
     case DELIVERY_ON_BROKEN:
-        /* The reply may come on the next connection, which is a blind write's only hope. */
+        /* A blind write keeps waiting, because it cannot inquire, and its reply may still come on
+         * the next connection. */
         if (delivery_is_repeatable(delivery) || delivery->form != DELIVERY_BLIND)
             delivery->is_reply_lost = true;
         return DELIVERY_WAIT;

@@ -1,8 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * This node is the origin: the link as an owner of deliveries (replica/delivery.h). It encodes
- * attempts, turns what comes back into events, and carries out the actions. An attempt without a
- * token is inert, because the target's process only answers it with the token to use.
+ * Forwards this node's requests over the link, using the state machine of replica/delivery.h. This
+ * file encodes attempts, turns replies into events, and carries out the actions. An attempt without
+ * a token is inert, because the target's process only answers it with the token to use.
  */
 #include "base/audit_act.h"
 #include "base/mem.h"
@@ -47,7 +47,8 @@ kind_of(const struct request *request)
     return request->in_session ? ENVELOPE_SESSION_WRITE : ENVELOPE_WRITE;
 }
 
-/* The peer ignores a message without a token, and would not cache the texts in it. */
+/* Adds @item to the peer's next message. It packs texts only if the peer's token is known, because
+ * the peer ignores a message without a token and would not cache its texts. */
 static void
 add_item(struct peer *peer, const struct request *request, struct envelope_forward *item)
 {
@@ -64,7 +65,8 @@ add_item(struct peer *peer, const struct request *request, struct envelope_forwa
         wire_writer_deinit(&packed);
 }
 
-/* The first unanswered attempt stays in the table, as it is the likeliest to bring a result. */
+/* Records a new attempt. The first unanswered attempt stays in the table too, because it is the
+ * most likely to bring a result. */
 static void
 note_attempt(struct request *request, const struct peer *peer, uint64_t id)
 {
@@ -116,7 +118,8 @@ forward_request(struct replica *replica, struct request *request, uint32_t leade
         request_finish(replica, request, -SKEIN_EBUSY, NULL, 0);
         return true;
     }
-    /* Only the stamp's own process can raise its serial. The caller may wait on another shard. */
+    /* Number the write only if this process is its origin, because an inquiry must raise the
+     * stamp's serial, which only the origin can do. The caller may be waiting on another shard. */
     struct order_origin *origin = order_origin_of(replica);
     if (!delivery_is_repeatable(&request->delivery) && request->stamp.origin == origin->id &&
         request->stamp.number == 0 && (request->inquiry.index = outcome_index(replica)) != 0)
@@ -144,8 +147,11 @@ forward_flush(struct host *host)
         flush_peer(host, peer_at(host, i));
 }
 
-/* The leader may have restarted, be short of memory or run an older release, while this replica
- * still holds the reply (session/last_replies.h). **Ownership**: bytes_unref @out_reply. */
+/*
+ * Looks for the reply in this replica's own sessions (session/last_replies.h). The leader may lack
+ * it because it has restarted, is short of memory or runs an older release.
+ * **Ownership**: bytes_unref @out_reply.
+ */
 static bool
 recall_reply(const struct request *request, struct bytes *out_reply)
 {
@@ -178,7 +184,8 @@ forward_step(struct request *request, struct delivery_event event, struct bytes 
         inquiry_begin(request);
         break;
     case DELIVERY_FINISH:
-        /* A late result finds it in any state. The new state says which replica has answered. */
+        /* A late result can find the request in any state. Set the state to show whether this
+         * replica (QUEUED) or the target (FORWARDED) has answered. */
         request->state = is_recalled ? REQUEST_QUEUED : REQUEST_FORWARDED;
         request_finish(request->replica, request, request->delivery.status, reply.data,
                        reply.count);
@@ -204,7 +211,8 @@ find(struct host *host, uint64_t id, uint32_t from)
     return NULL;
 }
 
-/* The next attempt goes to another node, or waits for a tick. */
+/* Avoids the last target briefly, so that the next attempt goes to another node or waits for a
+ * tick. */
 static void
 rest_target(struct request *request)
 {
@@ -235,8 +243,11 @@ take_reply(const struct request_attempt *attempt, const struct envelope_reply *r
         event.type = DELIVERY_ON_REDIRECT;
         is_target_unfit = true;
     } else if (reply->outcome == ENVELOPE_STALE && !request->keeps_stamp) {
-        /* Only the origin knows whether the caller still waits, so a relay passes this back. If a
-         * new stamp would be the same, it is a deposed leader that has refused it. */
+        /*
+         * Only the origin may retry a stale write, because only it knows whether the caller still
+         * waits. A node on a detour passes the refusal back. If a new stamp would be the same, the
+         * refusal came from a deposed leader.
+         */
         event.type = DELIVERY_ON_REDIRECT;
         is_target_unfit =
             !order_can_renew(order_origin_of(replica), request->stamp, order_term(replica));
@@ -322,8 +333,11 @@ forward_on_reply(struct host *host, uint32_t from, struct bytes message)
 void
 forward_retry_reads(struct replica *replica, uint32_t leader)
 {
-    /* A partition's replica can be reopened behind a connection that stays, and would then refuse
-     * the token. It leads only after an election, so this is early enough. */
+    /*
+     * Forget the new leader's token. A partition's replica can be reopened while its connection
+     * stays up, and would then refuse the old token. It can lead only after an election, so this is
+     * early enough.
+     */
     struct peer *peer = replica->host->group_count == 1 ? host_peer(replica->host, leader) : NULL;
     if (peer)
         forward_forget_token(replica->host, peer);
@@ -350,10 +364,8 @@ forward_lost(struct replica *replica, uint32_t node)
     }
 }
 
-/*
- * The next connection may reach a new process. That would reject the old token, and leave the
- * outcome of the attempt unknown. An attempt without a token has no effect, and is just sent again.
- */
+/* The next connection may reach a new process, which would reject the old token and leave the
+ * attempt's outcome unknown. An attempt without a token has no effect, and is simply sent again. */
 void
 forward_forget_token(struct host *host, struct peer *peer)
 {

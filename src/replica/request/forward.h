@@ -22,7 +22,7 @@ bool forward_request(struct replica *replica, struct request *request, uint32_t 
 /* forward_step - give @event to the request's delivery, and carry out its action. That may end the
  * request, with @reply. */
 void forward_step(struct request *request, struct delivery_event event, struct bytes reply);
-/* forward_report - the same for what has become of its last attempt, or of that one's target. */
+/* forward_report - like forward_step, for an event about the last attempt or its target. */
 void forward_report(struct request *request, enum delivery_event_type type);
 /* forward_retry_reads - repeat the repeatable requests that went to a node other than @leader. */
 void forward_retry_reads(struct replica *replica, uint32_t leader);
@@ -40,9 +40,11 @@ struct peer_path forward_path(struct host *host, struct peer *peer);
 void forward_review(struct replica *replica, uint64_t now_ns);
 /* forward_tick - probe the targets of overdue requests, and review those. */
 void forward_tick(struct replica *replica, uint64_t now_ns);
-/* forward_turn - review them between two ticks if the failure detector suspects their target. */
+/* forward_turn - review the forwarded requests between ticks if the failure detector suspects their
+ * target. */
 void forward_turn(struct replica *replica);
-/* inquiry_begin - the inquiry is a request of its own, and @write stays forwarded meanwhile. */
+/* inquiry_begin - ask the Raft group for the outcome of @write. The inquiry is a separate request,
+ * and @write stays in REQUEST_FORWARDED meanwhile. */
 void inquiry_begin(struct request *write);
 /* inquiry_end - drop the number that this replica gave @request, and any inquiry about it. */
 void inquiry_end(struct request *request);
@@ -54,11 +56,11 @@ void forward_answer(struct host *host, struct request *request, int status, cons
                     size_t reply_bytes);
 
 /* ---- forward_long.c: a write's reply that is too long for one message ---- */
-/* forward_long_begin - send the first piece. False: there is no room to keep @reply. */
+/* forward_long_begin - send the first piece. Returns false if there is no memory to keep @reply. */
 bool forward_long_begin(struct host *host, const struct request *request, struct bytes reply);
 void forward_long_on_more(struct host *host, uint32_t from, const struct envelope_items *items,
                           const struct envelope_forward *item);
-/* forward_long_on_piece - the last one finishes the request. */
+/* forward_long_on_piece - take one piece of a long reply. The last piece finishes the request. */
 void forward_long_on_piece(const struct request_attempt *attempt, struct bytes piece);
 /* forward_long_expire - free the replies that were abandoned, or all if the host is ending. */
 void forward_long_expire(struct host *host);

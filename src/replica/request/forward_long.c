@@ -7,7 +7,7 @@
  *   ENVELOPE_MORE   u64 offset, under the attempt's id
  *
  * The origin asks for more after each piece. The leader sends ahead of that, by twice as much as
- * has arrived, so an origin that has no room for the reply gets only one piece.
+ * has arrived, so an origin that has no memory for the reply gets only one piece.
  *
  * If a message is lost, the outcome is unknown, because no other replica keeps so long a reply.
  */
@@ -21,9 +21,10 @@
 
 #define PIECE_BYTES ((size_t)4 << 20)
 #define PIECE_HEAD_BYTES 16u
-/* As much as appends may have in flight, which is more than TCP sends in a round trip. */
+/* The limit on bytes sent ahead. It equals the limit for appends in flight, which is more than TCP
+ * sends in a round trip. */
 #define AHEAD_BYTES_MAX (UINT64_C(16) << 20)
-/* Of all replies that a host keeps, beside the first. */
+/* A host accepts another long reply only while those that it keeps total at most this size. */
 #define KEPT_BYTES_MAX (UINT64_C(1) << 30)
 
 /* A reply that the leader is sending, or that the origin is assembling. */
@@ -110,7 +111,8 @@ send_piece(struct host *host, struct long_reply *one, uint64_t token)
     return is_sent;
 }
 
-/* The origin has the reply up to @offset. Half of the link's queue is left to other messages. */
+/* Sends further pieces, given that the origin has the reply up to @offset. It leaves half of the
+ * link's queue for other messages. */
 static void
 send_from(struct host *host, struct long_reply *one, uint64_t offset, uint64_t token)
 {

@@ -74,7 +74,8 @@ forward_answer(struct host *host, struct request *request, int status, const voi
         wire_store(term, order_term(request->replica), sizeof term);
         item.reply = bytes_borrow(term, sizeof term);
     }
-    /* A node whose log failed says nothing: it does not know what the cluster will do. */
+    /* A node that has failed or is closing does not reply, because it cannot know whether the
+     * cluster will apply the request. */
     if (status == -SKEIN_ELATCHED || status == -SKEIN_ECLOSED)
         return;
     bool is_long = reply_bytes > REPLICA_MESSAGE_BYTES_MAX - 4096;
@@ -135,7 +136,8 @@ say_token(struct host *host, struct peer *peer, uint64_t session, uint64_t rejec
     flush_peer(host, peer);
 }
 
-/* A follower relays the requests of other nodes to its leader (relay.h). */
+/* A follower accepts other nodes' requests too, and passes them to its leader as a detour
+ * (relay.h). */
 static bool
 may_take(const struct replica *replica, const struct peer *from)
 {

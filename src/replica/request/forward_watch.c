@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Evidence against the targets of forwarded requests whose reply is overdue, and the inquiries that
- * follow from it (replica/delivery.h). */
+/* Decides when to give up on the target of a forwarded request whose reply is overdue, and runs the
+ * resulting inquiries (replica/delivery.h). */
 #include "base/mem.h"
 #include "base/sometimes.h"
 #include "replica/audit.h"
@@ -58,7 +58,8 @@ probe(struct host *host, uint32_t node, uint64_t now_ns)
     peer_path_probe(&path, now_ns);
 }
 
-/* @route is where a request would go now, or 0. */
+/* Returns the delivery event that describes how far the request's target is suspected. @route is
+ * the node that a new request would go to, or 0. */
 static enum delivery_event_type
 weigh(const struct request *request, uint32_t route, uint64_t now_ns)
 {
@@ -72,7 +73,7 @@ weigh(const struct request *request, uint32_t route, uint64_t now_ns)
     bool is_down = target && target->is_down;
     bool is_mute = is_down || relay_is_mute(replica, node, now_ns);
     bool has_successor = leader != 0 && leader != node && !relay_asks(replica, node);
-    /* Another node leads, and a prompt reply would have come. */
+    /* Suspect the target if another node leads and a prompt reply would have arrived by now. */
     if (has_successor &&
         (is_mute || (led_ns >= options->tick_ns && now_ns >= sent_ns + options->tick_ns))) {
         bool is_overdue = is_down || led_ns >= options->election_ticks * options->tick_ns;
@@ -83,7 +84,7 @@ weigh(const struct request *request, uint32_t route, uint64_t now_ns)
                           relay_is_heard(replica, target, now_ns);
         return is_overdue && !may_answer ? DELIVERY_ON_GONE : DELIVERY_ON_SUSPECTED;
     }
-    /* The origin of a relayed write may have a route that this node lacks. */
+    /* If this node is itself a detour, the write's origin may have a route that this node lacks. */
     bool has_detour = (route != 0 && route != node) || request->delivery.form == DELIVERY_RELAYED;
     uint64_t grace_ns =
         peer_path_grace_ns(options, request->command.count, request->delivery.suspicion_count);
@@ -125,7 +126,7 @@ void
 forward_tick(struct replica *replica, uint64_t now_ns)
 {
     struct host *host = replica->host;
-    /* A detour ends only when the leader answers again. */
+    /* Keep probing the avoided leader, because a detour ends only when the leader answers again. */
     if (replica->relay.active && now_ns < replica->relay.avoided_until_ns)
         probe(host, replica->relay.avoided, now_ns);
     uint64_t asked_ns = follower_reads_asked_ns(replica);
@@ -148,7 +149,8 @@ inquiry_is(struct bytes command)
     return control_is(command) && wire_load(command.data + 8, 8) == CONTROL_INQUIRY;
 }
 
-/* A failed inquiry must cause no action, because the caller may be walking the write's list. */
+/* Handles the end of an inquiry. A failed inquiry must trigger no action, because the caller may be
+ * iterating over the list that holds the write. */
 static void
 on_answer(void *arg, int status, struct bytes answer, const struct trace_stages *stages)
 {
@@ -206,7 +208,7 @@ inquiry_end(struct request *request)
     struct request *inquiry = request->inquiry.request;
     if (request->inquiry.index == 0)
         return;
-    if (inquiry) { /* it expires at the next tick */
+    if (inquiry) { /* detach the inquiry, which then expires at the next tick */
         inquiry->done_arg = NULL;
         inquiry->deadline_ns = 0;
     }

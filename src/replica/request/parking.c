@@ -29,7 +29,8 @@ txn_park(struct replica *replica, struct request *request, uint64_t blocker)
         uint64_t now_ns = skein_coarse_now_ns();
         uint64_t left_ns = request->deadline_ns > now_ns ? request->deadline_ns - now_ns : 0;
         request->wait.order = ++parking->order_count;
-        /* Only a tick ends the wait, and the refusal must reach the origin in time. */
+        /* End the wait before the deadline, because expiry is checked only at ticks, and the
+         * refusal must reach the origin in time. */
         uint64_t tick_ns = replica->host->options.tick_ns;
         uint64_t early_ns = left_ns / 8 + (tick_ns < left_ns / 2 ? tick_ns : left_ns / 2);
         request->wait.until_ns = request->deadline_ns - early_ns;
@@ -38,7 +39,7 @@ txn_park(struct replica *replica, struct request *request, uint64_t blocker)
     sometimes_if(request->kind == REPLICA_WRITE, "txn.write_parked");
     request->wait.blocker = blocker;
     request->state = REQUEST_QUEUED;
-    request->admitted_term = 0; /* later writes can pass it now */
+    request->admitted_term = 0; /* later writes may now overtake this request */
     list_remove(&request->link);
     wave_leave(&replica->host->driver->wave, request); /* the next wave must not wait for it */
     struct skein_list *before = parking->parked.prev;
@@ -72,7 +73,7 @@ is_held_back(const struct replica *replica, const struct request *request)
            skein_now_ns() < parking->starved_until_ns && begins_transaction(replica, request);
 }
 
-/* A parked read has its read index, so any later state may answer it. */
+/* A parked read already has its read index, so it may be answered from any later state. */
 void
 txn_answer_parked(struct replica *replica)
 {
@@ -85,7 +86,8 @@ txn_answer_parked(struct replica *replica)
     }
 }
 
-/* Only the oldest request that is still blocked can starve: the others wait behind it. */
+/* Checks whether the oldest blocked request is starving. Only that request can starve, because the
+ * others wait behind it. */
 static void
 note_oldest(struct replica *replica, struct request *request, uint64_t blocker)
 {
@@ -119,7 +121,7 @@ txn_unpark(struct replica *replica)
                                ? txn_read_blocker(replica, request->command)
                                : txn_write_blocker(replica, request->command, request->in_session);
         sometimes_if(!leads, "txn.parked_at_follower");
-        /* A former leader may never see the release. */
+        /* Requeue on a node that no longer leads, because it may never see the lock's release. */
         if ((!leads && !(reads && reads_is_local(request))) ||
             (!blocker && !is_held_back(replica, request))) {
             request_requeue(replica, request);
@@ -132,7 +134,11 @@ txn_unpark(struct replica *replica)
     }
 }
 
-/* Those behind a LOCK would most likely meet its locks. Returns the last link that it has moved. */
+/*
+ * Moves the parked writes that wait for @holder into the queue, right after its @release. It stops
+ * after a transaction's first LOCK, because later writes would most likely hit the new locks.
+ * Returns the last link that it moved.
+ */
 static struct skein_list *
 move_behind(struct replica *replica, struct skein_list *release, uint64_t holder)
 {
@@ -150,7 +156,8 @@ move_behind(struct replica *replica, struct skein_list *release, uint64_t holder
     return release;
 }
 
-/* A LOCK that does not wait may be part of what the starving request waits for. */
+/* Holds back a new transaction's LOCK for a starving request. A LOCK without TXN_WAIT is refused
+ * instead of parked, because the starving request may be waiting for that transaction. */
 static void
 hold_back(struct replica *replica, struct request *request, const struct txn_request *lock)
 {
@@ -175,7 +182,8 @@ txn_arrange_queue(struct replica *replica)
         if (!decode(replica, request, &decoded))
             continue;
         if (decoded.op == TXN_COMMIT || decoded.op == TXN_ABORT) {
-            /* The mark keeps a release that stays queued from taking further requests along. */
+            /* Setting `blocker` flags this release as handled, so that it does not pull further
+             * requests along if it stays queued. */
             if (request->wait.blocker == 0)
                 next = move_behind(replica, link, decoded.id.random)->next;
             request->wait.blocker = decoded.id.random;

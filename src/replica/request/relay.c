@@ -8,7 +8,8 @@
 #include "replica/state/replica.h"
 #include "skein/shard.h"
 
-/* A link that has just failed is likely to fail again. */
+/* Avoid a mute leader for this many election timeouts, because a link that has just failed is
+ * likely to fail again. */
 #define AVOIDED_TIMEOUTS 4u
 
 static uint64_t
@@ -42,7 +43,8 @@ relay_is_mute(const struct replica *replica, uint32_t node, uint64_t now_ns)
     return peer_path_is_silent(&path, now_ns);
 }
 
-/* Whether a bad relay costs only time, because an inquiry can settle a write that it loses. */
+/* Returns whether a bad choice of detour costs only time, because an inquiry can settle a write
+ * that is lost on the way. */
 static bool
 may_guess(const struct replica *replica)
 {
@@ -59,13 +61,14 @@ is_unreliable(const struct replica *replica, uint32_t node)
 static bool
 is_there(const struct replica *replica, const struct peer *peer, uint64_t now_ns)
 {
-    /* A removed replica of a partition closes behind a connection that stays, and a write that was
-     * sent to it would end with an unknown outcome. */
+    /* Skip a partition's removed replica. It closes while the connection stays up, so a write that
+     * was sent to it would end with an unknown outcome. */
     if (replica->host->options.is_partition && !roster_find(members_roster(replica), peer->node))
         return false;
     if (peer->gone || relay_is_mute(replica, peer->node, now_ns))
         return false;
-    /* The followers of an idle partition hardly ever hear each other. */
+    /* For a partition a connection is enough, because idle followers hardly ever hear each
+     * other. */
     if (may_guess(replica) && replica->host->options.is_partition)
         return has_way(replica, peer->node);
     /* Followers send each other only their status, so allow for the gap between two of those. */
@@ -74,7 +77,8 @@ is_there(const struct replica *replica, const struct peer *peer, uint64_t now_ns
     return now_ns - peer->heard_ns < timeout_ns(replica) && has_way(replica, peer->node);
 }
 
-/* Round robin: the available peer with the next higher number after the last relay. */
+/* Chooses the node for a detour by round robin: the available peer with the next higher number
+ * after the previous choice. */
 static uint32_t
 choose(const struct replica *replica, uint32_t leader, uint64_t now_ns)
 {
@@ -103,8 +107,11 @@ find_relay(struct replica *replica, uint32_t leader, uint64_t now_ns)
         return relay->node;
     relay->node = choose(replica, leader, now_ns);
     relay->active = relay->node != 0;
-    /* Nothing has an effect until the relay has named its token again. So if it is this node that
-     * is cut off, its clients still learn that their writes were not applied. */
+    /*
+     * Forget the token, so that no request has an effect until the chosen peer has answered with
+     * its token. If this node is the one that is cut off, its clients then still learn that their
+     * writes were not applied.
+     */
     if (relay->active && may_guess(replica))
         forward_forget_token(replica->host, host_peer(replica->host, relay->node));
     return relay->node;
@@ -128,7 +135,7 @@ relay_target(struct replica *replica, uint32_t leader, uint64_t now_ns)
         return leader;
     }
     uint32_t node = find_relay(replica, leader, now_ns);
-    /* The suspicion may be false, so without a relay the leader is still the best choice. */
+    /* The suspicion may be false, so without a detour the leader is still the best choice. */
     return node == 0 && is_connected ? leader : node;
 }
 

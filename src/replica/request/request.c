@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Requests: how they come in, wait and are answered. */
+/* The life cycle of requests: submission, queueing and completion. */
 #include <errno.h>
 
 #include "base/audit_act.h"
@@ -156,7 +156,8 @@ request_repeat(struct replica *replica, struct request *request)
 static bool
 is_in_order(struct replica *replica, const struct request *request, uint64_t term)
 {
-    if (!request->stamp.origin) /* it has been relayed for a refused release */
+    /* The write took a detour from a release that is too old to stamp it. */
+    if (!request->stamp.origin)
         return false;
     bool is_latest = order_take_serial(replica, request->stamp);
     if (may_come_late(request) || mutation_on(MUTATION_ABANDONED_OVERTAKES))
@@ -176,8 +177,11 @@ request_admit_writes(struct replica *replica)
             continue;
         request->admitted_term = own.term;
         if (!request->keeps_stamp) {
-            /* A caller on this shard takes its write out of the queue when it gives up. The write
-             * can still be abandoned in the log, where reads do not see it yet. */
+            /*
+             * A local write needs no check, because its caller removes it from the queue on giving
+             * up. It still gets a stamp, because it can be abandoned once it is in the log, where
+             * reads do not see it yet.
+             */
             request->stamp = own;
             if (own.serial > 0)
                 (void)order_take_serial(replica, own);
@@ -187,7 +191,8 @@ request_admit_writes(struct replica *replica)
     }
 }
 
-/* The delivery accounts for the attempts that were forwarded. */
+/* Returns the status for ending @request now. A forwarded request gets @queued_status too, because
+ * its delivery turns that into -SKEIN_EUNKNOWN where necessary. */
 static int
 latest_status(const struct request *request, int queued_status)
 {
@@ -232,14 +237,18 @@ request_send_away(struct replica *replica)
 {
     list_for_each_safe (link, &replica->queue) {
         struct request *request = LIST_ENTRY(link, struct request, link);
-        /* Another node's request is refused, or its origin could not know the outcome. */
+        /* Refuse another node's request explicitly. -SKEIN_ECLOSED sends no reply, so its origin
+         * would not learn the outcome. */
         int status = request->origin ? -SKEIN_ENOTLEADER : latest_status(request, -SKEIN_ECLOSED);
         request_finish(replica, request, status, NULL, 0);
     }
 }
 
-/* A replica that has lost its leadership or its leader may be cut off from the others, while the
- * write's origin is not. The origin can ask them about it, or send it to them. */
+/*
+ * Returns whether a write is better handed back to its origin. A replica that has lost its
+ * leadership or its leader may be cut off, while the origin can still ask the other nodes about the
+ * write, or resend it to them.
+ */
 static bool
 is_stranded(const struct replica *replica, const struct request *request, uint64_t now_ns)
 {
@@ -254,13 +263,16 @@ is_stranded(const struct replica *replica, const struct request *request, uint64
 void
 request_expire(struct replica *replica, uint64_t now_ns)
 {
-    /* A forwarded write that waits for a lock is refused early. At its deadline the origin would
-     * have given up, without learning that it was not applied. A LOCK in doubt is simply aborted.
+    /*
+     * A forwarded write that waits for a lock is refused early. At its deadline the origin would
+     * have given up, without learning that it was not applied. A LOCK is exempt, because one with
+     * an unknown outcome is simply aborted.
      */
     list_for_each_safe (link, &replica->parking.parked) {
         struct request *request = LIST_ENTRY(link, struct request, link);
         bool is_lock = request->in_session && txn_is_request(request->command);
-        /* A session's attempts through the partitions' mesh are too short to lose a tick. */
+        /* Requests from the partitions' mesh count only in a session, whose attempts are so short
+         * that expiring a tick late would miss their deadline. */
         bool is_forwarded = request->origin != 0 || (request->on_done && request->in_session);
         if (is_forwarded && request->kind == REPLICA_WRITE && !is_lock &&
             request->wait.until_ns <= now_ns)
@@ -332,7 +344,8 @@ end_timing(struct request *request, int status)
         *slowest = stages;
 }
 
-/* A paused driver may be using @request or its place in a list. NULL stands for any request. */
+/* Waits until the driver is no longer paused, because it may be using @request or its list link. If
+ * @request is NULL, the wait covers all requests. */
 static void
 await_pause(struct host *host, const struct request *request)
 {

@@ -24,10 +24,10 @@
  *     |  +---- certainly not executed (refused or void), or repeatable: reads, writes in sessions
  *     +--deadline--> -SKEIN_ENOLEADER
  *
- * A local request lies on its submitter's stack. Every request ends in request_finish.
+ * A local request lives on its submitter's stack. Every request ends in request_finish.
  */
 
-#define REPLICA_REQUEST_BYTES 256u /* what a request costs beside its command */
+#define REPLICA_REQUEST_BYTES 256u /* the memory charged in addition to the command */
 
 enum request_state {
     REQUEST_QUEUED,
@@ -41,17 +41,18 @@ enum request_state {
  * RESOLVE_LONG too. */
 enum resolve_need { RESOLVE_UNKNOWN, RESOLVE_NO, RESOLVE_YES, RESOLVE_LONG };
 
-/* A write's part in replica/propose/sequence.h. A free write is no waiter's attempt. */
+/* A write's state in replica/propose/sequence.h. SEQUENCE_FREE means that the write is not a
+ * blocked client's attempt, and so is never held. */
 struct request_sequence {
     enum { SEQUENCE_UNKNOWN, SEQUENCE_FREE, SEQUENCE_HELD, SEQUENCE_RELEASED } state;
     uint64_t waiter;
     uint64_t arrived_ns;     /* when a leader with a sequencer first saw it, even if it is free */
-    uint64_t released_index; /* the end of the log at its release */
+    uint64_t released_index; /* the last log index when it was released */
 };
 
 /* A message in which a request was forwarded, and to which a reply may come. */
 struct request_attempt {
-    struct skein_list link; /* host_forwarding.buckets */
+    struct skein_list link; /* in host_forwarding.buckets */
     struct request *request;
     uint64_t id, token;
     uint32_t target;
@@ -59,24 +60,25 @@ struct request_attempt {
 
 struct request {
     struct replica *replica;
-    struct skein_list link; /* the queue, a proposal, a read batch or the forwarded ones */
+    struct skein_list link; /* in the queue, a proposal, a read batch or the forwarded list */
     enum request_state state;
     enum replica_kind kind;
     enum replica_level level; /* of a read */
     uint64_t stale_ns;
-    bool in_session;     /* a write, its command as sessions_encode makes it */
+    bool in_session;     /* a write whose command was encoded by sessions_encode */
     bool is_control;     /* it is in_session with the id 0 (replica/control.h) */
     bool is_inquiry;     /* a control command that changes nothing (replica/outcome.h) */
-    bool is_barrier;     /* a read that asks the machine nothing */
+    bool is_barrier;     /* a read barrier, which does not query the state machine */
     bool is_unconfirmed; /* as in replica_call */
-    bool prefers_local;  /* likewise, until it is left to the leader */
-    bool keeps_stamp;    /* its caller waits elsewhere, and may have given up */
-    uint32_t generation; /* replica/fence.h */
+    bool prefers_local;  /* as in replica_call; cleared when the request is requeued */
+    /* It came with a stamp, because its caller waits elsewhere and may have given up. */
+    bool keeps_stamp;
+    uint32_t generation; /* of the partition's key range (replica/fence.h) */
     enum resolve_need resolve_need;
     bool is_trial; /* it was classified as REPLICA_RESOLVE_TRIAL */
     struct bytes command;
     uint64_t deadline_ns;
-    uint32_t ordinal;                /* in its entry */
+    uint32_t ordinal;                /* its position among the commands of its entry */
     const struct proposal *proposal; /* while it is proposed */
     struct request_timing timing;
     struct txn_wait wait;
@@ -84,29 +86,30 @@ struct request {
     struct group_commit_write wave;
 
     /* replica/order.h */
-    struct order_stamp stamp; /* as it came, or as it was last forwarded or admitted */
-    uint64_t admitted_term;   /* in which it was admitted at its place in the queue; or 0 */
+    struct order_stamp stamp; /* as received, or as last forwarded or admitted */
+    uint64_t admitted_term;   /* the term in which it passed request_admit_writes, or 0 */
 
-    /* where it came from; 0: here */
+    /* The node that forwarded the request, or 0 for a local request. */
     uint32_t origin;
     uint64_t origin_session;
     uint64_t origin_token;
     uint64_t origin_id;
-    struct skein_list remote_link; /* replica.remotes */
+    struct skein_list remote_link; /* in replica.remotes */
 
-    /* where it was handed to */
+    /* The state of forwarding the request to another node. */
     struct delivery delivery;
-    struct request_attempt attempt, open_attempt; /* the last, and the first without an answer */
+    struct request_attempt attempt, open_attempt; /* the last attempt, and the first unanswered */
     enum texts_form texts_form;
-    uint32_t refused_by; /* said NOT_LEADER ... */
+    uint32_t refused_by; /* a node that refused it, and is avoided until refused_until_ns */
     uint64_t refused_until_ns;
     uint64_t result_until_ns; /* after -SKEIN_EREPEATED, a late result is awaited until then */
     struct {
-        uint64_t index;          /* the outcome_index before it, if this replica has numbered it */
-        struct request *request; /* while one runs */
+        uint64_t index;          /* outcome_index when this replica numbered the write, or 0 */
+        struct request *request; /* the inquiry in progress, or NULL */
     } inquiry;
 
-    /* for the submitter; with on_done no fiber waits, and the request is in replica.remotes */
+    /* The result for the submitter. If on_done is set, no fiber waits, and the request is in
+     * replica.remotes. */
     replica_done_fn *on_done;
     void *done_arg;
     struct skein_waitq done;
@@ -114,28 +117,31 @@ struct request {
     struct bytes reply;
 };
 
-/* One log entry that waits for being applied. */
+/* A proposed log entry that has not been applied yet. */
 struct proposal {
     struct skein_list link;
     uint64_t index;
     uint64_t term;
-    uint64_t begun_ns, synced_ns, committed_ns; /* the last two: request/timing.h */
+    uint64_t begun_ns, synced_ns, committed_ns; /* for the last two, see request/timing.h */
     uint32_t write_count;
-    struct bytes replayable;    /* the entry, while another may be resolved ahead (resolve.h) */
+    /* The entry's data, kept while later commands may be resolved before it is applied
+     * (resolve.h). */
+    struct bytes replayable;
     struct skein_list requests; /* ascending ordinal */
 };
 
-/* request_finish - answer @request (@reply may be NULL), wherever it came from; a remote one is
- * freed. */
+/* request_finish - answer a local or remote @request. @reply may be NULL. A request for which no
+ * fiber waits is freed. */
 void request_finish(struct replica *replica, struct request *request, int status, const void *reply,
                     size_t reply_bytes);
-/* inquiry_is - whether @command, which is marked as being in a session, is an inquiry. */
+/* inquiry_is - whether @command, which is flagged as being in a session, is an inquiry. */
 bool inquiry_is(struct bytes command);
 /* request_enqueue - classify and queue a new request. It counts as pending until it ends. */
 void request_enqueue(struct replica *replica, struct request *request);
 /* request_requeue - queue a request again that was certainly not executed, or is repeatable. */
 void request_requeue(struct replica *replica, struct request *request);
-/* request_repeat - the same for a repeatable request that was proposed here, and may have run. */
+/* request_repeat - requeue a repeatable request that was proposed here and may have been
+ * executed. */
 void request_repeat(struct replica *replica, struct request *request);
 /* request_finish_all - end all requests with @queued_status, but writes in flight as unknown. */
 void request_finish_all(struct replica *replica, int queued_status);

@@ -86,7 +86,8 @@ within(uint64_t value, uint64_t low, uint64_t high)
     return value < low ? low : value > high ? high : value;
 }
 
-/* A stage that never ended gets all the remaining time. */
+/* Splits a local request's time into stages. A stage that never ended gets all the remaining
+ * time. */
 static void
 split_local(const struct request *request, uint64_t sent_ns, uint64_t end_ns,
             struct trace_stages *stages)
@@ -104,7 +105,8 @@ split_local(const struct request *request, uint64_t sent_ns, uint64_t end_ns,
     stages->ns[TRACE_APPLY] = ran_ns + end_ns - committed_ns;
 }
 
-/* What the leader does not account for was spent on the way. */
+/* Splits a forwarded request's time. Whatever the leader's stages do not cover counts as
+ * forwarding. */
 static void
 split_forwarded(const struct request_timing *timing, uint64_t left_ns, struct trace_stages *stages)
 {
@@ -142,7 +144,7 @@ emit(const struct request *request, int status, const struct trace_stages *stage
     if (timing->is_forwarded) {
         skein_span_set_number(&trace->forward, "skein.peer", request->attempt.target);
         trace_end_at(&trace->forward, status, sent_ns, end_ns);
-    } else { /* an attempt that was refused, while the request counts as queued */
+    } else { /* any forward span belongs to a refused attempt, whose time counts as queued */
         trace_end_at(&trace->forward, -SKEIN_ENOTLEADER, timing->begun_ns, sent_ns);
     }
     skein_span_set_number(&trace->whole, "skein.node", request->replica->host->options.node);

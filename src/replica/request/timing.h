@@ -16,8 +16,8 @@
 struct request;
 
 struct request_timing {
-    /* 0 for what has not happened. `sent_ns` is when it was proposed, joined a round of reads or
-     * was last forwarded. */
+    /* Each time is 0 until its event has happened. `sent_ns` is when the request was proposed,
+     * joined a round of reads or was last forwarded. */
     uint64_t begun_ns, sent_ns, synced_ns, committed_ns;
     uint32_t leader_us[ENVELOPE_STAGE_COUNT]; /* from the reply to a forwarded request */
     bool is_forwarded;
@@ -26,11 +26,14 @@ struct request_timing {
 
 /* timing_begin - a request is queued. @parent is its caller's context, or NULL. */
 void timing_begin(struct request *request, const struct skein_trace_context *parent);
-/* timing_forward - it is being forwarded. **Returns** the context to send along, or NULL. */
+/* timing_forward - record that @request is being forwarded. **Returns** the context to send along,
+ * or NULL. */
 const struct skein_trace_context *timing_forward(struct request *request, uint64_t now_ns);
-/* timing_leave - it is leaving its queue, proposal or round, whose times it keeps. */
+/* timing_leave - copy the times that @request needs before it leaves its queue, proposal or
+ * round. */
 void timing_leave(struct request *request);
-/* timing_end - it has its outcome: emit its spans, and split the time up to @now_ns. */
+/* timing_end - emit the spans of a finished @request, and split its time up to @now_ns into
+ * stages. */
 struct trace_stages timing_end(struct request *request, int status, uint64_t now_ns);
 
 struct replica;

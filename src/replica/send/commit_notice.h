@@ -18,7 +18,7 @@ void commit_notice_on_entries(struct replica *replica);
  * Call it after each turn. */
 uint64_t commit_notice_due_ns(struct replica *replica);
 
-/* commit_notice_send - the messages come with the next Ready. */
+/* commit_notice_send - make Raft send the commit index. The messages come with the next Ready. */
 void commit_notice_send(struct replica *replica);
 
 #endif

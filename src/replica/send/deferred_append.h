@@ -5,18 +5,18 @@
 #include "replica/state/replica.h"
 
 /*
- * Deferred appends (docs/design/0095-writes.md). An append costs a follower two
- * wake-ups and a sync, whatever is in it, and a commit needs a bare quorum. So while entries follow
- * each other closely, those who acknowledged first get each at once, and the others get several in
- * one message:
+ * Deferred appends (docs/design/0095-writes.md). An append costs a follower two wake-ups and a
+ * sync, whatever its size, and a commit needs only a quorum. So while entries follow each other
+ * closely, the followers that acknowledged first get each entry at once, and the others get several
+ * in one message:
  *
  *   entry       1   2   3   4     5   6 ...
  *   quickest    1   2   3   4     5   6
- *   the other               1234          <- a race for 4: who wins it is the quickest from then on
+ *   the other               1234          <- a race for 4: the winner is the quickest from then on
  *
- * No entry is left out or reordered, and the core knows nothing of it: to it the network is slow,
- * by DEFERRED_APPEND_NS_MAX at most. That is also the most that a commit loses when the quickest
- * falls silent.
+ * No entry is left out or reordered, and the Raft core sees only a network that is slower by at
+ * most DEFERRED_APPEND_NS_MAX. That is also the longest extra delay of a commit when the quickest
+ * follower stops answering.
  *
  * Each partition of a large cluster gets only an entry or two in that time. Its appends therefore
  * wait for further periods while the commits keep up, for about two ticks. While entries flow,
@@ -29,7 +29,7 @@
 /* Where a driver has several groups, their appends are due at the multiples of this instead. A
  * longer period saves a little more, but subscribers on the deferred node wait for it too. */
 #define DEFERRED_APPEND_PERIOD_NS (2 * DEFERRED_APPEND_NS_MAX)
-/* Deferred appends of this size are sent at once. */
+/* Deferred appends are sent at once when they reach this size. */
 #define DEFERRED_APPEND_BYTES_MAX ((size_t)128 << 10)
 
 /* deferred_append_on_accepted - @node says that its disk has this leader's log up to @index. */
@@ -44,8 +44,8 @@ void deferred_append_prefer(struct replica *replica, uint32_t node);
  * (request/wave.h). */
 void deferred_append_hurry(struct replica *replica, uint32_t node);
 
-/* deferred_append_on_append - @message is about to join @peer's appends: decides how long they may
- * wait. */
+/* deferred_append_on_append - decide how long the appends for @peer may wait. Call it before adding
+ * @message to them. */
 void deferred_append_on_append(struct replica *replica, struct peer *peer,
                                const struct raft_message *message, uint64_t now_ns);
 

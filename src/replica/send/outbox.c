@@ -98,12 +98,14 @@ outbox_send_raft(struct replica *replica, const struct raft_message *message)
     size_t entry_bytes = 0;
     for (size_t i = 0; i < message->entry_count; i++)
         entry_bytes += message->entries[i].data.count;
-    /* Raft sends the entries again, as after a full queue. */
+    /* If memory is short, drop the message. Raft sends the entries again, as it does after a full
+     * queue. */
     if (!spare_reserve(out, entry_bytes)) {
         peer->lost = true;
         return;
     }
-    /* A catch-up is not deferred, because its congestion control would mistake that for a queue. */
+    /* A catch-up is not deferred, because its congestion control would mistake the delay for
+     * queueing. */
     if (is_catch_up(message))
         deferred_append_hurry(replica, peer->node);
     if (message->type == RAFT_APPEND)

@@ -22,7 +22,7 @@ struct last_reply {
 
 struct last_replies_pool {
     struct skein_list all;     /* the oldest first */
-    struct skein_timer expiry; /* a quiescent replica has no ticks */
+    struct skein_timer expiry; /* a timer is needed, because a quiescent replica has no ticks */
     uint32_t replica_count;
 };
 
@@ -89,7 +89,8 @@ last_replies_open(struct last_replies_pool **pool, _Atomic size_t *node_bytes)
     return replies;
 }
 
-/* As the outcome records do, the replies grow only while the node could spare as much again. */
+/* Returns whether the node could spare another @bytes. Like the outcome records, the stored replies
+ * grow only while that much memory is still available. */
 static bool
 has_room(const struct replica_machine_ops *ops, void *machine, size_t bytes)
 {

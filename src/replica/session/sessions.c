@@ -10,9 +10,11 @@
 #include "replica/session/sessions_internal.h"
 #include "skein/error.h"
 
-/* Removed at one command at the most, so that a crowd of them is spread over many. */
+/* One command removes at most this many expired sessions, so that a mass expiry is spread over many
+ * commands. */
 #define EXPIRE_COUNT_MAX 16
-/* A reply up to this size is a tag and a number, such as that of a pop which found nothing. */
+/* A reply up to this size holds only a tag and a number and no data, like that of a pop that found
+ * nothing. */
 #define STATUS_BYTES_MAX 9u
 
 static size_t
@@ -85,7 +87,8 @@ sessions_close(struct sessions *sessions)
     mem_free(sessions);
 }
 
-/* Into sessions->record, whose views then lie in the table's value: 0 or -SKEIN_ENOTFOUND. */
+/* Decodes session @id into sessions->record, whose replies then point into @out_value. Returns 0 or
+ * -SKEIN_ENOTFOUND. */
 static int
 look_up(struct sessions *sessions, uint64_t id, struct bytes *out_value)
 {
@@ -98,7 +101,7 @@ look_up(struct sessions *sessions, uint64_t id, struct bytes *out_value)
     return 0;
 }
 
-/* sessions->record becomes the session's. */
+/* Stores sessions->record as the record of session @id. */
 static void
 write_back(struct sessions *sessions, uint64_t id)
 {
@@ -118,7 +121,7 @@ data_reply_count(const struct sessions_record *record)
     return count;
 }
 
-/* The session of sessions->record goes. */
+/* Removes session @id, whose record must be in sessions->record. */
 static void
 drop(struct sessions *sessions, uint64_t id)
 {
@@ -131,7 +134,7 @@ drop(struct sessions *sessions, uint64_t id)
     last_replies_release(sessions->last_replies, id);
 }
 
-/* The session whose time is over first. */
+/* Finds the session that expires first. Returns false if there is no session. */
 static bool
 first_to_go(struct sessions *sessions, uint64_t *out_expiry_ms, uint64_t *out_id)
 {
@@ -175,7 +178,8 @@ expire(struct sessions *sessions, uint64_t time_ms)
     sessions->soonest_ms = expiry_ms;
 }
 
-/* When sessions->record was used last, or up to an eighth of its ttl before that. */
+/* Returns whether the session has been unused for SESSIONS_IDLE_MS. Its expiry shows the last use
+ * only to within an eighth of the ttl, so this assumes the latest possible time. */
 static bool
 is_idle(const struct sessions_record *record, uint64_t time_ms)
 {
@@ -215,7 +219,8 @@ move_expiry(struct sessions *sessions, uint64_t id, uint64_t time_ms)
     put(sessions, key, index_key_of(key, record->expiry_ms, id), (struct bytes){0});
 }
 
-/* A session that is there already was opened by an earlier copy of the same command. */
+/* Opens session @id. If it already exists, an earlier copy of the same command opened it, which
+ * counts as success. */
 static int
 open_one(struct sessions *sessions, uint64_t id, struct bytes body, uint64_t time_ms)
 {
@@ -287,7 +292,8 @@ find_reply(const struct sessions_record *record, uint64_t sequence, uint32_t pri
     return 0;
 }
 
-/* @rc is what the replicated state says of the write @data. */
+/* Falls back to the replies held in memory if @rc, the replicated state's verdict on the write
+ * @data, says that its reply was not kept. */
 static int
 add_last_reply(struct sessions *sessions, struct bytes data, int rc, struct bytes *out_kept)
 {
@@ -298,7 +304,7 @@ add_last_reply(struct sessions *sessions, struct bytes data, int rc, struct byte
     return 0;
 }
 
-/* A write in a session; @out_kept as in sessions_take. */
+/* Checks a write against its session, and renews the session. @out_kept is as in sessions_take. */
 static int
 take_write(struct sessions *sessions, uint64_t id, uint64_t sequence, uint64_t time_ms,
            struct bytes *out_kept)
@@ -337,7 +343,8 @@ sessions_recall(struct sessions *sessions, const struct replica_machine_ops *ops
     const struct bytes body =
         bytes_borrow(data.data + SESSIONS_HEAD_BYTES, data.count - SESSIONS_HEAD_BYTES);
     *out_kept = (struct bytes){0};
-    /* Not by `compares`, which a replica that has just begun has not been told yet. */
+    /* Always compare checksums here, because `compares` is not set yet on a replica that has just
+     * started. */
     if (look_up(sessions, wire_load(data.data, 8), &value) == 0)
         rc = find_reply(&sessions->record, wire_load(data.data + 8, 8),
                         print_of(ops->resolver, ops->head_bytes, body), out_kept);
@@ -419,7 +426,7 @@ sessions_checksum(struct sessions *sessions)
     struct bytes key, value;
     uint32_t sum = 0;
     while (sessions->table->ops->cursor_next(cursor, &key, &value) == 0) {
-        sum += (uint32_t)key.count; /* where the key ends counts, too */
+        sum += (uint32_t)key.count; /* include the key's length in the checksum */
         sum = crc32c(sum, key.data, key.count);
         sum = crc32c(sum, value.data, value.count);
     }

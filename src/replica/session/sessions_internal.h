@@ -12,12 +12,12 @@
 
 #define SESSIONS_KEY_BYTES_MAX 17u
 
-/* A sequence that was executed. */
+/* The record of one executed write in a session. */
 struct sessions_kept {
     uint64_t sequence;
-    uint32_t print; /* of its command; 0: not known */
+    uint32_t print; /* the checksum of its command; 0 if unknown */
     bool has_reply;
-    struct bytes reply; /* a view in the record */
+    struct bytes reply; /* points into the stored record */
 };
 
 /* One session, decoded. */
@@ -30,16 +30,15 @@ struct sessions_record {
 struct sessions {
     struct store_table *table;
     struct sessions_stats stats;
-    uint64_t
-        dropped_data_count; /* of the replies that were dropped, those that may have had data */
-    uint64_t soonest_ms;    /* no session's time is over before that */
-    /* The command taken last, until its reply is kept. */
+    uint64_t dropped_data_count; /* how many dropped replies may have contained data */
+    uint64_t soonest_ms;         /* no session expires before this time */
+    /* The last command that sessions_take accepted, for sessions_keep to store its reply. */
     uint64_t taken_id, taken_sequence;
     uint32_t taken_print;
-    bool has_kept_reply;                         /* of that command, after sessions_keep */
-    struct last_replies *last_replies;           /* may be NULL */
+    bool has_kept_reply;               /* whether sessions_keep stored that command's reply */
+    struct last_replies *last_replies; /* may be NULL */
     const struct replica_resolver_ops *resolver; /* may be NULL */
-    bool compares;                               /* sessions_compare */
+    bool compares;                               /* set by sessions_compare */
     uint32_t head_bytes;
     struct sessions_record record;
     struct wire_writer scratch;
@@ -51,15 +50,18 @@ struct sessions {
 int sessions_save_alone(struct sessions *sessions, struct wire_writer *out) SKEIN_MUST_CHECK;
 int sessions_load_alone(struct sessions *sessions, struct bytes data) SKEIN_MUST_CHECK;
 
-/* sessions_record_decode - views in @value. -SKEIN_ECORRUPT: no record. */
+/*
+ * sessions_record_decode - parse @value, into which the record's replies then point.
+ * **Returns** 0; -SKEIN_ECORRUPT if @value is not a valid record.
+ */
 int sessions_record_decode(struct bytes value, struct sessions_record *out_record) SKEIN_MUST_CHECK;
 void sessions_record_encode(struct wire_writer *out, const struct sessions_record *record);
 uint64_t sessions_record_reply_bytes(const struct sessions_record *record);
-/* sessions_record_find - the one with @sequence, or NULL. */
+/* sessions_record_find - the record of the write with @sequence, or NULL. */
 const struct sessions_kept *sessions_record_find(const struct sessions_record *record,
                                                  uint64_t sequence);
-/* sessions_record_add - put @kept in its place; what exceeds window or bytes goes, the lowest
- * sequences first. */
+/* sessions_record_add - insert @kept in sequence order. Whatever exceeds the window or the byte
+ * limit is dropped, lowest sequences first. */
 void sessions_record_add(struct sessions_record *record, const struct sessions_kept *kept);
 
 #endif

@@ -133,8 +133,11 @@ take_at_once(struct groups *groups, uint32_t attempt)
     struct txn_target *targets = mem_alloc(groups->count * sizeof *targets);
     const struct txn_snapshot snapshot = {targets, groups->count, attempt, capture, groups};
     uint32_t claimed_count = 0;
-    /* A node that lags far must not make the writers wait for it. This comes before the claims,
-     * because a group may need to send a new checkpoint to a member before it can commit. */
+    /*
+     * Catch up before taking locks, so that writers do not wait for a node that lags far behind.
+     * This also precedes the claims, because a Raft group may need to send a new checkpoint to a
+     * member before it can commit.
+     */
     int rc = catch_up(groups, groups->deadline_ns);
     while (rc == 0 && claimed_count < groups->count) {
         targets[claimed_count] = (struct txn_target){claimed_count};
@@ -176,7 +179,7 @@ run(int (*take)(struct groups *groups), struct replica *const *replicas, uint32_
     *groups = (struct groups){
         {.call_all = call_all, .timeouts = timeouts}, replicas, count, deadline_ns, out_files};
     int rc = take(groups);
-    /* The cluster may have been partitioned meanwhile. */
+    /* Check again, because the data may have been split into partitions meanwhile. */
     if (rc == 0)
         rc = check_unpartitioned(groups);
     if (rc < 0)

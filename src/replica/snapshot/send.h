@@ -9,7 +9,7 @@
 #include "replica/state/replica.h"
 #include "replica/timeouts.h"
 
-/* The inside of a transfer to one peer. Each part belongs to the file named above it. */
+/* The internals of a transfer to one peer. Each section belongs to the file named above it. */
 
 struct snapshot_send;
 
@@ -21,25 +21,27 @@ struct snapshot_source {
     struct checkpoint_identity identity;
     uint64_t end; /* its length; UINT64_MAX until a stream has ended */
     size_t chunk_bytes;
-    /* Of a file. */
+    /* These fields are for a file. */
     int handle;
     struct read_ahead *ahead; /* continues at buffer_end */
     uint8_t *buffer;
     uint64_t buffer_begin, buffer_end; /* offsets in the file */
-    /* Of a stream, with the chunks that may have to be sent again. */
+    /* These fields are for a stream. `chunks` keeps those that may have to be sent again. */
     struct state_stream *stream;
     struct skein_list chunks;
     uint64_t read_bytes;
 };
 
-/* snapshot_source_open - it sets @out_snapshot as soon as the index is known, which may be before
- * it suspends. Close @source in either case. */
+/* snapshot_source_open - open @source. It sets @out_snapshot as soon as the index is known, which
+ * may be before it suspends. Close @source even after a failure. */
 int snapshot_source_open(struct snapshot_source *source, struct replica *replica,
                          enum snapshot_origin origin, uint32_t node,
                          struct raft_snapshot *out_snapshot) SKEIN_MUST_CHECK;
-/* snapshot_source_read - up to a chunk at @offset, borrowed until the next call, and empty at the
- * end. The peer has @acked bytes. **Returns** 0; -SKEIN_ESTALE if a stream cannot go to @offset; an
- * error of the file or the stream. */
+/*
+ * snapshot_source_read - read up to one chunk at @offset. The chunk is valid until the next call,
+ * and is empty at the end. The peer has @acked bytes. **Returns** 0; -SKEIN_ESTALE if a stream
+ * cannot go to @offset; an error of the file or the stream.
+ */
 int snapshot_source_read(struct snapshot_source *source, uint64_t offset, uint64_t acked,
                          struct bytes *out_chunk) SKEIN_MUST_CHECK;
 void snapshot_source_close(struct snapshot_source *source);
@@ -78,8 +80,8 @@ int snapshot_chunks_send(struct snapshot_send *send) SKEIN_MUST_CHECK;
 
 /* What the follower has answered to appends since the transfer began. */
 struct follower_log {
-    uint64_t index;        /* it has the leader's log up to here */
-    uint64_t confirmed_ns; /* when it last said so */
+    uint64_t index;        /* the follower has the leader's log up to this index */
+    uint64_t confirmed_ns; /* when the follower last confirmed its position */
     bool has_answered;
     bool lacks_position; /* it has rejected the entry at snapshot_send_position */
     /* The last entry that was sent, while the follower is being asked whether it has it; or 0. */
@@ -104,12 +106,12 @@ struct snapshot_send {
     struct skein_scope scope;
     struct skein_waitq wake;
     struct raft_message message;   /* points to `snapshot` */
-    struct raft_snapshot snapshot; /* its index is 0 unless one is sent */
+    struct raft_snapshot snapshot; /* its index is 0 unless a snapshot is sent */
     bool is_copy; /* for a quarantined peer, which has asked for it; Raft is not involved */
     bool done;
     uint64_t log_index;      /* without a snapshot, the entries above this are sent */
     uint64_t log_bytes;      /* the bytes that this group had logged up to the snapshot */
-    uint64_t held_bytes_max; /* the limit of its hold on the log; 0: it has none */
+    uint64_t held_bytes_max; /* how much log the transfer may keep on disk; 0 if it holds none */
     uint64_t succeeded_ns;   /* 0 unless the transfer has succeeded */
     struct follower_log follower;
     struct snapshot_source source;

@@ -22,7 +22,7 @@
 #include "skein/shard.h"
 
 #define RATE_LOOK_NS (1000 * MS_NS)
-/* The wait for an acknowledgement doubles after each expiry, so many times. */
+/* The wait for an acknowledgement doubles after each timeout, up to this many times. */
 #define DOUBLING_COUNT_MAX 3u
 
 _Static_assert(LINK_FLOW_PIECES_MAX <= REPLICA_CHUNKS_PENDING / 2, "the follower keeps them all");
@@ -48,7 +48,8 @@ put_chunk(struct snapshot_send *send, const uint8_t *data, size_t count)
     return rc == 0;
 }
 
-/* The transfers of a host share their rate, so they also hurry together. */
+/* Returns whether to ignore the rate limit, because a transfer is making a table's file grow. All
+ * transfers of a host share the limit, so it is lifted for all of them. */
 static bool
 must_hurry(const struct host *host)
 {
@@ -69,8 +70,8 @@ snapshot_throttle(struct host *host, uint64_t count)
     uint64_t wait_ns = throttle_take(&host->snapshot_throttle, count, skein_now_ns());
     uint64_t rate = host->snapshot_throttle.bytes_per_second, until_ns = skein_deadline_in(wait_ns);
     int rc = 0;
-    /* At a low rate one chunk takes minutes, and an operator who raises the rate expects an effect.
-     */
+    /* Sleep in short steps, so that a new rate takes effect promptly. At a low rate, one chunk can
+     * take minutes. */
     while (wait_ns && rc == 0 && rate == host->snapshot_throttle.bytes_per_second &&
            skein_now_ns() < until_ns && !must_hurry(host)) {
         uint64_t look_ns = skein_deadline_in(RATE_LOOK_NS);
@@ -95,9 +96,9 @@ send_chunk(struct snapshot_send *send, uint64_t bytes_max, uint64_t begun_ns)
     if (rc < 0)
         return rc;
     uint64_t now_ns = skein_now_ns();
-    chunks->heard_ns += now_ns - begun_ns; /* our own pause is not the follower's silence */
+    chunks->heard_ns += now_ns - begun_ns; /* this node's own pause is not the follower's silence */
     if (chunks->heard_ns > now_ns)
-        chunks->heard_ns = now_ns; /* it was heard meanwhile */
+        chunks->heard_ns = now_ns; /* the follower answered during the pause */
     if (at != chunks->sent || chunks->state != ENVELOPE_ACK_MORE)
         return (ssize_t)count; /* an answer during the pause has made this chunk obsolete */
     if (!put_chunk(send, chunk.data, count))
@@ -129,7 +130,8 @@ wait_for_ack(struct snapshot_send *send, uint32_t *expiry_count)
         return 0;
     uint64_t wait_ns = (snapshot_send_timeout_ns(send, TIMEOUT_ANSWER) / 2)
                        << amount_min(*expiry_count, DOUBLING_COUNT_MAX);
-    /* The answer to an earlier probe must arrive before the next stall, or it would show a loss. */
+    /* Allow time for the answer to an earlier probe. If it arrived during the next stall, it would
+     * be mistaken for a sign of loss. */
     wait_ns += 2 * chunks->flow.window.round_ns_min;
     uint64_t acked = chunks->acked;
     enum send_phase phase = chunks->phase;
@@ -158,7 +160,8 @@ stream(struct snapshot_send *send)
             sometimes("snapshot.sender_deposed");
             return -SKEIN_ECANCELED;
         }
-        /* The follower would need a second snapshot, and then the room for both. */
+        /* Abandon a stream if the log after it is gone. The follower would need a second snapshot,
+         * and disk space for both. */
         if (send->source.end == UINT64_MAX && !send->is_copy &&
             log_hold_has_lost(send->replica, send->snapshot.index))
             return -SKEIN_ENOTFOUND;
@@ -174,7 +177,7 @@ stream(struct snapshot_send *send)
             return (int)sent;
         progress_reach(&send->task, chunks->acked);
         /* Progress resets the timeout here, because answers also arrive while send_chunk pauses.
-         * It stays long until a round trip is known, as in Karn's algorithm. */
+         * The timeout is not reset until a round trip is known, as in Karn's algorithm. */
         if (chunks->acked > acked && chunks->flow.window.round_ns_min != 0)
             expiry_count = 0;
     }
@@ -202,12 +205,16 @@ advance(struct snapshot_chunks *chunks, uint64_t offset)
     link_flow_ack(&chunks->flow, offset, chunks->heard_ns);
 }
 
-/* The answer to a probe, or the first one of a follower that has restarted. */
+/* Continues from the @offset that the follower reports, in answer to a probe or after its
+ * restart. */
 static void
 resume(struct snapshot_chunks *chunks, uint64_t offset)
 {
-    /* While chunks flow, the answer is to a repeated probe, which they were sent after. A follower
-     * that reports less than it has acknowledged has lost data in a crash. */
+    /*
+     * While streaming, this answers a repeated probe that preceded the chunks in flight, so compare
+     * only with the acknowledged bytes. A follower that reports less than it has acknowledged lost
+     * data in a crash.
+     */
     uint64_t due = chunks->phase == SEND_STREAMING ? chunks->acked : chunks->sent;
     if (chunks->phase == SEND_PROBING)
         chunks->resumed = offset;
@@ -239,7 +246,8 @@ take_ack(struct snapshot_send *send, const struct envelope_ack *ack)
         break;
     case ENVELOPE_ACK_WHOLE:
     case ENVELOPE_ACK_FAILED:
-        /* A follower that has no need of a stream repeats the length in its identity. */
+        /* A follower that does not need a stream echoes the length from the stream's identity,
+         * which is not a real offset. */
         chunks->acked = ack->offset & CHECKPOINT_STREAMED ? chunks->sent : ack->offset;
         chunks->state = ack->state;
         break;

@@ -29,12 +29,12 @@
 #include "skein/shard.h"
 
 #define SENDS_MAX 2u
-/* The backoff after a snapshot that either side had no room for, or that the follower refused. */
+/* The backoff after a snapshot that either side had no space for, or that the follower refused. */
 #define REFUSED_NS_MIN (100 * MS_NS)
 #define REFUSED_NS_MAX (30000 * MS_NS)
 /* The entries after a snapshot stay in memory for this long after the transfer. */
 #define CATCHUP_NS (30000 * MS_NS)
-/* Sizes that differ by less than this part count as equal. */
+/* Sizes that differ by less than 1/MARGIN_DIVISOR count as equal. */
 #define MARGIN_DIVISOR 8u
 
 bool
@@ -59,7 +59,7 @@ snapshot_send_timeout_ns(const struct snapshot_send *send, enum timeout kind)
                        peer_table_round_trip_ns(replica_peer_table(send->replica), send->node));
 }
 
-/* It outlasts the link's own wait for a connection that is stuck, and the dialing of the next. */
+/* This outlasts the link's own timeout for a stuck connection, plus the time to dial a new one. */
 uint64_t
 snapshot_send_silence_ns(const struct snapshot_send *send)
 {
@@ -88,8 +88,8 @@ is_in_memory(const struct replica *replica, uint64_t index)
     return base_index <= index;
 }
 
-/* The log may grow by at least the state's size, so a follower that receives faster than clients
- * write always catches up. */
+/* Keeps the log after @index on disk for this transfer. The held log may grow by at least the
+ * state's size, so that a follower that receives faster than clients write always catches up. */
 static void
 hold_log(struct snapshot_send *send, uint64_t index)
 {
@@ -102,9 +102,10 @@ hold_log(struct snapshot_send *send, uint64_t index)
     log_hold_update(replica);
 }
 
-/* ---- choosing the way ---- */
+/* ---- choosing between the log, a file and a stream ---- */
 
-/* A peer that has just connected may yet turn out to be too old (replica/compat/refusal.h). */
+/* Returns whether the peer has reported its edition. Until then it may still turn out to be too old
+ * (replica/compat/refusal.h). */
 static bool
 has_reported(const struct snapshot_send *send)
 {
@@ -119,8 +120,8 @@ can_stream(const struct snapshot_send *send)
            has_reported(send);
 }
 
-/* Whether a checkpoint file would take the follower further. A machine that persists itself has one
- * only when somebody has needed it. */
+/* Whether a checkpoint file would take the follower further. A machine that persists itself has
+ * such a file only if one was requested. */
 static bool
 has_file(const struct snapshot_send *send)
 {
@@ -301,7 +302,8 @@ send_log(struct snapshot_send *send)
     sometimes_if(rc == 0, "snapshot.spared_by_log");
     if (rc == 0 || rc == -SKEIN_ETIMEDOUT || !snapshot_send_is_wanted(send))
         return rc;
-    /* The snapshot may have to wait, and the log is not to be read again at each heartbeat. */
+    /* Remember that the log could not serve this position, so that it is not read again at each
+     * heartbeat while the snapshot waits. */
     replica_view(send->replica, send->node)->unserved_index = send->follower.index + 1;
     return -SKEIN_ENOTFOUND;
 }
@@ -318,7 +320,8 @@ catch_up(struct snapshot_send *send)
     outbox_send_raft(replica, &send->message);
     driver_signal(replica->host);
     replica->counters.snapshots_sent++;
-    /* Until the follower confirms the snapshot, Raft would ask for another. */
+    /* Keep the transfer open until the follower confirms the snapshot, or Raft would ask for
+     * another. */
     return is_witness ? 0 : snapshot_tail_send(send);
 }
 
@@ -393,7 +396,8 @@ snapshot_send_copy(struct replica *replica, uint32_t node, uint64_t beyond_index
 {
     const struct peer_view *view = replica_view(replica, node);
     int place = members_find(replica, node);
-    /* After a success, requests that were sent before its end may still arrive. */
+    /* Ignore requests shortly after a successful transfer, because they may have been sent before
+     * it ended. */
     if (place < 0 || (view->send && view->send->succeeded_ns &&
                       skein_now_ns() - view->send->succeeded_ns <
                           snapshot_send_timeout_ns(view->send, TIMEOUT_ANSWER)))

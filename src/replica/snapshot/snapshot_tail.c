@@ -21,9 +21,9 @@
 #include "skein/shard.h"
 
 #define MESSAGE_BYTES ((uint64_t)1 << 20)
-/* About what an entry takes in a message, beside its data. */
+/* The approximate overhead of an entry in a message. */
 #define ENTRY_HEAD_BYTES 32u
-/* Raft's own progress wakes nobody, so it is polled. */
+/* The interval for polling Raft's own progress, which wakes no fiber. */
 #define LOOK_NS (10 * MS_NS)
 
 struct tail {
@@ -31,10 +31,10 @@ struct tail {
     struct replica *replica;
     uint64_t index, term; /* of the entry that precedes `run` */
     struct wal_group_recovery run;
-    size_t accepted, sent;    /* how many entries of `run` */
-    uint64_t match, moved_ns; /* the match index, and its last advance */
+    size_t accepted, sent;    /* how many entries of `run` were accepted, and sent */
+    uint64_t match, moved_ns; /* the match index, and when it last advanced */
     uint64_t asked_ns;        /* when the follower was last asked what it has; 0: never */
-    bool is_resending;        /* one message at a time, until one is accepted */
+    bool is_resending;        /* send one message at a time until one is accepted */
     uint64_t count, bytes;    /* of the entries that were sent */
     struct link_flow flow;
 };
@@ -83,8 +83,8 @@ send_append(const struct snapshot_send *send, struct raft_message message)
     driver_signal(send->replica->host);
 }
 
-/* A follower answers an append below its commit index with that index. Raft's own match index would
- * not do: a new leader has none, and a repaired log may have become shorter. */
+/* A follower answers an append below its commit index with that index. Raft's own match index
+ * cannot be used instead: a new leader has none, and a repaired log may have become shorter. */
 int
 snapshot_tail_ask(struct snapshot_send *send)
 {
@@ -135,7 +135,7 @@ read_run(struct tail *tail, uint64_t index, uint64_t first_in_memory)
     while (rc == 0 && run->entry_count > 0 &&
            run->entries[run->entry_count - 1].index >= first_in_memory)
         bytes_unref(&run->entries[--run->entry_count].data);
-    tail->moved_ns = skein_now_ns(); /* our disk is not the follower's silence */
+    tail->moved_ns = skein_now_ns(); /* time spent reading the disk is not the follower's silence */
     return rc == 0 && run->entry_count == 0 ? -SKEIN_ENOTFOUND : rc;
 }
 
@@ -187,12 +187,14 @@ note_accepted(struct tail *tail, uint64_t now_ns)
             break;
         progress_add(&tail->send->task, entry->data.count);
     }
-    /* They had arrived before a resend, or Raft has sent them. */
+    /* Accepted entries may exceed the sent entries if they arrived before a resend, or if Raft
+     * itself sent them. */
     tail->sent = amount_max(tail->sent, tail->accepted);
     skein_assert(tail->accepted < tail->sent || tail->flow.count == 0);
 }
 
-/* The follower has yet to confirm the snapshot, or that it has the entry @index. */
+/* Asks the follower to confirm the snapshot or, without a snapshot, that it has the entry
+ * @index. */
 static int
 ask_position(struct tail *tail, uint64_t index, const struct raft_status *status)
 {
@@ -230,7 +232,8 @@ send_some(struct tail *tail, const struct raft_status *status, uint64_t now_ns)
 {
     struct follower_log *follower = &tail->send->follower;
     uint64_t position = snapshot_send_position(tail->send), bytes;
-    /* Raft's own probes are rejected too while a snapshot is unconfirmed. */
+    /* Trust a rejection only once any snapshot is confirmed, because until then the follower also
+     * rejects Raft's own probes. */
     if (follower->lacks_position && tail->match >= tail->send->snapshot.index)
         return -SKEIN_ENOTFOUND;
     if (tail->match < position) {
@@ -256,9 +259,13 @@ send_some(struct tail *tail, const struct raft_status *status, uint64_t now_ns)
     return rc;
 }
 
-/* A follower drops entries while it is far behind with applying or loading, which can take minutes.
- * It still answers an empty append, and ending its hold then would cost it another snapshot. A
- * quarantined one applies nothing before it gets a copy, which has to wait for this transfer. */
+/*
+ * Probes an overdue follower, and returns whether to keep waiting for it. A follower drops entries
+ * while it is loading or far behind in applying, which can take minutes. The wait continues while
+ * it answers empty appends, because releasing the held log would cost it another snapshot. A
+ * quarantined follower is not waited for: it applies nothing until it gets a copy, and that copy
+ * has to wait for this transfer.
+ */
 static bool
 keeps_waiting(struct tail *tail, uint64_t now_ns)
 {
@@ -278,8 +285,11 @@ keeps_waiting(struct tail *tail, uint64_t now_ns)
            !quarantine_peer_is_unfit(tail->replica, send->node);
 }
 
-/* After entries from the disk, it goes on until Raft has sent what it had in memory then. Otherwise
- * the hold would end while the follower could still fall behind that. */
+/*
+ * Sends entries until Raft can take over. If any came from the disk, it then waits until the
+ * follower has the entries that Raft had in memory at that point. Otherwise the held log would be
+ * released while the follower could still fall behind Raft's memory.
+ */
 static int
 follow(struct tail *tail)
 {

@@ -24,8 +24,8 @@ struct partner {
 struct driver {
     struct skein_scope fibers;
     struct skein_waitq wake;
-    uint32_t idle_count; /* fibers that are in no round */
-    bool is_woken;       /* one of them is about to look at `due` */
+    uint32_t idle_count; /* the number of fibers that are not running a round */
+    bool is_woken;       /* an idle fiber has been woken, and will check `due` */
     bool is_closing;
     uint64_t yield_count;
 
@@ -35,11 +35,11 @@ struct driver {
     struct skein_list held; /* groups with a write that did not fit into the log's queue */
     struct wave wave;
     struct peer_table *peer_table; /* of the node; may be NULL */
-    uint64_t timing_warning_ns;    /* the next one is due no sooner (peer/status_msg.c) */
+    uint64_t timing_warning_ns;    /* the earliest time for the next warning (peer/status_msg.c) */
     struct outcomes outcomes;
     struct last_replies_pool *last_replies; /* session/last_replies.h; may be NULL */
-    struct texts texts; /* of the commands that it forwards, or that are forwarded to it */
-    struct partner partners[PARTNER_COUNT]; /* by the hash */
+    struct texts texts; /* the text cache for forwarded commands, in both directions */
+    struct partner partners[PARTNER_COUNT]; /* indexed by members_hash */
 };
 
 /* One host's place in its driver. */
@@ -47,10 +47,10 @@ struct host_schedule {
     struct skein_list due_link;
     struct skein_timer timer;
     bool is_attached, is_signalled, is_in_round;
-    bool is_dormant;             /* all its groups sleep, and it is rarely ticked */
-    uint64_t yield_count;        /* its next round waits until the driver has yielded so often */
-    struct skein_waitq awakened; /* it is dormant no more, or has failed */
-    struct skein_waitq left;     /* its round has ended */
+    bool is_dormant;      /* all its groups sleep, and it is rarely ticked */
+    uint64_t yield_count; /* its next round waits until the driver's yield_count reaches this */
+    struct skein_waitq awakened; /* signalled when the host stops being dormant, or fails */
+    struct skein_waitq left;     /* signalled when the round of a detached host has ended */
 
     struct skein_list ready; /* groups with work, in turn */
     struct skein_list awake; /* groups that are ticked */
@@ -63,7 +63,7 @@ struct host_schedule {
 
 struct commit_notice {
     bool is_owed;    /* entries were appended since the last notice */
-    bool is_lone;    /* and there was a pause before them */
+    bool is_lone;    /* those entries followed a pause */
     uint64_t due_ns; /* 0 until they are committed */
 };
 
@@ -72,15 +72,16 @@ struct commit_notice {
 /* One Raft group's writes to the log. */
 struct replica_writes {
     struct skein_list durable;   /* completed writes, in order */
-    struct durable_write *held;  /* the log's queue was full */
-    struct skein_list held_link; /* driver.held */
+    struct durable_write *held;  /* a write that waits because the log's queue was full */
+    struct skein_list held_link; /* in driver.held */
     uint64_t pending_count;      /* submitted, and not completed yet */
-    uint64_t pending_since_ns;   /* since when none of them has completed */
+    uint64_t pending_since_ns;   /* the start of the current wait for a pending write to complete */
     uint64_t ahead;              /* writes with entries that are in flight */
-    uint64_t moved_ns;           /* the first of them was begun, or the one before became durable */
+    uint64_t moved_ns; /* when the oldest of those began, or its predecessor became durable */
 };
 
-/* Log writes with entries in flight before proposals are batched instead of proposed. */
+/* Once this many log writes with entries are in flight, new proposals are batched instead of
+ * proposed at once. */
 #define REPLICA_WRITES_AHEAD 2u
 
 #endif

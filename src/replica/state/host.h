@@ -22,8 +22,9 @@
 #include "skein/fiber.h"
 
 /*
- * What the groups of one process share: a data directory with its identity, one log, one link to
- * each other node, one driver. What is a group's own is struct replica (replica/state/replica.h).
+ * A host is what the Raft groups of one process share: a data directory with its identity, one log,
+ * one link to each other node, one driver. The state of each Raft group is in struct replica
+ * (replica/state/replica.h).
  *
  *                       +-- replica: raft, machine, requests, checkpoint
  *   host: directory, ---+-- replica
@@ -31,7 +32,8 @@
  */
 
 #define REPLICA_MAGIC 0x6e69656b53ull
-/* Sessions of one origin that a leader remembers (its restarts). */
+/* How many forwarding sessions a leader remembers for each origin. Each restart of the origin
+ * begins a new session. */
 #define REPLICA_SESSIONS 4u
 
 struct session {
@@ -47,62 +49,66 @@ struct reach_met {
     uint32_t count;
 };
 
-/* What is known of another node, beside bootstrap. */
+/* What this host knows about another node, apart from the bootstrap state. */
 struct peer {
     uint32_t node;
-    bool gone;               /* is none any more; the slot may be used again */
-    uint64_t leaving_ns;     /* not in the roster any more: when it will be gone; 0: it stays */
-    uint64_t heard_ns;       /* its last message; 0: none */
-    uint64_t refused_ns;     /* it said last that it does not know this node; 0: never */
-    uint64_t key_refused_ns; /* it said last that it lists another key for this node; 0: never */
-    uint64_t busy_until_ns;  /* it has announced long work (replica/send/busy.h) */
-    bool pauses;             /* and that work can be interrupted (replica/send/pause.h) */
+    bool gone;               /* the node is no longer a peer, and the slot may be reused */
+    uint64_t leaving_ns;     /* when a node that left the roster is dropped; 0 if it stays */
+    uint64_t heard_ns;       /* when its last message arrived; 0 if none has */
+    uint64_t refused_ns;     /* when it last refused this node as unknown; 0 if never */
+    uint64_t key_refused_ns; /* when it last refused this node's key; 0 if never */
+    uint64_t busy_until_ns;  /* the end of the long work that it announced (replica/send/busy.h) */
+    bool pauses;             /* that long work can be interrupted (replica/send/pause.h) */
     bool lost;
-    bool is_down;            /* the link has reported that, and no message has arrived since */
-    bool silent;             /* not heard for an election timeout: the groups it led were woken */
-    uint64_t sent_ns;        /* the last message to it */
-    int64_t clock_offset_ms; /* replica/state/trusted_time.h; 0: it has reported none */
-    bool shares_timing;      /* that message had this node's tick and election ticks */
+    bool is_down;     /* the link reported it down, and no message has arrived since */
+    bool silent;      /* it was not heard for an election timeout, so its groups were woken */
+    uint64_t sent_ns; /* when the last message was sent to it */
+    int64_t clock_offset_ms; /* see replica/state/trusted_time.h; 0 if it reported no clock */
+    bool shares_timing;      /* its last status had this node's tick and election ticks */
     struct peer_told told;
-    bool has_status_msg; /* status_msg.h */
-    /* twin.h: of this node number the process heard of last, the one before it, and whom its last
-     * status message was for; 0: none */
+    bool has_status_msg; /* it has sent a status message (status_msg.h) */
+    /* Process ids for twin.h, each 0 if unknown: the newest process with this node number, the
+     * process before it, and the addressee of the peer's last status message. */
     uint64_t process, process_before, named;
     uint64_t process_since_ns; /* when `process` was first heard */
-    bool before_spoke;         /* last, of the two */
-    bool has_twin;             /* both are alive */
-    uint64_t applicant,
-        applied_ns; /* lost_quorum.h: its disk that asked to be admitted, and when */
-    struct replica_edition edition; /* reads up to; 0.0: it has not said since it was connected */
+    bool before_spoke;         /* process_before sent the most recent status of the two */
+    bool has_twin;             /* both processes are alive */
+    /* The Raft id of its disk that asked to be admitted, and when it asked (lost_quorum.h). */
+    uint64_t applicant, applied_ns;
+    /* The newest edition that it reads; 0.0 if it has not reported one since it connected. */
+    struct replica_edition edition;
     uint8_t rank;
     struct skein_addr client_addr;
     char client_host[REPLICA_HOST_BYTES];
-    struct envelope_reach reach;  /* as it last reported: state/reach.h */
-    struct reach_met met;         /* likewise */
-    uint8_t shortage;             /* as it last reported: replica_report_shortage */
-    uint64_t room_bytes;          /* and replica_report_room */
-    uint64_t write_rate;          /* and propose/write_limit.h */
-    uint64_t load, status_msg_ns; /* balance.h: what it leads, and when it said so */
-    uint64_t token;               /* as an origin: what its process gave us; 0: none */
-    bool takes_texts;             /* the process of that token does (replica/texts.h) */
-    struct path_evidence path;    /* whether it answers what is forwarded to it */
-    struct wire_writer appends;   /* the cores' appends to it, under construction */
-    struct wire_writer signs;     /* and whatever else they say: short, and urgent */
-    struct wire_writer forwards;  /* a FORWARD under construction */
-    struct wire_writer replies;   /* a FORWARD_REPLY under construction */
+    struct envelope_reach reach; /* as it last reported: state/reach.h */
+    struct reach_met met;        /* the members that it has ever reported hearing */
+    uint8_t shortage;            /* as it last reported: replica_report_shortage */
+    uint64_t room_bytes;         /* as it last reported: replica_report_room */
+    uint64_t write_rate;         /* as it last reported: propose/write_limit.h */
+    /* Its load as a leader (balance.h), and when its last status came. */
+    uint64_t load, status_msg_ns;
+    uint64_t token;   /* the token that its process gave us for forwarding; 0 if none */
+    bool takes_texts; /* the process of that token accepts packed texts (replica/texts.h) */
+    struct path_evidence path;  /* whether it answers what is forwarded to it */
+    struct wire_writer appends; /* the pending message with the Raft cores' appends to it */
+    /* The pending message with all other, short and urgent, Raft messages. */
+    struct wire_writer signs;
+    struct wire_writer forwards; /* a FORWARD under construction */
+    struct wire_writer replies;  /* a FORWARD_REPLY under construction */
     uint64_t replies_session;
     uint64_t appended_ns;                      /* deferred_append.h: the time of the last append */
     uint64_t appends_due_ns;                   /* when the deferred appends must be sent */
-    struct session sessions[REPLICA_SESSIONS]; /* as a leader */
+    struct session sessions[REPLICA_SESSIONS]; /* for the requests that it forwards to this node */
 
     struct peer_loading loading;
     uint32_t sync_us; /* as it last reported: peer/sickness.h */
     bool declines, complains;
     struct peer_silence silence;
-    uint64_t refused_witness; /* the last Raft id of this node that was logged as one */
+    /* The last Raft id of this peer that was logged as a refused witness. */
+    uint64_t refused_witness;
 };
 
-/* What a machine is to prepare for. */
+/* The upcoming commands that are passed to a state machine's `prepare`. */
 struct replica_ahead {
     struct bytes *list;
     size_t count, capacity;
@@ -121,15 +127,15 @@ struct host {
     struct progress_board *own_progress; /* NULL if options.progress is the node's */
 
     uint64_t started_ns;
-    bool let_in_here; /* into the cluster, by this process */
-    int failure;      /* 0, or nothing is served any more, permanently */
+    bool let_in_here; /* this node was admitted to the cluster while this process ran */
+    int failure;      /* 0, or the error that has permanently stopped the host */
     char why[512];
     bool other_disk_logged;
     bool lost_quorum_said;
-    bool clock_is_ahead; /* log time is, of this node's; */
+    bool clock_is_ahead; /* log time is ahead of this node's wall clock */
     uint64_t next_clock_look_ns;
-    bool stopping; /* nothing new is taken */
-    bool ending;   /* the fibers end */
+    bool stopping; /* no new requests are accepted */
+    bool ending;   /* the fibers are being stopped */
 
     struct identity identity;
     struct bootstrap bootstrap;
@@ -140,9 +146,9 @@ struct host {
     struct skein_scope wal_scope;
 
     struct peer peers[REPLICA_NODES_MAX];
-    uint32_t peer_count;      /* slots, those of gone ones included */
+    uint32_t peer_count;      /* the number of slots, including those of peers that are gone */
     struct roster configured; /* the nodes that this one was started with */
-    struct roster known;      /* whom this process talks to, and where */
+    struct roster known;      /* the nodes that this process talks to, and their addresses */
     struct host_former former;
     struct host_hint hint;
     struct host_keys keys;
@@ -173,27 +179,30 @@ struct host {
     struct host_sends sends;
     struct throttle snapshot_throttle;
 
-    /* control_side_listen */
+    /* The handlers that control_side_listen has set. */
     void (*on_side)(void *owner, uint32_t from, struct bytes message);
     void (*on_service)(void *owner, uint32_t from, struct bytes message);
     void *side_owner, *service_owner;
 
-    /* replica_ask_before_removal */
+    /* The callback that replica_ask_before_removal has set. */
     bool (*may_remove)(void *arg, uint32_t node);
     void *removal_arg;
 
-    struct replica_status counters; /* only its counts of messages */
+    struct replica_status counters; /* only its message counters are used */
 };
 
-/* host_fail - phase FAILED, permanently, in every group; the first reason stays. Requests in flight
- * are answered. */
+/* host_fail - permanently put all Raft groups of @host into REPLICA_FAILED. Only the first reason
+ * is kept. Requests in flight are answered. */
 void host_fail(struct host *host, int code, const char *format, ...)
     __attribute__((format(printf, 3, 4)));
-/* host_refusal - what requests are answered once @host has failed: -SKEIN_ELATCHED; -SKEIN_ECLOSED
- * where it is no fault of its disk that it ends (it was removed, runs twice, is too old). */
+/*
+ * host_refusal - the error for requests after @host has failed. It is -SKEIN_ELATCHED, or
+ * -SKEIN_ECLOSED if its disk is not at fault, as when the node was removed, runs twice or is too
+ * old.
+ */
 int host_refusal(const struct host *host);
 struct peer *host_peer(struct host *host, uint32_t node);
-/* host_group - NULL: there are not so many. */
+/* host_group - the replica of Raft group @group, or NULL if there is no such group. */
 struct replica *host_group(struct host *host, uint32_t group);
 /* host_peer_deinit - free what a slot holds. */
 void host_peer_deinit(struct peer *peer);
@@ -201,7 +210,7 @@ void host_peer_deinit(struct peer *peer);
 /* host_retire - end a partition's replica that was removed, with -SKEIN_EREMOVED. That is no error
  * of the node, which deletes or reopens the replica as the partition map says. */
 void host_retire(struct host *host);
-/* edition_known - the newest that this process reads, or may say that it does. */
+/* edition_known - the newest edition that this process can read and is allowed to report. */
 struct replica_edition edition_known(const struct host *host);
 
 #endif

@@ -19,13 +19,13 @@ struct host_keys {
     uint64_t newer_index;
     bool catching_up;      /* this node was still joining when its peers were last computed */
     uint64_t next_look_ns; /* when the leader may next begin an automatic change */
-    struct bytes ticket;   /* that this node joins with */
+    struct bytes ticket;   /* the ticket that this node joins with */
     uint64_t last_ticket;  /* the id and the node number that this process last issued */
     uint32_t last_invited;
     struct ticket_recording *recordings; /* of tickets that the log does not have yet */
 
     /* reconfig/join_wait.h */
-    struct join_wait *waits; /* REPLICA_NODES_MAX of them, or NULL before the first */
+    struct join_wait *waits; /* an array of REPLICA_NODES_MAX, or NULL until first needed */
     uint64_t put_off_ns;     /* when a member last answered this node with LINK_NOT_YET */
     uint64_t next_warning_ns;
 };

@@ -17,11 +17,12 @@
 
 #define BLOCK_BYTES ((size_t)8 << 10)
 #define SHORT_REPLY_BYTES_MAX 1024u
-/* The records of two seconds at 100,000 writes a second. An inquiry comes within one. */
+/* This holds two seconds of records at 100,000 writes a second. An inquiry comes within one
+ * second. */
 #define QUEUE_BYTES_MAX ((size_t)8 << 20)
 /* A node that is short of memory still keeps this much. */
 #define QUEUE_BYTES_MIN ((size_t)256 << 10)
-/* Twice the default command timeout. */
+/* How long records are kept, which by default is at least twice the command timeout. */
 #define KEPT_ELECTION_TIMEOUTS 20u
 /* Four processes for each node of the largest cluster. */
 #define ORIGINS_MAX 1024u
@@ -149,7 +150,8 @@ outcomes_skip(struct replica *replica)
     replica->outcomes.missed_index = replica->applied_index;
 }
 
-/* Once `dropped` was emptied, no write up to and including the current entry can be called void. */
+/* Advances missed_index after `dropped` was emptied, because no write up to and including the
+ * current entry can then be proved void. */
 static void
 follow_epoch(struct replica *replica)
 {
@@ -167,7 +169,7 @@ add_block(struct replica *replica, struct outcome_queue *queue, size_t bytes)
     size_t bytes_max = QUEUE_BYTES_MAX;
     if (bytes < BLOCK_BYTES - sizeof(struct block))
         bytes = BLOCK_BYTES - sizeof(struct block);
-    /* The queue grows only while the node could spare as much again. */
+    /* The queue grows only while the node could spare the same amount of memory again. */
     if (queue->bytes + bytes > QUEUE_BYTES_MIN && ops->has_room &&
         !ops->has_room(replica->machine, queue->bytes + bytes))
         bytes_max = queue->bytes / 2 > QUEUE_BYTES_MIN ? queue->bytes / 2 : QUEUE_BYTES_MIN;
@@ -282,7 +284,8 @@ is_complete(struct replica *replica, const struct inquiry *inquiry)
            mutation_on(MUTATION_OUTCOME_DROPPED_IS_VOID);
 }
 
-/* A simulated run is too short to fill the queues, or to start a thousand processes. */
+/* Drops records in the simulator, whose runs are too short to fill the queues or to start a
+ * thousand processes. */
 static void
 simulate_loss(struct outcomes *outcomes)
 {
@@ -327,10 +330,11 @@ may_be_poison(const struct asked_write *write, const struct peer_table *table,
               const struct replica_options *options)
 {
     const struct replica_machine_ops *ops = options->machine_ops;
-    /* A crash of any peer counts, because the target may have relayed the write to that peer. */
+    /* A crash of any peer counts, because the target may have passed the write on to that peer. */
     if (peer_table_has_heard_crash(table, write->sent_ns))
         return true;
-    /* Without such news, only a write that the leader executes before logging it is suspect. */
+    /* Without a crash notice, only a write that the leader executes before logging it is
+     * suspect. */
     if (write->leader == write->target || !ops || !ops->resolver)
         return false;
     bool has_hung_shard = write->unanswered_count > peer_path_patience_ticks(options) &&

@@ -17,15 +17,15 @@ struct outcome_queue {
 
 struct outcomes {
     struct outcome_queue records;      /* one for each write, with its reply if that is short */
-    struct outcome_queue long_replies; /* a second record for each of the others */
+    struct outcome_queue long_replies; /* a second record for each write with a long reply */
     struct outcome_dropped *dropped;   /* each origin's highest number that has left `records` */
     size_t dropped_count, dropped_capacity;
     uint64_t epoch; /* rises when `dropped` overflows and is emptied */
 };
 
 struct replica_outcomes {
-    uint64_t missed_index; /* it can account only for the entries after this one */
-    uint64_t epoch;        /* of struct outcomes, as of that index */
+    uint64_t missed_index; /* the replica has recorded only the entries after this index */
+    uint64_t epoch;        /* outcomes.epoch as of missed_index */
     uint64_t inquiry_count;
 };
 

@@ -32,10 +32,10 @@ struct host_inbox {
 
 struct busy {
     uint64_t round_ms;  /* the work expected in this round of the driver so far */
-    uint64_t until_ns;  /* as announced; 0: nothing is */
+    uint64_t until_ns;  /* the end of the announced work; 0 if none is announced */
     uint64_t worked_ns; /* when the last round with such work ended */
     struct skein_list
-        ring; /* of the hosts on this shard; the two times above are the same in all */
+        ring; /* links the hosts on this shard, which all have the same two times above */
 };
 
 /* ---- send/pause.h ---- */
@@ -53,7 +53,7 @@ struct host_status_msg {
     struct skein_addr client_addr;        /* where this node's clients connect; port 0: not told */
     char client_host[REPLICA_HOST_BYTES]; /* clients use this instead of the address; or empty */
     uint8_t shortage;
-    uint32_t reach_digest; /* when it last told */
+    uint32_t reach_digest; /* reach_digest as of the last status message */
     uint64_t room_bytes;
     uint64_t next_ns;
 };
@@ -74,7 +74,8 @@ struct host_balance {
 
 /* ---- peer/loading.h ---- */
 
-/* An answer counts for this long. Peers dial each second, but one attempt may take five. */
+/* A loading peer's answer is valid for this long. Peers dial each second, but one attempt may take
+ * five seconds. */
 #define LOADING_VALID_NS UINT64_C(8000000000)
 
 struct peer_loading {
@@ -85,22 +86,22 @@ struct peer_loading {
 
 struct replica_replay {
     struct progress_task task;
-    uint64_t first_index, last_index, entry_bytes; /* the last is 0 without a task */
+    uint64_t first_index, last_index, entry_bytes; /* last_index is 0 if there is no task */
 };
 
 /* ---- peer/sickness.h ---- */
 
 struct host_sickness {
     uint64_t next_turn_ns, declines_until_ns, handed_over_ns;
-    uint32_t turn_count; /* in a row, in which a peer was much faster */
+    uint32_t turn_count; /* consecutive turns in which a peer's disk was much faster */
     uint32_t doubling_count;
 };
 
 /* ---- peer/silence.h ---- */
 
 struct peer_silence {
-    uint64_t led_ns, gap_ns; /* its last message as a leader, and the longest recent gap */
-    uint64_t overdue_ns;     /* when it is pinged unless another arrives; 0: none is expected */
+    uint64_t led_ns, gap_ns; /* when it last sent as a leader, and the longest recent gap */
+    uint64_t overdue_ns;     /* when to ping it if no message arrives; 0 if none is expected */
     uint64_t missed_ns;      /* when its status message was last found overdue */
     bool is_noticed;         /* it is silent, and this host has acted on that */
 };
@@ -110,23 +111,24 @@ struct peer_silence {
 struct host_former {
     struct roster left_behind;
     uint64_t next_warning_ns;
-    bool had_leader;        /* a group of this process knew one */
+    bool had_leader;        /* a Raft group of this process has known a leader */
     bool two_clusters_said; /* logged once */
 };
 
 /* ---- peer/foreign_cluster.h ---- */
 
 struct foreign_cluster_watch {
-    uint32_t harmless_mask;  /* by place in host->peers: it is new, or in our cluster */
+    /* A bit for each slot of host->peers whose node is new or belongs to this cluster. */
+    uint32_t harmless_mask;
     uint64_t heard_since_ns; /* when a foreign cluster was first heard without interruption */
     uint64_t heard_ns;
     bool is_first_start; /* the directory had no log */
 
-    uint32_t met_node;          /* of another cluster */
+    uint32_t met_node;          /* the node of another cluster that was met */
     uint64_t met_ns, logged_ns; /* when that was last heard and logged; 0: never */
     uint64_t yield_ns;          /* when this node fails; 0: it does not yield */
     bool yield_is_stored;
-    uint32_t successor_node; /* serves a younger cluster than the one that this node applies to */
+    uint32_t successor_node; /* a peer that serves a younger cluster than the one being joined */
 };
 
 #endif

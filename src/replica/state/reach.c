@@ -134,7 +134,8 @@ reach_own_place(struct host *host, uint32_t node, struct replica_peer *out_peer)
         memcpy(out_peer->host, peer->reach.host, sizeof out_peer->host);
         return out_peer->addr.port != 0 || link_relays(host->link);
     }
-    /* A node of release 0.4.0 does not tell, but after a move all nodes have the new list. */
+    /* A node of release 0.4.0 does not report its address, so use this node's options. After a
+     * move, all nodes have the new list. */
     const struct replica_peer *given = roster_find(&host->configured, node);
     if (given)
         *out_peer = *given;
@@ -164,7 +165,8 @@ has_id(const uint64_t *ids, uint32_t count, uint64_t id)
     return false;
 }
 
-/* Raft ids are kept instead of numbers, because a number may return with another key. */
+/* This records Raft ids instead of node numbers, because a number may be reused with another
+ * key. */
 void
 reach_note_met(struct host *host, struct peer *peer)
 {

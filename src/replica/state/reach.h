@@ -16,22 +16,24 @@ struct peer;
 #define STATUS_MSG_NS UINT64_C(1000000000)
 
 /* reach_status_gap_ns - the longest pause between two status messages of a healthy @peer. Every
- * rule for an overdue message or a stale report begins with it. */
+ * rule for an overdue message or a stale report is based on this interval. */
 uint64_t reach_status_gap_ns(const struct host *host, const struct peer *peer);
 /* reach_has_fresh_status - whether what @peer has reported of itself still counts. */
 bool reach_has_fresh_status(const struct host *host, const struct peer *peer, uint64_t now_ns);
 
 /* reach_hears - whether this node is connected to @node, and has heard it lately. */
 bool reach_hears(struct host *host, uint32_t node);
-/* reach_describe - for this node's status message. A partition tells nothing. */
+/* reach_describe - this node's links and address, for its status message. A partition's host
+ * reports nothing. */
 struct envelope_reach reach_describe(struct host *host);
-/* reach_digest - differs whenever a peer is added or connects; outside a partition, also when one
- * is heard again or falls silent. */
+/* reach_digest - a summary of the links that changes whenever a peer is added or connects. Outside
+ * a partition, it also changes when a peer is heard again or falls silent. */
 uint32_t reach_digest(struct host *host);
 
 /* reach_is_cut - whether one of two nodes has said that it does not hear the other. */
 bool reach_is_cut(struct host *host, uint32_t a, uint32_t b);
-/* reach_own_place - the address in @node's own options. **Returns** false if it has not told. */
+/* reach_own_place - the address in @node's own options. **Returns** false if the address is
+ * unknown. */
 bool reach_own_place(struct host *host, uint32_t node, struct replica_peer *out_peer);
 /* reach_has_other_disk - whether the node of the Raft id @id runs with another directory now. */
 bool reach_has_other_disk(struct host *host, uint64_t id);

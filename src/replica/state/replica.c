@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* What every part of a replica asks of one Raft group. */
+/* Basic queries about one Raft group, which all parts of the replica use. */
 #include "replica/state/replica.h"
 
 #include "base/audit_act.h"
@@ -13,7 +13,7 @@
 #include "replica/timeouts.h"
 #include "skein/shard.h"
 
-/* Of entries that go into the log while others wait to be applied. */
+/* The limit on the size of the entries that are logged while earlier entries wait to be applied. */
 #define BACKLOG_BYTES_MAX (UINT64_C(64) << 20)
 
 uint64_t
@@ -149,7 +149,7 @@ persist_machine_failed(struct replica *replica)
 {
     const struct replica_machine_ops *ops = replica->host->options.machine_ops;
     char why[512];
-    why[0] = '\0'; /* not all of it: this runs after each command */
+    why[0] = '\0'; /* clear only the first byte, because this runs after each command */
     int rc = ops->failure ? ops->failure(replica->machine, why) : 0;
     if (rc < 0 && quarantine_can_repair(replica, rc))
         quarantine_begin(replica, QUARANTINE_DAMAGED, "a command has found a damaged value");

@@ -28,12 +28,12 @@
 #include "skein/error.h"
 #include "skein/shard.h"
 
-#define BYTES_PER_MS 4096u /* a round gets 1 ms more for so many bytes of commands */
+#define BYTES_PER_MS 4096u /* a round gets 1 ms more per this many bytes of commands */
 #define DOUBLINGS_MAX 6u
 #define WHOLE_AFTER_CONFLICTS 6u
 #define STACK_CALL_COUNT 4u
 #define MANY_ROUNDS 32u
-/* A large request is encoded, wrapped for its session, and copied into a log entry. */
+/* A large request exists in three copies: encoded, wrapped for its session, and in a log entry. */
 #define REQUEST_COPY_COUNT 3u
 #define PAUSE_NS (5 * MS_NS)
 /* Limits the commits that wait to be forgotten at one partition. Recovery drops any others. */
@@ -72,7 +72,7 @@ finished_of(struct txn_coordinator *coordinator, uint32_t partition)
 /* ---- rounds ---- */
 
 struct round {
-    struct txn_request request; /* what is the same for all parts */
+    struct txn_request request; /* the fields that are the same for all participants */
     bool is_read;               /* the queries go as plain reads */
 };
 
@@ -83,8 +83,9 @@ first_round_ms(const struct txn *txn)
     return txn_timeout_ms(txn->coordinator, TIMEOUT_ROUND);
 }
 
-/* Attempts can fail in quick succession. Doubling the time beyond the deadline would gain nothing,
- * and would keep the keys locked for minutes if this node then crashed. */
+/* Returns how long a round may take, which doubles with each earlier timeout. The doubling stops at
+ * the deadline, because attempts can fail in quick succession. More time would gain nothing, and
+ * would keep the keys locked for minutes if this node then crashed. */
 static uint32_t
 round_ms(const struct txn *txn)
 {
@@ -186,7 +187,7 @@ take_answer(const struct round *round, struct txn_part *part, const struct repli
     }
 }
 
-/* Whether this node has the memory for such a round of reads or LOCKs. */
+/* Returns whether this node has the memory for a round of reads or LOCKs at the chosen parts. */
 static bool
 can_spare_round(const struct txn *txn, size_t first, size_t count)
 {
@@ -353,7 +354,8 @@ needs_silent_partition(struct txn *txn)
     return txn_has_silent_part(txn);
 }
 
-/* Asks all chosen parts at once. A lock that is taken fails the attempt. */
+/* Sends LOCK to all chosen parts at once. A lock that another transaction holds fails the
+ * attempt. */
 static int
 lock_in_parallel(struct txn *txn, struct bytes participants)
 {
@@ -363,7 +365,8 @@ lock_in_parallel(struct txn *txn, struct bytes participants)
         return -SKEIN_EAGAIN;
     if (!can_spare_round(txn, 0, txn->part_count))
         return -SKEIN_ENOMEM;
-    /* A final LOCK of the usual length ends well within the patience. */
+    /* Renew the locks unless this is a final LOCK of the usual length, which ends well before the
+     * participants time out. */
     if (participants.count == 0 || round_ms(txn) > first_round_ms(txn))
         txn_start_renewal(txn);
     call_chosen(txn, &round, 0, txn->part_count, round_deadline_ns(txn));
@@ -487,8 +490,8 @@ txn_peek(struct txn *txn)
         part->is_chosen = part->queries.count > 0;
     if (!can_spare_round(txn, 0, txn->part_count))
         return -SKEIN_ENOMEM;
-    /* A partition that was silent has answered since, so the query may simply be slow. Without
-     * locks, waiting for it holds nobody up. */
+    /* After an earlier timeout the partition has answered again, so the query may simply be slow.
+     * No locks are held, so waiting until the deadline blocks no other transaction. */
     bool may_be_slow = txn->phase == TXN_PHASE_READING && txn->timeout_count > 0;
     call_chosen(txn, &(struct round){.is_read = true}, 0, txn->part_count,
                 may_be_slow ? txn->deadline_ns : round_deadline_ns(txn));
@@ -559,7 +562,8 @@ txn_prepare(struct txn *txn)
 
 /* ---- the end of an attempt ---- */
 
-/* Returns whether all locks were still held. Recovery releases those that this cannot reach. */
+/* Aborts at all participants, and returns whether all locks were still held. Recovery releases the
+ * locks of participants that cannot be reached. */
 static bool
 abort_all(struct txn *txn)
 {
@@ -643,7 +647,7 @@ txn_commit(struct txn *txn)
         are_frozen &= part->status == 0 && part->reply.verdict == TXN_FROZEN;
         are_committed &= part->is_committed;
     }
-    if (are_frozen) { /* nobody can commit any more (invariant 2) */
+    if (are_frozen) { /* no participant can commit any more (invariant 2) */
         sometimes("txn.commit_refused_by_all");
         note_lost_locks(txn);
         return -SKEIN_EAGAIN;
@@ -670,7 +674,8 @@ static void
 draw_id(struct txn *txn)
 {
     struct txn_coordinator *coordinator = txn->coordinator;
-    /* Wall time keeps the timestamp above most floors. A wrong clock only costs an attempt. */
+    /* Use wall time, which keeps the timestamp above most participants' floors. A wrong clock only
+     * costs an attempt. */
     uint64_t wall_us = skein_wall_ns() / 1000;
     if (!coordinator->is_seeded)
         prng_init(&coordinator->prng, skein_random());
@@ -750,7 +755,8 @@ prepare_retry(struct txn *txn, int why)
     }
     txn->coordinator->stats.conflicts++;
     txn->locks_first = true;
-    /* A transaction that touches other keys in each attempt might never get them all. */
+    /* After repeated conflicts, lock whole partitions. A transaction that touches different keys in
+     * each attempt might otherwise never get all its locks. */
     if (++txn->conflict_count >= WHOLE_AFTER_CONFLICTS ||
         (txn->conflict_count > 1 && buggify("load.conflicts_persist"))) {
         sometimes("txn.locks_whole_partitions");

@@ -37,14 +37,14 @@ struct txn_stats {
     uint64_t conflicts; /* attempts that were repeated */
 };
 
-/* One for each shard. It is zeroed, and then given its functions. */
+/* Each shard has one coordinator. To initialize it, zero it and set its callbacks. */
 struct txn_coordinator {
     /* call_all - as partition_call_all. */
     void (*call_all)(struct txn_coordinator *coordinator, struct txn_call *calls, uint32_t count,
                      uint64_t deadline_ns);
     /* await_map - wait briefly for a newer partition map. Returns as partition_await_map. */
     int (*await_map)(struct txn_coordinator *coordinator, uint64_t deadline_ns);
-    /* timeouts - those of its node. NULL gives those of a LAN. */
+    /* timeouts - return the timeouts of the node. If this is NULL, those of a LAN are used. */
     struct timeouts (*timeouts)(struct txn_coordinator *coordinator);
     struct txn_stats stats;
 
@@ -85,12 +85,14 @@ enum txn_phase {
 /* The coordinator's view of one participant. */
 struct txn_part {
     uint32_t partition, generation;
-    /* The last round's replies can be taken. Those of txn_commit may be lost with a leader. */
+    /* Whether txn_take_reply has the last round's replies. Those of txn_commit may be lost with a
+     * leader. */
     bool has_replies;
     uint64_t order_version; /* after txn_prepare with asks_order (replica/order.h) */
 
     /* The rest is private. */
-    struct txn_lock *locks; /* of all attempts; the first held_count were granted in this one */
+    /* The locks wanted by all attempts. The first held_count were granted in this attempt. */
+    struct txn_lock *locks;
     size_t lock_count, lock_capacity, held_count;
     struct wire_writer queries, commands;
     struct txn_once once;
@@ -112,23 +114,24 @@ struct txn {
     struct txn_coordinator *coordinator;
     uint64_t deadline_ns;
     enum replica_level level; /* of txn_read; not REPLICA_STALE */
-    bool locks_first;         /* txn_read locks; it is set after a conflict */
+    bool locks_first;         /* txn_read takes locks; this is set after a conflict */
     bool skips_confirmation;  /* the next txn_read has replica_call.is_unconfirmed */
     uint32_t patience_ms;     /* how long participants wait for the next request; 0: the default */
     bool is_timed;     /* all participants commit at one time; they must have txn_time_edition */
     bool renews_locks; /* long work renews its locks instead of asking for more patience */
-    bool never_waits_first; /* the first attempt fails at a lock, even after a recent conflict */
-    bool asks_order;        /* the final LOCKs have TXN_ASKS_ORDER */
-    bool is_uncounted;      /* the caller counts its start and its outcome in txn_stats */
+    /* The first attempt never waits for a lock, even after a recent conflict. */
+    bool never_waits_first;
+    bool asks_order;   /* the final LOCKs have TXN_ASKS_ORDER */
+    bool is_uncounted; /* the caller counts its start and its outcome in txn_stats */
 
-    /* Of the current attempt. */
-    uint64_t locked_ms;    /* if it is timed, the latest log time at which it got a lock */
+    /* The state of the current attempt. */
+    uint64_t locked_ms;    /* with is_timed, the latest log time at which a lock was granted */
     uint64_t time_ms;      /* the body may set the time of the commit; 0: locked_ms */
-    uint64_t blocked_hash; /* the first lock that it was refused; TXN_ALL if unknown */
+    uint64_t blocked_hash; /* the hash of the first lock that was refused; TXN_ALL if unknown */
     enum txn_phase phase;
 
     uint32_t conflict_count;
-    uint32_t timeout_count;  /* each doubles the time that a round may take */
+    uint32_t timeout_count;  /* each timeout doubles the time that a round may take */
     struct txn_part **parts; /* in the order of their ids */
     size_t part_count;
     struct bytes repeated; /* the session's reply after -SKEIN_EEXIST; freed with the attempt */
@@ -152,8 +155,11 @@ struct txn {
  */
 int txn_run(struct txn *txn, int (*body)(struct txn *txn, void *arg), void *arg) SKEIN_MUST_CHECK;
 
-/* txn_allow - the body has worked for @took_ns. As in one partition, long work does not count
- * against the deadline, and participants wait for it in a further attempt. */
+/*
+ * txn_allow - report that the body has worked for @took_ns. As for a command in a single partition,
+ * long work does not count against the deadline. In further attempts, participants wait long enough
+ * for such work.
+ */
 void txn_allow(struct txn *txn, uint64_t took_ns);
 
 /* txn_extend - the body is about to move much data, and limits its own time. The deadline is at
@@ -162,7 +168,7 @@ void txn_extend(struct txn *txn, uint64_t ns);
 
 /* txn_part - find or add a participant. It is valid until the body returns. */
 struct txn_part *txn_part(struct txn *txn, uint32_t partition, uint32_t generation);
-/* txn_part_is_late - whether it has got the last LOCK, perhaps, and has not answered in time. */
+/* txn_part_is_late - whether @part may have received the last LOCK but has not answered in time. */
 bool txn_part_is_late(const struct txn_part *part);
 /* txn_part_is_older - whether its last round failed because its edition has no transactions. */
 bool txn_part_is_older(const struct txn_part *part);
@@ -179,7 +185,8 @@ void txn_write(struct txn_part *part, struct bytes command);
 /* txn_take_reply - the next reply of the last round, as a view that lasts until the next round. */
 struct bytes txn_take_reply(struct txn_part *part);
 
-/* txn_read - answer the queries: without locks, or with locks_first under those that are wanted. */
+/* txn_read - answer the queries. With locks_first it takes the wanted locks first, and otherwise it
+ * takes no locks. */
 int txn_read(struct txn *txn) SKEIN_MUST_CHECK;
 /* txn_peek - answer the queries, and take no lock even with locks_first. If any lock is held, the
  * queries must be of a kind that waits for none. */
@@ -192,8 +199,11 @@ int txn_store(struct txn *txn, struct txn_part *part, struct bytes command) SKEI
 /* txn_release - end a transaction that has only read. It succeeds if all locks were still held. */
 int txn_release(struct txn *txn) SKEIN_MUST_CHECK;
 
-/* txn_once - make it a write in a session of @part. @once->reply is borrowed until txn_prepare,
- * which can then also return as replica_submit_once, or -SKEIN_EEXIST with txn->repeated. */
+/*
+ * txn_once - make the transaction a write in a session of @part. @once->reply is borrowed until
+ * txn_prepare, which can then also return as replica_submit_once, or -SKEIN_EEXIST with
+ * txn->repeated.
+ */
 void txn_once(struct txn_part *part, const struct txn_once *once);
 /* txn_prepare - as txn_lock, at all participants and with the commands. No lock may follow. */
 int txn_prepare(struct txn *txn) SKEIN_MUST_CHECK;
@@ -202,8 +212,10 @@ int txn_commit(struct txn *txn) SKEIN_MUST_CHECK;
 
 /* ---- control/txn_recovery.c ---- */
 
-/* txn_recovery_start - start the fiber that ends the transactions of dead coordinators while
- * @replica leads. Cancel and join @scope before either argument goes. **Returns** as skein_spawn.
+/*
+ * txn_recovery_start - start the fiber that ends the transactions of dead coordinators while
+ * @replica leads. Cancel and join @scope before freeing @coordinator or @replica. **Returns** as
+ * skein_spawn.
  */
 int txn_recovery_start(struct txn_coordinator *coordinator, struct replica *replica,
                        struct skein_scope *scope) SKEIN_MUST_CHECK;

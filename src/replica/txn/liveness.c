@@ -107,7 +107,8 @@ renewal_main(void *arg)
         renew(arg);
 }
 
-/* Without the fiber, recovery may end a long attempt. The next one then asks for more patience. */
+/* A failure to spawn is ignored. Without renewals, recovery may end a long attempt, and the next
+ * attempt then asks participants to wait longer. */
 void
 txn_start_renewal(struct txn *txn)
 {

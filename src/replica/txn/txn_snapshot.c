@@ -41,7 +41,7 @@ note_older(struct txn *txn, struct hold *hold)
 }
 
 /* A crash after the LOCK leaves records that are not prepared. Each partition aborts its own after
- * the patience, and writes resume. */
+ * patience_ms, and writes resume. */
 static int
 lock_and_capture(struct txn *txn, void *arg)
 {

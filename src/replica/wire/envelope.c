@@ -10,7 +10,7 @@
 #include "skein/error.h"
 
 #define FORWARD_HAS_NUMBER 0x08u
-#define FORWARD_PACKED 7u /* a byte before the kind, which has no bit left */
+#define FORWARD_PACKED 7u /* an extra byte before the kind, which has no free bit left */
 #define FORWARD_HAS_STAMP 0x10u
 #define FORWARD_HAS_GENERATION 0x20u
 #define FORWARD_WANTS_STAGES 0x40u
@@ -19,7 +19,7 @@
 #define STATUS_MSG_VERSION 13
 #define STATUS_MSG_VERSION_QUIET 13
 #define STATUS_MSG_VERSION_COMPLAINT 12
-#define STATUS_MSG_VERSION_OLDEST 11 /* of replica/compat/oldest.h */
+#define STATUS_MSG_VERSION_OLDEST 11 /* the version of the release in replica/compat/oldest.h */
 #define STATUS_MSG_VERSION_EDITION 3
 #define PENDING_CHANGE_VERSION 1
 

@@ -15,10 +15,9 @@
 #include "skein/trace.h"
 
 /*
- * What two replicas say to each other over a link: the bytes of each kind
- * (docs/design/0003-peer-protocol.md). The first byte is the kind. Decoders take any bytes and
- * never read past their end; views they give lie in the message's buffer and have no reference of
- * their own.
+ * The wire format of the messages between replicas (docs/design/0003-peer-protocol.md). The first
+ * byte is the kind. Decoders accept untrusted bytes and never read past their end. The views that
+ * they return point into the message's buffer and hold no reference of their own.
  */
 
 enum envelope_kind {
@@ -29,7 +28,7 @@ enum envelope_kind {
     ENVELOPE_SNAP_ACK,
     ENVELOPE_BOOTSTRAP,
     ENVELOPE_BEAT,           /* when all groups sleep, and before long work (replica/send/busy.h) */
-    ENVELOPE_RECOVERED,      /* to those who were left behind (replica/peer/former.h) */
+    ENVELOPE_RECOVERED,      /* to nodes that a recovery left behind (replica/peer/former.h) */
     ENVELOPE_STATUS_MSG,     /* replica/peer/status_msg.h */
     ENVELOPE_PENDING_CHANGE, /* replica/reconfig/pending_change.h */
     ENVELOPE_ROSTER,         /* replica/reconfig/hint.h */
@@ -42,13 +41,13 @@ enum envelope_kind {
 #define ENVELOPE_SIDE_HEADER_BYTES 17u
 
 /*
- * What the cores of any groups say to one node's, together: u8 kind | 16 cluster | to the end:
- * u32 group | u32 bytes | a message of raft/codec.h
+ * ENVELOPE_RAFT batches the messages of any Raft groups for one node:
+ *   u8 kind | 16 cluster | repeated: u32 group | u32 bytes | a message of raft/codec.h
  */
 #define ENVELOPE_RAFT_HEADER_BYTES 17u
 #define ENVELOPE_RAFT_ITEM_HEADER_BYTES 8u
 #define ENVELOPE_RAFT_FIRST_BYTES (ENVELOPE_RAFT_HEADER_BYTES + ENVELOPE_RAFT_ITEM_HEADER_BYTES)
-/* Messages are put together up to here; a larger one goes alone. */
+/* Messages are batched up to this size, and a larger message is sent alone. */
 #define ENVELOPE_RAFT_BYTES_MAX (1u << 20)
 
 struct envelope_rafts {
@@ -58,15 +57,18 @@ struct envelope_rafts {
 };
 void envelope_begin_raft(struct wire_writer *out, const uint8_t cluster[16]);
 void envelope_add_raft(struct wire_writer *out, uint32_t group, const struct raft_message *message);
-/* envelope_open_raft - -SKEIN_EPROTO: too short. */
+/* envelope_open_raft - begin reading @frame. **Returns** 0; -SKEIN_EPROTO if it is too short. */
 int envelope_open_raft(struct envelope_rafts *items, struct bytes frame) SKEIN_MUST_CHECK;
-/* envelope_next_raft - @out_message: a view. 0; -SKEIN_ENOTFOUND at the end; -SKEIN_EPROTO. */
+/*
+ * envelope_next_raft - get a view of the next message.
+ * **Returns** 0; -SKEIN_ENOTFOUND at the end; -SKEIN_EPROTO.
+ */
 int envelope_next_raft(struct envelope_rafts *items, uint32_t *out_group,
                        struct bytes *out_message) SKEIN_MUST_CHECK;
 
 /* u8 kind | u64 session | u64 token | u32 count | count x item */
 #define ENVELOPE_FORWARD_HEADER_BYTES 21u
-/* Requests (or replies) are put into one message up to here; a larger one goes alone. */
+/* Requests or replies are batched up to this size, and a larger item is sent alone. */
 #define ENVELOPE_FORWARD_BYTES_MAX (1u << 20)
 
 /* A request handed to the leader: u32 group | u64 id | u8 kind | u64 ns left | u32 bytes | command.
@@ -77,7 +79,7 @@ enum envelope_request {
     ENVELOPE_SESSION_WRITE, /* replica/session/sessions.h */
     ENVELOPE_LEASE_READ,
     ENVELOPE_UNCONFIRMED_READ,
-    ENVELOPE_MORE, /* of a long reply (replica/request/forward_long.c) */
+    ENVELOPE_MORE, /* asks for more of a long reply (replica/request/forward_long.c) */
     ENVELOPE_REQUEST_END
 };
 struct envelope_forward {
@@ -98,19 +100,20 @@ struct envelope_forward {
     bool is_packed;
 };
 
-/* What became of it. */
+/* The outcome of a forwarded request. */
 enum envelope_outcome {
-    ENVELOPE_DONE,       /* executed; reply */
-    ENVELOPE_NOT_LEADER, /* not applied, never will be: may be handed on again */
+    ENVELOPE_DONE,       /* executed; the reply follows */
+    ENVELOPE_NOT_LEADER, /* never applied here, so it may be forwarded again */
     ENVELOPE_LOST,       /* proposed, but another entry took its place: not applied */
     ENVELOPE_UNKNOWN,    /* may have been or may yet be applied */
-    ENVELOPE_BUSY,       /* not applied: this leader's requests take all the room they may */
+    ENVELOPE_BUSY,       /* not applied, because the leader has too many pending requests */
     ENVELOPE_TOO_BIG,    /* a read's reply does not fit into a message */
-    ENVELOPE_SESSION, /* the token is not this process's; id 0, the reply's token is. Not applied by
-                         this process */
+    /* Not applied by this process, because the token is not its own. The id is the rejected token,
+     * and the message's header has the correct token. */
+    ENVELOPE_SESSION,
     ENVELOPE_NO_SESSION, /* -SKEIN_ESESSION */
     ENVELOPE_REPEATED,   /* -SKEIN_EREPEATED */
-    ENVELOPE_INVALID,    /* -SKEIN_EINVALID: of a session, not applied */
+    ENVELOPE_INVALID,    /* -SKEIN_EINVALID from a session: not applied */
     ENVELOPE_MOVED,      /* -SKEIN_EMOVED: not applied */
     ENVELOPE_PIECE,      /* executed; a piece of its reply (replica/request/forward_long.c) */
     ENVELOPE_STALE,      /* not applied because of its stamp; the reply is a u64 term */
@@ -118,7 +121,8 @@ enum envelope_outcome {
     ENVELOPE_OUTCOME_END
 };
 
-/* Bits of the first byte in the reply of ENVELOPE_SESSION. Only older releases read the first. */
+/* Feature bits in the first byte of an ENVELOPE_SESSION reply. Only older releases read
+ * ENVELOPE_TAKES_STAMPS. */
 #define ENVELOPE_TAKES_STAMPS 1u
 #define ENVELOPE_TAKES_TEXTS 2u
 
@@ -134,10 +138,10 @@ struct envelope_reply {
     uint32_t stage_us[ENVELOPE_STAGE_COUNT];
 };
 
-/* A message of several items; the same head in both directions. */
+/* A message with several items. Requests and replies have the same header. */
 struct envelope_items {
-    uint64_t session; /* the origin's process, random */
-    uint64_t token;   /* what the leader's process gave to that session; 0: none yet */
+    uint64_t session; /* a random id of the origin's process */
+    uint64_t token;   /* the token that the leader's process gave that session; 0 if none yet */
     uint32_t left;
     struct bytes frame;
     struct wire_reader in;
@@ -147,22 +151,26 @@ void envelope_begin_items(struct wire_writer *out, enum envelope_kind kind, uint
                           uint64_t token);
 void envelope_add_forward(struct wire_writer *out, const struct envelope_forward *item);
 void envelope_add_reply(struct wire_writer *out, const struct envelope_reply *item);
-/* envelope_open_items - a FORWARD or FORWARD_REPLY. -SKEIN_EPROTO. */
+/* envelope_open_items - begin reading a FORWARD or FORWARD_REPLY. **Returns** 0; -SKEIN_EPROTO. */
 int envelope_open_items(struct envelope_items *items, struct bytes frame) SKEIN_MUST_CHECK;
-/* envelope_next_forward, envelope_next_reply - 0; -SKEIN_ENOTFOUND at the end; -SKEIN_EPROTO. */
+/*
+ * envelope_next_forward, envelope_next_reply - decode the next item.
+ * **Returns** 0; -SKEIN_ENOTFOUND at the end; -SKEIN_EPROTO.
+ */
 int envelope_next_forward(struct envelope_items *items,
                           struct envelope_forward *out_item) SKEIN_MUST_CHECK;
 int envelope_next_reply(struct envelope_items *items,
                         struct envelope_reply *out_item) SKEIN_MUST_CHECK;
 
-/* One piece of a checkpoint file. Without data, at offset 0: where shall I go on? */
+/* One piece of a checkpoint file. A chunk without data at offset 0 is a probe, which asks the
+ * follower where to continue. */
 struct envelope_chunk {
     uint8_t cluster[16];
     uint32_t group;
     uint64_t transfer; /* random, not 0 */
     uint64_t term;     /* of the leader that sends it */
     struct raft_snapshot snapshot;
-    struct checkpoint_identity file; /* index: the snapshot's */
+    struct checkpoint_identity file; /* its index is the snapshot's index */
     uint64_t offset;
     struct bytes data; /* up to ENVELOPE_CHUNK_BYTES */
 };
@@ -171,11 +179,11 @@ void envelope_put_chunk(struct wire_writer *out, const struct envelope_chunk *ch
 int envelope_get_chunk(struct bytes frame, struct envelope_chunk *out_chunk) SKEIN_MUST_CHECK;
 
 enum envelope_ack_state {
-    ENVELOPE_ACK_MORE,   /* everything before offset is here */
+    ENVELOPE_ACK_MORE,   /* everything before `offset` has arrived */
     ENVELOPE_ACK_WHOLE,  /* verified and durable, or not needed any more */
     ENVELOPE_ACK_FAILED, /* this transfer is over */
-    ENVELOPE_ACK_RESUME, /* just taken up: go on at offset, whatever was acknowledged before */
-    ENVELOPE_ACK_BUSY    /* what is here is being read or made durable: wait */
+    ENVELOPE_ACK_RESUME, /* continue at `offset`, whatever was acknowledged before */
+    ENVELOPE_ACK_BUSY    /* wait: the received data is being read or made durable */
 };
 struct envelope_ack {
     uint32_t group;
@@ -186,7 +194,9 @@ struct envelope_ack {
 void envelope_put_ack(struct wire_writer *out, const struct envelope_ack *ack);
 int envelope_get_ack(struct bytes frame, struct envelope_ack *out_ack) SKEIN_MUST_CHECK;
 
-/* The cluster @former had lost its quorum and goes on as @cluster: u8 kind | 16 former | 16 cluster
+/*
+ * Announces that the cluster @former lost its quorum and continues as @cluster:
+ *   u8 kind | 16 former | 16 cluster
  */
 void envelope_put_recovered(struct wire_writer *out, const uint8_t former[16],
                             const uint8_t cluster[16]);
@@ -203,22 +213,22 @@ struct envelope_reach {
     char host[REPLICA_HOST_BYTES];
 };
 
-/* docs/design/0024-leaders.md has the layout. Of a release before 0.6.0, only the rank, the client
+/* docs/design/0024-leaders.md has the layout. For a release before 0.6.0, only the rank, the client
  * address, the load and the edition are decoded. */
 struct envelope_status_msg {
     uint8_t rank; /* up to RAFT_RANK_MAX */
     struct skein_addr client;
-    uint64_t load;                  /* balance.h; UINT64_MAX: not told */
-    struct replica_edition edition; /* that the sender reads */
-    /* twin.h; each 0: not told */
-    uint64_t process;    /* the sender */
-    uint64_t named;      /* whom the addressee's last status message was for */
-    uint64_t addressee;  /* the process that this is for */
-    uint64_t first;      /* ... and that one was there before it and lives; 0: none */
-    uint64_t wall_ms;    /* the sender's clock (trusted_time.h); 0: not reported */
-    uint64_t write_rate; /* replica/propose/write_limit.h; 0: any */
+    uint64_t load;                  /* see balance.h; UINT64_MAX if not reported */
+    struct replica_edition edition; /* the newest edition that the sender reads */
+    /* Process ids that detect duplicate nodes (twin.h). Each is 0 if it is not reported. */
+    uint64_t process;   /* the sender's process */
+    uint64_t named;     /* the process that the addressee's last status message was for */
+    uint64_t addressee; /* the process that this message is for */
+    uint64_t first;     /* a live process with the addressee's node number that started before it */
+    uint64_t wall_ms;   /* the sender's clock (trusted_time.h); 0: not reported */
+    uint64_t write_rate; /* the limit of replica/propose/write_limit.h; 0 means no limit */
     uint8_t shortage;    /* the resources that the sender is short of, one bit each */
-    char client_host[REPLICA_HOST_BYTES]; /* replaces the address of client; or empty */
+    char client_host[REPLICA_HOST_BYTES]; /* overrides the address in `client`, unless empty */
     struct link_claim claim;
     struct envelope_reach reach;
     uint64_t room_bytes; /* replica_report_room; 0: no limit */
@@ -239,15 +249,15 @@ int envelope_get_status_msg(struct bytes frame,
  * note, for a person */
 struct envelope_pending_change {
     uint8_t cluster[16];
-    uint64_t term; /* in which its sender led when it last came on */
+    uint64_t term; /* the term in which the sender last led the change */
     uint64_t id;   /* not 0 */
     uint8_t state; /* enum replica_change_state */
-    int failure;   /* negative; 0: none. On the wire without its sign */
+    int failure;   /* negative, or 0 if none; sent without its sign */
     char note[201];
 };
 void envelope_put_pending_change(struct wire_writer *out,
                                  const struct envelope_pending_change *pending_change);
-/* envelope_get_pending_change - the note has no byte below a blank. */
+/* envelope_get_pending_change - decode @frame, and refuse a note with bytes below ASCII space. */
 int
 envelope_get_pending_change(struct bytes frame,
                             struct envelope_pending_change *out_pending_change) SKEIN_MUST_CHECK;
@@ -277,11 +287,12 @@ void envelope_put_quarantine(struct wire_writer *out, const struct envelope_quar
 int envelope_get_quarantine(struct bytes frame,
                             struct envelope_quarantine *out_message) SKEIN_MUST_CHECK;
 
-/* u8 kind | 16 cluster | u32 group | u32 load bytes | u32 bytes | the machine's use marks */
+/* u8 kind | 16 cluster | u32 group | u32 load bytes | u32 bytes | usage records
+ * (replica_command.use_marks) */
 struct envelope_read_report {
     uint8_t cluster[16];
     uint32_t group, load_bytes;
-    struct bytes marks; /* a view */
+    struct bytes marks; /* the usage records, as a view into the frame */
 };
 void envelope_put_read_report(struct wire_writer *out, const struct envelope_read_report *report);
 int envelope_get_read_report(struct bytes frame,

@@ -8,7 +8,8 @@
 #include "base/wire.h"
 #include "skein/error.h"
 
-/* An ordinary message of entries fits, and so is never copied to grow. */
+/* The initial buffer size for a long frame. An ordinary message of entries fits, so it is never
+ * copied into a larger buffer. */
 #define GROW_FROM_BYTES ((size_t)1280 << 10)
 
 static const uint8_t magic[8] = {'S', 'K', 'E', 'I', 'N', 'P', 'E', 'R'};
