@@ -132,7 +132,7 @@ int skein_members_invite(struct skein_replica *replica, const char *node, bool l
  */
 int skein_members_invite_durably(struct skein_replica *replica, const char *node, bool learner,
                                  uint64_t valid_s, char out_ticket[SKEIN_TICKET_TEXT_BYTES],
-                                 char out_why[SKEIN_REPLICA_WHY_BYTES],
+                                 char out_why[SKEIN_WHY_BYTES_MAX],
                                  uint64_t deadline_ns) SKEIN_MUST_CHECK;
 
 /* skein_members_key - get the public key that the member list has for @node.

@@ -534,6 +534,8 @@ skein_replica_recover_with(const char *data_dir, const struct skein_machine_ops 
                                            .confirmed = true};
     struct rescue_report report = {.group_count = 0};
     int rc = rescue_run(&options, &report, out_why);
+    if (rc == 0)
+        rescue_log_lost_writes(&report);
     rescue_report_deinit(&report);
     return rc;
 }
