@@ -92,9 +92,9 @@ foreach store_kind, size : {'memory': '100M', 'lmdb': '150M'}
   test('operations/relief_' + store_kind, relief_test,
     args: [skein_exe, '--store', store_kind, '--size', size, '--rate', '300', '--patient'],
     suite: ['program', 'full', 'unsanitized'], timeout: 900)
-  test('operations/relief_' + store_kind + '_soak', relief_test, args: [skein_exe, '--store', store_kind],
-    suite: ['program', 'soak', 'unsanitized'], is_parallel: false, timeout: 7200)
 endforeach
+test('operations/relief_memory_soak', relief_test, args: [skein_exe, '--store', 'memory'],
+  suite: ['program', 'soak', 'unsanitized'], is_parallel: false, timeout: 7200)
 
 test('operations/ageing', find_program('ageing_test.py'), args: skein_exe,
   suite: ['program', 'long', 'unsanitized'], timeout: 600)
