@@ -25,7 +25,7 @@ endif
 executable('bench_splice', 'splice.c', include_directories: inc, dependencies: core,
   build_by_default: false)
 executable('bench_store', 'store.c', include_directories: inc,
-  dependencies: [store_lmdb, core], build_by_default: false)
+  dependencies: [table_lmdb, core], build_by_default: false)
 executable('bench_apply', 'apply.c', include_directories: inc, dependencies: kv,
   build_by_default: false)
 executable('bench_counters', 'counters.c', dependencies: node, build_by_default: false)

@@ -30,7 +30,7 @@
 struct bench {
     const char *store, *dir;
     uint64_t keys, value_bytes, seconds;
-    struct store_table *table;
+    struct table *table;
     struct skein_scope scope;
     bool writing;
     uint64_t gets_ns[64]; /* by the logarithm of four times the microseconds */
@@ -82,10 +82,10 @@ static int
 open_table(struct bench *bench)
 {
     char why[512];
-    const struct store_lmdb_options options = {.dir = bench->dir, .memory_bytes_max = 64 << 20};
+    const struct table_lmdb_options options = {.dir = bench->dir, .memory_bytes_max = 64 << 20};
     if (strcmp(bench->store, "memory") == 0)
-        return store_memtable_open(&bench->table);
-    int rc = store_lmdb_open(&bench->table, &options, why);
+        return table_memtable_open(&bench->table);
+    int rc = table_lmdb_open(&bench->table, &options, why);
     if (rc < 0)
         fprintf(stderr, "bench_store: %s\n", why);
     return rc;
@@ -184,7 +184,7 @@ run(void *arg)
     double seconds = (double)(skein_now_ns() - begun_ns) / (double)SECOND_NS;
     double cpu_us = (double)(cpu_ns() - begun_cpu_ns) / 1000 / (double)keys;
     uint64_t rss_kib = rss_anon_kib(), open_ns = 0;
-    struct store_disk_stats stats = {0};
+    struct table_disk_stats stats = {0};
     double gets = get_random(bench, keys);
     bool on_disk = bench->table->ops->disk;
     if (on_disk)

@@ -28,7 +28,7 @@ etcd_sources = files(
 )
 etcd_lib = static_library('skein_etcd', etcd_sources, etcd_proto_sources, dependencies: etcd_headers)
 etcd = declare_dependency(link_with: etcd_lib, dependencies: [etcd_headers,
-  declare_dependency(dependencies: [node, rpc, store_lmdb]).partial_dependency(links: true, link_args: true)])
+  declare_dependency(dependencies: [node, rpc, table_lmdb]).partial_dependency(links: true, link_args: true)])
 subdir('sim')
 skein_etcd_exe = executable('skein-etcd', 'program/dev.c', 'program/import.c', 'program/main.c',
   'program/import_users.c', 'program/remote.c', dependencies: etcd_sim, install: true)

@@ -74,7 +74,7 @@ xxhash = libs['libxxhash']
 kv_lib = static_library('skein_kv', kv_sources, include_directories: inc,
   c_args: '-ffp-contract=off', dependencies: [lua, lzf, xxhash, admin_json])
 kv = declare_dependency(link_with: kv_lib, include_directories: inc,
-  dependencies: [base, raft, obs, core, net, store, store_lmdb, resp, http, redis, db, replica, admin, partition, node, lua, lzf, xxhash, cc.find_library('m'), tls])
+  dependencies: [base, raft, obs, core, net, table, table_lmdb, resp, http, redis, db, replica, admin, partition, node, lua, lzf, xxhash, cc.find_library('m'), tls])
 
 if build_tests
   foreach t : ['acl/account', 'command/category', 'command/glob', 'command/route', 'group/group_stats', 'machine/machine_disk', 'settings']

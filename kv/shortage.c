@@ -312,7 +312,7 @@ log_change(const struct kv_shortage *shortage, uint8_t own)
 /* What counts against --maxmemory. What only a checkpoint, a backup or a split holds counts against
  * the process's room instead. */
 static uint64_t
-counted_bytes(const struct kv_shortage *shortage, const struct store_stats *table)
+counted_bytes(const struct kv_shortage *shortage, const struct table_stats *table)
 {
     struct kv_surplus surplus = {0};
     if (shortage->shards)
@@ -357,7 +357,7 @@ measure_capacity(struct kv_shortage *shortage, const struct kv_machine_stats *st
         return 0;
     enum memory_use use =
         shortage->policy == KV_EVICT_NONE ? MEMORY_FOR_SMALL_WRITE : MEMORY_FOR_CACHE;
-    const struct store_memory gaps = store_memory();
+    const struct table_memory gaps = table_memory();
     uint64_t gap_bytes = stats->table.snapshot_count > 0 ? gaps.free_bytes : gaps.reclaimable_bytes;
     uint64_t held_bytes = stats->table.memory_bytes - shortage->memory_bytes;
     const struct kv_capacity_sample sample = {
@@ -380,7 +380,7 @@ static uint64_t
 reclaimable_in_process(const struct kv_shortage *shortage, const struct kv_machine_stats *stats)
 {
     const struct kv_room_watch *memory = &shortage->memory;
-    const struct store_memory gaps = store_memory();
+    const struct table_memory gaps = table_memory();
     uint64_t held_bytes = stats->table.memory_bytes - shortage->memory_bytes;
     uint64_t bytes = 0;
     if (shortage->capacity_bytes && !memory->capacity.is_stuck)
@@ -590,7 +590,7 @@ release_near_limit(struct kv_shortage *shortage, uint64_t now_ns)
         now_ns < memory->next_release_ns ||
         kv_room_admits(memory->room, MEMORY_FOR_SPLIT, 1 + kept_room_bytes(shortage)))
         return;
-    store_compactor_hurry();
+    table_compactor_hurry();
     shortage->resources.trim_heap();
     memory->next_release_ns =
         now_ns + amount_max(RELEASE_GAP_NS, RELEASE_TIME_SHARE * (skein_now_ns() - now_ns));

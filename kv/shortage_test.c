@@ -72,7 +72,7 @@ memory_limit(void)
     data->table.memory_bytes = 600;
     shortage.measure(&shortage);
     EXPECT(shortage.own == 0 && shortage.allowance_bytes == 100 && !shortage.evicts);
-    data->table = (struct store_stats){.memory_bytes = 1000, .current_bytes = 200};
+    data->table = (struct table_stats){.memory_bytes = 1000, .current_bytes = 200};
     data->table.snapshot_count = 1;
     shortage.measure(&shortage);
     /* What only a checkpoint holds neither refuses a write nor evicts a key. */

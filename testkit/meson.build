@@ -9,7 +9,7 @@ testkit_sources = files('system.c', 'table_check.c',
   'rig/fault.c', 'rig/folder.c', 'rig/keeper.c', 'rig/ready.c', 'rig/resources.c', 'rig/rig.c',
   'rig/schedule.c', 'rig/service.c')
 testkit_args = []
-testkit_deps = [http, resp, store, net, threads, cc.find_library('m')]
+testkit_deps = [http, resp, table, net, threads, cc.find_library('m')]
 if have_http2
   testkit_sources += files('load/target_rpc.c')
   testkit_args += '-DSKEIN_HAVE_RPC'

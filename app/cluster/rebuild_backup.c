@@ -242,7 +242,7 @@ struct contents {
 };
 
 static void
-take_registry(void *contents, const struct checkpoint_info *info, struct store_table *registry)
+take_registry(void *contents, const struct checkpoint_info *info, struct table *registry)
 {
     *(struct contents *)contents = (struct contents){admin_fingerprints(registry), info->time_ms};
 }

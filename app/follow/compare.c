@@ -70,7 +70,7 @@ keep_differing(struct follow *follow, struct page *page, bool is_final)
 }
 
 int
-follow_compare_page(struct follow *follow, struct store_table *todo, bool is_final)
+follow_compare_page(struct follow *follow, struct table *todo, bool is_final)
 {
     struct page *page = mem_zalloc(sizeof *page);
     uint32_t taken_count = page->count = follow_keys_take(follow, todo, page->keys, PAGE_KEYS);

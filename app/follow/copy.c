@@ -159,7 +159,7 @@ follow_copy_key(struct follow *follow, const struct follow_key *key)
 int
 follow_copy_rejected(struct follow *follow)
 {
-    struct store_table *todo = follow->suspects;
+    struct table *todo = follow->suspects;
     struct follow_key key;
     int rc = 0;
     follow->suspects = follow_keys_open();

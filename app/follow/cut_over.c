@@ -78,7 +78,7 @@ compare_round(struct follow *follow, bool is_final, uint64_t *compared_count)
     int rc = follow_compare_functions(follow);
     if (rc == 0 && follow->keyspace_changed)
         rc = suspect_all(follow);
-    struct store_table *todo = follow->suspects;
+    struct table *todo = follow->suspects;
     follow->suspects = follow_keys_open();
     while (rc >= 0 && (rc = follow_compare_page(follow, todo, is_final)) > 0) {
         *compared_count += (uint64_t)rc;

@@ -129,9 +129,9 @@ struct follow {
     bool may_replace; /* --replace, until it has been used */
     /* The keys that are not known to be equal. Before the cut-over these are only the keys of
      * rejected commands. While `is_comparing`, every write adds its keys. */
-    struct store_table *suspects;
-    struct store_table *left_out; /* what modules.c has listed */
-    struct store_table *commands; /* what it knows of the commands that Skein lacks */
+    struct table *suspects;
+    struct table *left_out; /* what modules.c has listed */
+    struct table *commands; /* what it knows of the commands that Skein lacks */
     bool is_comparing;
     bool keyspace_changed; /* as by SWAPDB or FLUSHDB, so that every key is a suspect */
     bool functions_changed;
@@ -308,12 +308,12 @@ int follow_keep_up(struct follow *follow) SKEIN_MUST_CHECK;
 
 /* ---- keys.c ---- */
 
-struct store_table *follow_keys_open(void);
-uint64_t follow_keys_count(struct store_table *keys);
+struct table *follow_keys_open(void);
+uint64_t follow_keys_count(struct table *keys);
 /* follow_keys_take - remove up to @count_max keys of one source and database from @keys, and from
  * the suspects. **Ownership**: bytes_unref each `row`. **Returns** their number. */
-uint32_t follow_keys_take(struct follow *follow, struct store_table *keys,
-                          struct follow_key *out_keys, uint32_t count_max);
+uint32_t follow_keys_take(struct follow *follow, struct table *keys, struct follow_key *out_keys,
+                          uint32_t count_max);
 bool follow_is_marker(uint32_t db, struct kv_arg name);
 /* follow_suspect - note that the key @name of database @db may differ. */
 void follow_suspect(struct follow *follow, uint32_t db, struct kv_arg name);
@@ -376,8 +376,7 @@ void follow_value_deinit(struct follow_value *value);
 /* follow_compare_page - take some keys out of @todo, and compare them. Those that are equal stop
  * being suspects, and those that differ are copied again. @is_final: the source's writes have
  * stopped. **Returns** the number of keys, which is 0 if @todo is empty. */
-int follow_compare_page(struct follow *follow, struct store_table *todo,
-                        bool is_final) SKEIN_MUST_CHECK;
+int follow_compare_page(struct follow *follow, struct table *todo, bool is_final) SKEIN_MUST_CHECK;
 
 /* ---- functions.c ---- */
 

@@ -10,28 +10,28 @@
 #define ROW_HEAD_BYTES 2
 #define SCAN_KEYS "1000"
 
-struct store_table *
+struct table *
 follow_keys_open(void)
 {
-    struct store_table *keys;
-    if (store_memtable_open(&keys) < 0)
+    struct table *keys;
+    if (table_memtable_open(&keys) < 0)
         mem_exhausted("no memory for the keys that must be compared");
     return keys;
 }
 
 uint64_t
-follow_keys_count(struct store_table *keys)
+follow_keys_count(struct table *keys)
 {
-    struct store_stats stats;
+    struct table_stats stats;
     keys->ops->stats(keys, &stats);
     return stats.key_count;
 }
 
 uint32_t
-follow_keys_take(struct follow *follow, struct store_table *keys, struct follow_key *out_keys,
+follow_keys_take(struct follow *follow, struct table *keys, struct follow_key *out_keys,
                  uint32_t count_max)
 {
-    struct store_cursor *cursor = keys->ops->cursor_open(keys, NULL, "", 0);
+    struct table_cursor *cursor = keys->ops->cursor_open(keys, NULL, "", 0);
     struct bytes row, value;
     uint32_t count = 0;
     while (count < count_max && keys->ops->cursor_next(cursor, &row, &value) == 0 &&

@@ -11,7 +11,7 @@ enum { OF_AUXILIARY_DATA = KV_DB_COUNT, OF_COMMAND };
 static bool
 is_new(struct follow *follow, uint8_t kind, struct kv_arg name)
 {
-    struct store_table *known = follow->left_out;
+    struct table *known = follow->left_out;
     struct wire_writer row = {0};
     struct bytes value = {0};
     wire_put_u8(&row, kind);

@@ -81,7 +81,7 @@ get_record(struct damage *damage, uint8_t db, struct kv_arg key, struct record *
 static void
 put_record(struct damage *damage, const struct record *record)
 {
-    struct store_table *index = damage->index;
+    struct table *index = damage->index;
     note_failure(damage, index->ops->put(index, damage->row_key.data, damage->row_key.count,
                                          bytes_borrow(record, sizeof *record)));
     if (index->ops->disk)
@@ -93,12 +93,12 @@ put_record(struct damage *damage, const struct record *record)
 static bool
 next_record(struct damage *damage, struct kv_arg *out_key, struct record *out_record)
 {
-    const struct store_ops *ops = damage->index->ops;
+    const struct table_ops *ops = damage->index->ops;
     struct wire_writer *row_key = &damage->row_key;
     struct bytes key, value;
     if (row_key->count > 0)
         wire_put_u8(row_key, 0);
-    struct store_cursor *cursor = ops->cursor_open(
+    struct table_cursor *cursor = ops->cursor_open(
         damage->index, NULL, row_key->count ? (const void *)row_key->data : "", row_key->count);
     int rc = ops->cursor_next(cursor, &key, &value);
     if (rc == 0) {

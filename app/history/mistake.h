@@ -73,7 +73,7 @@ struct damage {
 
     struct kv_write_visitor visitor;
     struct kv_scratch scratch;
-    struct store_table *index; /* database and key -> struct record */
+    struct table *index; /* database and key -> struct record */
     struct wire_writer row_key;
     struct rdb_writer writer;
     int handle, failure;

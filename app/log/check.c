@@ -71,7 +71,7 @@ check_table(const char *data_dir, const char *group_dir, char out_why[512])
     if (lock >= 0 && skein_file_lock(lock) == -EWOULDBLOCK)
         fprintf(stderr, "skein log: %s is not verified, because its node is running\n", path);
     else
-        rc = store_lmdb_verify(path, out_why);
+        rc = table_lmdb_verify(path, out_why);
     if (lock >= 0)
         skein_close(lock);
     return rc;

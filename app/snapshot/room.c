@@ -23,7 +23,7 @@
 
 struct measuring {
     struct kv_import_visitor visitor;
-    struct store_disk_size table;
+    struct table_disk_size table;
     uint64_t checkpoint_bytes;
 };
 
@@ -31,12 +31,12 @@ static bool
 add_key(struct kv_import_visitor *visitor, struct keyspace *keys, struct kv_arg name, size_t offset)
 {
     struct measuring *job = BASE_CONTAINER_OF(visitor, struct measuring, visitor);
-    const struct store_ops *ops = keys->table->ops;
+    const struct table_ops *ops = keys->table->ops;
     struct bytes key, value;
     /* The rows before 'g' belong to no key, and stay in the table. */
-    struct store_cursor *cursor = ops->cursor_open(keys->table, NULL, "g", 1);
+    struct table_cursor *cursor = ops->cursor_open(keys->table, NULL, "g", 1);
     while (ops->cursor_next(cursor, &key, &value) == 0) {
-        store_disk_size_add_row(&job->table, key.count, value.count);
+        table_disk_size_add_row(&job->table, key.count, value.count);
         job->checkpoint_bytes += ROW_HEAD_BYTES + key.count + value.count;
     }
     ops->cursor_close(cursor);
@@ -70,7 +70,7 @@ needed_bytes(const struct backup_restore *target, uint64_t file_bytes, uint64_t 
         return free_bytes / RDB_FACTOR >= file_bytes ? 0 : measure_rdb(target);
     if (!target->table_ops)
         return file_bytes;
-    if (free_bytes / STORE_DISK_SIZE_FACTOR_MAX >= file_bytes)
+    if (free_bytes / TABLE_DISK_SIZE_FACTOR_MAX >= file_bytes)
         return 0;
     return backup_table_bytes(target->path, target->progress);
 }

@@ -169,8 +169,8 @@ swap_needs_the_expected_value(void **state)
                                             .name = bytes_borrow("user/app", 8),
                                             .expected = bytes_borrow(RECORD, sizeof(RECORD) - 1)};
     struct wire_writer records = {0}, encoded = {0};
-    struct store_table *table;
-    assert_int_equal(store_memtable_open(&table), 0);
+    struct table *table;
+    assert_int_equal(table_memtable_open(&table), 0);
     assert_int_equal(registry_apply(table, bytes_borrow(swap, sizeof(swap) - 1), 1), 0);
     assert_int_equal(registry_apply(table, bytes_borrow(swap, sizeof(swap) - 1), 2),
                      -SKEIN_ENOTFOUND);

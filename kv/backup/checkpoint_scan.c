@@ -91,7 +91,7 @@ visit_database(struct scan *scan, struct keyspace *keys)
 static int
 visit_group(struct scan *scan, struct keyspace *keys, bool is_first)
 {
-    struct store_stats stats;
+    struct table_stats stats;
     uint64_t key_count = 1;
     keys->table->ops->stats(keys->table, &stats);
     for (size_t db = 0; db < KV_DB_COUNT; db++)

@@ -50,11 +50,10 @@ enum kv_source_part {
 
 struct keyspace;
 struct rdb_writer;
-struct store_table;
+struct table;
 /* The records of one partition, by enum kv_source_part, and those of the root's registry. */
 int kv_source_write_keys(struct rdb_writer *writer, struct keyspace *keys, struct kv_slots slots,
                          unsigned parts) SKEIN_MUST_CHECK;
-int kv_source_write_registry(struct rdb_writer *writer,
-                             struct store_table *registry) SKEIN_MUST_CHECK;
+int kv_source_write_registry(struct rdb_writer *writer, struct table *registry) SKEIN_MUST_CHECK;
 
 #endif

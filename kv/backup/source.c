@@ -12,8 +12,8 @@
 
 struct source {
     struct transfer_source base;
-    struct keyspace keys;         /* a view, unless the registry is wanted */
-    struct store_table *registry; /* a view, if it is */
+    struct keyspace keys;   /* a view, unless the registry is wanted */
+    struct table *registry; /* a view, if it is */
     struct rdb_writer writer;
     int failure;
 };
@@ -47,10 +47,10 @@ kv_source_write_keys(struct rdb_writer *writer, struct keyspace *keys, struct kv
 
 /* The table also has the sessions and the partition map, which mean nothing to a new cluster. */
 int
-kv_source_write_registry(struct rdb_writer *writer, struct store_table *registry)
+kv_source_write_registry(struct rdb_writer *writer, struct table *registry)
 {
-    const struct store_ops *ops = registry->ops;
-    struct store_cursor *cursor = ops->cursor_open(registry, NULL, "", 0);
+    const struct table_ops *ops = registry->ops;
+    struct table_cursor *cursor = ops->cursor_open(registry, NULL, "", 0);
     struct wire_writer row = {0};
     struct bytes key, value;
     int rc = 0;
@@ -75,7 +75,7 @@ capture(struct transfer_source *base)
     source->writer = (struct rdb_writer){.flush = offer, .flush_bytes = TRANSFER_PIECE_BYTES};
     base->pin = state_pin_open(base->replica, "backup");
     if (base->request.parts & KV_SOURCE_REGISTRY)
-        source->registry = store_view_open(control_registry(base->replica));
+        source->registry = table_view_open(control_registry(base->replica));
     else
         kv_keyspace_open_view(&source->keys, kv_machine_keys(replica_machine(base->replica)));
     return 0;

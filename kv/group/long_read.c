@@ -131,7 +131,7 @@ proves_short(const struct replica_call *call)
 {
     struct job job = {.call = call};
     return replica_machine_is_whole(call->replica) &&
-           store_is_cold(kv_machine_keys(replica_machine(call->replica))->table) &&
+           table_is_cold(kv_machine_keys(replica_machine(call->replica))->table) &&
            run_aside(warm_job, &job) == 0 && job.is_short;
 }
 

@@ -61,7 +61,7 @@ read_file(const void *object)
 static int64_t
 read_unwritten(const void *object)
 {
-    struct store_disk_stats disk = stats_of(object).disk;
+    struct table_disk_stats disk = stats_of(object).disk;
     return (int64_t)(disk.active_bytes + disk.frozen_bytes);
 }
 

@@ -158,14 +158,14 @@ the_stack_suffices(void **state)
 }
 
 static void
-assert_same_rows(struct store_table *a, struct store_table *b, uint8_t from)
+assert_same_rows(struct table *a, struct table *b, uint8_t from)
 {
-    struct store_stats stats[2];
+    struct table_stats stats[2];
     a->ops->stats(a, &stats[0]);
     b->ops->stats(b, &stats[1]);
     assert_int_equal(stats[0].key_count, stats[1].key_count);
-    struct store_cursor *x = a->ops->cursor_open(a, NULL, &from, 1);
-    struct store_cursor *y = b->ops->cursor_open(b, NULL, &from, 1);
+    struct table_cursor *x = a->ops->cursor_open(a, NULL, &from, 1);
+    struct table_cursor *y = b->ops->cursor_open(b, NULL, &from, 1);
     for (int rc = 0; rc == 0;) {
         struct bytes keys[2], values[2], got = {0};
         rc = a->ops->cursor_next(x, &keys[0], &values[0]);
@@ -184,7 +184,7 @@ assert_same_rows(struct store_table *a, struct store_table *b, uint8_t from)
 
 /* The same change to @table and, unless it is NULL, to @model. */
 static void
-change(struct prng *prng, struct store_table *table, struct store_table *model)
+change(struct prng *prng, struct table *table, struct table *model)
 {
     uint8_t key = (uint8_t)prng_below(prng, 24), value = (uint8_t)prng_next(prng);
     struct bytes bytes = bytes_borrow(&value, 1);
@@ -198,9 +198,9 @@ change(struct prng *prng, struct store_table *table, struct store_table *model)
 /* Changes of every kind, which are then undone. Now and then there are so many that the overlay
  * stops recording each of them. */
 static void
-change_and_undo(struct prng *prng, struct store_table *overlay)
+change_and_undo(struct prng *prng, struct table *overlay)
 {
-    store_overlay_mark(overlay);
+    table_overlay_mark(overlay);
     for (uint64_t n = prng_below(prng, prng_chance(prng, 1, 100) ? 900 : 6); n > 0; n--) {
         uint8_t key = (uint8_t)prng_below(prng, 24), *data;
         if (overlay->ops->edit(overlay, &key, 1, 1, &data) == 0) {
@@ -211,7 +211,7 @@ change_and_undo(struct prng *prng, struct store_table *overlay)
         if (prng_chance(prng, 1, 300))
             overlay->ops->clear(overlay);
     }
-    assert_int_equal(store_overlay_undo(overlay), 0);
+    assert_int_equal(table_overlay_undo(overlay), 0);
 }
 
 static void
@@ -220,12 +220,12 @@ an_overlay_is_a_table(void **state)
     struct prng prng;
     prng_init(&prng, 1);
     for (int round = 0; round < 50; round++) {
-        struct store_table *base, *model, *overlay;
-        assert_int_equal(store_memtable_open(&base), 0);
-        assert_int_equal(store_memtable_open(&model), 0);
+        struct table *base, *model, *overlay;
+        assert_int_equal(table_memtable_open(&base), 0);
+        assert_int_equal(table_memtable_open(&model), 0);
         for (int i = 0; i < 40; i++)
             change(&prng, base, model);
-        assert_int_equal(store_overlay_open(&overlay, base), 0);
+        assert_int_equal(table_overlay_open(&overlay, base), 0);
         for (int i = 0; i < 60; i++) {
             change(&prng, overlay, model);
             if (prng_chance(&prng, 1, 100)) {
@@ -252,15 +252,15 @@ an_overlay_is_a_table(void **state)
 static void
 an_overlay_skips_removed_rows(void **state)
 {
-    struct store_table *base, *model, *overlay;
-    assert_int_equal(store_memtable_open(&base), 0);
-    assert_int_equal(store_memtable_open(&model), 0);
+    struct table *base, *model, *overlay;
+    assert_int_equal(table_memtable_open(&base), 0);
+    assert_int_equal(table_memtable_open(&model), 0);
     for (uint8_t key = 0; key < 200; key++) {
         assert_int_equal(base->ops->put(base, &key, 1, bytes_borrow(&key, 1)), 0);
         assert_int_equal(model->ops->put(model, &key, 1, bytes_borrow(&key, 1)), 0);
     }
-    assert_int_equal(store_overlay_open(&overlay, base), 0);
-    store_overlay_mark(overlay);
+    assert_int_equal(table_overlay_open(&overlay, base), 0);
+    table_overlay_mark(overlay);
     for (uint8_t key = 0; key < 150; key++) {
         assert_int_equal(overlay->ops->remove(overlay, &key, 1), 0);
         assert_int_equal(model->ops->remove(model, &key, 1), 0);
@@ -269,7 +269,7 @@ an_overlay_skips_removed_rows(void **state)
     assert_int_equal(overlay->ops->put(overlay, "d", 1, bytes_borrow("v", 1)), 0);
     assert_int_equal(model->ops->put(model, "d", 1, bytes_borrow("v", 1)), 0);
     assert_same_rows(overlay, model, 0);
-    assert_int_equal(store_overlay_undo(overlay), 0);
+    assert_int_equal(table_overlay_undo(overlay), 0);
     model->ops->clear(model);
     for (uint8_t key = 0; key < 200; key++) {
         if (key < 60)

@@ -117,7 +117,7 @@ may_overflow_by_bound(struct machine *machine, struct bytes batch)
 static bool
 ask(struct machine *machine, bool (*guard)(struct machine *, struct bytes), struct bytes batch)
 {
-    if (store_is_cold(machine->keys.table))
+    if (table_is_cold(machine->keys.table))
         return kv_ask_or_assume(machine, guard, batch);
     return guard(machine, batch);
 }

@@ -273,9 +273,9 @@ static const struct row {
 
 static struct {
     struct mem_arena *arena;
-    struct store_table *table;
-    struct store_ops ops;
-    const struct store_ops *real;
+    struct table *table;
+    struct table_ops ops;
+    const struct table_ops *real;
     uint64_t bytes;
     size_t peak_bytes;
 } meter;
@@ -291,21 +291,21 @@ count(size_t value_bytes)
 }
 
 static int
-counted_get(struct store_table *table, const void *key, size_t key_bytes, struct bytes *out_value)
+counted_get(struct table *table, const void *key, size_t key_bytes, struct bytes *out_value)
 {
     count(TREE_PAGE_BYTES);
     return meter.real->get(table, key, key_bytes, out_value);
 }
 
 static int
-counted_put(struct store_table *table, const void *key, size_t key_bytes, struct bytes value)
+counted_put(struct table *table, const void *key, size_t key_bytes, struct bytes value)
 {
     count(value.count);
     return meter.real->put(table, key, key_bytes, value);
 }
 
 static int
-counted_edit(struct store_table *table, const void *key, size_t key_bytes, size_t value_bytes,
+counted_edit(struct table *table, const void *key, size_t key_bytes, size_t value_bytes,
              uint8_t **out_data)
 {
     struct bytes old = {0};
@@ -319,14 +319,14 @@ counted_edit(struct store_table *table, const void *key, size_t key_bytes, size_
 }
 
 static int
-counted_remove(struct store_table *table, const void *key, size_t key_bytes)
+counted_remove(struct table *table, const void *key, size_t key_bytes)
 {
     count(0);
     return meter.real->remove(table, key, key_bytes);
 }
 
 static int
-counted_next(struct store_cursor *cursor, struct bytes *out_key, struct bytes *out_value)
+counted_next(struct table_cursor *cursor, struct bytes *out_key, struct bytes *out_value)
 {
     count(0);
     return meter.real->cursor_next(cursor, out_key, out_value);
@@ -362,7 +362,7 @@ fdatasync(int file)
 }
 
 static void
-attach_meter(struct store_table *table)
+attach_meter(struct table *table)
 {
     meter.real = table->ops;
     meter.ops = *table->ops;
@@ -527,7 +527,7 @@ static struct cost
 measure(const char *line, enum way way, unsigned size)
 {
     struct bench bench = open_bench(way == ON_DISK);
-    struct store_table *table = kv_machine_keys(bench.machine)->table;
+    struct table *table = kv_machine_keys(bench.machine)->table;
     struct wire_writer batch = {0};
     bench.limits.value_bytes_max = 16 * HEAP_BLOCK_BYTES_MAX;
     fill(&bench, line, size);
@@ -646,8 +646,8 @@ static uint64_t
 measure_sequence(const struct sequence *sequence, bool is_on_disk, unsigned size)
 {
     struct bench bench = open_bench(is_on_disk);
-    struct store_table *table = kv_machine_keys(bench.machine)->table;
-    struct store_stats stats;
+    struct table *table = kv_machine_keys(bench.machine)->table;
+    struct table_stats stats;
     put(&bench, "rpush other 1");
     put(&bench, "move other 1"); /* so that FLUSHDB cannot just clear the table */
     for (unsigned i = 1; i <= size; i++)
@@ -690,7 +690,7 @@ removing_everything_is_linear(void **state)
 static uint64_t
 cost_of_script(struct bench *bench, const char *script, const char *reply)
 {
-    struct store_table *table = kv_machine_keys(bench->machine)->table;
+    struct table *table = kv_machine_keys(bench->machine)->table;
     struct wire_writer batch = {0};
     kv_batch_begin(&batch, &bench->limits);
     kv_batch_require(&batch, KV_EDITION);

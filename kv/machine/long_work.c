@@ -687,7 +687,7 @@ bool
 kv_machine_warm_read(void *opaque, struct bytes batch, uint64_t now_ms)
 {
     struct machine *machine = kv_machine_of(opaque);
-    if (!store_is_cold(machine->keys.table))
+    if (!table_is_cold(machine->keys.table))
         return false;
     kv_warm_named_keys(machine, &batch, 1);
     kv_rehearse_aside(machine, batch, now_ms);
@@ -700,7 +700,7 @@ kv_machine_is_long_read(void *opaque, struct bytes batch)
     if (buggify("long_read.is_short") && has_only_reads(kv_machine_of(opaque), batch))
         return true;
     struct machine *machine = kv_machine_of(opaque);
-    if (!store_is_cold(machine->keys.table))
+    if (!table_is_cold(machine->keys.table))
         return batch_us(machine, batch, true) >= LONG_READ_US;
     return kv_ask_or_assume(machine, is_long_when_cold, batch) &&
            !has_driver_command(machine, batch);
@@ -713,8 +713,8 @@ kv_machine_query_snapshot(void *opaque, struct bytes batch, uint64_t now_ms,
     struct machine *machine = kv_machine_of(opaque);
     struct machine *copy = mem_alloc(sizeof *copy);
     *copy = *machine;
-    copy->keys.table = store_view_open(machine->keys.table);
-    copy->keys.scratch = mem_alloc(STORE_KEY_BYTES_MAX);
+    copy->keys.table = table_view_open(machine->keys.table);
+    copy->keys.scratch = mem_alloc(TABLE_KEY_BYTES_MAX);
     copy->keys.usage = NULL;
     copy->keys.may_yield = true;
     machine->keys.drawn += UINT32_MAX; /* the copy uses up random numbers */

@@ -33,8 +33,8 @@
 #define KEY_OVERHEAD_BYTES KEYSPACE_KEY_HEAD_BYTES_MAX
 #define VALUE_OVERHEAD_BYTES 16
 
-_Static_assert(KV_KEY_BYTES_MAX <= STORE_KEY_BYTES_MAX - KEY_OVERHEAD_BYTES, "keys fit the table");
-_Static_assert(KV_VALUE_BYTES_MAX + VALUE_OVERHEAD_BYTES <= STORE_VALUE_BYTES_MAX,
+_Static_assert(KV_KEY_BYTES_MAX <= TABLE_KEY_BYTES_MAX - KEY_OVERHEAD_BYTES, "keys fit the table");
+_Static_assert(KV_VALUE_BYTES_MAX + VALUE_OVERHEAD_BYTES <= TABLE_VALUE_BYTES_MAX,
                "values fit the table");
 
 struct machine *
@@ -372,7 +372,7 @@ kv_machine_is_snapshot(const uint8_t *data, size_t count, bool is_all)
             uint64_t key_bytes = wire_get_u32(&in), bytes = key_bytes + wire_get_u32(&in);
             if (in.failed)
                 return !is_all;
-            if (key_bytes > STORE_KEY_BYTES_MAX || 8 + bytes > left)
+            if (key_bytes > TABLE_KEY_BYTES_MAX || 8 + bytes > left)
                 return false;
             (void)wire_get_raw(&in, bytes);
             left -= 8 + bytes;
@@ -386,7 +386,7 @@ int
 kv_machine_snapshot_save(void *opaque, struct replica_sink *sink)
 {
     struct machine *machine = kv_machine_of(opaque);
-    struct store_table *table = machine->keys.table;
+    struct table *table = machine->keys.table;
     struct wire_writer head = {0};
     if (machine->keys.failure)
         return machine->keys.failure;
@@ -400,8 +400,8 @@ kv_machine_snapshot_save(void *opaque, struct replica_sink *sink)
     kv_keyspace_save(&machine->keys, &head);
     wire_store(head.data + SNAPSHOT_HEAD_BYTES, head.count - SNAPSHOT_HEAD_BYTES - 4, 4);
     kv_plain_trim_head(&machine->keys, &head, SNAPSHOT_HEAD_BYTES);
-    struct store_snapshot *snapshot = table->ops->snapshot_take(table);
-    store_snapshot_may_wait(table, snapshot);
+    struct table_snapshot *snapshot = table->ops->snapshot_take(table);
+    table_snapshot_may_wait(table, snapshot);
     int rc = sink->write(sink, head.data, head.count);
     wire_writer_deinit(&head);
     if (rc == 0)
@@ -415,9 +415,9 @@ kv_machine_snapshot_save(void *opaque, struct replica_sink *sink)
 int
 kv_machine_digest(void *opaque, struct replica_sink *sink)
 {
-    struct store_table *table = kv_machine_of(opaque)->keys.table;
-    struct store_snapshot *snapshot = table->ops->snapshot_take(table);
-    store_snapshot_may_wait(table, snapshot);
+    struct table *table = kv_machine_of(opaque)->keys.table;
+    struct table_snapshot *snapshot = table->ops->snapshot_take(table);
+    table_snapshot_may_wait(table, snapshot);
     int rc = table_stream_save_mapped(table, snapshot, sink->range, NULL, write_to_sink, sink);
     table->ops->snapshot_release(snapshot);
     return rc;
@@ -450,12 +450,12 @@ check_rows(struct keyspace *keys, const struct wire_writer *rows, struct keyspac
 }
 
 static void
-rehearse_checks(void *context, struct store_table *view)
+rehearse_checks(void *context, struct table *view)
 {
     const struct loading *loading = context;
     struct keyspace keys = loading->machine->keys;
     keys.table = view;
-    keys.scratch = mem_alloc(STORE_KEY_BYTES_MAX);
+    keys.scratch = mem_alloc(TABLE_KEY_BYTES_MAX);
     check_rows(&keys, &loading->deferred, &(struct keyspace_tally){0}, &(int){0});
     mem_free(keys.scratch);
 }
@@ -466,8 +466,8 @@ check_deferred(struct loading *loading)
 {
     struct keyspace *keys = &loading->machine->keys;
     int rc = 0;
-    if (loading->deferred.count > 0 && store_is_cold(keys->table))
-        store_rehearse(keys->table, rehearse_checks, loading, true);
+    if (loading->deferred.count > 0 && table_is_cold(keys->table))
+        table_rehearse(keys->table, rehearse_checks, loading, true);
     check_rows(keys, &loading->deferred, &loading->tally, &rc);
     loading->deferred.count = 0;
     return rc;
@@ -477,9 +477,9 @@ static int
 check_loaded(void *context, struct bytes key, struct bytes value)
 {
     struct loading *loading = context;
-    struct store_table *table = loading->machine->keys.table;
+    struct table *table = loading->machine->keys.table;
     int rc = 0;
-    if (value.count == 0 && key.count > 0 && key.data[0] >= ROW_INDEX && store_is_cold(table)) {
+    if (value.count == 0 && key.count > 0 && key.data[0] >= ROW_INDEX && table_is_cold(table)) {
         wire_put_u32(&loading->deferred, (uint32_t)key.count);
         wire_put_raw(&loading->deferred, key.data, key.count);
         if (loading->deferred.count >= DEFERRED_BYTES)
@@ -512,8 +512,8 @@ load_fields(struct machine *machine, uint8_t version, struct replica_source *sou
 static int
 load(struct machine *machine, struct replica_source *source)
 {
-    const struct table_stream_limits limits = {.key_bytes_max = STORE_KEY_BYTES_MAX,
-                                               .value_bytes_max = STORE_VALUE_BYTES_MAX};
+    const struct table_stream_limits limits = {.key_bytes_max = TABLE_KEY_BYTES_MAX,
+                                               .value_bytes_max = TABLE_VALUE_BYTES_MAX};
     struct loading loading = {.machine = machine, .source = source};
     uint8_t head[SNAPSHOT_HEAD_BYTES];
     int rc = source->read(source, head, sizeof(head));
@@ -602,11 +602,11 @@ next_expiry_ms(struct keyspace *keys)
 static uint64_t
 next_expiry_ms_when_cold(struct keyspace *keys)
 {
-    const struct store_cold_ops *cold = store_cold_ops_of(keys->table);
+    const struct table_cold_ops *cold = table_cold_ops_of(keys->table);
     uint64_t field_expiry_ms = keys->field_expiry_ms;
-    cold->on_miss(keys->table, NULL, STORE_MISS_FAILS);
+    cold->on_miss(keys->table, NULL, TABLE_MISS_FAILS);
     uint64_t next_ms = next_expiry_ms(keys);
-    cold->on_miss(keys->table, NULL, STORE_MISS_BLOCKS);
+    cold->on_miss(keys->table, NULL, TABLE_MISS_BLOCKS);
     if (keys->failure != -SKEIN_EAGAIN)
         return next_ms;
     keys->failure = 0;
@@ -620,14 +620,14 @@ kv_machine_next_expiry_ms(void *opaque)
     struct keyspace *keys = kv_machine_keys(opaque);
     if (keys->garbage_count > 0)
         return 0;
-    return store_is_cold(keys->table) ? next_expiry_ms_when_cold(keys) : next_expiry_ms(keys);
+    return table_is_cold(keys->table) ? next_expiry_ms_when_cold(keys) : next_expiry_ms(keys);
 }
 
 uint32_t
 kv_machine_checksum(void *opaque)
 {
-    struct store_table *table = kv_machine_of(opaque)->keys.table;
-    struct store_cursor *cursor = table->ops->cursor_open(table, NULL, "", 0);
+    struct table *table = kv_machine_of(opaque)->keys.table;
+    struct table_cursor *cursor = table->ops->cursor_open(table, NULL, "", 0);
     struct bytes key, value;
     uint32_t sum = 0;
     while (table->ops->cursor_next(cursor, &key, &value) == 0) {

@@ -67,9 +67,9 @@ struct kv_machine_stats {
     struct {
         uint64_t key_count, expiring_key_count;
     } dbs[KV_DB_COUNT];
-    struct store_stats table;
+    struct table_stats table;
     bool on_disk;
-    struct store_disk_stats disk;
+    struct table_disk_stats disk;
 };
 void kv_machine_stats(void *machine, struct kv_machine_stats *out_stats);
 

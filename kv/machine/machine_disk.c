@@ -18,7 +18,7 @@ int
 kv_machine_persist(void *opaque, struct bytes note)
 {
     struct machine *machine = kv_machine_of(opaque);
-    struct store_table *table = machine->keys.table;
+    struct table *table = machine->keys.table;
     struct wire_writer out = {0};
     if (machine->keys.failure)
         return machine->keys.failure;
@@ -40,7 +40,7 @@ kv_machine_persist(void *opaque, struct bytes note)
 
 /* Reads the machine's part of the table's note into @keys, and returns the rest. */
 static int
-read_note(struct store_table *table, struct keyspace *keys, struct bytes *out_rest)
+read_note(struct table *table, struct keyspace *keys, struct bytes *out_rest)
 {
     struct bytes note;
     int rc = table->ops->disk->note(table, &note);
@@ -49,7 +49,7 @@ read_note(struct store_table *table, struct keyspace *keys, struct bytes *out_re
     struct wire_reader in = wire_reader_of(note.data, note.count);
     uint8_t version = wire_get_u8(&in);
     /* The rows are not read at the start, so they may have any length. */
-    keys->string_bytes_max = keys->page_bytes_max = STORE_VALUE_BYTES_MAX;
+    keys->string_bytes_max = keys->page_bytes_max = TABLE_VALUE_BYTES_MAX;
     keys->time_ms = wire_get_u64(&in);
     keys->expired_total = wire_get_u64(&in);
     keys->command_count = wire_get_u64(&in);
@@ -113,7 +113,7 @@ add_key(void *owner, const struct keyspace *keys, struct kv_arg key)
         return;
     if (warming->count == WARM_KEYS_MAX) {
         read_keys(warming);
-        store_pulse_beat(0);
+        table_pulse_beat(0);
         skein_yield(); /* read_keys does not suspend if all keys are in memory */
         warming->is_cancelled = skein_cancelled();
     }
@@ -144,7 +144,7 @@ kv_warm_named_keys(struct machine *machine, const struct bytes *batches, size_t 
 bool
 kv_machine_disk_is_full(void *opaque)
 {
-    const struct store_table *table = kv_machine_of(opaque)->keys.table;
+    const struct table *table = kv_machine_of(opaque)->keys.table;
     return table->ops->disk->is_full(table);
 }
 
@@ -152,7 +152,7 @@ bool
 kv_machine_disk_prepare(void *opaque, const struct bytes *commands, size_t count)
 {
     struct machine *machine = kv_machine_of(opaque);
-    struct store_table *table = machine->keys.table;
+    struct table *table = machine->keys.table;
     int rc = table->ops->disk->slow_down(table);
     if (rc < 0 && machine->keys.failure == 0)
         machine->keys.failure = rc;

@@ -159,7 +159,7 @@ test_stored_record_2(void **state)
     wire_put_raw(&sample, "rest", 4);
     new_dir(dir);
     struct one one = open_one(dir, KV_STORE_LMDB);
-    struct store_table *table = kv_machine_keys(one.machine)->table;
+    struct table *table = kv_machine_keys(one.machine)->table;
     assert_int_equal(table->ops->disk->persist(table, bytes_borrow(sample.data, sample.count)), 0);
     close_one(&one);
 

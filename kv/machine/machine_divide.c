@@ -15,7 +15,7 @@
 
 #define PAGE_PREFIX_BYTES (1 + ROW_ID_BYTES)
 
-static struct store_table *
+static struct table *
 table_of(void *machine)
 {
     return kv_machine_of(machine)->keys.table;
@@ -132,8 +132,8 @@ static void
 set_row(void *machine, struct bytes row, const struct bytes *value)
 {
     struct keyspace *keys = &kv_machine_of(machine)->keys;
-    struct store_table *table = keys->table;
-    struct store_stats before, after;
+    struct table *table = keys->table;
+    struct table_stats before, after;
     table->ops->stats(table, &before);
     if (value)
         kv_row_put(keys, row.data, row.count, *value);

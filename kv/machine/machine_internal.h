@@ -86,7 +86,7 @@ struct kv_trial {
     uint64_t bytes_max; /* the limit on all that the fork has written; 0 if there is no trial */
     bool is_large, in_multi;
     bool is_divisible;         /* a pipeline, which its node divides if any command finds no room */
-    uint64_t growth_bytes_max; /* of store_overlay_growth; 0: no limit */
+    uint64_t growth_bytes_max; /* of table_overlay_growth; 0: no limit */
     bool is_first;             /* of its entry */
     struct wire_writer refused; /* for each such command, u32: how many follow it */
     uint64_t end_ns;            /* no command begins after this; 0: the batch is not timed */

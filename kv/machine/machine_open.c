@@ -65,7 +65,7 @@ kv_store_check(const char *data_dir, enum kv_store store, char out_why[512])
 }
 
 static void
-init_keyspace(struct machine *machine, struct store_table *table)
+init_keyspace(struct machine *machine, struct table *table)
 {
     kv_keyspace_init(&machine->keys, table);
     kv_plain_begin(&machine->keys);
@@ -75,13 +75,13 @@ static int
 open_on_disk(struct machine *machine, const char *group_dir, const struct kv_machine_config *config)
 {
     char dir[4200];
-    struct store_table *table;
+    struct table *table;
     snprintf(dir, sizeof(dir), "%.4000s/" KV_TABLE_DIR, group_dir);
-    const struct store_lmdb_options options = {.collections = {ROW_PAGE, 1 + ROW_ID_BYTES},
+    const struct table_lmdb_options options = {.collections = {ROW_PAGE, 1 + ROW_ID_BYTES},
                                                .dir = dir,
                                                .lends = true,
                                                .memory_bytes_max = config->memory_bytes_max};
-    int rc = store_lmdb_open(&table, &options, config->out_why);
+    int rc = table_lmdb_open(&table, &options, config->out_why);
     if (rc < 0)
         return rc;
     init_keyspace(machine, table);
@@ -100,16 +100,16 @@ machine_open(void **out_machine, const char *dir, void *opaque)
 {
     const struct kv_machine_config *config = opaque;
     struct machine *machine = mem_zalloc(sizeof(*machine));
-    struct store_table *table;
+    struct table *table;
     machine->magic = MACHINE_MAGIC;
     machine->edition_max = config && config->edition_max ? config->edition_max : KV_EDITION;
     int rc = config ? kv_store_check(config->data_dir, config->store, config->out_why) : 0;
     if (rc == 0 && config && config->store == KV_STORE_LMDB) {
         rc = open_on_disk(machine, dir, config);
     } else if (rc == 0) {
-        rc = store_memtable_open(&table);
+        rc = table_memtable_open(&table);
         if (rc == 0) {
-            store_compactor_attach(table);
+            table_compactor_attach(table);
             init_keyspace(machine, table);
         }
     }
@@ -133,9 +133,9 @@ machine_open(void **out_machine, const char *dir, void *opaque)
 bool
 kv_machine_reclaim(void *opaque, size_t node_count)
 {
-    struct store_table *table = kv_machine_of(opaque)->keys.table;
+    struct table *table = kv_machine_of(opaque)->keys.table;
     kv_trial_forget_lost_entry(opaque);
-    return !table->ops->disk && store_memtable_reclaim(table, node_count);
+    return !table->ops->disk && table_memtable_reclaim(table, node_count);
 }
 
 static int
@@ -158,9 +158,9 @@ machine_failure(void *opaque, char out_why[512])
 }
 
 static bool
-measure(void *opaque, struct store_size *size)
+measure(void *opaque, struct table_size *size)
 {
-    store_size_add(size, kv_machine_of(opaque)->keys.table);
+    table_size_add(size, kv_machine_of(opaque)->keys.table);
     size->has_all_data = true;
     return true;
 }

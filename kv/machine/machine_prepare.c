@@ -77,7 +77,7 @@ kv_machine_blocker(void *opaque, const struct txn_locks *locks, struct bytes bat
 }
 
 struct prefetching {
-    struct store_table *table;
+    struct table *table;
     struct bytes keys[PREFETCH_KEYS_MAX];
     uint8_t room[PREFETCH_KEYS_MAX][PREFETCH_KEY_BYTES_MAX];
     size_t count;

@@ -76,7 +76,7 @@ begin(void *opaque)
     fork->machine.tap = NULL;
     fork->machine.argv = NULL;
     fork->machine.argv_capacity = 0;
-    if (store_overlay_open(&keys->table, machine->keys.table) < 0)
+    if (table_overlay_open(&keys->table, machine->keys.table) < 0)
         mem_exhausted("no memory to run a script");
 }
 
@@ -105,11 +105,11 @@ end(void *opaque)
     machine->fork = NULL;
 }
 
-/* Takes back all since store_overlay_mark, when the keyspace was @before. */
+/* Takes back all since table_overlay_mark, when the keyspace was @before. */
 static void
 undo(struct keyspace *keys, const struct keyspace *before, bool is_refused)
 {
-    int rc = store_overlay_undo(keys->table),
+    int rc = table_overlay_undo(keys->table),
         failure = is_refused ? before->failure : keys->failure;
     *keys = *before;
     keys->failure = failure ? failure : rc;
@@ -122,13 +122,13 @@ try_command(struct kv_fork *fork, struct kv_exec *outer, const struct kv_command
 {
     struct keyspace *keys = &fork->machine.keys, before = *keys;
     struct kv_exec exec = *outer;
-    store_overlay_mark(keys->table);
+    table_overlay_mark(keys->table);
     kv_trial_enter(&fork->trial, keys);
     kv_exec_run(&exec, command, fork->machine.argv, argc);
     if (kv_trial_leave(&fork->trial, keys, reader)) {
         undo(keys, &before, true);
     } else {
-        store_overlay_keep(keys->table);
+        table_overlay_keep(keys->table);
         *outer = exec;
     }
     outer->waiter = 0;
@@ -182,7 +182,7 @@ run_script(struct kv_fork *fork, const struct kv_exec *outer, const struct kv_co
     scripting->undo = false;
     kv_batch_begin(&scripting->writes, exec.limits);
     size_t head_bytes = scripting->writes.count;
-    store_overlay_mark(keys->table);
+    table_overlay_mark(keys->table);
     scripting->mode = KV_SCRIPT_RESOLVE;
     kv_trial_enter(&fork->trial, keys);
     kv_exec_run(&exec, command, fork->machine.argv, argc);
@@ -191,7 +191,7 @@ run_script(struct kv_fork *fork, const struct kv_exec *outer, const struct kv_co
     if (!scripting->undo && !is_refused) {
         fork->scripts.replied_bytes += fork->reply.count;
         fork->scripts.written_bytes += scripting->writes.count - head_bytes;
-        store_overlay_keep(keys->table);
+        table_overlay_keep(keys->table);
         return;
     }
     undo(keys, &before, is_refused);
@@ -314,7 +314,7 @@ admit(struct kv_fork *fork, const struct replica_command *command, struct wire_w
     fork->batch_count++;
     if (fork->trial.bytes_max)
         fork->taken =
-            (struct kv_promise){store_overlay_bytes(fork->machine.keys.table), command->index};
+            (struct kv_promise){table_overlay_bytes(fork->machine.keys.table), command->index};
     /* A rewritten batch may have a later edition, so the state behind it is not known exactly. */
     bool is_exact = fork->trial.refused.count == 0 && !fork->machine.keys.failure;
     /* What a timed batch has cost is not among the steps. */
@@ -332,7 +332,7 @@ admit_by_bound(struct kv_fork *fork, const struct replica_command *command, uint
     if (fork->machine.replaces || !trial->bytes_max || trial->end_ns || trial->is_large ||
         expected_ms < BOUNDED_MS_MIN)
         return false;
-    uint64_t bytes = store_overlay_bytes(keys->table) + kv_trial_bound(keys, command->data);
+    uint64_t bytes = table_overlay_bytes(keys->table) + kv_trial_bound(keys, command->data);
     if (bytes > trial->bytes_max / BOUNDED_SHARE ||
         (trial->growth_bytes_max && bytes > trial->growth_bytes_max))
         return false;

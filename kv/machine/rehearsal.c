@@ -58,8 +58,8 @@ begin_step(struct rehearsal *rehearsal)
     rehearsal->before = rehearsal->keys;
     if (!writes(rehearsal))
         return;
-    store_overlay_limit(rehearsal->keys.table, rehearsal->pass.overlay_bytes_max);
-    store_overlay_mark(rehearsal->keys.table);
+    table_overlay_limit(rehearsal->keys.table, rehearsal->pass.overlay_bytes_max);
+    table_overlay_mark(rehearsal->keys.table);
 }
 
 /* A step that has failed is taken back, so that the next one finds a consistent state.
@@ -70,11 +70,11 @@ end_step(struct rehearsal *rehearsal)
     struct keyspace *keys = &rehearsal->keys;
     if (keys->failure == 0) {
         if (writes(rehearsal))
-            store_overlay_keep(keys->table);
+            table_overlay_keep(keys->table);
         return true;
     }
     rehearsal->pass.is_over |= keys->failure != -SKEIN_EAGAIN && keys->failure != -SKEIN_ENOMEM;
-    if (writes(rehearsal) && store_overlay_undo(keys->table) < 0)
+    if (writes(rehearsal) && table_overlay_undo(keys->table) < 0)
         rehearsal->pass.is_over = true;
     *keys = rehearsal->before;
     return false;
@@ -90,7 +90,7 @@ read_due(struct keyspace *keys, size_t head_bytes, uint64_t *left)
     const struct kv_arg prefix = {head, head_bytes - 8};
     struct bytes row, value;
     memcpy(head, keys->scratch, head_bytes);
-    struct store_cursor *cursor =
+    struct table_cursor *cursor =
         keys->table->ops->cursor_open(keys->table, NULL, head, head_bytes);
     for (; *left > 0 && kv_row_next(keys, cursor, prefix, &row, &value); --*left) {
         struct keyspace_entry entry = {0};
@@ -166,7 +166,7 @@ run_command(struct rehearsal *rehearsal, struct kv_exec *exec, uint32_t argc)
     if (exec->keys->failure || (rehearsal->is_aside && expected_us > ASIDE_US_MAX))
         return;
     if (expected_us > 0)
-        store_pulse_beat(expected_us / 1000);
+        table_pulse_beat(expected_us / 1000);
     if (command->script)
         begin_script(rehearsal, exec);
     rehearsal->reply.count = 0;
@@ -246,7 +246,7 @@ run_batch(struct rehearsal *rehearsal, struct bytes batch)
 }
 
 static void
-run_pass(void *arg, struct store_table *view)
+run_pass(void *arg, struct table *view)
 {
     struct rehearsal *rehearsal = arg;
     struct keyspace *keys = &rehearsal->keys;
@@ -255,7 +255,7 @@ run_pass(void *arg, struct store_table *view)
     rehearsal->pass = (struct pass){0};
     rehearsal->scripting.run_count = rehearsal->script_run_count;
     if (writes(rehearsal)) {
-        if (store_overlay_open(&keys->table, view) < 0)
+        if (table_overlay_open(&keys->table, view) < 0)
             return;
         if (kv_room_is_limited(keys->room))
             rehearsal->pass.overlay_bytes_max = kv_room_own(keys->room) / 2 + KV_ROOM_SMALL_BYTES;
@@ -292,7 +292,7 @@ borrow_scripting(struct rehearsal *rehearsal, const struct kv_scripting *own)
 static void
 rehearse(struct machine *machine, const struct upcoming *upcoming, bool is_aside)
 {
-    if (machine->keys.loading || machine->keys.failure || !store_is_cold(machine->keys.table))
+    if (machine->keys.loading || machine->keys.failure || !table_is_cold(machine->keys.table))
         return;
     struct rehearsal *rehearsal = mem_zalloc(sizeof(*rehearsal));
     struct keyspace *start = &rehearsal->start;
@@ -301,7 +301,7 @@ rehearse(struct machine *machine, const struct upcoming *upcoming, bool is_aside
     rehearsal->edition_max = machine->edition_max;
     rehearsal->command.edition = upcoming->kind == UPCOMING_APPLY ? 0 : upcoming->edition;
     *start = machine->keys;
-    start->scratch = mem_alloc(STORE_KEY_BYTES_MAX);
+    start->scratch = mem_alloc(TABLE_KEY_BYTES_MAX);
     start->listener = (struct keyspace_listener){0};
     start->observer = NULL;
     start->usage = NULL;
@@ -313,7 +313,7 @@ rehearse(struct machine *machine, const struct upcoming *upcoming, bool is_aside
         start->query_ms = upcoming->now_ms;
     if (!is_aside)
         borrow_scripting(rehearsal, machine->scripting);
-    store_rehearse(machine->keys.table, run_pass, rehearsal, !is_aside);
+    table_rehearse(machine->keys.table, run_pass, rehearsal, !is_aside);
     if (!is_aside)
         machine->scripting->vm = rehearsal->scripting.vm;
     rehearsal->scripting.vm = NULL;
@@ -341,14 +341,14 @@ bool
 kv_ask_or_assume(struct machine *machine, bool (*question)(struct machine *, struct bytes),
                  struct bytes batch)
 {
-    struct store_table *table = machine->keys.table;
-    const struct store_cold_ops *cold = store_cold_ops_of(table);
+    struct table *table = machine->keys.table;
+    const struct table_cold_ops *cold = table_cold_ops_of(table);
     /* A miss would leave wrong counts in the keyspace's memos, so the question gets a copy. */
     struct machine *copy = mem_alloc(sizeof(*copy));
     *copy = *machine;
-    cold->on_miss(table, NULL, STORE_MISS_FAILS);
+    cold->on_miss(table, NULL, TABLE_MISS_FAILS);
     bool answer = question(copy, batch) || copy->keys.failure == -SKEIN_EAGAIN;
-    cold->on_miss(table, NULL, STORE_MISS_BLOCKS);
+    cold->on_miss(table, NULL, TABLE_MISS_BLOCKS);
     machine->argv = copy->argv;
     machine->argv_capacity = copy->argv_capacity;
     mem_free(copy);

@@ -29,7 +29,7 @@ kv_scratch_open_machine(void **out_machine, const char *dir, void *unused)
     int rc = open_one_of(1, out_machine, dir, why);
     /* A replay has the tables of all partitions, which no single node has. */
     if (rc == 0)
-        store_lmdb_save_memory(kv_machine_keys(*out_machine)->table);
+        table_lmdb_save_memory(kv_machine_keys(*out_machine)->table);
     return rc;
 }
 
@@ -48,7 +48,7 @@ kv_scratch_open(struct kv_scratch *scratch, const char *dir, uint32_t count, cha
         if ((rc = open_one_of(count, machine, own, out_why)) < 0)
             return rc;
         /* A table that is filled after a clear writes its parts whenever it is relieved. */
-        struct store_table *table = kv_machine_keys(*machine)->table;
+        struct table *table = kv_machine_keys(*machine)->table;
         table->ops->clear(table);
     }
     return rc < 0 ? disk_explain(rc, "cannot create", dir, out_why) : 0;

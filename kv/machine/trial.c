@@ -120,7 +120,7 @@ pending_bytes(const struct kv_command *command, const struct kv_arg *argv, uint3
 static bool
 has_room_for_all_copies(struct keyspace *keys)
 {
-    struct store_stats stats;
+    struct table_stats stats;
     if (keys->table->ops->disk || !keys->table->ops->snapshot_take)
         return false;
     keys->table->ops->stats(keys->table, &stats);

@@ -51,7 +51,7 @@ kv_trial_begin(struct kv_trial *trial, struct keyspace *keys, struct bytes batch
     trial->is_divisible =
         growth_bytes > 0 || (edition >= KV_EDITION_DIVIDED && has_several_commands(reader));
     if (growth_bytes > 0 && growth_bytes < KV_ROOM_UNLIMITED)
-        trial->growth_bytes_max = store_overlay_growth(keys->table) + growth_bytes;
+        trial->growth_bytes_max = table_overlay_growth(keys->table) + growth_bytes;
     trial->bytes_max =
         kv_room_for_growth(keys->room, kv_room_least_for(keys->room, batch), batch.count);
     trial->is_large = kv_trial_is_large(keys->room, &reader);
@@ -85,7 +85,7 @@ kv_trial_covers(const struct kv_trial *trial, const struct kv_command *command,
 void
 kv_trial_enter(const struct kv_trial *trial, struct keyspace *keys)
 {
-    store_overlay_limit(keys->table, trial->bytes_max);
+    table_overlay_limit(keys->table, trial->bytes_max);
     if (trial->bytes_max)
         kv_keyspace_limit_work(keys, trial->bytes_max);
 }
@@ -93,9 +93,9 @@ kv_trial_enter(const struct kv_trial *trial, struct keyspace *keys)
 bool
 kv_trial_leave(struct kv_trial *trial, struct keyspace *keys, const struct kv_batch_reader *reader)
 {
-    store_overlay_limit(keys->table, 0);
+    table_overlay_limit(keys->table, 0);
     keys->work_bytes_max = 0;
-    if (trial->growth_bytes_max && store_overlay_growth(keys->table) > trial->growth_bytes_max &&
+    if (trial->growth_bytes_max && table_overlay_growth(keys->table) > trial->growth_bytes_max &&
         !keys->failure)
         keys->failure = -SKEIN_ENOMEM;
     if (keys->failure != -SKEIN_ENOMEM)

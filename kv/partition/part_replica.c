@@ -190,7 +190,7 @@ static uint8_t
 prune_step_count(struct replica *replica)
 {
     const struct keyspace *keys = kv_machine_keys(replica_machine(replica));
-    struct store_stats stats;
+    struct table_stats stats;
     if (keys->table->ops->disk)
         return 1;
     keys->table->ops->stats(keys->table, &stats);
@@ -258,7 +258,7 @@ reclaim_some(struct kv_shard *shard)
 
 static void
 add_surplus(struct kv_surplus *surplus, const struct kv_part_replica *part_replica,
-            const struct store_stats *table)
+            const struct table_stats *table)
 {
     struct partition_shard *partitions = part_replica->shard->partitions;
     enum partition_contents contents =

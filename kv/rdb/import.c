@@ -95,7 +95,7 @@ add_registry_row(struct kv_import *import, struct rdb_reader *reader, struct kv_
         return;
     }
     struct bytes value = bytes_copy(in.at, wire_left(&in));
-    int rc = import->registry ? 0 : store_memtable_open(&import->registry);
+    int rc = import->registry ? 0 : table_memtable_open(&import->registry);
     if (rc < 0 || (rc = import->registry->ops->put(import->registry, key, key_bytes, value)) < 0)
         rdb_fail(reader, rc, "%s", skein_error_text(rc));
     bytes_unref(&value);

@@ -7,7 +7,7 @@
 
 struct keyspace;
 struct kv_scratch;
-struct store_table;
+struct table;
 
 /* An RDB file as the state of a new cluster: one machine for each Raft group. */
 struct kv_import {
@@ -21,7 +21,7 @@ struct kv_import {
     uint32_t stream_db; /* the database that the replication stream after the file has selected */
     /* These two come from the backup of a partitioned store, and are zero otherwise. */
     uint32_t partition_count;
-    struct store_table *registry; /* replica/registry.h */
+    struct table *registry; /* replica/registry.h */
 };
 
 /* kv_import_is_backup - whether @data begins like the backup of a partitioned store. */

@@ -88,7 +88,7 @@ inflate(struct rdb_reader *reader, struct wire_writer *buffer)
         return;
     if (!bytes || bytes > packed_bytes * LZF_RATIO_MAX || packed_bytes > UINT32_MAX) {
         rdb_fail(reader, -SKEIN_ECORRUPT, "a compressed string has an impossible length");
-    } else if (bytes > reader->inflate_bytes_left || bytes > STORE_VALUE_BYTES_MAX) {
+    } else if (bytes > reader->inflate_bytes_left || bytes > TABLE_VALUE_BYTES_MAX) {
         rdb_fail(reader, -SKEIN_ETOOBIG, "the compressed strings expand to too many bytes");
     } else if (reader->keys && !kv_keyspace_extend(reader->keys, buffer, bytes)) {
         rdb_fail(reader, -SKEIN_ETOOBIG, "no memory to expand a compressed string");

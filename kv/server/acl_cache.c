@@ -76,7 +76,7 @@ note_user(void *found, struct bytes value)
 
 /* Only the fiber `follow` calls this, so two writes of the file never overlap. */
 static void
-save(struct cache *cache, struct store_table *registry)
+save(struct cache *cache, struct table *registry)
 {
     struct wire_writer records = {0};
     bool is_needed = cache->has_file;
@@ -159,7 +159,7 @@ follow(void *arg)
         /* Check tokens every second: expiry changes no record, and a subscriber sends no
          * command. */
         kv_access_follow(cache->server, ++ticks % (SECOND_NS / LOOK_NS) == 0);
-        struct store_table *registry = view(&cache->base).registry;
+        struct table *registry = view(&cache->base).registry;
         if (registry && version(&cache->base) != saved_version) {
             saved_version = version(&cache->base);
             save(cache, registry);

@@ -28,7 +28,7 @@ static struct {
 struct access_view
 root_access_view(const struct root_access *root)
 {
-    return (struct access_view){fake.records ? (struct store_table *)&fake : NULL};
+    return (struct access_view){fake.records ? (struct table *)&fake : NULL};
 }
 
 uint64_t
@@ -79,14 +79,14 @@ access_token_role(struct access_view view, uint64_t id)
 }
 
 void
-registry_each(struct store_table *table, const char *prefix,
-              void (*visit)(void *arg, struct bytes value), void *arg)
+registry_each(struct table *table, const char *prefix, void (*visit)(void *arg, struct bytes value),
+              void *arg)
 {
     visit(arg, (struct bytes){0});
 }
 
 void
-registry_export(struct store_table *table, struct wire_writer *out)
+registry_export(struct table *table, struct wire_writer *out)
 {
     fake.export_count++;
     wire_put_raw(out, &fake.records, 1);

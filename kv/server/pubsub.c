@@ -42,14 +42,14 @@ client_key(struct kv_conn *conn, enum kv_topic_kind kind, struct kv_arg name)
 /* A walk over the rows that begin with pubsub->key, which must not change meanwhile. */
 struct walk {
     struct kv_pubsub *pubsub;
-    struct store_cursor *cursor;
+    struct table_cursor *cursor;
     struct bytes key, value;
 };
 
 static struct walk
 walk_open(struct kv_pubsub *pubsub)
 {
-    struct store_table *table = pubsub->table;
+    struct table *table = pubsub->table;
     return (struct walk){pubsub,
                          table->ops->cursor_open(table, NULL, pubsub->key.data, pubsub->key.count)};
 }
@@ -89,7 +89,7 @@ kv_pubsub_deinit(struct kv_pubsub *pubsub)
 {
     skein_assert(pubsub->client_count == 0 && !pubsub->monitors);
     if (pubsub->table) {
-        struct store_stats stats;
+        struct table_stats stats;
         pubsub->table->ops->stats(pubsub->table, &stats);
         skein_assert(stats.key_count == 0);
         pubsub->table->ops->close(pubsub->table);
@@ -131,9 +131,9 @@ kv_pubsub_add(struct kv_conn *conn, enum kv_topic_kind kind, struct kv_arg name)
         return true;
     /* Half of the memory for input stays free for commands. */
     if (server->buffers.query_bytes + bytes > kv_server_query_bytes_max(server) / 2 ||
-        (!pubsub->table && store_memtable_open(&pubsub->table) < 0))
+        (!pubsub->table && table_memtable_open(&pubsub->table) < 0))
         return false;
-    const struct store_ops *ops = pubsub->table->ops;
+    const struct table_ops *ops = pubsub->table->ops;
     client_key(conn, kind, name);
     if (ops->put(pubsub->table, key->data, key->count, (struct bytes){0}) < 0)
         return false;

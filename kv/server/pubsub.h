@@ -29,7 +29,7 @@ struct kv_pubsub {
      *   't' kind u32(length) name id  -> the connection
      *   'c' id kind name              -> empty
      * NULL until the first subscription. */
-    struct store_table *table;
+    struct table *table;
     struct wire_writer key;
     uint64_t counts[KV_TOPIC_KINDS]; /* subscriptions */
     uint32_t client_count;           /* connections with any subscription */

@@ -33,8 +33,8 @@ enum outcome { APPLIED, NEEDS_FULL };
 struct copy {
     uint32_t node;
     uint64_t sequence, expiry_ns;
-    struct store_table *table; /* u8 kind | name -> u32 subscribers */
-    size_t bytes;              /* that its records would take */
+    struct table *table; /* u8 kind | name -> u32 subscribers */
+    size_t bytes;        /* that its records would take */
 };
 
 struct kv_pubsub_remote {
@@ -111,7 +111,7 @@ count_in(const struct copy *copy, const void *key, size_t key_bytes)
 static bool
 apply_record(struct copy *copy, struct wire_writer *key, struct wire_reader *in)
 {
-    struct store_table *table = copy->table;
+    struct table *table = copy->table;
     uint8_t kind = wire_get_u8(in), value[sizeof(uint32_t)];
     struct kv_arg name = {.count = wire_get_u32(in)};
     name.data = wire_get_raw(in, name.count);
@@ -136,7 +136,7 @@ apply_record(struct copy *copy, struct wire_writer *key, struct wire_reader *in)
 static struct copy *
 copy_for(struct kv_pubsub_remote *remote, uint32_t node, uint64_t sequence, bool is_full)
 {
-    struct store_table *table;
+    struct table *table;
     for (size_t i = count_live_copies(remote); i-- > 0;) {
         struct copy *copy = &remote->copies[i];
         if (copy->node != node)
@@ -145,7 +145,7 @@ copy_for(struct kv_pubsub_remote *remote, uint32_t node, uint64_t sequence, bool
             return copy->sequence + 1 == sequence ? copy : NULL;
         drop_copy(remote, copy);
     }
-    if (!is_full || store_memtable_open(&table) < 0)
+    if (!is_full || table_memtable_open(&table) < 0)
         return NULL;
     mem_grow(&remote->copies, &remote->copy_capacity, remote->copy_count, sizeof(*remote->copies));
     remote->copies[remote->copy_count] = (struct copy){.node = node, .table = table};
@@ -397,8 +397,8 @@ kv_pubsub_remote_count(struct kv_pubsub *pubsub, enum kv_topic_kind kind, struct
 static void
 each_topic_in(const struct copy *copy, uint8_t kind, kv_topic_visit_fn *visit, void *arg)
 {
-    const struct store_ops *ops = copy->table->ops;
-    struct store_cursor *cursor = ops->cursor_open(copy->table, NULL, &kind, 1);
+    const struct table_ops *ops = copy->table->ops;
+    struct table_cursor *cursor = ops->cursor_open(copy->table, NULL, &kind, 1);
     struct bytes key, value;
     while (ops->cursor_next(cursor, &key, &value) == 0 && key.data[0] == kind)
         visit(arg, (struct kv_arg){key.data + 1, key.count - 1},

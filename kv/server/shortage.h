@@ -104,7 +104,7 @@ struct kv_room_watch {
 
 /* What splits hold of the tables' memory. It does not count against --maxmemory. */
 struct kv_surplus {
-    uint64_t memory_bytes, current_bytes; /* as in struct store_stats */
+    uint64_t memory_bytes, current_bytes; /* as in struct table_stats */
     bool is_mixed;            /* it includes keys that do count, and cannot be told apart yet */
     uint32_t partition_count; /* in the maps that it was measured by; 0 if those differed */
 };

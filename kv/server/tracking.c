@@ -104,9 +104,9 @@ add_tracker(struct kv_conn *conn, bool broadcasts)
     struct kv_tracking *tracking = &conn->server->tracking;
     uint8_t row[1 + ID_BYTES];
     if (!tracking->table) {
-        if (store_memtable_open(&tracking->table) < 0)
+        if (table_memtable_open(&tracking->table) < 0)
             return false;
-        store_compactor_attach(tracking->table);
+        table_compactor_attach(tracking->table);
     }
     void *memory = mem_zalloc(sizeof(struct kv_tracker));
     tracker_row(row, ++tracking->last_id);
@@ -231,9 +231,9 @@ send_invalidation(struct kv_tracker *tracker, const struct kv_arg *key)
 static bool
 seek(struct kv_tracking *tracking, size_t prefix_bytes)
 {
-    struct store_table *table = tracking->table;
+    struct table *table = tracking->table;
     struct wire_writer *row = &tracking->row;
-    struct store_cursor *cursor = table->ops->cursor_open(table, NULL, row->data, row->count);
+    struct table_cursor *cursor = table->ops->cursor_open(table, NULL, row->data, row->count);
     struct bytes key, value;
     bool found = table->ops->cursor_next(cursor, &key, &value) == 0 && key.count > prefix_bytes &&
                  memcmp(key.data, row->data, prefix_bytes) == 0;
@@ -249,10 +249,10 @@ seek(struct kv_tracking *tracking, size_t prefix_bytes)
 static bool
 is_key_tracked(const struct kv_tracking *tracking)
 {
-    struct store_table *table = tracking->table;
+    struct table *table = tracking->table;
     const struct wire_writer *row = &tracking->row;
     size_t prefix_bytes = row->count - ID_BYTES;
-    struct store_cursor *cursor = table->ops->cursor_open(table, NULL, row->data, prefix_bytes);
+    struct table_cursor *cursor = table->ops->cursor_open(table, NULL, row->data, prefix_bytes);
     struct bytes key, value;
     bool found = table->ops->cursor_next(cursor, &key, &value) == 0 && key.count == row->count &&
                  memcmp(key.data, row->data, prefix_bytes) == 0;
@@ -438,7 +438,7 @@ static void
 remember(struct kv_tracker *tracker, struct kv_arg key)
 {
     struct kv_tracking *tracking = &tracker->conn->server->tracking;
-    struct store_table *table = tracking->table;
+    struct table *table = tracking->table;
     const struct wire_writer *row = &tracking->row;
     struct bytes value = {0};
     if (key.count > KV_KEY_BYTES_MAX) /* it can never exist */

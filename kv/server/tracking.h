@@ -51,7 +51,7 @@ struct kv_tracker {
 
 struct kv_tracking {
     /*   'k' u32(length) key id -> empty      'c' id -> the tracker      NULL without trackers */
-    struct store_table *table;
+    struct table *table;
     struct wire_writer row, message;
     struct skein_list trackers; /* those that broadcast come first */
     uint32_t tracker_count;

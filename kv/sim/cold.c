@@ -11,7 +11,7 @@
 #define READ_NS UINT64_C(500000)
 
 static _Thread_local struct cold {
-    struct store_cold_judge judge;
+    struct table_cold_judge judge;
     void (*on_violation)(void *owner, const char *why);
     void *owner;
     /* The reads in a row, which all fall into one turn of one machine. */
@@ -23,7 +23,7 @@ static _Thread_local struct cold {
 } cold;
 
 static void
-on_blocking_read(struct store_cold_judge *judge)
+on_blocking_read(struct table_cold_judge *judge)
 {
     struct sim_host *host = ((struct sim_backend *)skein_shard_backend())->host;
     char why[160];
@@ -47,13 +47,13 @@ void
 sim_cold_start(void (*on_violation)(void *owner, const char *why), void *owner)
 {
     cold = (struct cold){{on_blocking_read}, on_violation, owner};
-    store_cold_judge_set(&cold.judge);
+    table_cold_judge_set(&cold.judge);
 }
 
 void
 sim_cold_stop(void)
 {
-    store_cold_judge_set(NULL);
+    table_cold_judge_set(NULL);
     cold.on_violation = NULL;
 }
 
@@ -68,5 +68,5 @@ sim_cold_excuse(bool on)
 {
     skein_assert(on || cold.excuse_depth > 0);
     cold.excuse_depth = on ? cold.excuse_depth + 1 : cold.excuse_depth - 1;
-    store_cold_judge_set(cold.excuse_depth == 0 && cold.on_violation ? &cold.judge : NULL);
+    table_cold_judge_set(cold.excuse_depth == 0 && cold.on_violation ? &cold.judge : NULL);
 }

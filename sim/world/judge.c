@@ -43,7 +43,7 @@ struct judge_slot {
     };
 };
 
-enum table {
+enum judge_table {
     BEGUN,
     ANSWERED,
     CREDIT,
@@ -117,7 +117,7 @@ probe(const struct sim_judge *judge, uint64_t key)
 }
 
 static struct judge_slot *
-find(const struct sim_judge *judge, enum table table, uint64_t key)
+find(const struct sim_judge *judge, enum judge_table table, uint64_t key)
 {
     struct judge_slot *slot = probe(judge, fold(key, table));
     return slot->key ? slot : NULL;
@@ -125,7 +125,7 @@ find(const struct sim_judge *judge, enum table table, uint64_t key)
 
 /* A new slot is zeroed. Slots move only between two events. */
 static struct judge_slot *
-get(struct sim_judge *judge, enum table table, uint64_t key)
+get(struct sim_judge *judge, enum judge_table table, uint64_t key)
 {
     struct judge_slot *slot = probe(judge, fold(key, table));
     judge->used_count += slot->key == 0;
@@ -368,7 +368,7 @@ key_in_session(const struct judge_group *group, const struct audit_request *requ
 /* replica_start and replica_submit_any may also be called without routing. A routed command is
  * therefore counted only as long as no equal one has been submitted. */
 static void
-spend(struct sim_judge *judge, const struct audit_event *event, enum table table)
+spend(struct sim_judge *judge, const struct audit_event *event, enum judge_table table)
 {
     struct judge_slot *slot = find(judge, table, key_of_write(&event->request));
     if (!slot || --slot->credit.open_count >= 0 ||

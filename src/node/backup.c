@@ -212,7 +212,7 @@ static int
 write_file(struct backup *backup, struct root_access *root)
 {
     static const struct replica_machine_ops ops = {.snapshot_save = save_parts};
-    struct store_table *registry;
+    struct table *registry;
     uint8_t cluster_id[CLUSTER_ID_BYTES];
     int rc = root_access_snapshot(root, skein_deadline_in(backup->fetch.timeout_ns), &registry,
                                   cluster_id);

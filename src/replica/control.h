@@ -75,7 +75,7 @@ bool control_tag(struct wire_writer *out, const struct skein_proposal_metadata *
 
 /* control_registry - this node's copy; NULL on a witness, and while a snapshot is replacing it. Do
  * not keep it across a suspension. */
-struct store_table *control_registry(const struct replica *replica);
+struct table *control_registry(const struct replica *replica);
 
 /* These two are in request/request.c. */
 /* control_submit - **Returns** as replica_submit. */

@@ -21,7 +21,7 @@
 
 struct identity;
 struct progress_task;
-struct store_table;
+struct table;
 
 /* ---- what a machine supplies whose state is one table; none of it suspends ---- */
 
@@ -32,7 +32,7 @@ enum divide_row {
 };
 
 struct replica_divide_ops {
-    struct store_table *(*table)(void *machine);
+    struct table *(*table)(void *machine);
     /* locate - @out_by is the routing key or the prefix. */
     enum divide_row (*locate)(void *machine, struct bytes key, struct bytes *out_by);
     /* owned_prefix - returns its length, or 0. Only a routed row has one. It may be NULL. */

@@ -35,10 +35,10 @@ struct left_out {
     uint32_t first, last; /* ordinals in the entry */
 };
 
-struct store_table;
+struct table;
 /* left_out_find - whether the state with @registry descends from a recovery that left out entry
  * @index of @group in the Raft cluster @cluster. A replay of that log must do the same. */
-bool left_out_find(struct store_table *registry, const uint8_t cluster[16], uint32_t group,
+bool left_out_find(struct table *registry, const uint8_t cluster[16], uint32_t group,
                    uint64_t index, struct left_out *out_left_out);
 
 #endif

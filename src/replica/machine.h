@@ -37,7 +37,7 @@ struct replica_edition {
 struct log_timer_ops;
 struct replica;
 struct replica_divide_ops;
-struct store_size;
+struct table_size;
 struct table_range;
 struct txn_locks;
 
@@ -270,7 +270,7 @@ struct replica_machine_ops {
     int (*digest)(void *machine, struct replica_sink *sink);
     /* measure - add the machine's tables to @size, after any entry. Returns false if it has no
      * tables. */
-    bool (*measure)(void *machine, struct store_size *size);
+    bool (*measure)(void *machine, struct table_size *size);
     /* has_room - whether the node has the memory to pass on a long reply. If not, a read ends with
      * -SKEIN_EBUSY and a write with -SKEIN_EUNKNOWN. */
     bool (*has_room)(void *machine, uint64_t reply_bytes);

@@ -56,7 +56,7 @@ replica_lib = static_library('skein_replica',
   'api/table_machine.c',
   c_args: lz4.found() ? ['-DHAVE_LZ4'] : [], include_directories: inc, dependencies: lz4)
 replica = declare_dependency(link_with: replica_lib, include_directories: inc,
-  dependencies: [quic, tls, config, net, store, disk, core, obs, raft, base, lz4])
+  dependencies: [quic, tls, config, net, table, disk, core, obs, raft, base, lz4])
 
 if build_tests
   foreach t : ['apply/fatal', 'control/exhaustion', 'history/packing', 'locks/locks', 'wire/envelope', 'wire/formats', 'wire/texts', 'request/group_commit', 'membership/bootstrap', 'link/link_tcp', 'link/peer_table', 'state/log_clock', 'request/read_round', 'request/relay', 'request/timing', 'membership/roster', 'reconfig/roles', 'reconfig/open_tickets', 'session/registry', 'session/sessions', 'send/deferred_append', 'state/throttle', 'state/trusted_time', 'timeouts', 'peer/twin']

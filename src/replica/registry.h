@@ -28,7 +28,7 @@
 #define REGISTRY_NOTE_COUNT_MAX 1024u /* in each journal */
 #define REGISTRY_JOURNAL_COUNT 3u
 
-struct store_table;
+struct table;
 
 /* REGISTRY_SWAP replaces a record only if it still has the expected value, where an empty value
  * stands for no record. It uses up a number even without a note. Version 0.2.0 refuses it, so the
@@ -53,21 +53,20 @@ bool registry_decode(struct bytes encoded, struct registry_update *out_update);
 /* registry_apply - remove the expired records, then apply the encoded update or none of it.
  * **Returns** 0; -SKEIN_EINVALID if it is malformed; -SKEIN_ENOTFOUND if the record to delete does
  * not exist, or that to swap has another value; -SKEIN_EAGAIN if there are too many records. */
-int registry_apply(struct store_table *table, struct bytes encoded,
-                   uint64_t time_ms) SKEIN_MUST_CHECK;
+int registry_apply(struct table *table, struct bytes encoded, uint64_t time_ms) SKEIN_MUST_CHECK;
 
 /* registry_get - a record, which may have expired. **Ownership**: bytes_unref @out_value. */
-bool registry_get(struct store_table *table, const char *name, struct bytes *out_value);
+bool registry_get(struct table *table, const char *name, struct bytes *out_value);
 /* registry_each - visit the records whose names begin with @prefix. @visit borrows the value. */
-void registry_each(struct store_table *table, const char *prefix,
+void registry_each(struct table *table, const char *prefix,
                    void (*visit)(void *arg, struct bytes value), void *arg);
 
 /* registry_export - append all records, each as u16 bytes | key | u16 bytes | value. */
-void registry_export(struct store_table *table, struct wire_writer *out);
+void registry_export(struct table *table, struct wire_writer *out);
 /* registry_export_all - the same with the journals. */
-void registry_export_all(struct store_table *table, struct wire_writer *out);
+void registry_export_all(struct table *table, struct wire_writer *out);
 /* registry_import - put either into @table. **Returns** 0, or -SKEIN_ECORRUPT. */
-int registry_import(struct store_table *table, struct bytes records) SKEIN_MUST_CHECK;
+int registry_import(struct table *table, struct bytes records) SKEIN_MUST_CHECK;
 
 struct registry_positions {
     uint64_t last;
@@ -75,14 +74,14 @@ struct registry_positions {
         uint64_t count, last_dropped;
     } journals[REGISTRY_JOURNAL_COUNT];
 };
-struct registry_positions registry_positions(struct store_table *table);
+struct registry_positions registry_positions(struct table *table);
 
 struct registry_note {
     uint64_t number, time_ms;
     struct bytes text; /* **Ownership**: bytes_unref */
 };
 /* registry_next_note - the first note of @journal whose number exceeds @after, if there is one. */
-bool registry_next_note(struct store_table *table, uint8_t journal, uint64_t after,
+bool registry_next_note(struct table *table, uint8_t journal, uint64_t after,
                         struct registry_note *out_note);
 
 /* registry_owns - whether a pair from a checkpoint is a well-formed part of the registry. */

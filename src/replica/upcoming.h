@@ -11,7 +11,7 @@
  */
 
 struct replica;
-struct store_table;
+struct table;
 
 enum upcoming_kind {
     UPCOMING_APPLY,
@@ -30,8 +30,8 @@ struct upcoming {
 /* upcoming_get - NULL unless a replica has called `prepare` for commands on this fiber. */
 const struct upcoming *upcoming_get(void);
 
-/* upcoming_rehearse - store_rehearse, for the driver's own work on a machine's cold table. */
-void upcoming_rehearse(struct replica *replica, struct store_table *table,
-                       void (*pass)(void *arg, struct store_table *view), void *arg);
+/* upcoming_rehearse - table_rehearse, for the driver's own work on a machine's cold table. */
+void upcoming_rehearse(struct replica *replica, struct table *table,
+                       void (*pass)(void *arg, struct table *view), void *arg);
 
 #endif

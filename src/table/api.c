@@ -19,15 +19,15 @@
 #include "table/overlay.h"
 
 /* NOLINTBEGIN(misc-redundant-expression) */
-_Static_assert(SKEIN_TABLE_KEY_BYTES_MAX == STORE_KEY_BYTES_MAX, "one limit");
-_Static_assert(SKEIN_TABLE_VALUE_BYTES_MAX == STORE_VALUE_BYTES_MAX, "one limit");
+_Static_assert(SKEIN_TABLE_KEY_BYTES_MAX == TABLE_KEY_BYTES_MAX, "one limit");
+_Static_assert(SKEIN_TABLE_VALUE_BYTES_MAX == TABLE_VALUE_BYTES_MAX, "one limit");
 /* NOLINTEND(misc-redundant-expression) */
 _Static_assert(sizeof(struct skein_bytes) == sizeof(struct bytes), "arrays of them are cast");
 
 struct skein_table_cursor {
     uint64_t magic;
     struct skein_table *table;
-    struct store_cursor *inner;
+    struct table_cursor *inner;
     uint64_t version;
     bool skips_values;
 };
@@ -35,17 +35,17 @@ struct skein_table_cursor {
 static const struct skein_local collector;
 
 void
-store_collect(struct skein_list *tables)
+table_collect(struct skein_list *tables)
 {
     if (fiber_is_running())
         skein_local_set(&collector, tables);
 }
 
 struct skein_table *
-store_publish(struct store_table *store)
+table_publish(struct table *inner)
 {
     struct skein_table *table = mem_alloc(sizeof(*table));
-    *table = (struct skein_table){.shard = skein_shard_current(), .store = store};
+    *table = (struct skein_table){.shard = skein_shard_current(), .inner = inner};
     struct skein_list *tables = fiber_is_running() ? skein_local_get(&collector) : NULL;
     if (tables)
         list_push_back(tables, &table->link);
@@ -54,15 +54,15 @@ store_publish(struct store_table *store)
 }
 
 static int
-open_on_disk(struct store_table **out_store, const struct skein_table_options *options,
+open_on_disk(struct table **out_inner, const struct skein_table_options *options,
              char out_why[SKEIN_WHY_BYTES_MAX])
 {
 #ifdef HAVE_LMDB
-    static struct plugin plugin = PLUGIN("lmdb", store_lmdb_plugin);
-    const struct store_lmdb_plugin *lmdb = plugin_load(&plugin, out_why, SKEIN_WHY_BYTES_MAX);
-    const struct store_lmdb_options own = {
+    static struct plugin plugin = PLUGIN("lmdb", table_lmdb_plugin);
+    const struct table_lmdb_plugin *lmdb = plugin_load(&plugin, out_why, SKEIN_WHY_BYTES_MAX);
+    const struct table_lmdb_options own = {
         .dir = options->dir, .locks = true, .memory_bytes_max = options->buffer_bytes};
-    return lmdb ? lmdb->open(out_store, &own, out_why) : -ENOTSUP;
+    return lmdb ? lmdb->open(out_inner, &own, out_why) : -ENOTSUP;
 #else
     snprintf(out_why, SKEIN_WHY_BYTES_MAX, "this build has no tables on disk; leave `dir` NULL");
     return -ENOTSUP;
@@ -73,14 +73,14 @@ int
 skein_table_open(struct skein_table **out_table, const struct skein_table_options *options,
                  char out_why[SKEIN_WHY_BYTES_MAX])
 {
-    struct store_table *store = NULL;
+    struct table *inner = NULL;
     char why[SKEIN_WHY_BYTES_MAX] = "out of memory";
     int rc =
-        options && options->dir ? open_on_disk(&store, options, why) : store_memtable_open(&store);
+        options && options->dir ? open_on_disk(&inner, options, why) : table_memtable_open(&inner);
     if (rc == 0) {
-        if (!store->ops->disk)
-            store_compactor_attach(store);
-        *out_table = store_publish(store);
+        if (!inner->ops->disk)
+            table_compactor_attach(inner);
+        *out_table = table_publish(inner);
         return 0;
     }
     if (out_why)
@@ -119,11 +119,11 @@ skein_table_close(struct skein_table *table)
         table->user_count == 0,
         "the table is in use; close its cursors and snapshots, and wait for its calls, first");
     if (table->origin) {
-        table->store->ops->snapshot_release(table->snapshot);
+        table->inner->ops->snapshot_release(table->snapshot);
         table->origin->user_count--;
     } else {
         list_remove(&table->link);
-        table->store->ops->close(table->store);
+        table->inner->ops->close(table->inner);
     }
     OBJECT_CLOSE(table);
     mem_free(table);
@@ -135,12 +135,12 @@ skein_table_get(struct skein_table *table, const void *key, size_t key_bytes,
 {
     OBJECT_CHECK(table);
     OWNER_CHECK(table->shard);
-    const struct store_ops *ops = table->store->ops;
+    const struct table_ops *ops = table->inner->ops;
     struct bytes value;
     if (key_bytes > SKEIN_TABLE_KEY_BYTES_MAX)
         return -SKEIN_ENOTFOUND;
     int rc = table->origin ? ops->snapshot_get(table->snapshot, key, key_bytes, &value)
-                           : ops->get(table->store, key, key_bytes, &value);
+                           : ops->get(table->inner, key, key_bytes, &value);
     if (rc == 0)
         *out_value = bytes_to_public(value);
     return note_failure(table, rc);
@@ -181,11 +181,11 @@ skein_table_put(struct skein_table *table, const void *key, size_t key_bytes,
     if (is_refused(table, key ? key : "", key_bytes))
         return -SKEIN_EINVALID;
     table->version++;
-    struct store_table *store = table->store;
-    if (store->ops->put == memtable_put)
+    struct table *inner = table->inner;
+    if (inner->ops->put == memtable_put)
         return note_failure(table,
-                            memtable_put_shared(store, key, key_bytes, bytes_of_public(value)));
-    return note_failure(table, store->ops->put(store, key, key_bytes, bytes_of_public(value)));
+                            memtable_put_shared(inner, key, key_bytes, bytes_of_public(value)));
+    return note_failure(table, inner->ops->put(inner, key, key_bytes, bytes_of_public(value)));
 }
 
 int
@@ -198,7 +198,7 @@ skein_table_remove(struct skein_table *table, const void *key, size_t key_bytes)
     if (is_refused(table, key ? key : "", key_bytes))
         return -SKEIN_EINVALID;
     table->version++;
-    return note_failure(table, table->store->ops->remove(table->store, key, key_bytes));
+    return note_failure(table, table->inner->ops->remove(table->inner, key, key_bytes));
 }
 
 void
@@ -209,7 +209,7 @@ skein_table_clear(struct skein_table *table)
     if (is_refused(table, NULL, 0))
         return;
     table->version++;
-    table->store->ops->clear(table->store);
+    table->inner->ops->clear(table->inner);
 }
 
 void
@@ -217,16 +217,16 @@ skein_table_stats(struct skein_table *table, struct skein_table_stats *out_stats
 {
     OBJECT_CHECK(table);
     OWNER_CHECK(table->shard);
-    const struct store_ops *ops = table->store->ops;
-    struct store_stats stats;
-    struct store_disk_stats disk = {0};
+    const struct table_ops *ops = table->inner->ops;
+    struct table_stats stats;
+    struct table_disk_stats disk = {0};
     if (table->origin) {
         *out_stats = table->stats;
         return;
     }
-    ops->stats(table->store, &stats);
+    ops->stats(table->inner, &stats);
     if (ops->disk)
-        ops->disk->stats(table->store, &disk);
+        ops->disk->stats(table->inner, &disk);
     *out_stats = (struct skein_table_stats){.key_count = stats.key_count,
                                             .data_bytes = stats.data_bytes,
                                             .memory_bytes = stats.memory_bytes,
@@ -239,11 +239,11 @@ skein_table_snapshot(struct skein_table *table)
 {
     OBJECT_CHECK(table);
     TABLE_CHECK_CURRENT(table);
-    USAGE_REQUIRE(table->store->ops->snapshot_take,
+    USAGE_REQUIRE(table->inner->ops->snapshot_take,
                   "the table is the scratch copy of a rehearsal; use its cursors instead");
-    struct skein_table *snapshot = store_publish(table->store);
+    struct skein_table *snapshot = table_publish(table->inner);
     snapshot->origin = table;
-    snapshot->snapshot = table->store->ops->snapshot_take(table->store);
+    snapshot->snapshot = table->inner->ops->snapshot_take(table->inner);
     skein_table_stats(table, &snapshot->stats);
     table->user_count++;
     return snapshot;
@@ -253,7 +253,7 @@ static void
 place(struct skein_table_cursor *cursor, const void *key, size_t key_bytes)
 {
     const struct skein_table *table = cursor->table;
-    cursor->inner = table->store->ops->cursor_open(table->store, table->snapshot, key, key_bytes);
+    cursor->inner = table->inner->ops->cursor_open(table->inner, table->snapshot, key, key_bytes);
     cursor->version = table->version;
     cursor->skips_values = false;
 }
@@ -277,9 +277,9 @@ skein_table_cursor_seek(struct skein_table_cursor *cursor, const void *key, size
     OBJECT_CHECK(cursor);
     OWNER_CHECK(cursor->table->shard);
     /* The key may be a view that the old cursor gave. */
-    struct store_cursor *old = cursor->inner;
+    struct table_cursor *old = cursor->inner;
     place(cursor, key, key_bytes);
-    cursor->table->store->ops->cursor_close(old);
+    cursor->table->inner->ops->cursor_close(old);
 }
 
 int
@@ -293,9 +293,9 @@ skein_table_cursor_next(struct skein_table_cursor *cursor, struct skein_bytes *o
     struct bytes key, value;
     if (cursor->skips_values != !out_value) {
         cursor->skips_values = !out_value;
-        (void)store_cursor_skip_values(cursor->table->store, cursor->inner, cursor->skips_values);
+        (void)table_cursor_skip_values(cursor->table->inner, cursor->inner, cursor->skips_values);
     }
-    int rc = cursor->table->store->ops->cursor_next(cursor->inner, &key, &value);
+    int rc = cursor->table->inner->ops->cursor_next(cursor->inner, &key, &value);
     if (rc == 0) {
         *out_key = bytes_to_public(key);
         if (out_value)
@@ -311,7 +311,7 @@ skein_table_cursor_close(struct skein_table_cursor *cursor)
         return;
     OBJECT_CHECK(cursor);
     OWNER_CHECK(cursor->table->shard);
-    cursor->table->store->ops->cursor_close(cursor->inner);
+    cursor->table->inner->ops->cursor_close(cursor->inner);
     cursor->table->user_count--;
     OBJECT_CLOSE(cursor);
     mem_free(cursor);
@@ -322,7 +322,7 @@ skein_table_persist(struct skein_table *table, const void *note, size_t note_byt
 {
     OBJECT_CHECK(table);
     TABLE_CHECK_CURRENT(table);
-    if (!table->store->ops->disk)
+    if (!table->inner->ops->disk)
         return -ENOTSUP;
     if (note_bytes > SKEIN_TABLE_NOTE_BYTES_MAX)
         return -SKEIN_ETOOBIG;
@@ -331,7 +331,7 @@ skein_table_persist(struct skein_table *table, const void *note, size_t note_byt
     table->version++;
     table->is_persisting = true;
     table->user_count++;
-    int rc = table->store->ops->disk->persist(table->store, bytes_borrow(note, note_bytes));
+    int rc = table->inner->ops->disk->persist(table->inner, bytes_borrow(note, note_bytes));
     table->user_count--;
     table->is_persisting = false;
     return rc;
@@ -342,11 +342,11 @@ skein_table_note(struct skein_table *table, struct skein_bytes *out_note)
 {
     OBJECT_CHECK(table);
     TABLE_CHECK_CURRENT(table);
-    const struct store_disk_ops *disk = table->store->ops->disk;
+    const struct table_disk_ops *disk = table->inner->ops->disk;
     struct bytes note;
     if (!disk)
         return -SKEIN_ENOTFOUND;
-    int rc = disk->note(table->store, &note);
+    int rc = disk->note(table->inner, &note);
     if (rc == 0)
         *out_note = bytes_to_public(note);
     return rc;
@@ -357,9 +357,9 @@ skein_table_throttle(struct skein_table *table)
 {
     OBJECT_CHECK(table);
     TABLE_CHECK_CURRENT(table);
-    const struct store_disk_ops *disk = table->store->ops->disk;
+    const struct table_disk_ops *disk = table->inner->ops->disk;
     table->user_count++;
-    int rc = disk ? disk->slow_down(table->store) : 0;
+    int rc = disk ? disk->slow_down(table->inner) : 0;
     table->user_count--;
     return rc;
 }
@@ -369,8 +369,8 @@ skein_table_is_full(struct skein_table *table)
 {
     OBJECT_CHECK(table);
     TABLE_CHECK_CURRENT(table);
-    const struct store_disk_ops *disk = table->store->ops->disk;
-    return disk && disk->is_full(table->store);
+    const struct table_disk_ops *disk = table->inner->ops->disk;
+    return disk && disk->is_full(table->inner);
 }
 
 void
@@ -378,12 +378,12 @@ skein_table_warm(struct skein_table *table, const struct skein_bytes *keys, size
 {
     OBJECT_CHECK(table);
     OWNER_CHECK(table->shard);
-    const struct store_ops *ops = table->store->ops;
+    const struct table_ops *ops = table->inner->ops;
     table->user_count++;
-    if (ops->disk && ops->disk->is_cold(table->store))
-        ops->disk->warm(table->store, (const struct bytes *)keys, key_count);
+    if (ops->disk && ops->disk->is_cold(table->inner))
+        ops->disk->warm(table->inner, (const struct bytes *)keys, key_count);
     else if (ops->prefetch)
-        ops->prefetch(table->store, (const struct bytes *)keys, key_count);
+        ops->prefetch(table->inner, (const struct bytes *)keys, key_count);
     table->user_count--;
 }
 
@@ -393,7 +393,7 @@ skein_table_allow_waits(struct skein_table *table)
     OBJECT_CHECK(table);
     OWNER_CHECK(table->shard);
     USAGE_REQUIRE(table->origin, "the table is not a snapshot; take one with skein_table_snapshot");
-    store_snapshot_may_wait(table->store, table->snapshot);
+    table_snapshot_may_wait(table->inner, table->snapshot);
 }
 
 struct steps {
@@ -403,23 +403,23 @@ struct steps {
 };
 
 static void
-run_steps(void *arg, struct store_table *view)
+run_steps(void *arg, struct table *view)
 {
     const struct steps *steps = arg;
     struct table_guard guard = {0};
-    struct store_table *overlay;
-    if (store_overlay_open(&overlay, view) < 0)
+    struct table *overlay;
+    if (table_overlay_open(&overlay, view) < 0)
         return;
-    struct skein_table *scratch = store_publish(overlay);
+    struct skein_table *scratch = table_publish(overlay);
     scratch->guard = &guard;
     for (size_t i = 0; i < steps->count && guard.failure == 0; i++) {
-        store_overlay_mark(overlay);
+        table_overlay_mark(overlay);
         CALLBACK(steps->step(steps->arg, scratch, i));
         scratch->version++;
         if (guard.failure == -SKEIN_EAGAIN)
-            guard.failure = store_overlay_undo(overlay);
+            guard.failure = table_overlay_undo(overlay);
         else
-            store_overlay_keep(overlay);
+            table_overlay_keep(overlay);
     }
     skein_table_close(scratch);
 }
@@ -432,9 +432,9 @@ skein_table_rehearse(struct skein_table *table,
     OBJECT_CHECK(table);
     TABLE_CHECK_CURRENT(table);
     USAGE_NOT_NULL(step);
-    if (count == 0 || !store_is_cold(table->store))
+    if (count == 0 || !table_is_cold(table->inner))
         return;
     table->user_count++;
-    store_rehearse(table->store, run_steps, &(struct steps){step, arg, count}, true);
+    table_rehearse(table->inner, run_steps, &(struct steps){step, arg, count}, true);
     table->user_count--;
 }

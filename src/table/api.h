@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-#ifndef STORE_API_H
-#define STORE_API_H
+#ifndef TABLE_API_H
+#define TABLE_API_H
 
 #include "base/list.h"
 #include "core/owner.h"
@@ -20,15 +20,15 @@ struct table_guard {
 struct skein_table {
     uint64_t magic;
     struct skein_shard *shard;
-    struct store_table *store;
+    struct table *inner;
     uint64_t user_count; /* its cursors, its snapshots, and calls that are suspended */
     uint64_t version;    /* rises with everything that invalidates a cursor */
     bool is_persisting;
     struct table_guard *guard; /* may be NULL */
-    struct skein_list link;    /* in a list of store_collect */
+    struct skein_list link;    /* in a list of table_collect */
     /* Only in a snapshot. */
     struct skein_table *origin;
-    struct store_snapshot *snapshot;
+    struct table_snapshot *snapshot;
     struct skein_table_stats stats;
 };
 
@@ -38,11 +38,11 @@ struct skein_table {
      USAGE_REQUIRE(!(table)->origin, \
                    "the table is a snapshot; pass the table that it was taken of"))
 
-/* store_collect - add the tables that this fiber opens to @tables, or end that with NULL. A table
+/* table_collect - add the tables that this fiber opens to @tables, or end that with NULL. A table
  * leaves the list when it is closed. */
-void store_collect(struct skein_list *tables);
+void table_collect(struct skein_list *tables);
 
-/* store_publish - the public object of @store, which it takes over. */
-struct skein_table *store_publish(struct store_table *store);
+/* table_publish - the public object of @inner, which it takes over. */
+struct skein_table *table_publish(struct table *inner);
 
 #endif

@@ -4,31 +4,31 @@
 #include "table/api.h"
 
 struct wrapped {
-    struct store_table base;
-    struct store_ops base_ops;
+    struct table base;
+    struct table_ops base_ops;
     const struct skein_table_ops *ops;
     void *state;
 };
 
 /* In both, `state` is NULL if the program failed to create it. */
-struct store_snapshot {
+struct table_snapshot {
     const struct skein_table_ops *ops;
     void *state;
     uint64_t key_count;
 };
-struct store_cursor {
+struct table_cursor {
     const struct skein_table_ops *ops;
     void *state;
 };
 
 static struct wrapped *
-wrapped_of(struct store_table *base)
+wrapped_of(struct table *base)
 {
     return BASE_CONTAINER_OF(base, struct wrapped, base);
 }
 
 static void
-wrapped_close(struct store_table *base)
+wrapped_close(struct table *base)
 {
     struct wrapped *table = wrapped_of(base);
     table->ops->close(table->state);
@@ -36,35 +36,35 @@ wrapped_close(struct store_table *base)
 }
 
 static int
-wrapped_get(struct store_table *base, const void *key, size_t key_bytes, struct bytes *out_value)
+wrapped_get(struct table *base, const void *key, size_t key_bytes, struct bytes *out_value)
 {
     struct wrapped *table = wrapped_of(base);
     return table->ops->get(table->state, key, key_bytes, (struct skein_bytes *)out_value);
 }
 
 static int
-wrapped_put(struct store_table *base, const void *key, size_t key_bytes, struct bytes value)
+wrapped_put(struct table *base, const void *key, size_t key_bytes, struct bytes value)
 {
     struct wrapped *table = wrapped_of(base);
     return table->ops->put(table->state, key, key_bytes, bytes_to_public(value));
 }
 
 static int
-wrapped_remove(struct store_table *base, const void *key, size_t key_bytes)
+wrapped_remove(struct table *base, const void *key, size_t key_bytes)
 {
     struct wrapped *table = wrapped_of(base);
     return table->ops->remove(table->state, key, key_bytes);
 }
 
 static void
-wrapped_clear(struct store_table *base)
+wrapped_clear(struct table *base)
 {
     struct wrapped *table = wrapped_of(base);
     table->ops->clear(table->state);
 }
 
 static struct skein_table_stats
-stats_of(struct store_table *base)
+stats_of(struct table *base)
 {
     struct wrapped *table = wrapped_of(base);
     struct skein_table_stats stats = {0};
@@ -73,19 +73,19 @@ stats_of(struct store_table *base)
 }
 
 static void
-wrapped_stats(struct store_table *base, struct store_stats *out_stats)
+wrapped_stats(struct table *base, struct table_stats *out_stats)
 {
     struct skein_table_stats stats = stats_of(base);
-    *out_stats = (struct store_stats){.key_count = stats.key_count,
+    *out_stats = (struct table_stats){.key_count = stats.key_count,
                                       .data_bytes = stats.data_bytes,
                                       .memory_bytes = stats.memory_bytes};
 }
 
-static struct store_snapshot *
-snapshot_take(struct store_table *base)
+static struct table_snapshot *
+snapshot_take(struct table *base)
 {
     struct wrapped *table = wrapped_of(base);
-    struct store_snapshot *snapshot = mem_alloc(sizeof(*snapshot));
+    struct table_snapshot *snapshot = mem_alloc(sizeof(*snapshot));
     snapshot->ops = table->ops;
     snapshot->state = table->ops->snapshot(table->state);
     snapshot->key_count = stats_of(base).key_count;
@@ -93,7 +93,7 @@ snapshot_take(struct store_table *base)
 }
 
 static void
-snapshot_release(struct store_snapshot *snapshot)
+snapshot_release(struct table_snapshot *snapshot)
 {
     if (snapshot->state)
         snapshot->ops->close(snapshot->state);
@@ -101,13 +101,13 @@ snapshot_release(struct store_snapshot *snapshot)
 }
 
 static uint64_t
-snapshot_key_count(const struct store_snapshot *snapshot)
+snapshot_key_count(const struct table_snapshot *snapshot)
 {
     return snapshot->key_count;
 }
 
 static int
-snapshot_get(struct store_snapshot *snapshot, const void *key, size_t key_bytes,
+snapshot_get(struct table_snapshot *snapshot, const void *key, size_t key_bytes,
              struct bytes *out_value)
 {
     if (!snapshot->state)
@@ -115,12 +115,11 @@ snapshot_get(struct store_snapshot *snapshot, const void *key, size_t key_bytes,
     return snapshot->ops->get(snapshot->state, key, key_bytes, (struct skein_bytes *)out_value);
 }
 
-static struct store_cursor *
-cursor_open(struct store_table *base, struct store_snapshot *snapshot, const void *key,
-            size_t key_bytes)
+static struct table_cursor *
+cursor_open(struct table *base, struct table_snapshot *snapshot, const void *key, size_t key_bytes)
 {
     struct wrapped *table = wrapped_of(base);
-    struct store_cursor *cursor = mem_zalloc(sizeof(*cursor));
+    struct table_cursor *cursor = mem_zalloc(sizeof(*cursor));
     cursor->ops = table->ops;
     if (!snapshot)
         cursor->state = table->ops->cursor_open(table->state, key, key_bytes);
@@ -130,7 +129,7 @@ cursor_open(struct store_table *base, struct store_snapshot *snapshot, const voi
 }
 
 static int
-cursor_next(struct store_cursor *cursor, struct bytes *out_key, struct bytes *out_value)
+cursor_next(struct table_cursor *cursor, struct bytes *out_key, struct bytes *out_value)
 {
     struct skein_bytes key = {0}, value = {0};
     if (!cursor->state)
@@ -142,7 +141,7 @@ cursor_next(struct store_cursor *cursor, struct bytes *out_key, struct bytes *ou
 }
 
 static void
-cursor_close(struct store_cursor *cursor)
+cursor_close(struct table_cursor *cursor)
 {
     if (cursor->state)
         cursor->ops->cursor_close(cursor->state);
@@ -150,41 +149,41 @@ cursor_close(struct store_cursor *cursor)
 }
 
 static int
-wrapped_persist(struct store_table *base, struct bytes note)
+wrapped_persist(struct table *base, struct bytes note)
 {
     struct wrapped *table = wrapped_of(base);
     return table->ops->persist(table->state, note.data, note.count);
 }
 
 static int
-wrapped_note(struct store_table *base, struct bytes *out_note)
+wrapped_note(struct table *base, struct bytes *out_note)
 {
     struct wrapped *table = wrapped_of(base);
     return table->ops->note(table->state, (struct skein_bytes *)out_note);
 }
 
 static void
-disk_stats(struct store_table *base, struct store_disk_stats *out_stats)
+disk_stats(struct table *base, struct table_disk_stats *out_stats)
 {
     struct skein_table_stats stats = stats_of(base);
     *out_stats =
-        (struct store_disk_stats){.file_bytes = stats.file_bytes, .used_bytes = stats.used_bytes};
+        (struct table_disk_stats){.file_bytes = stats.file_bytes, .used_bytes = stats.used_bytes};
 }
 
 static int
-go_on(struct store_table *base)
+go_on(struct table *base)
 {
     return 0;
 }
 
 static bool
-never(const struct store_table *base)
+never(const struct table *base)
 {
     return false;
 }
 
 /* A program's table has no backpressure, and is never read ahead. */
-static const struct store_disk_ops disk_ops = {
+static const struct table_disk_ops disk_ops = {
     .persist = wrapped_persist,
     .note = wrapped_note,
     .stats = disk_stats,
@@ -204,7 +203,7 @@ skein_table_wrap(const struct skein_table_ops *ops, void *state)
                   "a callback is NULL; set all of them, or all but persist and note");
     struct wrapped *table = mem_alloc(sizeof(*table));
     *table = (struct wrapped){.base.ops = &table->base_ops, .ops = ops, .state = state};
-    table->base_ops = (struct store_ops){
+    table->base_ops = (struct table_ops){
         .name = "wrapped",
         .disk = ops->persist ? &disk_ops : NULL,
         .close = wrapped_close,
@@ -221,5 +220,5 @@ skein_table_wrap(const struct skein_table_ops *ops, void *state)
         .cursor_next = cursor_next,
         .cursor_close = cursor_close,
     };
-    return store_publish(&table->base);
+    return table_publish(&table->base);
 }

@@ -52,7 +52,7 @@ struct compactor {
     bool is_simulated;
     bool is_working;        /* its last step had something to do */
     bool has_outgrown_gaps; /* since the last step, the heap has grown while its gaps were large */
-    struct store_memory published;
+    struct table_memory published;
     /* The gaps that no pass has tried to close yet. Others may be too small for any block. */
     uint64_t untried_bytes;
     struct {
@@ -74,15 +74,15 @@ static struct {
     _Atomic uint32_t huge_heap_count, working_count;
 } process;
 
-struct store_memory
-store_memory(void)
+struct table_memory
+table_memory(void)
 {
-    return (struct store_memory){process.used_bytes, process.free_bytes, process.reclaimable_bytes,
+    return (struct table_memory){process.used_bytes, process.free_bytes, process.reclaimable_bytes,
                                  process.delayed_bytes, process.turnover_bytes};
 }
 
 void
-store_compactor_hurry(void)
+table_compactor_hurry(void)
 {
     process.hurry_count++;
 }
@@ -127,7 +127,7 @@ turnover_bytes(const struct compactor *compactor)
 }
 
 static void
-publish(struct compactor *compactor, struct store_memory now)
+publish(struct compactor *compactor, struct table_memory now)
 {
     if (!compactor->is_simulated) {
         process.used_bytes += now.used_bytes - compactor->published.used_bytes;
@@ -153,7 +153,7 @@ update_figures(struct compactor *compactor)
 {
     const struct memtable *table = compactor->table;
     count_released(compactor);
-    struct store_memory memory = {table->memory_bytes,
+    struct table_memory memory = {table->memory_bytes,
                                   compactor->heap->free_bytes + table->slabs.free_bytes};
     if (!is_held(table))
         memory.reclaimable_bytes = excess_bytes(compactor, SMALL_DIVISOR);
@@ -365,14 +365,14 @@ stop(struct memtable *table)
     struct compactor *compactor = heap->options.arg;
     if (skein_timer_is_armed(&compactor->timer))
         skein_timer_cancel(&compactor->timer);
-    publish(compactor, (struct store_memory){0});
+    publish(compactor, (struct table_memory){0});
     set_working(compactor, false);
     process.huge_heap_count -= heap->options.has_huge_pages;
     mem_free(compactor);
 }
 
 void
-store_compactor_attach(struct store_table *base)
+table_compactor_attach(struct table *base)
 {
     static const struct memtable_keeper keeper = {start, stop};
     struct memtable *table = BASE_CONTAINER_OF(base, struct memtable, base);

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-#ifndef STORE_COMPACTOR_H
-#define STORE_COMPACTOR_H
+#ifndef TABLE_COMPACTOR_H
+#define TABLE_COMPACTOR_H
 
 #include <stdint.h>
 
@@ -9,16 +9,16 @@
  * (table/heap.h), and a timer of its shard compacts that heap in small steps.
  */
 
-struct store_table;
+struct table;
 
-/* store_compactor_attach - compact @table, which is from store_memtable_open, until it is closed.
+/* table_compactor_attach - compact @table, which is from table_memtable_open, until it is closed.
  * The table must stay on this shard, and pointers from `peek` and `edit` then last only until the
  * fiber suspends. Outside a shard it does nothing. */
-void store_compactor_attach(struct store_table *table);
+void table_compactor_attach(struct table *table);
 
 /* Sums over all such tables of the process. They are 0 in a simulation, whose nodes share one. */
-struct store_memory {
-    uint64_t used_bytes;        /* as memory_bytes in struct store_stats */
+struct table_memory {
+    uint64_t used_bytes;        /* as memory_bytes in struct table_stats */
     uint64_t free_bytes;        /* gaps in the heaps, which only their own tables can fill */
     uint64_t reclaimable_bytes; /* of those, what compaction can return now; a snapshot delays it */
     uint64_t delayed_bytes; /* of those, the large gaps of growing heaps that wait for a snapshot */
@@ -26,8 +26,8 @@ struct store_memory {
 };
 
 /* These two run on any thread, take constant time and do not suspend. */
-struct store_memory store_memory(void);
-/* store_compactor_hurry - return the reclaimable memory at full speed, starting within 10 ms. */
-void store_compactor_hurry(void);
+struct table_memory table_memory(void);
+/* table_compactor_hurry - return the reclaimable memory at full speed, starting within 10 ms. */
+void table_compactor_hurry(void);
 
 #endif

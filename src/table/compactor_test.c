@@ -78,7 +78,7 @@ thin_out(uint32_t count)
 static const struct heap *
 heap(void)
 {
-    return BASE_CONTAINER_OF(table->store, struct memtable, base)->slabs.heap;
+    return BASE_CONTAINER_OF(table->inner, struct memtable, base)->slabs.heap;
 }
 
 static bool
@@ -118,7 +118,7 @@ a_busy_table_waits_unless_it_is_hurried(void)
         thin_out(5000);
         (void)lap_ms();
         if (hurries)
-            store_compactor_hurry();
+            table_compactor_hurry();
         for (int i = 0; i < 1000 && !is_compact() && sleep_ms(10); i++)
             set_row(0, 1000);
         uint64_t took_ms = lap_ms();
@@ -151,7 +151,7 @@ nothing_moves_under_a_snapshot(void)
     struct skein_table *snapshot = skein_table_snapshot(table);
     struct skein_table_cursor *cursor = skein_table_cursor_open(snapshot, &middle, 8);
     EXPECT(skein_table_cursor_next(cursor, &key, &value) == 0);
-    store_compactor_hurry();
+    table_compactor_hurry();
     sleep_ms(60000);
     EXPECT(!is_compact());
     expect_value(value, 2500, lengths[2500]);
@@ -225,7 +225,7 @@ changes_between_the_steps_agree_with_a_model(void)
         for (uint32_t i = 0; i < 300; i++) {
             uint64_t key = __builtin_bswap64(draw(COUNT));
             set_row(draw(COUNT), round / 100 % 2 ? 0 : draw(100u << round / 100));
-            (void)table->store->ops->peek(table->store, &key, 8, &(size_t){0});
+            (void)table->inner->ops->peek(table->inner, &key, 8, &(size_t){0});
         }
         skein_table_close(snapshot);
         snapshot = draw(10) == 0 ? skein_table_snapshot(table) : NULL;
@@ -248,16 +248,16 @@ only_turnover_under_a_snapshot_is_reported(void)
     struct skein_table *snapshot = skein_table_snapshot(table);
     for (uint64_t i = 0; i < 500; i++)
         EXPECT(skein_table_put(table, &(uint64_t){__builtin_bswap64(i)}, 8, value) == 0);
-    EXPECT(store_memory().turnover_bytes == 0);
+    EXPECT(table_memory().turnover_bytes == 0);
     for (uint64_t i = 500; i < 1000; i++) {
         set_row((uint32_t)i, 0);
         EXPECT(skein_table_put(table, &i, 8, value) == 0);
     }
-    EXPECT(store_memory().turnover_bytes > 0);
+    EXPECT(table_memory().turnover_bytes > 0);
     skein_table_close(snapshot);
-    for (int i = 0; i < 3000 && store_memory().turnover_bytes > 0; i++)
+    for (int i = 0; i < 3000 && table_memory().turnover_bytes > 0; i++)
         sleep_ms(10);
-    EXPECT(store_memory().turnover_bytes == 0);
+    EXPECT(table_memory().turnover_bytes == 0);
 }
 
 static void

@@ -20,7 +20,7 @@
 #define LENGTH_BYTES 4u
 
 void
-store_disk_size_add_row(struct store_disk_size *size, uint64_t key_bytes, uint64_t value_bytes)
+table_disk_size_add_row(struct table_disk_size *size, uint64_t key_bytes, uint64_t value_bytes)
 {
     uint64_t page_bytes = amount_min((uint64_t)getpagesize(), PAGE_BYTES_MAX);
     for (; key_bytes > SEGMENT_BYTES; key_bytes -= SEGMENT_BYTES) {
@@ -46,7 +46,7 @@ store_disk_size_add_row(struct store_disk_size *size, uint64_t key_bytes, uint64
 
 /* **Returns** the length of the chunk at @data, or 0 unless its rows fill it exactly. */
 static uint64_t
-add_chunk(struct store_disk_size *size, const uint8_t *data, size_t count)
+add_chunk(struct table_disk_size *size, const uint8_t *data, size_t count)
 {
     uint64_t at = LENGTH_BYTES, end = count < at ? 0 : at + wire_load(data, LENGTH_BYTES);
     if (end <= at)
@@ -54,19 +54,19 @@ add_chunk(struct store_disk_size *size, const uint8_t *data, size_t count)
     while (at < end && at <= TABLE_STREAM_CHUNK_BYTES && at + 2 * LENGTH_BYTES <= count) {
         uint64_t key_bytes = wire_load(data + at, LENGTH_BYTES);
         uint64_t value_bytes = wire_load(data + at + LENGTH_BYTES, LENGTH_BYTES);
-        if (key_bytes > STORE_KEY_BYTES_MAX || value_bytes > STORE_VALUE_BYTES_MAX ||
+        if (key_bytes > TABLE_KEY_BYTES_MAX || value_bytes > TABLE_VALUE_BYTES_MAX ||
             (key_bytes == 0 && at > LENGTH_BYTES))
             return 0;
-        store_disk_size_add_row(size, key_bytes, value_bytes);
+        table_disk_size_add_row(size, key_bytes, value_bytes);
         at += 2 * LENGTH_BYTES + key_bytes + value_bytes;
     }
     return at == end ? end : 0;
 }
 
 uint64_t
-store_disk_size_add_state(struct store_disk_size *size, const uint8_t *data, size_t count)
+table_disk_size_add_state(struct table_disk_size *size, const uint8_t *data, size_t count)
 {
-    struct store_disk_size with_chunk = *size;
+    struct table_disk_size with_chunk = *size;
     uint64_t bytes = add_chunk(&with_chunk, data, count);
     if (bytes == 0) {
         size->bytes++;

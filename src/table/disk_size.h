@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-#ifndef STORE_DISK_SIZE_H
-#define STORE_DISK_SIZE_H
+#ifndef TABLE_DISK_SIZE_H
+#define TABLE_DISK_SIZE_H
 
 #include <stdbool.h>
 #include <stddef.h>
@@ -8,7 +8,7 @@
 
 /* Predicts the file of an LMDB table that is filled in key order. The sum of the rows says little:
  * a value of 2,100 bytes takes a page of 4,096. It starts zeroed. */
-struct store_disk_size {
+struct table_disk_size {
     uint64_t bytes;      /* the result so far */
     uint64_t leaf_bytes; /* left in the last leaf */
     uint64_t last_bytes; /* of the last row in it */
@@ -16,18 +16,18 @@ struct store_disk_size {
 };
 
 /* No stream of rows makes a file that is more than this many times as large. */
-#define STORE_DISK_SIZE_FACTOR_MAX 4u
-#define STORE_DISK_SIZE_LOOKAHEAD_BYTES ((size_t)128 << 10)
+#define TABLE_DISK_SIZE_FACTOR_MAX 4u
+#define TABLE_DISK_SIZE_LOOKAHEAD_BYTES ((size_t)128 << 10)
 
-void store_disk_size_add_row(struct store_disk_size *size, uint64_t key_bytes,
+void table_disk_size_add_row(struct table_disk_size *size, uint64_t key_bytes,
                              uint64_t value_bytes);
 
 /*
- * store_disk_size_add_state - add the start of @data, which is a part of any machine's saved state.
+ * table_disk_size_add_state - add the start of @data, which is a part of any machine's saved state.
  * Chunks of table/table_stream.h are recognized wherever the machine has put them, and other bytes
- * count as they are. @count is at least STORE_DISK_SIZE_LOOKAHEAD_BYTES, unless the state ends
+ * count as they are. @count is at least TABLE_DISK_SIZE_LOOKAHEAD_BYTES, unless the state ends
  * there. **Returns** how many bytes were added, which is more than @count within a long value.
  */
-uint64_t store_disk_size_add_state(struct store_disk_size *size, const uint8_t *data, size_t count);
+uint64_t table_disk_size_add_state(struct table_disk_size *size, const uint8_t *data, size_t count);
 
 #endif

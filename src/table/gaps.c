@@ -28,7 +28,7 @@ compare(struct bytes a, struct bytes b)
 }
 
 void
-store_gaps_clear(struct store_gaps *gaps)
+table_gaps_clear(struct table_gaps *gaps)
 {
     if (gaps->ranges)
         gaps->ranges->ops->close(gaps->ranges);
@@ -36,7 +36,7 @@ store_gaps_clear(struct store_gaps *gaps)
 }
 
 bool
-store_gap_run_add(struct store_gap_run *run, struct bytes key)
+table_gap_run_add(struct table_gap_run *run, struct bytes key)
 {
     if (++run->count < STEP_COUNT)
         return false;
@@ -47,13 +47,13 @@ store_gap_run_add(struct store_gap_run *run, struct bytes key)
 }
 
 bool
-store_gaps_find(struct store_gaps *gaps, struct store_gap_run *run, struct bytes *out_key)
+table_gaps_find(struct table_gaps *gaps, struct table_gap_run *run, struct bytes *out_key)
 {
-    struct store_table *ranges = gaps->ranges;
+    struct table *ranges = gaps->ranges;
     struct bytes key = view_of(&run->last), first, last;
     if (!ranges)
         return false;
-    struct store_cursor *cursor = ranges->ops->cursor_open(ranges, NULL, key.data, key.count);
+    struct table_cursor *cursor = ranges->ops->cursor_open(ranges, NULL, key.data, key.count);
     bool is_found = ranges->ops->cursor_next(cursor, &last, &first) == 0 &&
                     compare(first, key) <= 0 && compare(key, last) < 0;
     if (is_found)
@@ -65,10 +65,10 @@ store_gaps_find(struct store_gaps *gaps, struct store_gap_run *run, struct bytes
 
 /* Makes one gap that ends within @run a part of it. False if there is none. */
 static bool
-absorb_one(struct store_table *ranges, struct store_gap_run *run)
+absorb_one(struct table *ranges, struct table_gap_run *run)
 {
     struct bytes first, last;
-    struct store_cursor *cursor =
+    struct table_cursor *cursor =
         ranges->ops->cursor_open(ranges, NULL, run->first.data, run->first.count);
     bool is_found = ranges->ops->cursor_next(cursor, &last, &first) == 0 &&
                     compare(last, view_of(&run->last)) <= 0;
@@ -82,18 +82,18 @@ absorb_one(struct store_table *ranges, struct store_gap_run *run)
 }
 
 static void
-record(struct store_gaps *gaps, struct store_gap_run *run)
+record(struct table_gaps *gaps, struct table_gap_run *run)
 {
-    if (!gaps->ranges && store_memtable_open(&gaps->ranges) < 0)
+    if (!gaps->ranges && table_memtable_open(&gaps->ranges) < 0)
         return;
-    struct store_table *ranges = gaps->ranges;
+    struct table *ranges = gaps->ranges;
     while (absorb_one(ranges, run))
         continue;
     (void)ranges->ops->put(ranges, run->last.data, run->last.count, view_of(&run->first));
 }
 
 void
-store_gap_run_end(struct store_gap_run *run, struct store_gaps *gaps)
+table_gap_run_end(struct table_gap_run *run, struct table_gaps *gaps)
 {
     if (run->count < STEP_COUNT)
         return;

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-#ifndef STORE_GAPS_H
-#define STORE_GAPS_H
+#ifndef TABLE_GAPS_H
+#define TABLE_GAPS_H
 
 #include "base/wire.h"
 #include "table/table.h"
@@ -15,26 +15,26 @@
  */
 
 /* Zeroed is empty. */
-struct store_gaps {
-    struct store_table *ranges; /* from the last key of each to its first; may be NULL */
+struct table_gaps {
+    struct table *ranges; /* from the last key of each to its first; may be NULL */
 };
 
 /* The deleted rows that a cursor steps over in one call. Zeroed at first. */
-struct store_gap_run {
+struct table_gap_run {
     uint64_t count;
     struct wire_writer first, last, target;
 };
 
-/* store_gaps_clear - forget all; also to free them. */
-void store_gaps_clear(struct store_gaps *gaps);
+/* table_gaps_clear - forget all; also to free them. */
+void table_gaps_clear(struct table_gaps *gaps);
 
-/* store_gap_run_add - the cursor is at the deleted row @key. True if it is time to look for a gap.
+/* table_gap_run_add - the cursor is at the deleted row @key. True if it is time to look for a gap.
  */
-bool store_gap_run_add(struct store_gap_run *run, struct bytes key);
-/* store_gaps_find - if a gap goes on behind that row, get its last key, which is valid until the
+bool table_gap_run_add(struct table_gap_run *run, struct bytes key);
+/* table_gaps_find - if a gap goes on behind that row, get its last key, which is valid until the
  * next call. The cursor may move its lower tables there. */
-bool store_gaps_find(struct store_gaps *gaps, struct store_gap_run *run, struct bytes *out_key);
-/* store_gap_run_end - record @run in @gaps if it was long, and free it. */
-void store_gap_run_end(struct store_gap_run *run, struct store_gaps *gaps);
+bool table_gaps_find(struct table_gaps *gaps, struct table_gap_run *run, struct bytes *out_key);
+/* table_gap_run_end - record @run in @gaps if it was long, and free it. */
+void table_gap_run_end(struct table_gap_run *run, struct table_gaps *gaps);
 
 #endif

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-#ifndef STORE_HEAP_H
-#define STORE_HEAP_H
+#ifndef TABLE_HEAP_H
+#define TABLE_HEAP_H
 
 #include <stdbool.h>
 #include <stddef.h>

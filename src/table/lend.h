@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-#ifndef STORE_LEND_H
-#define STORE_LEND_H
+#ifndef TABLE_LEND_H
+#define TABLE_LEND_H
 
 #include "table/table.h"
 
@@ -10,9 +10,9 @@
  * borrower has one lender, and must be closed before it.
  */
 
-bool store_can_lend(const struct store_table *from, const struct store_table *to);
-/* store_lend_row - a put into @to of the very key and value that @cursor has just given may share
+bool table_can_lend(const struct table *from, const struct table *to);
+/* table_lend_row - a put into @to of the very key and value that @cursor has just given may share
  * them. Withdraw the offer with a NULL @cursor before that moves. */
-void store_lend_row(struct store_cursor *cursor, struct store_table *to);
+void table_lend_row(struct table_cursor *cursor, struct table *to);
 
 #endif

@@ -8,7 +8,7 @@
 #define INDEX_BYTES_PER_KEY 15u
 
 static struct memtable *
-memtable_of(struct store_table *base)
+memtable_of(struct table *base)
 {
     return BASE_CONTAINER_OF(base, struct memtable, base);
 }
@@ -67,7 +67,7 @@ memtable_reclaim(struct memtable *table, size_t node_count_max)
 }
 
 bool
-store_memtable_reclaim(struct store_table *base, size_t node_count)
+table_memtable_reclaim(struct table *base, size_t node_count)
 {
     struct memtable *table = memtable_of(base);
     memtable_reclaim(table, node_count);
@@ -86,7 +86,7 @@ set_empty_root(struct memtable *table)
 }
 
 static void
-memtable_close(struct store_table *base)
+memtable_close(struct table *base)
 {
     struct memtable *table = memtable_of(base);
     skein_assert(table->snapshot_count == 0);
@@ -121,7 +121,7 @@ lend_copy(struct memtable *table, const struct record *record)
 }
 
 static int
-memtable_get(struct store_table *base, const void *key, size_t key_bytes, struct bytes *out_value)
+memtable_get(struct table *base, const void *key, size_t key_bytes, struct bytes *out_value)
 {
     struct memtable *table = memtable_of(base);
     struct memtable_place place;
@@ -137,7 +137,7 @@ memtable_get(struct store_table *base, const void *key, size_t key_bytes, struct
 }
 
 static int
-memtable_snapshot_get(struct store_snapshot *snapshot, const void *key, size_t key_bytes,
+memtable_snapshot_get(struct table_snapshot *snapshot, const void *key, size_t key_bytes,
                       struct bytes *out_value)
 {
     const struct node *node = snapshot->root;
@@ -154,7 +154,7 @@ memtable_snapshot_get(struct store_snapshot *snapshot, const void *key, size_t k
 }
 
 static void
-memtable_clear(struct store_table *base)
+memtable_clear(struct table *base)
 {
     struct memtable *table = memtable_of(base);
     memtable_node_drop(table, table->root);
@@ -163,11 +163,11 @@ memtable_clear(struct store_table *base)
 }
 
 static void
-memtable_stats(struct store_table *base, struct store_stats *out_stats)
+memtable_stats(struct table *base, struct table_stats *out_stats)
 {
     const struct memtable *table = memtable_of(base);
     size_t shortcut_bytes = table->shortcuts.slot_count * sizeof(struct record *);
-    *out_stats = (struct store_stats){.key_count = table->key_count,
+    *out_stats = (struct table_stats){.key_count = table->key_count,
                                       .data_bytes = table->data_bytes,
                                       .memory_bytes = table->memory_bytes + shortcut_bytes,
                                       .snapshot_count = table->snapshot_count,
@@ -176,14 +176,14 @@ memtable_stats(struct store_table *base, struct store_stats *out_stats)
                                                        table->key_count * INDEX_BYTES_PER_KEY};
 }
 
-static struct store_snapshot *
-memtable_snapshot_take(struct store_table *base)
+static struct table_snapshot *
+memtable_snapshot_take(struct table *base)
 {
     struct memtable *table = memtable_of(base);
-    struct store_snapshot *snapshot = mem_alloc(sizeof(*snapshot));
+    struct table_snapshot *snapshot = mem_alloc(sizeof(*snapshot));
     table->root->refs++;
     *snapshot =
-        (struct store_snapshot){.table = table, .root = table->root, .key_count = table->key_count};
+        (struct table_snapshot){.table = table, .root = table->root, .key_count = table->key_count};
     table->snapshot_count++;
     const struct heap *heap = table->slabs.heap;
     table->last_snapshot.heap_bytes = heap ? heap->used_bytes + heap->free_bytes : 0;
@@ -193,7 +193,7 @@ memtable_snapshot_take(struct store_table *base)
 }
 
 static void
-memtable_snapshot_release(struct store_snapshot *snapshot)
+memtable_snapshot_release(struct table_snapshot *snapshot)
 {
     struct memtable *table = snapshot->table;
     skein_assert(table->snapshot_count > 0);
@@ -205,12 +205,12 @@ memtable_snapshot_release(struct store_snapshot *snapshot)
 }
 
 static uint64_t
-memtable_snapshot_key_count(const struct store_snapshot *snapshot)
+memtable_snapshot_key_count(const struct table_snapshot *snapshot)
 {
     return snapshot->key_count;
 }
 
-static const struct store_ops memtable_ops = {
+static const struct table_ops memtable_ops = {
     .name = "memtable",
     .close = memtable_close,
     .get = memtable_get,
@@ -233,7 +233,7 @@ static const struct store_ops memtable_ops = {
 };
 
 int
-store_memtable_open(struct store_table **out_table)
+table_memtable_open(struct table **out_table)
 {
     struct memtable *table = mem_zalloc(sizeof(*table));
     table->base.ops = &memtable_ops;

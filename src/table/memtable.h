@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-#ifndef STORE_MEMTABLE_H
-#define STORE_MEMTABLE_H
+#ifndef TABLE_MEMTABLE_H
+#define TABLE_MEMTABLE_H
 
 #include "table/node.h"
 #include "table/slab.h"
@@ -55,7 +55,7 @@ struct memtable_keeper {
 };
 
 struct memtable {
-    struct store_table base;
+    struct table base;
     struct node *root;
     struct node *pending;
     uint64_t key_count;
@@ -89,7 +89,7 @@ struct memtable_place {
     bool is_owned; /* no snapshot shares the leaf */
 };
 
-struct store_snapshot {
+struct table_snapshot {
     struct memtable *table;
     struct node *root; /* NULL once a draining cursor has taken it over */
     uint64_t key_count;
@@ -128,22 +128,20 @@ memtable_is_page(const struct memtable *table, const uint8_t *key, size_t key_by
 /* The tree's changes (table/memtable_change.c). */
 /* memtable_own - the node behind @slot, which is cloned if another version shares it. */
 struct node *memtable_own(struct memtable *table, struct node **slot);
-int memtable_put(struct store_table *base, const void *key, size_t key_bytes, struct bytes value);
+int memtable_put(struct table *base, const void *key, size_t key_bytes, struct bytes value);
 /* memtable_put_shared - as memtable_put, but a table with a heap also shares a large value. Later
  * calls copy it into the heap once nobody else holds it. */
-int memtable_put_shared(struct store_table *base, const void *key, size_t key_bytes,
-                        struct bytes value);
-int memtable_append(struct store_table *base, const void *key, size_t key_bytes,
-                    struct bytes value);
-int memtable_edit(struct store_table *base, const void *key, size_t key_bytes, size_t value_bytes,
+int memtable_put_shared(struct table *base, const void *key, size_t key_bytes, struct bytes value);
+int memtable_append(struct table *base, const void *key, size_t key_bytes, struct bytes value);
+int memtable_edit(struct table *base, const void *key, size_t key_bytes, size_t value_bytes,
                   uint8_t **out_data);
-int memtable_remove(struct store_table *base, const void *key, size_t key_bytes);
+int memtable_remove(struct table *base, const void *key, size_t key_bytes);
 
 /* table/memtable_find.c */
 /* memtable_find - NULL if @key is absent. @is_page: about 1 KiB of the value will be read. */
 struct record *memtable_find(struct memtable *table, const void *key, size_t key_bytes,
                              bool is_page, struct memtable_place *out_place);
-uint8_t *memtable_peek(struct store_table *base, const void *key, size_t key_bytes,
+uint8_t *memtable_peek(struct table *base, const void *key, size_t key_bytes,
                        size_t *out_value_bytes);
 /* memtable_find_page - as memtable_find, if memtable_is_page. */
 struct record *memtable_find_page(struct memtable *table, const void *key, size_t key_bytes);
@@ -169,14 +167,14 @@ size_t memtable_merge_slabs(struct memtable *table);
 size_t memtable_move(struct memtable *table, void *from);
 
 /* table/memtable_prefetch.c */
-void memtable_prefetch(struct store_table *base, const struct bytes *keys, size_t key_count);
+void memtable_prefetch(struct table *base, const struct bytes *keys, size_t key_count);
 
 /* table/memtable_cursor.c */
-struct store_cursor *memtable_cursor_open(struct store_table *base, struct store_snapshot *snapshot,
+struct table_cursor *memtable_cursor_open(struct table *base, struct table_snapshot *snapshot,
                                           const void *key, size_t key_bytes);
-struct store_cursor *memtable_cursor_drain(struct store_snapshot *snapshot);
-int memtable_cursor_next(struct store_cursor *cursor, struct bytes *out_key,
+struct table_cursor *memtable_cursor_drain(struct table_snapshot *snapshot);
+int memtable_cursor_next(struct table_cursor *cursor, struct bytes *out_key,
                          struct bytes *out_value);
-void memtable_cursor_close(struct store_cursor *cursor);
+void memtable_cursor_close(struct table_cursor *cursor);
 
 #endif

@@ -20,7 +20,7 @@ struct way {
 };
 
 static struct memtable *
-memtable_of(struct store_table *base)
+memtable_of(struct table *base)
 {
     return BASE_CONTAINER_OF(base, struct memtable, base);
 }
@@ -299,12 +299,12 @@ borrow(struct memtable *table, const void *key, size_t key_bytes, struct bytes v
 }
 
 int
-memtable_put(struct store_table *base, const void *key, size_t key_bytes, struct bytes value)
+memtable_put(struct table *base, const void *key, size_t key_bytes, struct bytes value)
 {
     struct memtable *table = memtable_of(base);
     struct memtable_place place;
-    skein_assert(key_bytes <= STORE_KEY_BYTES_MAX);
-    skein_assert(value.count <= STORE_VALUE_BYTES_MAX);
+    skein_assert(key_bytes <= TABLE_KEY_BYTES_MAX);
+    skein_assert(value.count <= TABLE_VALUE_BYTES_MAX);
     if (table->offered && is_above_all(table, key, key_bytes))
         return memtable_append(base, key, key_bytes, value);
     memtable_reclaim_step(table);
@@ -346,7 +346,7 @@ absorb_next_shared(struct memtable *table)
 }
 
 int
-memtable_put_shared(struct store_table *base, const void *key, size_t key_bytes, struct bytes value)
+memtable_put_shared(struct table *base, const void *key, size_t key_bytes, struct bytes value)
 {
     struct memtable *table = memtable_of(base);
     struct memtable_place place;
@@ -389,7 +389,7 @@ find_end(struct memtable *table)
 }
 
 int
-memtable_append(struct store_table *base, const void *key, size_t key_bytes, struct bytes value)
+memtable_append(struct table *base, const void *key, size_t key_bytes, struct bytes value)
 {
     struct memtable *table = memtable_of(base);
     memtable_reclaim_step(table);
@@ -407,12 +407,12 @@ memtable_append(struct store_table *base, const void *key, size_t key_bytes, str
 }
 
 int
-memtable_edit(struct store_table *base, const void *key, size_t key_bytes, size_t value_bytes,
+memtable_edit(struct table *base, const void *key, size_t key_bytes, size_t value_bytes,
               uint8_t **out_data)
 {
     struct memtable *table = memtable_of(base);
     struct memtable_place place;
-    skein_assert(value_bytes <= STORE_VALUE_BYTES_MAX);
+    skein_assert(value_bytes <= TABLE_VALUE_BYTES_MAX);
     table->version++;
     struct record *page = owned_page(table, key, key_bytes);
     struct record *old = page ? page : find_owned(table, key, key_bytes, &place);
@@ -493,7 +493,7 @@ rebalance(struct memtable *table, struct way *way)
 }
 
 int
-memtable_remove(struct store_table *base, const void *key, size_t key_bytes)
+memtable_remove(struct table *base, const void *key, size_t key_bytes)
 {
     struct memtable *table = memtable_of(base);
     struct way way;
@@ -524,14 +524,14 @@ memtable_remove(struct store_table *base, const void *key, size_t key_bytes)
 /* ---- runs ---- */
 
 bool
-store_has_runs(const struct store_table *table)
+table_has_runs(const struct table *table)
 {
     return table->ops->put == memtable_put && table->ops->remove == memtable_remove;
 }
 
 /* Lists the rows of @run from the key @from on, as far as they lie in one leaf. */
 static size_t
-list_run(const struct memtable *table, struct store_run run, const uint8_t *from, size_t from_bytes,
+list_run(const struct memtable *table, struct table_run run, const uint8_t *from, size_t from_bytes,
          struct record *out_records[NODE_MAX])
 {
     const struct node *node = table->root, *next = NULL;
@@ -585,12 +585,12 @@ remove_neighbours(struct memtable *table, const struct record *first, size_t cou
 }
 
 uint64_t
-store_remove_run(struct store_table *base, struct store_run run, uint64_t count_max)
+table_remove_run(struct table *base, struct table_run run, uint64_t count_max)
 {
     struct memtable *table = memtable_of(base);
     struct record *records[NODE_MAX];
     uint64_t total = 0;
-    skein_assert(store_has_runs(base) && run.prefix_bytes <= run.key_bytes);
+    skein_assert(table_has_runs(base) && run.prefix_bytes <= run.key_bytes);
     while (total < count_max) {
         size_t count = list_run(table, run, run.prefix, run.prefix_bytes, records);
         if (count == 0)
@@ -649,15 +649,15 @@ add_copy(struct memtable *table, const struct record *original, const uint8_t *k
 }
 
 int64_t
-store_copy_run(struct store_table *base, struct store_run run, const uint8_t *new_prefix)
+table_copy_run(struct table *base, struct table_run run, const uint8_t *new_prefix)
 {
     struct memtable *table = memtable_of(base);
     struct record *records[NODE_MAX];
-    uint8_t key[STORE_RUN_KEY_BYTES_MAX + 1] = {0};
+    uint8_t key[TABLE_RUN_KEY_BYTES_MAX + 1] = {0};
     struct memtable_place next = {0};
     int64_t total = 0;
-    skein_assert(store_has_runs(base) && run.prefix_bytes <= run.key_bytes);
-    skein_assert(run.key_bytes <= STORE_RUN_KEY_BYTES_MAX);
+    skein_assert(table_has_runs(base) && run.prefix_bytes <= run.key_bytes);
+    skein_assert(run.key_bytes <= TABLE_RUN_KEY_BYTES_MAX);
     bool is_last = is_above_all(table, new_prefix, run.prefix_bytes);
     table->version++;
     for (size_t count = list_run(table, run, run.prefix, run.prefix_bytes, records); count > 0;) {

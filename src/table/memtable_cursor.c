@@ -6,7 +6,7 @@
 
 #define AHEAD_COUNT 8u
 
-struct store_cursor {
+struct table_cursor {
     struct memtable *table;
     struct node *root; /* of a snapshot: referenced; NULL: the current version */
     uint64_t version;  /* of the current version when it was opened */
@@ -19,7 +19,7 @@ struct store_cursor {
 };
 
 static void
-descend_first(struct store_cursor *cursor, struct node **slot)
+descend_first(struct table_cursor *cursor, struct node **slot)
 {
     while (!(*slot)->is_leaf) {
         const struct node *node = cursor->is_draining ? memtable_own(cursor->table, slot) : *slot;
@@ -32,12 +32,12 @@ descend_first(struct store_cursor *cursor, struct node **slot)
     cursor->at[cursor->depth] = 0;
 }
 
-struct store_cursor *
-memtable_cursor_open(struct store_table *base, struct store_snapshot *snapshot, const void *key,
+struct table_cursor *
+memtable_cursor_open(struct table *base, struct table_snapshot *snapshot, const void *key,
                      size_t key_bytes)
 {
     struct memtable *table = BASE_CONTAINER_OF(base, struct memtable, base);
-    struct store_cursor *cursor = mem_alloc(sizeof(*cursor));
+    struct table_cursor *cursor = mem_alloc(sizeof(*cursor));
     skein_assert(!snapshot || snapshot->table == table);
     cursor->table = table;
     cursor->root = snapshot ? snapshot->root : NULL;
@@ -63,12 +63,12 @@ memtable_cursor_open(struct store_table *base, struct store_snapshot *snapshot, 
     return cursor;
 }
 
-struct store_cursor *
-memtable_cursor_drain(struct store_snapshot *snapshot)
+struct table_cursor *
+memtable_cursor_drain(struct table_snapshot *snapshot)
 {
     skein_assert(snapshot->root);
-    struct store_cursor *cursor = mem_alloc(sizeof(*cursor));
-    *cursor = (struct store_cursor){
+    struct table_cursor *cursor = mem_alloc(sizeof(*cursor));
+    *cursor = (struct table_cursor){
         .table = snapshot->table, .root = snapshot->root, .is_draining = true};
     snapshot->root = NULL;
     cursor->table->cursor_count++;
@@ -89,7 +89,7 @@ drop_behind(struct memtable *table, struct node **slot)
 /* For a long walk. Nearly every record misses the TLB, and the processor overlaps the walks of its
  * page tables only for prefetches that come close together. */
 static void
-prefetch_leaf(struct store_cursor *cursor)
+prefetch_leaf(struct table_cursor *cursor)
 {
     const struct node *leaf = cursor->nodes[cursor->depth];
     const struct node *branch = cursor->nodes[cursor->depth - 1];
@@ -106,7 +106,7 @@ prefetch_leaf(struct store_cursor *cursor)
 
 /* Go on to the next leaf; false: that was the last. */
 static bool
-next_leaf(struct store_cursor *cursor)
+next_leaf(struct table_cursor *cursor)
 {
     while (cursor->depth > 0) {
         cursor->depth--;
@@ -126,7 +126,7 @@ next_leaf(struct store_cursor *cursor)
 
 /* Records lie anywhere: a later one comes into the cache while the caller is at entry @at. */
 static inline __attribute__((always_inline)) void
-prefetch_ahead(const struct store_cursor *cursor, const struct node *leaf, size_t at)
+prefetch_ahead(const struct table_cursor *cursor, const struct node *leaf, size_t at)
 {
     /* Each line costs memory bandwidth, and neighbours tend to have one size. */
     const struct record *own = node_records(leaf)[at];
@@ -149,7 +149,7 @@ prefetch_ahead(const struct store_cursor *cursor, const struct node *leaf, size_
 }
 
 int
-memtable_cursor_next(struct store_cursor *cursor, struct bytes *out_key, struct bytes *out_value)
+memtable_cursor_next(struct table_cursor *cursor, struct bytes *out_key, struct bytes *out_value)
 {
     skein_assert(cursor->root || cursor->version == cursor->table->version);
     const struct node *leaf = cursor->nodes[cursor->depth];
@@ -176,7 +176,7 @@ memtable_cursor_next(struct store_cursor *cursor, struct bytes *out_key, struct 
 }
 
 void
-memtable_cursor_close(struct store_cursor *cursor)
+memtable_cursor_close(struct table_cursor *cursor)
 {
     if (!cursor)
         return;
@@ -187,13 +187,13 @@ memtable_cursor_close(struct store_cursor *cursor)
 }
 
 bool
-store_can_lend(const struct store_table *from, const struct store_table *to)
+table_can_lend(const struct table *from, const struct table *to)
 {
     return from->ops->cursor_next == memtable_cursor_next && to->ops->put == memtable_put;
 }
 
 void
-store_lend_row(struct store_cursor *cursor, struct store_table *to)
+table_lend_row(struct table_cursor *cursor, struct table *to)
 {
     struct memtable *table = BASE_CONTAINER_OF(to, struct memtable, base);
     table->offered = NULL;

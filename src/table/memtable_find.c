@@ -303,7 +303,7 @@ peek_by_search(struct memtable *table, const void *key, size_t key_bytes, size_t
 }
 
 uint8_t *
-memtable_peek(struct store_table *base, const void *key, size_t key_bytes, size_t *out_value_bytes)
+memtable_peek(struct table *base, const void *key, size_t key_bytes, size_t *out_value_bytes)
 {
     struct memtable *table = BASE_CONTAINER_OF(base, struct memtable, base);
     struct memtable_shortcuts *shortcuts = &table->shortcuts;

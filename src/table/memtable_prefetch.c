@@ -64,7 +64,7 @@ prefetch_some(struct memtable *table, const struct bytes *keys, size_t count)
 }
 
 void
-memtable_prefetch(struct store_table *base, const struct bytes *keys, size_t key_count)
+memtable_prefetch(struct table *base, const struct bytes *keys, size_t key_count)
 {
     struct memtable *table = BASE_CONTAINER_OF(base, struct memtable, base);
     /* One alone has nothing to overlap with. */

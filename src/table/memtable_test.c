@@ -12,16 +12,16 @@
 #include "table/lend.h"
 #include "table/memtable.h"
 
-static struct store_table *
+static struct table *
 open_table(void)
 {
-    struct store_table *table = NULL;
-    assert_int_equal(store_memtable_open(&table), 0);
+    struct table *table = NULL;
+    assert_int_equal(table_memtable_open(&table), 0);
     return table;
 }
 
 static void
-put(struct store_table *table, uint32_t number, struct bytes value)
+put(struct table *table, uint32_t number, struct bytes value)
 {
     uint8_t key[4];
     for (size_t i = 0; i < 4; i++)
@@ -30,9 +30,9 @@ put(struct store_table *table, uint32_t number, struct bytes value)
 }
 
 static uint64_t
-memory(struct store_table *table)
+memory(struct table *table)
 {
-    struct store_stats stats;
+    struct table_stats stats;
     table->ops->stats(table, &stats);
     return stats.memory_bytes;
 }
@@ -40,7 +40,7 @@ memory(struct store_table *table)
 static void
 test_small_part_of_large_buffer_is_copied(void **state)
 {
-    struct store_table *table = open_table();
+    struct table *table = open_table();
     struct bytes large = bytes_of(bytes_new(100000), 100000);
     memset(large.buf->data, 'x', 100000);
     struct bytes part = bytes_slice(large, 100, 2000);
@@ -60,7 +60,7 @@ test_small_part_of_large_buffer_is_copied(void **state)
 static void
 test_overwrite_in_place_spares_readers(void **state)
 {
-    struct store_table *table = open_table();
+    struct table *table = open_table();
     struct bytes held;
     put(table, 1, bytes_borrow("aaaa", 4));
     uint64_t before = memory(table);
@@ -76,7 +76,7 @@ test_overwrite_in_place_spares_readers(void **state)
 static void
 test_clear_gives_back_in_steps(void **state)
 {
-    struct store_table *table = open_table();
+    struct table *table = open_table();
     struct bytes value;
     uint64_t empty = memory(table);
     for (uint32_t i = 0; i < 10000; i++)
@@ -100,11 +100,11 @@ test_clear_gives_back_in_steps(void **state)
 static void
 test_snapshot_costs_what_changed(void **state)
 {
-    struct store_table *table = open_table();
+    struct table *table = open_table();
     for (uint32_t i = 0; i < 10000; i++)
         put(table, i, bytes_borrow("v", 1));
     uint64_t full = memory(table);
-    struct store_snapshot *snapshot = table->ops->snapshot_take(table);
+    struct table_snapshot *snapshot = table->ops->snapshot_take(table);
     assert_int_equal(memory(table), full);
     put(table, 5000, bytes_borrow("w", 1));
     assert_true(memory(table) - full < 8192);
@@ -119,7 +119,7 @@ test_snapshot_costs_what_changed(void **state)
 
 /* Returns the value's first byte, or 0. */
 static uint8_t
-get(struct store_table *table, const uint8_t key[4])
+get(struct table *table, const uint8_t key[4])
 {
     struct bytes value;
     if (table->ops->get(table, key, 4, &value) < 0)
@@ -133,14 +133,14 @@ static void
 test_hints_respect_snapshots_and_changes(void **state)
 {
     static const uint8_t key[4] = {0, 0, 1, 5}, before[4] = {0, 0, 1, 4};
-    struct store_table *table = open_table();
+    struct table *table = open_table();
     struct bytes found_key, value;
     for (uint32_t i = 0; i < 10000; i++)
         put(table, i, bytes_borrow("v", 1));
     assert_int_equal(get(table, key), 'v');
-    struct store_snapshot *snapshot = table->ops->snapshot_take(table);
+    struct table_snapshot *snapshot = table->ops->snapshot_take(table);
     put(table, 0x105, bytes_borrow("w", 1));
-    struct store_cursor *cursor = memtable_cursor_open(table, snapshot, key, 4);
+    struct table_cursor *cursor = memtable_cursor_open(table, snapshot, key, 4);
     assert_true(memtable_cursor_next(cursor, &found_key, &value) >= 0);
     assert_int_equal(value.data[0], 'v');
     memtable_cursor_close(cursor);
@@ -155,12 +155,12 @@ test_hints_respect_snapshots_and_changes(void **state)
 static void
 test_cursor_outlives_its_snapshot(void **state)
 {
-    struct store_table *table = open_table();
+    struct table *table = open_table();
     struct bytes key, value;
     for (uint32_t i = 0; i < 1000; i++)
         put(table, i, bytes_borrow("v", 1));
-    struct store_snapshot *snapshot = table->ops->snapshot_take(table);
-    struct store_cursor *cursor = table->ops->cursor_open(table, snapshot, NULL, 0);
+    struct table_snapshot *snapshot = table->ops->snapshot_take(table);
+    struct table_cursor *cursor = table->ops->cursor_open(table, snapshot, NULL, 0);
     table->ops->snapshot_release(snapshot);
     table->ops->clear(table);
     size_t count = 0;
@@ -177,7 +177,7 @@ test_cursor_outlives_its_snapshot(void **state)
 static void
 test_small_rows_are_packed(void **state)
 {
-    struct store_table *table = open_table();
+    struct table *table = open_table();
     uint8_t key[23] = {'k'}, value[28] = {0};
     memset(value + 8, 'v', 20);
     for (uint64_t i = 0; i < 30000; i++) {
@@ -186,7 +186,7 @@ test_small_rows_are_packed(void **state)
         memcpy(key + 1, &hash, 8);
         assert_int_equal(table->ops->put(table, key, sizeof(key), bytes_borrow(value, 28)), 0);
     }
-    struct store_stats stats;
+    struct table_stats stats;
     table->ops->stats(table, &stats);
     assert_in_range(stats.memory_bytes / 30000, 48, 64);
     assert_in_range(stats.current_bytes, stats.memory_bytes / 20 * 19,
@@ -197,8 +197,8 @@ test_small_rows_are_packed(void **state)
 static void
 test_record_in_more_versions_than_its_count_holds(void **state)
 {
-    struct store_snapshot *snapshots[2 * RECORD_REFS_MAX + 10];
-    struct store_table *table = open_table();
+    struct table_snapshot *snapshots[2 * RECORD_REFS_MAX + 10];
+    struct table *table = open_table();
     struct bytes key, value;
     for (uint32_t i = 0; i < 200; i++)
         put(table, i, bytes_borrow("v", 1));
@@ -207,7 +207,7 @@ test_record_in_more_versions_than_its_count_holds(void **state)
         snapshots[i] = table->ops->snapshot_take(table);
     }
     for (uint32_t i = 0; i < BASE_COUNT_OF(snapshots); i++) {
-        struct store_cursor *cursor = table->ops->cursor_open(table, snapshots[i], NULL, 0);
+        struct table_cursor *cursor = table->ops->cursor_open(table, snapshots[i], NULL, 0);
         for (uint32_t n = 0; n < 200; n++) {
             assert_int_equal(table->ops->cursor_next(cursor, &key, &value), 0);
             assert_int_equal(key.data[3], n);
@@ -226,7 +226,7 @@ test_sparse_slabs_are_given_back(void **state)
 {
     enum { ROUND_KEYS = 30000, ROUNDS = 4 };
     static const size_t lengths[ROUNDS] = {3, 100, 160, 220};
-    struct store_table *table = open_table();
+    struct table *table = open_table();
     const struct slabs *slabs = &BASE_CONTAINER_OF(table, struct memtable, base)->slabs;
     uint8_t text[220];
     for (uint32_t round = 0; round < ROUNDS; round++) {
@@ -255,7 +255,7 @@ test_peek_lends_only_what_nobody_shares(void **state)
 {
     static const uint8_t key[4] = {0, 0, 0, 1}, zeros[20];
     uint8_t text[700];
-    struct store_table *table = open_table();
+    struct table *table = open_table();
     struct bytes held;
     size_t count;
     assert_null(table->ops->peek(table, key, 4, &count));
@@ -268,7 +268,7 @@ test_peek_lends_only_what_nobody_shares(void **state)
         uint8_t *data = table->ops->peek(table, key, 4, &count);
         assert_true(!data || data != held.data);
         bytes_unref(&held);
-        struct store_snapshot *snapshot = table->ops->snapshot_take(table);
+        struct table_snapshot *snapshot = table->ops->snapshot_take(table);
         assert_null(table->ops->peek(table, key, 4, &count));
         put(table, 2, bytes_borrow("b", 1)); /* the leaf is its own now, but not the record */
         assert_null(table->ops->peek(table, key, 4, &count));
@@ -284,7 +284,7 @@ test_peek_lends_only_what_nobody_shares(void **state)
 
 /* The first byte of row @number, as peek lends it; 0: it is not lent. */
 static uint8_t
-peek_page(struct store_table *table, uint64_t number)
+peek_page(struct table *table, uint64_t number)
 {
     uint64_t key = __builtin_bswap64(number);
     size_t count;
@@ -293,7 +293,7 @@ peek_page(struct store_table *table, uint64_t number)
 }
 
 static void
-put_pages(struct store_table *table, uint64_t count, uint8_t fill, size_t bytes)
+put_pages(struct table *table, uint64_t count, uint8_t fill, size_t bytes)
 {
     uint8_t text[900];
     memset(text, fill, sizeof(text));
@@ -304,7 +304,7 @@ put_pages(struct store_table *table, uint64_t count, uint8_t fill, size_t bytes)
 }
 
 static void
-expect_pages(struct store_table *table, uint64_t count, uint8_t fill)
+expect_pages(struct table *table, uint64_t count, uint8_t fill)
 {
     for (uint64_t i = 0; i < 3 * count; i++)
         assert_int_equal(peek_page(table, i % count), fill);
@@ -315,8 +315,8 @@ static void
 test_runs_of_pages_agree_with_a_model(void **state)
 {
     enum { COUNT = 3000 };
-    struct store_table *table = open_table();
-    struct store_snapshot *snapshot = NULL;
+    struct table *table = open_table();
+    struct table_snapshot *snapshot = NULL;
     uint8_t fills[COUNT] = {0}, text[400];
     for (uint64_t run = 1; run < 250; run++) {
         uint64_t first = run * 7919 % COUNT;
@@ -350,7 +350,7 @@ static void
 test_shortcuts_lead_only_to_current_records(void **state)
 {
     enum { COUNT = 500 };
-    struct store_table *table = open_table();
+    struct table *table = open_table();
     uint64_t key = __builtin_bswap64(7);
     uint8_t *data;
     put_pages(table, COUNT, 'a', 400);
@@ -360,8 +360,8 @@ test_shortcuts_lead_only_to_current_records(void **state)
     expect_pages(table, COUNT, 'b');
 
     /* Old records live on in a snapshot, then in its cursor, and then on the pending list. */
-    struct store_snapshot *snapshot = table->ops->snapshot_take(table);
-    struct store_cursor *cursor = table->ops->cursor_open(table, snapshot, "", 0);
+    struct table_snapshot *snapshot = table->ops->snapshot_take(table);
+    struct table_cursor *cursor = table->ops->cursor_open(table, snapshot, "", 0);
     expect_pages(table, COUNT, 0);
     put_pages(table, COUNT, 'c', 20);
     expect_pages(table, COUNT, 'c');
@@ -383,20 +383,20 @@ test_shortcuts_lead_only_to_current_records(void **state)
     assert_int_equal(value.data[0], 'd');
     table->ops->cursor_close(cursor);
     table->ops->snapshot_release(snapshot);
-    assert_false(store_memtable_reclaim(table, SIZE_MAX));
+    assert_false(table_memtable_reclaim(table, SIZE_MAX));
     assert_int_equal(peek_page(table, 7), 'e');
 
     assert_int_equal(table->ops->remove(table, &key, sizeof(key)), 0);
     assert_int_equal(peek_page(table, 7), 0);
     table->ops->clear(table);
     expect_pages(table, COUNT, 0);
-    assert_false(store_memtable_reclaim(table, SIZE_MAX));
+    assert_false(table_memtable_reclaim(table, SIZE_MAX));
     assert_true(memory(table) < 200);
     table->ops->close(table);
 }
 
 static void
-expect_next(struct store_table *table, struct store_cursor *cursor, uint32_t number)
+expect_next(struct table *table, struct table_cursor *cursor, uint32_t number)
 {
     struct bytes key, value;
     assert_int_equal(table->ops->cursor_next(cursor, &key, &value), 0);
@@ -406,7 +406,7 @@ expect_next(struct store_table *table, struct store_cursor *cursor, uint32_t num
 }
 
 static void
-put_range(struct store_table *table, uint32_t from, uint32_t to, const char *value)
+put_range(struct table *table, uint32_t from, uint32_t to, const char *value)
 {
     for (uint32_t i = from; i < to; i++)
         put(table, i, bytes_borrow(value, 3));
@@ -415,12 +415,12 @@ put_range(struct store_table *table, uint32_t from, uint32_t to, const char *val
 static void
 test_draining_frees_what_is_behind_the_cursor(void **state)
 {
-    struct store_table *table = open_table();
+    struct table *table = open_table();
     struct bytes key, value;
     put_range(table, 0, 20000, "old");
     uint64_t full = memory(table), slack = full / 50;
-    struct store_snapshot *snapshot = table->ops->snapshot_take(table);
-    struct store_cursor *cursor = table->ops->cursor_drain(snapshot);
+    struct table_snapshot *snapshot = table->ops->snapshot_take(table);
+    struct table_cursor *cursor = table->ops->cursor_drain(snapshot);
     for (uint32_t i = 0; i < 10000; i++)
         expect_next(table, cursor, i);
     put_range(table, 0, 10000, "new");
@@ -434,7 +434,7 @@ test_draining_frees_what_is_behind_the_cursor(void **state)
         assert_int_equal(table->ops->cursor_next(cursor, &key, &value), -SKEIN_ENOTFOUND);
     table->ops->cursor_close(cursor);
     table->ops->snapshot_release(snapshot);
-    assert_false(store_memtable_reclaim(table, 1));
+    assert_false(table_memtable_reclaim(table, 1));
     assert_int_equal(memory(table), full);
     table->ops->close(table);
 }
@@ -444,11 +444,11 @@ static void
 test_draining_spares_other_versions(void **state)
 {
     for (uint32_t stop = 0; stop <= 9000; stop += 1500) {
-        struct store_table *table = open_table();
+        struct table *table = open_table();
         put_range(table, 0, 9000, "old");
-        struct store_snapshot *other = table->ops->snapshot_take(table);
-        struct store_snapshot *snapshot = table->ops->snapshot_take(table);
-        struct store_cursor *cursor = table->ops->cursor_drain(snapshot);
+        struct table_snapshot *other = table->ops->snapshot_take(table);
+        struct table_snapshot *snapshot = table->ops->snapshot_take(table);
+        struct table_cursor *cursor = table->ops->cursor_drain(snapshot);
         for (uint32_t i = 0; i < stop; i++) {
             expect_next(table, cursor, i);
             put(table, i * 7919 % 12000, bytes_borrow("new", 3));
@@ -457,7 +457,7 @@ test_draining_spares_other_versions(void **state)
         }
         table->ops->cursor_close(cursor);
         table->ops->snapshot_release(snapshot);
-        assert_false(store_memtable_reclaim(table, SIZE_MAX));
+        assert_false(table_memtable_reclaim(table, SIZE_MAX));
         cursor = table->ops->cursor_open(table, other, NULL, 0);
         for (uint32_t i = 0; i < 9000; i++)
             expect_next(table, cursor, i);
@@ -471,21 +471,21 @@ test_draining_spares_other_versions(void **state)
 static void
 test_lent_rows_are_shared_and_keep_their_values(void **state)
 {
-    struct store_table *lender = open_table(), *borrower = open_table();
-    const struct store_ops *ops = lender->ops;
-    struct store_stats stats;
+    struct table *lender = open_table(), *borrower = open_table();
+    const struct table_ops *ops = lender->ops;
+    struct table_stats stats;
     struct bytes key, value;
     uint8_t data[2000] = {1}, first[4] = {0}, *edited;
     size_t count;
     for (uint32_t i = 0; i < 500; i++)
         put(lender, i, bytes_borrow(data, i % 5 == 4 ? 10 : sizeof data));
     assert_non_null(ops->peek(lender, first, sizeof first, &count));
-    assert_true(store_can_lend(lender, borrower));
-    struct store_cursor *cursor = ops->cursor_open(lender, NULL, "", 0);
+    assert_true(table_can_lend(lender, borrower));
+    struct table_cursor *cursor = ops->cursor_open(lender, NULL, "", 0);
     while (ops->cursor_next(cursor, &key, &value) == 0) {
-        store_lend_row(cursor, borrower);
+        table_lend_row(cursor, borrower);
         assert_int_equal(ops->put(borrower, key.data, key.count, value), 0);
-        store_lend_row(NULL, borrower);
+        table_lend_row(NULL, borrower);
     }
     ops->cursor_close(cursor);
     ops->stats(borrower, &stats);

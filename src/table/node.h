@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-#ifndef STORE_NODE_H
-#define STORE_NODE_H
+#ifndef TABLE_NODE_H
+#define TABLE_NODE_H
 
 #include "table/heap.h"
 #include "table/record.h"

@@ -10,7 +10,7 @@
 
 /* A row of `written` hides the base's, and so does one of `removed`. */
 struct layer {
-    struct store_table *written, *removed;
+    struct table *written, *removed;
     bool cleared; /* the whole base is hidden */
 };
 
@@ -22,7 +22,7 @@ struct layer {
 /* How to take one change back. Its key and the bytes of a patch are in the journal's text. */
 struct undo {
     enum { UNDO_REMOVE, UNDO_PUT, UNDO_PATCH, UNDO_CLEAR } kind;
-    struct store_table *table;
+    struct table *table;
     size_t key_begin, key_bytes;
     union {
         struct bytes value;
@@ -40,18 +40,18 @@ struct journal {
 };
 
 struct overlay {
-    struct store_table table;
-    struct store_table *base;
+    struct table table;
+    struct table *base;
     struct layer layer;
-    struct store_gaps gaps; /* in the base */
+    struct table_gaps gaps; /* in the base */
     int failure;            /* of clear, which cannot return it */
 
     uint64_t row_count; /* the keyspace learns from it whether a put has added a key */
 
-    struct journal of_base;   /* since the overlay was opened */
-    struct journal of_layer;  /* since the mark */
-    struct journal *edited;   /* its last undo is that of the last edit; NULL: that needs none */
-    struct store_table *kept; /* keys of `written` that of_layer restores whole; may be NULL */
+    struct journal of_base;  /* since the overlay was opened */
+    struct journal of_layer; /* since the mark */
+    struct journal *edited;  /* its last undo is that of the last edit; NULL: that needs none */
+    struct table *kept;      /* keys of `written` that of_layer restores whole; may be NULL */
     bool marked;
     bool was_empty; /* the layer, at the mark; emptying it then takes all its changes back */
     uint64_t marked_row_count;
@@ -59,15 +59,15 @@ struct overlay {
 
     uint64_t bytes_max; /* 0: no limit */
     bool is_full;
-    uint64_t undo_bytes;        /* of the values and layers that only of_layer holds */
-    uint64_t extended_bytes;    /* what edits have added to values of the base */
-    uint64_t copied_bytes;      /* what the edits of the base would take as copies */
-    struct store_table *copied; /* their keys, each with its u64 part of that; may be NULL */
+    uint64_t undo_bytes;     /* of the values and layers that only of_layer holds */
+    uint64_t extended_bytes; /* what edits have added to values of the base */
+    uint64_t copied_bytes;   /* what the edits of the base would take as copies */
+    struct table *copied;    /* their keys, each with its u64 part of that; may be NULL */
 };
 
 struct side {
-    struct store_table *table;
-    struct store_cursor *cursor;
+    struct table *table;
+    struct table_cursor *cursor;
     struct bytes key, value;
     bool taken, ended;
 };
@@ -78,7 +78,7 @@ struct merge {
 };
 
 static struct overlay *
-overlay_of(struct store_table *table)
+overlay_of(struct table *table)
 {
     return BASE_CONTAINER_OF(table, struct overlay, table);
 }
@@ -96,18 +96,18 @@ static int
 open_layer(struct layer *layer, bool cleared)
 {
     *layer = (struct layer){.cleared = cleared};
-    int rc = store_memtable_open(&layer->written);
+    int rc = table_memtable_open(&layer->written);
     if (rc == 0)
-        rc = store_memtable_open(&layer->removed);
+        rc = table_memtable_open(&layer->removed);
     if (rc < 0)
         close_layer(layer);
     return rc;
 }
 
 static uint64_t
-table_bytes(struct store_table *table)
+table_bytes(struct table *table)
 {
-    struct store_stats stats = {0};
+    struct table_stats stats = {0};
     if (table)
         table->ops->stats(table, &stats);
     return stats.memory_bytes;
@@ -127,7 +127,7 @@ journal_bytes(const struct journal *journal)
 }
 
 uint64_t
-store_overlay_bytes(struct store_table *table)
+table_overlay_bytes(struct table *table)
 {
     const struct overlay *overlay = overlay_of(table);
     return layer_bytes(&overlay->layer) + table_bytes(overlay->kept) + overlay->undo_bytes +
@@ -136,14 +136,14 @@ store_overlay_bytes(struct store_table *table)
 }
 
 uint64_t
-store_overlay_growth(struct store_table *table)
+table_overlay_growth(struct table *table)
 {
     const struct overlay *overlay = overlay_of(table);
     return table_bytes(overlay->layer.written) + overlay->extended_bytes;
 }
 
 void
-store_overlay_limit(struct store_table *table, uint64_t bytes_max)
+table_overlay_limit(struct table *table, uint64_t bytes_max)
 {
     overlay_of(table)->bytes_max = bytes_max;
     overlay_of(table)->is_full = false;
@@ -153,7 +153,7 @@ static bool
 has_room(struct overlay *overlay, uint64_t bytes)
 {
     if (overlay->bytes_max && !overlay->is_full)
-        overlay->is_full = store_overlay_bytes(&overlay->table) + bytes > overlay->bytes_max;
+        overlay->is_full = table_overlay_bytes(&overlay->table) + bytes > overlay->bytes_max;
     return !overlay->is_full;
 }
 
@@ -172,7 +172,7 @@ count_copy(struct overlay *overlay, const void *key, size_t key_bytes, size_t va
     struct bytes counted = {0};
     if (!overlay->bytes_max)
         return 0;
-    if (!overlay->copied && store_memtable_open(&overlay->copied) < 0)
+    if (!overlay->copied && table_memtable_open(&overlay->copied) < 0)
         return -SKEIN_ENOMEM;
     uint64_t before = 0, bytes = copy_bytes(value_bytes);
     if (overlay->copied->ops->get(overlay->copied, key, key_bytes, &counted) == 0)
@@ -190,7 +190,7 @@ count_copy(struct overlay *overlay, const void *key, size_t key_bytes, size_t va
 static bool
 is_hidden(const struct overlay *overlay, const void *key, size_t key_bytes)
 {
-    struct store_table *removed = overlay->layer.removed;
+    struct table *removed = overlay->layer.removed;
     struct bytes value = {0};
     bool hidden = overlay->layer.cleared || removed->ops->get(removed, key, key_bytes, &value) == 0;
     bytes_unref(&value);
@@ -200,17 +200,17 @@ is_hidden(const struct overlay *overlay, const void *key, size_t key_bytes)
 static int
 get_from_base(struct overlay *overlay, const void *key, size_t key_bytes, struct bytes *out_value)
 {
-    struct store_table *base = overlay->base;
+    struct table *base = overlay->base;
     if (is_hidden(overlay, key, key_bytes))
         return -SKEIN_ENOTFOUND;
     return base->ops->get(base, key, key_bytes, out_value);
 }
 
 static int
-overlay_get(struct store_table *table, const void *key, size_t key_bytes, struct bytes *out_value)
+overlay_get(struct table *table, const void *key, size_t key_bytes, struct bytes *out_value)
 {
     struct overlay *overlay = overlay_of(table);
-    struct store_table *written = overlay->layer.written;
+    struct table *written = overlay->layer.written;
     if (overlay->is_full)
         return -SKEIN_ENOMEM;
     int rc =
@@ -219,7 +219,7 @@ overlay_get(struct store_table *table, const void *key, size_t key_bytes, struct
 }
 
 static struct undo *
-add_undo(struct journal *journal, struct store_table *table, const void *key, size_t key_bytes)
+add_undo(struct journal *journal, struct table *table, const void *key, size_t key_bytes)
 {
     mem_grow(&journal->undos, &journal->capacity, journal->count, sizeof(struct undo));
     struct undo *undo = &journal->undos[journal->count++];
@@ -229,10 +229,9 @@ add_undo(struct journal *journal, struct store_table *table, const void *key, si
 }
 
 static bool
-needs_undo(const struct overlay *overlay, struct store_table *table, const void *key,
-           size_t key_bytes)
+needs_undo(const struct overlay *overlay, struct table *table, const void *key, size_t key_bytes)
 {
-    struct store_table *kept = table == overlay->layer.written ? overlay->kept : NULL;
+    struct table *kept = table == overlay->layer.written ? overlay->kept : NULL;
     struct bytes mark = {0};
     bool is_kept = kept && kept->ops->get(kept, key, key_bytes, &mark) == 0;
     bytes_unref(&mark);
@@ -248,7 +247,7 @@ forget_kept(struct overlay *overlay)
 }
 
 static void
-record(struct overlay *overlay, struct store_table *table, const void *key, size_t key_bytes)
+record(struct overlay *overlay, struct table *table, const void *key, size_t key_bytes)
 {
     if (!needs_undo(overlay, table, key, key_bytes))
         return;
@@ -257,7 +256,7 @@ record(struct overlay *overlay, struct store_table *table, const void *key, size
     overlay->undo_bytes += undo->value.count;
     /* Without memory for this, the row is only recorded again. */
     if (overlay->of_layer.count > REPEATED_UNDOS_MAX && table == overlay->layer.written &&
-        (overlay->kept || store_memtable_open(&overlay->kept) == 0))
+        (overlay->kept || table_memtable_open(&overlay->kept) == 0))
         (void)overlay->kept->ops->put(overlay->kept, key, key_bytes, (struct bytes){0});
 }
 
@@ -274,11 +273,11 @@ copy_from_base(struct overlay *overlay, const void *key, size_t key_bytes, struc
 }
 
 static int
-overlay_edit(struct store_table *table, const void *key, size_t key_bytes, size_t value_bytes,
+overlay_edit(struct table *table, const void *key, size_t key_bytes, size_t value_bytes,
              uint8_t **out_data)
 {
     struct overlay *overlay = overlay_of(table);
-    struct store_table *holder = overlay->layer.written;
+    struct table *holder = overlay->layer.written;
     struct bytes old = {0};
     int rc = holder->ops->get(holder, key, key_bytes, &old);
     if (rc == -SKEIN_ENOTFOUND && !overlay->base->ops->edit)
@@ -312,10 +311,10 @@ overlay_edit(struct store_table *table, const void *key, size_t key_bytes, size_
 
 /* Only a row of its own, whose changes need not be recorded. */
 static uint8_t *
-overlay_peek(struct store_table *table, const void *key, size_t key_bytes, size_t *out_value_bytes)
+overlay_peek(struct table *table, const void *key, size_t key_bytes, size_t *out_value_bytes)
 {
     struct overlay *overlay = overlay_of(table);
-    struct store_table *written = overlay->layer.written;
+    struct table *written = overlay->layer.written;
     if (overlay->is_full || overlay->failure || needs_undo(overlay, written, key, key_bytes))
         return NULL;
     return written->ops->peek(written, key, key_bytes, out_value_bytes);
@@ -323,7 +322,7 @@ overlay_peek(struct store_table *table, const void *key, size_t key_bytes, size_
 
 /* Each range is an undo of its own, which shares the key of the one before it. */
 static void
-overlay_preserve(struct store_table *table, const uint8_t *data, size_t offset, size_t count)
+overlay_preserve(struct table *table, const uint8_t *data, size_t offset, size_t count)
 {
     struct journal *journal = overlay_of(table)->edited;
     if (!journal)
@@ -341,16 +340,16 @@ overlay_preserve(struct store_table *table, const uint8_t *data, size_t offset, 
 }
 
 static int
-overlay_put(struct store_table *table, const void *key, size_t key_bytes, struct bytes value)
+overlay_put(struct table *table, const void *key, size_t key_bytes, struct bytes value)
 {
     struct overlay *overlay = overlay_of(table);
-    struct store_table *written = overlay->layer.written;
+    struct table *written = overlay->layer.written;
     struct bytes old = {0};
     if (!has_room(overlay, key_bytes + value.count))
         return -SKEIN_ENOMEM;
     if (overlay->failure)
         return overlay->failure;
-    struct store_stats before, after;
+    struct table_stats before, after;
     record(overlay, written, key, key_bytes);
     written->ops->stats(written, &before);
     int rc = written->ops->put(written, key, key_bytes, value);
@@ -364,10 +363,10 @@ overlay_put(struct store_table *table, const void *key, size_t key_bytes, struct
 }
 
 static int
-overlay_remove(struct store_table *table, const void *key, size_t key_bytes)
+overlay_remove(struct table *table, const void *key, size_t key_bytes)
 {
     struct overlay *overlay = overlay_of(table);
-    struct store_table *written = overlay->layer.written, *removed = overlay->layer.removed;
+    struct table *written = overlay->layer.written, *removed = overlay->layer.removed;
     struct bytes value = {0};
     if (!has_room(overlay, key_bytes))
         return -SKEIN_ENOMEM;
@@ -385,7 +384,7 @@ overlay_remove(struct store_table *table, const void *key, size_t key_bytes)
 }
 
 static void
-overlay_clear(struct store_table *table)
+overlay_clear(struct table *table)
 {
     struct overlay *overlay = overlay_of(table);
     struct layer empty;
@@ -408,17 +407,17 @@ overlay_clear(struct store_table *table)
 }
 
 static void
-overlay_stats(struct store_table *table, struct store_stats *out_stats)
+overlay_stats(struct table *table, struct table_stats *out_stats)
 {
-    *out_stats = (struct store_stats){.key_count = overlay_of(table)->row_count};
+    *out_stats = (struct table_stats){.key_count = overlay_of(table)->row_count};
 }
 
-static struct store_cursor *
-overlay_cursor_open(struct store_table *table, struct store_snapshot *snapshot, const void *key,
+static struct table_cursor *
+overlay_cursor_open(struct table *table, struct table_snapshot *snapshot, const void *key,
                     size_t key_bytes)
 {
     struct overlay *overlay = overlay_of(table);
-    struct store_table *written = overlay->layer.written, *base = overlay->base;
+    struct table *written = overlay->layer.written, *base = overlay->base;
     struct merge *merge = mem_alloc(sizeof(*merge));
     skein_assert(!snapshot);
     *merge = (struct merge){
@@ -426,7 +425,7 @@ overlay_cursor_open(struct store_table *table, struct store_snapshot *snapshot, 
         .own = {written, written->ops->cursor_open(written, NULL, key, key_bytes), .taken = true},
         .base = {base, base->ops->cursor_open(base, NULL, key, key_bytes), .taken = true,
                  .ended = overlay->layer.cleared}};
-    return (struct store_cursor *)merge;
+    return (struct table_cursor *)merge;
 }
 
 /* A side moves only at the call after its row was returned, because that row is a view. */
@@ -450,22 +449,22 @@ compare(struct bytes a, struct bytes b)
 
 /* The base is at a hidden row. If more of them are known to follow, it goes on from the last. */
 static void
-skip_hidden(struct merge *merge, struct store_gap_run *run)
+skip_hidden(struct merge *merge, struct table_gap_run *run)
 {
     struct side *base = &merge->base;
     struct bytes target;
-    if (!store_gap_run_add(run, base->key) || !store_gaps_find(&merge->overlay->gaps, run, &target))
+    if (!table_gap_run_add(run, base->key) || !table_gaps_find(&merge->overlay->gaps, run, &target))
         return;
     base->table->ops->cursor_close(base->cursor);
     base->cursor = base->table->ops->cursor_open(base->table, NULL, target.data, target.count);
 }
 
 static int
-overlay_cursor_next(struct store_cursor *cursor, struct bytes *out_key, struct bytes *out_value)
+overlay_cursor_next(struct table_cursor *cursor, struct bytes *out_key, struct bytes *out_value)
 {
     struct merge *merge = (struct merge *)cursor;
     struct side *own = &merge->own, *base = &merge->base;
-    struct store_gap_run run = {0};
+    struct table_gap_run run = {0};
     int rc = merge->overlay->is_full ? -SKEIN_ENOMEM : advance(own);
     while (rc == 0 && (rc = advance(base)) == 0) {
         if (own->ended && base->ended) {
@@ -483,12 +482,12 @@ overlay_cursor_next(struct store_cursor *cursor, struct bytes *out_key, struct b
         *out_value = order <= 0 ? own->value : base->value;
         break;
     }
-    store_gap_run_end(&run, &merge->overlay->gaps);
+    table_gap_run_end(&run, &merge->overlay->gaps);
     return rc;
 }
 
 static void
-overlay_cursor_close(struct store_cursor *cursor)
+overlay_cursor_close(struct table_cursor *cursor)
 {
     struct merge *merge = (struct merge *)cursor;
     merge->own.table->ops->cursor_close(merge->own.cursor);
@@ -497,7 +496,7 @@ overlay_cursor_close(struct store_cursor *cursor)
 }
 
 bool
-store_overlay_unwrap(struct store_table **table, struct store_cursor **cursor)
+table_overlay_unwrap(struct table **table, struct table_cursor **cursor)
 {
     if ((*table)->ops->cursor_open != overlay_cursor_open)
         return false;
@@ -507,21 +506,21 @@ store_overlay_unwrap(struct store_table **table, struct store_cursor **cursor)
 }
 
 bool
-store_overlay_has_edited_base(struct store_table *table)
+table_overlay_has_edited_base(struct table *table)
 {
     return overlay_of(table)->of_base.count > 0;
 }
 
 static bool
-is_empty(struct store_table *table)
+is_empty(struct table *table)
 {
-    struct store_stats stats;
+    struct table_stats stats;
     table->ops->stats(table, &stats);
     return stats.key_count == 0;
 }
 
 void
-store_overlay_mark(struct store_table *table)
+table_overlay_mark(struct table *table)
 {
     struct overlay *overlay = overlay_of(table);
     skein_assert(!overlay->marked && overlay->of_layer.text.count == 0 && !overlay->kept);
@@ -532,7 +531,7 @@ store_overlay_mark(struct store_table *table)
 }
 
 void
-store_overlay_keep(struct store_table *table)
+table_overlay_keep(struct table *table)
 {
     struct overlay *overlay = overlay_of(table);
     struct journal *journal = &overlay->of_layer;
@@ -552,7 +551,7 @@ store_overlay_keep(struct store_table *table)
 static int
 take_back(struct overlay *overlay, const struct journal *journal, struct undo *undo)
 {
-    struct store_table *table = undo->table;
+    struct table *table = undo->table;
     if (undo->kind == UNDO_CLEAR) {
         close_layer(&overlay->layer);
         overlay->layer = undo->layer;
@@ -584,19 +583,19 @@ roll_back(struct overlay *overlay, struct journal *journal, size_t count)
 }
 
 static void
-empty_out(struct store_table *table)
+empty_out(struct table *table)
 {
     table->ops->clear(table);
-    (void)store_memtable_reclaim(table, SIZE_MAX);
+    (void)table_memtable_reclaim(table, SIZE_MAX);
 }
 
 int
-store_overlay_undo(struct store_table *table)
+table_overlay_undo(struct table *table)
 {
     struct overlay *overlay = overlay_of(table);
     skein_assert(overlay->marked);
     overlay->row_count = overlay->marked_row_count;
-    store_gaps_clear(&overlay->gaps);
+    table_gaps_clear(&overlay->gaps);
     int rc = roll_back(overlay, &overlay->of_layer, 0);
     if (overlay->was_empty) {
         empty_out(overlay->layer.written);
@@ -604,7 +603,7 @@ store_overlay_undo(struct store_table *table)
     }
     if (rc == 0)
         rc = roll_back(overlay, &overlay->of_base, overlay->marked_base_count);
-    store_overlay_keep(table);
+    table_overlay_keep(table);
     return rc;
 }
 
@@ -616,15 +615,15 @@ free_journal(struct journal *journal)
 }
 
 static void
-overlay_close(struct store_table *table)
+overlay_close(struct table *table)
 {
     struct overlay *overlay = overlay_of(table);
-    store_overlay_keep(table);
+    table_overlay_keep(table);
     close_layer(&overlay->layer);
     /* The base would keep a change that is in no log entry. */
     if (roll_back(overlay, &overlay->of_base, 0) < 0)
         mem_exhausted("no memory to roll back the trial run of a script");
-    store_gaps_clear(&overlay->gaps);
+    table_gaps_clear(&overlay->gaps);
     if (overlay->copied)
         overlay->copied->ops->close(overlay->copied);
     free_journal(&overlay->of_base);
@@ -633,9 +632,9 @@ overlay_close(struct store_table *table)
 }
 
 int
-store_overlay_open(struct store_table **out_table, struct store_table *base)
+table_overlay_open(struct table **out_table, struct table *base)
 {
-    static const struct store_ops ops = {.name = "overlay",
+    static const struct table_ops ops = {.name = "overlay",
                                          .close = overlay_close,
                                          .get = overlay_get,
                                          .put = overlay_put,
@@ -648,7 +647,7 @@ store_overlay_open(struct store_table **out_table, struct store_table *base)
                                          .cursor_open = overlay_cursor_open,
                                          .cursor_next = overlay_cursor_next,
                                          .cursor_close = overlay_cursor_close};
-    struct store_stats stats;
+    struct table_stats stats;
     struct layer layer;
     base->ops->stats(base, &stats);
     int rc = open_layer(&layer, false);

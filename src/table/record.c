@@ -99,8 +99,8 @@ new_large(const struct slabs *slabs, const void *key, size_t key_bytes, size_t d
 struct record *
 record_new(struct slabs *slabs, const void *key, size_t key_bytes, struct bytes value)
 {
-    skein_assert(key_bytes <= STORE_KEY_BYTES_MAX);
-    skein_assert(value.count <= STORE_VALUE_BYTES_MAX);
+    skein_assert(key_bytes <= TABLE_KEY_BYTES_MAX);
+    skein_assert(value.count <= TABLE_VALUE_BYTES_MAX);
     size_t zero_bytes = zeros_to_omit(value);
     size_t slot_bytes = slab_slot_bytes(key_bytes, value.count - zero_bytes);
     if (slot_bytes <= RECORD_PACKED_BYTES_MAX) {

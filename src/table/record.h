@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-#ifndef STORE_RECORD_H
-#define STORE_RECORD_H
+#ifndef TABLE_RECORD_H
+#define TABLE_RECORD_H
 
 #include <stdbool.h>
 #include <stddef.h>

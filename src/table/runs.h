@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-#ifndef STORE_RUNS_H
-#define STORE_RUNS_H
+#ifndef TABLE_RUNS_H
+#define TABLE_RUNS_H
 
 #include "table/table.h"
 
@@ -10,18 +10,18 @@
  * prefix and one length, such as the pages of a collection.
  */
 
-#define STORE_RUN_KEY_BYTES_MAX 32u
+#define TABLE_RUN_KEY_BYTES_MAX 32u
 
-struct store_run {
+struct table_run {
     const uint8_t *prefix;
     size_t prefix_bytes, key_bytes;
 };
 
-bool store_has_runs(const struct store_table *table);
-/* store_remove_run - remove at most the first @count_max rows, and return how many. */
-uint64_t store_remove_run(struct store_table *table, struct store_run run, uint64_t count_max);
-/* store_copy_run - put each row again with @new_prefix, which is another of equal length.
+bool table_has_runs(const struct table *table);
+/* table_remove_run - remove at most the first @count_max rows, and return how many. */
+uint64_t table_remove_run(struct table *table, struct table_run run, uint64_t count_max);
+/* table_copy_run - put each row again with @new_prefix, which is another of equal length.
  * Returns how many, or -SKEIN_ENOMEM after a part of them. */
-int64_t store_copy_run(struct store_table *table, struct store_run run, const uint8_t *new_prefix);
+int64_t table_copy_run(struct table *table, struct table_run run, const uint8_t *new_prefix);
 
 #endif

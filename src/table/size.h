@@ -1,12 +1,12 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-#ifndef STORE_SIZE_H
-#define STORE_SIZE_H
+#ifndef TABLE_SIZE_H
+#define TABLE_SIZE_H
 
 #include "base/amount.h"
 #include "table/table.h"
 
 /* What the tables of a state machine take, for its node's account of disk and memory. */
-struct store_size {
+struct table_size {
     uint64_t stream_bytes;     /* a little more than table_stream_save would write */
     uint64_t old_memory_bytes; /* memory that the current versions do not need */
     uint64_t change_count;
@@ -17,37 +17,37 @@ struct store_size {
     uint64_t file_bytes, tree_bytes;
     uint64_t unused_bytes; /* free pages, and those that only snapshots need */
     uint64_t flush_count;
-    struct store_waste waste;
+    struct table_waste waste;
 };
 
-#define STORE_SIZE_BYTES_PER_KEY 16u
-#define STORE_STANDING_BYTES_MIN (UINT64_C(16) << 20)
+#define TABLE_SIZE_BYTES_PER_KEY 16u
+#define TABLE_STANDING_BYTES_MIN (UINT64_C(16) << 20)
 
-/* store_standing_bytes - the disk space that a table on disk keeps free for the pages of future
+/* table_standing_bytes - the disk space that a table on disk keeps free for the pages of future
  * changes. Many small tables need much more of it than one large table does. */
 static inline uint64_t
-store_standing_bytes(uint64_t tree_bytes)
+table_standing_bytes(uint64_t tree_bytes)
 {
-    return amount_min(2 * tree_bytes, amount_max(tree_bytes / 8, STORE_STANDING_BYTES_MIN));
+    return amount_min(2 * tree_bytes, amount_max(tree_bytes / 8, TABLE_STANDING_BYTES_MIN));
 }
 
-/* store_pins_much - whether the old pages of snapshots are many beside @used_bytes of pages. */
+/* table_pins_much - whether the old pages of snapshots are many beside @used_bytes of pages. */
 static inline bool
-store_pins_much(uint64_t pinned_bytes, uint64_t used_bytes)
+table_pins_much(uint64_t pinned_bytes, uint64_t used_bytes)
 {
-    return pinned_bytes >= amount_max(used_bytes / 4, STORE_STANDING_BYTES_MIN);
+    return pinned_bytes >= amount_max(used_bytes / 4, TABLE_STANDING_BYTES_MIN);
 }
 
 static inline void
-store_size_add(struct store_size *size, struct store_table *table)
+table_size_add(struct table_size *size, struct table *table)
 {
-    struct store_stats stats;
-    struct store_disk_stats disk = {0};
+    struct table_stats stats;
+    struct table_disk_stats disk = {0};
     table->ops->stats(table, &stats);
     if (table->ops->disk)
         table->ops->disk->stats(table, &disk);
     uint64_t changed_bytes = disk.active_bytes + disk.frozen_bytes;
-    size->stream_bytes += stats.data_bytes + stats.key_count * STORE_SIZE_BYTES_PER_KEY;
+    size->stream_bytes += stats.data_bytes + stats.key_count * TABLE_SIZE_BYTES_PER_KEY;
     size->old_memory_bytes += amount_less(stats.memory_bytes, stats.current_bytes + changed_bytes);
     size->change_count += stats.change_count;
     size->changed_bytes += changed_bytes;
@@ -57,7 +57,7 @@ store_size_add(struct store_size *size, struct store_table *table)
     size->unused_bytes += amount_less(disk.file_bytes, disk.used_bytes);
     size->flush_count += disk.flush_total;
     if (table->ops->disk && table->ops->disk->waste) {
-        const struct store_waste waste = table->ops->disk->waste(table, &disk);
+        const struct table_waste waste = table->ops->disk->waste(table, &disk);
         size->waste.wants_persist |= waste.wants_persist;
         size->waste.keeps_old_file |= waste.keeps_old_file;
         size->waste.stuck_bytes += waste.stuck_bytes;

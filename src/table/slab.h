@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-#ifndef STORE_SLAB_H
-#define STORE_SLAB_H
+#ifndef TABLE_SLAB_H
+#define TABLE_SLAB_H
 
 #include "table/heap.h"
 #include "table/record.h"

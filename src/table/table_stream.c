@@ -54,8 +54,8 @@ save_entry(struct saver *saver, struct bytes key, struct bytes value)
 }
 
 int
-table_stream_save(struct store_table *table, struct store_snapshot *snapshot,
-                  table_stream_write_fn write, void *context)
+table_stream_save(struct table *table, struct table_snapshot *snapshot, table_stream_write_fn write,
+                  void *context)
 {
     return table_stream_save_mapped(table, snapshot, NULL, NULL, write, context);
 }
@@ -74,7 +74,7 @@ stop_before(struct table_range *range, struct bytes key, uint64_t saved_count, u
 }
 
 int
-table_stream_save_mapped(struct store_table *table, struct store_snapshot *snapshot,
+table_stream_save_mapped(struct table *table, struct table_snapshot *snapshot,
                          struct table_range *range, table_stream_map_fn map,
                          table_stream_write_fn write, void *context)
 {
@@ -84,7 +84,7 @@ table_stream_save_mapped(struct store_table *table, struct store_snapshot *snaps
     if (range && ++range->table_count != range->divided_table && range->divided_table != 0)
         range = NULL;
     struct bytes key = range ? range->next_key : (struct bytes){0}, value;
-    struct store_cursor *cursor =
+    struct table_cursor *cursor =
         table->ops->cursor_drain && !range
             ? table->ops->cursor_drain(snapshot)
             : table->ops->cursor_open(table, snapshot, key.data, key.count);
@@ -103,7 +103,7 @@ table_stream_save_mapped(struct store_table *table, struct store_snapshot *snaps
         saved_count++;
         /* The caller may count on not being suspended before the first write. */
         if (saver.chunk.count == EMPTY_CHUNK_BYTES)
-            store_snapshot_may_wait(table, snapshot);
+            table_snapshot_may_wait(table, snapshot);
     }
     if (rc == -SKEIN_ENOTFOUND)
         rc = saved_count == key_count || (range && range->divided_table) ? 0 : -SKEIN_ECORRUPT;
@@ -120,7 +120,7 @@ table_stream_save_mapped(struct store_table *table, struct store_snapshot *snaps
 }
 
 struct loader {
-    struct store_table *table;
+    struct table *table;
     const struct table_stream_limits *limits;
     table_stream_check_fn check;
     void *context;
@@ -152,7 +152,7 @@ load_entry(struct loader *loader, struct wire_reader *in, struct bytes *last)
         return -SKEIN_ECORRUPT;
     if (loader->key_count > 0 && !is_ascending(*last, key))
         return -SKEIN_ECORRUPT;
-    const struct store_ops *ops = loader->table->ops;
+    const struct table_ops *ops = loader->table->ops;
     int rc = (loader->appends ? ops->append : ops->put)(loader->table, key.data, key.count, value);
     if (rc == 0 && loader->check)
         rc = loader->check(loader->context, key, value);
@@ -166,11 +166,11 @@ load_entry(struct loader *loader, struct wire_reader *in, struct bytes *last)
 static bool
 can_append(const struct loader *loader)
 {
-    const struct store_ops *ops = loader->table->ops;
+    const struct table_ops *ops = loader->table->ops;
     struct bytes key, value, last = bytes_borrow(loader->last_key, loader->last_key_bytes);
     if (!ops->append)
         return false;
-    struct store_cursor *cursor = ops->cursor_open(loader->table, NULL, last.data, last.count);
+    struct table_cursor *cursor = ops->cursor_open(loader->table, NULL, last.data, last.count);
     int rc = ops->cursor_next(cursor, &key, &value);
     if (rc == 0 && loader->key_count > 0 && !is_ascending(last, key))
         rc = ops->cursor_next(cursor, &key, &value);
@@ -238,13 +238,13 @@ load_all(struct loader *loader, table_stream_read_fn read)
 }
 
 int
-table_stream_load(struct store_table *table, const struct table_stream_limits *limits,
+table_stream_load(struct table *table, const struct table_stream_limits *limits,
                   table_stream_read_fn read, table_stream_check_fn check, void *context)
 {
-    skein_assert(limits->key_bytes_max <= STORE_KEY_BYTES_MAX);
-    skein_assert(limits->value_bytes_max <= STORE_VALUE_BYTES_MAX);
+    skein_assert(limits->key_bytes_max <= TABLE_KEY_BYTES_MAX);
+    skein_assert(limits->value_bytes_max <= TABLE_VALUE_BYTES_MAX);
     struct loader loader = {.table = table, .limits = limits, .check = check, .context = context};
-    loader.last_key = mem_alloc(STORE_KEY_BYTES_MAX);
+    loader.last_key = mem_alloc(TABLE_KEY_BYTES_MAX);
     int rc = load_all(&loader, read);
     mem_free(loader.last_key);
     mem_free(loader.chunk);

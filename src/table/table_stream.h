@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-#ifndef STORE_TABLE_STREAM_H
-#define STORE_TABLE_STREAM_H
+#ifndef TABLE_TABLE_STREAM_H
+#define TABLE_TABLE_STREAM_H
 
 #include "table/table.h"
 
@@ -32,7 +32,7 @@ typedef int (*table_stream_check_fn)(void *context, struct bytes key, struct byt
  * only inside @write, and while a table on disk reads ahead. **Returns** 0 or @write's code; the
  * cursor's; -SKEIN_ECORRUPT: there were fewer or more keys than the table knows.
  */
-int table_stream_save(struct store_table *table, struct store_snapshot *snapshot,
+int table_stream_save(struct table *table, struct table_snapshot *snapshot,
                       table_stream_write_fn write, void *context) SKEIN_MUST_CHECK;
 
 /* The place of a reader that takes a new snapshot for each round of rows. It starts zeroed. Of the
@@ -50,13 +50,13 @@ struct table_range {
 /* table_stream_save_mapped - the same for the next rows of @range, with what @map returns in place
  * of each value, which must last until its next call. Either may be NULL. */
 typedef struct bytes (*table_stream_map_fn)(void *context, struct bytes value);
-int table_stream_save_mapped(struct store_table *table, struct store_snapshot *snapshot,
+int table_stream_save_mapped(struct table *table, struct table_snapshot *snapshot,
                              struct table_range *range, table_stream_map_fn map,
                              table_stream_write_fn write, void *context) SKEIN_MUST_CHECK;
 
 struct table_stream_limits {
-    size_t key_bytes_max;   /* at most STORE_KEY_BYTES_MAX */
-    size_t value_bytes_max; /* at most STORE_VALUE_BYTES_MAX */
+    size_t key_bytes_max;   /* at most TABLE_KEY_BYTES_MAX */
+    size_t value_bytes_max; /* at most TABLE_VALUE_BYTES_MAX */
 };
 
 /*
@@ -65,7 +65,7 @@ struct table_stream_limits {
  * -SKEIN_EEOF: the source ended early; -SKEIN_ENOMEM; @read's and @check's codes. After a failure
  * the table holds a part: clear it.
  */
-int table_stream_load(struct store_table *table, const struct table_stream_limits *limits,
+int table_stream_load(struct table *table, const struct table_stream_limits *limits,
                       table_stream_read_fn read, table_stream_check_fn check,
                       void *context) SKEIN_MUST_CHECK;
 

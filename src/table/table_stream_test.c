@@ -20,8 +20,8 @@ static const struct table_stream_limits limits = {.key_bytes_max = 100, .value_b
 struct tape {
     struct wire_writer bytes;
     size_t at;
-    size_t fail_at;             /* writes that would pass this fail; 0: never */
-    struct store_table *meddle; /* changed with every write */
+    size_t fail_at;       /* writes that would pass this fail; 0: never */
+    struct table *meddle; /* changed with every write */
 };
 
 static int
@@ -47,18 +47,18 @@ tape_read(void *context, void *data, size_t count)
     return 0;
 }
 
-static struct store_table *
+static struct table *
 open_table(void)
 {
-    struct store_table *table = NULL;
-    assert_int_equal(store_memtable_open(&table), 0);
+    struct table *table = NULL;
+    assert_int_equal(table_memtable_open(&table), 0);
     return table;
 }
 
-static struct store_table *
+static struct table *
 open_filled(size_t count)
 {
-    struct store_table *table = open_table();
+    struct table *table = open_table();
     struct prng prng;
     prng_init(&prng, 7);
     for (size_t i = 0; i < count; i++) {
@@ -75,16 +75,16 @@ open_filled(size_t count)
 }
 
 static int
-load(struct tape *tape, struct store_table **out_table)
+load(struct tape *tape, struct table **out_table)
 {
     *out_table = open_table();
     return table_stream_load(*out_table, &limits, tape_read, NULL, tape);
 }
 
 static void
-save(struct store_table *table, struct tape *tape)
+save(struct table *table, struct tape *tape)
 {
-    struct store_snapshot *snapshot = table->ops->snapshot_take(table);
+    struct table_snapshot *snapshot = table->ops->snapshot_take(table);
     assert_int_equal(table_stream_save(table, snapshot, tape_write, tape), 0);
     table->ops->snapshot_release(snapshot);
 }
@@ -111,7 +111,7 @@ test_bad_streams(void **state)
     };
     for (size_t i = 0; i < BASE_COUNT_OF(rows); i++) {
         struct tape tape = {0};
-        struct store_table *table;
+        struct table *table;
         wire_put_raw(&tape.bytes, rows[i].bytes, rows[i].count);
         assert_int_equal(load(&tape, &table), rows[i].rc);
         table->ops->close(table);
@@ -122,7 +122,7 @@ test_bad_streams(void **state)
 static void
 test_key_over_limit(void **state)
 {
-    struct store_table *table = open_table(), *loaded;
+    struct table *table = open_table(), *loaded;
     struct tape tape = {0};
     uint8_t key[101] = {0};
     assert_int_equal(table->ops->put(table, key, sizeof(key), bytes_borrow("", 0)), 0);
@@ -138,7 +138,7 @@ test_round_trip(void **state)
 {
     size_t counts[] = {0, 1, 3000};
     for (size_t i = 0; i < BASE_COUNT_OF(counts); i++) {
-        struct store_table *table = open_filled(counts[i]), *loaded;
+        struct table *table = open_filled(counts[i]), *loaded;
         struct tape first = {0}, second = {0};
         save(table, &first);
         assert_int_equal(load(&first, &loaded), 0);
@@ -156,7 +156,7 @@ test_round_trip(void **state)
 static void
 test_every_shortened_stream(void **state)
 {
-    struct store_table *table = open_filled(40), *loaded;
+    struct table *table = open_filled(40), *loaded;
     struct tape tape = {0};
     save(table, &tape);
     size_t whole = tape.bytes.count;
@@ -173,7 +173,7 @@ test_every_shortened_stream(void **state)
 static void
 test_saving_while_the_table_changes(void **state)
 {
-    struct store_table *table = open_filled(2000), *loaded;
+    struct table *table = open_filled(2000), *loaded;
     struct tape quiet = {0}, busy = {.meddle = table};
     save(table, &quiet);
     save(table, &busy);
@@ -189,9 +189,9 @@ test_saving_while_the_table_changes(void **state)
 static void
 test_failing_sink(void **state)
 {
-    struct store_table *table = open_filled(1000);
+    struct table *table = open_filled(1000);
     for (size_t fail_at = 1; fail_at < 300000; fail_at += 50000) {
-        struct store_snapshot *snapshot = table->ops->snapshot_take(table);
+        struct table_snapshot *snapshot = table->ops->snapshot_take(table);
         struct tape tape = {.fail_at = fail_at};
         assert_int_equal(table_stream_save(table, snapshot, tape_write, &tape), -SKEIN_ECANCELED);
         wire_writer_deinit(&tape.bytes);

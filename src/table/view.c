@@ -14,10 +14,10 @@
 #define FRUITLESS_SLICES_MAX 512u
 
 struct view {
-    struct store_table base;
-    struct store_table *table;
-    struct store_snapshot *snapshot;
-    struct store_stats stats;
+    struct table base;
+    struct table *table;
+    struct table_snapshot *snapshot;
+    struct table_stats stats;
     uint64_t read_bytes; /* since it last yielded */
     bool is_limited;
     uint64_t warm_total;      /* of the table, at the last slice */
@@ -26,11 +26,11 @@ struct view {
 
 struct view_cursor {
     struct view *view;
-    struct store_cursor *inner;
+    struct table_cursor *inner;
 };
 
 static struct view *
-view_of(struct store_table *base)
+view_of(struct table *base)
 {
     return BASE_CONTAINER_OF(base, struct view, base);
 }
@@ -38,7 +38,7 @@ view_of(struct store_table *base)
 static bool
 is_fruitless(struct view *view)
 {
-    struct store_disk_stats stats;
+    struct table_disk_stats stats;
     if (view->fruitless_count >= FRUITLESS_SLICES_MAX)
         return true;
     view->table->ops->disk->stats(view->table, &stats);
@@ -54,7 +54,7 @@ yield_if_due(struct view *view)
         return 0;
     if (view->is_limited && is_fruitless(view))
         return -SKEIN_ECANCELED;
-    store_pulse_beat(0);
+    table_pulse_beat(0);
     skein_yield();
     if (skein_cancelled())
         return -SKEIN_ECANCELED;
@@ -63,7 +63,7 @@ yield_if_due(struct view *view)
 }
 
 static int
-view_get(struct store_table *base, const void *key, size_t key_bytes, struct bytes *out_value)
+view_get(struct table *base, const void *key, size_t key_bytes, struct bytes *out_value)
 {
     struct view *view = view_of(base);
     int rc = yield_if_due(view);
@@ -73,8 +73,8 @@ view_get(struct store_table *base, const void *key, size_t key_bytes, struct byt
     return rc;
 }
 
-static struct store_cursor *
-view_cursor_open(struct store_table *base, struct store_snapshot *snapshot, const void *key,
+static struct table_cursor *
+view_cursor_open(struct table *base, struct table_snapshot *snapshot, const void *key,
                  size_t key_bytes)
 {
     struct view *view = view_of(base);
@@ -82,11 +82,11 @@ view_cursor_open(struct store_table *base, struct store_snapshot *snapshot, cons
     skein_assert(!snapshot);
     cursor->view = view;
     cursor->inner = view->table->ops->cursor_open(view->table, view->snapshot, key, key_bytes);
-    return (struct store_cursor *)cursor;
+    return (struct table_cursor *)cursor;
 }
 
 static int
-view_cursor_next(struct store_cursor *opaque, struct bytes *out_key, struct bytes *out_value)
+view_cursor_next(struct table_cursor *opaque, struct bytes *out_key, struct bytes *out_value)
 {
     struct view_cursor *cursor = (struct view_cursor *)opaque;
     struct view *view = cursor->view;
@@ -98,7 +98,7 @@ view_cursor_next(struct store_cursor *opaque, struct bytes *out_key, struct byte
 }
 
 static void
-view_cursor_close(struct store_cursor *opaque)
+view_cursor_close(struct table_cursor *opaque)
 {
     struct view_cursor *cursor = (struct view_cursor *)opaque;
     cursor->view->table->ops->cursor_close(cursor->inner);
@@ -106,23 +106,23 @@ view_cursor_close(struct store_cursor *opaque)
 }
 
 static void
-view_stats(struct store_table *base, struct store_stats *out_stats)
+view_stats(struct table *base, struct table_stats *out_stats)
 {
     *out_stats = view_of(base)->stats;
 }
 
 static void
-view_close(struct store_table *base)
+view_close(struct table *base)
 {
     struct view *view = view_of(base);
     view->table->ops->snapshot_release(view->snapshot);
     mem_free(view);
 }
 
-struct store_table *
-store_view_open(struct store_table *table)
+struct table *
+table_view_open(struct table *table)
 {
-    static const struct store_ops ops = {.name = "view",
+    static const struct table_ops ops = {.name = "view",
                                          .close = view_close,
                                          .get = view_get,
                                          .stats = view_stats,
@@ -133,18 +133,18 @@ store_view_open(struct store_table *table)
     *view = (struct view){
         .base.ops = &ops, .table = table, .snapshot = table->ops->snapshot_take(table)};
     table->ops->stats(table, &view->stats);
-    store_snapshot_may_wait(table, view->snapshot);
+    table_snapshot_may_wait(table, view->snapshot);
     return &view->base;
 }
 
-struct store_snapshot *
-store_view_snapshot(struct store_table *view)
+struct table_snapshot *
+table_view_snapshot(struct table *view)
 {
     return view_of(view)->snapshot;
 }
 
 void
-store_view_limit(struct store_table *view)
+table_view_limit(struct table *view)
 {
     skein_assert(view_of(view)->table->ops->disk);
     view_of(view)->is_limited = true;
@@ -152,7 +152,7 @@ store_view_limit(struct store_table *view)
 }
 
 bool
-store_view_unwrap(struct store_table **table, struct store_cursor **cursor)
+table_view_unwrap(struct table **table, struct table_cursor **cursor)
 {
     if ((*table)->ops->cursor_open != view_cursor_open)
         return false;

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-#ifndef STORE_VIEW_H
-#define STORE_VIEW_H
+#ifndef TABLE_VIEW_H
+#define TABLE_VIEW_H
 
 #include "table/table.h"
 
@@ -10,13 +10,13 @@
  * is cancelled. It has get, stats, the cursor calls and close, and nothing else.
  */
 
-/* store_view_open - a view of @table as it is now. Close it before @table. */
-struct store_table *store_view_open(struct store_table *table);
-struct store_snapshot *store_view_snapshot(struct store_table *view);
-/* store_view_limit - for a rehearsal of a table on disk: fail with -SKEIN_ECANCELED once much has
+/* table_view_open - a view of @table as it is now. Close it before @table. */
+struct table *table_view_open(struct table *table);
+struct table_snapshot *table_view_snapshot(struct table *view);
+/* table_view_limit - for a rehearsal of a table on disk: fail with -SKEIN_ECANCELED once much has
  * been read without a fetch, counted from now. */
-void store_view_limit(struct store_table *view);
-/* store_view_unwrap - if *@table is a view, replace it and its cursor by those that they read. */
-bool store_view_unwrap(struct store_table **table, struct store_cursor **cursor);
+void table_view_limit(struct table *view);
+/* table_view_unwrap - if *@table is a view, replace it and its cursor by those that they read. */
+bool table_view_unwrap(struct table **table, struct table_cursor **cursor);
 
 #endif

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-#ifndef STORE_WATCH_H
-#define STORE_WATCH_H
+#ifndef TABLE_WATCH_H
+#define TABLE_WATCH_H
 
 #include "table/table.h"
 
@@ -8,21 +8,21 @@
  * Records which rows of a table may have changed. It puts its own functions in the table's place,
  * so a table that nobody watches pays nothing. A table has at most one watch.
  */
-struct store_watch {
-    struct store_ops ops;
-    const struct store_ops *inner;
-    struct store_table *table;
+struct table_watch {
+    struct table_ops ops;
+    const struct table_ops *inner;
+    struct table *table;
     /* The owner takes from these two what it has dealt with. */
-    struct store_table *changed; /* keys without values */
-    bool was_cleared;            /* before all of those changes */
-    int failure;                 /* a change could not be recorded */
+    struct table *changed; /* keys without values */
+    bool was_cleared;      /* before all of those changes */
+    int failure;           /* a change could not be recorded */
 };
 
-void store_watch_init(struct store_watch *watch, struct store_table *table);
-void store_watch_deinit(struct store_watch *watch);
-/* store_watch_stop - record no later change of the table, but keep what is recorded. */
-void store_watch_stop(struct store_watch *watch);
-/* store_watch_mark - count the row as changed. */
-void store_watch_mark(struct store_watch *watch, struct bytes key);
+void table_watch_init(struct table_watch *watch, struct table *table);
+void table_watch_deinit(struct table_watch *watch);
+/* table_watch_stop - record no later change of the table, but keep what is recorded. */
+void table_watch_stop(struct table_watch *watch);
+/* table_watch_mark - count the row as changed. */
+void table_watch_mark(struct table_watch *watch, struct bytes key);
 
 #endif

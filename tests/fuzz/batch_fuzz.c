@@ -282,11 +282,11 @@ run_stream(const uint8_t *data, size_t count)
 {
     const struct table_stream_limits limits = {.key_bytes_max = 1000, .value_bytes_max = 100000};
     struct tape tape = tape_of(data, count), first = tape_of(NULL, 0), second = tape_of(NULL, 0);
-    struct store_table *table;
-    int rc = store_memtable_open(&table);
+    struct table *table;
+    int rc = table_memtable_open(&table);
     skein_assert(rc == 0);
     if (table_stream_load(table, &limits, stream_read, NULL, &tape) == 0) {
-        struct store_snapshot *snapshot = table->ops->snapshot_take(table);
+        struct table_snapshot *snapshot = table->ops->snapshot_take(table);
         rc = table_stream_save(table, snapshot, stream_write, &first);
         skein_assert(rc == 0);
         table->ops->snapshot_release(snapshot);

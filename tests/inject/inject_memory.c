@@ -233,17 +233,17 @@ static int
 tables(void)
 {
     static const struct table_stream_limits limits = {100, 1000};
-    struct store_table *from, *to;
+    struct table *from, *to;
     struct tape tape = {0};
-    int rc = store_memtable_open(&from);
+    int rc = table_memtable_open(&from);
     skein_assert(rc == 0);
-    rc = store_memtable_open(&to);
+    rc = table_memtable_open(&to);
     skein_assert(rc == 0);
     struct bytes value = bytes_copy("value", 5);
     rc = from->ops->put(from, "key", 3, value);
     bytes_unref(&value);
     if (rc == 0) {
-        struct store_snapshot *snapshot = from->ops->snapshot_take(from);
+        struct table_snapshot *snapshot = from->ops->snapshot_take(from);
         rc = table_stream_save(from, snapshot, tape_write, &tape);
         from->ops->snapshot_release(snapshot);
     }

@@ -99,8 +99,8 @@ resp_round_trip_in_pieces(struct skein_prop *t, void *arg)
 #define KEY_COUNT 400
 
 struct table_state {
-    struct store_table *table;
-    struct store_snapshot *snapshot;
+    struct table *table;
+    struct table_snapshot *snapshot;
     uint8_t model[KEY_COUNT], snapshot_model[KEY_COUNT];
 };
 
@@ -145,13 +145,13 @@ static void
 table_scan(struct skein_prop *t, void *state)
 {
     struct table_state *s = state;
-    const struct store_ops *ops = s->table->ops;
+    const struct table_ops *ops = s->table->ops;
     bool old = skein_prop_int(t, "of the snapshot", 0, s->snapshot != NULL), same = true;
     int64_t i = skein_prop_int(t, "from", 0, KEY_COUNT - 1);
     const uint8_t *model = old ? s->snapshot_model : s->model;
     uint8_t wanted[2];
     struct bytes key, value;
-    struct store_cursor *cursor =
+    struct table_cursor *cursor =
         ops->cursor_open(s->table, old ? s->snapshot : NULL, key_of(i, wanted), 2);
     for (; same && i < KEY_COUNT; i++)
         same =
@@ -178,7 +178,7 @@ table_follows_model(struct skein_prop *t, void *arg)
                                                          {"snapshot", table_snapshot},
                                                          {"scan", table_scan, NULL, 2}};
     struct table_state *s = skein_prop_alloc(t, sizeof(*s));
-    ASSERT(store_memtable_open(&s->table) == 0);
+    ASSERT(table_memtable_open(&s->table) == 0);
     skein_prop_defer(t, table_release, s);
     skein_prop_commands(t, commands, BASE_COUNT_OF(commands), s, 30);
 }

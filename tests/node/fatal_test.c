@@ -266,7 +266,7 @@ find_failure(struct site *site)
 static int
 find_left_out(struct site *site)
 {
-    struct store_table *registry = control_registry(skein_node_replica(site->node)->replica);
+    struct table *registry = control_registry(skein_node_replica(site->node)->replica);
     struct left_out found;
     if (left_out_find(registry, world.cluster, 0, world.fatal_index - 1, &found))
         return -EEXIST;

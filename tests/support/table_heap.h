@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-#ifndef TABLE_HEAP_H
-#define TABLE_HEAP_H
+#ifndef SUPPORT_TABLE_HEAP_H
+#define SUPPORT_TABLE_HEAP_H
 
 #include "base/arena.h"
 #include "table/memtable.h"
@@ -8,7 +8,7 @@
 /* What is in use of @arena, without the free part of @table's heap. That part would hide a copy of
  * a value, and the heap's growth would look like one. */
 static inline size_t
-memory_in_use(const struct mem_arena *arena, struct store_table *table)
+memory_in_use(const struct mem_arena *arena, struct table *table)
 {
     const struct heap *heap = NULL;
     if (!table->ops->disk)

@@ -64,7 +64,7 @@ kv_plain_admits_row(const struct keyspace *keys, struct bytes key, struct bytes 
 void
 kv_plain_count_keys(struct keyspace *keys, uint64_t expiring_count)
 {
-    struct store_stats stats;
+    struct table_stats stats;
     if (!keys->plain.is_on)
         return;
     keys->table->ops->stats(keys->table, &stats);

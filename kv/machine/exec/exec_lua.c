@@ -103,7 +103,7 @@ execute(struct kv_script_host *host, const struct kv_command *command, const str
     uint64_t expected_us =
         scripting->mode == KV_SCRIPT_COORDINATOR ? 0 : kv_command_expected_us(keys, argv, argc);
     if (scripting->is_rehearsal) {
-        store_pulse_beat(expected_us / 1000);
+        table_pulse_beat(expected_us / 1000);
         host->run.steps += expected_us * REHEARSED_STEPS_PER_US;
     } else if (!scripting->is_long && expected_us > KV_SCRIPT_QUICK_NS / 1000) {
         host->run.late = true;
@@ -388,7 +388,7 @@ on_pause(struct kv_lua_run *run)
     struct kv_scripting *scripting = host_of(run)->scripting;
     /* A checkpoint or a long read would see a change that is in no log entry. */
     if (scripting->mode == KV_SCRIPT_RESOLVE &&
-        store_overlay_has_edited_base(host_of(run)->exec->keys->table))
+        table_overlay_has_edited_base(host_of(run)->exec->keys->table))
         return false;
     uint64_t begun_ns = run->now_ns ? run->now_ns() : 0;
     bool is_killed = scripting->command->pause(scripting->command->pause_owner);

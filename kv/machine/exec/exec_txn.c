@@ -112,7 +112,7 @@ put_pages(struct keyspace *keys, struct kv_arg key, struct kv_arg request, struc
         put_page(keys, out, wanted, page);
     bytes_unref(&page);
     page_row_key(name, id, from);
-    struct store_cursor *cursor =
+    struct table_cursor *cursor =
         keys->table->ops->cursor_open(keys->table, NULL, name, sizeof(name));
     for (size_t begun = out->count;
          kv_row_next(keys, cursor, (struct kv_arg){name, 1 + ROW_ID_BYTES}, &row, &page);) {
@@ -396,16 +396,16 @@ try_batch(struct kv_exec *exec, struct kv_arg batch, struct trying *trying)
     copy->observer = NULL;
     copy->usage = NULL;
     copy->expires_soon = NULL;
-    if (store_overlay_open(&copy->table, keys->table) < 0)
+    if (table_overlay_open(&copy->table, keys->table) < 0)
         mem_exhausted("no memory to try a transaction");
     if (keys->work_bytes_max) {
         uint64_t least_bytes = kv_room_least_for(keys->room, bytes_borrow(batch.data, batch.count));
         uint64_t growth_bytes_max = kv_room_for_growth(keys->room, least_bytes, 0);
-        store_overlay_limit(copy->table, growth_bytes_max);
+        table_overlay_limit(copy->table, growth_bytes_max);
         kv_keyspace_limit_work(copy, growth_bytes_max);
     }
     run_on(copy, exec, &reader, trying);
-    uint64_t bytes = store_overlay_bytes(copy->table);
+    uint64_t bytes = table_overlay_bytes(copy->table);
     kv_row_note(keys, copy->failure);
     keys->drawn = copy->drawn;
     copy->table->ops->close(copy->table);

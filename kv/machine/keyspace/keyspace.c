@@ -33,9 +33,9 @@ kv_type_name(enum kv_type type)
 }
 
 void
-kv_keyspace_init(struct keyspace *keys, struct store_table *table)
+kv_keyspace_init(struct keyspace *keys, struct table *table)
 {
-    *keys = (struct keyspace){.table = table, .scratch = mem_alloc(STORE_KEY_BYTES_MAX)};
+    *keys = (struct keyspace){.table = table, .scratch = mem_alloc(TABLE_KEY_BYTES_MAX)};
     kv_row_reset_dbs(keys);
 }
 
@@ -53,8 +53,8 @@ void
 kv_keyspace_open_view(struct keyspace *view, const struct keyspace *keys)
 {
     *view = *keys;
-    view->table = store_view_open(keys->table);
-    view->scratch = mem_alloc(STORE_KEY_BYTES_MAX);
+    view->table = table_view_open(keys->table);
+    view->scratch = mem_alloc(TABLE_KEY_BYTES_MAX);
     view->listener = (struct keyspace_listener){0};
     view->usage = NULL;
 }
@@ -63,8 +63,8 @@ struct keyspace *
 kv_keyspace_open_scratch(void)
 {
     struct keyspace *scratch = mem_alloc(sizeof(*scratch));
-    struct store_table *table;
-    int rc = store_memtable_open(&table);
+    struct table *table;
+    int rc = table_memtable_open(&table);
     skein_assert(rc == 0);
     kv_keyspace_init(scratch, table);
     return scratch;
@@ -139,7 +139,7 @@ make_key(struct keyspace *keys, struct kv_arg key)
 {
     if (key.count > ROW_USER_KEY_BYTES_MAX)
         return 0;
-    return kv_keyspace_table_key(keys, key, keys->scratch, STORE_KEY_BYTES_MAX);
+    return kv_keyspace_table_key(keys, key, keys->scratch, TABLE_KEY_BYTES_MAX);
 }
 
 void
@@ -295,7 +295,7 @@ write_row(struct keyspace *keys, struct kv_arg key, const struct value *value)
 static uint64_t
 row_count(const struct keyspace *keys)
 {
-    struct store_stats stats;
+    struct table_stats stats;
     keys->table->ops->stats(keys->table, &stats);
     return stats.key_count;
 }

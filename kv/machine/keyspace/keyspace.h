@@ -115,7 +115,7 @@ struct kv_room;
 struct txn_locks;
 
 struct keyspace {
-    struct store_table *table;
+    struct table *table;
     uint64_t time_ms;
     uint64_t command_count; /* applied so far; a write stamps its key with the next number */
     uint64_t expired_total; /* removed because of their expiry */
@@ -183,7 +183,7 @@ kv_keyspace_now_ms(const struct keyspace *keys)
 const char *kv_type_name(enum kv_type type);
 
 /* kv_keyspace_init - **Ownership**: takes @table, which is closed by deinit. */
-void kv_keyspace_init(struct keyspace *keys, struct store_table *table);
+void kv_keyspace_init(struct keyspace *keys, struct table *table);
 void kv_keyspace_deinit(struct keyspace *keys);
 
 /* kv_keyspace_open_view - @keys as it is now, for reads that may suspend (table/view.h). Close it
@@ -299,7 +299,7 @@ uint64_t kv_keyspace_next_expiry_ms(struct keyspace *keys);
 /* The keys present, in the order of the hash. No change to the keyspace while one is open. */
 struct keyspace_cursor {
     struct keyspace *keys;
-    struct store_cursor *cursor;
+    struct table_cursor *cursor;
     uint64_t space;
     /* Set it after opening, and each step is short: a long run of expired keys then yields an item
      * of KV_NONE now and then, which has only its hash. */

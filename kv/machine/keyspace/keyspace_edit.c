@@ -34,7 +34,7 @@ uint8_t *
 kv_row_edit(struct keyspace *keys, struct kv_arg key, struct keyspace_entry *entry,
             size_t value_bytes, uint64_t expiry_ms)
 {
-    size_t key_bytes = kv_keyspace_table_key(keys, key, keys->scratch, STORE_KEY_BYTES_MAX);
+    size_t key_bytes = kv_keyspace_table_key(keys, key, keys->scratch, TABLE_KEY_BYTES_MAX);
     size_t head_bytes = kv_row_head_bytes(keys);
     enum kv_type type = entry->type;
     uint8_t *row;

@@ -46,7 +46,7 @@ kv_keyspace_meta_each(struct keyspace *keys, struct kv_arg prefix, kv_meta_fn *v
     struct bytes key, value;
     /* A copy, because @visit may read the keyspace and so reuse the scratch buffer. */
     struct bytes from = bytes_copy(keys->scratch, meta_key(keys, prefix));
-    struct store_cursor *cursor =
+    struct table_cursor *cursor =
         keys->table->ops->cursor_open(keys->table, NULL, from.data, from.count);
     while (kv_row_next(keys, cursor, (struct kv_arg){from.data, from.count}, &key, &value))
         visit(owner, (struct kv_arg){key.data + 1, key.count - 1},
@@ -149,7 +149,7 @@ static size_t
 first_row(struct keyspace *keys, struct kv_arg prefix, struct kv_arg from)
 {
     struct bytes key, value;
-    struct store_cursor *cursor =
+    struct table_cursor *cursor =
         keys->table->ops->cursor_open(keys->table, NULL, from.data, from.count);
     size_t key_bytes = kv_row_next(keys, cursor, prefix, &key, &value) ? key.count : 0;
     if (key_bytes)
@@ -180,13 +180,13 @@ collect_pages(struct keyspace *keys, struct kv_arg prefix, uint64_t count_max)
     uint8_t run[32][ROW_PAGE_KEY_BYTES];
     struct bytes key, value;
     uint64_t total = 0;
-    if (store_has_runs(keys->table))
-        return store_remove_run(keys->table,
-                                (struct store_run){prefix.data, prefix.count, ROW_PAGE_KEY_BYTES},
+    if (table_has_runs(keys->table))
+        return table_remove_run(keys->table,
+                                (struct table_run){prefix.data, prefix.count, ROW_PAGE_KEY_BYTES},
                                 count_max);
     for (struct kv_arg from = prefix;;
          from = (struct kv_arg){run[BASE_COUNT_OF(run) - 1], ROW_PAGE_KEY_BYTES}) {
-        struct store_cursor *cursor =
+        struct table_cursor *cursor =
             keys->table->ops->cursor_open(keys->table, NULL, from.data, from.count);
         size_t count = 0;
         while (count < BASE_COUNT_OF(run) && total + count < count_max &&

@@ -34,7 +34,7 @@ kv_row_decode(struct bytes stored, struct keyspace_entry *out_entry)
 }
 
 bool
-kv_row_next(struct keyspace *keys, struct store_cursor *cursor, struct kv_arg prefix,
+kv_row_next(struct keyspace *keys, struct table_cursor *cursor, struct kv_arg prefix,
             struct bytes *out_key, struct bytes *out_value)
 {
     int rc = keys->table->ops->cursor_next(cursor, out_key, out_value);
@@ -53,7 +53,7 @@ kv_row_index_key(struct keyspace *keys, uint64_t expiry_ms, struct kv_arg key)
     return at + 8 + key.count;
 }
 
-static struct store_cursor *
+static struct table_cursor *
 open_index(struct keyspace *keys, uint64_t from_ms)
 {
     size_t key_bytes = kv_row_index_key(keys, from_ms, (struct kv_arg){0});
@@ -62,7 +62,7 @@ open_index(struct keyspace *keys, uint64_t from_ms)
 
 /* The next expiry of the current database; UINT64_MAX at its end. */
 static uint64_t
-next_in_index(struct keyspace *keys, struct store_cursor *cursor, struct kv_arg *out_key)
+next_in_index(struct keyspace *keys, struct table_cursor *cursor, struct kv_arg *out_key)
 {
     uint8_t prefix[ROW_PREFIX_BYTES_MAX];
     size_t at = kv_row_prefix(prefix, ROW_INDEX, keys->dbs[keys->db].space);
@@ -79,7 +79,7 @@ kv_keyspace_first_expiring(struct keyspace *keys, uint64_t from_ms, struct wire_
     struct kv_arg key = {0};
     if (keys->dbs[keys->db].expiring_count == 0)
         return UINT64_MAX;
-    struct store_cursor *cursor = open_index(keys, from_ms);
+    struct table_cursor *cursor = open_index(keys, from_ms);
     uint64_t expiry_ms = next_in_index(keys, cursor, &key);
     if (out_key)
         wire_put_raw(out_key, key.data, key.count);
@@ -92,7 +92,7 @@ kv_keyspace_each_expiring(struct keyspace *keys,
                           bool (*visit)(void *owner, struct kv_arg key, uint64_t expiry_ms),
                           void *owner)
 {
-    struct store_cursor *cursor = open_index(keys, keys->time_ms + 1);
+    struct table_cursor *cursor = open_index(keys, keys->time_ms + 1);
     struct kv_arg key;
     uint64_t expiry_ms;
     while ((expiry_ms = next_in_index(keys, cursor, &key)) != UINT64_MAX &&
@@ -150,7 +150,7 @@ count_expiries(struct keyspace *keys, uint64_t after_ms, uint64_t until_ms, uint
     uint64_t count = 0;
     if (keys->dbs[keys->db].expiring_count == 0 || after_ms >= until_ms)
         return 0;
-    struct store_cursor *cursor = open_index(keys, after_ms + 1);
+    struct table_cursor *cursor = open_index(keys, after_ms + 1);
     while (count < count_max && next_in_index(keys, cursor, &key) <= until_ms)
         count++;
     keys->table->ops->cursor_close(cursor);

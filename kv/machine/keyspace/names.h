@@ -12,9 +12,9 @@ static inline void
 kv_keyspace_cursor_names_only(struct keyspace_cursor *cursor)
 {
     struct keyspace *keys = cursor->keys;
-    if (store_cursor_skip_values(keys->table, cursor->cursor, true) &&
+    if (table_cursor_skip_values(keys->table, cursor->cursor, true) &&
         kv_keyspace_first_expiring(keys, 0, NULL) <= keys->time_ms)
-        (void)store_cursor_skip_values(keys->table, cursor->cursor, false);
+        (void)table_cursor_skip_values(keys->table, cursor->cursor, false);
 }
 
 #endif

@@ -20,7 +20,7 @@
 #define ROW_PREFIX_BYTES_MAX (1 + ROW_SPACE_BYTES)
 #define ROW_ID_BYTES 6
 #define ROW_PAGE_KEY_BYTES (1 + 2 * ROW_ID_BYTES)
-#define ROW_USER_KEY_BYTES_MAX (STORE_KEY_BYTES_MAX - KEYSPACE_KEY_HEAD_BYTES_MAX)
+#define ROW_USER_KEY_BYTES_MAX (TABLE_KEY_BYTES_MAX - KEYSPACE_KEY_HEAD_BYTES_MAX)
 
 /* A value begins with its expiry. If the top bit is set, u8 type and u56 version follow. */
 #define ROW_TYPED (UINT64_C(1) << 63)
@@ -136,7 +136,7 @@ void kv_row_remove_expired(struct keyspace *keys, struct kv_arg key, uint64_t ex
 /* kv_row_index_key - write an index entry's key to keys->scratch, and return its length. */
 size_t kv_row_index_key(struct keyspace *keys, uint64_t expiry_ms, struct kv_arg key);
 /* kv_row_next - the cursor's next row, if its key begins with @prefix. */
-bool kv_row_next(struct keyspace *keys, struct store_cursor *cursor, struct kv_arg prefix,
+bool kv_row_next(struct keyspace *keys, struct table_cursor *cursor, struct kv_arg prefix,
                  struct bytes *out_key, struct bytes *out_value);
 /* kv_row_add_garbage - rows that begin with @prefix are removed by later batches. */
 void kv_row_add_garbage(struct keyspace *keys, const uint8_t *prefix, size_t prefix_bytes);

@@ -150,7 +150,7 @@ kv_row_first_fields(struct keyspace *keys, struct wire_writer *out_key)
     struct bytes row, value;
     if (keys->field_expiry_ms == UINT64_MAX || keys->dbs[keys->db].key_count == 0)
         return expiry_ms;
-    struct store_cursor *cursor = keys->table->ops->cursor_open(
+    struct table_cursor *cursor = keys->table->ops->cursor_open(
         keys->table, NULL, keys->scratch, kv_row_fields_key(keys, 0, (struct kv_arg){0}));
     if (kv_row_next(keys, cursor, (struct kv_arg){keys->scratch, ROW_PREFIX_BYTES_MAX}, &row,
                     &value) &&

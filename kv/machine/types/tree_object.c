@@ -322,17 +322,17 @@ count_pages(struct kv_object *object, struct kv_arg branch, uint8_t height)
 static bool
 copy_run(struct kv_object *from, uint64_t id)
 {
-    struct store_table *table = from->keys->table;
+    struct table *table = from->keys->table;
     uint8_t old_key[ROW_PAGE_KEY_BYTES], new_key[ROW_PAGE_KEY_BYTES];
-    struct store_run run = {old_key, 1 + ROW_ID_BYTES, ROW_PAGE_KEY_BYTES};
-    if (from->height == 0 || !store_has_runs(table))
+    struct table_run run = {old_key, 1 + ROW_ID_BYTES, ROW_PAGE_KEY_BYTES};
+    if (from->height == 0 || !table_has_runs(table))
         return false;
     page_row_key(old_key, from->id, 0);
     page_row_key(new_key, id, 0);
     uint64_t count = count_pages(from, from->root, from->height);
-    if (store_copy_run(table, run, new_key) != (int64_t)count) {
+    if (table_copy_run(table, run, new_key) != (int64_t)count) {
         run.prefix = new_key;
-        (void)store_remove_run(table, run, UINT64_MAX);
+        (void)table_remove_run(table, run, UINT64_MAX);
         return false;
     }
     from->keys->new_page_count += count;
@@ -383,14 +383,14 @@ kv_object_bytes(struct kv_object *object)
 uint64_t
 kv_object_measure(struct kv_object *object)
 {
-    struct store_table *table = object->keys->table;
+    struct table *table = object->keys->table;
     uint64_t bytes = object->stored.value_bytes;
     uint8_t first[ROW_PAGE_KEY_BYTES];
     struct bytes key, page;
     if (object->height == 0)
         return bytes;
     page_row_key(first, object->id, 0);
-    struct store_cursor *cursor = table->ops->cursor_open(table, NULL, first, sizeof(first));
+    struct table_cursor *cursor = table->ops->cursor_open(table, NULL, first, sizeof(first));
     while (kv_row_next(object->keys, cursor, (struct kv_arg){first, 1 + ROW_ID_BYTES}, &key, &page))
         bytes += page.count + ROW_OVERHEAD_BYTES;
     table->ops->cursor_close(cursor);

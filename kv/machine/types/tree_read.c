@@ -77,7 +77,7 @@ begin(struct tree_cursor *cursor, struct kv_object *object, bool to_write)
 static inline bool
 peek_page(struct kv_object *object, struct tree_level *level)
 {
-    struct store_table *table = object->keys->table;
+    struct table *table = object->keys->table;
     uint8_t key[ROW_PAGE_KEY_BYTES];
     if (!table->ops->peek)
         return false;
@@ -410,7 +410,7 @@ bool
 kv_tree_find_paths(struct kv_object *object, const struct kv_arg *keys, size_t count,
                    struct tree_path *out_paths)
 {
-    struct store_table *table = object->keys->table;
+    struct table *table = object->keys->table;
     uint8_t row_keys[TREE_PATHS_MAX][ROW_PAGE_KEY_BYTES];
     struct bytes rows[TREE_PATHS_MAX];
     struct tree_entry link;

@@ -36,7 +36,7 @@ draw(uint32_t bound)
 static uint64_t
 row_count(struct keyspace *keys)
 {
-    struct store_stats stats;
+    struct table_stats stats;
     keys->table->ops->stats(keys->table, &stats);
     return stats.key_count;
 }
@@ -122,9 +122,9 @@ test_against_an_array(void **state)
 }
 
 static uint32_t
-checksum(struct store_table *table, struct store_snapshot *snapshot)
+checksum(struct table *table, struct table_snapshot *snapshot)
 {
-    struct store_cursor *cursor = table->ops->cursor_open(table, snapshot, "", 0);
+    struct table_cursor *cursor = table->ops->cursor_open(table, snapshot, "", 0);
     struct bytes key, value;
     uint32_t sum = 0;
     while (table->ops->cursor_next(cursor, &key, &value) == 0)
@@ -163,12 +163,12 @@ static void
 test_changes_in_place_store_the_same_bytes(void **state)
 {
     struct keyspace *in_place = kv_keyspace_open_scratch(), *copying = kv_keyspace_open_scratch();
-    struct store_table *table = in_place->table;
-    struct store_ops without_peek = *table->ops;
+    struct table *table = in_place->table;
+    struct table_ops without_peek = *table->ops;
     without_peek.peek = NULL;
     copying->table->ops = &without_peek;
     for (uint32_t round = 0; round < 40; round++) {
-        struct store_snapshot *snapshot = round % 4 ? NULL : table->ops->snapshot_take(table);
+        struct table_snapshot *snapshot = round % 4 ? NULL : table->ops->snapshot_take(table);
         uint32_t before = checksum(table, NULL);
         for (uint32_t i = 0; i < 2000; i++) {
             uint64_t seed = drawn;
@@ -189,10 +189,10 @@ test_changes_in_place_store_the_same_bytes(void **state)
     kv_keyspace_close_scratch(copying, copying);
 }
 
-static const struct store_ops *memory_ops;
+static const struct table_ops *memory_ops;
 
 static int
-remove_plainly(struct store_table *table, const void *key, size_t key_bytes)
+remove_plainly(struct table *table, const void *key, size_t key_bytes)
 {
     return memory_ops->remove(table, key, key_bytes);
 }
@@ -227,16 +227,16 @@ static void
 test_changes_in_bulk_store_the_same_bytes(void **state)
 {
     struct keyspace *bulk = kv_keyspace_open_scratch(), *plain = kv_keyspace_open_scratch();
-    struct store_table *table = bulk->table;
-    struct store_ops plain_ops = *table->ops;
-    struct store_stats stats, plain_stats;
+    struct table *table = bulk->table;
+    struct table_ops plain_ops = *table->ops;
+    struct table_stats stats, plain_stats;
     memory_ops = table->ops;
     plain_ops.peek = NULL;
     plain_ops.remove = remove_plainly;
     plain->table->ops = &plain_ops;
-    assert_true(store_has_runs(table) && !store_has_runs(plain->table));
+    assert_true(table_has_runs(table) && !table_has_runs(plain->table));
     for (uint32_t round = 0; round < 60; round++) {
-        struct store_snapshot *snapshot = round % 3 ? NULL : table->ops->snapshot_take(table);
+        struct table_snapshot *snapshot = round % 3 ? NULL : table->ops->snapshot_take(table);
         uint32_t before = checksum(table, NULL);
         uint64_t seed = drawn;
         change_in_bulk(bulk, round);

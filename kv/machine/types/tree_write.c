@@ -297,7 +297,7 @@ can_splice_in_place(const struct tree_cursor *cursor, size_t new_bytes)
 static uint8_t *
 resize_leaf(struct kv_object *object, uint64_t number, size_t new_bytes)
 {
-    struct store_table *table = object->keys->table;
+    struct table *table = object->keys->table;
     uint8_t key[ROW_PAGE_KEY_BYTES], *data;
     page_row_key(key, object->id, number);
     int rc = table->ops->edit(table, key, sizeof(key), new_bytes, &data);

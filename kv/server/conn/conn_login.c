@@ -58,7 +58,7 @@ static bool
 find_record(const struct kv_server *server, const char *prefix, struct kv_arg name,
             struct kv_account *out_account)
 {
-    struct store_table *registry = view_of(server).registry;
+    struct table *registry = view_of(server).registry;
     char record_name[ACCESS_RECORD_NAME_BYTES];
     struct bytes record = {0};
     *out_account = (struct kv_account){0};

@@ -29,7 +29,7 @@ static struct kv_conn *const conn = &fake.conn;
 static struct kv_server *server;
 
 bool
-registry_get(struct store_table *table, const char *name, struct bytes *out_value)
+registry_get(struct table *table, const char *name, struct bytes *out_value)
 {
     bool is_there = fake.name && strcmp(name + strlen(ACCESS_USERS), fake.name) == 0;
     if (is_there)
@@ -38,13 +38,13 @@ registry_get(struct store_table *table, const char *name, struct bytes *out_valu
 }
 
 void
-registry_each(struct store_table *table, const char *prefix,
-              void (*visit)(void *arg, struct bytes value), void *arg)
+registry_each(struct table *table, const char *prefix, void (*visit)(void *arg, struct bytes value),
+              void *arg)
 {
 }
 
 void
-registry_export(struct store_table *table, struct wire_writer *out)
+registry_export(struct table *table, struct wire_writer *out)
 {
     fake.export_count++;
     wire_put_raw(out, fake.record.data, fake.record.count);
@@ -68,7 +68,7 @@ set_user(const char *name, const char *rules)
 static struct access_view
 view(struct kv_acl_cache *cache)
 {
-    return (struct access_view){(struct store_table *)&fake};
+    return (struct access_view){(struct table *)&fake};
 }
 
 static uint64_t

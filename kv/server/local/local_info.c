@@ -206,13 +206,13 @@ info_clients(struct wire_writer *text, const struct view *view)
 static void
 info_memory(struct wire_writer *text, const struct view *view)
 {
-    const struct store_stats *table = &view->machine.table;
+    const struct table_stats *table = &view->machine.table;
     const struct kv_shortage *shortage = view->server->options.shortage;
     uint64_t used = table->memory_bytes, resident = view->process.resident_bytes;
     uint64_t peak = shortage ? shortage->highest_memory_bytes : used;
     put_size(text, "used_memory", used);
     put_size(text, "used_memory_rss", resident);
-    kv_local_printf(text, "allocator_frag_bytes:%" PRIu64 "\r\n", store_memory().free_bytes);
+    kv_local_printf(text, "allocator_frag_bytes:%" PRIu64 "\r\n", table_memory().free_bytes);
     put_size(text, "used_memory_peak", peak);
     put_size(text, "used_memory_scripts", view->server->scripts.cache.bytes);
     put_size(text, "total_system_memory", view->process.system_memory_bytes);
@@ -740,7 +740,7 @@ kv_local_memory(struct kv_local *local, const struct kv_arg *argv)
         memory_stats(local);
         return;
     }
-    store_compactor_hurry();
+    table_compactor_hurry();
     if (shortage && shortage->resources.trim_heap)
         shortage->resources.trim_heap();
     wire_put_raw(local->out, "+OK\r\n", 5);

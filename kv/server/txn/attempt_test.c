@@ -526,9 +526,9 @@ fill(uint32_t count, size_t value_bytes)
 {
     struct kv_attempt attempt = {&fake.conn, .request = &(struct kv_txn_request){0}};
     struct kv_remote *remote = kv_remote_open(&attempt, NULL);
-    struct store_table *table = &remote->table;
+    struct table *table = &remote->table;
     struct bytes value = bytes_of(bytes_new(value_bytes), value_bytes);
-    struct store_stats stats;
+    struct table_stats stats;
     uint32_t i = 0;
     for (; i < count && !kv_remote_is_stopped(remote); i++) {
         struct bytes found = {0};

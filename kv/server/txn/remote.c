@@ -76,7 +76,7 @@ kv_remote_spend(struct kv_remote *remote, size_t bytes)
 void
 kv_remote_limit_rows(struct kv_remote *remote)
 {
-    struct store_stats rows, known;
+    struct table_stats rows, known;
     remote->rows->ops->stats(remote->rows, &rows);
     remote->known->ops->stats(remote->known, &known);
     uint64_t row_count = rows.key_count > known.key_count ? rows.key_count : known.key_count;
@@ -93,7 +93,7 @@ kv_remote_check_work(struct kv_remote *remote)
 /* ---- rows ---- */
 
 void
-kv_remote_note(struct kv_remote *remote, struct store_table *set, struct bytes name)
+kv_remote_note(struct kv_remote *remote, struct table *set, struct bytes name)
 {
     skein_assert(set == remote->known || set == remote->dirty);
     kv_remote_fail(remote, set->ops->put(set, name.data, name.count, (struct bytes){0}));
@@ -142,7 +142,7 @@ kv_remote_ask(struct kv_remote *remote, struct kv_sub_batch *sub, uint8_t db, en
 /* ---- the table ---- */
 
 static struct kv_remote *
-remote_of(struct store_table *table)
+remote_of(struct table *table)
 {
     return BASE_CONTAINER_OF(table, struct kv_remote, table);
 }
@@ -209,7 +209,7 @@ begin_change(struct kv_remote *remote, struct bytes name)
 }
 
 static int
-remote_get(struct store_table *table, const void *key, size_t key_bytes, struct bytes *out_value)
+remote_get(struct table *table, const void *key, size_t key_bytes, struct bytes *out_value)
 {
     struct kv_remote *remote = remote_of(table);
     fetch_if_unknown(remote, bytes_borrow(key, key_bytes));
@@ -219,7 +219,7 @@ remote_get(struct store_table *table, const void *key, size_t key_bytes, struct 
 }
 
 static int
-remote_put(struct store_table *table, const void *key, size_t key_bytes, struct bytes value)
+remote_put(struct table *table, const void *key, size_t key_bytes, struct bytes value)
 {
     struct kv_remote *remote = remote_of(table);
     if (!begin_change(remote, bytes_borrow(key, key_bytes)))
@@ -233,7 +233,7 @@ remote_put(struct store_table *table, const void *key, size_t key_bytes, struct 
 /* Only the caller for a library asks whether the row has existed. A page may be removed without
  * having been read. */
 static int
-remote_remove(struct store_table *table, const void *key, size_t key_bytes)
+remote_remove(struct table *table, const void *key, size_t key_bytes)
 {
     struct kv_remote *remote = remote_of(table);
     struct bytes name = bytes_borrow(key, key_bytes);
@@ -248,14 +248,14 @@ remote_remove(struct store_table *table, const void *key, size_t key_bytes)
 }
 
 static void
-remote_stats(struct store_table *table, struct store_stats *out_stats)
+remote_stats(struct table *table, struct table_stats *out_stats)
 {
     remote_of(table)->rows->ops->stats(remote_of(table)->rows, out_stats);
 }
 
 /* Commands that walk over keys are executed by the partitions (execute.c). */
-static struct store_cursor *
-remote_cursor_open(struct store_table *table, struct store_snapshot *snapshot, const void *key,
+static struct table_cursor *
+remote_cursor_open(struct table *table, struct table_snapshot *snapshot, const void *key,
                    size_t key_bytes)
 {
     struct kv_remote *remote = remote_of(table);
@@ -265,7 +265,7 @@ remote_cursor_open(struct store_table *table, struct store_snapshot *snapshot, c
 }
 
 static void
-remote_close(struct store_table *table)
+remote_close(struct table *table)
 {
     struct kv_remote *remote = remote_of(table);
     remote->rows->ops->close(remote->rows);
@@ -277,10 +277,10 @@ struct kv_remote *
 kv_remote_open(struct kv_attempt *attempt, struct kv_sub_batch *home)
 {
     struct kv_remote *remote = mem_zalloc(sizeof(*remote));
-    if (store_memtable_open(&remote->rows) < 0 || store_memtable_open(&remote->known) < 0 ||
-        store_memtable_open(&remote->dirty) < 0)
+    if (table_memtable_open(&remote->rows) < 0 || table_memtable_open(&remote->known) < 0 ||
+        table_memtable_open(&remote->dirty) < 0)
         mem_exhausted("no memory for a transaction");
-    remote->ops = (struct store_ops){.name = "remote",
+    remote->ops = (struct table_ops){.name = "remote",
                                      .close = remote_close,
                                      .get = remote_get,
                                      .put = remote_put,

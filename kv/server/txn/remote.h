@@ -48,8 +48,8 @@ struct kv_forecast {
 };
 
 struct kv_remote {
-    struct store_table table;
-    struct store_ops ops;
+    struct table table;
+    struct table_ops ops;
     struct keyspace keys;
     enum kv_remote_state state;
     int failure;
@@ -71,9 +71,9 @@ struct kv_remote {
     bool has_all_meta;
 
     /* The present run. */
-    struct store_table *rows;
-    struct store_table *known;    /* keys of rows that are in `rows`, absent, or wanted */
-    struct store_table *dirty;    /* keys of rows changed since the last kv_remote_emit */
+    struct table *rows;
+    struct table *known;          /* keys of rows that are in `rows`, absent, or wanted */
+    struct table *dirty;          /* keys of rows changed since the last kv_remote_emit */
     struct kv_remote_row *wanted; /* the keys of the next round */
     size_t wanted_count, wanted_capacity;
     uint32_t misses_left; /* rounds for keys that it may still wait for */
@@ -115,7 +115,7 @@ void kv_remote_limit_rows(struct kv_remote *remote);
 void kv_remote_check_work(struct kv_remote *remote);
 
 /* kv_remote_note - add a row's key to the set `known` or `dirty`. */
-void kv_remote_note(struct kv_remote *remote, struct store_table *set, struct bytes name);
+void kv_remote_note(struct kv_remote *remote, struct table *set, struct bytes name);
 bool kv_remote_knows(const struct kv_remote *remote, struct bytes name);
 /* kv_remote_show - let this run see a row. */
 void kv_remote_show(struct kv_remote *remote, struct bytes name, struct bytes value);

@@ -25,12 +25,12 @@ kv_remote_on_event(void *owner, char kind, const char *name, uint8_t db, struct 
 
 /* The pages of collection @id whose names are in @names. */
 static void
-put_pages(struct kv_remote *remote, struct store_table *names, uint64_t id, struct wire_writer *out)
+put_pages(struct kv_remote *remote, struct table *names, uint64_t id, struct wire_writer *out)
 {
     uint8_t first[ROW_PAGE_KEY_BYTES];
     struct bytes name, unused;
     page_row_key(first, id, 0);
-    struct store_cursor *cursor = names->ops->cursor_open(names, NULL, first, sizeof(first));
+    struct table_cursor *cursor = names->ops->cursor_open(names, NULL, first, sizeof(first));
     while (names->ops->cursor_next(cursor, &name, &unused) == 0 && name.count == sizeof(first) &&
            memcmp(name.data, first, 1 + ROW_ID_BYTES) == 0) {
         struct bytes page = {0};
@@ -175,8 +175,8 @@ void
 kv_remote_emit(struct kv_remote *remote)
 {
     struct kv_attempt *attempt = remote->attempt;
-    struct store_table *dirty = remote->dirty;
-    struct store_cursor *cursor = dirty->ops->cursor_open(dirty, NULL, "", 0);
+    struct table *dirty = remote->dirty;
+    struct table_cursor *cursor = dirty->ops->cursor_open(dirty, NULL, "", 0);
     struct bytes name, unused;
     struct kv_arg key;
     uint64_t space;

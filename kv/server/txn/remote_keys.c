@@ -362,7 +362,7 @@ static void
 borrow_scratch(struct kv_remote *remote)
 {
     struct kv_server_txn *own = &remote->attempt->conn->server->txn;
-    remote->keys.scratch = own->scratch ? own->scratch : mem_alloc(STORE_KEY_BYTES_MAX);
+    remote->keys.scratch = own->scratch ? own->scratch : mem_alloc(TABLE_KEY_BYTES_MAX);
     own->scratch = NULL;
 }
 

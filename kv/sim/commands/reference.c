@@ -116,9 +116,9 @@ sim_state_checksum(const struct keyspace *keys)
         for (const struct keyspace_db *db = keys->dbs; db < keys->dbs + KV_DB_COUNT; db++)
             sum = crc32c(sum, (const uint64_t[]){db->space, db->key_count, db->expiring_count}, 24);
     }
-    struct store_table *table = keys->table;
+    struct table *table = keys->table;
     sim_cold_excuse(true);
-    struct store_cursor *cursor = table->ops->cursor_open(table, NULL, "", 0);
+    struct table_cursor *cursor = table->ops->cursor_open(table, NULL, "", 0);
     struct bytes key, value;
     while (table->ops->cursor_next(cursor, &key, &value) == 0)
         sum =
@@ -218,14 +218,14 @@ copy_machine(struct sim_reference *reference, const struct keyspace *from, uint6
     shard_set_current(shard);
     skein_assert(rc == 0);
     struct keyspace *to = kv_machine_keys(lone->machine);
-    struct store_table *table = to->table;
+    struct table *table = to->table;
     uint8_t *scratch = to->scratch;
     *to = (struct keyspace){0};
     memcpy(to, from, offsetof(struct keyspace, loading));
     to->table = table;
     to->scratch = scratch;
     sim_cold_excuse(true);
-    struct store_cursor *cursor = from->table->ops->cursor_open(from->table, NULL, "", 0);
+    struct table_cursor *cursor = from->table->ops->cursor_open(from->table, NULL, "", 0);
     struct bytes key, value;
     while (from->table->ops->cursor_next(cursor, &key, &value) == 0) {
         struct bytes copy = bytes_copy(value.data, value.count);

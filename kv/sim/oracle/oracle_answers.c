@@ -37,7 +37,7 @@ on_shortcut(void *owner, const void *shortcut)
     copy->observer = NULL;
     copy->usage = NULL;
     copy->expires_soon = NULL;
-    if (store_overlay_open(&copy->table, keys->table) == 0) {
+    if (table_overlay_open(&copy->table, keys->table) == 0) {
         struct kv_exec exec = {.keys = copy,
                                .limits = skipped->exec->limits,
                                .edition = skipped->exec->edition,

@@ -119,9 +119,9 @@ const char *
 oracle_store_fault(struct keyspace *keys)
 {
     struct check check = {.keys = keys};
-    struct store_table *table = keys->table;
+    struct table *table = keys->table;
     sim_cold_excuse(true);
-    struct store_cursor *cursor = table->ops->cursor_open(table, NULL, "", 0);
+    struct table_cursor *cursor = table->ops->cursor_open(table, NULL, "", 0);
     struct bytes row, value;
     uint8_t selected = keys->db;
     while (!check.fault && table->ops->cursor_next(cursor, &row, &value) == 0) {

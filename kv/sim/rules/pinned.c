@@ -16,13 +16,13 @@
 
 /* **Returns** 0 if a fault has kept it from reading everything. */
 static uint64_t
-hash_snapshot(struct store_table *table, struct store_snapshot *snapshot)
+hash_snapshot(struct table *table, struct table_snapshot *snapshot)
 {
     struct bytes key, value;
     uint64_t hash = 1;
     int rc;
     sim_cold_excuse(true);
-    struct store_cursor *cursor = table->ops->cursor_open(table, snapshot, "", 0);
+    struct table_cursor *cursor = table->ops->cursor_open(table, snapshot, "", 0);
     while ((rc = table->ops->cursor_next(cursor, &key, &value)) == 0)
         hash = rules_hash_bytes(rules_hash_bytes(hash, key), value);
     table->ops->cursor_close(cursor);
@@ -31,9 +31,9 @@ hash_snapshot(struct store_table *table, struct store_snapshot *snapshot)
 }
 
 static bool
-snapshot_stays(struct store_table *table)
+snapshot_stays(struct table *table)
 {
-    struct store_snapshot *snapshot = table->ops->snapshot_take(table);
+    struct table_snapshot *snapshot = table->ops->snapshot_take(table);
     uint64_t before = hash_snapshot(table, snapshot);
     (void)!skein_sleep(skein_deadline_in(skein_random() % HOLD_NS_MAX));
     uint64_t after = hash_snapshot(table, snapshot);
@@ -42,12 +42,12 @@ snapshot_stays(struct store_table *table)
 }
 
 static bool
-values_stay(struct store_table *table)
+values_stay(struct table *table)
 {
     struct bytes key, value, held[VALUE_COUNT] = {0};
     uint64_t before = 0, after = 0;
     /* A reader gets a copy of a short value, so each place keeps the longest that it meets. */
-    struct store_cursor *cursor = table->ops->cursor_open(table, NULL, "", 0);
+    struct table_cursor *cursor = table->ops->cursor_open(table, NULL, "", 0);
     for (size_t i = 0; table->ops->cursor_next(cursor, &key, &value) == 0; i++) {
         struct bytes *place = &held[i % VALUE_COUNT];
         if (value.count > place->count &&
@@ -75,7 +75,7 @@ sim_rules_pin(struct sim_cluster *cluster, struct replica *root)
            cluster->faults_on) {
         if (!root->raft || !replica_machine_is_whole(root))
             continue;
-        struct store_table *table = kv_machine_keys(root->machine)->table;
+        struct table *table = kv_machine_keys(root->machine)->table;
         bool takes_snapshot = table->ops->disk || skein_random() % 2;
         if (takes_snapshot ? snapshot_stays(table) : values_stay(table))
             continue;

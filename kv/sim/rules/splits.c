@@ -48,7 +48,7 @@ add_row(uint64_t *hash, struct bytes row, struct bytes value)
 }
 
 static void
-add_pages(uint64_t *hash, struct store_table *table, struct bytes stored)
+add_pages(uint64_t *hash, struct table *table, struct bytes stored)
 {
     uint8_t prefix[1 + ROW_ID_BYTES] = {ROW_PAGE};
     struct keyspace_entry entry;
@@ -59,7 +59,7 @@ add_pages(uint64_t *hash, struct store_table *table, struct bytes stored)
     if (id == 0)
         return;
     kv_store_big_endian(prefix + 1, id, ROW_ID_BYTES);
-    struct store_cursor *cursor = table->ops->cursor_open(table, NULL, prefix, sizeof prefix);
+    struct table_cursor *cursor = table->ops->cursor_open(table, NULL, prefix, sizeof prefix);
     while (table->ops->cursor_next(cursor, &row, &value) == 0 && row.count > sizeof prefix &&
            memcmp(row.data, prefix, sizeof prefix) == 0)
         add_row(hash, row, value);
@@ -67,9 +67,9 @@ add_pages(uint64_t *hash, struct store_table *table, struct bytes stored)
 }
 
 static void
-add_rows(uint64_t *hashes, struct store_table *table, struct partition_slots slots)
+add_rows(uint64_t *hashes, struct table *table, struct partition_slots slots)
 {
-    struct store_cursor *cursor = table->ops->cursor_open(table, NULL, "", 0);
+    struct table_cursor *cursor = table->ops->cursor_open(table, NULL, "", 0);
     struct bytes row, value;
     while (table->ops->cursor_next(cursor, &row, &value) == 0) {
         uint8_t kind = row.data[0];

@@ -61,7 +61,7 @@ access_view_of(const struct replica *replica)
 /* The role of the user @prefix @name if it has all of @flags, and @otherwise if there is no user.
  */
 static enum skein_role
-user_role(struct store_table *registry, const char *prefix, const char *name, unsigned flags,
+user_role(struct table *registry, const char *prefix, const char *name, unsigned flags,
           enum skein_role otherwise)
 {
     char record_name[ACCESS_RECORD_NAME_BYTES];
@@ -78,8 +78,7 @@ user_role(struct store_table *registry, const char *prefix, const char *name, un
 
 /* A record that cannot be read grants nothing. */
 static int
-find(struct store_table *registry, const char *prefix, const char *text,
-     struct access_record *out_record)
+find(struct table *registry, const char *prefix, const char *text, struct access_record *out_record)
 {
     char name[ACCESS_RECORD_NAME_BYTES];
     struct bytes value = {0};
@@ -248,7 +247,7 @@ access_key_role(struct access_view view, const struct skein_public_key *key,
 }
 
 static bool
-has_user(struct store_table *registry, const char *prefix, const char *name)
+has_user(struct table *registry, const char *prefix, const char *name)
 {
     char record_name[ACCESS_RECORD_NAME_BYTES];
     struct bytes value = {0};

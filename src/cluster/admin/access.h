@@ -65,7 +65,7 @@ int access_token_make(struct access_record *record,
 
 /* The records that a node goes by: a member's registry, or a copy of it (root.h). */
 struct access_view {
-    struct store_table *registry; /* NULL: there is none, and tokens and keys have no role */
+    struct table *registry; /* NULL: there is none, and tokens and keys have no role */
     uint64_t log_time_ms;
 };
 struct access_view access_view_of(const struct replica *replica);

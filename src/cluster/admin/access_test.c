@@ -99,7 +99,7 @@ record_names_are_in_lower_case(void **state)
 static int
 open_registry(void **state)
 {
-    return store_memtable_open(&view.registry);
+    return table_memtable_open(&view.registry);
 }
 
 static int

@@ -44,7 +44,7 @@ static const char stored_tagged[] = "\0\0\0\0\0\0\0\0"
                                     "add";
 
 static int
-update(struct store_table *table, struct registry_update change, uint64_t time_ms)
+update(struct table *table, struct registry_update change, uint64_t time_ms)
 {
     struct wire_writer out = {0};
     assert_true(registry_encode(&out, &change));
@@ -56,12 +56,12 @@ update(struct store_table *table, struct registry_update change, uint64_t time_m
 static void
 reads_the_stored_formats(void **state)
 {
-    struct store_table *table;
+    struct table *table;
     struct access_record record;
     struct control_metadata metadata;
     struct registry_note note;
     struct bytes value = {0};
-    assert_int_equal(store_memtable_open(&table), 0);
+    assert_int_equal(table_memtable_open(&table), 0);
     for (size_t count = 0; count < sizeof(stored_update) - 1; count++)
         assert_int_equal(registry_apply(table, bytes_borrow(stored_update, count), 1),
                          -SKEIN_EINVALID);
@@ -102,11 +102,11 @@ static void
 the_registry_is_bounded(void **state)
 {
     struct registry_update put = {REGISTRY_PUT, .expiry_ms = 50, .note = SAMPLE("n")};
-    struct store_table *table;
+    struct table *table;
     struct registry_note note;
     uint32_t number;
     put.name = bytes_borrow(&number, sizeof(number));
-    assert_int_equal(store_memtable_open(&table), 0);
+    assert_int_equal(table_memtable_open(&table), 0);
     assert_int_equal(update(table, (struct registry_update){.journal = 1, .note = SAMPLE("x")}, 1),
                      0);
     for (number = 0; number < REGISTRY_RECORD_COUNT_MAX; number++)

@@ -111,7 +111,7 @@ reads_journal(const struct reader *reader, uint8_t journal)
 
 /* Why the reader may have missed events, or NULL. Each loss is reported once. */
 static const char *
-take_loss(struct reader *reader, struct store_table *registry)
+take_loss(struct reader *reader, struct table *registry)
 {
     const struct admin_events *events = &reader->call->admin->events;
     struct registry_positions positions = {0};
@@ -138,7 +138,7 @@ take_loss(struct reader *reader, struct store_table *registry)
 }
 
 static bool
-next_note(const struct reader *reader, struct store_table *registry, struct registry_note *out_note)
+next_note(const struct reader *reader, struct table *registry, struct registry_note *out_note)
 {
     *out_note = (struct registry_note){0};
     for (uint8_t j = 0; registry && j < REGISTRY_JOURNAL_COUNT; j++) {
@@ -155,7 +155,7 @@ next_note(const struct reader *reader, struct store_table *registry, struct regi
 
 /* Advances by one event, and returns it whether or not it is wanted. */
 static json_t *
-step(struct reader *reader, struct store_table *registry)
+step(struct reader *reader, struct table *registry)
 {
     json_t *event = local_after(&reader->call->admin->events, reader->local);
     uint64_t local_ms = (uint64_t)admin_integer(event, "time_ms");
@@ -183,7 +183,7 @@ next(struct reader *reader)
     while (!event) {
         if (++reader->step_count % YIELD_COUNT == 0)
             skein_yield();
-        struct store_table *registry = control_registry(admin->replica);
+        struct table *registry = control_registry(admin->replica);
         const char *loss = take_loss(reader, registry);
         if (loss) {
             event = admin_event("events.lost", admin->node, json_string(loss), NULL);
@@ -223,7 +223,7 @@ begin(struct reader *reader, struct admin_call *call, const char *types, int64_t
         if (json_array_size(events) > last)
             json_array_remove(events, 0);
     }
-    struct store_table *registry = control_registry(admin->replica);
+    struct table *registry = control_registry(admin->replica);
     if (registry)
         reader->note = registry_positions(registry).last;
     reader->local = admin->events.last;

@@ -44,7 +44,7 @@ add_record(json_t *all, const char *name, struct bytes value, struct bytes setti
 }
 
 json_t *
-admin_fingerprints(struct store_table *registry)
+admin_fingerprints(struct table *registry)
 {
     struct wire_writer records = {0}, settings = {0};
     json_t *all = json_object();
@@ -72,7 +72,7 @@ admin_fingerprints(struct store_table *registry)
 void
 admin_list_fingerprints(struct admin_call *call)
 {
-    struct store_table *registry = root_access_view(call->admin->root).registry;
+    struct table *registry = root_access_view(call->admin->root).registry;
     if (registry)
         admin_reply(call, json_pack("{s:o}", "records", admin_fingerprints(registry)));
     else

@@ -55,7 +55,7 @@ name_of(const char *kind, const char *place)
 static json_t *
 read_record(const struct skein_admin *admin, const char *kind, const char *place)
 {
-    struct store_table *registry = root_access_view(admin->root).registry;
+    struct table *registry = root_access_view(admin->root).registry;
     struct bytes value;
     if (!registry || !registry_get(registry, name_of(kind, place).text, &value))
         return NULL;
@@ -73,7 +73,7 @@ add_record(void *list, struct bytes value)
 static json_t *
 read_records(const struct skein_admin *admin, const char *kind)
 {
-    struct store_table *registry = root_access_view(admin->root).registry;
+    struct table *registry = root_access_view(admin->root).registry;
     json_t *list = json_array();
     if (registry)
         registry_each(registry, kind, add_record, list);

@@ -174,8 +174,8 @@ measure_resources(void *arg)
     }
     if (stand_in) /* fix these two figures as well, because they change from run to run */
         resources->anonymous_bytes = (uint64_t)(resources->memory_bytes = SIMULATED_BYTES);
-    resources->table_bytes = store_memory().used_bytes;
-    resources->gap_bytes = store_memory().free_bytes;
+    resources->table_bytes = table_memory().used_bytes;
+    resources->gap_bytes = table_memory().free_bytes;
     if (statm)
         fclose(statm);
     resources->memory_total_bytes = sysconf(_SC_PHYS_PAGES) * page_bytes;

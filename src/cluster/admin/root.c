@@ -47,18 +47,18 @@ root_access_view(const struct root_access *root)
 uint64_t
 root_access_version(const struct root_access *root)
 {
-    struct store_table *registry = root_access_view(root).registry;
+    struct table *registry = root_access_view(root).registry;
     if (!registry)
         return 0;
     return registry == root->copy.registry ? 2 * root->copy_count + 1
                                            : 2 * registry_positions(registry).last + 2;
 }
 
-static struct store_table *
+static struct table *
 import(struct bytes records)
 {
-    struct store_table *table;
-    if (store_memtable_open(&table) < 0)
+    struct table *table;
+    if (table_memtable_open(&table) < 0)
         return NULL;
     if (registry_import(table, records) == 0)
         return table;
@@ -69,7 +69,7 @@ import(struct bytes records)
 bool
 root_access_set_copy(struct root_access *root, struct bytes records)
 {
-    struct store_table *table = import(records);
+    struct table *table = import(records);
     if (!table)
         return false;
     root_access_deinit(root);
@@ -228,7 +228,7 @@ root_access_update(struct root_access *root, const struct registry_update *updat
 }
 
 static int
-snapshot_here(struct replica *replica, uint64_t deadline_ns, struct store_table **out_registry,
+snapshot_here(struct replica *replica, uint64_t deadline_ns, struct table **out_registry,
               uint8_t out_cluster_id[CLUSTER_ID_BYTES])
 {
     struct replica_status status;
@@ -237,13 +237,13 @@ snapshot_here(struct replica *replica, uint64_t deadline_ns, struct store_table 
         return rc < 0 ? rc : -SKEIN_EBUSY;
     replica_status(replica, &status);
     memcpy(out_cluster_id, status.cluster_id, CLUSTER_ID_BYTES);
-    *out_registry = store_view_open(control_registry(replica));
+    *out_registry = table_view_open(control_registry(replica));
     return 0;
 }
 
 int
-root_access_snapshot(struct root_access *root, uint64_t deadline_ns,
-                     struct store_table **out_registry, uint8_t out_cluster_id[CLUSTER_ID_BYTES])
+root_access_snapshot(struct root_access *root, uint64_t deadline_ns, struct table **out_registry,
+                     uint8_t out_cluster_id[CLUSTER_ID_BYTES])
 {
     struct wire_writer request = {0};
     struct bytes reply;
@@ -266,7 +266,7 @@ root_access_snapshot(struct root_access *root, uint64_t deadline_ns,
 static uint64_t
 registry_version(const struct replica *replica)
 {
-    struct store_table *registry = control_registry(replica);
+    struct table *registry = control_registry(replica);
     return registry ? registry_positions(registry).last : NO_VERSION;
 }
 
@@ -310,7 +310,7 @@ serve_update(const struct root_access *root, struct bytes encoded, uint64_t dead
 static int
 serve_snapshot(struct replica *replica, struct wire_writer *reply, uint64_t deadline_ns)
 {
-    struct store_table *registry;
+    struct table *registry;
     uint8_t id[CLUSTER_ID_BYTES];
     int rc = snapshot_here(replica, deadline_ns, &registry, id);
     if (rc < 0)

@@ -81,7 +81,7 @@ int root_access_update(struct root_access *root, const struct registry_update *u
 /* root_access_snapshot - the current registry with its journals, for a backup.
  * **Ownership**: close @out_registry. **Returns** as root_access_sync. */
 int root_access_snapshot(struct root_access *root, uint64_t deadline_ns,
-                         struct store_table **out_registry,
+                         struct table **out_registry,
                          uint8_t out_cluster_id[CLUSTER_ID_BYTES]) SKEIN_MUST_CHECK;
 /* root_ask - send @request to a member, if possible the leader. A REPLICA_WRITE is not repeated
  * once it may have arrived. **Ownership**: frees @request; bytes_unref @out_reply. **Returns** as

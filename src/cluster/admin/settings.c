@@ -44,7 +44,7 @@ export_record(void *out, struct bytes record)
 }
 
 void
-cluster_settings_export(struct store_table *registry, struct wire_writer *out)
+cluster_settings_export(struct table *registry, struct wire_writer *out)
 {
     registry_each(registry, CLUSTER_SETTING_PREFIX, export_record, out);
 }

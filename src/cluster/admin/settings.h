@@ -24,7 +24,7 @@ struct cluster_setting {
 
 void cluster_setting_encode(struct wire_writer *out, const struct cluster_setting *setting);
 /* cluster_settings_export - append all settings of @registry. */
-void cluster_settings_export(struct store_table *registry, struct wire_writer *out);
+void cluster_settings_export(struct table *registry, struct wire_writer *out);
 /* cluster_settings_find - it borrows from @exported, and has only its name if it is not there. */
 struct cluster_setting cluster_settings_find(struct bytes exported, const char *name);
 

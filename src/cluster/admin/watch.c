@@ -202,7 +202,7 @@ look(struct skein_admin *admin, struct admin_watch *watch)
     }
     watch_members(admin, watch);
     (void)admin_anonymous_role(admin);
-    struct store_table *registry = control_registry(admin->replica);
+    struct table *registry = control_registry(admin->replica);
     uint64_t last_note = registry ? registry_positions(registry).last : watch->last_note;
     if (last_note != watch->last_note)
         skein_wake_all(&admin->events.changed);

@@ -73,10 +73,10 @@ partition_table_drop(struct adapted *adapted, const struct skein_partition_range
 
 /* ---- splits (replica/divide.h) ---- */
 
-static struct store_table *
+static struct table *
 table_of(void *machine)
 {
-    return ((struct skein_table *)((struct adapted *)machine)->user)->store;
+    return ((struct skein_table *)((struct adapted *)machine)->user)->inner;
 }
 
 static enum divide_row
@@ -97,7 +97,7 @@ static void
 set_row(void *machine, struct bytes key, const struct bytes *value)
 {
     struct adapted *adapted = machine;
-    struct store_table *table = table_of(machine);
+    struct table *table = table_of(machine);
     int rc = value ? table->ops->put(table, key.data, key.count, *value)
                    : table->ops->remove(table, key.data, key.count);
     if (rc < 0 && rc != -SKEIN_ENOTFOUND && adapted->failure == 0)

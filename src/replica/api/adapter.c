@@ -256,11 +256,11 @@ free_adapted(struct adapted *adapted)
 }
 
 static bool
-adapter_measure(void *machine, struct store_size *size)
+adapter_measure(void *machine, struct table_size *size)
 {
     struct adapted *adapted = machine;
     list_for_each (link, &adapted->tables)
-        store_size_add(size, LIST_ENTRY(link, struct skein_table, link)->store);
+        table_size_add(size, LIST_ENTRY(link, struct skein_table, link)->inner);
     return !list_is_empty(&adapted->tables);
 }
 
@@ -271,9 +271,9 @@ adapter_open(void **out_machine, const char *dir, void *config)
     *adapted = (struct adapted){.adapter = config, .timer_ms = UINT64_MAX};
     skein_waitq_init(&adapted->changed);
     list_init(&adapted->tables);
-    store_collect(&adapted->tables);
+    table_collect(&adapted->tables);
     int rc = open_user(config, dir, &adapted->user);
-    store_collect(NULL);
+    table_collect(NULL);
     if (rc < 0)
         free_adapted(adapted);
     else

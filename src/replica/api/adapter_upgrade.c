@@ -115,7 +115,7 @@ adapter_digest_values(struct adapted *adapted, struct replica_sink *sink)
 {
     struct skein_table *table = adapted->user, *frozen = skein_table_snapshot(table);
     struct digesting digesting = {adapted, sink};
-    int rc = table_stream_save_mapped(table->store, frozen->snapshot, sink->range, map_value,
+    int rc = table_stream_save_mapped(table->inner, frozen->snapshot, sink->range, map_value,
                                       write_digested, &digesting);
     skein_table_close(frozen);
     wire_writer_deinit(&digesting.scratch);

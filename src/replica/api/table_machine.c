@@ -26,7 +26,7 @@ skein_table_save(struct skein_table *table, struct skein_sink *sink)
     TABLE_CHECK_CURRENT(table);
     OBJECT_CHECK_LENT(sink);
     struct skein_table *frozen = skein_table_snapshot(table);
-    int rc = table_stream_save_mapped(table->store, frozen->snapshot, adapter_sink_range(sink),
+    int rc = table_stream_save_mapped(table->inner, frozen->snapshot, adapter_sink_range(sink),
                                       NULL, write_to_sink, sink);
     skein_table_close(frozen);
     return rc;
@@ -41,8 +41,8 @@ static int
 read_from_source(void *context, void *data, size_t count)
 {
     struct loading *loading = context;
-    struct store_table *store = loading->table->store;
-    int rc = store->ops->disk ? store->ops->disk->relieve(store) : 0;
+    struct table *inner = loading->table->inner;
+    int rc = inner->ops->disk ? inner->ops->disk->relieve(inner) : 0;
     if (rc >= 0)
         rc = skein_source_get(loading->source, data, count);
     /* Invalidate cursors, because another fiber may have opened a cursor while this fiber was
@@ -54,10 +54,10 @@ read_from_source(void *context, void *data, size_t count)
 static int
 add_entries(struct skein_table *table, struct skein_source *source)
 {
-    const struct table_stream_limits limits = {STORE_KEY_BYTES_MAX, STORE_VALUE_BYTES_MAX};
+    const struct table_stream_limits limits = {TABLE_KEY_BYTES_MAX, TABLE_VALUE_BYTES_MAX};
     struct loading loading = {table, source};
     table->user_count++;
-    int rc = table_stream_load(table->store, &limits, read_from_source, NULL, &loading);
+    int rc = table_stream_load(table->inner, &limits, read_from_source, NULL, &loading);
     table->user_count--;
     return rc;
 }

@@ -65,9 +65,9 @@ the_stored_record_is_read(void **state)
                                         .name = bytes_borrow(name, sizeof name - 1),
                                         .value = bytes_borrow(value, sizeof value - 1)};
     struct wire_writer update = {0};
-    struct store_table *registry;
+    struct table *registry;
     struct left_out found;
-    assert_int_equal(store_memtable_open(&registry), 0);
+    assert_int_equal(table_memtable_open(&registry), 0);
     assert_true(registry_encode(&update, &put));
     assert_int_equal(registry_apply(registry, bytes_borrow(update.data, update.count), 0), 0);
     assert_true(left_out_find(registry, cluster, 3, 42, &found));

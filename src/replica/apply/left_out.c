@@ -148,8 +148,8 @@ format_name(const uint8_t cluster[16], uint32_t group, uint64_t index,
 }
 
 bool
-left_out_find(struct store_table *registry, const uint8_t cluster[16], uint32_t group,
-              uint64_t index, struct left_out *out_left_out)
+left_out_find(struct table *registry, const uint8_t cluster[16], uint32_t group, uint64_t index,
+              struct left_out *out_left_out)
 {
     char name[REGISTRY_KEY_BYTES_MAX];
     struct bytes value = {0};

@@ -161,7 +161,7 @@ make_room(struct replica *replica, uint64_t bytes)
 static uint64_t
 table_growth(const struct replica *replica, uint64_t bytes)
 {
-    struct store_size size;
+    struct table_size size;
     (void)room_measure(replica, &size);
     return amount_less(bytes, amount_less(size.file_bytes, size.stream_bytes));
 }

@@ -39,7 +39,7 @@ migration_is_pending(const struct replica *replica)
 }
 
 static void
-store_cursor(struct store_table *table, uint32_t edition, const struct wire_writer *cursor)
+store_cursor(struct table *table, uint32_t edition, const struct wire_writer *cursor)
 {
     struct wire_writer record = {0};
     skein_assert(cursor->count <= FENCE_MAP_BYTES_MAX);
@@ -55,7 +55,7 @@ void
 migration_step(struct replica *replica, const struct raft_entry *entry, uint16_t before)
 {
     const struct replica_upgrade_ops *ops = replica->host->options.machine_ops->upgrade;
-    struct store_table *table = replica->sessions->table;
+    struct table *table = replica->sessions->table;
     struct replica_command step = {.index = entry->index, .time_ms = entry_time_ms(entry->data)};
     struct wire_writer next = {0};
     if (!ops)

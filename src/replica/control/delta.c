@@ -77,10 +77,10 @@ piece_key(uint8_t key[FENCE_PIECE_KEY_BYTES], uint64_t number)
 /* A row can be larger than any entry. Its pieces wait in the table of the sessions, because a
  * checkpoint may fall between them. Nothing else changes that table meanwhile. */
 static void
-keep_piece(struct store_table *table, struct bytes piece)
+keep_piece(struct table *table, struct bytes piece)
 {
     uint8_t key[FENCE_PIECE_KEY_BYTES];
-    struct store_stats stats;
+    struct table_stats stats;
     for (size_t at = 0; at < piece.count; at += FENCE_MAP_BYTES_MAX) {
         size_t count = amount_min(piece.count - at, FENCE_MAP_BYTES_MAX);
         table->ops->stats(table, &stats);
@@ -91,10 +91,10 @@ keep_piece(struct store_table *table, struct bytes piece)
 }
 
 static void
-join_pieces(struct store_table *table, bool removes, struct wire_writer *out)
+join_pieces(struct table *table, bool removes, struct wire_writer *out)
 {
     uint8_t key[FENCE_PIECE_KEY_BYTES];
-    struct store_stats stats;
+    struct table_stats stats;
     table->ops->stats(table, &stats);
     for (uint64_t i = 0; i < stats.key_count; i++) {
         struct bytes piece;
@@ -110,7 +110,7 @@ join_pieces(struct store_table *table, bool removes, struct wire_writer *out)
 /* ---- reading ahead ---- */
 
 static void
-rehearse_delta(void *arg, struct store_table *view)
+rehearse_delta(void *arg, struct table *view)
 {
     const struct wire_writer *delta = arg;
     struct wire_reader in = wire_reader_of(delta->data, delta->count);
@@ -119,14 +119,14 @@ rehearse_delta(void *arg, struct store_table *view)
     for ((void)get_counted(&in); wire_left(&in) > 0; (void)get_counted(&in)) {
         uint8_t kind = wire_get_u8(&in);
         struct bytes key = get_counted(&in), row, value;
-        if (in.failed || kind >= DELTA_LAST || key.count > STORE_KEY_BYTES_MAX)
+        if (in.failed || kind >= DELTA_LAST || key.count > TABLE_KEY_BYTES_MAX)
             return;
         if (kind != DELTA_REMOVE_PREFIX) {
             if (view->ops->get(view, key.data, key.count, &value) == 0)
                 bytes_unref(&value);
             continue;
         }
-        struct store_cursor *cursor = view->ops->cursor_open(view, NULL, key.data, key.count);
+        struct table_cursor *cursor = view->ops->cursor_open(view, NULL, key.data, key.count);
         while (view->ops->cursor_next(cursor, &row, &value) == 0 && row.count >= key.count &&
                memcmp(row.data, key.data, key.count) == 0)
             continue;
@@ -147,7 +147,7 @@ delta_read_ahead(struct replica *replica, struct bytes data)
     const struct bytes command = entry_next(&reader, &in_session);
     if (!in_session || command.count <= head_bytes || !control_is(command) ||
         wire_load(command.data + 8, 8) != CONTROL_DELTA || command.data[SESSIONS_HEAD_BYTES] ||
-        !store_is_cold(ops->table(replica->machine)))
+        !table_is_cold(ops->table(replica->machine)))
         return;
     struct wire_writer delta = {0};
     join_pieces(replica->sessions->table, false, &delta);
@@ -162,10 +162,10 @@ static int
 remove_prefix(struct replica *replica, struct bytes prefix)
 {
     const struct replica_divide_ops *ops = replica->host->options.machine_ops->divide;
-    struct store_table *table = ops->table(replica->machine);
+    struct table *table = ops->table(replica->machine);
     /* A snapshot's cursor survives the removals. */
-    struct store_snapshot *snapshot = table->ops->snapshot_take(table);
-    struct store_cursor *cursor =
+    struct table_snapshot *snapshot = table->ops->snapshot_take(table);
+    struct table_cursor *cursor =
         table->ops->cursor_open(table, snapshot, prefix.data, prefix.count);
     struct bytes key, value;
     int rc;
@@ -192,8 +192,8 @@ apply_delta(struct replica *replica, struct bytes delta)
     while (rc == 0 && wire_left(&in) > 0) {
         uint8_t kind = wire_get_u8(&in);
         const struct bytes key = get_counted(&in), value = get_counted(&in);
-        if (in.failed || is_last || kind > DELTA_LAST || key.count > STORE_KEY_BYTES_MAX ||
-            value.count > STORE_VALUE_BYTES_MAX)
+        if (in.failed || is_last || kind > DELTA_LAST || key.count > TABLE_KEY_BYTES_MAX ||
+            value.count > TABLE_VALUE_BYTES_MAX)
             return -SKEIN_EFORMAT;
         is_last = kind == DELTA_LAST;
         if (is_last)

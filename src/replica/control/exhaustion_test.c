@@ -30,7 +30,7 @@ on_exhausted(void *owner)
 }
 
 static int
-refuse_put(struct store_table *table, const void *key, size_t key_bytes, struct bytes value)
+refuse_put(struct table *table, const void *key, size_t key_bytes, struct bytes value)
 {
     return -SKEIN_ENOMEM;
 }
@@ -42,7 +42,7 @@ expect_exhausted(int (*change)(void))
     pid_t child = fork();
     if (child == 0) {
         skein_assert(sessions_open(&replica.sessions) == 0);
-        struct store_ops ops = *replica.sessions->table->ops;
+        struct table_ops ops = *replica.sessions->table->ops;
         ops.put = refuse_put;
         replica.sessions->table->ops = &ops;
         mem_on_exhausted(on_exhausted, NULL);

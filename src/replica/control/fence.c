@@ -64,7 +64,7 @@ fence_store_map(struct replica *replica, uint32_t epoch, struct bytes map, uint6
 int
 fence_take(struct replica *replica, uint64_t kind, struct bytes body)
 {
-    struct store_table *table = replica->sessions->table;
+    struct table *table = replica->sessions->table;
     const char *key = kind == CONTROL_MAP ? FENCE_MAP_KEY : FENCE_GENERATION_KEY;
     if (kind == CONTROL_FENCE && body.count == FENCE_NUMBER_BYTES + 1)
         body.count--; /* of fence_raise_past_locks */

@@ -61,33 +61,33 @@ struct divide {
     struct fence_tap tap;
     struct replica *replica;
     const struct replica_divide_ops *ops;
-    struct store_table *table;
+    struct table *table;
     struct divide_options options;
     uint64_t tapped_index;
     uint64_t opened_index; /* what was applied at divide_open */
     const char *obstacle;
-    struct store_table *owners; /* a prefix -> u8 the place of its child */
+    struct table *owners; /* a prefix -> u8 the place of its child */
     struct wire_writer fields;
 
     /* The state at the marker. */
     struct checkpoint_info info;
-    struct store_snapshot *snapshot; /* NULL after the scan */
-    struct store_cursor *cursor;
+    struct table_snapshot *snapshot; /* NULL after the scan */
+    struct table_cursor *cursor;
     struct replica_pin pin;
     uint64_t unscanned_count, scanned_bytes;
 
     /* Only on the source. A sweep is one pass over the rows that had changed when it began. If it
      * took later ones too, it could follow a growing list for ever. */
-    struct store_watch watch;
-    struct store_snapshot *sweep_keys; /* NULL between sweeps */
+    struct table_watch watch;
+    struct table_snapshot *sweep_keys; /* NULL between sweeps */
     struct bytes swept_key;            /* the last so far; borrowed from the cursor */
-    struct store_cursor *sweep_cursor;
+    struct table_cursor *sweep_cursor;
     uint64_t sweep_bytes, least_sweep_bytes;
     uint64_t sweep_begun_ns, sweep_begun_log_bytes;
     uint32_t fruitless_sweep_count;
     bool was_sweep_short;
     uint32_t generation;           /* at the marker */
-    struct store_snapshot *fenced; /* the rows at the fence, or NULL */
+    struct table_snapshot *fenced; /* the rows at the fence, or NULL */
     bool has_ended;
     struct {
         struct wire_writer bytes;
@@ -132,16 +132,16 @@ has_marker(const struct divide *divide, struct bytes entry)
 static void
 capture(struct divide *divide)
 {
-    struct store_table *table = divide->table;
+    struct table *table = divide->table;
     checkpoint_describe(divide->replica, &divide->info);
     read_fields(divide);
     divide->generation = fence_offline_generation(divide->replica);
     pin_begin(&divide->pin, divide->replica, "split");
     divide->snapshot = table->ops->snapshot_take(table);
-    store_snapshot_may_wait(table, divide->snapshot);
+    table_snapshot_may_wait(table, divide->snapshot);
     divide->unscanned_count = table->ops->snapshot_key_count(divide->snapshot);
     if (divide->options.is_source)
-        store_watch_init(&divide->watch, table);
+        table_watch_init(&divide->watch, table);
 }
 
 static void
@@ -174,7 +174,7 @@ stop_at_fence(struct divide *divide)
 {
     read_fields(divide);
     divide->fenced = divide->table->ops->snapshot_take(divide->table);
-    store_watch_stop(&divide->watch);
+    table_watch_stop(&divide->watch);
     limit_writes(divide, 0);
 }
 
@@ -220,7 +220,7 @@ divide_open(struct divide **out_divide, struct replica *replica,
     divide->options = *options;
     divide->opened_index = replica->applied_index;
     divide->least_sweep_bytes = UINT64_MAX;
-    rc = store_memtable_open(&divide->owners);
+    rc = table_memtable_open(&divide->owners);
     skein_assert(rc == 0);
     *out_divide = divide;
     return 0;
@@ -261,7 +261,7 @@ divide_close(struct divide *divide)
     if (divide->fenced)
         divide->table->ops->snapshot_release(divide->fenced);
     end_sweep(divide);
-    store_watch_deinit(&divide->watch);
+    table_watch_deinit(&divide->watch);
     divide->owners->ops->close(divide->owners);
     for (uint32_t i = 0; i < divide->options.part_count; i++)
         wire_writer_deinit(&divide->deltas[i].bytes);
@@ -363,20 +363,20 @@ check_disk(const struct divide *divide)
 static void
 add_row(const struct divide *divide, struct replica *seed, struct bytes key, struct bytes value)
 {
-    struct store_table *table = divide->ops->table(seed->machine);
-    bool lends = store_can_lend(divide->table, table);
+    struct table *table = divide->ops->table(seed->machine);
+    bool lends = table_can_lend(divide->table, table);
     if (lends)
-        store_lend_row(divide->cursor, table);
+        table_lend_row(divide->cursor, table);
     divide->ops->set_row(seed->machine, key, &value);
     if (lends)
-        store_lend_row(NULL, table);
+        table_lend_row(NULL, table);
 }
 
 /* **Returns** -SKEIN_ENOTFOUND after the last row. */
 static int
 scan_rows(struct divide *divide, struct replica *const *seeds)
 {
-    struct store_table *table = divide->table;
+    struct table *table = divide->table;
     struct bytes key = {0}, value;
     for (uint64_t cost = 0; cost < SCAN_BYTES; cost += ROW_COST_BYTES + key.count + value.count) {
         int rc = table->ops->cursor_next(divide->cursor, &key, &value);
@@ -406,7 +406,7 @@ scan_rows(struct divide *divide, struct replica *const *seeds)
 static int
 relieve(const struct divide *divide, struct replica *seed)
 {
-    struct store_table *table = divide->ops->table(seed->machine);
+    struct table *table = divide->ops->table(seed->machine);
     char why[512] = "";
     int rc = seed->host->options.machine_ops->failure(seed->machine, why);
     if (rc == 0 && table->ops->disk)
@@ -418,7 +418,7 @@ int
 divide_scan(struct divide *divide, struct replica *const *seeds, struct progress_task *task,
             char out_why[512])
 {
-    struct store_table *table = divide->table;
+    struct table *table = divide->table;
     skein_assert(divide->snapshot);
     if (!divide->cursor) {
         progress_phase(task, "dividing", divide->pin.begun.state_bytes);
@@ -480,10 +480,10 @@ int
 divide_save(struct divide *divide, struct replica *seed, const struct identity *identity,
             struct progress_task *task)
 {
-    struct store_table *table = divide->ops->table(seed->machine);
+    struct table *table = divide->ops->table(seed->machine);
     struct file_sink sink = {{write_piece}, divide, task};
     struct checkpoint_info info = divide->info;
-    struct store_stats stats;
+    struct table_stats stats;
     skein_assert(divide_index(divide) && !divide->snapshot);
     info.snapshot.config = raft_config_of(identity->map.ids, identity->map.count);
     info.note_bytes = 0; /* the roster is the parent's */
@@ -509,9 +509,9 @@ void
 divide_close_seed(struct replica *seed)
 {
     if (seed && !persist_is_machines(seed)) {
-        struct store_table *table = seed->host->options.machine_ops->divide->table(seed->machine);
+        struct table *table = seed->host->options.machine_ops->divide->table(seed->machine);
         table->ops->clear(table);
-        while (store_memtable_reclaim(table, RECLAIM_NODES))
+        while (table_memtable_reclaim(table, RECLAIM_NODES))
             skein_yield();
     }
     offline_close(seed);
@@ -540,7 +540,7 @@ add_step(struct divide *divide, uint32_t part, enum delta_step kind, struct byte
 static int
 follow_owner(struct divide *divide, const struct place *place)
 {
-    struct store_table *table = divide->table;
+    struct table *table = divide->table;
     const struct bytes prefix = bytes_borrow(place->prefix, place->prefix_bytes);
     uint32_t former = owner_of(divide, prefix);
     if (former == place->part)
@@ -548,12 +548,12 @@ follow_owner(struct divide *divide, const struct place *place)
     int rc = add_step(divide, former, DELTA_REMOVE_PREFIX, prefix, (struct bytes){0});
     if (rc < 0 || (rc = set_owner(divide, place)) < 0 || place->part == DIVIDE_STAYS)
         return rc;
-    struct store_cursor *cursor =
+    struct table_cursor *cursor =
         table->ops->cursor_open(table, divide->fenced, prefix.data, prefix.count);
     struct bytes key, value;
     while ((rc = table->ops->cursor_next(cursor, &key, &value)) == 0 && key.count >= prefix.count &&
            memcmp(key.data, prefix.data, prefix.count) == 0) {
-        store_watch_mark(&divide->watch, key);
+        table_watch_mark(&divide->watch, key);
         /* They may be left to the next sweep, so this one must not pass for short. */
         divide->sweep_bytes += value.count;
     }
@@ -565,7 +565,7 @@ static int
 collect_row(struct divide *divide, struct bytes key)
 {
     struct bytes value = {0};
-    const struct store_ops *ops = divide->table->ops;
+    const struct table_ops *ops = divide->table->ops;
     int rc = divide->fenced ? ops->snapshot_get(divide->fenced, key.data, key.count, &value)
                             : ops->get(divide->table, key.data, key.count, &value);
     if (rc < 0 && rc != -SKEIN_ENOTFOUND)
@@ -619,7 +619,7 @@ judge_sweep(struct divide *divide)
 static int
 sweep(struct divide *divide)
 {
-    struct store_table *changed = divide->watch.changed;
+    struct table *changed = divide->watch.changed;
     uint64_t until_bytes =
         divide->sweep_bytes + (buggify("split.small_deltas") ? 300 : COLLECT_BYTES);
     /* Each read of a table on disk may hold up the shard. */
@@ -650,12 +650,12 @@ sweep(struct divide *divide)
 
 /* As follow_owner reads them. */
 static void
-read_owned_rows(const struct divide *divide, struct store_table *view, const struct place *place)
+read_owned_rows(const struct divide *divide, struct table *view, const struct place *place)
 {
     struct bytes key, value, prefix = bytes_borrow(place->prefix, place->prefix_bytes);
     if (prefix.count == 0 || place->part == DIVIDE_STAYS || owner_of(divide, prefix) == place->part)
         return;
-    struct store_cursor *cursor = view->ops->cursor_open(view, NULL, prefix.data, prefix.count);
+    struct table_cursor *cursor = view->ops->cursor_open(view, NULL, prefix.data, prefix.count);
     while (view->ops->cursor_next(cursor, &key, &value) == 0 && key.count >= prefix.count &&
            memcmp(key.data, prefix.data, prefix.count) == 0)
         continue;
@@ -663,15 +663,15 @@ read_owned_rows(const struct divide *divide, struct store_table *view, const str
 }
 
 static void
-rehearse_sweep(void *arg, struct store_table *view)
+rehearse_sweep(void *arg, struct table *view)
 {
     const struct divide *divide = arg;
-    struct store_table *changed = divide->watch.changed;
-    struct store_snapshot *keys = divide->sweep_keys;
+    struct table *changed = divide->watch.changed;
+    struct table_snapshot *keys = divide->sweep_keys;
     struct bytes key = divide->swept_key, value;
     if (!keys)
         keys = changed->ops->snapshot_take(changed);
-    struct store_cursor *cursor = changed->ops->cursor_open(changed, keys, key.data, key.count);
+    struct table_cursor *cursor = changed->ops->cursor_open(changed, keys, key.data, key.count);
     if (divide->swept_key.data)
         (void)changed->ops->cursor_next(cursor, &key, &value);
     for (uint64_t count = 0, bytes = 0; count < DISK_ROWS_MAX && bytes < COLLECT_BYTES &&
@@ -692,8 +692,8 @@ rehearse_sweep(void *arg, struct store_table *view)
 void
 divide_read_ahead(struct divide *divide)
 {
-    if (divide->watch.table && !divide->has_ended && store_is_cold(divide->table))
-        store_rehearse(divide->table, rehearse_sweep, divide, true);
+    if (divide->watch.table && !divide->has_ended && table_is_cold(divide->table))
+        table_rehearse(divide->table, rehearse_sweep, divide, true);
 }
 
 bool
@@ -731,8 +731,8 @@ end_delta(struct divide *divide, uint32_t part, bool is_consistent)
 int
 divide_collect(struct divide *divide, uint32_t generation)
 {
-    struct store_watch *watch = &divide->watch;
-    struct store_stats left;
+    struct table_watch *watch = &divide->watch;
+    struct table_stats left;
     skein_assert(divide->tapped_index == divide->replica->applied_index && !watch->failure);
     skein_assert(watch->table && !divide->snapshot && !divide_obstacle(divide));
     for (uint32_t i = 0; i < divide->options.part_count; i++)

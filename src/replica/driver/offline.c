@@ -90,7 +90,7 @@ offline_failure(const struct replica *replica, char out_why[512])
 uint64_t
 offline_memory_bytes(const struct replica *replica)
 {
-    struct store_size size;
+    struct table_size size;
     (void)room_measure(replica, &size);
     return persist_is_machines(replica) ? size.changed_bytes : size.stream_bytes;
 }
@@ -115,7 +115,7 @@ offline_index(const struct replica *replica)
     return replica->applied_index;
 }
 
-struct store_table *
+struct table *
 offline_registry(const struct replica *replica)
 {
     return replica->sessions->table;

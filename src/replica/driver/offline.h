@@ -43,7 +43,7 @@ bool offline_wants_flush(const struct replica *replica);
 /* offline_index - of the entry that was begun last. */
 uint64_t offline_index(const struct replica *replica);
 /* offline_registry, offline_map - as control_registry and fence_map. */
-struct store_table *offline_registry(const struct replica *replica);
+struct table *offline_registry(const struct replica *replica);
 uint32_t offline_map(const struct replica *replica, struct bytes *out_map);
 
 const struct txn_locks *offline_locks(const struct replica *replica);

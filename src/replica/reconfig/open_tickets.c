@@ -84,7 +84,7 @@ open_tickets_add(struct open_tickets *tickets, const struct open_ticket *ticket)
 static struct bytes
 read_record(const struct replica *replica)
 {
-    struct store_table *registry = control_registry(replica);
+    struct table *registry = control_registry(replica);
     struct bytes record;
     return registry && registry_get(registry, RECORD_NAME, &record) ? record : (struct bytes){0};
 }
@@ -107,7 +107,7 @@ count_record(void *count, struct bytes value)
 bool
 open_tickets_have_space(const struct replica *replica)
 {
-    struct store_table *registry = control_registry(replica);
+    struct table *registry = control_registry(replica);
     struct bytes record = read_record(replica);
     uint32_t count = 0;
     if (registry && record.count == 0)

@@ -47,7 +47,7 @@ encode(struct wire_writer *out, const struct reservations *reservations)
 struct reservations
 reservations_read(const struct replica *replica)
 {
-    struct store_table *registry = control_registry(replica);
+    struct table *registry = control_registry(replica);
     struct bytes record;
     if (!registry || !registry_get(registry, RECORD_NAME, &record))
         return (struct reservations){0};

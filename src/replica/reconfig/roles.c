@@ -42,7 +42,7 @@ roles_decode(struct bytes data, struct roles_record *out_record)
 static bool
 read_record(const struct replica *replica, struct roles_record *out_record)
 {
-    struct store_table *registry = control_registry(replica->host->groups[0]);
+    struct table *registry = control_registry(replica->host->groups[0]);
     struct bytes value;
     if (!registry || !registry_get(registry, ROLES_RECORD_NAME, &value))
         return false;

@@ -68,7 +68,7 @@ table_growth(const struct host *host, bool reads)
     uint64_t all_bytes = 0;
     for (uint32_t i = 0; i < host->group_count; i++) {
         const struct replica *replica = host->groups[i];
-        struct store_size size;
+        struct table_size size;
         struct skein_stat stat;
         char path[4096];
         if (!room_measure(replica, &size) ||
@@ -76,7 +76,7 @@ table_growth(const struct host *host, bool reads)
             skein_file_stat(path, &stat) < 0)
             continue;
         uint64_t bytes =
-            reads ? backup_table_bytes(path, NULL) : STORE_DISK_SIZE_FACTOR_MAX * stat.size_bytes;
+            reads ? backup_table_bytes(path, NULL) : TABLE_DISK_SIZE_FACTOR_MAX * stat.size_bytes;
         /* The pages of an interrupted load are reused. */
         all_bytes += amount_less(bytes, size.file_bytes);
     }

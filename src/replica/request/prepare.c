@@ -26,7 +26,7 @@ ahead_add(struct replica_ahead *ahead, struct bytes command)
 }
 
 struct preparation {
-    struct store_pulse pulse;
+    struct table_pulse pulse;
     struct upcoming upcoming;
     struct host *host;
     uint64_t counted_ns; /* the time up to here has counted as busy */
@@ -34,7 +34,7 @@ struct preparation {
 
 /* Only progress renews the notice, so a leader whose disk hangs is still replaced. */
 static void
-on_progress(struct store_pulse *pulse, uint64_t expected_ms)
+on_progress(struct table_pulse *pulse, uint64_t expected_ms)
 {
     struct preparation *preparation = BASE_CONTAINER_OF(pulse, struct preparation, pulse);
     uint64_t spent_ms = (skein_now_ns() - preparation->counted_ns) / MS_NS;
@@ -45,21 +45,21 @@ on_progress(struct store_pulse *pulse, uint64_t expected_ms)
 const struct upcoming *
 upcoming_get(void)
 {
-    struct store_pulse *pulse = store_pulse_get();
+    struct table_pulse *pulse = table_pulse_get();
     if (!pulse || pulse->beat != on_progress)
         return NULL;
     return &BASE_CONTAINER_OF(pulse, struct preparation, pulse)->upcoming;
 }
 
 void
-upcoming_rehearse(struct replica *replica, struct store_table *table,
-                  void (*pass)(void *arg, struct store_table *view), void *arg)
+upcoming_rehearse(struct replica *replica, struct table *table,
+                  void (*pass)(void *arg, struct table *view), void *arg)
 {
     struct preparation preparation = {
         .pulse = {on_progress}, .host = replica->host, .counted_ns = skein_now_ns()};
-    store_pulse_set(&preparation.pulse);
-    store_rehearse(table, pass, arg, true);
-    store_pulse_set(NULL);
+    table_pulse_set(&preparation.pulse);
+    table_rehearse(table, pass, arg, true);
+    table_pulse_set(NULL);
 }
 
 /* **Returns** whether the machine wants to be persisted. */
@@ -82,9 +82,9 @@ prepare_machine(struct replica *replica, enum upcoming_kind kind, uint64_t entry
                      .edition = replica->edition.machine},
         .host = replica->host,
         .counted_ns = skein_now_ns()};
-    store_pulse_set(&preparation.pulse);
+    table_pulse_set(&preparation.pulse);
     bool wants_persist = ops->prepare(replica->machine, ahead->list, ahead->count);
-    store_pulse_set(NULL);
+    table_pulse_set(NULL);
     return wants_persist;
 }
 

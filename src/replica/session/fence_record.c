@@ -8,7 +8,7 @@
 #include "table/table.h"
 
 uint32_t
-fence_record_get(struct store_table *table, const char *key, struct bytes *out_rest)
+fence_record_get(struct table *table, const char *key, struct bytes *out_rest)
 {
     struct bytes value;
     if (!table || table->ops->get(table, key, FENCE_KEY_BYTES, &value) < 0)
@@ -21,7 +21,7 @@ fence_record_get(struct store_table *table, const char *key, struct bytes *out_r
 }
 
 int
-fence_record_child(struct store_table *table, enum fence_child state)
+fence_record_child(struct table *table, enum fence_child state)
 {
     const uint8_t number[FENCE_NUMBER_BYTES] = {(uint8_t)state};
     return table->ops->put(table, FENCE_CHILD_KEY, FENCE_KEY_BYTES,
@@ -29,7 +29,7 @@ fence_record_child(struct store_table *table, enum fence_child state)
 }
 
 bool
-fence_is_in(struct store_table *table)
+fence_is_in(struct table *table)
 {
     return fence_record_get(table, FENCE_GENERATION_KEY, NULL) > 0 ||
            fence_record_get(table, FENCE_CHILD_KEY, NULL) > 0 ||

@@ -15,17 +15,17 @@
 #define FENCE_KEY_BYTES 2u
 #define FENCE_NUMBER_BYTES 4u
 
-struct store_table;
+struct table;
 
 enum fence_child { FENCE_CHILD_CONSISTENT = 1, FENCE_CHILD_UNFINISHED };
-int fence_record_child(struct store_table *table, enum fence_child state) SKEIN_MUST_CHECK;
+int fence_record_child(struct table *table, enum fence_child state) SKEIN_MUST_CHECK;
 
 /* fence_record_get - the number at the start of a record, and in @out_rest, if given, what follows
  * it. */
-uint32_t fence_record_get(struct store_table *table, const char *key, struct bytes *out_rest);
+uint32_t fence_record_get(struct table *table, const char *key, struct bytes *out_rest);
 
 /* fence_is_in - whether a table of sessions has a map or a generation, or is a child's. */
-bool fence_is_in(struct store_table *table);
+bool fence_is_in(struct table *table);
 /* fence_owns - whether a pair from a checkpoint is one of those above. */
 bool fence_owns(struct bytes key, struct bytes value);
 

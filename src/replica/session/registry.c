@@ -90,7 +90,7 @@ note_key(uint8_t out_key[NOTE_KEY_BYTES], uint8_t journal, uint64_t number)
 }
 
 static void
-put(struct store_table *table, const void *key, size_t key_bytes, struct bytes value)
+put(struct table *table, const void *key, size_t key_bytes, struct bytes value)
 {
     if (table->ops->put(table, key, key_bytes, value) != 0)
         mem_exhausted("out of memory while a committed command was applied");
@@ -117,9 +117,9 @@ without_time(struct bytes value)
 
 /* Returns the number of records that remain. */
 static uint32_t
-expire(struct store_table *table, uint64_t time_ms)
+expire(struct table *table, uint64_t time_ms)
 {
-    struct store_cursor *cursor = table->ops->cursor_open(table, NULL, &(char){RECORD}, 1);
+    struct table_cursor *cursor = table->ops->cursor_open(table, NULL, &(char){RECORD}, 1);
     struct wire_writer expired = {0};
     struct bytes key, value;
     uint32_t count = 0;
@@ -141,7 +141,7 @@ expire(struct store_table *table, uint64_t time_ms)
 }
 
 static bool
-has_value(struct store_table *table, const uint8_t *key, size_t key_bytes, struct bytes expected)
+has_value(struct table *table, const uint8_t *key, size_t key_bytes, struct bytes expected)
 {
     struct bytes value = {0};
     if (table->ops->get(table, key, key_bytes, &value) < 0)
@@ -153,7 +153,7 @@ has_value(struct store_table *table, const uint8_t *key, size_t key_bytes, struc
 }
 
 static int
-change_record(struct store_table *table, const struct registry_update *update, uint64_t time_ms)
+change_record(struct table *table, const struct registry_update *update, uint64_t time_ms)
 {
     uint8_t key[REGISTRY_KEY_BYTES_MAX];
     size_t key_bytes = record_key(key, update->name.data, update->name.count);
@@ -171,7 +171,7 @@ change_record(struct store_table *table, const struct registry_update *update, u
 }
 
 static void
-append_note(struct store_table *table, uint8_t journal, struct bytes text, uint64_t time_ms)
+append_note(struct table *table, uint8_t journal, struct bytes text, uint64_t time_ms)
 {
     struct registry_positions positions = registry_positions(table);
     struct registry_note oldest;
@@ -191,7 +191,7 @@ append_note(struct store_table *table, uint8_t journal, struct bytes text, uint6
 }
 
 int
-registry_apply(struct store_table *table, struct bytes encoded, uint64_t time_ms)
+registry_apply(struct table *table, struct bytes encoded, uint64_t time_ms)
 {
     struct registry_update update;
     if (!registry_decode(encoded, &update))
@@ -208,7 +208,7 @@ registry_apply(struct store_table *table, struct bytes encoded, uint64_t time_ms
 }
 
 bool
-registry_get(struct store_table *table, const char *name, struct bytes *out_value)
+registry_get(struct table *table, const char *name, struct bytes *out_value)
 {
     uint8_t key[REGISTRY_KEY_BYTES_MAX];
     if (table->ops->get(table, key, record_key(key, name, strlen(name)), out_value) < 0)
@@ -218,12 +218,12 @@ registry_get(struct store_table *table, const char *name, struct bytes *out_valu
 }
 
 void
-registry_each(struct store_table *table, const char *prefix,
-              void (*visit)(void *arg, struct bytes value), void *arg)
+registry_each(struct table *table, const char *prefix, void (*visit)(void *arg, struct bytes value),
+              void *arg)
 {
     uint8_t first[REGISTRY_KEY_BYTES_MAX];
     size_t count = record_key(first, prefix, strlen(prefix));
-    struct store_cursor *cursor = table->ops->cursor_open(table, NULL, first, count);
+    struct table_cursor *cursor = table->ops->cursor_open(table, NULL, first, count);
     struct bytes key, value;
     while (table->ops->cursor_next(cursor, &key, &value) == 0 && key.count >= count &&
            memcmp(key.data, first, count) == 0)
@@ -232,9 +232,9 @@ registry_each(struct store_table *table, const char *prefix,
 }
 
 void
-registry_export(struct store_table *table, struct wire_writer *out)
+registry_export(struct table *table, struct wire_writer *out)
 {
-    struct store_cursor *cursor = table->ops->cursor_open(table, NULL, &(char){RECORD}, 1);
+    struct table_cursor *cursor = table->ops->cursor_open(table, NULL, &(char){RECORD}, 1);
     struct bytes key, value;
     while (table->ops->cursor_next(cursor, &key, &value) == 0 && key.data[0] == RECORD) {
         put_text(out, key);
@@ -244,9 +244,9 @@ registry_export(struct store_table *table, struct wire_writer *out)
 }
 
 void
-registry_export_all(struct store_table *table, struct wire_writer *out)
+registry_export_all(struct table *table, struct wire_writer *out)
 {
-    struct store_cursor *cursor = table->ops->cursor_open(table, NULL, "", 0);
+    struct table_cursor *cursor = table->ops->cursor_open(table, NULL, "", 0);
     struct bytes key, value;
     while (table->ops->cursor_next(cursor, &key, &value) == 0) {
         if (!registry_owns(key, value))
@@ -258,7 +258,7 @@ registry_export_all(struct store_table *table, struct wire_writer *out)
 }
 
 int
-registry_import(struct store_table *table, struct bytes records)
+registry_import(struct table *table, struct bytes records)
 {
     for (struct wire_reader in = wire_reader_of(records.data, records.count); wire_left(&in);) {
         struct bytes key = get_text(&in), value = get_text(&in);
@@ -270,7 +270,7 @@ registry_import(struct store_table *table, struct bytes records)
 }
 
 struct registry_positions
-registry_positions(struct store_table *table)
+registry_positions(struct table *table)
 {
     struct registry_positions positions = {0};
     struct bytes value = {0};
@@ -281,13 +281,13 @@ registry_positions(struct store_table *table)
 }
 
 bool
-registry_next_note(struct store_table *table, uint8_t journal, uint64_t after,
+registry_next_note(struct table *table, uint8_t journal, uint64_t after,
                    struct registry_note *out_note)
 {
     uint8_t first[NOTE_KEY_BYTES];
     struct bytes key, value;
     note_key(first, journal, after + 1);
-    struct store_cursor *cursor = table->ops->cursor_open(table, NULL, first, sizeof(first));
+    struct table_cursor *cursor = table->ops->cursor_open(table, NULL, first, sizeof(first));
     bool found = after != UINT64_MAX && table->ops->cursor_next(cursor, &key, &value) == 0 &&
                  key.count == NOTE_KEY_BYTES && memcmp(key.data, first, 2) == 0;
     if (found)

@@ -19,13 +19,13 @@
 #define TEXT(text) bytes_borrow(text, strlen(text))
 #define APPLY(time_ms, ...) apply((struct registry_update){__VA_ARGS__}, time_ms)
 
-static struct store_table *table;
+static struct table *table;
 static const char zeros[REGISTRY_SWAP_BYTES_MAX + 1];
 
 static int
 open_table(void **state)
 {
-    return store_memtable_open(&table);
+    return table_memtable_open(&table);
 }
 
 static int

@@ -66,7 +66,7 @@ int
 sessions_open(struct sessions **out_sessions)
 {
     struct sessions *sessions = mem_zalloc(sizeof(*sessions));
-    int rc = store_memtable_open(&sessions->table);
+    int rc = table_memtable_open(&sessions->table);
     txn_locks_init(&sessions->locks);
     if (rc < 0)
         mem_free(sessions);
@@ -138,7 +138,7 @@ drop(struct sessions *sessions, uint64_t id)
 static bool
 first_to_go(struct sessions *sessions, uint64_t *out_expiry_ms, uint64_t *out_id)
 {
-    struct store_cursor *cursor = sessions->table->ops->cursor_open(sessions->table, NULL, "x", 1);
+    struct table_cursor *cursor = sessions->table->ops->cursor_open(sessions->table, NULL, "x", 1);
     struct bytes key, value;
     bool found = sessions->table->ops->cursor_next(cursor, &key, &value) == 0;
     if (found) {
@@ -422,7 +422,7 @@ sessions_stats(const struct sessions *sessions, struct sessions_stats *out_stats
 uint32_t
 sessions_checksum(struct sessions *sessions)
 {
-    struct store_cursor *cursor = sessions->table->ops->cursor_open(sessions->table, NULL, "", 0);
+    struct table_cursor *cursor = sessions->table->ops->cursor_open(sessions->table, NULL, "", 0);
     struct bytes key, value;
     uint32_t sum = 0;
     while (sessions->table->ops->cursor_next(cursor, &key, &value) == 0) {

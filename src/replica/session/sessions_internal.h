@@ -28,7 +28,7 @@ struct sessions_record {
 };
 
 struct sessions {
-    struct store_table *table;
+    struct table *table;
     struct sessions_stats stats;
     uint64_t dropped_data_count; /* how many dropped replies may have contained data */
     uint64_t soonest_ms;         /* no session expires before this time */

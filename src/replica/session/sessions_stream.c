@@ -29,7 +29,7 @@ locks_key(uint8_t key[LOCKS_KEY_BYTES], uint32_t piece)
 }
 
 static void
-remove_lock_rows(struct store_table *table)
+remove_lock_rows(struct table *table)
 {
     uint8_t key[LOCKS_KEY_BYTES];
     for (uint32_t i = 0; table->ops->remove(table, locks_key(key, i), sizeof key) == 0;)
@@ -37,10 +37,10 @@ remove_lock_rows(struct store_table *table)
 }
 
 /* The records of transactions are rows only for this instant, which keeps each change cheap. */
-static struct store_snapshot *
+static struct table_snapshot *
 capture(struct sessions *sessions)
 {
-    struct store_table *table = sessions->table;
+    struct table *table = sessions->table;
     struct wire_writer out = {0};
     uint8_t key[LOCKS_KEY_BYTES];
     txn_locks_save(&sessions->locks, &out);
@@ -51,7 +51,7 @@ capture(struct sessions *sessions)
             mem_exhausted("out of memory while transactions were saved");
     }
     wire_writer_deinit(&out);
-    struct store_snapshot *snapshot = table->ops->snapshot_take(table);
+    struct table_snapshot *snapshot = table->ops->snapshot_take(table);
     remove_lock_rows(table);
     return snapshot;
 }
@@ -61,8 +61,8 @@ capture(struct sessions *sessions)
 struct save {
     struct replica_sink base;
     struct replica_sink *inner;
-    struct store_table *table;
-    struct store_snapshot *snapshot;
+    struct table *table;
+    struct table_snapshot *snapshot;
     bool written;
 };
 
@@ -97,7 +97,7 @@ int
 sessions_save(struct sessions *sessions, const struct replica_machine_ops *ops, void *machine,
               struct replica_sink *sink)
 {
-    struct store_table *table = sessions->table;
+    struct table *table = sessions->table;
     struct save save = {
         .base.write = write_machine, .inner = sink, .table = table, .snapshot = capture(sessions)};
     int rc = ops->snapshot_save(machine, &save.base);

@@ -18,7 +18,7 @@
  */
 
 struct replica;
-struct store_table;
+struct table;
 
 struct replica_backup_file {
     /* It stays readable after a newer checkpoint replaces it. Close it with replica_backup_close.
@@ -118,7 +118,7 @@ int backup_read_state(const char *path, backup_state_fn *read, void *arg,
 
 /* backup_read_registry - the same with the registry, which @read borrows. */
 typedef void backup_registry_fn(void *arg, const struct checkpoint_info *info,
-                                struct store_table *registry);
+                                struct table *registry);
 int backup_read_registry(const char *path, backup_registry_fn *read, void *arg,
                          char out_why[512]) SKEIN_MUST_CHECK;
 
@@ -164,7 +164,7 @@ struct backup_state {
     uint32_t group_count;
     uint16_t edition; /* the machine edition that this state requires */
     uint64_t time_ms;
-    struct store_table *registry; /* the registry's rows in it are copied; may be NULL */
+    struct table *registry; /* the registry's rows in it are copied; may be NULL */
     /* For backup_create with table_ops: it has each machine's folder, by its number. Their tables
      * are moved from there. */
     const char *tables_dir;

@@ -450,9 +450,9 @@ write_to_file(struct replica_sink *sink, const void *data, size_t count)
 }
 
 static int
-copy_rows(struct store_table *from, struct store_table *to)
+copy_rows(struct table *from, struct table *to)
 {
-    struct store_cursor *cursor = from->ops->cursor_open(from, NULL, "", 0);
+    struct table_cursor *cursor = from->ops->cursor_open(from, NULL, "", 0);
     struct bytes key, value;
     int rc;
     while ((rc = from->ops->cursor_next(cursor, &key, &value)) == 0)

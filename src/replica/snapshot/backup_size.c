@@ -10,12 +10,12 @@
 #include "skein/file.h"
 #include "table/disk_size.h"
 
-#define WINDOW_BYTES (8 * STORE_DISK_SIZE_LOOKAHEAD_BYTES)
+#define WINDOW_BYTES (8 * TABLE_DISK_SIZE_LOOKAHEAD_BYTES)
 /* The pages that the load's own transactions free, and LMDB's list of them. */
 #define SLACK_BYTES (UINT64_C(256) << 10)
 
 struct measuring {
-    struct store_disk_size size;
+    struct table_disk_size size;
     const struct backup_progress *progress;
     uint64_t done_bytes, all_bytes;
     struct checkpoint_set set;
@@ -34,9 +34,9 @@ add_part(struct measuring *job, struct checkpoint_reader *reader)
         while (have < WINDOW_BYTES && (rc = checkpoint_read_some(reader, job->window + have,
                                                                  WINDOW_BYTES - have, &count)) == 0)
             have += count;
-        size_t end = rc == 0 ? have - STORE_DISK_SIZE_LOOKAHEAD_BYTES : have;
+        size_t end = rc == 0 ? have - TABLE_DISK_SIZE_LOOKAHEAD_BYTES : have;
         while (at < end)
-            at += store_disk_size_add_state(&job->size, job->window + at, have - at);
+            at += table_disk_size_add_state(&job->size, job->window + at, have - at);
         count = amount_min(at, have);
         memmove(job->window, job->window + count, have - count);
         have -= count;

@@ -260,7 +260,7 @@ checkpoint_pace_write_ns(struct checkpoint_pace *pace, uint64_t written_bytes, u
 {
     const struct replica *replica = pace->replica;
     uint64_t pause_ns = disk_pace_pause_ns(&pace->disk, log_write_count(replica), now_ns);
-    const struct store_memory memory = store_memory();
+    const struct table_memory memory = table_memory();
     if (memory.turnover_bytes > 0)
         return 0;
     if (is_behind(pace, written_bytes) || memory.delayed_bytes > 0)

@@ -21,7 +21,7 @@ waste_run(void *arg)
         uint64_t stuck_bytes = 0;
         for (uint32_t i = 0; i < host->group_count; i++) {
             struct replica *replica = host->groups[i];
-            struct store_size size;
+            struct table_size size;
             if (!replica->raft || replica->load || replica_is_halted(replica) ||
                 !room_measure(replica, &size))
                 continue;

@@ -46,7 +46,7 @@ void
 pin_begin(struct replica_pin *pin, struct replica *replica, const char *what)
 {
     struct account *account = replica->host->options.account;
-    struct store_size size;
+    struct table_size size;
     room_post(replica);
     (void)room_measure(replica, &size);
     *pin = (struct replica_pin){.replica = replica,
@@ -73,7 +73,7 @@ pin_end(struct replica_pin *pin)
 }
 
 static struct usage
-memory_usage(const struct replica_pin *pin, const struct store_size *size)
+memory_usage(const struct replica_pin *pin, const struct table_size *size)
 {
     uint64_t room_bytes = account_memory_room(pin->replica->host->options.account);
     if (!pin->replica->room.is_measured)
@@ -84,7 +84,7 @@ memory_usage(const struct replica_pin *pin, const struct store_size *size)
 /* No page that is freed after the capture can be reused. A flush that finds no room would stop the
  * node, so the next one counts in advance. The first has its room in the account, if it fits. */
 static struct usage
-table_usage(struct replica_pin *pin, const struct store_size *size, const struct account_disk *disk)
+table_usage(struct replica_pin *pin, const struct table_size *size, const struct account_disk *disk)
 {
     uint64_t room_bytes = amount_less(disk->freeable_bytes, disk->reserve_bytes);
     if (!pin->replica->room.is_measured)
@@ -104,7 +104,7 @@ table_usage(struct replica_pin *pin, const struct store_size *size, const struct
 }
 
 static struct usage
-disk_usage(struct replica_pin *pin, const struct store_size *size)
+disk_usage(struct replica_pin *pin, const struct table_size *size)
 {
     const struct replica *replica = pin->replica;
     const struct account_disk disk = account_disk(replica->host->options.account);
@@ -122,7 +122,7 @@ disk_usage(struct replica_pin *pin, const struct store_size *size)
 void
 pin_look(struct replica_pin *pin, uint64_t done_bytes)
 {
-    struct store_size size;
+    struct table_size size;
     pin->done_bytes = done_bytes;
     /* Whatever else has taken room, an unchanged state keeps nothing. */
     if (pin->replica->checkpoint.log_bytes == pin->begun.log_bytes &&
@@ -130,7 +130,7 @@ pin_look(struct replica_pin *pin, uint64_t done_bytes)
         return;
     (void)room_measure(pin->replica, &size);
     pin->inflates_file = size.waste.keeps_old_file ||
-                         store_pins_much(amount_less(size.unused_bytes, pin->begun.unused_bytes),
+                         table_pins_much(amount_less(size.unused_bytes, pin->begun.unused_bytes),
                                          amount_less(size.file_bytes, size.unused_bytes));
     const struct usage memory = memory_usage(pin, &size), disk = disk_usage(pin, &size);
     pin->is_of_disk = fraction_of(disk) > fraction_of(memory);

@@ -116,7 +116,7 @@ control_is_witness(const struct replica *replica)
     return replica->host->options.witness;
 }
 
-struct store_table *
+struct table *
 control_registry(const struct replica *replica)
 {
     /* Before the core exists, the checkpoint may still be loading. */

@@ -12,17 +12,17 @@
 #define PAGE_BYTES_PER_LOGGED 64u
 
 bool
-room_measure(const struct replica *replica, struct store_size *out_size)
+room_measure(const struct replica *replica, struct table_size *out_size)
 {
     const struct replica_machine_ops *ops = replica->host->options.machine_ops;
-    *out_size = (struct store_size){0};
+    *out_size = (struct table_size){0};
     return ops->measure && replica->machine && ops->measure(replica->machine, out_size);
 }
 
 /* LMDB copies each page that it changes, and reuses it two transactions later. Room for all
  * pages twice would leave the data a third of the disk, so the need follows the changes. */
 static uint64_t
-needed_for_flushes(struct replica *replica, const struct store_size *size)
+needed_for_flushes(struct replica *replica, const struct table_size *size)
 {
     const struct host *host = replica->host;
     uint64_t log_bytes =
@@ -30,7 +30,7 @@ needed_for_flushes(struct replica *replica, const struct store_size *size)
     if (!replica->room.is_measured)
         return 2 * (replica->checkpoint.log_bytes - replica->checkpoint.covered_log_bytes);
     uint64_t most_bytes = 2 * amount_min(size->tree_bytes, PAGE_BYTES_PER_LOGGED * log_bytes);
-    uint64_t standing_bytes = amount_min(most_bytes, store_standing_bytes(size->tree_bytes));
+    uint64_t standing_bytes = amount_min(most_bytes, table_standing_bytes(size->tree_bytes));
     replica->room.page_bytes =
         amount_less(amount_min(most_bytes, size->page_bytes), standing_bytes);
     return standing_bytes + replica->room.page_bytes + 2 * size->changed_bytes;
@@ -56,7 +56,7 @@ room_post(struct replica *replica)
     const struct replica_checkpoint *checkpoint = &replica->checkpoint;
     struct replica_room *room = &replica->room;
     struct account *account = replica->host->options.account;
-    struct store_size size;
+    struct table_size size;
     if (witness_is_self(replica))
         return;
     room->is_measured = room_measure(replica, &size);

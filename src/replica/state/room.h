@@ -13,7 +13,7 @@
 
 struct host;
 struct replica;
-struct store_size;
+struct table_size;
 
 /* ---- pin.c ---- */
 
@@ -27,7 +27,7 @@ struct replica_pin {
     uint64_t done_bytes;
     struct {
         uint64_t ns, log_bytes, padded_bytes, state_bytes;
-        uint64_t old_memory_bytes, unused_bytes, flush_count; /* as in struct store_size */
+        uint64_t old_memory_bytes, unused_bytes, flush_count; /* as in struct table_size */
         uint64_t memory_room_bytes, freeable_bytes;           /* as in the account */
     } begun;
     /* Of a table on disk. */
@@ -83,7 +83,7 @@ struct replica_room {
 };
 
 /* room_measure - **Returns** false, with zeros, if the machine has no tables. */
-bool room_measure(const struct replica *replica, struct store_size *out_size);
+bool room_measure(const struct replica *replica, struct table_size *out_size);
 /* room_post - bring the replica's entries in the account up to date. */
 void room_post(struct replica *replica);
 /* room_withdraw - remove them. */

@@ -355,7 +355,7 @@ lmdb_env_end_writing(struct lmdb_table *table)
 }
 
 void
-store_lmdb_save_memory(struct store_table *base)
+table_lmdb_save_memory(struct table *base)
 {
     struct lmdb_table *table = lmdb_table_of(base);
     skein_assert(!table->writing);

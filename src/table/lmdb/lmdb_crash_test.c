@@ -153,7 +153,7 @@ draw_value_bytes(struct prng *prng)
 }
 
 static int
-change(struct store_table *table, uint64_t op)
+change(struct table *table, uint64_t op)
 {
     static uint8_t key[2000], value[VALUE_BYTES_MAX];
     struct prng prng;
@@ -174,8 +174,8 @@ change(struct store_table *table, uint64_t op)
 
 /* A table, or a snapshot of it. */
 struct version {
-    struct store_table *table;
-    struct store_snapshot *snapshot;
+    struct table *table;
+    struct table_snapshot *snapshot;
 };
 
 static bool
@@ -187,8 +187,8 @@ is_same(struct bytes a, struct bytes b)
 static void
 compare(struct version a, struct version b, uint64_t op)
 {
-    struct store_cursor *in_a = a.table->ops->cursor_open(a.table, a.snapshot, NULL, 0);
-    struct store_cursor *in_b = b.table->ops->cursor_open(b.table, b.snapshot, NULL, 0);
+    struct table_cursor *in_a = a.table->ops->cursor_open(a.table, a.snapshot, NULL, 0);
+    struct table_cursor *in_b = b.table->ops->cursor_open(b.table, b.snapshot, NULL, 0);
     struct bytes key_a, key_b, value_a, value_b;
     int rc_a, rc_b;
     for (;;) {
@@ -206,9 +206,9 @@ compare(struct version a, struct version b, uint64_t op)
 }
 
 static void
-compare_now(struct store_table *table, struct store_table *model, uint64_t op)
+compare_now(struct table *table, struct table *model, uint64_t op)
 {
-    struct store_stats a, b;
+    struct table_stats a, b;
     compare((struct version){table, NULL}, (struct version){model, NULL}, op);
     table->ops->stats(table, &a);
     model->ops->stats(model, &b);
@@ -219,7 +219,7 @@ compare_now(struct store_table *table, struct store_table *model, uint64_t op)
 /* ---- a process, until it crashes ---- */
 
 struct worker {
-    struct store_table *table, *model;
+    struct table *table, *model;
     struct version held[2]; /* of each, taken at the same time */
     uint64_t op;
     struct skein_scope scope;
@@ -256,7 +256,7 @@ hold_or_compare(struct worker *worker)
 static void
 step(struct worker *worker, struct prng *prng)
 {
-    struct store_table *table = worker->table;
+    struct table *table = worker->table;
     int rc = change(table, worker->op);
     if (rc == 0)
         rc = change(worker->model, worker->op);
@@ -283,9 +283,9 @@ open_tables(struct worker *worker)
     char why[512] = "";
     struct bytes note;
     uint64_t done = 0;
-    const struct store_lmdb_options options = {.dir = test.dir,
+    const struct table_lmdb_options options = {.dir = test.dir,
                                                .memory_bytes_max = MEMORY_BYTES_MAX};
-    int rc = store_lmdb_open(&worker->table, &options, why);
+    int rc = table_lmdb_open(&worker->table, &options, why);
     if (rc < 0)
         fail(why, *test.acked, rc);
     if (worker->table->ops->disk->note(worker->table, &note) == 0) {
@@ -294,7 +294,7 @@ open_tables(struct worker *worker)
     }
     if (done < *test.acked)
         fail("what was persisted is gone", *test.acked, 0);
-    if (store_memtable_open(&worker->model) < 0)
+    if (table_memtable_open(&worker->model) < 0)
         fail("no memory", done, 0);
     for (; worker->op < done; worker->op++)
         if (change(worker->model, worker->op) < 0)

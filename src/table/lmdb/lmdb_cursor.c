@@ -8,16 +8,16 @@
 
 /* A level's two tables and where their cursors are. */
 struct source {
-    struct store_table *table;
-    struct store_snapshot *snapshot;
-    struct store_cursor *cursor;
+    struct table *table;
+    struct table_snapshot *snapshot;
+    struct table_cursor *cursor;
     struct bytes key, value;
     int rc; /* as lmdb_walk's */
 };
 
 enum { ACTIVE_PUTS, ACTIVE_REMOVED, FROZEN_PUTS, FROZEN_REMOVED, SOURCE_COUNT };
 
-struct store_cursor {
+struct table_cursor {
     struct lmdb_table *table;
     struct lmdb_level *active, *frozen;
     struct lmdb_view *view;
@@ -31,20 +31,20 @@ struct store_cursor {
 };
 
 static void
-base_next(struct store_cursor *cursor)
+base_next(struct table_cursor *cursor)
 {
     uint64_t begun_ns = lmdb_read_begin();
     lmdb_walk_next(&cursor->walk);
-    if (cursor->access.reader->on_miss == STORE_MISS_BLOCKS)
+    if (cursor->access.reader->on_miss == TABLE_MISS_BLOCKS)
         lmdb_read_end(cursor->table, begun_ns);
 }
 
 static int
-base_read(struct store_cursor *cursor)
+base_read(struct table_cursor *cursor)
 {
     uint64_t begun_ns = lmdb_read_begin();
     int rc = lmdb_walk_read(&cursor->walk);
-    if (cursor->access.reader->on_miss == STORE_MISS_BLOCKS)
+    if (cursor->access.reader->on_miss == TABLE_MISS_BLOCKS)
         lmdb_read_end(cursor->table, begun_ns);
     return rc;
 }
@@ -56,7 +56,7 @@ source_next(struct source *source)
 }
 
 static void
-source_open(struct source *source, struct store_table *table, struct store_snapshot *snapshot,
+source_open(struct source *source, struct table *table, struct table_snapshot *snapshot,
             struct bytes key)
 {
     source->table = table;
@@ -65,12 +65,12 @@ source_open(struct source *source, struct store_table *table, struct store_snaps
     source_next(source);
 }
 
-struct store_cursor *
-lmdb_cursor_open(struct store_table *base, struct store_snapshot *snapshot, const void *key,
+struct table_cursor *
+lmdb_cursor_open(struct table *base, struct table_snapshot *snapshot, const void *key,
                  size_t key_bytes)
 {
     struct lmdb_table *table = lmdb_table_of(base);
-    struct store_cursor *cursor = mem_zalloc(sizeof(*cursor));
+    struct table_cursor *cursor = mem_zalloc(sizeof(*cursor));
     struct bytes from = bytes_borrow(key, key_bytes);
     struct source *sources = cursor->sources;
     skein_assert(!snapshot || snapshot->table == table);
@@ -113,7 +113,7 @@ order(struct bytes a, struct bytes b)
 /* The source with the smallest key, the topmost of those that have it; SOURCE_COUNT: the base;
  * -1: none. */
 static int
-smallest(const struct store_cursor *cursor, struct bytes *out_key)
+smallest(const struct table_cursor *cursor, struct bytes *out_key)
 {
     int best = -1;
     for (int i = 0; i < SOURCE_COUNT; i++) {
@@ -132,7 +132,7 @@ smallest(const struct store_cursor *cursor, struct bytes *out_key)
 
 /* All that are at @key go on; @giver last, since the key is its. */
 static void
-pass(struct store_cursor *cursor, struct bytes key, int giver)
+pass(struct table_cursor *cursor, struct bytes key, int giver)
 {
     for (int i = 0; i < SOURCE_COUNT; i++)
         if (i != giver && cursor->sources[i].rc == 0 && order(cursor->sources[i].key, key) == 0)
@@ -147,7 +147,7 @@ pass(struct store_cursor *cursor, struct bytes key, int giver)
 
 /* An error of any source: what it would have given is not known. */
 static int
-failure(const struct store_cursor *cursor)
+failure(const struct table_cursor *cursor)
 {
     for (int i = 0; i < SOURCE_COUNT; i++)
         if (cursor->sources[i].rc < 0 && cursor->sources[i].rc != -SKEIN_ENOTFOUND)
@@ -157,7 +157,7 @@ failure(const struct store_cursor *cursor)
 
 /* Moves the sources from @top down, and the base, forward to @key. */
 static void
-seek_from(struct store_cursor *cursor, int top, struct bytes key)
+seek_from(struct table_cursor *cursor, int top, struct bytes key)
 {
     for (struct source *source = &cursor->sources[top]; source < cursor->sources + SOURCE_COUNT;
          source++) {
@@ -175,14 +175,14 @@ seek_from(struct store_cursor *cursor, int top, struct bytes key)
 /* False if no gap is known at the removed @key. The gaps hold for a snapshot only until the
  * table changes. */
 static bool
-jump(struct store_cursor *cursor, struct store_gap_run *run, struct bytes key)
+jump(struct table_cursor *cursor, struct table_gap_run *run, struct bytes key)
 {
     struct bytes target;
-    if (cursor->change_count != cursor->table->change_count || !store_gap_run_add(run, key))
+    if (cursor->change_count != cursor->table->change_count || !table_gap_run_add(run, key))
         return false;
-    if (store_gaps_find(&cursor->active->gaps, run, &target))
+    if (table_gaps_find(&cursor->active->gaps, run, &target))
         seek_from(cursor, ACTIVE_REMOVED, target);
-    else if (cursor->frozen && store_gaps_find(&cursor->frozen->gaps, run, &target))
+    else if (cursor->frozen && table_gaps_find(&cursor->frozen->gaps, run, &target))
         seek_from(cursor, FROZEN_REMOVED, target);
     else
         return false;
@@ -191,7 +191,7 @@ jump(struct store_cursor *cursor, struct store_gap_run *run, struct bytes key)
 
 /* Goes on to the first key that is not removed, and sets `giver` and `given`. */
 static int
-settle(struct store_cursor *cursor, struct store_gap_run *run)
+settle(struct table_cursor *cursor, struct table_gap_run *run)
 {
     for (;;) {
         int rc = failure(cursor);
@@ -208,14 +208,14 @@ settle(struct store_cursor *cursor, struct store_gap_run *run)
 }
 
 int
-lmdb_cursor_next(struct store_cursor *cursor, struct bytes *out_key, struct bytes *out_value)
+lmdb_cursor_next(struct table_cursor *cursor, struct bytes *out_key, struct bytes *out_value)
 {
-    struct store_gap_run run = {0};
+    struct table_gap_run run = {0};
     skein_assert(cursor->of_snapshot || cursor->version == cursor->table->version);
     if (cursor->giver >= 0)
         pass(cursor, cursor->given, cursor->giver);
     int rc = settle(cursor, &run);
-    store_gap_run_end(&run, &cursor->active->gaps);
+    table_gap_run_end(&run, &cursor->active->gaps);
     if (rc == 0 && cursor->giver == SOURCE_COUNT && !cursor->walk.at_value.data &&
         !cursor->skips_values)
         rc = base_read(cursor);
@@ -230,13 +230,13 @@ lmdb_cursor_next(struct store_cursor *cursor, struct bytes *out_key, struct byte
 }
 
 void
-lmdb_cursor_skip_values(struct store_cursor *cursor, bool skips)
+lmdb_cursor_skip_values(struct table_cursor *cursor, bool skips)
 {
     cursor->skips_values = skips;
 }
 
 void
-lmdb_cursor_close(struct store_cursor *cursor)
+lmdb_cursor_close(struct table_cursor *cursor)
 {
     if (!cursor)
         return;

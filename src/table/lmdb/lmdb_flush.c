@@ -26,7 +26,7 @@ swap(struct lmdb_table *table, uint64_t root)
 static int
 write_frozen(struct lmdb_table *table, const struct bytes *note)
 {
-    struct store_disk_stats before;
+    struct table_disk_stats before;
     uint64_t root = 0, added_bytes = amount_less(table->data_bytes, table->flushed.data_bytes);
     table->flushed = (struct lmdb_rows){table->key_count, table->data_bytes};
     table->base.ops->disk->stats(&table->base, &before);
@@ -68,7 +68,7 @@ write_active(struct lmdb_table *table, const struct bytes *note)
 }
 
 int
-lmdb_persist(struct store_table *base, struct bytes note)
+lmdb_persist(struct table *base, struct bytes note)
 {
     skein_assert(note.count <= NOTE_BYTES_MAX);
     struct lmdb_table *table = lmdb_table_of(base);
@@ -97,7 +97,7 @@ write_part(struct lmdb_table *table)
 
 /* Changes come faster than they are written: hold them back a little. */
 int
-lmdb_slow_down(struct store_table *base)
+lmdb_slow_down(struct table *base)
 {
     struct lmdb_table *table = lmdb_table_of(base);
     bool much = lmdb_level_memory_bytes(table->active) > table->memory_bytes_max;
@@ -110,7 +110,7 @@ lmdb_slow_down(struct store_table *base)
 }
 
 bool
-lmdb_is_full(const struct store_table *base)
+lmdb_is_full(const struct table *base)
 {
     const struct lmdb_table *table = BASE_CONTAINER_OF(base, const struct lmdb_table, base);
     /* Room is granted step by step, so that no change waits for a whole flush. */
@@ -119,7 +119,7 @@ lmdb_is_full(const struct store_table *base)
 }
 
 int
-lmdb_relieve(struct store_table *base)
+lmdb_relieve(struct table *base)
 {
     struct lmdb_table *table = lmdb_table_of(base);
     bool is_load = table->active->hides || table->view->root != table->persisted_root;

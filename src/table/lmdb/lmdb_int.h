@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-#ifndef STORE_LMDB_INT_H
-#define STORE_LMDB_INT_H
+#ifndef TABLE_LMDB_INT_H
+#define TABLE_LMDB_INT_H
 
 #include <lmdb.h>
 
@@ -11,7 +11,7 @@
 #include "table/lmdb/lmdb_table.h"
 
 /*
- * The inside of store/lmdb, shared by its files.
+ * The inside of table/lmdb, shared by its files.
  *
  * **Spaces.** Everything in LMDB's one tree has a key that begins with the number of a space, eight
  * bytes, big-endian. A table is one space, its root; clearing it is taking another number.
@@ -34,7 +34,7 @@
 #define SPACE_BYTES 8u
 #define SEGMENT_BYTES 480u
 #define LINK_BYTES (SEGMENT_BYTES + 1)
-#define SPACE_DEPTH_MAX (STORE_KEY_BYTES_MAX / SEGMENT_BYTES + 2)
+#define SPACE_DEPTH_MAX (TABLE_KEY_BYTES_MAX / SEGMENT_BYTES + 2)
 #define ENTRY_CRC_BYTES 4u
 #define NOTE_BYTES_MAX (256u << 20)
 
@@ -137,9 +137,9 @@ struct lmdb_level {
     struct lmdb_table *table;
     uint32_t refs; /* 0: retired, and freed in steps */
     bool hides;    /* everything below it was cleared */
-    struct store_table *puts;
-    struct store_table *removed;
-    struct store_gaps gaps; /* in what lies below it */
+    struct table *puts;
+    struct table *removed;
+    struct table_gaps gaps; /* in what lies below it */
     struct skein_list link; /* lmdb_table.levels */
 };
 
@@ -178,14 +178,14 @@ struct lmdb_waste {
 };
 
 struct lmdb_table {
-    struct store_table base;
+    struct table base;
     char *dir;
     struct backend *simulator; /* which has the file; NULL outside a simulation */
     bool locks, lends;
-    struct store_lmdb_collections collections;
+    struct table_lmdb_collections collections;
     int lock_file; /* or -1 */
     MDB_env *env;
-    bool read_only; /* for store_lmdb_verify, and between the flushes if it saves memory */
+    bool read_only; /* for table_lmdb_verify, and between the flushes if it saves memory */
     bool saves_memory;
     MDB_dbi dbi;
     uint64_t map_bytes;
@@ -220,22 +220,22 @@ struct lmdb_table {
     uint32_t warming_count; /* readers that will soon let go of their views */
     struct skein_waitq warmed;
     bool growing; /* the map waits for them */
-    struct store_disk_stats counts;
+    struct table_disk_stats counts;
 };
 
-struct store_snapshot {
+struct table_snapshot {
     struct lmdb_table *table;
     struct lmdb_view *view;
     struct lmdb_level *active, *frozen;
     bool hides;                            /* active did, then */
-    struct store_snapshot *puts, *removed; /* of active */
+    struct table_snapshot *puts, *removed; /* of active */
     uint64_t key_count, change_count;
     struct lmdb_reader reader;
     bool is_brief; /* it counts in warming_count */
 };
 
 static inline struct lmdb_table *
-lmdb_table_of(struct store_table *base)
+lmdb_table_of(struct table *base)
 {
     return BASE_CONTAINER_OF(base, struct lmdb_table, base);
 }
@@ -249,7 +249,7 @@ lmdb_has_readers(const struct lmdb_table *table)
 /* ---- lmdb_base.c: environment, views, record ---- */
 int lmdb_env_open(struct lmdb_table *table, char out_why[512]) SKEIN_MUST_CHECK;
 void lmdb_env_close(struct lmdb_table *table);
-/* lmdb_env_begin_writing, _end_writing - around a flush; see store_lmdb_save_memory. */
+/* lmdb_env_begin_writing, _end_writing - around a flush; see table_lmdb_save_memory. */
 int lmdb_env_begin_writing(struct lmdb_table *table) SKEIN_MUST_CHECK;
 void lmdb_env_end_writing(struct lmdb_table *table);
 /* lmdb_record_read - a table without one: zeros and next_space. */
@@ -293,8 +293,8 @@ bool lmdb_level_is_empty(const struct lmdb_level *level);
 
 /* A level's puts and then its removals. The shard opens and closes it, and any thread may read. */
 struct lmdb_changes {
-    const struct store_ops *ops;
-    struct store_cursor *puts, *removed;
+    const struct table_ops *ops;
+    struct table_cursor *puts, *removed;
 };
 struct lmdb_change {
     struct bytes key;   /* valid as long as the level */
@@ -327,27 +327,27 @@ int lmdb_write(struct lmdb_table *table, const struct bytes *note, uint64_t adde
                uint64_t *out_root) SKEIN_MUST_CHECK;
 
 /* ---- lmdb_flush.c ---- */
-int lmdb_persist(struct store_table *base, struct bytes note);
-int lmdb_relieve(struct store_table *base);
-int lmdb_slow_down(struct store_table *base);
-bool lmdb_is_full(const struct store_table *base);
+int lmdb_persist(struct table *base, struct bytes note);
+int lmdb_relieve(struct table *base);
+int lmdb_slow_down(struct table *base);
+bool lmdb_is_full(const struct table *base);
 
 /* ---- lmdb_warm.c ---- */
 /* How long a slow read makes reading ahead worth its while. */
 #define LMDB_SLOW_FOR_NS UINT64_C(10000000000)
-bool lmdb_is_cold(const struct store_table *base);
-void lmdb_warm(struct store_table *base, const struct bytes *keys, size_t key_count);
-void lmdb_warm_from(struct store_table *base, struct bytes key, uint64_t count);
+bool lmdb_is_cold(const struct table *base);
+void lmdb_warm(struct table *base, const struct bytes *keys, size_t key_count);
+void lmdb_warm_from(struct table *base, struct bytes key, uint64_t count);
 /* lmdb_read_begin, _end - around a read of the base on the shard. */
 uint64_t lmdb_read_begin(void);
 void lmdb_read_end(struct lmdb_table *table, uint64_t begun_ns);
 
 /* ---- lmdb_cursor.c ---- */
-struct store_cursor *lmdb_cursor_open(struct store_table *base, struct store_snapshot *snapshot,
+struct table_cursor *lmdb_cursor_open(struct table *base, struct table_snapshot *snapshot,
                                       const void *key, size_t key_bytes);
-int lmdb_cursor_next(struct store_cursor *cursor, struct bytes *out_key, struct bytes *out_value);
-void lmdb_cursor_skip_values(struct store_cursor *cursor, bool skips);
-void lmdb_cursor_close(struct store_cursor *cursor);
+int lmdb_cursor_next(struct table_cursor *cursor, struct bytes *out_key, struct bytes *out_value);
+void lmdb_cursor_skip_values(struct table_cursor *cursor, bool skips);
+void lmdb_cursor_close(struct table_cursor *cursor);
 
 /* ---- lmdb_large.c, for a table that lends ---- */
 #define LMDB_LARGE_BYTES ((size_t)16 << 10)
@@ -368,7 +368,7 @@ struct bytes lmdb_large_lend(struct lmdb_table *table, struct lmdb_view *view, s
 /* The pages that so many transactions free are waiting to be reused. */
 #define LMDB_REUSE_STEPS 3u
 void lmdb_waste_init(struct lmdb_table *table);
-struct store_waste lmdb_waste(struct store_table *base, const struct store_disk_stats *stats);
+struct table_waste lmdb_waste(struct table *base, const struct table_disk_stats *stats);
 /* lmdb_waste_is_due - whether the persist that has just begun is to shrink the file. If so,
  * *@out_bytes is about the size of the new one. */
 bool lmdb_waste_is_due(struct lmdb_table *table, uint64_t *out_bytes);
@@ -377,7 +377,7 @@ void lmdb_waste_note_plan(struct lmdb_table *table, uint64_t bytes);
 /* lmdb_waste_note_step - a transaction of a flush begins. */
 void lmdb_waste_note_step(struct lmdb_table *table);
 /* lmdb_waste_note_flush - a flush has ended. @before are the table's figures from its start. */
-void lmdb_waste_note_flush(struct lmdb_table *table, const struct store_disk_stats *before);
+void lmdb_waste_note_flush(struct lmdb_table *table, const struct table_disk_stats *before);
 void lmdb_waste_note_copy(struct lmdb_table *table, enum lmdb_copy_outcome outcome);
 
 /* ---- lmdb_shrink.c; all but the second suspend ---- */

@@ -133,8 +133,8 @@ read_change(struct reader *in)
     if (in->has_ended)
         return rc;
     size_t key_bytes = wire_load(head + 1, 4), value_bytes = wire_load(head + 5, 4);
-    if (head[0] > KIND_REMOVAL || key_bytes > STORE_KEY_BYTES_MAX ||
-        value_bytes > STORE_VALUE_BYTES_MAX)
+    if (head[0] > KIND_REMOVAL || key_bytes > TABLE_KEY_BYTES_MAX ||
+        value_bytes > TABLE_VALUE_BYTES_MAX)
         return -SKEIN_ECORRUPT;
     struct bytes_buf *buf = bytes_try_new(key_bytes + value_bytes);
     if (!buf)
@@ -148,7 +148,7 @@ read_change(struct reader *in)
 static int
 make_change(const struct reader *in, size_t at)
 {
-    struct store_table *table = &in->table->base;
+    struct table *table = &in->table->base;
     struct bytes key = in->keys[at];
     if (in->kinds[at] == KIND_PUT)
         return table->ops->put(table, key.data, key.count, in->values[at]);

@@ -8,9 +8,9 @@ lmdb_level_new(struct lmdb_table *table)
     struct lmdb_level *level = mem_zalloc(sizeof(*level));
     level->refs = 1;
     level->table = table;
-    int rc = store_memtable_open(&level->puts);
+    int rc = table_memtable_open(&level->puts);
     if (rc == 0)
-        rc = store_memtable_open(&level->removed);
+        rc = table_memtable_open(&level->removed);
     skein_assert(rc == 0);
     list_push_back(&table->levels, &level->link);
     return level;
@@ -34,7 +34,7 @@ lmdb_level_unref(struct lmdb_level *level)
         return;
     level->puts->ops->clear(level->puts);
     level->removed->ops->clear(level->removed);
-    store_gaps_clear(&level->gaps);
+    table_gaps_clear(&level->gaps);
     level->table->retired_count++;
 }
 
@@ -47,8 +47,8 @@ lmdb_levels_reclaim(struct lmdb_table *table, size_t node_count)
         struct lmdb_level *level = LIST_ENTRY(link, struct lmdb_level, link);
         if (level->refs > 0)
             continue;
-        if (store_memtable_reclaim(level->puts, node_count) ||
-            store_memtable_reclaim(level->removed, node_count))
+        if (table_memtable_reclaim(level->puts, node_count) ||
+            table_memtable_reclaim(level->removed, node_count))
             return true;
         level->puts->ops->close(level->puts);
         level->removed->ops->close(level->removed);
@@ -62,7 +62,7 @@ lmdb_levels_reclaim(struct lmdb_table *table, size_t node_count)
 uint64_t
 lmdb_level_memory_bytes(const struct lmdb_level *level)
 {
-    struct store_stats puts, removed;
+    struct table_stats puts, removed;
     level->puts->ops->stats(level->puts, &puts);
     level->removed->ops->stats(level->removed, &removed);
     return puts.memory_bytes + removed.memory_bytes;
@@ -71,7 +71,7 @@ lmdb_level_memory_bytes(const struct lmdb_level *level)
 bool
 lmdb_level_is_empty(const struct lmdb_level *level)
 {
-    struct store_stats puts, removed;
+    struct table_stats puts, removed;
     level->puts->ops->stats(level->puts, &puts);
     level->removed->ops->stats(level->removed, &removed);
     return !level->hides && puts.key_count == 0 && removed.key_count == 0;
@@ -80,7 +80,7 @@ lmdb_level_is_empty(const struct lmdb_level *level)
 struct lmdb_changes
 lmdb_changes_open(const struct lmdb_level *level)
 {
-    const struct store_ops *ops = level->puts->ops;
+    const struct table_ops *ops = level->puts->ops;
     return (struct lmdb_changes){ops, ops->cursor_open(level->puts, NULL, NULL, 0),
                                  ops->cursor_open(level->removed, NULL, NULL, 0)};
 }

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-#ifndef STORE_LMDB_PAGE_H
-#define STORE_LMDB_PAGE_H
+#ifndef TABLE_LMDB_PAGE_H
+#define TABLE_LMDB_PAGE_H
 
 #include <string.h>
 

@@ -48,10 +48,10 @@ foresees(const struct lmdb_access *access)
     unsigned depth = access->view->pages.depth;
     if (depth == 0 || depth > TREE_DEPTH_MAX)
         return false;
-    if (access->reader->on_miss != STORE_MISS_BLOCKS)
+    if (access->reader->on_miss != TABLE_MISS_BLOCKS)
         return true;
     if (access->table->simulator)
-        return access->table->residence.judge && store_cold_judge_get();
+        return access->table->residence.judge && table_cold_judge_get();
     return access->has_stepped && lmdb_is_cold(&access->table->base);
 }
 
@@ -96,7 +96,7 @@ is_absent(const struct lmdb_access *access, struct lmdb_run run)
 static void
 want(struct lmdb_reader *reader, struct lmdb_run run)
 {
-    if (reader->wanted_count == STORE_MISS_COUNT_MAX ||
+    if (reader->wanted_count == TABLE_MISS_COUNT_MAX ||
         reader->wanted_page_count >= WANTED_PAGES_MAX ||
         (reader->wanted_count > 0 && reader->wanted[reader->wanted_count - 1].first == run.first))
         return;
@@ -114,7 +114,7 @@ count_ahead(struct lmdb_access *access, const struct page *parent, size_t index)
     struct lmdb_reader *reader = access->reader;
     if (access->has_stepped)
         access->ahead_count = (uint32_t)amount_min(2 * access->ahead_count + 2, AHEAD_PAGES_MAX);
-    if (reader->on_miss == STORE_MISS_BLOCKS)
+    if (reader->on_miss == TABLE_MISS_BLOCKS)
         return amount_min(access->ahead_count, BLOCKING_AHEAD_PAGES_MAX);
     if (!reader->miss_counts)
         reader->miss_counts = mem_zalloc(MISS_COUNTERS * sizeof(*reader->miss_counts));
@@ -194,7 +194,7 @@ need(struct lmdb_access *access, const struct path *path, struct lmdb_run run)
     struct lmdb_reader *reader = access->reader;
     if (!is_absent(access, run))
         return 0;
-    if (reader->on_miss == STORE_MISS_FAILS) {
+    if (reader->on_miss == TABLE_MISS_FAILS) {
         if (reader != &access->table->reader)
             want(reader, run);
         return -SKEIN_EAGAIN;
@@ -202,7 +202,7 @@ need(struct lmdb_access *access, const struct path *path, struct lmdb_run run)
     want(reader, run);
     if (path->depth > 0 && path->depth + 1 >= access->view->pages.depth)
         want_ahead(access, path);
-    if (reader->on_miss == STORE_MISS_WAITS)
+    if (reader->on_miss == TABLE_MISS_WAITS)
         (void)lmdb_fetch(access);
     else
         lmdb_fetch_blocking(access);
@@ -367,7 +367,7 @@ lmdb_reach_entry(struct lmdb_access *access, struct bytes key, MDB_val *out_stor
     const struct lmdb_found *found = access->view->found;
     const struct page_node *node = NULL;
     struct space_key buffer;
-    const struct store_lmdb_collections collections = access->table->collections;
+    const struct table_lmdb_collections collections = access->table->collections;
     bool looks = foresees(access);
     if (key.count > SEGMENT_BYTES)
         return looks ? reach_long_entry(access, key) : 0;

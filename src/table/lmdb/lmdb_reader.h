@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-#ifndef STORE_LMDB_READER_H
-#define STORE_LMDB_READER_H
+#ifndef TABLE_LMDB_READER_H
+#define TABLE_LMDB_READER_H
 
 #include <lmdb.h>
 
@@ -18,7 +18,7 @@ struct lmdb_run {
 
 /* What a snapshot, or the current version, does about misses. Zeroed, it blocks. */
 struct lmdb_reader {
-    enum store_miss on_miss;
+    enum table_miss on_miss;
     struct lmdb_run *wanted;
     size_t wanted_count, wanted_capacity;
     uint64_t wanted_page_count;
@@ -59,8 +59,8 @@ size_t lmdb_fetch(struct lmdb_access *access);
 /* lmdb_fetch_blocking - only start reading them, because the caller is about to block on one. */
 void lmdb_fetch_blocking(struct lmdb_access *access);
 void lmdb_reader_deinit(struct lmdb_reader *reader);
-void lmdb_on_miss(struct store_table *base, struct store_snapshot *snapshot, enum store_miss miss);
-size_t lmdb_snapshot_fetch(struct store_snapshot *snapshot);
+void lmdb_on_miss(struct table *base, struct table_snapshot *snapshot, enum table_miss miss);
+size_t lmdb_snapshot_fetch(struct table_snapshot *snapshot);
 void lmdb_warming_end(struct lmdb_table *table);
 
 /* ---- lmdb_resident.c: which pages are in memory ---- */
@@ -71,7 +71,7 @@ struct lmdb_residence {
     uint64_t seen_until_ns;
     uint64_t next_sample_ns, sample_count;
     /* A simulated table has a model of the page cache if it has a judge, and else no misses. */
-    struct store_cold_judge *judge;
+    struct table_cold_judge *judge;
     uint8_t *absent; /* for each page */
     uint64_t absent_count;
 };

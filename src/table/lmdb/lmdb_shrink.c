@@ -28,7 +28,7 @@
 
 /* The next put or removal of the frozen level. */
 struct change_source {
-    struct store_cursor *cursor;
+    struct table_cursor *cursor;
     struct bytes key, value;
     bool has_more;
 };
@@ -236,7 +236,7 @@ int
 lmdb_shrink(struct lmdb_table *table, struct bytes note, uint64_t *out_root)
 {
     char folder[4200], why[512];
-    struct store_table *copy;
+    struct table *copy;
     uint64_t bytes;
     int rc = 0;
     skein_assert(table->writing);
@@ -255,10 +255,10 @@ lmdb_shrink(struct lmdb_table *table, struct bytes note, uint64_t *out_root)
     }
     folder_of(table, folder);
     lmdb_shrink_clean(table);
-    const struct store_lmdb_options options = {.dir = folder, .map_bytes = table->map_bytes};
-    if (store_lmdb_open(&copy, &options, why) == 0) {
+    const struct table_lmdb_options options = {.dir = folder, .map_bytes = table->map_bytes};
+    if (table_lmdb_open(&copy, &options, why) == 0) {
         /* It is not empty if what a crash has left could not be deleted. */
-        struct store_disk_stats stats;
+        struct table_disk_stats stats;
         copy->ops->disk->stats(copy, &stats);
         if (stats.used_bytes == 0 && fill(table, lmdb_table_of(copy), note, bytes) == 0)
             rc = replace_file(table, lmdb_table_of(copy));

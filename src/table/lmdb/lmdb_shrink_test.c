@@ -23,7 +23,7 @@
 #define LARGE_BYTES 60000u
 
 static char top[256], why[512];
-static struct store_table *table;
+static struct table *table;
 static uint8_t versions[ROW_COUNT]; /* 0: absent */
 static uint8_t buffer[LARGE_BYTES];
 static _Atomic bool next_sync_fails;
@@ -42,14 +42,14 @@ fdatasync(int file)
 static void
 reopen(bool is_empty)
 {
-    const struct store_lmdb_options options = {.dir = top, .memory_bytes_max = 2 * MIB};
+    const struct table_lmdb_options options = {.dir = top, .memory_bytes_max = 2 * MIB};
     if (table)
         table->ops->close(table);
     if (is_empty) {
         memset(versions, 0, sizeof versions);
         skein_assert(skein_file_remove_tree(top) == 0);
     }
-    skein_assert(store_lmdb_open(&table, &options, why) == 0);
+    skein_assert(table_lmdb_open(&table, &options, why) == 0);
 }
 
 /* Every seventh key needs a link. */
@@ -70,10 +70,10 @@ set(uint32_t first, uint32_t end, uint8_t version)
 }
 
 static void
-check(struct store_snapshot *snapshot, const uint8_t *expected)
+check(struct table_snapshot *snapshot, const uint8_t *expected)
 {
-    struct store_cursor *cursor = table->ops->cursor_open(table, snapshot, "", 0);
-    struct store_stats stats;
+    struct table_cursor *cursor = table->ops->cursor_open(table, snapshot, "", 0);
+    struct table_stats stats;
     struct bytes key, value;
     uint64_t count = 0;
     for (uint32_t i = 0; i < ROW_COUNT; i++) {
@@ -89,11 +89,11 @@ check(struct store_snapshot *snapshot, const uint8_t *expected)
     skein_assert(snapshot || stats.key_count == count);
 }
 
-static struct store_size
+static struct table_size
 size(void)
 {
-    struct store_size sum = {0};
-    store_size_add(&sum, table);
+    struct table_size sum = {0};
+    table_size_add(&sum, table);
     return sum;
 }
 
@@ -148,7 +148,7 @@ check_snapshot(void)
     set(0, 100, 1);
     skein_assert(!persist());
     memcpy(old, versions, sizeof versions);
-    struct store_snapshot *snapshot = table->ops->snapshot_take(table);
+    struct table_snapshot *snapshot = table->ops->snapshot_take(table);
     for (uint8_t round = 2; round < 30; round++) {
         set(round, round + 20, round);
         (void)persist();
@@ -188,14 +188,14 @@ check_repeats(void)
 static void
 check_too_large(void)
 {
-    const struct store_disk_stats mostly_free = {.file_bytes = 3000 * MIB,
+    const struct table_disk_stats mostly_free = {.file_bytes = 3000 * MIB,
                                                  .used_bytes = 1000 * MIB};
-    const struct store_disk_stats mostly_used = {.file_bytes = 1500 * MIB,
+    const struct table_disk_stats mostly_used = {.file_bytes = 1500 * MIB,
                                                  .used_bytes = 1000 * MIB};
     reopen(true);
     lmdb_table_of(table)->data_bytes = 800 * MIB;
     lmdb_waste_init(lmdb_table_of(table));
-    const struct store_waste waste = table->ops->disk->waste(table, &mostly_free);
+    const struct table_waste waste = table->ops->disk->waste(table, &mostly_free);
     skein_assert(!waste.wants_persist && waste.stuck_bytes / MIB == 2000);
     skein_assert(table->ops->disk->waste(table, &mostly_used).stuck_bytes == 0);
 }
@@ -211,7 +211,7 @@ static void
 check_prediction(size_t key_bytes, size_t value_bytes, bool has_long_key)
 {
     struct wire_writer state = {0};
-    struct store_disk_size predicted = {0};
+    struct table_disk_size predicted = {0};
     reopen(true);
     for (uint32_t i = 0; i < 2 * MIB / (key_bytes + value_bytes + 64); i++) {
         const uint8_t key[2000] = {(uint8_t)(i >> 8), (uint8_t)i};
@@ -220,16 +220,16 @@ check_prediction(size_t key_bytes, size_t value_bytes, bool has_long_key)
     }
     (void)persist();
     wire_put_raw(&state, "a machine's head\0\0\0\0\0\0\0\0\0\0\0\0", 29);
-    struct store_snapshot *snapshot = table->ops->snapshot_take(table);
+    struct table_snapshot *snapshot = table->ops->snapshot_take(table);
     skein_assert(table_stream_save(table, snapshot, write_state, &state) == 0);
     table->ops->snapshot_release(snapshot);
     for (uint64_t at = 0; at < state.count;)
-        at += store_disk_size_add_state(&predicted, state.data + at, state.count - at);
+        at += table_disk_size_add_state(&predicted, state.data + at, state.count - at);
     double ratio = (double)predicted.bytes / (double)size().file_bytes;
     fprintf(stderr,
             "keys of %zu and values of %zu bytes: %.2f times the state, predicted to %.3f\n",
             key_bytes, value_bytes, (double)size().file_bytes / (double)state.count, ratio);
-    skein_assert(size().file_bytes < STORE_DISK_SIZE_FACTOR_MAX * state.count);
+    skein_assert(size().file_bytes < TABLE_DISK_SIZE_FACTOR_MAX * state.count);
     if (getpagesize() == 4096)
         skein_assert(ratio > 0.96 && ratio < (key_bytes > SEGMENT_BYTES ? 1.25 : 1.03));
     wire_writer_deinit(&state);

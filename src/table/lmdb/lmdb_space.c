@@ -34,7 +34,7 @@ lmdb_code(int rc)
 }
 
 static void
-store_space(uint8_t *to, uint64_t space)
+put_space(uint8_t *to, uint64_t space)
 {
     for (size_t i = 0; i < SPACE_BYTES; i++)
         to[i] = (uint8_t)(space >> (8 * (SPACE_BYTES - 1 - i)));
@@ -55,7 +55,7 @@ lmdb_key_of(struct space_key *to, uint64_t space, const void *segment, size_t se
 {
     skein_assert(segment_bytes <= SEGMENT_BYTES);
     skein_assert(!is_link || segment_bytes == SEGMENT_BYTES);
-    store_space(to->bytes, space);
+    put_space(to->bytes, space);
     if (segment_bytes)
         memcpy(to->bytes + SPACE_BYTES, segment, segment_bytes);
     to->count = SPACE_BYTES + segment_bytes;
@@ -266,7 +266,7 @@ lmdb_discard(MDB_cursor *cursor, uint64_t space)
     struct space_key buffer;
     uint8_t number[SPACE_BYTES];
     skein_assert(space >= SPACE_FIRST);
-    store_space(number, space);
+    put_space(number, space);
     MDB_val none = {0, NULL};
     MDB_val at = lmdb_key_of(&buffer, SPACE_GARBAGE, number, sizeof(number), false);
     return lmdb_code(mdb_cursor_put(cursor, &at, &none, 0));
@@ -300,7 +300,7 @@ sweep_one(MDB_cursor *cursor)
         return rc < 0 ? rc : lmdb_discard(cursor, child);
     }
     uint8_t number[SPACE_BYTES];
-    store_space(number, space);
+    put_space(number, space);
     return delete_at(cursor, lmdb_key_of(&buffer, SPACE_GARBAGE, number, sizeof(number), false));
 }
 

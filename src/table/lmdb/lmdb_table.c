@@ -37,7 +37,7 @@ base_get(struct lmdb_table *table, struct lmdb_view *view, struct lmdb_reader *r
     if (view->root == 0)
         return -SKEIN_ENOTFOUND;
     MDB_val stored;
-    bool blocks = reader->on_miss == STORE_MISS_BLOCKS;
+    bool blocks = reader->on_miss == TABLE_MISS_BLOCKS;
     uint64_t begun_ns = blocks ? lmdb_read_begin() : 0;
     int rc = lmdb_reach_entry(&(struct lmdb_access){table, view, reader}, key, &stored);
     if (rc < 0)
@@ -89,7 +89,7 @@ hand_out(struct lmdb_table *table, struct lmdb_view *view, struct bytes found,
 }
 
 static int
-lmdb_table_get(struct store_table *base, const void *key, size_t key_bytes, struct bytes *out_value)
+lmdb_table_get(struct table *base, const void *key, size_t key_bytes, struct bytes *out_value)
 {
     struct lmdb_table *table = lmdb_table_of(base);
     struct bytes found;
@@ -98,10 +98,10 @@ lmdb_table_get(struct store_table *base, const void *key, size_t key_bytes, stru
 }
 
 static int
-lmdb_table_snapshot_get(struct store_snapshot *snapshot, const void *key, size_t key_bytes,
+lmdb_table_snapshot_get(struct table_snapshot *snapshot, const void *key, size_t key_bytes,
                         struct bytes *out_value)
 {
-    const struct store_ops *memory = snapshot->active->puts->ops;
+    const struct table_ops *memory = snapshot->active->puts->ops;
     struct bytes found;
     int rc = memory->snapshot_get(snapshot->puts, key, key_bytes, out_value);
     if (rc != -SKEIN_ENOTFOUND || snapshot->hides)
@@ -118,7 +118,7 @@ lmdb_table_snapshot_get(struct store_snapshot *snapshot, const void *key, size_t
 }
 
 static int
-lmdb_table_put(struct store_table *base, const void *key, size_t key_bytes, struct bytes value)
+lmdb_table_put(struct table *base, const void *key, size_t key_bytes, struct bytes value)
 {
     struct lmdb_table *table = lmdb_table_of(base);
     struct lmdb_level *active = table->active;
@@ -145,11 +145,11 @@ lmdb_table_put(struct store_table *base, const void *key, size_t key_bytes, stru
 
 /* A value from below is first copied into the active level. */
 static int
-lmdb_table_edit(struct store_table *base, const void *key, size_t key_bytes, size_t value_bytes,
+lmdb_table_edit(struct table *base, const void *key, size_t key_bytes, size_t value_bytes,
                 uint8_t **out_data)
 {
     struct lmdb_table *table = lmdb_table_of(base);
-    struct store_table *puts = table->active->puts;
+    struct table *puts = table->active->puts;
     struct bytes view = bytes_borrow(key, key_bytes), old = {0};
     int rc = level_get(table->active, view, &old);
     if (rc == 1) {
@@ -173,16 +173,16 @@ lmdb_table_edit(struct store_table *base, const void *key, size_t key_bytes, siz
 static int
 find_beneath(struct lmdb_table *table, struct bytes key, struct bytes *out_value)
 {
-    enum store_miss on_miss = table->reader.on_miss;
+    enum table_miss on_miss = table->reader.on_miss;
     if (lmdb_is_cold(&table->base))
-        table->reader.on_miss = STORE_MISS_FAILS;
+        table->reader.on_miss = TABLE_MISS_FAILS;
     int rc = below_get(table, key, out_value);
     table->reader.on_miss = on_miss;
     return rc;
 }
 
 static int
-lmdb_table_remove(struct store_table *base, const void *key, size_t key_bytes)
+lmdb_table_remove(struct table *base, const void *key, size_t key_bytes)
 {
     struct lmdb_table *table = lmdb_table_of(base);
     struct lmdb_level *active = table->active;
@@ -222,7 +222,7 @@ lmdb_table_remove(struct store_table *base, const void *key, size_t key_bytes)
 }
 
 static void
-lmdb_table_clear(struct store_table *base)
+lmdb_table_clear(struct table *base)
 {
     struct lmdb_table *table = lmdb_table_of(base);
     struct lmdb_level *active = table->active;
@@ -236,10 +236,10 @@ lmdb_table_clear(struct store_table *base)
 }
 
 static void
-lmdb_table_stats(struct store_table *base, struct store_stats *out_stats)
+lmdb_table_stats(struct table *base, struct table_stats *out_stats)
 {
     const struct lmdb_table *table = lmdb_table_of(base);
-    *out_stats = (struct store_stats){.key_count = table->key_count,
+    *out_stats = (struct table_stats){.key_count = table->key_count,
                                       .data_bytes = table->data_bytes,
                                       .snapshot_count = table->snapshot_count,
                                       .change_count = table->change_count};
@@ -248,13 +248,13 @@ lmdb_table_stats(struct store_table *base, struct store_stats *out_stats)
             lmdb_level_memory_bytes(LIST_ENTRY(link, struct lmdb_level, link));
 }
 
-static struct store_snapshot *
-lmdb_table_snapshot_take(struct store_table *base)
+static struct table_snapshot *
+lmdb_table_snapshot_take(struct table *base)
 {
     struct lmdb_table *table = lmdb_table_of(base);
-    struct store_snapshot *snapshot = mem_alloc(sizeof(*snapshot));
+    struct table_snapshot *snapshot = mem_alloc(sizeof(*snapshot));
     struct lmdb_level *active = lmdb_level_ref(table->active);
-    *snapshot = (struct store_snapshot){
+    *snapshot = (struct table_snapshot){
         .table = table,
         .view = lmdb_view_ref(table->view),
         .active = active,
@@ -270,7 +270,7 @@ lmdb_table_snapshot_take(struct store_table *base)
 }
 
 static void
-lmdb_table_snapshot_release(struct store_snapshot *snapshot)
+lmdb_table_snapshot_release(struct table_snapshot *snapshot)
 {
     struct lmdb_table *table = snapshot->table;
     skein_assert(table->snapshot_count > 0);
@@ -287,13 +287,13 @@ lmdb_table_snapshot_release(struct store_snapshot *snapshot)
 }
 
 static uint64_t
-lmdb_table_snapshot_key_count(const struct store_snapshot *snapshot)
+lmdb_table_snapshot_key_count(const struct table_snapshot *snapshot)
 {
     return snapshot->key_count;
 }
 
 static void
-lmdb_table_close(struct store_table *base)
+lmdb_table_close(struct table *base)
 {
     struct lmdb_table *table = lmdb_table_of(base);
     skein_assert(table->snapshot_count == 0);
@@ -313,7 +313,7 @@ lmdb_table_close(struct store_table *base)
 }
 
 static int
-lmdb_note(struct store_table *base, struct bytes *out_note)
+lmdb_note(struct table *base, struct bytes *out_note)
 {
     return lmdb_note_read(lmdb_table_of(base), out_note);
 }
@@ -323,7 +323,7 @@ lmdb_note(struct store_table *base, struct bytes *out_note)
 static uint64_t
 page_bytes_of(const struct lmdb_table *table, const struct lmdb_level *level, uint64_t page_bytes)
 {
-    struct store_stats puts, removed;
+    struct table_stats puts, removed;
     if (!level)
         return 0;
     level->puts->ops->stats(level->puts, &puts);
@@ -335,7 +335,7 @@ page_bytes_of(const struct lmdb_table *table, const struct lmdb_level *level, ui
 }
 
 static void
-lmdb_disk_stats(struct store_table *base, struct store_disk_stats *out_stats)
+lmdb_disk_stats(struct table *base, struct table_disk_stats *out_stats)
 {
     struct lmdb_table *table = lmdb_table_of(base);
     MDB_envinfo info;
@@ -357,7 +357,7 @@ lmdb_disk_stats(struct store_table *base, struct store_disk_stats *out_stats)
 /* A simulated cold table loses its pages here, just before its machine reads ahead. A real cache
  * would not drop pages between a rehearsal and its commands either. */
 static int
-slow_down(struct store_table *base)
+slow_down(struct table *base)
 {
     struct lmdb_table *table = lmdb_table_of(base);
     if (table->residence.judge && table->warming_count == 0 &&
@@ -366,7 +366,7 @@ slow_down(struct store_table *base)
     return lmdb_slow_down(base);
 }
 
-static const struct store_cold_ops lmdb_cold_ops = {
+static const struct table_cold_ops lmdb_cold_ops = {
     .disk = {.persist = lmdb_persist,
              .relieve = lmdb_relieve,
              .slow_down = slow_down,
@@ -382,7 +382,7 @@ static const struct store_cold_ops lmdb_cold_ops = {
     .skip_values = lmdb_cursor_skip_values,
 };
 
-static const struct store_ops lmdb_ops = {
+static const struct table_ops lmdb_ops = {
     .name = "lmdb",
     .disk = &lmdb_cold_ops.disk,
     .close = lmdb_table_close,
@@ -402,7 +402,7 @@ static const struct store_ops lmdb_ops = {
 };
 
 static int
-open_table(struct store_table **out_table, const struct store_lmdb_options *options, bool read_only,
+open_table(struct table **out_table, const struct table_lmdb_options *options, bool read_only,
            char out_why[512])
 {
     struct lmdb_table *table = mem_zalloc(sizeof(*table));
@@ -428,30 +428,30 @@ open_table(struct store_table **out_table, const struct store_lmdb_options *opti
     }
     lmdb_waste_init(table);
     lmdb_shrink_clean(table);
-    if (table->simulator && (table->residence.judge = store_cold_judge_get()))
+    if (table->simulator && (table->residence.judge = table_cold_judge_get()))
         lmdb_model_evict(table);
     *out_table = &table->base;
     return 0;
 }
 
 int
-store_lmdb_open(struct store_table **out_table, const struct store_lmdb_options *options,
+table_lmdb_open(struct table **out_table, const struct table_lmdb_options *options,
                 char out_why[512])
 {
     return open_table(out_table, options, false, out_why);
 }
 
-const struct store_lmdb_plugin store_lmdb_plugin = {.open = store_lmdb_open};
+const struct table_lmdb_plugin table_lmdb_plugin = {.open = table_lmdb_open};
 
 int
-store_lmdb_verify(const char *dir, char out_why[512])
+table_lmdb_verify(const char *dir, char out_why[512])
 {
-    struct store_table *table;
+    struct table *table;
     struct bytes key, value, note = {0};
-    int rc = open_table(&table, &(struct store_lmdb_options){.dir = dir}, true, out_why);
+    int rc = open_table(&table, &(struct table_lmdb_options){.dir = dir}, true, out_why);
     if (rc < 0)
         return rc;
-    struct store_cursor *cursor = table->ops->cursor_open(table, NULL, "", 0);
+    struct table_cursor *cursor = table->ops->cursor_open(table, NULL, "", 0);
     while ((rc = table->ops->cursor_next(cursor, &key, &value)) == 0)
         continue;
     table->ops->cursor_close(cursor);

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-#ifndef STORE_LMDB_TABLE_H
-#define STORE_LMDB_TABLE_H
+#ifndef TABLE_LMDB_TABLE_H
+#define TABLE_LMDB_TABLE_H
 
 #include "table/table.h"
 
@@ -33,7 +33,7 @@
  * for a while warm reads ahead on a helper thread; when everything is in memory it does nothing.
  */
 
-struct store_lmdb_options {
+struct table_lmdb_options {
     const char *dir; /* created if absent */
     bool locks;      /* fail with -SKEIN_EBUSY if it is open; otherwise the caller rules that out */
     /* get does not copy a large value. The caller must not write into it, and must release it soon,
@@ -43,33 +43,33 @@ struct store_lmdb_options {
     uint64_t memory_bytes_max; /* what relieve keeps the active level below; 0: 64 MiB */
     /* Of the rows whose keys begin with `kind`, only those with the same first `bytes` belong to
      * one collection. A lookup in one collection reads no other ahead. */
-    struct store_lmdb_collections {
+    struct table_lmdb_collections {
         uint8_t kind, bytes;
     } collections;
 };
 
 /*
- * store_lmdb_open - the table in @options->dir, an empty one when there is none. @out_why: one line
+ * table_lmdb_open - the table in @options->dir, an empty one when there is none. @out_why: one line
  * on failure. **Runs on** a fiber; suspends.
  * **Returns** 0; -SKEIN_ECORRUPT; -SKEIN_EFORMAT; -errno.
  */
-int store_lmdb_open(struct store_table **out_table, const struct store_lmdb_options *options,
+int table_lmdb_open(struct table **out_table, const struct table_lmdb_options *options,
                     char out_why[512]) SKEIN_MUST_CHECK;
 
-/* store_lmdb_save_memory - from now on, keep the file open for writing only during a flush. LMDB
+/* table_lmdb_save_memory - from now on, keep the file open for writing only during a flush. LMDB
  * otherwise holds 3 MiB, and the pages of its largest transaction. This is for a tool with many
  * tables: reopening blocks the shard, the folder must keep its name, and one fiber uses the table.
  */
-void store_lmdb_save_memory(struct store_table *base);
+void table_lmdb_save_memory(struct table *base);
 
-/* store_lmdb_verify - read every entry of the table in @dir, which nobody may have open, and change
- * nothing. **Returns** as store_lmdb_open. */
-int store_lmdb_verify(const char *dir, char out_why[512]) SKEIN_MUST_CHECK;
+/* table_lmdb_verify - read every entry of the table in @dir, which nobody may have open, and change
+ * nothing. **Returns** as table_lmdb_open. */
+int table_lmdb_verify(const char *dir, char out_why[512]) SKEIN_MUST_CHECK;
 
 /* The entry of the plug-in libskein-lmdb (core/process/plugin.h). */
-struct store_lmdb_plugin {
-    __typeof__(store_lmdb_open) *open;
+struct table_lmdb_plugin {
+    __typeof__(table_lmdb_open) *open;
 };
-extern const struct store_lmdb_plugin store_lmdb_plugin;
+extern const struct table_lmdb_plugin table_lmdb_plugin;
 
 #endif

@@ -35,14 +35,14 @@ new_dir(char out_path[300])
     snprintf(out_path, 300, "%s/%u", top, dir_count++);
 }
 
-static struct store_table *
+static struct table *
 open_with(const char *dir, uint64_t map_bytes)
 {
     char why[512] = "";
-    struct store_table *table = NULL;
-    const struct store_lmdb_options options = {
+    struct table *table = NULL;
+    const struct table_lmdb_options options = {
         .dir = dir, .map_bytes = map_bytes, .memory_bytes_max = MIB};
-    int rc = store_lmdb_open(&table, &options, why);
+    int rc = table_lmdb_open(&table, &options, why);
     if (rc < 0)
         print_message("%s\n", why);
     assert_int_equal(rc, 0);
@@ -50,19 +50,19 @@ open_with(const char *dir, uint64_t map_bytes)
 }
 
 static int
-persist(struct store_table *table, const char *note)
+persist(struct table *table, const char *note)
 {
     return table->ops->disk->persist(table, bytes_borrow(note, strlen(note)));
 }
 
 static int
-put(struct store_table *table, const char *key, const char *value)
+put(struct table *table, const char *key, const char *value)
 {
     return table->ops->put(table, key, strlen(key), bytes_borrow(value, strlen(value)));
 }
 
 static void
-expect(struct store_table *table, const char *key, const char *value)
+expect(struct table *table, const char *key, const char *value)
 {
     struct bytes got = {0};
     int rc = table->ops->get(table, key, strlen(key), &got);
@@ -75,7 +75,7 @@ expect(struct store_table *table, const char *key, const char *value)
 }
 
 static void
-expect_note(struct store_table *table, const char *note)
+expect_note(struct table *table, const char *note)
 {
     struct bytes got = {0};
     int rc = table->ops->disk->note(table, &got);
@@ -88,20 +88,20 @@ expect_note(struct store_table *table, const char *note)
 }
 
 static uint64_t
-key_count(struct store_table *table)
+key_count(struct table *table)
 {
-    struct store_stats stats;
+    struct table_stats stats;
     table->ops->stats(table, &stats);
     return stats.key_count;
 }
 
 /* How many entries a cursor over everything gives, in order; or its code. */
 static int64_t
-walk(struct store_table *table)
+walk(struct table *table)
 {
-    struct store_cursor *cursor = table->ops->cursor_open(table, NULL, NULL, 0);
+    struct table_cursor *cursor = table->ops->cursor_open(table, NULL, NULL, 0);
     struct bytes key, value;
-    uint8_t *last = mem_alloc(STORE_KEY_BYTES_MAX);
+    uint8_t *last = mem_alloc(TABLE_KEY_BYTES_MAX);
     size_t last_bytes = 0;
     int64_t count = 0;
     int rc;
@@ -119,7 +119,7 @@ walk(struct store_table *table)
 }
 
 static void
-fill(struct store_table *table, uint32_t from, uint32_t to)
+fill(struct table *table, uint32_t from, uint32_t to)
 {
     uint8_t value[100];
     char key[32];
@@ -136,7 +136,7 @@ test_only_what_was_persisted_is_there(void **state)
 {
     char dir[300];
     new_dir(dir);
-    struct store_table *table = open_with(dir, 0);
+    struct table *table = open_with(dir, 0);
     expect_note(table, NULL);
     assert_int_equal(put(table, "a", "1"), 0);
     table->ops->close(table);
@@ -172,8 +172,8 @@ test_clear_and_load(void **state)
 {
     char dir[300];
     new_dir(dir);
-    struct store_table *table = open_with(dir, 0);
-    struct store_stats stats;
+    struct table *table = open_with(dir, 0);
+    struct table_stats stats;
     fill(table, 0, 1000);
     assert_int_equal(persist(table, "old"), 0);
     for (int round = 0; round < 2; round++) {
@@ -217,7 +217,7 @@ test_persist_behind_relieve(void **state)
     char dir[300];
     struct skein_scope scope;
     new_dir(dir);
-    struct store_table *table = open_with(dir, 0);
+    struct table *table = open_with(dir, 0);
     fill(table, 0, 10);
     assert_int_equal(persist(table, "old"), 0);
     table->ops->clear(table);
@@ -241,8 +241,8 @@ test_cleared_room_is_used_again(void **state)
 {
     char dir[300];
     new_dir(dir);
-    struct store_table *table = open_with(dir, 0);
-    struct store_disk_stats first, last;
+    struct table *table = open_with(dir, 0);
+    struct table_disk_stats first, last;
     char key[1200];
     memset(key, 'k', sizeof(key));
     for (int round = 0; round < 12; round++) {
@@ -267,8 +267,8 @@ test_cleared_room_keeps_pace(void **state)
 {
     char dir[300];
     new_dir(dir);
-    struct store_table *table = open_with(dir, 0);
-    struct store_disk_stats first = {0}, last;
+    struct table *table = open_with(dir, 0);
+    struct table_disk_stats first = {0}, last;
     for (int round = 0; round < 7; round++) {
         table->ops->clear(table);
         fill(table, 0, 280000);
@@ -286,12 +286,12 @@ test_long_keys(void **state)
 {
     char dir[300];
     new_dir(dir);
-    struct store_table *table = open_with(dir, 0);
-    uint8_t *key = mem_alloc(STORE_KEY_BYTES_MAX);
+    struct table *table = open_with(dir, 0);
+    uint8_t *key = mem_alloc(TABLE_KEY_BYTES_MAX);
     struct prng prng;
     struct bytes value;
-    size_t steps[] = {479, 480, 481, 511, 512, 960, 961, 1440, 5000, STORE_KEY_BYTES_MAX};
-    memset(key, 'k', STORE_KEY_BYTES_MAX);
+    size_t steps[] = {479, 480, 481, 511, 512, 960, 961, 1440, 5000, TABLE_KEY_BYTES_MAX};
+    memset(key, 'k', TABLE_KEY_BYTES_MAX);
     prng_init(&prng, 1);
     for (int round = 0; round < 3; round++) {
         for (uint32_t i = 0; i < 3000; i++) {
@@ -323,9 +323,9 @@ test_long_keys(void **state)
 }
 
 static uint64_t
-memory_bytes(struct store_table *table)
+memory_bytes(struct table *table)
 {
-    struct store_stats stats;
+    struct table_stats stats;
     table->ops->stats(table, &stats);
     return stats.memory_bytes;
 }
@@ -336,9 +336,9 @@ test_memory_is_given_back_in_steps(void **state)
 {
     char dir[300];
     new_dir(dir);
-    struct store_table *table = open_with(dir, 0);
+    struct table *table = open_with(dir, 0);
     fill(table, 0, 20000);
-    struct store_snapshot *snapshot = table->ops->snapshot_take(table);
+    struct table_snapshot *snapshot = table->ops->snapshot_take(table);
     assert_int_equal(persist(table, "n"), 0);
     assert_true(memory_bytes(table) > 2 * MIB);
     table->ops->snapshot_release(snapshot);
@@ -353,8 +353,8 @@ test_map_grows(void **state)
 {
     char dir[300];
     new_dir(dir);
-    struct store_table *table = open_with(dir, 16 * MIB);
-    struct store_disk_stats stats;
+    struct table *table = open_with(dir, 16 * MIB);
+    struct table_disk_stats stats;
     fill(table, 0, 130000);
     assert_int_equal(persist(table, "n"), 0);
     table->ops->disk->stats(table, &stats);
@@ -362,7 +362,7 @@ test_map_grows(void **state)
     assert_int_equal(walk(table), 130000);
 
     /* It cannot while a snapshot is held: that is said, and holds. What was acknowledged stays. */
-    struct store_snapshot *snapshot = table->ops->snapshot_take(table);
+    struct table_snapshot *snapshot = table->ops->snapshot_take(table);
     fill(table, 130000, 400000);
     assert_int_equal(persist(table, "m"), -ENOSPC);
     assert_int_equal(key_count(table), 400000);
@@ -407,7 +407,7 @@ test_map_cannot_grow(void **state)
     char dir[300];
     struct rlimit before, small;
     new_dir(dir);
-    struct store_table *table = open_with(dir, 32 * MIB);
+    struct table *table = open_with(dir, 32 * MIB);
     fill(table, 0, 1000);
     assert_int_equal(persist(table, "n"), 0);
     fill(table, 1000, 300000);
@@ -440,7 +440,7 @@ test_failed_write_is_permanent(void **state)
 {
     char dir[300];
     new_dir(dir);
-    struct store_table *table = open_with(dir, 0);
+    struct table *table = open_with(dir, 0);
     struct rlimit before, small;
     fill(table, 0, 1000);
     assert_int_equal(persist(table, "n"), 0);
@@ -505,8 +505,8 @@ test_free_pages_may_be_missing(void **state)
 {
     char dir[300], why[512] = "";
     new_dir(dir);
-    const struct store_lmdb_options options = {.dir = dir};
-    struct store_table *table = open_with(dir, 0);
+    const struct table_lmdb_options options = {.dir = dir};
+    struct table *table = open_with(dir, 0);
     fill(table, 0, 20000);
     assert_int_equal(persist(table, "full"), 0);
     table->ops->clear(table);
@@ -517,7 +517,7 @@ test_free_pages_may_be_missing(void **state)
     uint32_t opened = 0;
     for (uint64_t bytes = file_bytes(dir) - 4096;; bytes = bytes / 8192 * 4096, opened++) {
         cut_to(dir, bytes);
-        int rc = store_lmdb_open(&table, &options, why);
+        int rc = table_lmdb_open(&table, &options, why);
         assert_true(rc == 0 || rc == -SKEIN_ECORRUPT);
         if (rc < 0)
             break;
@@ -537,7 +537,7 @@ test_damage(void **state)
     for (size_t i = 0; i < BASE_COUNT_OF(finds); i++) {
         char dir[300];
         new_dir(dir);
-        struct store_table *table = open_with(dir, 0);
+        struct table *table = open_with(dir, 0);
         struct bytes value;
         assert_int_equal(put(table, "the-key", "the-value"), 0);
         assert_int_equal(put(table, "other", "one"), 0);
@@ -559,14 +559,14 @@ test_bad_files_are_refused(void **state)
 {
     char dir[300], path[400], why[512] = "";
     new_dir(dir);
-    struct store_table *table = open_with(dir, 0);
+    struct table *table = open_with(dir, 0);
     fill(table, 0, 10000);
     assert_int_equal(persist(table, "n"), 0);
     table->ops->close(table);
     change_file(dir, "", true);
-    const struct store_lmdb_options options = {.dir = dir};
+    const struct table_lmdb_options options = {.dir = dir};
     for (int i = 0; i < 2; i++) /* it stays so */
-        assert_int_equal(store_lmdb_open(&table, &options, why), -SKEIN_ECORRUPT);
+        assert_int_equal(table_lmdb_open(&table, &options, why), -SKEIN_ECORRUPT);
     assert_non_null(strstr(why, dir));
 
     snprintf(path, sizeof(path), "%s/data.mdb", dir);
@@ -576,11 +576,11 @@ test_bad_files_are_refused(void **state)
         fputs("no table", file);
     fclose(file);
     why[0] = '\0';
-    assert_int_equal(store_lmdb_open(&table, &options, why), -SKEIN_ECORRUPT);
+    assert_int_equal(table_lmdb_open(&table, &options, why), -SKEIN_ECORRUPT);
     assert_non_null(strstr(why, dir));
 
-    const struct store_lmdb_options nowhere = {.dir = "/proc/none"};
-    assert_true(store_lmdb_open(&table, &nowhere, why) < 0);
+    const struct table_lmdb_options nowhere = {.dir = "/proc/none"};
+    assert_true(table_lmdb_open(&table, &nowhere, why) < 0);
     assert_non_null(strstr(why, "/proc/none"));
 }
 
@@ -589,7 +589,7 @@ test_no_memory(void **state)
 {
     char dir[300];
     new_dir(dir);
-    struct store_table *table = open_with(dir, 0);
+    struct table *table = open_with(dir, 0);
     struct bytes value;
     fill(table, 0, 10);
     assert_int_equal(put(table, "a", "1"), 0);
@@ -612,8 +612,8 @@ test_warming(void **state)
 {
     char dir[300], far[2000];
     new_dir(dir);
-    struct store_table *table = open_with(dir, 0);
-    struct store_disk_stats stats;
+    struct table *table = open_with(dir, 0);
+    struct table_disk_stats stats;
     memset(far, 'f', sizeof(far));
     const struct bytes keys[] = {bytes_borrow("a", 1), bytes_borrow("none", 4),
                                  bytes_borrow(far, sizeof(far)), bytes_borrow("above", 5)};
@@ -633,7 +633,7 @@ test_warming(void **state)
 }
 
 struct warmer {
-    struct store_table *table;
+    struct table *table;
     bool over;
     uint64_t times;
 };
@@ -660,9 +660,9 @@ test_map_grows_while_it_is_read(void **state)
 {
     char dir[300];
     struct skein_scope scope;
-    struct store_disk_stats stats;
+    struct table_disk_stats stats;
     new_dir(dir);
-    struct store_table *table = open_with(dir, 16 * MIB);
+    struct table *table = open_with(dir, 16 * MIB);
     struct warmer warmer = {.table = table};
     fill(table, 0, 1000);
     assert_int_equal(persist(table, "n"), 0);
@@ -682,12 +682,12 @@ test_map_grows_while_it_is_read(void **state)
 #define GAP_KEYS 600u
 
 static void
-expect_from(struct store_table *table, const bool *is_there, uint32_t from)
+expect_from(struct table *table, const bool *is_there, uint32_t from)
 {
     char text[8];
     struct bytes key, value;
     snprintf(text, sizeof(text), "%04u", from);
-    struct store_cursor *cursor = table->ops->cursor_open(table, NULL, text, 4);
+    struct table_cursor *cursor = table->ops->cursor_open(table, NULL, text, 4);
     for (uint32_t i = from; i < GAP_KEYS; i++) {
         if (!is_there[i])
             continue;
@@ -700,7 +700,7 @@ expect_from(struct store_table *table, const bool *is_there, uint32_t from)
 }
 
 static void
-change_runs(struct store_table *table, bool *is_there, struct prng *prng)
+change_runs(struct table *table, bool *is_there, struct prng *prng)
 {
     for (int round = 0; round < 12; round++) {
         bool puts = prng_chance(prng, 1, 2);
@@ -728,7 +728,7 @@ test_removed_runs(void **state)
     struct skein_scope scope;
     prng_init(&prng, 1);
     new_dir(dir);
-    struct store_table *table = open_with(dir, 0);
+    struct table *table = open_with(dir, 0);
     for (int round = 0; round < 60; round++) {
         change_runs(table, is_there, &prng);
         skein_scope_init(&scope);

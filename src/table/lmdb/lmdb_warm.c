@@ -39,9 +39,9 @@ lmdb_read_end(struct lmdb_table *table, uint64_t begun_ns)
 }
 
 bool
-lmdb_is_cold(const struct store_table *base)
+lmdb_is_cold(const struct table *base)
 {
-    struct lmdb_table *table = lmdb_table_of((struct store_table *)base);
+    struct lmdb_table *table = lmdb_table_of((struct table *)base);
     uint64_t now_ns = skein_coarse_now_ns();
     /* New rehearsals would keep the map from growing. */
     if (table->growing || table->view->root == 0)
@@ -90,7 +90,7 @@ run_job(const struct lmdb_access *access, const struct lmdb_run *runs, size_t co
     skein_shield(true);
     (void)work_own(fetch_work, &(struct job){&access->view->pages, runs, count});
     skein_shield(false);
-    store_pulse_beat(0);
+    table_pulse_beat(0);
 }
 
 static int
@@ -146,7 +146,7 @@ lmdb_fetch(struct lmdb_access *access)
 void
 lmdb_fetch_blocking(struct lmdb_access *access)
 {
-    struct store_cold_judge *judge = access->table->residence.judge;
+    struct table_cold_judge *judge = access->table->residence.judge;
     struct lmdb_run *runs;
     size_t count = take_wanted(access->reader, &runs);
     start_reads(&(struct job){&access->view->pages, runs, count});
@@ -169,23 +169,23 @@ lmdb_reader_deinit(struct lmdb_reader *reader)
 }
 
 void
-lmdb_on_miss(struct store_table *base, struct store_snapshot *snapshot, enum store_miss miss)
+lmdb_on_miss(struct table *base, struct table_snapshot *snapshot, enum table_miss miss)
 {
     struct lmdb_table *table = lmdb_table_of(base);
     if (!snapshot) {
-        skein_assert(miss != STORE_MISS_WAITS);
+        skein_assert(miss != TABLE_MISS_WAITS);
         table->reader.on_miss = miss;
         return;
     }
     snapshot->reader.on_miss = miss;
-    if (miss == STORE_MISS_FAILS && !snapshot->is_brief) {
+    if (miss == TABLE_MISS_FAILS && !snapshot->is_brief) {
         snapshot->is_brief = true;
         table->warming_count++;
     }
 }
 
 size_t
-lmdb_snapshot_fetch(struct store_snapshot *snapshot)
+lmdb_snapshot_fetch(struct table_snapshot *snapshot)
 {
     return lmdb_fetch(&(struct lmdb_access){snapshot->table, snapshot->view, &snapshot->reader});
 }
@@ -238,7 +238,7 @@ look_up_work(void *arg)
 }
 
 void
-lmdb_warm(struct store_table *base, const struct bytes *keys, size_t key_count)
+lmdb_warm(struct table *base, const struct bytes *keys, size_t key_count)
 {
     struct lmdb_table *table = lmdb_table_of(base);
     struct warming warming = {mdb_txn_env(table->view->txn), table->dbi, table->view->root};
@@ -248,14 +248,14 @@ lmdb_warm(struct store_table *base, const struct bytes *keys, size_t key_count)
     for (size_t i = 0; i < key_count; i++)
         if (!is_above(table->active, keys[i]) && !is_above(table->frozen, keys[i]))
             warming.keys[warming.count++] = keys[i];
-    struct lmdb_reader reader = {STORE_MISS_FAILS};
+    struct lmdb_reader reader = {TABLE_MISS_FAILS};
     struct lmdb_access access = {table, lmdb_view_ref(table->view), &reader};
     table->warming_count++;
     skein_shield(true);
     if (access.view->pages.depth == 0 && warming.count > 0)
         (void)work_own(look_up_work, &warming);
     skein_shield(false);
-    for (size_t left = WARM_ROUNDS_MAX + 2 * key_count / STORE_MISS_COUNT_MAX;
+    for (size_t left = WARM_ROUNDS_MAX + 2 * key_count / TABLE_MISS_COUNT_MAX;
          left > 0 && warming.count > 0; left--) {
         size_t missed_count = 0;
         for (size_t i = 0; i < warming.count; i++)
@@ -272,12 +272,12 @@ lmdb_warm(struct store_table *base, const struct bytes *keys, size_t key_count)
 
 /* Only the base, including the rows that the levels hide. */
 void
-lmdb_warm_from(struct store_table *base, struct bytes key, uint64_t count)
+lmdb_warm_from(struct table *base, struct bytes key, uint64_t count)
 {
     struct lmdb_table *table = lmdb_table_of(base);
     if (!lmdb_is_cold(base) || table->view->pages.depth == 0)
         return;
-    struct lmdb_reader reader = {STORE_MISS_WAITS};
+    struct lmdb_reader reader = {TABLE_MISS_WAITS};
     struct lmdb_access access = {table, lmdb_view_ref(table->view), &reader};
     struct lmdb_walk walk;
     table->warming_count++;

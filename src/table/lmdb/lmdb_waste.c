@@ -43,7 +43,7 @@ flushed_bytes(const struct lmdb_table *table)
 /* The used pages, in proportion to what the changes in memory leave of their rows. They may include
  * discarded spaces, but a copy never takes more than twice its rows. */
 static uint64_t
-live_bytes(const struct lmdb_table *table, const struct store_disk_stats *stats)
+live_bytes(const struct lmdb_table *table, const struct table_disk_stats *stats)
 {
     double ratio = (double)stats->used_bytes / (double)(table->waste.base_bytes + 1);
     if (ratio > 2 || table->waste.base_bytes == 0)
@@ -78,14 +78,14 @@ is_worth_a_copy(const struct lmdb_table *table, uint64_t file_bytes, uint64_t li
         bytes = amount_less(bytes, amount_min(waste->working_bytes, LMDB_REUSE_STEPS * live));
     if (bytes < LMDB_GAIN_BYTES_MIN || is_paused(table, now_ns))
         return false;
-    return bytes >= live || store_pins_much(amount_min(bytes, waste->pinned_bytes), live);
+    return bytes >= live || table_pins_much(amount_min(bytes, waste->pinned_bytes), live);
 }
 
-struct store_waste
-lmdb_waste(struct store_table *base, const struct store_disk_stats *stats)
+struct table_waste
+lmdb_waste(struct table *base, const struct table_disk_stats *stats)
 {
     const struct lmdb_table *table = lmdb_table_of(base);
-    struct store_waste waste = {.keeps_old_file =
+    struct table_waste waste = {.keeps_old_file =
                                     table->replaced_env && !lmdb_shrink_can_release(table)};
     uint64_t live = live_bytes(table, stats), bytes = amount_less(stats->file_bytes, live);
     if (!table->writing && !table->failure)
@@ -101,7 +101,7 @@ lmdb_waste(struct store_table *base, const struct store_disk_stats *stats)
 bool
 lmdb_waste_is_due(struct lmdb_table *table, uint64_t *out_bytes)
 {
-    struct store_disk_stats stats;
+    struct table_disk_stats stats;
     table->base.ops->disk->stats(&table->base, &stats);
     *out_bytes = live_bytes(table, &stats);
     /* A copy reads the rows that it leaves out. If those are many, this flush removes them first.
@@ -147,10 +147,10 @@ lmdb_waste_note_step(struct lmdb_table *table)
 }
 
 void
-lmdb_waste_note_flush(struct lmdb_table *table, const struct store_disk_stats *before)
+lmdb_waste_note_flush(struct lmdb_table *table, const struct table_disk_stats *before)
 {
     struct lmdb_waste *waste = &table->waste;
-    struct store_disk_stats after;
+    struct table_disk_stats after;
     table->base.ops->disk->stats(&table->base, &after);
     if (waste->is_pinned)
         waste->pinned_bytes += amount_less(after.file_bytes, before->file_bytes);

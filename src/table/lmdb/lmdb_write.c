@@ -251,7 +251,7 @@ static void
 plan(struct flush *flush, struct lmdb_table *table, uint64_t added_bytes)
 {
     const struct lmdb_level *level = table->frozen;
-    struct store_stats puts, removed;
+    struct table_stats puts, removed;
     MDB_stat tree = {0};
     level->puts->ops->stats(level->puts, &puts);
     level->removed->ops->stats(level->removed, &removed);

@@ -62,15 +62,15 @@ write_file(const char *path, struct bytes image)
 }
 
 static int
-open_image(struct store_table **out_table, struct bytes image)
+open_image(struct table **out_table, struct bytes image)
 {
     char path[300];
     snprintf(path, sizeof(path), "%s/data.mdb", top);
     write_file(path, image);
-    const struct store_lmdb_options options = {
+    const struct table_lmdb_options options = {
         .dir = top, .map_bytes = 16 << 20, .memory_bytes_max = 64 << 10};
-    int verdict = image.count ? store_lmdb_verify(top, why) : 0;
-    skein_assert(store_lmdb_open(out_table, &options, why) == verdict);
+    int verdict = image.count ? table_lmdb_verify(top, why) : 0;
+    skein_assert(table_lmdb_open(out_table, &options, why) == verdict);
     return verdict;
 }
 
@@ -85,7 +85,7 @@ value_after(uint32_t number, uint8_t round)
 }
 
 static void
-run_round(struct store_table *table, uint8_t round)
+run_round(struct table *table, uint8_t round)
 {
     for (uint32_t i = 0; i < KEY_COUNT; i++) {
         uint8_t key[KEY_BYTES] = {(uint8_t)i}, value[VALUE_BYTES];
@@ -101,12 +101,12 @@ run_round(struct store_table *table, uint8_t round)
 
 /* Checks that the table is as its note says, and returns that round. */
 static uint8_t
-check_round(struct store_table *table)
+check_round(struct table *table)
 {
     struct bytes note = {0}, key, value;
-    struct store_stats stats;
+    struct table_stats stats;
     uint8_t round = table->ops->disk->note(table, &note) == 0 ? note.data[0] : 0;
-    struct store_cursor *cursor = table->ops->cursor_open(table, NULL, "", 0);
+    struct table_cursor *cursor = table->ops->cursor_open(table, NULL, "", 0);
     uint64_t count = 0;
     for (uint32_t i = 0; i < KEY_COUNT; i++) {
         if (value_after(i, round) == 0)
@@ -124,7 +124,7 @@ check_round(struct store_table *table)
 }
 
 static bool
-has_journal(struct store_table *base)
+has_journal(struct table *base)
 {
     const struct lmdb_table *table = lmdb_table_of(base);
     struct lmdb_record record;
@@ -134,7 +134,7 @@ has_journal(struct store_table *base)
 
 /* After a whole flush, earlier releases can open the file, and it has no garbage. */
 static void
-check_flushed(struct store_table *base)
+check_flushed(struct table *base)
 {
     const struct lmdb_table *table = lmdb_table_of(base);
     const struct lmdb_view *view = table->view;
@@ -159,7 +159,7 @@ static const char *sample_to_write;
 static uint8_t
 explore(struct bytes image, unsigned crashes_left) /* NOLINT(misc-no-recursion) */
 {
-    struct store_table *table;
+    struct table *table;
     struct images images = {0};
     skein_assert(open_image(&table, image) == 0);
     uint8_t first = check_round(table), seen = first;
@@ -188,7 +188,7 @@ static void
 check_sample(const char *path)
 {
     static const uint8_t head_of_put[] = {1, KEY_BYTES % 256, KEY_BYTES / 256, 0, 0, VALUE_BYTES};
-    struct store_table *table;
+    struct table *table;
     char command[4200];
     snprintf(command, sizeof(command), "xz -dc '%s'", path);
     FILE *file = popen(command, "r");
@@ -210,11 +210,11 @@ check_loan(void)
 {
     static uint8_t large[100000];
     char dir[300];
-    struct store_table *table;
+    struct table *table;
     struct bytes first = {0}, again;
     snprintf(dir, sizeof(dir), "%s/loan", top);
-    const struct store_lmdb_options options = {.dir = dir, .lends = true};
-    skein_assert(store_lmdb_open(&table, &options, why) == 0);
+    const struct table_lmdb_options options = {.dir = dir, .lends = true};
+    skein_assert(table_lmdb_open(&table, &options, why) == 0);
     /* So many flushes would reuse the first value's pages. */
     for (int letter = 'a'; letter < 'h'; letter++) {
         memset(large, letter, sizeof(large));
@@ -245,16 +245,16 @@ static void
 check_shrinking(bool saves_memory)
 {
     static uint8_t large[20 << 20];
-    const struct store_lmdb_options options = {.dir = top};
-    struct store_table *table;
+    const struct table_lmdb_options options = {.dir = top};
+    struct table *table;
     char leftover[300];
     recording = NULL;
     skein_assert(open_image(&table, bytes_borrow("", 0)) == 0);
     if (saves_memory)
-        store_lmdb_save_memory(table);
+        table_lmdb_save_memory(table);
     skein_assert(table->ops->put(table, "k", 1, bytes_borrow(large, sizeof(large))) == 0);
     run_round(table, 1);
-    struct store_snapshot *snapshot = table->ops->snapshot_take(table);
+    struct table_snapshot *snapshot = table->ops->snapshot_take(table);
     skein_assert(table->ops->remove(table, "k", 1) == 0);
     run_round(table, 2);
     skein_assert(!saves_memory || file_bytes_of("data.mdb") > sizeof(large));
@@ -264,7 +264,7 @@ check_shrinking(bool saves_memory)
     run_round(table, 4);
     table->ops->close(table);
     snprintf(leftover, sizeof(leftover), "%s/data.mdb.smaller", top);
-    skein_assert(mkdir(leftover, 0700) == 0 && store_lmdb_open(&table, &options, why) == 0);
+    skein_assert(mkdir(leftover, 0700) == 0 && table_lmdb_open(&table, &options, why) == 0);
     skein_assert(check_round(table) == 4 && access(leftover, F_OK) != 0);
     table->ops->close(table);
 }
@@ -274,15 +274,15 @@ check_shrinking(bool saves_memory)
 static void
 check_saving_memory(void)
 {
-    struct store_table *table;
+    struct table *table;
     struct bytes key, value;
     skein_assert(open_image(&table, bytes_borrow("", 0)) == 0);
-    store_lmdb_save_memory(table);
+    table_lmdb_save_memory(table);
     run_round(table, 1);
-    struct store_snapshot *snapshot = table->ops->snapshot_take(table);
+    struct table_snapshot *snapshot = table->ops->snapshot_take(table);
     for (uint8_t round = 2; round < 8; round++)
         run_round(table, round);
-    struct store_cursor *cursor = table->ops->cursor_open(table, snapshot, "", 0);
+    struct table_cursor *cursor = table->ops->cursor_open(table, snapshot, "", 0);
     for (uint32_t i = 0; i < KEY_COUNT; i++)
         skein_assert(value_after(i, 1) == 0 ||
                      (table->ops->cursor_next(cursor, &key, &value) == 0 && key.data[0] == i &&

@@ -12,7 +12,7 @@
 static unsigned blocked_count;
 
 static void
-count_read(struct store_cold_judge *judge)
+count_read(struct table_cold_judge *judge)
 {
     blocked_count++;
 }
@@ -21,7 +21,7 @@ count_read(struct store_cold_judge *judge)
 static struct skein_table *
 open_cold(void)
 {
-    static struct store_cold_judge judge = {count_read};
+    static struct table_cold_judge judge = {count_read};
     const struct skein_table_options options = {.dir = "/table"};
     struct skein_table *table = NULL;
     EXPECT_THAT(skein_table_open(&table, &options, NULL) == 0, "no table");
@@ -31,7 +31,7 @@ open_cold(void)
     }
     EXPECT_THAT(skein_table_persist(table, "n", 1) == 0, "no persist");
     skein_table_close(table);
-    store_cold_judge_set(&judge);
+    table_cold_judge_set(&judge);
     EXPECT_THAT(skein_table_open(&table, &options, NULL) == 0, "the table is lost");
     blocked_count = 0;
     return table;
@@ -41,7 +41,7 @@ static void
 close_cold(struct skein_table *table)
 {
     skein_table_close(table);
-    store_cold_judge_set(NULL);
+    table_cold_judge_set(NULL);
 }
 
 static void
@@ -194,5 +194,5 @@ HOST_SCENARIO(a_machine_reads_ahead_for_its_next_entry)
     EXPECT_THAT(skein_spawn(&scope, "replica", run_replica, open_cold(), SKEIN_STACK_LARGE) == 0,
                 "no fiber");
     skein_scope_join(&scope);
-    store_cold_judge_set(NULL);
+    table_cold_judge_set(NULL);
 }

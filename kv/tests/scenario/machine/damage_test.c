@@ -52,8 +52,8 @@ visit(struct rig *rig, size_t kind)
 static bool
 damage(struct rig *rig, size_t number, bool removes)
 {
-    struct store_table *table = rig->keys->table;
-    struct store_cursor *cursor = table->ops->cursor_open(table, NULL, "", 0);
+    struct table *table = rig->keys->table;
+    struct table_cursor *cursor = table->ops->cursor_open(table, NULL, "", 0);
     struct bytes key = {0}, value = {0};
     int rc = 0;
     for (size_t i = 0; i <= number && rc == 0; i++)
@@ -216,30 +216,30 @@ STORE_SCENARIO(check_missing_garbage)
 
 /* The table's operations take no argument of ours. */
 static struct {
-    const struct store_ops *ops;
+    const struct table_ops *ops;
     int64_t left; /* operations that succeed before one fails */
 } faulty;
 
 static int
-faulty_get(struct store_table *table, const void *key, size_t key_bytes, struct bytes *out_value)
+faulty_get(struct table *table, const void *key, size_t key_bytes, struct bytes *out_value)
 {
     return faulty.left-- == 0 ? -EIO : faulty.ops->get(table, key, key_bytes, out_value);
 }
 
 static int
-faulty_put(struct store_table *table, const void *key, size_t key_bytes, struct bytes value)
+faulty_put(struct table *table, const void *key, size_t key_bytes, struct bytes value)
 {
     return faulty.left-- == 0 ? -EIO : faulty.ops->put(table, key, key_bytes, value);
 }
 
 static int
-faulty_remove(struct store_table *table, const void *key, size_t key_bytes)
+faulty_remove(struct table *table, const void *key, size_t key_bytes)
 {
     return faulty.left-- == 0 ? -EIO : faulty.ops->remove(table, key, key_bytes);
 }
 
 static int
-faulty_edit(struct store_table *table, const void *key, size_t key_bytes, size_t value_bytes,
+faulty_edit(struct table *table, const void *key, size_t key_bytes, size_t value_bytes,
             uint8_t **out_value)
 {
     return faulty.left-- == 0 ? -EIO
@@ -255,7 +255,7 @@ check_errors(const char *command)
         struct rig rig;
         fill(&rig);
         RIG_CALL(&rig, "SETRANGE long 70000 x");
-        struct store_ops ops = *rig.keys->table->ops;
+        struct table_ops ops = *rig.keys->table->ops;
         faulty.ops = rig.keys->table->ops;
         faulty.left = number;
         ops.get = faulty_get;

@@ -10,7 +10,7 @@
 #include "tests/scenario/fixture/store.h"
 
 static struct rig rig;
-static uint8_t row[STORE_KEY_BYTES_MAX + 1];
+static uint8_t row[TABLE_KEY_BYTES_MAX + 1];
 
 static void
 with_keyspace(void (*body)(void))
@@ -97,8 +97,8 @@ is_snapshot(uint32_t fields_bytes, uint32_t key_bytes)
 
 KEYSPACE_SCENARIO(check_snapshots)
 {
-    EXPECT(is_snapshot(2048, STORE_KEY_BYTES_MAX));
-    EXPECT(!is_snapshot(2049, 1) && !is_snapshot(0, STORE_KEY_BYTES_MAX + 1));
+    EXPECT(is_snapshot(2048, TABLE_KEY_BYTES_MAX));
+    EXPECT(!is_snapshot(2049, 1) && !is_snapshot(0, TABLE_KEY_BYTES_MAX + 1));
 }
 
 KEYSPACE_SCENARIO(check_argument_count)
@@ -164,8 +164,8 @@ KEYSPACE_SCENARIO(check_splits)
 static uint32_t
 add_pages(uint32_t sum)
 {
-    struct store_table *table = rig.keys->table;
-    struct store_cursor *cursor = table->ops->cursor_open(table, NULL, (uint8_t[]){ROW_PAGE}, 1);
+    struct table *table = rig.keys->table;
+    struct table_cursor *cursor = table->ops->cursor_open(table, NULL, (uint8_t[]){ROW_PAGE}, 1);
     struct bytes key, page;
     while (table->ops->cursor_next(cursor, &key, &page) == 0 && key.data[0] == ROW_PAGE)
         sum = crc32c(crc32c(sum, key.data, key.count), page.data, page.count);

@@ -120,8 +120,8 @@ check_elements(struct model *model)
 static void
 check_pages(struct model *model, uint64_t percent_min)
 {
-    struct store_table *table = model->rig.keys->table;
-    struct store_cursor *cursor = table->ops->cursor_open(table, NULL, (uint8_t[]){ROW_PAGE}, 1);
+    struct table *table = model->rig.keys->table;
+    struct table_cursor *cursor = table->ops->cursor_open(table, NULL, (uint8_t[]){ROW_PAGE}, 1);
     const char *type = kv_type_name(model->type);
     uint64_t count = 0, bytes = 0;
     struct bytes key, page;

@@ -10,21 +10,21 @@
 #include "table/memtable.h"
 
 static void
-put(struct store_table *table, const char *key, const char *value)
+put(struct table *table, const char *key, const char *value)
 {
     EXPECT(table->ops->put(table, key, strlen(key), bytes_borrow(value, strlen(value))) == 0);
 }
 
 static int
-drop(struct store_table *table, const char *key)
+drop(struct table *table, const char *key)
 {
     return table->ops->remove(table, key, strlen(key));
 }
 
 static void
-require_rows(struct store_table *table, const char *wanted)
+require_rows(struct table *table, const char *wanted)
 {
-    struct store_cursor *cursor = table->ops->cursor_open(table, NULL, "", 0);
+    struct table_cursor *cursor = table->ops->cursor_open(table, NULL, "", 0);
     struct bytes key, value;
     char text[128] = "";
     for (size_t at = 0; at < 100 && table->ops->cursor_next(cursor, &key, &value) == 0;)
@@ -35,7 +35,7 @@ require_rows(struct store_table *table, const char *wanted)
 }
 
 static void
-check_merging(struct store_table *overlay)
+check_merging(struct table *overlay)
 {
     put(overlay, "a", "new");
     put(overlay, "bb", "new");
@@ -50,25 +50,25 @@ check_merging(struct store_table *overlay)
 
 /* The record of changes does not keep every value that a row has had. */
 static void
-check_repeated_writes(struct store_table *overlay)
+check_repeated_writes(struct table *overlay)
 {
     static const uint8_t filler[1 << 16];
     struct bytes value = bytes_copy(filler, sizeof filler);
-    store_overlay_mark(overlay);
+    table_overlay_mark(overlay);
     for (int i = 0; i < 2000; i++)
         EXPECT(overlay->ops->put(overlay, "a", 1, value) == 0);
     EXPECT(value.buf->refs > 1 && value.buf->refs < 1000);
-    EXPECT(store_overlay_undo(overlay) == 0);
+    EXPECT(table_overlay_undo(overlay) == 0);
     require_rows(overlay, "a=old b=old cc=old ");
     bytes_unref(&value);
 }
 
 /* What a mark still holds is freed when the overlay is closed. */
 static void
-check_open_mark(struct store_table *overlay)
+check_open_mark(struct table *overlay)
 {
     put(overlay, "a", "first");
-    store_overlay_mark(overlay);
+    table_overlay_mark(overlay);
     put(overlay, "a", "second");
     overlay->ops->clear(overlay);
     require_rows(overlay, "");
@@ -83,7 +83,7 @@ on_exhausted(void *owner)
 }
 
 static int
-fail_edit(struct store_table *table, const void *key, size_t key_bytes, size_t value_bytes,
+fail_edit(struct table *table, const void *key, size_t key_bytes, size_t value_bytes,
           uint8_t **out_data)
 {
     return -SKEIN_ENOMEM;
@@ -91,14 +91,14 @@ fail_edit(struct store_table *table, const void *key, size_t key_bytes, size_t v
 
 /* A node that cannot take a trial back has a change that is in no log entry, so it must end. */
 static void
-check_failed_undo(struct store_table *base)
+check_failed_undo(struct table *base)
 {
-    struct store_ops failing = *base->ops;
-    struct store_table *overlay;
+    struct table_ops failing = *base->ops;
+    struct table *overlay;
     uint8_t *data;
     int status;
     failing.edit = fail_edit;
-    EXPECT(store_overlay_open(&overlay, base) == 0);
+    EXPECT(table_overlay_open(&overlay, base) == 0);
     EXPECT(overlay->ops->edit(overlay, "a", 1, 3, &data) == 0);
     pid_t child = fork();
     if (child == 0) {
@@ -113,15 +113,15 @@ check_failed_undo(struct store_table *base)
 
 STORE_SCENARIO(overlays)
 {
-    static void (*const checks[])(struct store_table *) = {check_merging, check_repeated_writes,
-                                                           check_open_mark};
-    struct store_table *base, *overlay;
-    EXPECT(store_memtable_open(&base) == 0);
+    static void (*const checks[])(struct table *) = {check_merging, check_repeated_writes,
+                                                     check_open_mark};
+    struct table *base, *overlay;
+    EXPECT(table_memtable_open(&base) == 0);
     put(base, "a", "old");
     put(base, "b", "old");
     put(base, "cc", "old");
     for (size_t i = 0; i < BASE_COUNT_OF(checks); i++) {
-        EXPECT(store_overlay_open(&overlay, base) == 0);
+        EXPECT(table_overlay_open(&overlay, base) == 0);
         checks[i](overlay);
         overlay->ops->close(overlay);
         require_rows(base, "a=old b=old cc=old ");

@@ -240,8 +240,8 @@ static void
 check_dropping_a_page(struct rig *rig)
 {
     const uint8_t head[KV_INSTALL_HEAD_BYTES] = {KV_LIST, [9] = true}, first_page[13] = {1};
-    struct store_table *table = rig->keys->table;
-    struct store_stats before, after;
+    struct table *table = rig->keys->table;
+    struct table_stats before, after;
     struct keyspace_entry entry;
     EXPECT_THAT(kv_keyspace_get(rig->keys, rig_word("pages"), &entry), "the list is missing");
     const struct kv_arg rest[] = {rig_word("pages"),

@@ -11,8 +11,8 @@
 #include "table/cold.h"
 #include "tests/scenario/fixture/store.h"
 
-static const struct store_ops *real;
-static struct store_ops spy;
+static const struct table_ops *real;
+static struct table_ops spy;
 static struct {
     uint64_t all, gets, puts, fetches, reliefs, saves;
     uint64_t failing;   /* the number of the call that fails; 0: none */
@@ -29,40 +29,40 @@ fails(void)
 }
 
 static int
-spy_get(struct store_table *table, const void *key, size_t key_bytes, struct bytes *out_value)
+spy_get(struct table *table, const void *key, size_t key_bytes, struct bytes *out_value)
 {
     calls.gets++;
     return fails() ? -EIO : real->get(table, key, key_bytes, out_value);
 }
 
 static int
-spy_put(struct store_table *table, const void *key, size_t key_bytes, struct bytes value)
+spy_put(struct table *table, const void *key, size_t key_bytes, struct bytes value)
 {
     calls.puts++;
     return fails() ? -EIO : real->put(table, key, key_bytes, value);
 }
 
 static int
-spy_edit(struct store_table *table, const void *key, size_t key_bytes, size_t value_bytes,
+spy_edit(struct table *table, const void *key, size_t key_bytes, size_t value_bytes,
          uint8_t **out_data)
 {
     return fails() ? -EIO : real->edit(table, key, key_bytes, value_bytes, out_data);
 }
 
 static int
-spy_remove(struct store_table *table, const void *key, size_t key_bytes)
+spy_remove(struct table *table, const void *key, size_t key_bytes)
 {
     return fails() ? -EIO : real->remove(table, key, key_bytes);
 }
 
 static int
-spy_next(struct store_cursor *cursor, struct bytes *out_key, struct bytes *out_value)
+spy_next(struct table_cursor *cursor, struct bytes *out_key, struct bytes *out_value)
 {
     return fails() ? -EIO : real->cursor_next(cursor, out_key, out_value);
 }
 
 static void
-spy_fetch(struct store_table *table, const struct bytes *keys, size_t key_count)
+spy_fetch(struct table *table, const struct bytes *keys, size_t key_count)
 {
     char *end = strchr(calls.fetched, '\0');
     calls.fetches++;
@@ -228,33 +228,33 @@ prepare(struct rig *rig, const struct replica_machine_ops *ops)
 }
 
 static int
-slow_down(struct store_table *table)
+slow_down(struct table *table)
 {
     return calls.slow_down;
 }
 
 static bool
-is_cold(const struct store_table *table)
+is_cold(const struct table *table)
 {
     return calls.is_cold;
 }
 
 static int
-keep_note(struct store_table *table, struct bytes note)
+keep_note(struct table *table, struct bytes note)
 {
     calls.note = bytes_copy(note.data, note.count);
     return 0;
 }
 
 static int
-give_note(struct store_table *table, struct bytes *out_note)
+give_note(struct table *table, struct bytes *out_note)
 {
     *out_note = bytes_ref(calls.note);
     return 0;
 }
 
 static int
-relieve(struct store_table *table)
+relieve(struct table *table)
 {
     calls.reliefs++;
     return 0;
@@ -285,7 +285,7 @@ read_image(struct replica_source *source, void *data, size_t count)
 
 /* A snapshot may be larger than the memory, so its rows move to the disk as they come. */
 static void
-check_loading(struct rig *rig, const struct store_disk_ops *disk)
+check_loading(struct rig *rig, const struct table_disk_ops *disk)
 {
     struct image image = {.sink.write = write_image, .source.read = read_image};
     EXPECT_THAT(kv_machine_ops.snapshot_save(rig->machine, &image.sink) == 0, "no snapshot");
@@ -326,7 +326,7 @@ check_notes(struct rig *rig)
 static void
 check_disk(struct rig *rig)
 {
-    static const struct store_disk_ops disk = {.persist = keep_note,
+    static const struct table_disk_ops disk = {.persist = keep_note,
                                                .relieve = relieve,
                                                .slow_down = slow_down,
                                                .is_cold = is_cold,
@@ -371,17 +371,17 @@ ask_owner(void *owner)
 }
 
 static void
-warm_nothing(struct store_table *table, struct bytes key, uint64_t count)
+warm_nothing(struct table *table, struct bytes key, uint64_t count)
 {
 }
 
 static void
-ignore_misses(struct store_table *table, struct store_snapshot *snapshot, enum store_miss how)
+ignore_misses(struct table *table, struct table_snapshot *snapshot, enum table_miss how)
 {
 }
 
 static size_t
-fetch_one_page(struct store_snapshot *snapshot)
+fetch_one_page(struct table_snapshot *snapshot)
 {
     calls.fetches++;
     return 1;
@@ -390,7 +390,7 @@ fetch_one_page(struct store_snapshot *snapshot)
 /* A replica may begin to close whenever a rehearsal waits for the disk. */
 STORE_SCENARIO(check_closing_during_rehearsal)
 {
-    static const struct store_cold_ops cold = {
+    static const struct table_cold_ops cold = {
         .disk = {.is_cold = is_cold, .warm_from = warm_nothing},
         .on_miss = ignore_misses,
         .fetch = fetch_one_page};

@@ -190,7 +190,7 @@ admin_list_settings(struct admin_call *call)
         return;
     }
     int rc = root_access_sync(admin->root, call->deadline_ns);
-    struct store_table *registry = root_access_view(admin->root).registry;
+    struct table *registry = root_access_view(admin->root).registry;
     if (rc < 0 || !registry) {
         admin_fail_with(call, rc < 0 ? rc : -SKEIN_EBUSY, "");
         return;

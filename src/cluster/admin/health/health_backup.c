@@ -34,7 +34,7 @@ now_ms(void)
 static json_t *
 read_record(const struct skein_admin *admin, struct health_backup *out_backup)
 {
-    struct store_table *registry = root_access_view(admin->root).registry;
+    struct table *registry = root_access_view(admin->root).registry;
     struct bytes value;
     *out_backup = (struct health_backup){0};
     if (!registry || !registry_get(registry, RECORD_NAME, &value))

@@ -78,7 +78,7 @@ verify_record_decode(struct bytes value, struct verify_record *out_record)
 static struct bytes
 read_value(const struct skein_admin *admin, const char *name)
 {
-    struct store_table *registry = admin->replica ? control_registry(admin->replica) : NULL;
+    struct table *registry = admin->replica ? control_registry(admin->replica) : NULL;
     struct bytes value = {0};
     if (registry)
         (void)registry_get(registry, name, &value);

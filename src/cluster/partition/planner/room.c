@@ -53,7 +53,7 @@ partition_room_lack(const struct partition_room *room, uint64_t stored_bytes, ui
                                        .resource = PARTITION_LACKS_MEMORY};
     uint64_t disk_bytes = 2 * stored_bytes;
     if (room->is_on_disk)
-        disk_bytes = stored_bytes + count * store_standing_bytes(stored_bytes / count);
+        disk_bytes = stored_bytes + count * table_standing_bytes(stored_bytes / count);
     return (struct partition_lack){amount_less(disk_bytes, room->disk_bytes),
                                    .resource = PARTITION_LACKS_DISK};
 }

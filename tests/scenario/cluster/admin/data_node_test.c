@@ -161,7 +161,7 @@ snapshots(void)
 {
     struct root_access *root = admins[DATA_NODE]->root;
     struct replica_status status;
-    struct store_table *registry;
+    struct table *registry;
     uint8_t id[CLUSTER_ID_BYTES] = {0};
     EXPECT_IS(skein_admin_publish(admins[DATA_NODE], "a", "", NULL, skein_deadline_in(SECOND_NS)),
               0);

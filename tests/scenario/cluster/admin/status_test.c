@@ -291,7 +291,7 @@ HOST_SCENARIO(copies)
     struct root_access root;
     start(NULL);
     root_access_init(&root, admin->replica);
-    const struct store_table *own = root_access_view(&root).registry;
+    const struct table *own = root_access_view(&root).registry;
     EXPECT(own && root_access_version(&root) % 2 == 0);
     EXPECT(root_access_set_copy(&root, bytes_borrow("", 0)));
     EXPECT(root_access_view(&root).registry != own && root_access_version(&root) % 2 == 1);

@@ -16,11 +16,11 @@
 
 #define MEGA (UINT64_C(1) << 20)
 
-static struct store_size tables;
+static struct table_size tables;
 static struct account *account;
 
 static bool
-measure(void *machine, struct store_size *size)
+measure(void *machine, struct table_size *size)
 {
     *size = tables;
     return true;
@@ -47,7 +47,7 @@ set_free(uint64_t memory_bytes, uint64_t disk_bytes)
 static struct replica *
 begin(struct test_cluster *cluster)
 {
-    tables = (struct store_size){.stream_bytes = 100 * MEGA};
+    tables = (struct table_size){.stream_bytes = 100 * MEGA};
     cluster->checkpoint_log_bytes = 64 * MEGA;
     test_start_all(cluster);
     test_write_ids(cluster, test_leader(cluster), 0, 5);

@@ -46,7 +46,7 @@ passes(uint32_t from, uint32_t to, struct bytes message)
 }
 
 static bool
-measure(void *machine, struct store_size *size)
+measure(void *machine, struct table_size *size)
 {
     size->stream_bytes = sizeof(struct test_machine);
     return true;
