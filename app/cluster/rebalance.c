@@ -6,11 +6,14 @@
 #include <string.h>
 
 #include "app/cluster/cluster.h"
+#include "base/amount.h"
 #include "base/units.h"
 #include "skein/error.h"
 #include "skein/shard.h"
 
 #define PAUSE_NS (100 * MS_NS)
+/* The longest wait for a node that is starting. */
+#define START_NS_MAX (30000 * MS_NS)
 
 struct progress {
     uint32_t count, splitting_count, moving_count, dropping_count, catching_up_count,
@@ -20,6 +23,8 @@ struct progress {
     bool is_led;        /* the partition that is recovered */
     bool lacks_readers; /* some partition has fewer than --read-replicas */
     bool lacks_voters;  /* some partition has fewer than --replicas */
+    /* The nodes that are admitted but have never reported, and the last of them. */
+    uint32_t starting_count, starting_node;
     uint64_t left_bytes;
     bool lacks_room;
     char obstacle[256]; /* that lack, or why the last split was aborted */
@@ -100,9 +105,15 @@ read_progress(const struct cluster *cluster, const json_t *map)
     cluster_for_each (host, map, "nodes") {
         uint32_t node = (uint32_t)admin_integer(host, "node");
         bool is_active = cluster_field_is(host, "state", "active");
+        bool is_starting = cluster_field_is(host, "state", "attached");
         if (!admin_is_true(host, "up") && is_active) {
             progress.down_node = node;
             progress.is_new = has_clients && !admin_text(host, "client")[0];
+            is_starting = progress.is_new;
+        }
+        if (is_starting) {
+            progress.starting_node = node;
+            progress.starting_count++;
         }
         if (!is_action(cluster, "drain") || node != subject_of(cluster))
             continue;
@@ -161,6 +172,27 @@ append_estimate(struct estimate *estimate, const struct progress *now, char note
              progress_format(done_bytes, estimate->total_bytes, left_s, figures));
 }
 
+static void
+name_starting_nodes(const struct progress *now, char out[64])
+{
+    if (now->starting_count == 1)
+        snprintf(out, 64, "node %u", now->starting_node);
+    else
+        snprintf(out, 64, "node %u and %u more", now->starting_node, now->starting_count - 1);
+}
+
+static void
+append_starting_nodes(struct cluster *cluster, const struct progress *now)
+{
+    char nodes[64];
+    size_t at = strlen(cluster->note);
+    name_starting_nodes(now, nodes);
+    snprintf(cluster->note + at, sizeof(cluster->note) - at,
+             "; %s %s not started, and replicas will move again when %s", nodes,
+             now->starting_count == 1 ? "has" : "have",
+             now->starting_count == 1 ? "it does" : "they do");
+}
+
 static int
 conclude(struct cluster *cluster, const struct progress *now, const struct progress *before)
 {
@@ -197,6 +229,8 @@ conclude(struct cluster *cluster, const struct progress *now, const struct progr
     else
         snprintf(cluster->note, sizeof(cluster->note), "the map has settled with %u partition%s",
                  now->count, now->count == 1 ? "" : "s");
+    if (is_action(cluster, "rebalance") && now->starting_count > 0)
+        append_starting_nodes(cluster, now);
     return finish(cluster, "done");
 }
 
@@ -349,6 +383,31 @@ cluster_await_current_map(struct cluster *cluster)
     return NULL;
 }
 
+/* The map settles without a node that has never reported, and that node's moves would then make the
+ * cluster refuse the operator's next order. This wait precedes the order, so that the plan includes
+ * the node. The node may never start, so most of the timeout is left for the rebalance itself. */
+static void
+await_starting_nodes(struct cluster *cluster, struct progress *now)
+{
+    uint64_t until_ns =
+        skein_deadline_in(amount_min(cluster->options.timeout_ns / 4, START_NS_MAX));
+    while (now->starting_count > 0 && skein_now_ns() < until_ns) {
+        char nodes[64], note[96];
+        json_t *map;
+        name_starting_nodes(now, nodes);
+        snprintf(note, sizeof note, "waiting for %s to start", nodes);
+        cluster_tell(cluster, note);
+        if (skein_sleep(skein_deadline_in(PAUSE_NS)) < 0)
+            return;
+        int rc = cluster_fetch_map(cluster, &map);
+        if (rc == -SKEIN_EREFUSED || (rc < 0 && nodes_denied()))
+            return; /* the order meets the same refusal, and reports it */
+        if (admin_is_true(map, "current"))
+            *now = read_progress(cluster, map);
+        json_decref(map);
+    }
+}
+
 int
 cluster_change_map(struct cluster *cluster)
 {
@@ -370,6 +429,8 @@ cluster_change_map(struct cluster *cluster)
     if (is_action(cluster, "rebalance")) {
         warn(cluster, partitioned, before.count);
         add_policy(cluster);
+        if (!cluster->options.no_wait)
+            await_starting_nodes(cluster, &before);
     }
     if (is_action(cluster, "recover-partition") && !cluster->options.json)
         cluster_show_partition(cluster);

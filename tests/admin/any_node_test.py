@@ -80,8 +80,6 @@ def change_map(store, ask):
     ask("rebalance", "--partitions", 2, "--replicas", 2, "--force")
     store.start(7, "--data-node")
     ask("attach", store.peers(7))
-    # A rebalance does not wait for a node that is still starting, whose moves would block the split.
-    store.settled("node 7 has a share", lambda now: any(7 in one["voters"] for one in now["partitions"]))
     ask("rebalance")
     before = store.settled()["partitions"]
     ask("split", before[0]["id"])

@@ -209,4 +209,24 @@ def case_gone():
         store.check_filler(DATA, 50)
 
 
+def case_starting():
+    """A rebalance waits for an attached node to start, and names one that does not."""
+    with Store(SKEIN, 1, *SMALL, "--replicas", "1") as store:
+        store.settled()
+        store.ctl("attach", store.peers(DATA))
+        assert "waiting" not in store.ctl("rebalance", "--no-wait").output
+        done = store.run("cluster", "rebalance", "--connect", store.address(), "--timeout-ms", 30000)
+        assert "the map has settled" in done.stdout and f"node {DATA} has not started" in done.stdout, done.output
+
+        store.spawn("tool", [SKEIN, "cluster", "rebalance", "--connect", store.address(),
+                             "--timeout-ms", PATIENCE * 1000])
+        store.logged("tool", f"waiting for node {DATA} to start")
+        store.start(DATA, "--data-node")
+        store.await_exit("tool")
+        now = store.map()
+        assert any(DATA in one["voters"] for one in now["partitions"]), now
+        assert "not started" not in store.log("tool")
+        store.ctl("split", now["partitions"][0]["id"])
+
+
 globals()["case_" + sys.argv[2]]()

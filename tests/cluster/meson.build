@@ -101,7 +101,7 @@ if jansson.found() and have_quic
     test('partition/mishap_' + case, find_program('mishaps_test.py'), args: [skein_exe, case],
       suite: ['program', tier], timeout: 600)
   endforeach
-  foreach case, tier : {'management': 'long', 'keys': 'full', 'gone': 'full'}
+  foreach case, tier : {'management': 'long', 'keys': 'full', 'gone': 'full', 'starting': 'long'}
     test('partition/data_node_' + case, find_program('data_node_test.py'), args: [skein_exe, case],
       suite: ['program', tier], timeout: 600)
   endforeach
