@@ -137,14 +137,17 @@ is_with(const struct skein_quic_conn *conn, const struct skein_public_key *key)
     return conn->established && quic_conn_has_peer_key(conn, key);
 }
 
+/* A new path begins with a whole congestion window. Sent through every relay, that would stall a
+ * slow line for longer than an election timeout, so it takes only the @relay that has answered. */
 static void
-return_to_relay(struct skein_quic_conn *conn)
+return_to_relay(struct skein_quic_conn *conn, uint8_t relay)
 {
     uint64_t now_ns = conn->quic->now_ns;
     ngtcp2_path_storage path;
     quic_route_to_path(&(struct quic_route){.relayed = true}, &path);
     if (ngtcp2_conn_initiate_immediate_migration(conn->ng, &path.path, now_ns) < 0)
         return;
+    conn->route.relay = relay;
     conn->punch->attempt_count = conn->punch->unanswered_count = 0;
     conn->punch->is_suspect = conn->punch->awaits_answer = false;
     conn->punch->next_ns = now_ns + PUNCH_INTERVAL_NS;
@@ -260,7 +263,7 @@ quic_punch_on_answer(struct skein_quic *quic, const struct quic_route *from,
         if (conn->route.relayed && conn->punch->awaits_answer)
             try_direct_path(conn, observed);
         else if (!conn->route.relayed && conn->punch->is_suspect)
-            return_to_relay(conn);
+            return_to_relay(conn, from->relay);
     }
 }
 
