@@ -141,6 +141,7 @@ struct raft_progress {
     struct raft_inflights inflights;
     int64_t credit_bytes; /* raft_pace_learners: what may be sent now, and was paced so far */
     uint64_t paced_bytes;
+    uint64_t stalled_beats;     /* heartbeats answered with a backlog, since match grew */
     struct link_flow *catch_up; /* raft/catch_up.h; NULL until it has needed committed entries */
 };
 
@@ -159,6 +160,8 @@ void raft_progress_sent(struct raft_progress *p, size_t count, uint64_t bytes,
 /* raft_progress_can_bump_commit - would it learn of a commit if it were told of @commit? */
 bool raft_progress_can_bump_commit(const struct raft_progress *p, uint64_t commit);
 bool raft_progress_is_paused(const struct raft_progress *p);
+/* raft_progress_has_backlog - whether a new append may wait long behind those of a catch-up. */
+bool raft_progress_has_backlog(const struct raft_progress *p);
 bool raft_inflights_full(const struct raft_inflights *f, const struct raft_options *options);
 void raft_inflights_free_to(struct raft_inflights *f, uint64_t index);
 void raft_progress_deinit(struct raft_progress *p);

@@ -1,6 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
+#include "base/link_window.h"
 #include "base/mem.h"
 #include "raft/internal.h"
+
+/* This takes a quarter of a second at 500 kbit/s. */
+#define BACKLOG_BYTES (16u << 10)
 
 static void
 change_state(struct raft_progress *p, enum raft_progress_state state)
@@ -9,7 +13,7 @@ change_state(struct raft_progress *p, enum raft_progress_state state)
     p->paused = false;
     p->pending_snapshot = 0;
     p->inflights.start = p->inflights.count = 0;
-    p->inflights.bytes = 0;
+    p->inflights.bytes = p->stalled_beats = 0;
     mem_free(p->catch_up);
     p->catch_up = NULL;
 }
@@ -128,6 +132,12 @@ bool
 raft_progress_can_bump_commit(const struct raft_progress *p, uint64_t commit)
 {
     return commit > p->sent_commit && p->sent_commit < p->next - 1;
+}
+
+bool
+raft_progress_has_backlog(const struct raft_progress *p)
+{
+    return p->catch_up && p->catch_up->flight_bytes >= BACKLOG_BYTES;
 }
 
 bool

@@ -53,6 +53,7 @@ on_accepted(struct raft *raft, struct raft_progress *p, const struct raft_messag
         break;
     case RAFT_REPLICATE:
         raft_inflights_free_to(&p->inflights, m->index);
+        p->stalled_beats = 0;
         if (p->catch_up)
             link_flow_ack(p->catch_up, m->index, raft->answer_ns);
         break;

@@ -43,6 +43,17 @@ raft_on_heartbeat(struct raft *raft, const struct raft_message *m)
     return raft_follow_commit(raft, m);
 }
 
+/* Empty appends wait behind a large entry that crosses a slow line, and then enter the line's queue
+ * all at once. So the pauses between them double until the follower advances. */
+static bool
+skips_empty_append(struct raft_progress *p)
+{
+    if (!raft_progress_has_backlog(p))
+        return false;
+    p->stalled_beats++;
+    return (p->stalled_beats & (p->stalled_beats - 1)) != 0;
+}
+
 int
 raft_on_heartbeat_response(struct raft *raft, const struct raft_message *m)
 {
@@ -58,7 +69,9 @@ raft_on_heartbeat_response(struct raft *raft, const struct raft_message *m)
     raft_lease_on_answer(raft, p, m->index);
     /* With a full window this is an empty append: if everything in it was lost, the answer says so.
      */
-    if (p->match < raft_log_last(&raft->log) || p->state == RAFT_PROBE)
+    if (skips_empty_append(p))
+        raft_send_one(raft, p);
+    else if (p->match < raft_log_last(&raft->log) || p->state == RAFT_PROBE)
         raft_send_append(raft, p);
     /* The successor may have missed the request to campaign, or have been unable to follow it while
      * it loaded a snapshot. Writes are held meanwhile, so the request is repeated. */

@@ -69,11 +69,14 @@ raft_send_heartbeats(struct raft *raft)
         if (p->id == raft->id)
             continue;
         bool unbounded = mutation_on(MUTATION_COMMIT_BEYOND_APPEND) || raft->log.commit < p->match;
-        p->sent_commit = unbounded ? raft->log.commit : p->match;
+        uint64_t commit = unbounded ? raft->log.commit : p->match;
+        /* Lowering it makes an append repeat the index, which would only lengthen a backlog. */
+        if (commit > p->sent_commit || !raft_progress_has_backlog(p))
+            p->sent_commit = commit;
         raft_send(raft, (struct raft_message){.type = RAFT_HEARTBEAT,
                                               .to = p->id,
                                               .index = raft->options.lease_ns ? raft->now_ns : 0,
-                                              .commit = p->sent_commit,
+                                              .commit = commit,
                                               .reject_hint = raft->replicated_index,
                                               .context = raft_reads_seq(raft)});
     }
