@@ -25,6 +25,8 @@
 #define QUEUE_NS_MAX (250 * MS_NS)
 #define WRITE_NS_MAX (500 * MS_NS)
 #define LINE_PERCENT_MIN 40u
+/* The headers of a relay and of TCP can double the size of a heartbeat, but not more. */
+#define PATH_FACTOR_MAX 2u
 /* A restarted node needs this long for its handshakes through a relay on a slow line. */
 #define HANDSHAKES_NS (5 * SECOND_NS)
 #define HANDSHAKES_WRITE_NS_MAX (2 * SECOND_NS)
@@ -39,6 +41,7 @@ enum stage {
     STAGE_SETTLING,
     STAGE_COPYING, /* fiber, for a backup */
     STAGE_COPIED,
+    STAGE_COMPARING, /* both followers get only heartbeats and new entries */
     STAGE_DONE
 };
 
@@ -53,6 +56,7 @@ struct sim_lines {
     /* The bystander gets the same heartbeats and new entries as the target, but no copy. */
     struct sim_node *leader, *target, *bystander;
     uint64_t term, write_ns_max;
+    uint64_t target_bytes, bystander_bytes; /* received during the copy */
     uint32_t value_bytes;
     struct sim_line_options line; /* of the target among faults; with copies, only its delay */
 };
@@ -309,6 +313,32 @@ has_caught_up(const struct sim_lines *lines)
            own->applied_index + 3 >= sim_node_group(lines->leader, 0)->applied_index;
 }
 
+static uint64_t
+received_bytes(const struct sim_lines *lines, const struct sim_host *host)
+{
+    return sim_line_stats(lines->cluster->world.net, host->number)->received_bytes;
+}
+
+/* The bystander shows what the target would have received without a copy. But their paths may have
+ * different headers, so its bytes are scaled by what the two have received since the copy. */
+static void
+judge_bytes(struct sim_lines *lines)
+{
+    uint64_t bytes = received_bytes(lines, lines->host);
+    if (lines->task != TASK_BACKUP) {
+        uint64_t own = received_bytes(lines, lines->target->host) - lines->target_bytes;
+        uint64_t other = received_bytes(lines, lines->bystander->host) - lines->bystander_bytes;
+        own = amount_min(own, PATH_FACTOR_MAX * other);
+        bytes =
+            amount_less(lines->target_bytes, lines->bystander_bytes * own / amount_max(1, other));
+    }
+    sim_trace_text(&lines->cluster->world.trace, 0, "copy", "%" PRIu64 " %% were sent",
+                   bytes * 100 / DATA_BYTES);
+    if (bytes * 100 > (uint64_t)DATA_BYTES * SENT_PERCENT_MAX)
+        sim_violation(lines->cluster, SIM_LIVENESS, "%s of %u bytes sends %" PRIu64,
+                      task_names[lines->task], DATA_BYTES, bytes);
+}
+
 static void
 judge_copy(struct sim_lines *lines)
 {
@@ -318,24 +348,16 @@ judge_copy(struct sim_lines *lines)
     uint64_t rate = cluster->plan.line_bits_per_second;
     uint64_t took_ns = cluster->world.now_ns - lines->stage_ns;
     uint64_t wait_ns = sim_line_stats(net, lines->leader->host->number)->wait_ns_max;
-    uint64_t bytes = sim_line_stats(net, lines->host->number)->received_bytes;
-    if (lines->task != TASK_BACKUP)
-        bytes = amount_less(sim_line_stats(net, lines->target->host->number)->received_bytes,
-                            sim_line_stats(net, lines->bystander->host->number)->received_bytes);
     sim_trace_text(&cluster->world.trace, 0, "copy",
                    "%s of %u-byte values at %" PRIu64 " kbit/s and %" PRIu64 " ms: %" PRIu64
-                   " %% sent in %" PRIu64 " ms; queue %" PRIu64 " ms, write %" PRIu64 " ms",
+                   " ms; queue %" PRIu64 " ms, write %" PRIu64 " ms",
                    name, lines->value_bytes, rate / 1000, 4 * lines->line.delay_ns / MS_NS,
-                   bytes * 100 / DATA_BYTES, took_ns / MS_NS, wait_ns / MS_NS,
-                   lines->write_ns_max / MS_NS);
+                   took_ns / MS_NS, wait_ns / MS_NS, lines->write_ns_max / MS_NS);
     /* A path through a relay is longer, and one datagram in a hundred is lost on each part. */
     uint64_t factor = cluster->plan.routers ? 2 : 1;
     if (lines->write_ns_max > factor * WRITE_NS_MAX)
         sim_violation(cluster, SIM_LIVENESS, "during %s, a write takes %" PRIu64 " ms", name,
                       lines->write_ns_max / MS_NS);
-    if (bytes * 100 > (uint64_t)DATA_BYTES * SENT_PERCENT_MAX)
-        sim_violation(cluster, SIM_LIVENESS, "%s of %u bytes sends %" PRIu64, name, DATA_BYTES,
-                      bytes);
     if (wait_ns > factor * QUEUE_NS_MAX)
         sim_violation(cluster, SIM_LIVENESS, "%s makes the line's queue %" PRIu64 " ms long", name,
                       wait_ns / MS_NS);
@@ -355,8 +377,9 @@ watch_copy(struct sim_lines *lines)
                       task_names[lines->task], lines->leader->host->number);
     } else if (lines->task == TASK_BACKUP ? lines->stage == STAGE_COPIED : has_caught_up(lines)) {
         judge_copy(lines);
-        lift_lines(cluster);
-        enter(lines, STAGE_DONE);
+        lines->target_bytes = received_bytes(lines, lines->target->host);
+        lines->bystander_bytes = received_bytes(lines, lines->bystander->host);
+        enter(lines, STAGE_COMPARING);
     }
 }
 
@@ -376,6 +399,11 @@ on_copy_step(struct sim_event *event)
         begin_copy(lines);
     } else if (lines->stage == STAGE_COPYING || lines->stage == STAGE_COPIED) {
         watch_copy(lines);
+    } else if (lines->stage == STAGE_COMPARING &&
+               (lines->task == TASK_BACKUP || waited_ns > SETTLE_NS)) {
+        judge_bytes(lines);
+        lift_lines(cluster);
+        enter(lines, STAGE_DONE);
     }
     if (waited_ns > PATIENCE_NS)
         sim_violation(cluster, SIM_LIVENESS, "%s on a slow line does not end",
