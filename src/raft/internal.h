@@ -154,6 +154,7 @@ struct raft_progress {
     /* For raft_pace_learners: the bytes that may be sent now, and the bytes paced so far. */
     int64_t credit_bytes;
     uint64_t paced_bytes;
+    uint64_t stalled_beats; /* heartbeats answered with a backlog, since match grew */
     /* Congestion control (raft/catch_up.h). It is NULL until the peer needs committed entries. */
     struct link_flow *catch_up;
 };
@@ -175,6 +176,8 @@ void raft_progress_sent(struct raft_progress *p, size_t count, uint64_t bytes,
 /* raft_progress_can_bump_commit - whether sending @commit could advance the peer's commit index. */
 bool raft_progress_can_bump_commit(const struct raft_progress *p, uint64_t commit);
 bool raft_progress_is_paused(const struct raft_progress *p);
+/* raft_progress_has_backlog - whether a new append may wait long behind those of a catch-up. */
+bool raft_progress_has_backlog(const struct raft_progress *p);
 bool raft_inflights_full(const struct raft_inflights *f, const struct raft_options *options);
 void raft_inflights_free_to(struct raft_inflights *f, uint64_t index);
 void raft_progress_deinit(struct raft_progress *p);
