@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The sending half: what is queued for a peer goes by whichever connection carries. */
 #include "base/mem.h"
+#include "base/units.h"
 #include "replica/link/bulk.h"
 #include "replica/link/link_tcp_internal.h"
 #include "skein/error.h"
@@ -11,6 +12,7 @@
  * each send: a long message on a slow way is no stuck connection. */
 #define BATCH_MAX 128
 #define SEND_BYTES ((size_t)1 << 20)
+#define AFTER_BULK_NS SECOND_NS
 
 struct sending {
     struct iovec iov[2 * BATCH_MAX];
@@ -38,6 +40,16 @@ add_message(struct sending *sending, const struct link_tcp_message *message, siz
     return count == left;
 }
 
+/* Raft's flow takes the time that a large entry needs for the length of the path. So the appends of
+ * small entries that follow may be far larger than the line's real window, and are paced too. */
+static bool
+is_paced(const struct link_tcp_conn *conn, const struct link_tcp_message *message)
+{
+    return message->is_bulk ||
+           (conn->bulk && message->payload.count > conn->bulk->flow.window.bytes &&
+            skein_now_ns() < conn->bulk->looked_ns + AFTER_BULK_NS);
+}
+
 static int
 send_bulk(struct link_tcp_conn *conn, const struct link_tcp_message *message)
 {
@@ -61,7 +73,7 @@ send_batch(struct link_tcp_conn *conn, struct link_tcp_message *batch, size_t co
     struct link_tcp *tcp = conn->tcp;
     size_t sent = 0; /* of the payload of the message at @at */
     for (size_t at = 0; at < count;) {
-        if (batch[at].is_bulk) {
+        if (sent == 0 && is_paced(conn, &batch[at])) {
             int rc = send_bulk(conn, &batch[at++]);
             if (rc < 0)
                 return rc;
@@ -69,8 +81,8 @@ send_batch(struct link_tcp_conn *conn, struct link_tcp_message *batch, size_t co
         }
         struct sending sending = {.iov_count = 0};
         size_t first = at;
-        while (at < count && !batch[at].is_bulk && sending.iov_count < 2 * BATCH_MAX - 1 &&
-               sending.bytes < SEND_BYTES)
+        while (at < count && (sent > 0 || !is_paced(conn, &batch[at])) &&
+               sending.iov_count < 2 * BATCH_MAX - 1 && sending.bytes < SEND_BYTES)
             at += add_message(&sending, &batch[at], &sent);
         int rc = skein_stream_writev(conn->stream, sending.iov, sending.iov_count,
                                      skein_deadline_in(LINK_TCP_SEND_NS));
