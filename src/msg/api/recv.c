@@ -83,6 +83,10 @@ msg_lane_join(struct msg_peer *peer)
     list_for_each (link, &socket->inbox.turns)
         if (origin != 0 && LIST_ENTRY(link, struct msg_lane, link)->origin == origin)
             lane = LIST_ENTRY(link, struct msg_lane, link);
+    /* The lane of a connection that is still being read may be empty at this moment. */
+    list_for_each (link, &socket->peers.draining)
+        if (origin != 0 && LIST_ENTRY(link, struct msg_peer, link)->lane->origin == origin)
+            lane = LIST_ENTRY(link, struct msg_peer, link)->lane;
     peer->lane = lane ? lane : mem_zalloc(sizeof(*lane));
     peer->lane->origin = origin;
     peer->lane->refs++;

@@ -6,6 +6,7 @@
 #include <errno.h>
 
 #include "msg/peer.h"
+#include "msg/peer/control.h"
 #include "tests/support/msg_fixture.h"
 
 #define TCP "tcp://127.0.0.1:0"
@@ -60,6 +61,72 @@ connect_zmtp_push(const char *url, const void *frames, size_t frame_bytes)
     MUST_BE(skein_stream_writev(stream, iov, 2, msg_test_soon()), 0);
     skip_bytes(stream, sizeof(greeting) + sizeof(ready) - 1);
     return stream;
+}
+
+/* Dials as a Skein publisher whose connection @id replaces the one before it. */
+static struct skein_stream *
+connect_publisher(const char *url, uint8_t id)
+{
+    enum { HELLO_BYTES = 40 };
+    uint8_t frame[FRAME_DATA_HEADER_BYTES + HELLO_BYTES];
+    const uint8_t hello[HELLO_BYTES] = {1,        SKEIN_MSG_PUB, [4] = 0xff,
+                                        0xff,     0xff,          0xff,
+                                        [15] = 7, [23] = id,     [31] = (uint8_t)(id - 1)};
+    frame_put_data(frame, FRAME_CONTROL, CONTROL_HELLO, 0, HELLO_BYTES);
+    memcpy(frame + FRAME_DATA_HEADER_BYTES, hello, HELLO_BYTES);
+    struct skein_stream *stream = connect_raw(url);
+    put(stream, frame, sizeof(frame));
+    return stream;
+}
+
+/* Each character of @bodies becomes one publication. */
+static void
+put_publications(struct skein_stream *stream, const char *bodies)
+{
+    for (uint32_t i = 0; bodies[i]; i++) {
+        uint8_t frame[22];
+        *frame_put_topic(frame, 0, 1, 0, i, 1) = 't';
+        frame[sizeof(frame) - 1] = (uint8_t)bodies[i];
+        put(stream, frame, sizeof(frame));
+    }
+}
+
+/* A busy machine must not make the replaced connection look silent. */
+static void
+keep_replaced_connection(void *arg, const struct skein_msg_event *event)
+{
+    struct msg_peer **replaced = arg;
+    if (event->kind == SKEIN_MSG_CONNECTED && *replaced)
+        skein_timer_cancel(&(*replaced)->timer);
+}
+
+/* The inbox is empty when the second connection begins, and the rest of the first comes later. */
+static void
+a_delayed_connection_stays_before_its_successor(void)
+{
+    struct msg_peer *replaced = NULL;
+    struct skein_msg_options options = {.on_event = keep_replaced_connection, .arg = &replaced};
+    struct skein_msg_socket *sub = msg_test_open(SKEIN_MSG_SUB, &options);
+    const char *url = msg_test_listen(sub, TCP, NULL);
+    MUST_BE(skein_msg_subscribe(sub, "t", 1), 0);
+    struct skein_stream *first = connect_publisher(url, 1);
+    EVENTUALLY(msg_test_stats(sub).connect_count == 1);
+    replaced = sub->peers.ready[0];
+    struct skein_stream *second = connect_publisher(url, 2);
+    EVENTUALLY(msg_test_stats(sub).connect_count == 2);
+    put_publications(second, "34");
+    put_publications(first, "12");
+    MUST_BE(skein_stream_shutdown(first, msg_test_soon()), 0);
+    EVENTUALLY(msg_test_stats(sub).traffic.received_count == 4);
+    for (char body = '1'; body <= '4'; body++) {
+        struct skein_msg message = msg_test_recv(sub);
+        MUST_BE(message.body.data[0], body);
+        MUST_BE(message.flags, body == '3' ? SKEIN_MSG_RECONNECTED : 0);
+        skein_msg_release(&message, 1);
+    }
+    skein_stream_close(first);
+    skein_stream_close(second);
+    msg_test_abort(sub);
 }
 
 /* Any byte for a producer that has closed would make its kernel discard what it still holds. */
@@ -257,6 +324,7 @@ all_cases(void *arg)
     answered_requests_are_confirmed(SKEIN_MSG_DEALER, SKEIN_MSG_REP, SKEIN_MSG_DIALECT_ZMTP);
     answered_requests_are_confirmed(SKEIN_MSG_SURVEYOR, SKEIN_MSG_RESPONDENT,
                                     SKEIN_MSG_DIALECT_MSG);
+    a_delayed_connection_stays_before_its_successor();
     a_backlog_is_not_probed();
     a_slow_receiver_gets_the_rest();
     for (enum ending ending = 0; ending < ENDING_COUNT; ending++)
