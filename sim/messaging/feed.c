@@ -82,6 +82,10 @@ publisher_main(struct actor *actor)
         publish(&pub, topic, 5 * SECOND_NS);
         skein_sleep(skein_deadline_in(20 * MS_NS));
     }
+    /* A flag needs a later message, so each letter gets one more, in a window of its own. */
+    for (uint32_t i = 0; feed.may_overflow_at_end && i < 3; i++)
+        if (skein_sleep(skein_deadline_in(300 * MS_NS)) == 0)
+            publish(&pub, actor->number + i * feed.publisher_count, 5 * SECOND_NS);
     skein_sleep(SKEIN_NEVER);
     watched_close(&pub);
 }
@@ -115,7 +119,9 @@ proxy_main(struct actor *actor)
         watched_open(&xsub, SKEIN_MSG_XSUB, actor, &options);
         watched_open(&xpub, SKEIN_MSG_XPUB, actor, &actor->options);
         /* These feeds are dense only for a long window. */
-        JUDGE(skein_msg_set(xpub.socket, SKEIN_MSG_GATHER_NS, below(2) * 90 * MS_NS, NULL) == 0,
+        uint64_t gather_ns = below(2) * 90 * MS_NS;
+        feed.may_overflow_at_end |= gather_ns > 0 && !feed.is_lossless;
+        JUDGE(skein_msg_set(xpub.socket, SKEIN_MSG_GATHER_NS, gather_ns, NULL) == 0,
               "gather_ns was refused");
         attach(&xsub, actor, 0, true, 0);
         attach(&xpub, actor, 1, true, 0);

@@ -19,6 +19,8 @@ extern struct feed {
     bool has_churn;      /* publishers and proxies come and go */
     bool has_own_caches; /* of proxies */
     bool may_drop_values;
+    /* A proxy gathers for so long that one window can overflow a small queue behind it. */
+    bool may_overflow_at_end;
     struct actor *publishers[PUBLISHER_COUNT_MAX], *proxies[PROXY_COUNT_MAX];
     bool caches_all[PUBLISHER_COUNT_MAX];
     uint16_t socket_counts[PUBLISHER_COUNT_MAX]; /* of one that dials; only a crash adds one */
@@ -42,6 +44,7 @@ struct reception {
     bool is_exact;  /* its path was whole when it subscribed */
     uint32_t filter_count;
     uint32_t flag_count; /* messages with a gap or a reconnect */
+    uint32_t flagged_at; /* the count of publications when the last of those came */
     struct {
         bool is_wanted, is_acknowledged;
         uint32_t at_subscribing, at_acknowledgement; /* the topic's latest publication then */
@@ -61,7 +64,8 @@ void reception_subscribe(struct reception *reception, const char *letters);
 void reception_acknowledge(struct reception *reception);
 void reception_judge(struct reception *reception, const struct skein_msg *message);
 /* reception_judge_end - it has the latest publication of every topic, or if it has joined @late,
- * at least of those that their publisher caches. */
+ * at least of those that their publisher caches. With may_overflow_at_end, a flag that came after
+ * a publication excuses its loss. */
 void reception_judge_end(const struct reception *reception, bool late);
 
 #endif

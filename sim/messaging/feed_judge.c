@@ -111,6 +111,8 @@ reception_judge(struct reception *reception, const struct skein_msg *message)
     JUDGE(!is_flagged || !is_undisturbed() || !feed.is_lossless,
           "publication %u is flagged, although nothing was missed", id);
     reception->flag_count += is_flagged;
+    if (is_flagged)
+        reception->flagged_at = feed.count;
     /* A publisher that has crashed dials with a new socket. That is a second publisher, with or
      * without a proxy, and two publishers have no order. */
     uint32_t last = reception->topics[topic].last;
@@ -137,6 +139,9 @@ reception_judge_end(const struct reception *reception, bool late)
         uint32_t last = reception->topics[topic].last, latest = feed.latest[topic];
         uint32_t publisher = publisher_of(topic);
         if (!reception->topics[topic].is_wanted || last == latest)
+            continue;
+        if (!late && feed.may_overflow_at_end &&
+            (!reception->has_flags || reception->flagged_at >= latest))
             continue;
         bool is_cached = feed.caches_all[publisher] && latest > feed.cached_after[publisher];
         JUDGE(late, "topic %u ended with %u instead of %u", topic, last, latest);
