@@ -118,7 +118,7 @@ a_delayed_connection_stays_before_its_successor(void)
     put_publications(first, "12");
     MUST_BE(skein_stream_shutdown(first, msg_test_soon()), 0);
     EVENTUALLY(msg_test_stats(sub).traffic.received_count == 4);
-    for (char body = '1'; body <= '4'; body++) {
+    for (int body = '1'; body <= '4'; body++) {
         struct skein_msg message = msg_test_recv(sub);
         MUST_BE(message.body.data[0], body);
         MUST_BE(message.flags, body == '3' ? SKEIN_MSG_RECONNECTED : 0);
