@@ -152,9 +152,12 @@ check_starts_against_their_times(void **state)
                                         PIECE(3, SHIP_LOG, 20, 55),  PIECE(4, SHIP_LOG, 55, 60)};
     struct ship_inventory inventory = inventory_of(pieces, BASE_COUNT_OF(pieces));
     assert_int_equal(inventory.timelines->hole_count, 0);
-    assert_int_equal(ship_timeline_present(inventory.timelines)->base.number, 1);
-    assert_int_equal(count_expired(&inventory, 52), 0);
+    assert_int_equal(ship_timeline_present(inventory.timelines)->base.number, 2);
     for (uint64_t minute = 1; minute <= 60; minute++)
+        assert_true(count_chosen(&inventory, minute) > 0);
+    /* The last start by number reaches only minute 35, so the expiry must keep the one before. */
+    assert_int_equal(count_expired(&inventory, 52), 2);
+    for (uint64_t minute = 52; minute <= 60; minute++)
         assert_true(count_chosen(&inventory, minute) > 0);
     ship_inventory_deinit(&inventory);
 }
