@@ -35,8 +35,15 @@ arg_of(struct bytes bytes)
 static bool
 get_row(struct kv_script_host *host, uint8_t kind, struct kv_arg name, struct bytes *out_value)
 {
+    struct kv_scripting *scripting = host->scripting;
     struct row_name row;
-    return kv_keyspace_meta_get(host->exec->keys, row_name(&row, kind, name), out_value);
+    /* A coordinator waits for the row's partition, which is not the function's own time. */
+    bool waits = scripting->mode == KV_SCRIPT_COORDINATOR;
+    uint64_t begun_ns = waits ? scripting->now_ns() : 0;
+    bool found = kv_keyspace_meta_get(host->exec->keys, row_name(&row, kind, name), out_value);
+    if (waits)
+        host->run.deadline_ns = scripting->deadline_ns += scripting->now_ns() - begun_ns;
+    return found;
 }
 
 /* Without a value the row is removed. */

@@ -57,6 +57,14 @@ time_limit_ns(const struct kv_scripting *scripting)
     return scripting->mode == KV_SCRIPT_QUERY ? KV_SCRIPT_QUERY_NS : KV_LUA_TIME_NS_MAX;
 }
 
+static uint64_t
+run_deadline_ns(const struct kv_scripting *scripting)
+{
+    if (scripting->reply_ns < scripting->deadline_ns)
+        return scripting->reply_ns;
+    return scripting->deadline_ns;
+}
+
 uint64_t
 kv_scripting_cost(const struct kv_scripting *scripting)
 {
@@ -125,7 +133,10 @@ execute(struct kv_script_host *host, const struct kv_command *command, const str
     uint64_t steps =
         (keys->worked_bytes - keys->spared_bytes - worked_bytes) / WORKED_BYTES_PER_STEP;
     host->run.steps += steps;
-    host->run.aborted |= scripting->mode == KV_SCRIPT_COORDINATOR && keys->failure;
+    if (scripting->mode == KV_SCRIPT_COORDINATOR) {
+        host->run.aborted |= keys->failure != 0;
+        host->run.deadline_ns = run_deadline_ns(scripting); /* waiting for keys has moved it */
+    }
     if (records)
         scripting->write_steps +=
             steps + WRITE_STEPS * (uint64_t)argc + expected_us * KV_SCRIPT_STEPS_PER_US;
@@ -371,14 +382,6 @@ reply_deadline_ns(const struct kv_scripting *scripting, uint64_t now_ns)
     if (timeout_ns <= now_ns)
         return now_ns;
     return timeout_ns - (timeout_ns - now_ns) / KV_SCRIPT_REPLY_DIVISOR;
-}
-
-static uint64_t
-run_deadline_ns(const struct kv_scripting *scripting)
-{
-    if (scripting->reply_ns < scripting->deadline_ns)
-        return scripting->reply_ns;
-    return scripting->deadline_ns;
 }
 
 /* The time that other fibers take does not count against the script's own limit. */

@@ -509,6 +509,26 @@ long_scripts(void)
     clock_cases.world.base.ops = &clock_world_ops;
 }
 
+/* The time that a script waits for distant partitions counts only against the command's timeout. */
+static void
+distant_scripts(void)
+{
+    const char *text = "eval|for i = 1, 8 do redis.call('dbsize') end return 7|1|x";
+    fake.round_ms = 1000;
+    fake.timeout_ms = 60000;
+    server->options.command_timeout_ns = fake.timeout_ms * MS_NS;
+    EXPECT(answers(text, ":7") && fake.round_count >= 8);
+    EXPECT(answers("eval|return 1|1|x;dbsize;dbsize;dbsize;dbsize;dbsize;dbsize;"
+                   "eval|for i = 1, 1000 do end return 7|1|x",
+                   ":1") &&
+           strstr(fake.reply, ":7"));
+    EXPECT(submit("eval|while true do redis.call('dbsize') end|1|x") == KV_TXN_TOO_SLOW);
+    EXPECT(fake.round_count >= 60 && fake.round_count <= 65);
+    EXPECT(answers("function|load|" LIBRARY, "$1"));
+    fake.round_ms = 6000;
+    EXPECT(answers("fcall|f|1|x", "$-1"));
+}
+
 /* ---- the table, without commands ---- */
 
 static uint32_t turn_count;
@@ -592,19 +612,10 @@ with_partitions(clock_case_fn *body)
 int
 main(void)
 {
-    static clock_case_fn *cases[] = {rounds,
-                                     conflict,
-                                     pages,
-                                     random_choices,
-                                     clocks_differ,
-                                     malformed_replies,
-                                     pruning,
-                                     undone_script,
-                                     long_scripts,
-                                     table_limits,
-                                     fetching_ahead,
-                                     time_under_locks,
-                                     guard_without_room,
-                                     unconfirmed_messages};
+    static clock_case_fn *cases[] = {rounds,           conflict,           pages,
+                                     random_choices,   clocks_differ,      malformed_replies,
+                                     pruning,          undone_script,      long_scripts,
+                                     distant_scripts,  table_limits,       fetching_ahead,
+                                     time_under_locks, guard_without_room, unconfirmed_messages};
     return CLOCK_CASES_RUN(cases, with_partitions);
 }

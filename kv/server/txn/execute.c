@@ -4,6 +4,7 @@
  * keyspace, and the partitions get only the resulting changes. The commands may see inconsistent
  * values and may run several times, so their replies, events and messages all wait for the commit.
  */
+#include "base/amount.h"
 #include "base/mem.h"
 #include "base/sometimes.h"
 #include "kv/command/edition.h"
@@ -47,6 +48,7 @@ struct execution {
     uint32_t pause_count;
     uint64_t kill_count;       /* the server's count when the scripts became long-running */
     size_t paused_guess_count; /* at the last pause */
+    uint64_t waited_ns;        /* for partitions, since the first script of this batch began */
     uint32_t time_rerun_count;
     struct kv_arg *argv;
     size_t argv_capacity;
@@ -227,6 +229,20 @@ publish(struct execution *run, struct kv_exec *exec, const struct kv_command *co
     kv_exec_run(exec, command, argv, argc);
 }
 
+/* A script does not run while it waits for partitions, so that time is not charged to it. Waiting
+ * has a limit of its own, because every round extends the deadline of a large transaction. */
+static void
+discount_waiting(struct execution *run, uint64_t waited_ns)
+{
+    uint64_t timeout_ns = run->attempt->conn->server->options.command_timeout_ns;
+    if (!run->scripting || !run->scripting->deadline_ns) /* no script has begun */
+        return;
+    run->scripting->deadline_ns += waited_ns;
+    run->waited_ns += waited_ns;
+    if (run->waited_ns > amount_max(timeout_ns, KV_LUA_TIME_NS_MAX))
+        kv_remote_fail(run->remote, -SKEIN_ETIMEDOUT);
+}
+
 /* Every command passes through here, including those that a script calls. */
 static void
 run_command(void *owner, struct kv_exec *exec, const struct kv_command *command,
@@ -234,6 +250,7 @@ run_command(void *owner, struct kv_exec *exec, const struct kv_command *command,
 {
     struct execution *run = owner;
     size_t reply_at = kv_exec_mark(exec);
+    uint64_t read_ns = run->attempt->read_ns;
     const struct kv_server *server = run->attempt->conn->server;
     if (run->scripting && kv_server_is_short_by_partition(server) &&
         kv_command_may_grow(command, argv)) {
@@ -269,6 +286,8 @@ run_command(void *owner, struct kv_exec *exec, const struct kv_command *command,
         kv_remote_fail(run->remote, KV_TXN_NO_ROOM);
     else
         kv_remote_fail(run->remote, exec->keys->failure);
+    if (!command->script)
+        discount_waiting(run, run->attempt->read_ns - read_ns);
     /* Charge the reply afterwards: a running write cannot be refused, and a group's replies add
      * up. */
     if (kv_exec_mark(exec) > reply_at)
@@ -534,6 +553,7 @@ run_requests(struct execution *run)
         attempt->requests[i]->reply.count = 0;
         if (run->scripting)
             kv_scripting_begin(run->scripting, KV_SCRIPT_COORDINATOR, &run->long_work, true);
+        run->waited_ns = 0;
         is_complete = run_batch(run, open_request(run, i));
         attempt->conn->server->txn.paused_count -= run->pause_count > SHORT_PAUSE_COUNT;
         run->pause_count = 0;
