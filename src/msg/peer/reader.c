@@ -356,9 +356,10 @@ read_inproc(struct msg_peer *peer)
 /*
  * A ROUTER's throttled DEALER may be a worker that waits to send a result before it takes the next
  * job, and then both sides would wait forever. So when no write has completed for a while, reading
- * resumes until the send queue has grown by another quarter of the budget.
+ * resumes until the send queue has grown by another quarter of the budget, plus as much as it grew
+ * during the pause. Without the latter, the application's next job could end the reading at once.
  *
- * That wait doubles each time, so the queue of a client that never reads grows only with the
+ * The wait doubles each time, so the queue of a client that never reads grows only with the
  * logarithm of the time. A completed write shows that the peer is not stuck, and limits the next
  * wait to 1.6 s. It does not reset the wait, because a client on a slow link would then be granted
  * more after each write and never be throttled.
@@ -377,7 +378,9 @@ wait_for_writer(struct msg_peer *peer)
         return;
     }
     sometimes("msg.throttle_raised");
-    throttle->extra_bytes = peer->traffic.send_queue_bytes - budget + budget / 4 + 1;
+    uint64_t excess_bytes = peer->traffic.send_queue_bytes - budget;
+    uint64_t grown_bytes = excess_bytes - throttle->extra_bytes;
+    throttle->extra_bytes = excess_bytes + budget / 4 + grown_bytes + 1;
     throttle->raised_ns = skein_coarse_now_ns();
     throttle->raise_count += throttle->raise_count < RAISE_COUNT_MAX;
 }

@@ -71,6 +71,7 @@ a_router_keeps_a_stuck_client_within_a_few_budgets(void)
     EXPECT(queue_of_stuck_client(SKEIN_MSG_ROUTER) < 8 * BUDGET_BYTES);
 }
 
+/* Each job is a quarter of the budget, and some are sent just as the server resumes reading. */
 static void
 jobs_main(void *arg)
 {
