@@ -3,8 +3,10 @@
  * nothing has gone wrong calls itself healthy. */
 #include <string.h>
 
+#include "base/amount.h"
 #include "cluster/admin/health/health.h"
 #include "kv/sim/oracle/oracle.h"
+#include "replica/peer_table.h"
 
 #define PAUSE_NS_MAX (6 * SECOND_NS)
 /* The zones go round by the number of the node (kv/sim/node.c). */
@@ -82,6 +84,31 @@ has_zone_with_only_reader(const struct partition_map *map)
     return false;
 }
 
+static uint32_t
+count_possible_voters(const struct partition_map *map)
+{
+    const uint32_t unfit = PARTITION_NODE_DRAINING | PARTITION_NODE_GONE | PARTITION_NODE_NO_DATA |
+                           PARTITION_NODE_LEARNER;
+    uint32_t count = 0;
+    for (uint32_t i = 0; i < map->node_count; i++)
+        count += !(map->nodes[i].flags & unfit);
+    return count;
+}
+
+/* Whether the operator has chosen a layout that deserves the warning @code. For example, it may ask
+ * for more replicas than there are nodes to hold them. */
+static bool
+is_due_to_layout(const struct partition_map *map, const char *code)
+{
+    if (!map)
+        return false;
+    if (strcmp(code, "missing_copies") == 0)
+        return count_possible_voters(map) < map->policy.replica_count;
+    if (strcmp(code, "no_redundancy") == 0)
+        return count_possible_voters(map) < 3;
+    return strcmp(code, "zone_majority") == 0 && has_zone_with_only_reader(map);
+}
+
 static void
 expect_ok(struct sim_node *node, const struct health *health)
 {
@@ -89,8 +116,7 @@ expect_ok(struct sim_node *node, const struct health *health)
         const json_t *problem = json_array_get(health->problems, i);
         const char *severity = json_string_value(json_object_get(problem, "severity"));
         const char *code = json_string_value(json_object_get(problem, "code"));
-        if (strcmp(severity, "notice") == 0 ||
-            (strcmp(code, "zone_majority") == 0 && has_zone_with_only_reader(sim_node_map(node))))
+        if (strcmp(severity, "notice") == 0 || is_due_to_layout(sim_node_map(node), code))
             continue;
         sim_violation(node->cluster, SIM_LIVENESS,
                       "without any fault, node %u calls the cluster %s: %s", node->host->number,
@@ -100,15 +126,33 @@ expect_ok(struct sim_node *node, const struct health *health)
     }
 }
 
-/* Judging takes time, so only a weakness that lasts throughout counts. A notice may say that the
- * judge had to rely on reports, which are some seconds old. */
+/* How long a failure can remain unknown to @node. The store asks every replica when it judges.
+ * Without the partitions' transport, as in a program that uses only skein/replica.h, a node has to
+ * wait until the last message of the failed member has arrived and expired. */
+static uint64_t
+unaware_ns(const struct sim_node *node)
+{
+    const struct sim_plan *plan = &node->cluster->plan;
+    uint64_t lapse_ns = 0;
+    if (sim_plan_has_operator(plan) || !sim_node_group(node, 0))
+        return 0;
+    for (uint32_t number = 1; number <= plan->node_count; number++)
+        if (number != node->host->number)
+            lapse_ns = amount_max(lapse_ns, replica_lapse_ns(sim_node_group(node, 0), number));
+    return plan->round_trip_ns_max + lapse_ns;
+}
+
+/* Judging takes time, so only a weakness that lasts throughout counts. */
 void
 sim_oracle_health(struct sim_node *node, struct skein_admin *admin)
 {
     uint64_t pause_ns_max = sim_stretch_ns(&node->cluster->plan, PAUSE_NS_MAX);
     while (skein_sleep(skein_deadline_in(skein_random() % pause_ns_max)) == 0) {
-        bool was_calm = oracle_is_calm(node->cluster);
         const struct weakness before = find_weakness(node);
+        uint64_t wait_ns = before.voter_count ? unaware_ns(node) : 0;
+        if (wait_ns > 0 && skein_sleep(skein_deadline_in(wait_ns)) != 0)
+            return;
+        bool was_calm = oracle_is_calm(node->cluster);
         struct health *health = health_open(admin);
         const struct weakness after = find_weakness(node);
         uint32_t voter_count = 0;
