@@ -2,9 +2,10 @@
 /*
  * Under faults a timeout or an election hides a lost wake-up or a dropped message. With calm=on
  * there are none, so nothing excuses an error, a warning, an election or a wait for the next tick.
- * While the operator changes the partition map, only errors and long waits count. Between distant
- * nodes a reply may take any time within the command's timeout. If the run has an outage
- * (distances.h), nothing that overlaps the outage or the recovery from it is judged.
+ * While the operator changes the partition map, or a node of higher priority takes over, only
+ * errors and long waits count. Between distant nodes a reply may take any time within the command's
+ * timeout. If the run has an outage (distances.h), nothing that overlaps the outage or the recovery
+ * from it is judged.
  */
 #include "kv/sim/oracle/oracle.h"
 
@@ -102,9 +103,28 @@ oracle_lacks_clock(const struct oracle_view *view)
     return false;
 }
 
+/* Whether a node of lower priority, which has led the Raft group, may be handing it to this one. A
+ * sleeping group does that only when it wakes, which can be long after the start or the outage. Any
+ * other election begins with a pre-vote, and is still found. */
+static bool
+is_handed_back(const struct oracle_view *view)
+{
+    const struct sim_cluster *cluster = view->cluster;
+    for (uint32_t i = 0; view->status.role == RAFT_CANDIDATE && i < cluster->plan.node_count; i++) {
+        const struct replica *other = sim_node_group(&cluster->nodes[i], view->group);
+        if (other && other->next_yield_ns != 0 &&
+            other->host->options.election_rank > view->replica->host->options.election_rank)
+            return true;
+    }
+    return false;
+}
+
 void
 oracle_calm(const struct oracle_view *view)
 {
+    if (oracle_is_calm(view->cluster) && is_handed_back(view))
+        view->cluster->oracle->disturbed_until_ns =
+            view->cluster->world.now_ns + sim_stretch_ns(&view->cluster->plan, SETTLED_NS);
     /* A new leader holds its writes until it knows the time, so that must not take long. */
     if (is_watched(view->cluster, view->reign.clocks_known_ns) && oracle_lacks_clock(view) &&
         view->cluster->world.now_ns - view->reign.clocks_known_ns >
