@@ -249,6 +249,24 @@ a_move_to_the_last_spare_node_ends_if_that_dies(void **state)
     partition_map_unref(map);
 }
 
+static void
+a_drain_aborts_only_a_split_that_has_not_begun(void **state)
+{
+    for (int has_begun = 0; has_begun <= 1; has_begun++) {
+        struct partition_map *map = cluster_of(1, 4, 0);
+        settle(map);
+        assert_null(partition_plan_split(map, health, &map->partitions[map->count - 1], NULL));
+        uint32_t node = map->split.child.holders[1].node;
+        map->split.begun = has_begun;
+        partition_map_node(map, node)->flags |= PARTITION_NODE_DRAINING;
+        (void)partition_plan(map, health, NULL);
+        assert_int_equal(map->split.pending, has_begun);
+        settle(map);
+        assert_int_equal(partition_map_holds(map, node), 0);
+        partition_map_unref(map);
+    }
+}
+
 /* Node 1 is removed while the partition moves off node 2, and only its read replica's node is left.
  */
 static void
@@ -736,6 +754,7 @@ main(void)
         cmocka_unit_test(replicas_and_leaders_spread_over_shards),
         cmocka_unit_test(a_lost_majority_blocks_no_other_repair),
         cmocka_unit_test(a_move_to_the_last_spare_node_ends_if_that_dies),
+        cmocka_unit_test(a_drain_aborts_only_a_split_that_has_not_begun),
         cmocka_unit_test(a_read_replica_replaces_a_voter_that_blocks_a_move),
         cmocka_unit_test(a_node_is_needed_while_a_majority_depends_on_it),
         cmocka_unit_test(a_map_that_went_back_is_noticed),

@@ -713,8 +713,10 @@ plan(struct planner *p)
         /* A split whose nodes fail is begun again elsewhere; meanwhile its parent may be fenced. */
         for (uint32_t i = 0; i < map->split.child.holder_count; i++) {
             uint32_t place = place_of(p, map->split.child.holders[i].node);
-            /* The source may be draining: that is how the root's keys leave it. */
-            uint8_t barred = PARTITION_NODE_GONE | (i > 0 ? PARTITION_NODE_DRAINING : 0);
+            /* The source may be draining: that is how the root's keys leave it. Any drain waits for
+             * a split that has begun, because a late abort leaves quarantined directories. */
+            bool yields = i > 0 && !map->split.begun;
+            uint8_t barred = PARTITION_NODE_GONE | (yields ? PARTITION_NODE_DRAINING : 0);
             if (!is_up(p, place) || (map->nodes[place].flags & barred)) {
                 partition_map_abort_split(map);
                 return true;
