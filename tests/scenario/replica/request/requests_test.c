@@ -298,7 +298,8 @@ REPLICA_SCENARIO(replies_share_messages, 2)
     struct replica *leader = start(cluster);
     const uint64_t *sent_count = &fixture.sent[1][ENVELOPE_FORWARD_REPLY].count;
     for (size_t i = 0; i < BASE_COUNT_OF(rows); i++) {
-        struct request request = {leader, .origin = 2, .origin_session = 5, .origin_id = 1};
+        struct request request = {leader, .state = REQUEST_DONE, .origin = 2, .origin_session = 5,
+                                  .origin_id = 1};
         uint64_t before = *sent_count;
         forward_answer(leader->host, &request, 0, reply, rows[i].bytes);
         request.origin_session = rows[i].second_session;
@@ -389,8 +390,9 @@ REPLICA_SCENARIO(reply_is_too_long, 2)
     struct replica *leader = start(cluster);
     fixture.passes = notes_answer;
     for (uint32_t reads = 0; reads < 2; reads++) {
-        struct request request = {leader, .kind = reads ? REPLICA_READ : REPLICA_WRITE, .origin = 2,
-                                  .origin_session = 5, .origin_id = 1};
+        struct request request = {leader,         .kind = reads ? REPLICA_READ : REPLICA_WRITE,
+                                  .origin = 2,    .origin_session = 5,
+                                  .origin_id = 1, .state = REQUEST_DONE};
         (void)mem_fail_at(!reads); /* there is no memory to keep the write's reply */
         forward_answer(leader->host, &request, 0, reply, sizeof reply);
         sleep_ms(1);
@@ -556,7 +558,8 @@ REPLICA_SCENARIO(tokens_end_messages, 2)
 {
     struct replica *leader = start(cluster), *follower = fixture_replica(cluster, 2);
     const uint64_t *reply_count = &fixture.sent[1][ENVELOPE_FORWARD_REPLY].count;
-    struct request request = {leader, .origin = 2, .origin_session = 5, .origin_id = 1};
+    struct request request = {leader, .state = REQUEST_DONE, .origin = 2, .origin_session = 5,
+                              .origin_id = 1};
     struct wire_writer out = {0};
     uint64_t before = *reply_count;
     forward_answer(leader->host, &request, 0, "", 0);
