@@ -70,6 +70,9 @@ impl Default for skein_public_key {
         }
     }
 }
+extern "C" {
+    pub fn skein_wall_ns() -> u64;
+}
 #[repr(C)]
 pub struct skein_command {
     pub index: u64,
@@ -234,9 +237,6 @@ impl Default for skein_node_status {
             s.assume_init()
         }
     }
-}
-extern "C" {
-    pub fn skein_wall_ns() -> u64;
 }
 #[repr(C)]
 pub struct skein_node_member {
