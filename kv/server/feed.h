@@ -42,8 +42,7 @@
 #define KV_FEED_CHANGES 1u      /* include changed keys */
 #define KV_FEED_SUBSCRIBED 2u   /* include messages, and the events of the mask */
 #define KV_FEED_BARRIER 4u      /* catch up with the leader first, and then do not wait */
-#define KV_FEED_SEEKS_LEADER 8u /* a leader answers at once, so that a shared request can follow \
-                                 */
+#define KV_FEED_SEEKS_LEADER 8u /* a leader answers at once, so a shared request can follow */
 /* Flags of a reply. */
 #define KV_FEED_MORE 1u  /* it was cut short */
 #define KV_FEED_LEADS 4u /* the replica leads, and its node takes shared requests */
