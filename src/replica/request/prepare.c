@@ -105,12 +105,34 @@ prepare(struct replica *replica, enum upcoming_kind kind, uint64_t entry_ms)
     ahead->count = 0;
 }
 
+/* A parked read is answered in the middle of the entry that releases its lock, where nothing may
+ * suspend. The pages that were read ahead for it before it was parked may be gone by then. */
+static void
+add_parked_reads(struct replica *replica)
+{
+    list_for_each (link, &replica->parking.parked) {
+        const struct request *request = LIST_ENTRY(link, struct request, link);
+        if (request->kind == REPLICA_READ && request->resolve_need != RESOLVE_LONG)
+            ahead_add(&replica->host->ahead, request->command);
+    }
+}
+
+static bool
+may_answer_parked(const struct replica *replica, struct bytes command)
+{
+    struct txn_request request;
+    return replica->host->options.machine_ops->persist &&
+           !list_is_empty(&replica->parking.parked) && txn_decode(replica, command, &request) &&
+           request.op != TXN_LOCK;
+}
+
 /* **Returns** the entry's time. */
 static uint64_t
 add_entry(struct replica *replica, const struct raft_entry *entry)
 {
     struct replica_ahead *ahead = &replica->host->ahead;
     struct entry_reader reader;
+    bool answers_parked = false;
     if (entry->type != RAFT_ENTRY_NORMAL || entry->data.count == 0 ||
         entry_open(&reader, entry->data) < 0)
         return 0;
@@ -125,6 +147,7 @@ add_entry(struct replica *replica, const struct raft_entry *entry)
             continue;
         }
         if (in_session && txn_is_request(command)) {
+            answers_parked |= may_answer_parked(replica, command);
             struct bytes stored = txn_stored_commands(replica, command);
             if (stored.count == 0 && !list_is_empty(&replica->proposals))
                 stored = txn_lock_queries(replica, command);
@@ -138,6 +161,8 @@ add_entry(struct replica *replica, const struct raft_entry *entry)
         command.count -= head;
         ahead_add(ahead, command);
     }
+    if (answers_parked)
+        add_parked_reads(replica);
     return reader.time_ms;
 }
 
