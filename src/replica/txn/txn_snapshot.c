@@ -9,12 +9,15 @@
 #include "skein/error.h"
 
 #define DOUBLINGS_MAX 4u
+/* If this node crashes, all writes wait until its locks time out. So their timeout stops doubling
+ * before the time for the capture does, and later attempts renew the locks instead. */
+#define LOCK_DOUBLINGS_MAX 2u
 
 static uint32_t
-capture_ms(struct txn_coordinator *coordinator, const struct txn_snapshot *snapshot)
+capture_ms(struct txn_coordinator *coordinator, uint32_t attempt, uint32_t doublings_max)
 {
     return txn_timeout_ms(coordinator, TIMEOUT_BARRIER)
-           << (snapshot->attempt < DOUBLINGS_MAX ? snapshot->attempt : DOUBLINGS_MAX);
+           << (attempt < doublings_max ? attempt : doublings_max);
 }
 
 struct hold {
@@ -56,7 +59,8 @@ lock_and_capture(struct txn *txn, void *arg)
     if (rc < 0)
         return rc == -SKEIN_EMOVED ? -SKEIN_ESTALE : rc;
     buggify_pause("txn.backup_before_capture");
-    rc = snapshot->capture(snapshot->arg, capture_ms(txn->coordinator, snapshot) * MS_NS);
+    rc = snapshot->capture(snapshot->arg,
+                           capture_ms(txn->coordinator, snapshot->attempt, DOUBLINGS_MAX) * MS_NS);
     /* Recovery may have taken a lock away meanwhile, and let writes in before the capture. */
     if (rc == 0 && txn_release(txn) < 0 && !mutation_on(MUTATION_BACKUP_WITHOUT_LOCKS)) {
         sometimes("txn.backup_lost_locks");
@@ -83,9 +87,14 @@ txn_hold_snapshot(struct txn_coordinator *coordinator, const struct txn_snapshot
                   uint64_t deadline_ns)
 {
     struct hold hold = {snapshot, mem_zalloc(snapshot->count * sizeof *hold.is_older)};
-    const struct txn fresh = {.coordinator = coordinator,
-                              .deadline_ns = deadline_ns,
-                              .patience_ms = 3 * capture_ms(coordinator, snapshot)};
+    bool renews = snapshot->attempt > LOCK_DOUBLINGS_MAX;
+    /* With `has_lost_locks`, participants wait for `patience_ms` although the locks are renewed. */
+    const struct txn fresh = {
+        .coordinator = coordinator,
+        .deadline_ns = deadline_ns,
+        .patience_ms = 3 * capture_ms(coordinator, snapshot->attempt, LOCK_DOUBLINGS_MAX),
+        .renews_locks = renews,
+        .has_lost_locks = renews};
     struct txn txn;
     uint32_t older_count;
     int rc;

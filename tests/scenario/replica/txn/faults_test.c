@@ -187,6 +187,11 @@ static void
 tap_call_all(struct txn_coordinator *coordinator, struct txn_call *calls, uint32_t count,
              uint64_t deadline_ns)
 {
+    /* A renewal comes from a fiber of its own, but is no recovery. */
+    if (request_of(calls).op == TXN_LOCK && request_of(calls).step == 0) {
+        tap.call_all(coordinator, calls, count, deadline_ns);
+        return;
+    }
     bool is_recovery = skein_fiber_self() != tap.fiber;
     struct trouble trouble = is_recovery ? (struct trouble){0} : note_round(calls, count);
     tap.now.recovery_count += is_recovery;
@@ -642,6 +647,9 @@ PARTITION_SCENARIO(hold_locks, {.partition_count = 4})
     /* Recovery lets the writers in again, so that capture is not of one instant. */
     EXPECT(hold(0, 0, &slow) == -SKEIN_ESTALE);
     EXPECT(hold(3, 0, &slow) == 0 && slow.patience_ns == 8 * quick.patience_ns);
+    /* Renewals let a late attempt's capture outlast the timeout of its locks. */
+    struct capture slowest = {7500};
+    EXPECT(hold(4, 0, &slowest) == 0 && tap.now.patience_ms < 7000);
     struct txn txn = {own_coordinator(), in_ms(1000)};
     EXPECT(txn_run(&txn, work_long, NULL) == 0 && tap.now.attempt_count == 2);
     EXPECT(tap.now.patience_ms > 4 * 2000);

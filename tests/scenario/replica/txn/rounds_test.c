@@ -245,6 +245,8 @@ PARTITION_SCENARIO(pace_rounds, {0})
         EXPECT(txn_hold_snapshot(&coordinator, &snapshot, soon()) == 0);
     }
     EXPECT(patience_ns[1] == 16 * patience_ns[0]);
+    /* The timeout of the locks doubles only twice, because writes wait for it after a crash. */
+    EXPECT(now.patience_ms >= 4 * PATIENCE_MS && now.patience_ms < 5 * PATIENCE_MS);
 
     /* A capture counts only if the lock on the whole partition was held until its end. */
     struct txn_snapshot snapshot = {&(struct txn_target){1}, 1, 0, capture_nothing, patience_ns};
