@@ -116,8 +116,9 @@ follow(struct walk *walk, const struct ship_piece *piece)
     uint64_t needed = piece->number - is_link;
     bool has_hole = needed > timeline->last_number;
     /* This is no hole, because a new numbering skips the remaining numbers of the old one as soon
-     * as a shipper has listed both. */
-    if (is_link && needed == timeline->reused_number &&
+     * as a shipper has listed both. The skip can end below the old numbering's highest number,
+     * because its last pieces may arrive after that listing. */
+    if (is_link && needed <= timeline->reused_number &&
         (piece->kind == SHIP_START || piece->from_ms <= walk->reach_ms))
         has_hole = false;
     if (has_hole) {

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Goal: an old cursor that a late write has put back changes neither the keys nor the loss that is
+/* Goal: an old cursor or piece that arrives late changes neither the keys nor the loss that is
  * reported. */
 #include <setjmp.h>
 #include <stdarg.h>
@@ -47,10 +47,16 @@ may_remove(struct ship_cluster *cluster)
     return false;
 }
 
+static void
+say(struct place *place, enum place_priority priority, const char *text)
+{
+    print_message("%s\n", text);
+}
+
 static int
 maintain(void *arg)
 {
-    struct place place = {list_folder, read_cursor};
+    struct place place = {list_folder, read_cursor, .say = say};
     struct ship_cluster cluster = {.tell_contents = tell_contents, .may_remove = may_remove};
     const struct ship_options options = {
         .key = "new", .base_every_ms = HOUR_MS, .keep_ms = HOUR_MS};
@@ -108,10 +114,42 @@ check_half_removed_chain_stays_expired(void **state)
     assert_int_equal(told.loss, SHIP_LOST_NONE);
 }
 
+static int
+loss_among(const struct ship_piece *listed, size_t count)
+{
+    stored = (struct ship_head){.cursor = {{1}, listed[count - 1].until_ms}};
+    ship_head_advance(&stored, &listed[0], "new");
+    ship_head_advance(&stored, &listed[count - 1], "new");
+    own = stored;
+    assert_int_equal(maintain_pieces(listed, count), SHIP_DONE);
+    return (int)told.loss;
+}
+
+/* The old numbering's log 3 arrives after the new numbering has skipped from 1 to 3. */
+static void
+check_late_piece_of_old_numbering(void **state)
+{
+    struct ship_piece listed[] = {{1, MINUTE_MS, 2 * MINUTE_MS, SHIP_START, true},
+                                  {2, 2 * MINUTE_MS, 3 * MINUTE_MS, SHIP_LOG, true},
+                                  {3, 3 * MINUTE_MS, 4 * MINUTE_MS, SHIP_LOG, true},
+                                  {1, MINUTE_MS, 5 * MINUTE_MS, SHIP_START, true},
+                                  {3, 7 * MINUTE_MS, 8 * MINUTE_MS, SHIP_START, true},
+                                  {4, 8 * MINUTE_MS, 9 * MINUTE_MS, SHIP_LOG, true},
+                                  {4, 8 * MINUTE_MS, 9 * MINUTE_MS, SHIP_BASE, true},
+                                  {5, 9 * MINUTE_MS, 10 * MINUTE_MS, SHIP_LOG, true}};
+    assert_int_equal(loss_among(listed, BASE_COUNT_OF(listed)), SHIP_LOST_NONE);
+    /* A log that does not join the new numbering's start still shows a loss. */
+    listed[4].kind = SHIP_LOG;
+    assert_int_equal(loss_among(listed, BASE_COUNT_OF(listed)), SHIP_LOST_OLDER);
+    listed[4].from_ms = 3 * MINUTE_MS;
+    assert_int_equal(loss_among(listed, BASE_COUNT_OF(listed)), SHIP_LOST_NONE);
+}
+
 int
 main(void)
 {
     const struct CMUnitTest tests[] = {cmocka_unit_test(check_keys_beside_old_cursor),
+                                       cmocka_unit_test(check_late_piece_of_old_numbering),
                                        cmocka_unit_test(check_half_removed_chain_stays_expired)};
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
