@@ -9,6 +9,8 @@
 #include "replica/control.h"
 #include "replica/reconfig/steer.h"
 
+#define HANDSHAKE_ROUND_TRIPS 4u
+
 void
 replica_reports_deinit(struct replica_reports *replica_reports)
 {
@@ -135,11 +137,14 @@ ask(struct inquiry *inquiry, bool asks_all)
     local_report_request(&out, inquiry->partition);
     const struct node_list nodes = choose_nodes(inquiry, asks_all);
     /* A node may have to read logs, and a recovery must not overlook a node that is merely slow. */
-    inquiry->replies =
-        ask_all(inquiry->shard, &nodes, ASK_REPLICAS, bytes_borrow(out.data, out.count),
-                skein_deadline_in(
-                    is_patient ? timeouts_ns(partition_timeouts(inquiry->shard), TIMEOUT_FAILOVER)
-                               : timeouts_ns(partition_timeouts(inquiry->shard), TIMEOUT_ANSWER)));
+    const struct timeouts timeouts = partition_timeouts(inquiry->shard);
+    uint64_t wait_ns = timeouts_ns(timeouts, is_patient ? TIMEOUT_FAILOVER : TIMEOUT_ANSWER);
+    /* The first survey opens encrypted connections, and the answer then needs a read barrier. At a
+     * long distance, the two together take more than one unit. */
+    if (!is_patient)
+        wait_ns += HANDSHAKE_ROUND_TRIPS * timeouts.round_trip_ns;
+    inquiry->replies = ask_all(inquiry->shard, &nodes, ASK_REPLICAS,
+                               bytes_borrow(out.data, out.count), skein_deadline_in(wait_ns));
     for (uint32_t i = 0; i < inquiry->replies.count; i++) {
         struct ask_reply *reply = &inquiry->replies.list[i];
         if (reply->status == 0 &&
