@@ -82,7 +82,8 @@ print_help(FILE *to)
             "\nskein COMMAND -h shows the common options, and skein help COMMAND all of them.\n");
 }
 
-/* Turns success into failure if the output could not be written. That has its own exit status. */
+/* Turns success into failure if the output could not be written. That failure has its own exit
+ * status. */
 static int
 finish(const char *name, int status)
 {
@@ -98,7 +99,8 @@ main(int argc, char **argv)
 {
     /* A client that hangs up must cause an error code, not a signal. */
     signal(SIGPIPE, SIG_IGN);
-    /* If this was inherited as ignored, the kernel would discard the status of children. */
+    /* Reset SIGCHLD, because if it was inherited as ignored, the kernel would discard the exit
+     * status of children. */
     signal(SIGCHLD, SIG_DFL);
     descriptor_hold_standard();
     if (argc < 2) {
@@ -117,7 +119,8 @@ main(int argc, char **argv)
     }
     if (strcmp(name, "--version") == 0)
         name = "version";
-    /* It is not listed, because people run it only through skein-backup. */
+    /* The command "bucket" is not listed in the help, because people run it only through
+     * skein-backup. */
     if (strcmp(name, "bucket") == 0)
         return finish(name, cmd_bucket(argc - 1, argv + 1));
     for (size_t i = 0; i < BASE_COUNT_OF(commands); i++)

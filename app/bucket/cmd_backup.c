@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* skein backup: a table of actions over the bucket's files, skein snapshot and skein cluster. */
+/* The command skein backup. Its actions work on the bucket's files, and call skein snapshot and
+ * skein cluster. */
 #include <inttypes.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -17,7 +18,7 @@
 
 struct job {
     struct nodes nodes;
-    struct cluster cluster; /* for a restore */
+    struct cluster cluster; /* used only by a restore */
     struct bucket_restore restore;
     bool stale;
     const char *history;
@@ -297,7 +298,7 @@ enum {
     FETCHES = 2,
     PRINTS_BACKUP = 4,
     LISTS = 8,
-    ONLY_SCRIPT = 16, /* the meaning that the name has in the released skein-backup */
+    ONLY_SCRIPT = 16, /* this form of the action exists only under the name skein-backup */
 };
 
 static const struct action {
@@ -335,7 +336,8 @@ names_file(const struct job *job)
             !ship_backup_parse(text, &time_ms));
 }
 
-/* Refuses flags that the action would ignore, or it would report success for the wrong thing. */
+/* Refuses flags that the action would ignore, because the command would otherwise report success
+ * without doing what was asked. */
 static const char *
 find_mistake(const struct job *job)
 {

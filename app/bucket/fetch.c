@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* A backup from the shipped history. This downloads the pieces, and skein snapshot replays them. */
+/* Builds a backup from the shipped history. This file downloads the pieces, and skein snapshot
+ * replays them. */
 #include <inttypes.h>
 #include <stdio.h>
 
@@ -116,9 +117,10 @@ unpack(struct bucket *bucket, const struct ship_timeline *timeline, const struct
     return piece->kind == SHIP_LOG ? BUCKET_EXIT_DAMAGED : BASE_UNREADABLE;
 }
 
-/* Whether the restore can do without @piece, which has another key. The logs after the chosen
- * moment only end the transactions that were open then, and the replay refuses if it needs a
- * missing log. So the old key suffices to restore the last seconds before a change of keys. */
+/* Whether the restore can do without @piece, which is encrypted with another key. The logs after
+ * the chosen moment are needed only to end the transactions that were open then, and the replay
+ * fails if it needs a missing log. So the old key suffices to restore the last seconds before a
+ * change of keys. */
 static bool
 is_dispensable(const struct ship_choice *choice, const struct ship_piece *piece)
 {
@@ -155,8 +157,8 @@ download(struct bucket *bucket, const struct ship_choice *choice, size_t *out_co
     struct ship_piece *pieces = ship_choice_pieces(choice, out_count);
     const struct bucket_text own = bucket_text("%s/download", bucket->work);
     struct bucket_text folder = own;
-    /* Copy the newest log first. The shipper of an idle cluster replaces it in each round, so it
-     * might always be gone by the time the other pieces are copied. */
+    /* Copy the newest log first. The shipper of an idle cluster replaces that log in each round, so
+     * the log might always be gone by the time the other pieces are copied. */
     const struct ship_piece *last = &pieces[*out_count - 1];
     bool is_last_early = last->kind == SHIP_LOG && last->number == timeline->last_number;
     struct place_files names = {0};
@@ -195,8 +197,8 @@ download(struct bucket *bucket, const struct ship_choice *choice, size_t *out_co
     return status;
 }
 
-/* Chooses an older base that does not need this key. The backup for a new key may cover times
- * that the old key can restore too. */
+/* Chooses an older base backup that does not need this encryption key. The backup that was made for
+ * a new key may cover times that the old key can restore too. */
 static bool
 choose_other_key(struct ship_choice *choice)
 {
@@ -334,7 +336,8 @@ bool
 bucket_has_history(struct bucket *bucket)
 {
     struct place_files folders = {0};
-    /* If the listing fails, assume that there is history, since reading it gives a better error. */
+    /* If the listing fails, assume that there is history, because the attempt to read the history
+     * gives a better error. */
     bool has = ship_list_timelines(&bucket->place, &folders) < 0 || folders.count > 0;
     place_files_deinit(&folders);
     return has;

@@ -17,13 +17,13 @@
 #include "skein/process.h"
 
 #define READ_BYTES ((size_t)16 << 10)
-#define OUTPUT_BYTES_MAX ((size_t)1 << 30) /* a listing of ten million pieces */
+#define OUTPUT_BYTES_MAX ((size_t)1 << 30) /* enough for a listing of ten million pieces */
 
 /* This state can be global, because a process runs only one command. */
 static struct {
     const char *name;
     struct bucket_text connect;
-    struct bucket_text path; /* of this program; an upgrade installs the new version there */
+    struct bucket_text path; /* this program's path, where an upgrade installs the new version */
     bool has_journal;
 } own;
 
@@ -102,13 +102,13 @@ tool_begin(const char *name, const struct nodes *nodes, uint64_t timeout_ns)
             setenv(variables[i][0], variables[i][1], 1);
     own.name = name;
     own.has_journal = is_journal(STDERR_FILENO);
-    /* env would take a path with an equals sign for a variable. */
+    /* Avoid a path with an equals sign, because env(1) would treat it as a variable assignment. */
     if (readlink("/proc/self/exe", own.path.text, sizeof own.path.text - 1) < 0 ||
         strchr(own.path.text, '='))
         own.path = bucket_text("skein");
 }
 
-/* The journal takes a line's priority from its prefix. */
+/* Prints a message. The systemd journal reads a line's priority from its prefix. */
 void
 tool_say(struct place *place, enum place_priority priority, const char *text)
 {
@@ -227,7 +227,7 @@ serve_stream(void *arg, size_t stream)
 int
 tool_run(const struct tool *tool)
 {
-    /* env searches PATH, and names a program that is missing. */
+    /* Run the program through env(1), which searches PATH and reports a missing program by name. */
     const char *argv[BASE_COUNT_OF(tool->argv) + 2] = {"env"};
     memcpy((void *)(argv + 1), (const void *)tool->argv, sizeof tool->argv);
     argv[1] = program_of(tool);

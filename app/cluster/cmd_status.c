@@ -27,12 +27,13 @@ struct status_options {
 struct status {
     struct status_options options;
     bool has_leader;
-    char cluster[40], cluster_addr[NET_ADDR_TEXT_BYTES]; /* of the first node that has one */
+    /* From the first node that is in a cluster. */
+    char cluster[40], cluster_addr[NET_ADDR_TEXT_BYTES];
     bool split;
     char waiting[192]; /* what a node says it waits for */
     json_t *map;       /* one node's result of list-partitions; may be NULL */
-    json_t *history;   /* of describe-history; may be NULL */
-    json_t *verdict;   /* of get-cluster; may be NULL */
+    json_t *history;   /* the result of describe-history; may be NULL */
+    json_t *verdict;   /* the result of get-cluster; may be NULL */
 };
 
 static const struct flags_row rows[] = {
@@ -64,7 +65,8 @@ static const struct flags_command status_command = {
     .row_count = BASE_COUNT_OF(rows),
 };
 
-/* A plain whole number that every JSON reader takes: no leading zero, at most 15 digits. */
+/* Whether the value is a whole number that every JSON reader accepts: it has no leading zero and at
+ * most 15 digits. */
 static bool
 is_number(const struct nodes_line *line)
 {
@@ -75,7 +77,7 @@ is_number(const struct nodes_line *line)
            (digits == 1 || line->value[0] != '0');
 }
 
-/* The fields of INFO skein. */
+/* Asks a node for the fields of INFO skein, and adds them to @node. */
 static int
 ask_info(const struct skein_addr *addr, json_t *node, uint64_t deadline_ns)
 {
@@ -90,7 +92,7 @@ ask_info(const struct skein_addr *addr, json_t *node, uint64_t deadline_ns)
     return rc;
 }
 
-/* The fields of INFO skein that every service has, from the management API. */
+/* Asks the management API for those fields of INFO skein that every service has. */
 static int
 ask_api(uint32_t at, json_t *node, uint64_t deadline_ns)
 {
@@ -329,7 +331,8 @@ note_cluster(struct status *status, const json_t *node)
     }
 }
 
-/* A service's own port, and --http, accept a connection and then do not speak RESP. */
+/* Suggests the management API if an address accepts the connection but does not speak RESP, as a
+ * service's own port and --http do. */
 static void
 suggest_api(const struct nodes *nodes, const int *results)
 {
@@ -363,7 +366,7 @@ may_be_electing(const json_t *nodes)
         if (cluster_field_is(node, "role", "data"))
             continue;
         any_runs |= cluster_field_is(node, "phase", "running");
-        is_in_doubt |= leader == 0; /* also if it is unreachable */
+        is_in_doubt |= leader == 0; /* the leader is also 0 for an unreachable node */
         for (size_t k = 0; k < json_array_size(nodes); k++)
             is_in_doubt |= leader == admin_integer(json_array_get(nodes, k), "node");
     }

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The actions that change the partition map, and waiting until the cluster has followed it. */
+/* The actions that change the partition map, and the wait until the cluster matches the new map. */
 #include <errno.h>
 #include <inttypes.h>
 #include <stdio.h>
@@ -19,15 +19,15 @@ struct progress {
     uint32_t count, splitting_count, moving_count, dropping_count, catching_up_count,
         leaderless_count;
     uint32_t down_node; /* one of the nodes that do not answer */
-    bool is_new;        /* that one has never reported, so it may only be late */
-    bool is_led;        /* the partition that is recovered */
+    bool is_new;        /* down_node has never reported, so it may just be starting late */
+    bool is_led;        /* the partition that is being recovered has a leader */
     bool lacks_readers; /* some partition has fewer than --read-replicas */
     bool lacks_voters;  /* some partition has fewer than --replicas */
-    /* The nodes that are admitted but have never reported, and the last of them. */
+    /* The number of nodes that are admitted but have never reported, and the last such node. */
     uint32_t starting_count, starting_node;
     uint64_t left_bytes;
     bool lacks_room;
-    char obstacle[256]; /* that lack, or why the last split was aborted */
+    char obstacle[256]; /* describes the lack of space, or why the last split was aborted */
     /* The node that is drained. */
     struct {
         unsigned node, replica_count;
@@ -126,7 +126,8 @@ read_progress(const struct cluster *cluster, const json_t *map)
     return progress;
 }
 
-/* tell_is_due repeats a note rarely if it differs only after the colon. */
+/* Describes the progress in a note. Figures that change often go after a colon, because tell_is_due
+ * limits the rate of notes that differ only there. */
 static void
 describe(const struct progress *progress, char out[256])
 {
@@ -148,7 +149,7 @@ describe(const struct progress *progress, char out[256])
              progress->catching_up_count);
 }
 
-/* The whole order's progress. The bar shows only its present step. */
+/* The progress of the whole action. The progress bar shows only the current step. */
 struct estimate {
     uint64_t begun_ns, total_bytes;
 };
@@ -163,7 +164,8 @@ append_estimate(struct estimate *estimate, const struct progress *now, char note
     if (now->left_bytes == 0 || now->obstacle[0])
         return;
     uint64_t done_bytes = estimate->total_bytes - now->left_bytes;
-    /* Less than this may be only a change of the measures. */
+    /* Estimate the remaining time only after 2% is done, because a smaller change may be noise in
+     * the reported sizes. */
     int64_t left_s = -1;
     if (done_bytes > estimate->total_bytes / 50)
         left_s =
@@ -234,14 +236,15 @@ conclude(struct cluster *cluster, const struct progress *now, const struct progr
     return finish(cluster, "done");
 }
 
-/* The map also changes when a split keeps failing, so its epoch alone is no progress. */
+/* Counts the steps that show progress. A new epoch alone does not count, because the map also
+ * changes when a split keeps failing. */
 static void
 count_steps(struct cluster *cluster, const json_t *map, const struct progress *now)
 {
     progress_wait_count(&cluster->wait, "partitions", now->count);
     if (now->moving_count > 0 && now->splitting_count == 0)
         progress_wait_count(&cluster->wait, "moves", (uint64_t)admin_integer(map, "epoch"));
-    if (now->dropping_count > 0 && now->leaderless_count == 0) /* this needs only a leader */
+    if (now->dropping_count > 0 && now->leaderless_count == 0) /* dropping needs only a leader */
         progress_wait_advance(&cluster->wait);
 }
 
@@ -265,15 +268,17 @@ await(struct cluster *cluster, const struct progress *before)
         json_decref(map);
         if (!current)
             continue;
-        /* Other partitions may need recovery too, and keep the map from settling. */
+        /* Do not wait for the map to settle, because other partitions may still need recovery. */
         if (now.is_led)
             return finish_with(cluster, "done",
                                "the partition serves again, and its other replicas are "
                                "quarantined; now drain the nodes that are lost");
-        /* The map also settles when a replica has nowhere to go, until a node returns. */
+        /* A settled map does not prove success: it also settles when a replica has no destination
+         * until a node returns. */
         if (settled && !now.subject.is_draining && !is_action(cluster, "recover-partition"))
             return conclude(cluster, &now, before);
-        /* After a split, a node may only be slow to free what the parent has dropped. */
+        /* Fail for lack of space only if no partition was split. After a split, a node may just be
+         * slow to free the data that the parent has dropped. */
         if (now.lacks_room && now.count == before->count &&
             !is_action(cluster, "recover-partition")) {
             progress_bar_clear(&cluster->wait.bar);
@@ -300,11 +305,12 @@ await(struct cluster *cluster, const struct progress *before)
     return finish(cluster, "failed");
 }
 
-/* **Returns** the exit status if the order was not accepted, else 0. */
+/* Sends the action to the cluster. **Returns** 0 if it was accepted, or else the exit status. */
 static int
 give_order(struct cluster *cluster)
 {
-    /* The first attempt may have been executed although its reply was lost. */
+    /* Some actions must not be sent twice, because the first attempt may have been executed
+     * although its reply was lost. */
     bool repeatable = !is_action(cluster, "split") && !is_action(cluster, "move") &&
                       !is_action(cluster, "recover-partition");
     struct tour tour =
@@ -383,9 +389,10 @@ cluster_await_current_map(struct cluster *cluster)
     return NULL;
 }
 
-/* The map settles without a node that has never reported, and that node's moves would then make the
- * cluster refuse the operator's next order. This wait precedes the order, so that the plan includes
- * the node. The node may never start, so most of the timeout is left for the rebalance itself. */
+/* Waits for the nodes that have never reported, so that the rebalancing plan includes them.
+ * Otherwise the map would settle without such a node, and that node's later moves would make the
+ * cluster refuse the operator's next command. The node may never start, so most of the timeout is
+ * left for the rebalance itself. */
 static void
 await_starting_nodes(struct cluster *cluster, struct progress *now)
 {
@@ -401,7 +408,7 @@ await_starting_nodes(struct cluster *cluster, struct progress *now)
             return;
         int rc = cluster_fetch_map(cluster, &map);
         if (rc == -SKEIN_EREFUSED || (rc < 0 && nodes_denied()))
-            return; /* the order meets the same refusal, and reports it */
+            return; /* the action itself will be refused too, and reports that */
         if (admin_is_true(map, "current"))
             *now = read_progress(cluster, map);
         json_decref(map);

@@ -16,11 +16,12 @@
 #define PIECE_BYTES ((size_t)1 << 20)
 /* The backup's temporary copy shrinks in steps while it is restored (app/snapshot/pipe.c). */
 #define LOAD_SLACK_BYTES (UINT64_C(8) << 20)
-/* A node has its last checkpoint, the one being written, and a log that may be as large. The last
- * part covers the reserve below which it refuses writes. */
+/* A running node needs this many times the size of its data: for its last checkpoint, the
+ * checkpoint that is being written, a log that may be as large, and the reserve below which it
+ * refuses writes. */
 #define RUNNING_FACTOR 4u
-/* For so long after its end, the same command is taken for a repetition, and not for a new restore.
- */
+/* Within this time after a restore has ended, the same command counts as a retry of that restore,
+ * and not as a new restore. */
 #define REPETITION_SECONDS 3600
 
 /* ---- the marks: BACKUP-ATTEMPT, and then the ids of the clusters that it was to replace ---- */
@@ -46,7 +47,8 @@ is_marked(const struct rebuild *rebuild, const struct site *site)
     return rebuild_attempt_of(rebuild, site) >= rebuild->cluster->options.attempt;
 }
 
-/* An emptied node joins whichever cluster it meets: the old one, or that of another restore. */
+/* Whether the node has joined the wrong cluster. An emptied node joins whichever cluster it meets,
+ * which may be the old cluster or that of another restore. */
 static bool
 has_strayed(struct rebuild *rebuild, const struct site *site)
 {
@@ -70,7 +72,8 @@ rebuild_find_restored(struct rebuild *rebuild)
     return NULL;
 }
 
-/* Months after a restore, its marks are still there, and must not bring back that old state. */
+/* Whether an earlier restore is finished and must not be resumed. Its markers are still on the
+ * nodes months later, and must not bring back that old state. */
 static bool
 is_over(struct rebuild *rebuild)
 {
@@ -102,7 +105,8 @@ recall_choice(struct rebuild *rebuild)
 
 /* ---- the file ---- */
 
-/* Its name says nothing, so it is known by a chain of digests over its pieces. */
+/* Derives the backup's id from a chain of digests over its contents, because a file name does not
+ * identify a backup. */
 static bool
 identify_backup(struct rebuild *rebuild)
 {
@@ -149,7 +153,7 @@ rebuild_check_backup(struct rebuild *rebuild)
 {
     struct rebuild_source *source = rebuild->source;
     if (source && recall_choice(rebuild) && rebuild_find_restored(rebuild))
-        return true; /* the founder has it already */
+        return true; /* the founding node already has the backup */
     return (!source || source->provide(source, rebuild)) && check_file(rebuild);
 }
 
@@ -168,7 +172,8 @@ available_bytes(const struct rebuild *rebuild, const struct site *site)
     return fact_bytes(site, "free_bytes") + fact_bytes(site, removes ? "old_bytes" : "spare_bytes");
 }
 
-/* Only a checkpoint takes the place of its copy byte for byte. */
+/* The disk space that loading the backup needs. A checkpoint grows only as fast as the temporary
+ * copy shrinks, but other formats and stores need space for both. */
 static uint64_t
 loading_bytes(const struct rebuild *rebuild, const struct site *site)
 {
@@ -236,7 +241,7 @@ print_space(struct rebuild *rebuild)
 /* ---- what will differ ---- */
 
 struct contents {
-    json_t *fingerprints; /* NULL if they cannot be read */
+    json_t *fingerprints; /* NULL if the backup's records cannot be read */
     uint64_t last_write_ms;
     uint32_t partition_count;
 };
@@ -279,7 +284,8 @@ print_date(const struct rebuild *rebuild, const struct contents *contents)
         printf("its file is dated %s.\n", moment_format_time(file.modified_ns / MS_NS, text));
 }
 
-/* @present is NULL if the cluster has not told its own. */
+/* Lists how the backup's records differ from the cluster's. @present is NULL if the cluster has not
+ * reported its records. */
 static void
 compare_records(json_t *restored, json_t *present, struct lines *differences)
 {

@@ -1,18 +1,18 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Comparing keys while the source takes writes. A page of suspects is cleared and read on both
- * sides, and then the stream is applied up to the source's offset. A key that the stream has
- * written is a suspect again, and its verdict is void. For any other key, the source's value was
- * the one that the target must have.
- *
- * The sides are read at different times, so whatever has expired by the end of both reads is left
- * out on both. */
+/* Compares keys while the source takes writes. A "suspect" is a key that may differ. A page of keys
+ * is removed from the suspects and read on both sides, and then the stream is applied up to the
+ * source's offset. A key that the stream has written becomes a suspect again, and its comparison is
+ * ignored. For any other key, the target must have the value that was read from the source. The
+ * sides are read at different times, so data that has expired by the end of both reads is ignored
+ * on both sides. */
 #include "app/follow/follow.h"
 #include "skein/shard.h"
 
 #define PAGE_KEYS 256u
-/* For rounding, and for the clocks of the other nodes. */
+/* This margin covers rounding, and the clock skew of the other nodes. */
 #define HORIZON_MARGIN_MS 20
-/* A deletion makes no suspect (apply.c), so a difference is believed only at the second look. */
+/* A key must differ in this many reads, because a concurrent deletion does not make the key a
+ * suspect again (apply.c). */
 #define LOOK_COUNT 2
 
 struct page {
@@ -60,7 +60,8 @@ keep_differing(struct follow *follow, struct page *page, bool is_final)
             page->keys[kept++] = *key;
             continue;
         }
-        /* Redis does not replicate that a consumer has read its pending entries again. */
+        /* Keep a stream with pending entries as a suspect until the final round, because Redis does
+         * not replicate that a consumer has read those entries again. */
         if (page->of_source[i].has_pending && !is_final)
             follow_suspect(follow, key->db, key->name);
         bytes_unref(&key->row);
@@ -80,7 +81,7 @@ follow_compare_page(struct follow *follow, struct table *todo, bool is_final)
     for (uint32_t i = 0; i < page->count; i++) {
         if (rc == 0)
             rc = follow_copy_key(follow, &page->keys[i]);
-        /* The copy is checked like any other value. */
+        /* Make the key a suspect again, so that the copied value is compared too. */
         follow_suspect(follow, page->keys[i].db, page->keys[i].name);
         bytes_unref(&page->keys[i].row);
     }

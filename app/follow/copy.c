@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Copying a key again while it is written. Its DUMP is pipelined between two questions for the
- * source's offset. If both give the same answer, the value belongs to exactly that place in the
- * stream, and it is restored when the target has reached that place. */
+/* Copies a key again while clients may be writing it. Its DUMP is pipelined between two queries for
+ * the source's offset. If both return the same offset, the value belongs to exactly that position
+ * in the stream, and it is restored once the target has reached that position. */
 #include <inttypes.h>
 #include <stdio.h>
 
@@ -39,7 +39,7 @@ struct parts {
     struct kv_command_sink sink;
     struct follow *follow;
     uint32_t db;
-    uint64_t error_count; /* the target's, before the first part */
+    uint64_t error_count; /* the target's error count before the first part */
     int failure;
 };
 
@@ -55,19 +55,20 @@ put_part(struct kv_command_sink *sink, const struct kv_arg *argv, uint32_t argc)
     return parts->failure == 0 && target->error_count == parts->error_count;
 }
 
-/* A large value takes many transactions, and the last is left in the batch. A crash between them
- * leaves a part of the value, which the cut-over finds. */
+/* Copies a large value in many transactions, and leaves the last of them in the batch. A crash
+ * between them leaves a partial value, which the cut-over detects. */
 static int
 add_in_parts(struct follow *follow, const struct follow_key *key, const struct dump *dump)
 {
     struct follow_target *target = &follow->target;
     struct parts parts = {{put_part}, follow, key->db, target->error_count};
     struct kv_import import;
-    /* The parts take time, so a duration becomes a time on the target's clock first. */
+    /* Convert a relative expiry to a time on the target's clock first, because sending the parts
+     * takes time. */
     uint64_t expiry_ms = (uint64_t)dump->expiry.integer;
     if (!follow_is_exact(follow, key->source))
         expiry_ms += skein_wall_ns() / 1000000 + (uint64_t)target->clock_ahead_ms;
-    /* The time is 0, so that only the target's clock expires fields. */
+    /* Pass 0 as the current time, so that fields expire only by the target's clock. */
     if (kv_import_payload(&import, key->name, follow_text_of(&dump->payload), 0, snapshot_yield,
                           target->last_error) < 0)
         target->error_count++;
@@ -108,7 +109,7 @@ restore(struct follow *follow, const struct follow_key *key, const struct dump *
     follow_quote(key->name, follow->last_copied);
     if (rc < 0 || target->error_count == error_count)
         return rc;
-    /* Trying again would fail in the same way. */
+    /* Remove the key from the suspects, because another attempt would fail in the same way. */
     (void)follow->suspects->ops->remove(follow->suspects, key->row.data, key->row.count);
     follow_fail(follow, 0, "the key \"%s\" differs and cannot be copied (%s)", follow->last_copied,
                 target->last_error);
@@ -124,8 +125,9 @@ is_of_module(const struct dump *dump)
     return dump->payload.text.count > 0 && dump->payload.text.data[0] == RDB_MODULE;
 }
 
-/* A module's value may be large and written all the time, so its type is asked first. Such a key
- * counts as absent, and @dump stays empty. */
+/* Reads the key's DUMP, unless the key has a module's type. Such a key counts as absent, and @dump
+ * stays empty. The type is queried first, because a module's value may be large and written all the
+ * time. */
 static int
 read_plain_dump(struct follow *follow, const struct follow_key *key, struct dump *dump)
 {
@@ -166,7 +168,8 @@ follow_copy_rejected(struct follow *follow)
     while (rc == 0 && follow_keys_take(follow, todo, &key, 1) > 0) {
         rc = follow_copy_key(follow, &key);
         bytes_unref(&key.row);
-        /* A value above a limit may be gone by the cut-over. An unknown type will not be. */
+        /* Only warn about a value above a limit, because it may be gone by the cut-over. An unknown
+         * type stays an error. */
         if (rc == -SKEIN_EFORMAT && !*follow->lacking) {
             follow_say(follow, "this will prevent the cut-over: %s", follow->why);
             rc = 0;

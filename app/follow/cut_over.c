@@ -9,9 +9,11 @@
 #include "kv/machine/keyspace/keyspace.h"
 #include "skein/shard.h"
 
-/* Each round takes less time than the one before, and so leaves fewer keys that were written. */
+/* The rounds of comparison before the source is paused. Each round is shorter than the previous
+ * round, so fewer keys are written during it. */
 #define LIVE_ROUNDS 3
-/* With the source paused: one round repairs, and the next confirms. The others are for expiries. */
+/* The most rounds while the source is paused. One round repairs the keys and the next confirms
+ * them. The further rounds are for keys that expire meanwhile. */
 #define PAUSED_ROUNDS_MAX 5
 /* If this process dies during the pause, the source's clients go on after this long. */
 #define SHORT_PAUSE_MS "60000"
@@ -50,7 +52,8 @@ suspect_database(struct follow *follow, struct follow_source *side, uint32_t db)
     return rc;
 }
 
-/* Makes every key of both sides a suspect. Keys that a scan misses were written, and so are too. */
+/* Makes every key of both sides a suspect. A key that a scan misses was written during the scan,
+ * which also makes it a suspect. */
 static int
 suspect_all(struct follow *follow)
 {
@@ -71,7 +74,8 @@ is_settled(struct follow *follow)
            !follow->functions_changed;
 }
 
-/* Keys that are written during a round wait for the next, so that each round ends. */
+/* Compares the current suspects. Keys that are written meanwhile wait for the next round, so that
+ * each round ends. */
 static int
 compare_round(struct follow *follow, bool is_final, uint64_t *compared_count)
 {
@@ -89,7 +93,8 @@ compare_round(struct follow *follow, bool is_final, uint64_t *compared_count)
     return rc;
 }
 
-/* MOVE, COPY and SWAPDB can fill a database that the stream never selects. */
+/* Checks the source's databases, because MOVE, COPY and SWAPDB can fill a database that the stream
+ * never selects. */
 static int
 check_databases(struct follow *follow, struct follow_source *source)
 {
@@ -135,7 +140,8 @@ count_evictions(struct follow *follow, uint64_t *out_count)
     return rc;
 }
 
-/* An evicted key may be one that was already found equal. */
+/* Fails if keys were evicted, because an evicted key may already have been compared and found
+ * equal. */
 static int
 check_evictions(struct follow *follow, uint64_t count_before)
 {
@@ -166,7 +172,8 @@ pause_sources(struct follow *follow, const char *duration_ms)
     return follow_catch_up(follow, NULL);
 }
 
-/* It uses new connections, because the failure may have broken the old or left replies unread. */
+/* Ends the pause over new connections, because the failure may have broken the old connections or
+ * left replies unread. */
 static void
 resume_sources(struct follow *follow)
 {
@@ -189,8 +196,9 @@ resume_sources(struct follow *follow)
     memcpy(follow->why, why, sizeof why);
 }
 
-/* The final pause comes before the last look at the stream. So even if the short pause has run out
- * meanwhile, no write that the source has acknowledged is missed. */
+/* Compares the remaining suspects while the source is paused. The final pause begins before the
+ * stream is read for the last time. So even if the short pause has run out meanwhile, no write that
+ * the source has acknowledged is missed. */
 static int
 compare_paused(struct follow *follow, uint64_t *compared_count)
 {
@@ -226,7 +234,8 @@ follow_cut_over(struct follow *follow)
     follow->is_comparing = follow->keyspace_changed = true;
     for (int round = 0; rc == 0 && round < LIVE_ROUNDS; round++)
         rc = compare_round(follow, false, &compared_count);
-    /* The checks run before the pause, to spare a futile one, and again during it. */
+    /* Run the checks before the pause, so that the source is not paused in vain, and again during
+     * the pause. */
     if (rc < 0 || (rc = check_evictions(follow, evicted_count)) < 0 ||
         (rc = check_sources(follow)) < 0)
         return rc;

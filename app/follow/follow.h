@@ -38,7 +38,8 @@
  * another error, and leave the reason in `why`. docs/design/0060-following-redis.md has more.
  */
 
-/* As -SKEIN_EAGAIN, but what was read from the sources must be dropped: the marker has moved on. */
+/* Like -SKEIN_EAGAIN, but the data that was read from the sources must be dropped, because the
+ * marker has advanced past it. */
 #define FOLLOW_OVERTAKEN (-SKEIN_EMOVED)
 
 #define FOLLOW_MARKER "skein:follow"
@@ -46,8 +47,9 @@
 #define FOLLOW_MARKER_BYTES (64 + 74 * FOLLOW_SOURCES_MAX)
 #define FOLLOW_HISTORY_BYTES 41
 #define FOLLOW_BATCH_BYTES ((size_t)256 << 10)
-#define FOLLOW_BATCH_BYTES_MAX ((size_t)2 << 20) /* on a long link */
-/* A command fills at least this much of a batch, which bounds their number. */
+#define FOLLOW_BATCH_BYTES_MAX ((size_t)2 << 20) /* reached on a link with high latency */
+/* Each command counts as at least this many bytes of a batch, which limits the number of
+ * commands. */
 #define FOLLOW_COMMAND_BYTES_MIN 128u
 
 struct follow_options {
@@ -57,18 +59,18 @@ struct follow_options {
     bool replace, cut_over, writers_stopped, failover_stopped, skip_modules;
 };
 
-/* A place in the source's replication stream. */
+/* A position in the source's replication stream. */
 struct follow_position {
     char history[FOLLOW_HISTORY_BYTES]; /* Redis' replication id */
-    uint64_t offset;                    /* of the last byte */
-    uint32_t db;                        /* that the stream has selected there */
+    uint64_t offset;                    /* the offset of the last byte */
+    uint32_t db; /* the database that the stream has selected at this position */
 };
 
 struct follow_replication {
     struct skein_stream *stream;
     struct skein_scope fibers;
     struct wire_writer received;
-    size_t begin; /* of what is not consumed */
+    size_t begin; /* the start of the unconsumed bytes */
     size_t bytes_max;
     struct skein_waitq consumed, ack_wanted;
     struct skein_waitq *arrived; /* shared by all replications; also woken by a failure */
@@ -77,21 +79,21 @@ struct follow_replication {
 };
 
 struct follow_address {
-    char host[256]; /* "": the host of --source */
+    char host[256]; /* "" means the host of --source */
     char name[256]; /* its cluster-announce-hostname, or "" */
-    uint16_t port;  /* 0: the port of --source */
+    uint16_t port;  /* 0 means the port of --source */
 };
 
 struct follow_source {
     struct follow_address address;
-    struct kv_client *client; /* for questions, beside the replication stream */
+    struct kv_client *client; /* a connection for queries, separate from the replication stream */
     struct follow_replication replication;
     struct kv_resp parser;
-    struct follow_position position; /* the end of the batch */
+    struct follow_position position; /* the stream's position at the end of the batch */
 
     bool is_legacy; /* before Redis 7: no absolute expiries, and no counters of streams */
     bool has_field_expiry;
-    int64_t clock_ahead_ms; /* of this machine's clock */
+    int64_t clock_ahead_ms; /* how far the source's clock is ahead of this machine's */
 };
 
 struct follow_topology {
@@ -107,12 +109,12 @@ struct follow_target {
     struct kv_client *client; /* NULL: not connected */
     uint32_t node;
     char marker[FOLLOW_MARKER_BYTES]; /* as last read or written; "": there is none */
-    struct wire_writer batch;         /* the next transaction's commands, in RESP */
+    struct wire_writer batch;         /* the commands of the next transaction, in RESP */
     uint32_t command_count;
     struct link_window window;  /* the size of a full batch */
-    uint32_t db;                /* that is selected at the end of the batch */
+    uint32_t db;                /* the database that is selected at the end of the batch */
     uint64_t command_bytes_max; /* the cluster's limit, which holds for a whole transaction */
-    uint64_t error_count;       /* of commands that failed inside a transaction */
+    uint64_t error_count;       /* the commands that failed inside a transaction */
     char last_error[256];
     int64_t clock_ahead_ms;
     bool is_predecessor_done; /* no transaction of an earlier run can still be applied */
@@ -130,10 +132,10 @@ struct follow {
     /* The keys that are not known to be equal. Before the cut-over these are only the keys of
      * rejected commands. While `is_comparing`, every write adds its keys. */
     struct table *suspects;
-    struct table *left_out; /* what modules.c has listed */
-    struct table *commands; /* what it knows of the commands that Skein lacks */
+    struct table *left_out; /* the skipped module data that modules.c has already reported */
+    struct table *commands; /* the source's description of each command that Skein lacks */
     bool is_comparing;
-    bool keyspace_changed; /* as by SWAPDB or FLUSHDB, so that every key is a suspect */
+    bool keyspace_changed; /* set by SWAPDB, FLUSHDB and the like: every key is a suspect */
     bool functions_changed;
     char lacking[256]; /* the last command that Skein lacks, until its keys have been copied */
     uint64_t applied_count, copied_count, report_after_ns;
@@ -163,16 +165,16 @@ follow_text_of(const struct kv_reply *reply)
 
 /* ---- cmd_follow.c ---- */
 
-/* follow_fail - set the reason. **Returns** @rc. */
+/* follow_fail - store the reason for a failure in `why`. **Returns** @rc. */
 int follow_fail(struct follow *follow, int rc, const char *format, ...)
     __attribute__((format(printf, 3, 4)));
-/* follow_say - print progress. A note that differs only after its colon appears every ten seconds.
- */
+/* follow_say - print progress. Notes that differ only after their colon are printed at most every
+ * ten seconds. */
 void follow_say(struct follow *follow, const char *format, ...)
     __attribute__((format(printf, 2, 3)));
 /* follow_quote - the start of @text, with whatever could disturb a terminal escaped. */
 const char *follow_quote(struct kv_arg text, char out[256]);
-/* follow_is - whether @text is @word in any case. */
+/* follow_is - whether @text equals @word, ignoring case. */
 bool follow_is(struct kv_arg text, const char *word);
 /* follow_begins - whether @reply is an error that begins with @prefix. */
 bool follow_begins(const struct kv_reply *reply, const char *prefix);
@@ -194,7 +196,8 @@ int follow_topology_check(struct follow *follow, struct follow_source *source) S
 #define FOLLOW_KEY ""
 void follow_send(struct follow *follow, struct follow_source *side, const char *const *words,
                  struct kv_arg key);
-/* follow_receive - the next reply, which may be an error. One that may pass is -SKEIN_EAGAIN. */
+/* follow_receive - read the next reply, which may be an error. A transient error is returned as
+ * -SKEIN_EAGAIN. */
 int follow_receive(struct follow *follow, struct follow_source *side,
                    struct kv_reply *out_reply) SKEIN_MUST_CHECK;
 /* follow_refused - fail because @side has answered @command with the error @reply. */
@@ -208,11 +211,12 @@ int follow_call(struct follow *follow, struct follow_source *side, const char *c
                 struct kv_reply *out_reply) SKEIN_MUST_CHECK;
 /* follow_select - **Returns** 1; 0 if @side has no such database; an error. */
 int follow_select(struct follow *follow, struct follow_source *side, uint32_t db) SKEIN_MUST_CHECK;
-/* follow_read_clock - set the clock_ahead_ms of @side. It errs on the late side. */
+/* follow_read_clock - measure the clock_ahead_ms of @side. The estimate errs toward a later
+ * time. */
 int follow_read_clock(struct follow *follow, struct follow_source *side) SKEIN_MUST_CHECK;
 int follow_source_dial(struct follow *follow, const struct follow_source *source,
                        struct skein_stream **out_stream) SKEIN_MUST_CHECK;
-/* follow_source_connect - give @source a new `client`. A failure leaves the old. */
+/* follow_source_connect - give @source a new `client`. After a failure it keeps the old client. */
 int follow_source_connect(struct follow *follow, struct follow_source *source) SKEIN_MUST_CHECK;
 /* follow_source_open - connect, and refuse a server that cannot be followed. */
 int follow_source_open(struct follow *follow, struct follow_source *source,
@@ -220,8 +224,8 @@ int follow_source_open(struct follow *follow, struct follow_source *source,
 /* follow_source_check_failover - fail if Sentinels could replace the source while it is paused. */
 int follow_source_check_failover(struct follow *follow,
                                  struct follow_source *source) SKEIN_MUST_CHECK;
-/* follow_source_ask_offset, follow_source_take_offset - the question and the answer of how far the
- * source has written the history that is being followed. */
+/* follow_source_ask_offset, follow_source_take_offset - ask the source for its current offset in
+ * the stream that is being followed, and read the answer. */
 void follow_source_ask_offset(struct follow *follow, struct follow_source *source);
 int follow_source_take_offset(struct follow *follow, struct follow_source *source,
                               uint64_t *out_offset) SKEIN_MUST_CHECK;
@@ -233,20 +237,20 @@ int follow_source_take_offset(struct follow *follow, struct follow_source *sourc
 void follow_replication_open(struct follow_replication *replication, struct skein_stream *stream,
                              size_t bytes_max, struct skein_waitq *arrived);
 void follow_replication_close(struct follow_replication *replication);
-/* follow_replication_send - send the NULL-terminated @words. Only before
+/* follow_replication_send - send the NULL-terminated @words. Call it only before
  * follow_replication_start_acks. */
 void follow_replication_send(struct follow_replication *replication, const char *const *words);
 /* follow_replication_start_acks - report `ack_offset` every second, and when `ack_wanted` is woken.
  */
 void follow_replication_start_acks(struct follow_replication *replication);
-/* follow_replication_peek - what is not consumed. The view is valid until the fiber suspends. */
+/* follow_replication_peek - the unconsumed bytes. The view is valid until the fiber suspends. */
 struct kv_arg follow_replication_peek(const struct follow_replication *replication);
 void follow_replication_consume(struct follow_replication *replication, size_t count);
 /* follow_replication_check - **Returns** -SKEIN_EAGAIN if the stream has ended. */
 int follow_replication_check(struct follow *follow,
                              const struct follow_replication *replication) SKEIN_MUST_CHECK;
-/* follow_replication_wait - wait until more than @count bytes are not consumed, or the stream ends.
- */
+/* follow_replication_wait - wait until more than @count unconsumed bytes are buffered, or the
+ * stream ends. */
 int follow_replication_wait(struct follow *follow, struct follow_replication *replication,
                             size_t count) SKEIN_MUST_CHECK;
 
@@ -260,10 +264,11 @@ struct follow_marker {
     struct follow_position positions[FOLLOW_SOURCES_MAX];
 };
 
-/* follow_marker_format - the sources' positions. No two calls give the same text. */
+/* follow_marker_format - format the sources' positions as a marker. No two calls give the same
+ * text. */
 void follow_marker_format(const struct follow *follow, enum follow_stage stage,
                           char out[FOLLOW_MARKER_BYTES]);
-/* follow_marker_parse - text that is no marker gives FOLLOW_UNMARKED. */
+/* follow_marker_parse - parse a marker. Any other text gives the stage FOLLOW_UNMARKED. */
 void follow_marker_parse(const char *text, struct follow_marker *out);
 
 /* ---- target.c ---- */
@@ -282,7 +287,8 @@ int follow_target_call(struct follow *follow, const char *const *words,
 void follow_target_add(struct follow_target *target, const struct kv_arg *argv, uint32_t argc);
 void follow_target_select(struct follow_target *target, uint32_t db);
 bool follow_target_is_full(const struct follow_target *target);
-/* follow_target_commit - apply the batch once, together with a new @marker; "" removes it. */
+/* follow_target_commit - apply the batch exactly once, and set the marker to @marker in the same
+ * transaction. An empty @marker removes the marker. */
 int follow_target_commit(struct follow *follow, const char *marker) SKEIN_MUST_CHECK;
 /* follow_target_advance - commit the batch with the sources' positions as its marker. */
 int follow_target_advance(struct follow *follow) SKEIN_MUST_CHECK;
@@ -298,10 +304,11 @@ int follow_sync(struct follow *follow) SKEIN_MUST_CHECK;
 /* follow_apply - apply the streams until @source has reached @offset, and take it no further. */
 int follow_apply(struct follow *follow, struct follow_source *source,
                  uint64_t offset) SKEIN_MUST_CHECK;
-/* follow_catch_up - apply all that @source, or with NULL every source, has written by now. */
+/* follow_catch_up - apply everything that @source has written by now. NULL means all sources. */
 int follow_catch_up(struct follow *follow, struct follow_source *source) SKEIN_MUST_CHECK;
-/* follow_drain - apply what has been received, before connecting again, because the sources'
- * backlogs may no longer have it. **Returns** -SKEIN_EAGAIN, or another error. */
+/* follow_drain - apply the commands that were already received. Call it before reconnecting,
+ * because the sources' backlogs may no longer have them. **Returns** -SKEIN_EAGAIN, or another
+ * error. */
 int follow_drain(struct follow *follow) SKEIN_MUST_CHECK;
 /* follow_keep_up - apply the streams, and copy the keys of rejected commands, until a failure. */
 int follow_keep_up(struct follow *follow) SKEIN_MUST_CHECK;
@@ -317,12 +324,13 @@ uint32_t follow_keys_take(struct follow *follow, struct table *keys, struct foll
 bool follow_is_marker(uint32_t db, struct kv_arg name);
 /* follow_suspect - note that the key @name of database @db may differ. */
 void follow_suspect(struct follow *follow, uint32_t db, struct kv_arg name);
-/* follow_suspect_command - the same for all that a command, which Skein has, may have changed. */
+/* follow_suspect_command - make a suspect of every key that the command may have changed. Skein
+ * must know the command. */
 void follow_suspect_command(struct follow *follow, uint32_t db, const struct kv_arg *argv,
                             uint32_t argc);
 bool follow_is_suspect(struct follow *follow, const struct follow_key *key);
 
-/* Set `side` and `db`, and zero the rest. */
+/* A scan of one database. To initialize it, set `side` and `db`, and zero the rest. */
 struct follow_scan {
     struct follow_source *side;
     uint32_t db;
@@ -344,14 +352,14 @@ int follow_copy_rejected(struct follow *follow) SKEIN_MUST_CHECK;
 
 /* The replies of PEXPIRETIME that are not times. */
 enum { FOLLOW_PERSISTENT = -1, FOLLOW_ABSENT = -2 };
-/* Clocks that are further apart than this do not agree. */
+/* Two clocks count as agreeing if they differ by at most this much. */
 #define FOLLOW_CLOCK_SLACK_MS 2000
 
-/* What one side holds under a key. Zeroed, it is an absent key. */
+/* The value of a key on one side. A zeroed struct means that the key is absent. */
 struct follow_value {
     const struct follow_type *type; /* NULL: absent */
     int64_t expiry_ms;              /* since 1970, or FOLLOW_PERSISTENT */
-    uint64_t digest;                /* of all but `fields` */
+    uint64_t digest;                /* covers everything except `fields` */
     struct follow_hash_field *fields;
     size_t field_count, field_capacity;
     struct wire_writer field_names;
@@ -365,8 +373,8 @@ bool follow_is_exact(const struct follow *follow, const struct follow_source *so
 int follow_values_read(struct follow *follow, struct follow_source *side,
                        const struct follow_key *keys, struct follow_value *values,
                        uint32_t count) SKEIN_MUST_CHECK;
-/* follow_values_equal - compare what is left of both values at @horizon_ms. The expiries of the
- * keys may differ by @slack_ms. */
+/* follow_values_equal - compare both values, ignoring whatever expires by @horizon_ms. The expiries
+ * of the keys may differ by @slack_ms. */
 bool follow_values_equal(const struct follow_value *a, const struct follow_value *b,
                          int64_t horizon_ms, int64_t slack_ms);
 void follow_value_deinit(struct follow_value *value);
@@ -387,18 +395,18 @@ int follow_compare_functions(struct follow *follow) SKEIN_MUST_CHECK;
 /* ---- modules.c ---- */
 
 struct rdb_module_data;
-/* follow_leave_out - a value for rdb_module_skipper.left_out. */
+/* follow_leave_out - report skipped module data. It serves as rdb_module_skipper.left_out. */
 void follow_leave_out(void *follow, const struct rdb_module_data *data);
 void follow_leave_out_command(struct follow *follow, const char *name);
 /* follow_learn_command - ask @source, once, about a command that Skein lacks. */
 int follow_learn_command(struct follow *follow, struct follow_source *source,
                          struct kv_arg name) SKEIN_MUST_CHECK;
-/* follow_skip_command - leave out a command that is known to be a module's, without a round trip.
- * False if the source must be asked for its keys. */
+/* follow_skip_command - skip a command that is known to be a module's, without a round trip.
+ * **Returns** false if the source must be asked for the command's keys. */
 bool follow_skip_command(struct follow *follow, struct follow_source *source,
                          const struct kv_arg *argv, uint32_t argc);
-/* follow_check_type - of a source's key whose @type Skein lacks. **Returns** 0 if it is left out.
- */
+/* follow_check_type - handle a source's key whose @type Skein lacks. **Returns** 0 if the key is
+ * skipped. */
 int follow_check_type(struct follow *follow, const struct follow_key *key,
                       struct kv_arg type) SKEIN_MUST_CHECK;
 

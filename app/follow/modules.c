@@ -1,11 +1,12 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* What --skip-modules leaves out. Each thing is listed once in a run, when it is first met. */
+/* Reports the data and commands that --skip-modules leaves out. Each item is listed once in a run,
+ * when it is first seen. */
 #include <stdio.h>
 
 #include "app/follow/follow.h"
 #include "app/snapshot/rdb.h"
 
-/* The first byte of a row of follow->left_out, unless it is a key's database. */
+/* The first byte of a row of follow->left_out is a key's database, or one of these values. */
 enum { OF_AUXILIARY_DATA = KV_DB_COUNT, OF_COMMAND };
 
 static bool
@@ -18,7 +19,7 @@ is_new(struct follow *follow, uint8_t kind, struct kv_arg name)
     wire_put_raw(&row, name.data, name.count);
     bool is_known = known->ops->get(known, row.data, row.count, &value) == 0;
     bytes_unref(&value);
-    /* A name that cannot be kept is merely listed again. */
+    /* Ignore a failure to store the name, because the only effect is that it is listed again. */
     if (!is_known)
         (void)!known->ops->put(known, row.data, row.count, bytes_borrow("", 0));
     wire_writer_deinit(&row);
@@ -40,13 +41,14 @@ follow_leave_out_command(struct follow *follow, const char *name)
         fprintf(stderr, "left out: the command %s\n", name);
 }
 
-/* From COMMAND INFO. A negative last key counts from the end. */
+/* A command's description from COMMAND INFO. A negative last key counts from the end. */
 struct command_facts {
     bool is_of_module, has_movable_keys;
     int64_t first_key, last_key, key_step;
 };
 
-/* A user who may not ask learns nothing, and so does not ask again. */
+/* If the user may not run COMMAND INFO, empty facts are stored, so that the query is not
+ * repeated. */
 int
 follow_learn_command(struct follow *follow, struct follow_source *source, struct kv_arg name)
 {
@@ -77,7 +79,8 @@ follow_learn_command(struct follow *follow, struct follow_source *source, struct
     return rc;
 }
 
-/* Before the cut-over its keys do not matter, because that begins by comparing all. */
+/* The command's keys do not matter before the cut-over, because the cut-over begins by comparing
+ * all keys. */
 bool
 follow_skip_command(struct follow *follow, struct follow_source *source, const struct kv_arg *argv,
                     uint32_t argc)

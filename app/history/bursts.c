@@ -23,7 +23,7 @@
 
 #define TICK_SHIFT 5u /* 32 ms */
 #define TICK_MS (UINT64_C(1) << TICK_SHIFT)
-/* Beyond this count the ticks get longer, up to a second, and then families are folded together. */
+/* Beyond this many ticks, the ticks get longer, up to a second. After that, families are merged. */
 #define TICK_COUNT_MAX ((size_t)1 << 19)
 #define LONGER_TICK_STEPS 5u
 
@@ -129,8 +129,8 @@ row_stem(const struct row *row)
     return key_stem(row->db, row->key, row->key_bytes);
 }
 
-/* The parts of a flush or of a large transaction must have one family, whatever their first
- * keys. */
+/* The parts of a flush or of a large transaction must get the same family, regardless of their
+ * first keys. */
 uint32_t
 row_family(const struct row *row)
 {
@@ -222,8 +222,8 @@ struct pool {
     struct bursts *bursts;
     struct burst *ticks;
     size_t count;
-    bool is_final;    /* it will not be pooled again */
-    bool counts_cold; /* only the first write of each key counts, and none of a hot key */
+    bool is_final;    /* these ticks will not be pooled and judged again */
+    bool counts_cold; /* count only the first write of each key, and no write of a hot key */
 };
 
 static uint64_t
@@ -320,8 +320,9 @@ find_usual(const struct pool *pool)
     return usual;
 }
 
-/* A mass change may pass over its keys several times. **Returns** the last tick of the repeats
- * that follow @last without a pause, or @last if they go on for as long as routine writes do. */
+/* Finds the end of a mass change that passes over its keys several times. **Returns** the last tick
+ * of the repeats that follow @last without a pause, or @last if the repeats last as long as routine
+ * writes do. */
 static size_t
 end_of_repeats(const struct pool *pool, size_t last)
 {
@@ -334,8 +335,9 @@ end_of_repeats(const struct pool *pool, size_t last)
     return at;
 }
 
-/* The spike lies in the ticks from @at to @end, but may begin and end in the seconds around them.
- * Its first and last writes may be too few to stand out, so it takes one more tick on each side. */
+/* Turns a spike into a burst. The spike lies in the ticks from @at to @end, but may begin and end
+ * in the seconds around them. Its first and last writes may be too few to stand out, so the burst
+ * gets one more tick on each side. */
 static void
 take_spike(struct pool *pool, size_t at, size_t end, uint64_t level)
 {
@@ -518,7 +520,8 @@ belong_together(const struct burst *a, const struct burst *b)
     if (is_alike && (x->is_transaction || y->is_transaction) && may_be_in_transaction(x) &&
         may_be_in_transaction(y))
         return from_ms < until_ms + LONG_PAUSE_MS;
-    /* The rest of such a pipeline runs as single commands, before and among the transactions. */
+    /* If a node has run part of a pipeline as transactions, the rest runs as single commands,
+     * before and among those transactions. */
     if (x->is_transaction && is_bulk(x) && !y->is_transaction && row_stem(x) == row_stem(y) &&
         strcmp(x->name, y->name) == 0)
         return b->last_ms <= a->last_ms && b->last_ms + SHORT_PAUSE_MS > x->time_ms &&

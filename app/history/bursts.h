@@ -6,16 +6,16 @@
 
 #include "cluster/history/moment.h"
 
-/* Finds the mass deletions and changes among those that an application makes all the time. */
+/* Finds mass deletions and mass changes among the writes that an application makes all the time. */
 
 /* A burst is large if it has this many keys in a second. */
 #define MANY_KEYS 100u
-/* Writes that go on for so long may be the application's ordinary work. */
+/* Writes that continue for this long may be the application's ordinary work. */
 #define STEADY_SECONDS 4u
 /* A write of this many keys is in a different family from a write of one key. */
 #define BULK_KEYS 10u
-/* A long pause ends a burst. A short pause ends it if the same keys follow, and also separates a
- * stray write at its edge. */
+/* A long pause ends a burst. A short pause ends a burst only if the same keys are written again
+ * after it. A short pause also separates a stray write from the edge of a burst. */
 #define LONG_PAUSE_MS 900u
 #define SHORT_PAUSE_MS 200u
 #define KEY_SHOWN_BYTES 120u
@@ -26,7 +26,7 @@ enum harm { HARM_NONE, HARM_CHANGES, HARM_EXPIRES, HARM_DELETES };
 /* One write of a listing. */
 struct row {
     uint64_t time_ms, identity;
-    uint64_t order; /* the order in which it was found */
+    uint64_t order; /* the order in which the write was found */
     struct history_write_id id;
     const char *name, *within;
     size_t bytes;
@@ -34,10 +34,10 @@ struct row {
     uint8_t db;
     enum harm harm;
     bool flushes, is_transaction;
-    /* Only a replay knows these. */
+    /* The following fields are known only from a replay. */
     bool creates;
     uint32_t repeat_count; /* keys that a similar write has just changed */
-    uint32_t quick_count;  /* those of them that it changed within SHORT_PAUSE_MS */
+    uint32_t quick_count;  /* the repeated keys whose last change was within SHORT_PAUSE_MS */
     uint32_t new_count;    /* keys that a similar write has just created */
     uint32_t touched_count, db_mask;
 
@@ -71,11 +71,12 @@ struct burst {
     uint64_t last_ms, key_count, repeat_count, quick_count;
     uint32_t db_mask;
     bool creates;
-    bool is_in_transaction; /* at least in part */
-    bool is_mixed; /* it stands out of routine writes of its kind, and may include a few of them */
+    bool is_in_transaction; /* at least some of its writes are in a transaction */
+    /* The burst is a spike among routine writes of its kind, and may include a few of them. */
+    bool is_mixed;
     uint32_t family;
-    uint32_t pool;      /* the family, or the one with which it is judged */
-    uint32_t label;     /* of the burst that it belongs to; 0: none */
+    uint32_t pool;      /* its family, or the group of small families with which it is judged */
+    uint32_t label;     /* identifies the burst that this tick belongs to; 0 if there is none */
     uint64_t hot_count; /* keys that are first written here, and then repeatedly for seconds */
 };
 
@@ -86,26 +87,28 @@ struct burst_list {
 
 /* The counted writes and the resulting bursts. A zeroed struct is empty. */
 struct bursts {
-    struct burst_list ticks; /* a family's writes in one short interval */
-    uint32_t *slots;         /* a hash table of their numbers, counted from 1 */
+    struct burst_list ticks; /* each tick counts one family's writes in one short interval */
+    uint32_t *slots;         /* a hash table of tick numbers, counted from 1 */
     size_t slot_count;
-    unsigned coarseness;                     /* it grows to bound the number of ticks */
-    uint64_t first_second, last_second;      /* of all writes */
+    unsigned coarseness;                     /* grows to limit the number of ticks */
+    uint64_t first_second, last_second;      /* the time span of all writes */
     struct burst_list large, small, routine; /* the results, in the order of time */
     uint32_t label_count;
 };
 
-/* bursts_see - there was a write of any kind at that time. */
+/* bursts_see - record that a write of any kind happened at @time_ms. */
 void bursts_see(struct bursts *bursts, uint64_t time_ms);
 /* bursts_add - count a write. Writes may be added in any order. */
 void bursts_add(struct bursts *bursts, const struct row *row);
-/* bursts_note_hot - the write of @family at that time was the first of many on its key. */
+/* bursts_note_hot - record that the write of @family at @time_ms was the first of many writes to
+ * the same key. */
 void bursts_note_hot(struct bursts *bursts, uint32_t family, uint64_t time_ms);
 /* bursts_judge - compute the results. Call it only once. */
 void bursts_judge(struct bursts *bursts);
 void bursts_deinit(struct bursts *bursts);
 
-/* Recognizes the writes of some bursts in another replay. It begins zeroed. */
+/* Describes some bursts, so that another replay can recognize their writes. A zeroed struct is
+ * empty. */
 struct burst_members {
     struct burst_span {
         uint64_t key; /* a family, or the identity of a transaction */
@@ -117,7 +120,8 @@ struct burst_members {
 void burst_members_add(struct burst_members *members, const struct bursts *bursts,
                        const struct burst *burst);
 void burst_members_add_family(struct burst_members *members, struct burst_span span);
-/* burst_has - whether @row belongs to one of the bursts, whose end @slack_ms extends. */
+/* burst_has - whether @row belongs to one of the bursts. Each burst is extended by @slack_ms at its
+ * end. */
 bool burst_has(const struct burst_members *members, const struct row *row, uint64_t slack_ms);
 
 #endif

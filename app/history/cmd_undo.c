@@ -26,10 +26,10 @@ struct undo {
     struct nodes nodes;
     struct history_listing listing;
     const char *at, *until, *prefix, *timeline;
-    uint32_t db, target_db; /* KV_DB_COUNT: not given */
+    uint32_t db, target_db; /* KV_DB_COUNT means that the flag was not given */
     bool exact, keep, replace, dry_run, lists_kept, shipped, yes;
 
-    struct moment given;       /* with `at` */
+    struct moment given;       /* the parsed value of `at` */
     struct bucket_text moment; /* the moment to go back to, as --at takes it */
     struct bucket_text pieces, backup, replay;
     struct mistake_search search;
@@ -110,7 +110,8 @@ static const struct flags_command undo_command = {
     .argument_max = 1,
 };
 
-/* A new hold replaces the present one, and must not shorten it. */
+/* Asks the cluster to keep its history. A new hold replaces the current hold, so it must not end
+ * earlier. */
 static int
 hold(struct undo *undo)
 {
@@ -166,7 +167,8 @@ add_flag(struct wire_writer *out, const char *flag, const char *value)
     wire_put_raw(out, &quote, !is_plain);
 }
 
-/* Prints the whole command, with everything that limits its scope. @db may be KV_DB_COUNT. */
+/* Prints a command for the operator to run, with all flags that limit its scope. @db may be
+ * KV_DB_COUNT. */
 static void
 advise(const struct undo *undo, FILE *to, const char *text, const char *at, const char *until,
        uint32_t db)
@@ -201,12 +203,14 @@ advise(const struct undo *undo, FILE *to, const char *text, const char *at, cons
     wire_writer_deinit(&line);
 }
 
-/* The advice fixes the end of the search, so a retry finds the same writes whatever came since. */
+/* Prints the command for a retry. It includes the end of this search, so that the retry finds the
+ * same writes even if more have come since. */
 static void
 advise_retry(const struct undo *undo)
 {
     const struct bucket_text until = time_text(undo->mistake.searched_ms);
-    /* If "replace" was only the answer to the question, --key would then find another write. */
+    /* Advise --key only without `replace`. That may have been set by an answer at the prompt, and a
+     * search by key would then find another write. */
     bool searches_key = undo->is_by_key && !undo->exact && !undo->replace;
     advise(undo, stderr, "skein undo: to try again with the same keys and values, run",
            searches_key ? NULL : undo->moment.text, searches_key || undo->exact ? until.text : NULL,
@@ -279,7 +283,7 @@ fetch_recent(const struct undo *undo, char out_why[512])
     return rc;
 }
 
-/* With --exact, a time stands for all writes from then on. */
+/* With --exact, a time selects all writes from that time on. */
 static void
 take_span(struct undo *undo)
 {
@@ -322,7 +326,8 @@ find_write(struct undo *undo)
         take_span(undo);
     else if (rc == 0)
         rc = mistake_find(&undo->search, &undo->mistake, why);
-    /* Going back to a given write needs the search only for the report. */
+    /* If the operator has named the write, the search serves only the report, so a failure is just
+     * a warning. */
     if (undo->at && !undo->exact && rc < 0)
         tool_error(0, "warning: cannot tell which keys the mistake created: %s", why);
     if (undo->at && !undo->exact)
@@ -416,7 +421,7 @@ run_load(struct undo *undo, bool is_preview, struct left_out *left_out)
     const struct bucket_text pattern = pattern_of_key(key ? key : "");
     struct progress_bar progress = progress_bar_begin();
     const struct backup_progress report = {progress_bar_show, &progress};
-    /* With a pattern, the load leaves the functions alone, and refuses only keys that differ. */
+    /* With a pattern, the load does not touch functions, and refuses only the keys that differ. */
     const struct snapshot_load job = {
         .path = undo->backup.text,
         .nodes = &undo->nodes,
@@ -476,7 +481,8 @@ preview(struct undo *undo)
     return status;
 }
 
-/* Without either choice, the load refuses if the cluster has another value for any key. */
+/* Asks the operator for confirmation. If neither "keep" nor "replace" is chosen, the load refuses
+ * when the cluster has another value for any key. */
 static bool
 is_confirmed(struct undo *undo)
 {
@@ -578,7 +584,7 @@ read_times(struct undo *undo)
     if (moment.kind == MOMENT_TIME)
         undo->moment = time_text(moment.time_ms);
     undo->given = moment;
-    /* The report of a write's neighbours needs only the history around it. */
+    /* To report the writes near a given write, only the history around that write is needed. */
     if (!undo->exact || moment.kind == MOMENT_TIME)
         undo->listing.from_ms = amount_less(moment.time_ms, AROUND_MS);
     if (!undo->exact)

@@ -1,10 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * A wrong loop may send several commands for each key, such as HSET and EXPIRE, or DEL and RPUSH,
- * and a burst has only one of them. Another family of writes is its companion if, for most of the
- * keys, it comes just before or after the wrong write. Distance is counted in wrong writes, so
- * other clients' traffic does not matter, and a mass change that follows the whole mistake is no
- * companion.
+ * A faulty loop may send several commands for each key, such as HSET and EXPIRE, or DEL and RPUSH,
+ * but a burst contains only one of those commands. Another family of writes is a "companion" of the
+ * burst if, for most of the keys, it comes just before or after the wrong write. Distance is
+ * counted in wrong writes, so other clients' traffic does not matter, and a mass change that
+ * follows the whole mistake is not a companion.
  */
 #include <stdio.h>
 
@@ -14,12 +14,12 @@
 #define NEIGHBOUR_COUNT 4096u
 #define CANDIDATE_COUNT_MAX 64u
 
-/* The last write of a key. Keys share these slots, so the write may have been overwritten. */
+/* The last write of a key. Keys share these slots, so another key may have replaced the entry. */
 struct neighbour {
     uint64_t key_hash, wrong_count;
     bool is_wrong;
     struct row row;
-    bool has_wrong; /* this write or an earlier one is wrong */
+    bool has_wrong; /* this write or an earlier write of the key is wrong */
 };
 
 struct candidate {
@@ -59,7 +59,8 @@ companions_begin(struct companions *companions)
     memset(companions->candidates, 0, sizeof companions->candidates);
 }
 
-/* A new family takes the place of the one with the fewest keys. */
+/* Counts the row in its family. If the table is full, a new family replaces the family with the
+ * fewest keys. */
 static void
 count_row(struct companions *companions, const struct row *row)
 {

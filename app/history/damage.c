@@ -25,20 +25,22 @@
 #include "skein/shard.h"
 
 #define FLUSH_BYTES ((size_t)256 << 10)
-/* A burst ends with the last key that it harmed, so it may create more keys for this long after. */
+/* A burst ends at the last key that it harmed, so keys that are created up to this much later may
+ * still belong to it. */
 #define CREATION_SLACK_MS 100u
-/* A larger value is never compared or overwritten, because a node computes a digest in one step. */
+/* A larger value is never compared or overwritten, because a node computes a value's digest without
+ * yielding. */
 #define COMPARED_BYTES_MAX ((size_t)16 << 20)
-/* Each replay may find the next command of a wrong loop. */
+/* The most replays. Each replay may find one more command of a faulty loop. */
 #define COMPANION_ROUNDS_MAX 8u
 
 struct record {
-    uint64_t offset; /* at which the old value begins in the file */
+    uint64_t offset; /* where the old value begins in the file */
     uint64_t old_expiry_ms;
     uint64_t unsaved_write;    /* the identity of the last write, if the file lacks its result */
     uint64_t early_count;      /* write_count if the key was created as the mistake began, else 0 */
-    struct kv_key_state wrong; /* just after the mistake */
-    struct kv_probe wrong_probe; /* likewise, but only with has_gap */
+    struct kv_key_state wrong; /* the key's state just after the mistake */
+    struct kv_probe wrong_probe; /* a probe of that state; set only with has_gap */
     bool is_created, exists;
     struct snapshot_guard guard;
 };
@@ -208,7 +210,8 @@ on_wrong_change(void *arg, const struct kv_write *write, const struct kv_change 
     /* A client's later value replaces the saved value only if the mistake had left the key
      * absent. Otherwise it may be derived from the wrong value. */
     bool is_first = !is_known || (record.guard.is_superseded && record.wrong.type == KV_NONE);
-    /* The mistake's first millisecond may also have the last of the writes that filled the keys. */
+    /* Start over if the key was created in the mistake's first millisecond, long before this write.
+     * That creation was probably one of the last valid writes that filled the keys. */
     is_first |= is_known && record.early_count != 0 &&
                 record.early_count + FOLLOW_WRITES < damage->write_count;
     if (is_first) {
@@ -392,7 +395,7 @@ replay(struct damage *damage, char out_why[512])
 {
     const struct mistake *mistake = damage->mistake;
     const char *history = damage->search->listing->history;
-    /* The parts of a transaction have the times of their own partitions. */
+    /* Allow for clock skew, because each part of a transaction has its own partition's time. */
     uint64_t skew_ms = mistake->first.is_transaction ? HISTORY_SKEW_MS : 0;
     uint64_t from_ms = amount_less(mistake->from_ms, skew_ms);
     damage->visitor = (struct kv_write_visitor){amount_less(from_ms, FOLLOW_MS),
@@ -403,7 +406,8 @@ replay(struct damage *damage, char out_why[512])
                                                 on_end};
     struct moment until = {MOMENT_LATEST};
     int rc = kv_writes_replay(history, &until, damage->search->dir, &damage->visitor, out_why);
-    /* A gap may lie between the mistake and the end of the history. */
+    /* If the replay to the end of the history has failed or missed the mistake, a gap may lie in
+     * between. Then replay only as far as the search went. */
     if ((rc < 0 || damage->visitor.seen_from_ms > mistake->from_ms) && !damage->failure) {
         until = (struct moment){MOMENT_TIME, mistake->searched_ms};
         rc = kv_writes_replay(history, &until, damage->search->dir, &damage->visitor, out_why);

@@ -13,11 +13,11 @@
 
 /* ---- source.c ---- */
 
-/* The nodes at --connect. */
+/* A source of history that asks the nodes at --connect. */
 struct api_source {
     struct history_source base;
     uint64_t timeout_ns;
-    bool waits_for_majority; /* otherwise it takes what the nodes that answer have */
+    bool waits_for_majority; /* if false, the source uses the history of whichever nodes answer */
 };
 struct api_source api_source_of(uint64_t timeout_ns);
 
@@ -30,7 +30,7 @@ void history_print_reach(const struct json_t *described);
 
 /* ---- places.c ---- */
 
-/* history_print_places - print the same for each backup destination and its last rehearsal. */
+/* history_print_places - print such a line for each backup destination, with its last rehearsal. */
 void history_print_places(const struct json_t *described);
 
 /* ---- save.c ---- */
@@ -38,15 +38,15 @@ void history_print_places(const struct json_t *described);
 struct history_save {
     struct moment moment;
     const char *history; /* pieces, or stopped nodes' directories; NULL: the cluster */
-    const char *program; /* of a service; may be NULL */
+    const char *program; /* a service's program; may be NULL */
     bool is_stale;       /* as for history_fetch_moment */
     uint64_t timeout_ns;
-    const char *path;  /* of the backup, which is overwritten */
+    const char *path;  /* where the backup is written; an existing file is overwritten */
     bool is_temporary; /* the path is temporary, so work files go elsewhere and not beside it */
 };
-/* history_save - write the backup as of the moment, and say on standard error which that was.
- * **Returns** 0; with @out_why, -SKEIN_ECORRUPT for a missing, damaged or foreign piece, or another
- * error. */
+/* history_save - write a backup of the state at the chosen moment, and print that moment on
+ * standard error. **Returns** 0; with @out_why, -SKEIN_ECORRUPT for a missing, damaged or foreign
+ * piece, or another error. */
 int history_save(const struct history_save *save, char out_why[512]) SKEIN_MUST_CHECK;
 
 /* ---- list.c ---- */
@@ -55,7 +55,7 @@ struct history_listing {
     const char *history; /* as in struct history_save */
     uint64_t timeout_ns;
     uint64_t from_ms, until_ms;
-    uint64_t around_ms; /* the writes nearest to it are listed; 0: the last ones */
+    uint64_t around_ms; /* list the writes nearest to this time; 0 lists the latest writes */
     const char *key, *pattern;
     bool only_deletions, json;
     uint32_t count_max;

@@ -4,7 +4,7 @@
 
 #include "app/history/mistake.h"
 
-/* Undo's report of the keys that it has not put back. It begins zeroed. */
+/* The report of skein undo on the keys that it has not restored. A zeroed report is empty. */
 
 enum left_out_kind {
     LEFT_OUT_DIFFERENT,
@@ -16,7 +16,8 @@ enum left_out_kind {
 };
 
 struct left_out {
-    bool names_all; /* otherwise only the first of each kind are named, and the others counted */
+    /* If false, only the first keys of each kind are named, and the others are counted. */
+    bool names_all;
     uint64_t counts[LEFT_OUT_KIND_COUNT];
 };
 

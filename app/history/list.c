@@ -1,7 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * skein history list. The writes come partition by partition, so it keeps the wanted number of
- * rows, and counts of the deletions, and sorts them at the end. It never shows a value.
+ * The command skein history list. The writes arrive partition by partition, so this file keeps the
+ * wanted number of rows, counts the deletions, and sorts the rows at the end. It never shows a
+ * value.
  */
 #include <ctype.h>
 #include <inttypes.h>
@@ -326,7 +327,8 @@ print_text(const struct lister *lister)
 static int
 scan_all(const struct history_listing *listing, struct write_scan *scan, char out_why[512])
 {
-    /* A transaction's commands are in its LOCK, which may be a little older than its COMMIT. */
+    /* Start a little earlier, because a transaction's commands are in its LOCK entry, which may be
+     * older than its COMMIT entry. */
     uint64_t from_ms = listing->from_ms > HISTORY_SKEW_MS ? listing->from_ms - HISTORY_SKEW_MS : 0;
     struct api_source source = api_source_of(listing->timeout_ns);
     struct archive archive;

@@ -16,7 +16,7 @@ struct rows {
     uint64_t edge_ms;
 };
 
-/* Set `listing`, and zero the rest. */
+/* To initialize a lister, set `listing` and zero the rest. */
 struct lister {
     const struct history_listing *listing;
     struct rows before, after;

@@ -6,7 +6,7 @@
 #include "app/snapshot/rdb.h"
 #include "kv/backup/writes.h"
 
-/* The two replays of skein undo (docs/design/0086-history.md). Everything here suspends. */
+/* The two replays of skein undo (docs/design/0086-history.md). Every function here may suspend. */
 
 /* Writes of one key that are this close together may be the steps of one operation. */
 #define FOLLOW_MS 100u
@@ -16,9 +16,9 @@
 
 struct mistake_search {
     const struct history_listing *listing; /* the pieces, the keys and the end of the search */
-    const char *dir;                       /* for the replays; it is created and removed */
-    int db;                                /* the only database to search, or -1 for all */
-    bool wants_vanished;                   /* only writes that made keys vanish are suspects */
+    const char *dir;     /* a work directory for the replays, which is created and removed */
+    int db;              /* the only database to search, or -1 for all */
+    bool wants_vanished; /* search only for writes that removed keys */
     bool goes_back;      /* restore the whole state before the mistake, and not only its keys */
     bool takes_any_loss; /* with `goes_back`: accept any mass change if there is no deletion */
     const struct moment *given; /* the write that the operator has named; may be NULL */
@@ -27,15 +27,15 @@ struct mistake_search {
 struct mistake {
     bool is_found;
     struct row first;
-    uint64_t from_ms, until_ms; /* all of its writes lie in this span */
+    uint64_t from_ms, until_ms; /* all writes of the mistake lie in this span */
     /* If set, every write in that span is wrong. Otherwise only `first` and `members` are. */
     bool has_all_writes;
     struct burst_members members;
-    uint32_t db_mask;     /* of the keys that it has harmed */
-    bool may_create;      /* it may have created keys */
+    uint32_t db_mask;     /* the databases of the keys that the mistake has harmed */
+    bool may_create;      /* the mistake may have created keys */
     uint64_t searched_ms; /* where the search ended */
     bool has_earlier;
-    struct burst earlier; /* the large burst before it */
+    struct burst earlier; /* the last large burst before the mistake */
 };
 
 /* mistake_find - replay the history, print the suspects and choose among them.
@@ -55,20 +55,22 @@ bool mistake_selects(const struct mistake_search *search, uint8_t db, struct kv_
 struct companions;
 struct companions *companions_open(struct mistake *mistake, const struct mistake_search *search);
 void companions_close(struct companions *companions);
-/* companions_begin - a replay begins. */
+/* companions_begin - call this at the start of each replay. */
 void companions_begin(struct companions *companions);
 void companions_see(struct companions *companions, const struct kv_write *write, bool is_wrong);
-/* companions_adopt - add the families of writes that accompany most of the mistake's keys to the
- * mistake, and print them. **Returns** whether there were any. */
+/* companions_adopt - find the families of writes that accompany the mistake on most of its keys,
+ * add them to the mistake, and print them. **Returns** whether there were any. */
 bool companions_adopt(struct companions *companions);
 
 /* ---- damage.c: which keys the wrong writes have changed ---- */
 
-/* Set the first three fields, and zero the rest. */
+/* To initialize this struct, set the first three fields and zero the rest. */
 struct damage {
     const struct mistake_search *search;
-    struct mistake *mistake; /* damage_find adds the companions to it */
-    /* An RDB file for each key's value before the mistake; NULL if only names are wanted. */
+    /* damage_find adds the companion writes (companions.c) to the mistake. */
+    struct mistake *mistake;
+    /* The RDB file that receives each key's value from before the mistake. It is NULL if only the
+     * names are wanted. */
     const char *path;
 
     struct kv_write_visitor visitor;
@@ -93,7 +95,7 @@ struct damage {
 int damage_find(struct damage *damage, char out_why[512]) SKEIN_MUST_CHECK;
 void damage_deinit(struct damage *damage);
 
-/* damage_guard - a snapshot_load.guard for the file at `path`. */
+/* damage_guard - the function to use as snapshot_load.guard when loading the file at `path`. */
 bool damage_guard(void *damage, uint8_t db, struct kv_arg key, size_t offset,
                   struct snapshot_guard *out_guard);
 

@@ -16,13 +16,13 @@
 #define EDGE_MS 1000u
 #define SIMILAR_COUNT_MAX 10u
 
-/* The last write of a key. Keys share these slots, so the write may have been overwritten. */
+/* The last write of a key. Keys share these slots, so another key may have replaced the entry. */
 struct recent {
     uint64_t key_hash, time_ms, write_number;
     uint32_t family;
     bool sets_expiry;
     bool is_new;       /* the key is being created, in several steps */
-    uint64_t since_ms; /* when `family` began to hit it; 0 once it counts as hot */
+    uint64_t since_ms; /* when `family` began to write the key; 0 once the key counts as hot */
 };
 
 struct survey {
@@ -46,12 +46,13 @@ mistake_selects(const struct mistake_search *search, uint8_t db, struct kv_arg k
 struct describing {
     const struct mistake_search *search;
     struct row row;
-    struct survey *survey; /* for rating */
+    struct survey *survey; /* used to rate the write's harm */
     uint32_t family, stem;
     int64_t vote_count;
 };
 
-/* The row gets a key of the kind that most of the write's keys have, by Boyer and Moore's vote. */
+/* Chooses the row's sample key from the kind that most of the write's keys have, with the
+ * Boyer-Moore majority vote. */
 static void
 note_touched(void *arg, const struct kv_write *write, const struct kv_change *change)
 {
@@ -112,7 +113,8 @@ has_passed(const struct survey *survey, uint64_t expiry_ms)
     return expiry_ms != 0 && expiry_ms <= survey->now_ms;
 }
 
-/* A key that would have expired by now anyway is no loss. */
+/* Rates the harm of one change. The loss of a key that would have expired by now anyway does not
+ * count. */
 static enum harm
 harm_of(const struct survey *survey, const struct kv_change *change, bool follows_write)
 {
@@ -223,12 +225,12 @@ choose_write(const struct row *row, struct mistake *mistake)
     mistake->is_found = true;
     mistake->first = *row;
     mistake->from_ms = mistake->until_ms = row->time_ms;
-    /* The other parts of a transaction are not known yet. */
+    /* Assume that a transaction creates keys, because its other parts are not known yet. */
     mistake->db_mask = row->db_mask;
     mistake->may_create = row->creates || row->is_transaction;
 }
 
-/* Whether release 0.7.0 would suspect this write. Without --exact, undo suspects only those,
+/* Whether release 0.7.0 would suspect this write. Without --exact, undo suspects only such writes,
  * because scripts and habits rely on that. */
 static bool
 is_plain_deletion(const struct row *row)
@@ -367,7 +369,8 @@ print_batches(const struct survey *survey, const struct mistake *mistake,
             is_large ? &bursts->large.list[i - bursts->small.count] : &bursts->small.list[i];
         bool is_near = other->last_ms + CHAIN_MS >= mistake->from_ms &&
                        other->first.time_ms <= mistake->until_ms + CHAIN_MS;
-        /* A transaction hides its commands, so any write on such keys may be of the same kind. */
+        /* A transaction hides its commands, so if either burst has one, any nearby write on keys
+         * with the same stem counts as similar. */
         bool has_transaction = chosen->is_in_transaction || other->is_in_transaction;
         bool is_similar =
             other->family == chosen->family ||
@@ -384,7 +387,8 @@ print_batches(const struct survey *survey, const struct mistake *mistake,
         printf("... and %zu more\n", other_count - SIMILAR_COUNT_MAX);
 }
 
-/* A mistake that lasts for most of the history looks like the application's ordinary work. */
+/* Prints the routine writes that began after the chosen mistake, because a mistake that lasts for
+ * most of the history looks like the application's ordinary work. */
 static void
 print_new_routine(const struct survey *survey, const struct mistake *mistake)
 {

@@ -13,7 +13,7 @@
 /* Where the commands of a batch come from. */
 struct origin {
     struct write write;
-    bool is_whole; /* no state between the commands can be restored, so they share one id */
+    bool is_whole; /* the commands share one id, because no state between them can be restored */
     uint64_t salt;
 };
 
@@ -58,8 +58,8 @@ describe(const struct kv_arg *argv, uint32_t argc, struct write *write)
                                                : (struct kv_key_range){0, 0, 1};
     write->flushes = is_named(command, "flushall") || is_named(command, "flushdb");
     write->affects_all_keys = write->flushes || is_named(command, "swapdb");
-    /* A command that deletes from a string deletes its key. For the other types, only a replay
-     * can tell. */
+    /* A command that deletes from a string deletes the whole key. For the other types, only a
+     * replay shows whether the key is gone. */
     write->deletes_keys = command->uses[0] & KV_KEY_RM ||
                           (command->uses[0] & KV_KEY_DELETE && command->group == KV_GROUP_STRING);
     return true;

@@ -24,7 +24,7 @@ log_check_exists(const char *dir, const char *name)
     return skein_file_stat(path, &stat) == 0;
 }
 
-/* Turns corruption into a verdict. */
+/* Turns a corruption error in @rc into @verdict on the log. */
 static int
 judge(struct wal_inspect *log, int rc, enum wal_inspect_verdict verdict, const char why[512])
 {
@@ -59,7 +59,7 @@ has_checkpoint(const char *dir, uint64_t index_min)
     return found;
 }
 
-/* A table is read without LMDB's lock file, so its node must not be running. */
+/* Checks an LMDB table. It is read without LMDB's lock file, so its node must not be running. */
 static int
 check_table(const char *data_dir, const char *group_dir, char out_why[512])
 {
@@ -77,7 +77,8 @@ check_table(const char *data_dir, const char *group_dir, char out_why[512])
     return rc;
 }
 
-/* The files of a durable machine (skein/machine.h) mean nothing to this program. */
+/* Whether the directory has the files of a durable machine (skein/machine.h), which this program
+ * cannot check. */
 static bool
 has_own_state(const char *data_dir, const char *group_dir)
 {
@@ -86,7 +87,7 @@ has_own_state(const char *data_dir, const char *group_dir)
            log_check_exists(group_dir, KV_TABLE_DIR);
 }
 
-/* A log is worth nothing without the state that it continues. */
+/* Checks the state that the log continues, because the log is useless without that state. */
 static int
 check_state(const char *data_dir, uint32_t group, const struct wal_inspect *log, char out_why[512])
 {
@@ -164,7 +165,8 @@ log_check_voter_dirs(const char *dir, const struct skein_names *replicas, struct
     for (uint32_t i = 0; i < map->count; i++) {
         struct partition *partition = &map->partitions[i];
         const struct partition_holder *holder = partition_holder(partition, owner.node);
-        /* A replica that is on its way need not have a directory yet. */
+        /* Skip a partition that is being moved, because its new replica may not have a directory
+         * yet. */
         if (!holder || holder->role != PARTITION_VOTER || partition->moving ||
             has_replica(replicas, partition->id))
             continue;

@@ -149,7 +149,8 @@ run(struct session *session)
         .shard_count = 1, .idle_poll_ns = session->tool.options.poll ? SKEIN_IDLE_POLL_ALWAYS : 0};
     char why[SKEIN_WHY_BYTES] = "cannot watch for signals";
     int status = 1;
-    limits_raise_descriptors(); /* each peer takes one, and the usual soft limit is 1,024 */
+    /* Each peer takes a descriptor, and the usual soft limit is 1,024. */
+    limits_raise_descriptors();
     int rc = skein_signals_open(&session->signals, (const int[]){SIGINT, SIGTERM}, 2);
     if (rc == 0)
         rc = skein_runtime_run(&options, main_fiber, session, &status, why);

@@ -24,7 +24,8 @@ tool_topic(const struct tool *tool)
     return skein_bytes_static(topic, strlen(topic));
 }
 
-/* The library names its options, and the user of the tool needs the flag. */
+/* Finds the flag for an option that the library's error @text names, because the tool's user knows
+ * only the flags. */
 static const char *
 flag_hint(const char *text)
 {
@@ -52,7 +53,8 @@ on_event(void *arg, const struct skein_msg_event *event)
         event->error != -SKEIN_EIDENTITY && event->error != -SKEIN_ETOOBIG &&
         event->error != -SKEIN_ETIMEDOUT && event->error != -ENOBUFS && event->error != -EPROTOTYPE)
         return;
-    /* A peer that retries comes from another port each time, and must not flood the output. */
+    /* Limit the rate of similar failures. A peer that retries comes from another port each time,
+     * and must not flood the output. */
     if (strncmp(tool->last_failure, event->text, sizeof(tool->last_failure) - 1) != 0 &&
         (event->error != tool->last_error || skein_now_ns() >= tool->quiet_until_ns)) {
         fprintf(stderr, "skein msg: %s%s\n", event->text, flag_hint(event->text));
@@ -62,7 +64,7 @@ on_event(void *arg, const struct skein_msg_event *event)
     }
     if (event->kind == SKEIN_MSG_REFUSED) /* the connection goes on */
         return;
-    /* The same credentials would be refused again. */
+    /* Give up after a refused login, because the same credentials would be refused again. */
     if ((event->error == -EACCES || event->error == -SKEIN_EIDENTITY) && !tool->back &&
         tool->options.listen.count == 0 && tool->options.connect.count == 1) {
         tool->refused = true;
@@ -328,7 +330,8 @@ close_socket(struct tool *tool, struct skein_msg_socket *socket, int status)
     if (!socket)
         return status;
     bool hurried = status != 0 || tool->interrupted || tool->refused;
-    /* Subscribers and clients come and go, but a job that is not confirmed may be lost. */
+    /* Unconfirmed messages matter for a PUSH, because a job that is not confirmed may be lost.
+     * Subscribers and clients may leave at any time. */
     bool pushes = socket == tool->back ? tool->mode->back_pattern == SKEIN_MSG_PUSH
                                        : tool->mode->pattern == SKEIN_MSG_PUSH;
     struct skein_msg_close_report report;

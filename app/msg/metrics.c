@@ -5,7 +5,7 @@
 #include "app/msg/tool.h"
 #include "skein/http_middleware.h"
 
-/* Scrapers must not take the descriptors that peers need. */
+/* Limit the connections of scrapers, so that they cannot use up the descriptors that peers need. */
 #define CONNECTION_COUNT_MAX 64
 
 static int

@@ -53,7 +53,8 @@ parse_mode(const struct flags_row *row, const char *text, void *field, char out_
     return 0;
 }
 
-/* The flag's 0 means never, but the library takes 0 for its default. */
+/* The flag's value 0 means "never", and must be translated, because 0 selects the default in the
+ * library. */
 static int
 parse_heartbeat(const struct flags_row *row, const char *text, void *field, char out_why[256])
 {

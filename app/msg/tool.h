@@ -40,7 +40,7 @@ struct tool_options {
     struct tool_list connect, listen, back_connect, back_listen, topics;
     const char *data, *token, *secret, *routing_id;
     const char *plain, *curve_secret_key, *curve_server_key;
-    /* An enum's value plus 1; 0 means that the flag was not given. */
+    /* Each of these is an enum's value plus 1, or 0 if the flag was not given. */
     unsigned dialect, compress, overflow, profile;
     uint64_t count, interval_ns, timeout_ns, peers, compress_above, message_bytes_max;
     uint64_t size, outstanding, warmup;
@@ -55,7 +55,7 @@ struct tool_mode {
     /* Each returns the exit status. */
     int (*run)(struct tool *tool);
     int (*bench)(struct tool *tool);     /* may be NULL */
-    enum skein_msg_pattern back_pattern; /* of a proxy */
+    enum skein_msg_pattern back_pattern; /* the pattern of a proxy's second socket */
 };
 
 struct tool {
@@ -72,13 +72,13 @@ struct tool {
     struct skein_http_server *metrics;
     char username[256];
     struct skein_task task;   /* runs the mode */
-    struct skein_scope scope; /* of that task and of the fibers that accompany it */
+    struct skein_scope scope; /* holds that task and the fibers that accompany it */
     bool had_peer, refused, interrupted;
     char last_failure[SKEIN_MSG_WHY_BYTES]; /* the last failure that was reported */
     int last_error;
     uint64_t quiet_until_ns;
 
-    uint64_t next_count, next_ns; /* of tool_next_body */
+    uint64_t next_count, next_ns; /* the state of tool_next_body */
     struct wire_writer input, output;
     size_t input_used;
     bool input_ended;

@@ -22,8 +22,8 @@
 #define REPORT_INTERVAL_NS UINT64_C(60000000000)
 #define WHY_BYTES 1024
 #define ALLOW_FILE_BYTES_MAX ((size_t)16 << 20)
-/* A client sends only datagrams. This window gives it queues of 256 KiB, and the budget grants that
- * to every client. */
+/* A client sends only datagrams. This flow control window gives each client queues of 256 KiB, and
+ * the memory budget is large enough for all clients. */
 #define WINDOW_BYTES ((size_t)1 << 20)
 #define BUDGET_BYTES_PER_CLIENT (5 * WINDOW_BYTES)
 
@@ -132,7 +132,7 @@ parse_keys(struct key_list *list, const char *path, const char *text, size_t byt
     return true;
 }
 
-/* After a failure the previous keys stay in force. */
+/* Reads the allowed keys from their file. After a failure the previous keys stay in force. */
 static bool
 load_keys(struct relay_command *relay, char out_why[WHY_BYTES])
 {
@@ -299,7 +299,7 @@ cmd_relay(int argc, char **argv)
                         "--allow-any-key\n");
         return FLAGS_EXIT_USAGE;
     }
-    limits_raise_descriptors(); /* each client over TCP takes one */
+    limits_raise_descriptors(); /* each client over TCP takes a descriptor */
     int rc = skein_signals_open(&relay.signals, (int[]){SIGTERM, SIGINT, SIGHUP}, 3);
     if (rc < 0) {
         fprintf(stderr, "skein relay: cannot catch signals: %s\n", skein_error_text(rc));

@@ -247,7 +247,8 @@ verdict_name(enum sim_verdict verdict)
     return names[verdict];
 }
 
-/* Nothing in it has to be escaped in JSON. */
+/* Prints the command that repeats a run. The text has no character that JSON would have to
+ * escape. */
 static void
 print_command(const struct sim_flags *flags, const struct sim_run_options *run, uint64_t seed)
 {
@@ -371,13 +372,14 @@ close_output(const char *flag, const char *path, FILE *file)
 {
     if (!file)
         return true;
-    /* An earlier write's failure is none of the last one, and its cause is gone. */
+    /* If an earlier write has failed, fclose does not report that, and the cause is lost. Use EIO
+     * for that case. */
     bool whole = !ferror(file);
     errno = EIO;
     return (fclose(file) == 0 && whole) || explain(flag, path);
 }
 
-/* From the trace, which lies in a file: it may be large. */
+/* Draws the run from its trace, which is read from a file because it may be large. */
 static bool
 draw(const struct sim_flags *flags, const struct sim_run_options *run,
      const struct sim_run_result *result, FILE *page)
@@ -505,7 +507,8 @@ run_in_child(void *flags, void *run)
     return FLAGS_EXIT_OUTPUT;
 }
 
-/* In a process of its own: a crash is a verdict, too, and says how to see it again. */
+/* Runs the simulation in a child process, so that a crash also gets a verdict and a command that
+ * reproduces it. */
 static int
 run_apart(struct sim_flags *flags, struct sim_run_options *run)
 {
@@ -560,7 +563,7 @@ static void
 on_smaller(void *owner, const struct sim_run_options *options, const struct sim_run_result *result)
 {
     const struct sim_flags *flags = owner;
-    if (flags->json) /* the smallest alone */
+    if (flags->json) /* JSON output shows only the smallest failing run */
         return;
     printf("%s: %s\n", verdict_name(result->verdict), result->reason);
     print_replay(flags, options, options->seed);
@@ -618,7 +621,7 @@ run_many(const struct sim_flags *flags, const struct sim_run_options *run)
     return (int)sum.verdict;
 }
 
-/* Returns whether the named bug is in this process now. */
+/* Switches on the named mutation (a deliberate bug). Returns whether it is now active. */
 static bool
 select_mutation(const char *name)
 {
@@ -642,7 +645,7 @@ select_mutation(const char *name)
 #endif
 }
 
-/* Returns whether what --plan and --set say can be used. */
+/* Parses --plan and --set. Returns whether they are valid. */
 static bool
 take_settings(const struct sim_flags *flags, struct sim_settings *settings)
 {

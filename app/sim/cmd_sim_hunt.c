@@ -17,7 +17,8 @@ has_cluster_flags(const struct sim_flags *flags)
            flags->partitions || flags->quiesce || flags->store != KV_STORE_MEMORY;
 }
 
-/* A hunt chooses what these flags say, or cannot give what they ask for. */
+/* Whether any flag conflicts with a hunt, which chooses seeds and clusters itself and has no trace,
+ * log or JSON output. */
 static bool
 has_foreign_flags(const struct sim_flags *flags)
 {
@@ -51,7 +52,8 @@ cmd_sim_world(const struct sim_flags *flags)
     return NULL;
 }
 
-/* Settings describe a cluster, so a hunt that has some leaves the small worlds out. */
+/* Restricts a hunt to simulated clusters. It is used if there are settings, because those describe
+ * a cluster and do not apply to the small worlds. */
 static bool
 keep_only_clusters(struct sim_kind *kinds)
 {

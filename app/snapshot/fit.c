@@ -15,7 +15,7 @@
 #include "skein/fiber.h"
 #include "skein/shard.h"
 
-/* What a batch adds to a command, and to each of its arguments. */
+/* The bytes of framing that a batch adds to each command, and to each argument. */
 #define BATCH_FRAME_BYTES 21u
 #define ARGUMENT_FRAME_BYTES 4u
 /* A key's overhead in a table in memory: the minimum, and the figure that MEMORY USAGE uses. */
@@ -28,7 +28,7 @@
 /* Each limit is the lowest that any node reports. */
 struct room {
     uint64_t key_bytes, value_bytes, command_bytes, memory_bytes;
-    uint64_t evicting_bytes; /* the limit of a store that evicts */
+    uint64_t evicting_bytes; /* the memory limit of a store that evicts keys */
 };
 
 struct fitting {
@@ -36,11 +36,12 @@ struct fitting {
     struct kv_command_sink sink;
     const struct snapshot_load *load;
     struct room room;
-    uint64_t memory_bytes;                  /* of the keys so far */
-    uint64_t argument_bytes, command_bytes; /* the longest for the current key */
+    uint64_t memory_bytes; /* the memory of the keys that were read so far */
+    /* The longest argument and command of the current key. */
+    uint64_t argument_bytes, command_bytes;
     struct wire_writer name;
-    struct snapshot_need *need; /* assuming that the cluster has none of the keys */
-    uint64_t db_mask;           /* of the keys so far */
+    struct snapshot_need *need; /* the memory needed if the cluster has none of the keys */
+    uint64_t db_mask;           /* the databases of the keys that were read so far */
     char why[512];
 };
 
@@ -58,7 +59,8 @@ evicts(struct bytes info)
     return strcmp(nodes_text(info, "maxmemory_policy", policy, sizeof policy), "noeviction") != 0;
 }
 
-/* The limit of the node's keys in memory, or 0. An earlier release reports too little to tell. */
+/* The node's memory limit for keys, or 0 if there is none. It is also 0 for an earlier release,
+ * which does not report whether its keys are in memory. */
 static uint64_t
 memory_limit(struct bytes info)
 {
@@ -74,7 +76,8 @@ take_limits(struct room *room, struct bytes info)
     lower(&room->command_bytes, nodes_number(info, "command_bytes_max"));
     if (evicts(info))
         lower(&room->evicting_bytes, memory_limit(info));
-    else if (!nodes_number(info, "partition_epoch")) /* a partitioned node has fewer keys */
+    /* A partitioned node holds only some of the keys. */
+    else if (!nodes_number(info, "partition_epoch"))
         lower(&room->memory_bytes, memory_limit(info));
 }
 
@@ -137,7 +140,7 @@ snapshot_memory_of(struct keyspace *keys, struct kv_arg key)
     struct kv_object object;
     (void)kv_keyspace_get(keys, key, &entry);
     uint64_t bytes = key.count + entry.value_bytes + ROW_BYTES;
-    if (entry.expiry_ms) /* it has a row in the index too */
+    if (entry.expiry_ms) /* a key with an expiry also has a row in the expiry index */
         bytes += key.count + ROW_BYTES_MIN;
     if (entry.type != KV_STRING && kv_object_open(&object, keys, key, entry.type)) {
         bytes += kv_object_bytes(&object);
@@ -194,7 +197,8 @@ check_key(struct kv_import_visitor *visitor, struct keyspace *keys, struct kv_ar
     if (fitting->command_bytes > room->command_bytes)
         return refuse(fitting, keys, key, "needs a command of", fitting->command_bytes,
                       "--command-bytes-max", room->command_bytes);
-    if (memory_bytes > room->evicting_bytes) /* it would evict all other keys, and then itself */
+    /* This key would evict all other keys, and then itself. */
+    if (memory_bytes > room->evicting_bytes)
         return refuse(fitting, keys, key, "takes", memory_bytes, "--maxmemory",
                       room->evicting_bytes);
     if (fitting->memory_bytes > room->memory_bytes)
@@ -238,7 +242,8 @@ sum_slots(const struct snapshot_need *need, int64_t first, int64_t last)
     return bytes;
 }
 
-/* @map: the result of list-partitions, or NULL if it is not known. */
+/* The memory that the load needs on @node. @map is the result of list-partitions, or NULL if that
+ * is not known. */
 static uint64_t
 needed_on(const struct node_memory *node, const struct snapshot_need *need, const json_t *map)
 {

@@ -20,7 +20,7 @@ struct loader {
     struct kv_import_visitor visitor;
     const struct snapshot_load *load;
     uint64_t file_bytes;
-    struct merge merge; /* its pipeline also serves a load without look-ups */
+    struct merge merge; /* a load without look-ups uses only merge.pipeline */
 };
 
 struct pipeline_sink {
@@ -132,7 +132,8 @@ check_empty(const struct snapshot_load *load, char out_why[512])
     int rc = 0;
     pipeline_init(&pipeline, load->nodes, load->timeout_ns);
     for (; rc == 0 && pipeline.db < KV_DB_COUNT; pipeline.db++) {
-        /* A node that redirects would count only the partitions that it leads. */
+        /* Send ASKING first, because a node that redirects its clients would otherwise count only
+         * the partitions that it leads. */
         pipeline_add(&pipeline, &PIPELINE_WORD("ASKING"), 1);
         pipeline_add(&pipeline, &PIPELINE_WORD("DBSIZE"), 1);
         int64_t key_count = pipeline_flush(&pipeline);
@@ -198,7 +199,8 @@ snapshot_measure(const struct snapshot_load *load, struct snapshot_need *need, c
     return rc;
 }
 
-/* The selected keys need no decision if the cluster lacks them or has them unchanged. */
+/* Checks that the cluster lacks each selected key or has the same value, so that neither --keep nor
+ * --replace is needed. */
 static int
 check_no_conflict(const struct snapshot_load *load, struct kv_import *import, char out_why[512])
 {

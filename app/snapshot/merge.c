@@ -19,10 +19,10 @@ enum key_state {
     KEY_PRESENT,
     KEY_SAME_EXPIRY, /* present, and its value is still to be compared */
     KEY_IDENTICAL,
-    /* Only with a guard. */
+    /* The remaining states occur only in a guarded load (an undo). */
     KEY_REMOVED,     /* absent, after a client's write that followed the mistake */
-    KEY_WRONG,       /* as the mistake left it */
-    KEY_WRONG_EXPIRY /* it has the mistake's expiry, but its value is right */
+    KEY_WRONG,       /* the key is still as the mistake left it */
+    KEY_WRONG_EXPIRY /* the key has the mistake's expiry, but its value is right */
 };
 
 /* A key with the command that adds it. For a large key, the command holds only the name. */
@@ -31,9 +31,9 @@ struct merge_key {
     uint32_t argument_bytes[ARGUMENT_COUNT_MAX];
     uint32_t argc;
     uint64_t expiry_ms;
-    uint64_t memory_bytes, freed_bytes; /* only if the load is being measured */
+    uint64_t memory_bytes, freed_bytes; /* set only if the load is being measured */
     bool is_string, is_large;
-    bool is_due; /* it is still to be written */
+    bool is_due; /* the key is still to be written */
     enum key_state state;
     struct snapshot_guard guard;
 };
@@ -166,7 +166,8 @@ on_value(struct pipeline *pipeline, uint32_t index, const struct kv_reply *reply
     key->state = is_equal ? KEY_IDENTICAL : KEY_PRESENT;
     if (reply->type == KV_REPLY_NULL)
         key->state = state_of_absent(merge_of(pipeline), key);
-    /* These errors are no failure: the key has another type, or is too large to be dumped. */
+    /* These errors do not fail the load. They mean that the key has another type, or is too large
+     * to be dumped. */
     return pipeline_has_code(reply, "WRONGTYPE ") || pipeline_has_code(reply, "ERR ") ||
            pipeline_has_code(reply, "OOM ");
 }
@@ -181,7 +182,8 @@ compare_values(struct merge *merge)
             ask(merge, i, (struct kv_arg[]){command, argument_of(merge, key, 1)}, 2);
     }
     run_batch(merge, on_value);
-    /* A value was too large to be received. The keys from there on count as different. */
+    /* If a value was too large to be received, that key and the rest of the batch count as
+     * different. */
     if (merge->pipeline.failure == -SKEIN_ETOOBIG)
         pipeline_reset(&merge->pipeline);
 }
@@ -202,7 +204,8 @@ find_wrong_values(struct merge *merge)
         if ((key->state != KEY_PRESENT && key->state != KEY_SAME_EXPIRY) ||
             key->guard.is_superseded || key->guard.left.type == KV_NONE)
             continue;
-        /* If only the wrong value's length is known, a later write might not show. */
+        /* If only the length of the wrong value is known, do not assume that the key is still
+         * wrong, because a later write may have kept the length. */
         if (key->guard.left.is_length) {
             key->state = KEY_SAME_EXPIRY;
             continue;
@@ -278,7 +281,7 @@ on_written(struct pipeline *pipeline, uint32_t index, const struct kv_reply *rep
     bool is_guarded = reply->type == KV_REPLY_INTEGER;
     bool exists = reply->type == KV_REPLY_NULL || pipeline_has_code(reply, "BUSYKEY ");
     key->is_due = is_guarded && reply->integer == GUARDED_ABSENT;
-    if (key->is_due) /* its wrong expiry has just passed, or it was removed */
+    if (key->is_due) /* the key's wrong expiry has just passed, or the key was removed */
         key->state = state_of_absent(merge_of(pipeline), key);
     /* A client wrote the key first, unless this is a retry that has met its own earlier write. */
     if ((exists || (is_guarded && reply->integer == GUARDED_DIFFERS)) && pipeline->give_up_ns == 0)
@@ -413,7 +416,7 @@ merge_key(struct merge *merge, struct keyspace *keys, struct kv_arg key, size_t 
         merge_flush(merge);
     merge->pipeline.db = db;
     merge->name = snapshot_name_of(load, key, &merge->name_room);
-    if (db != keys->db || merge->name.count != key.count) /* the guard is about another key */
+    if (db != keys->db || merge->name.count != key.count) /* the guard describes another key */
         guard = (struct snapshot_guard){0};
     struct keyspace_entry entry;
     if (!kv_keyspace_get(keys, key, &entry))
@@ -428,7 +431,7 @@ merge_key(struct merge *merge, struct keyspace *keys, struct kv_arg key, size_t 
         number = 0;
         (void)hold_command(&merge->sink, (struct kv_arg[]){PIPELINE_WORD(""), merge->name}, 2);
     }
-    if (merge->key_count == number) /* the table has failed, which the reader reports */
+    if (merge->key_count == number) /* the table has failed, and the file's reader reports that */
         return;
     struct merge_key *held = &merge->keys[number];
     held->expiry_ms = expiry_ms;
@@ -455,7 +458,7 @@ merge_library(struct merge *merge, struct kv_arg code)
 {
     if (!merge->writes)
         return;
-    /* With --replace, a whole file is loaded without a look-up. */
+    /* Only --keep gets here, because with --replace a whole file is loaded without look-ups. */
     skein_assert(merge->existing == SNAPSHOT_KEEP);
     pipeline_add(&merge->pipeline,
                  (struct kv_arg[]){PIPELINE_WORD("FUNCTION"), PIPELINE_WORD("LOAD"), code}, 3);

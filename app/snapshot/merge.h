@@ -26,20 +26,21 @@ struct merge {
     struct snapshot_changes changes;
 
     struct kv_command_sink sink;
-    struct kv_arg name; /* the name in the cluster of the key that is being read */
+    struct kv_arg name; /* the current key's name in the cluster */
     struct wire_writer name_room;
-    struct merge_key *keys; /* those that wait for the look-up, all of one database */
+    struct merge_key *keys; /* the keys that wait for their look-up, all in one database */
     size_t key_count, key_capacity;
-    struct wire_writer text; /* the arguments of their commands */
+    struct wire_writer text; /* the arguments of those keys' commands */
     uint32_t *asked;         /* for each command in the pipeline, its key's number */
     size_t asked_capacity;
 };
 
-/* merge_init - @reports: whether to tell the load's callbacks of the keys that are kept. */
+/* merge_init - initialize @merge. If @reports is set, the load's callbacks are told of the keys
+ * that are kept. */
 void merge_init(struct merge *merge, const struct snapshot_load *load, bool writes, bool reports);
 void merge_deinit(struct merge *merge);
 
-/* These suspend, and leave a failure in merge->pipeline. */
+/* These functions suspend, and store any failure in merge->pipeline. */
 void merge_key(struct merge *merge, struct keyspace *keys, struct kv_arg key, size_t offset);
 void merge_library(struct merge *merge, struct kv_arg code);
 /* merge_flush - finish the keys that wait. */

@@ -11,16 +11,16 @@
 #define PIPELINE_WORD(literal) ((struct kv_arg){(const uint8_t *)(literal), sizeof(literal) - 1})
 
 struct pipeline;
-/* Sees the reply to the batch's command number @index, once for each attempt.
- * **Returns** true for an error that is no failure. */
+/* Receives the reply to command number @index of the batch, once for each attempt. **Returns** true
+ * if the reply is an error that should not fail the batch. */
 typedef bool pipeline_reply_fn(struct pipeline *pipeline, uint32_t index,
                                const struct kv_reply *reply);
 
 struct pipeline {
     const struct nodes *nodes;
     uint64_t timeout_ns;
-    uint8_t db;                  /* of all commands of the batch */
-    bool repeatable;             /* otherwise the caller repeats, after pipeline_tries_again */
+    uint8_t db;      /* the database of all commands in the batch */
+    bool repeatable; /* if false, the caller repeats a failed batch, after pipeline_tries_again */
     pipeline_reply_fn *on_reply; /* may be NULL */
     void *reply_arg;
     int failure; /* -SKEIN_EAGAIN if another attempt may succeed */
@@ -29,7 +29,7 @@ struct pipeline {
 
     struct kv_client *client; /* NULL: not connected */
     struct tour tour;
-    struct wire_writer batch; /* in RESP: for each command u32 bytes, and the bytes */
+    struct wire_writer batch; /* each command is a u32 length, followed by the command in RESP */
     uint32_t command_count;
     struct link_window window;
     bool asks; /* the cluster redirects its clients, so each command is preceded by ASKING */
@@ -45,8 +45,8 @@ bool pipeline_would_fill(const struct pipeline *pipeline, size_t command_count, 
 /* pipeline_flush - send and empty the batch. It sends nothing after a failure. Suspends.
  * **Returns** the sum of the integer replies. */
 int64_t pipeline_flush(struct pipeline *pipeline);
-/* pipeline_tries_again - after a failure: whether to try again. If so, it has chosen the
- * next node and cleared the failure. */
+/* pipeline_tries_again - whether to try again after a failure. If so, it has chosen the next node
+ * and cleared the failure. */
 bool pipeline_tries_again(struct pipeline *pipeline);
 /* pipeline_reset - drop the connection and the failure. */
 void pipeline_reset(struct pipeline *pipeline);

@@ -28,7 +28,8 @@ int snapshot_check_rdb(const char *path, uint32_t group_count,
                        const struct backup_progress *progress,
                        const struct rdb_module_skipper *skipper, struct kv_import *import,
                        char out_why[512]) SKEIN_MUST_CHECK;
-/* snapshot_list_left_out - a value for rdb_module_skipper.left_out: a line on standard error. */
+/* snapshot_list_left_out - report skipped module data in a line on standard error. It serves as
+ * rdb_module_skipper.left_out. */
 void snapshot_list_left_out(void *unused, const struct rdb_module_data *data);
 void snapshot_print_rdb(const struct kv_import *import, bool json);
 
@@ -43,23 +44,25 @@ int snapshot_open_scratch(struct kv_scratch *scratch, uint32_t count,
 int snapshot_import_rdb(const struct backup_restore *target, uint32_t group_count,
                         bool without_keys, const struct rdb_module_skipper *skipper, bool json);
 
-/* What a load does about a key that the cluster has. */
+/* What a load does with a key that already exists in the cluster. */
 enum snapshot_existing {
-    SNAPSHOT_REFUSE, /* the cluster must be empty, or with a selection have no different values */
+    /* The cluster must be empty; if keys are selected, none of them may have a different value. */
+    SNAPSHOT_REFUSE,
     SNAPSHOT_KEEP,
     SNAPSHOT_REPLACE,
-    SNAPSHOT_GUARDED /* it replaces only what a mistake has left, as the key's guard describes it */
+    SNAPSHOT_GUARDED /* replace a key only if it is still as a mistake left it (snapshot_guard) */
 };
 
 /* What the history says about a key that a mistake has changed. */
 struct snapshot_guard {
-    bool is_superseded; /* a client has written it since, so it stays as it is, even if absent */
-    /* Only its expiry is wrong, provided that it still has the expiry in `left`. */
+    /* A client has written the key since, so it is left alone, even if absent. */
+    bool is_superseded;
+    /* Only the key's expiry is wrong, provided that the key still has the expiry in `left`. */
     bool has_only_expiry;
     struct kv_probe left; /* the state that the mistake left */
 };
 
-/* Why a key that was not written is not, or may not be, what the file has. */
+/* Why a key that the load did not write differs, or may differ, from the file. */
 enum snapshot_kept { SNAPSHOT_DIFFERENT, SNAPSHOT_UNCOMPARED, SNAPSHOT_REMOVED };
 
 /* The memory that a load adds to the cluster. */
@@ -79,7 +82,7 @@ struct snapshot_load {
     const char *pattern; /* NULL: any key */
     bool has_db;
     uint8_t db;
-    /* Another name or database for the keys. Either counts as a selection. */
+    /* These give the keys another name or database. Setting either also counts as a selection. */
     const char *prefix; /* may be NULL */
     bool has_target_db;
     uint8_t target_db;
@@ -91,7 +94,8 @@ struct snapshot_load {
     /* Sign the commands (kv_command_is_signed). The caller then explains how to repeat a failed
      * load. */
     bool signs;
-    /* False leaves out the value that ends at @offset in the file. */
+    /* Describes the key whose value ends at @offset in the file. If it returns false, that value is
+     * skipped. */
     bool (*guard)(void *arg, uint8_t db, struct kv_arg key, size_t offset,
                   struct snapshot_guard *out_guard);
     void *guard_arg;
@@ -101,13 +105,14 @@ struct snapshot_load {
     /* Set by snapshot_load. */
     struct kv_scratch *scratch;
     bool store_evicts;
-    struct snapshot_need *need; /* a pass without writes adds to it; may be NULL */
+    struct snapshot_need *need; /* a pass without writes adds its measurements here; may be NULL */
 };
 
-/* The selected keys. With SNAPSHOT_KEEP, the identical ones count as kept. */
+/* Counts of the selected keys. With SNAPSHOT_KEEP, identical keys count as kept. */
 struct snapshot_changes {
     uint64_t added_count, replaced_count, kept_count, identical_count;
-    bool needs_decision; /* of a dry run: the load would be refused without --keep or --replace */
+    /* Set by a dry run: the load would be refused without --keep or --replace. */
+    bool needs_decision;
 };
 
 /* snapshot_looks_up - whether @load compares with the cluster (merge.h), and counts changes. */
@@ -122,12 +127,12 @@ int snapshot_scan(const struct snapshot_load *load, struct kv_import_visitor *vi
                   struct kv_import *import, char out_why[512]) SKEIN_MUST_CHECK;
 /* snapshot_is_staging - whether @name is that of a large key which a load is building. */
 bool snapshot_is_staging(struct kv_arg name);
-/* snapshot_memory_of - about what @key takes in a node's memory, as MEMORY USAGE counts. */
+/* snapshot_memory_of - estimate the memory that @key takes on a node, as MEMORY USAGE does. */
 uint64_t snapshot_memory_of(struct keyspace *keys, struct kv_arg key);
 /* snapshot_measure - look the keys up, and add what the load would write to @need. */
 int snapshot_measure(const struct snapshot_load *load, struct snapshot_need *need,
                      char out_why[512]) SKEIN_MUST_CHECK;
-/* snapshot_quiet_skipper - for the passes that only check the file of @load. */
+/* snapshot_quiet_skipper - the module skipper for the passes that only check the file of @load. */
 const struct rdb_module_skipper *snapshot_quiet_skipper(const struct snapshot_load *load);
 /* snapshot_check_fit - compare each selected key with the nodes' limits, and all with their
  * available memory (fit.c). It sets load->store_evicts.

@@ -15,7 +15,7 @@
 #include "skein/file.h"
 #include "table/disk_size.h"
 
-/* An RDB file is compressed, but hardly ever by more than this. */
+/* An RDB file is compressed, but hardly ever by more than this factor. */
 #define RDB_FACTOR 32u
 #define ROW_HEAD_BYTES 8u
 #define BTRFS_MAGIC 0x9123683eu
@@ -62,7 +62,8 @@ measure_rdb(const struct backup_restore *target)
     return target->table_ops ? job.table.bytes : job.checkpoint_bytes;
 }
 
-/* **Returns** 0 if it surely fits into @free_bytes. */
+/* **Returns** the disk space that the restore needs, or 0 without measuring if it certainly fits
+ * into @free_bytes. */
 static uint64_t
 needed_bytes(const struct backup_restore *target, uint64_t file_bytes, uint64_t free_bytes)
 {

@@ -110,7 +110,7 @@ struct building {
     uint32_t command_count;
     size_t unrenewed_bytes;
     bool has_expiring_fields, is_lost, has_error;
-    int64_t outcome; /* of the rename, as enum guarded_reply */
+    int64_t outcome; /* the result of the rename, as enum guarded_reply */
 };
 
 /* The lease grows each time the key is lost, because it may have been too short for a slow link
@@ -182,7 +182,8 @@ put_command(struct kv_command_sink *sink, const struct kv_arg *argv, uint32_t ar
     return pipeline->failure == 0 && !building->is_lost;
 }
 
-/* RPUSH and XADD must not be repeated, so each attempt starts from the beginning. */
+/* Builds the key under its staging name. Each attempt starts from the beginning, because RPUSH and
+ * XADD must not be repeated. */
 static void
 build(struct building *building)
 {
@@ -242,7 +243,8 @@ rename_staged(struct building *building, const struct kv_probe *probe, bool repl
     pipeline->on_reply = NULL;
 }
 
-/* Even a full store accepts a deletion. If no node answers, the key expires with its lease. */
+/* Deletes the staging key, which even a full store allows. If no node answers, the key expires with
+ * its lease. */
 static void
 remove_staged(struct building *building)
 {
@@ -273,8 +275,8 @@ attempt(struct building *building)
     if (building->outcome == GUARDED_ABSENT && !building->pipeline->failure &&
         staging_has_expired(key->probe))
         rename_staged(building, NULL, false);
-    /* A repeated rename finds no staging key either, so the next attempt may meet the key that
-     * this attempt wrote. A key that has expired does not count as lost. */
+    /* A repeated rename also finds no staging key, so the next attempt may find the key that this
+     * attempt wrote. A key that has expired does not count as lost. */
     if (staging_has_expired(&building->whole))
         building->is_lost = false;
 }

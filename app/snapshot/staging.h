@@ -5,7 +5,7 @@
 #include "app/snapshot/pipeline.h"
 #include "app/snapshot/rdb.h"
 
-/* Writes that must be atomic, although no single command of the store does them. */
+/* Writes that must be atomic, although the store has no single command for them. */
 
 #define STAGING_NAME_BYTES 64
 
@@ -18,18 +18,19 @@ enum guarded_reply { GUARDED_ABSENT = -2, GUARDED_DIFFERS = 0, GUARDED_DONE = 1 
 /* staging_has_expired - whether the expiry in @probe explains why its key is absent. */
 bool staging_has_expired(const struct kv_probe *probe);
 
-/* staging_add_guarded - add a script that runs @argv only if @name exists, has the expiry of
- * @probe, and unless the probe's type is KV_NONE has its value. With @argc 0 it only compares.
- * @other is a second key of the command, or NULL. */
+/* staging_add_guarded - add a script that runs @argv only if the key @name exists and matches
+ * @probe. The expiry must match, and so must the value unless the probe's type is KV_NONE. With an
+ * @argc of 0 the script only compares. @other is a second key of the command, or NULL. */
 void staging_add_guarded(struct pipeline *pipeline, struct kv_arg name, const struct kv_arg *other,
                          const struct kv_probe *probe, const struct kv_arg *argv, uint32_t argc);
 
 struct staged_key {
     struct keyspace *keys;
-    struct kv_arg key;            /* in `keys` */
-    struct kv_arg name;           /* in the cluster */
-    bool replaces;                /* otherwise an existing key stays */
-    const struct kv_probe *probe; /* with `replaces`: only such a value is replaced; may be NULL */
+    struct kv_arg key;  /* the key's name in `keys` */
+    struct kv_arg name; /* the key's name in the cluster */
+    bool replaces;      /* if false, an existing key is kept */
+    /* With `replaces`, only a value that matches this is replaced; may be NULL. */
+    const struct kv_probe *probe;
 };
 
 /* staging_write - write a large key, whole or not at all. Suspends, and leaves a failure in
