@@ -15,12 +15,14 @@
 
 #include "skein/msg_thread.h"
 
-/* Signal handlers run only between calls (_convert.py). */
+/* A wait is split into calls of this length, because Python's signal handlers run only between
+ * calls (_convert.py). */
 #define SLICE_MS 100
 /* A message with more pieces than this takes an allocation. */
 #define USUAL_PIECE_COUNT 16
 
-/* Python 3.11 has added the buffer protocol to the stable ABI in the form that 3.10 has too. */
+/* The buffer protocol is declared here, because it joined the stable ABI only in Python 3.11.
+ * Python 3.10 has it in the same form. */
 struct python_buffer {
     void *data;
     PyObject *owner;
@@ -46,12 +48,12 @@ static struct {
     __typeof__(skein_msgt_request_end) *request_end;
 } library;
 
-/* What a received message becomes; _fast.py has the same values. */
+/* Flags for the Python form of a received message. _fast.py has the same values. */
 enum form {
-    FORM_ANSWERABLE = 1, /* it keeps the C message, for a reply */
-    FORM_ROUTED = 2,     /* its topic is a routing id */
+    FORM_ANSWERABLE = 1, /* the object keeps the C message, for a reply */
+    FORM_ROUTED = 2,     /* the topic is a routing id */
     FORM_FRAMES = 4,     /* a list, instead of a Message */
-    FORM_VIEWS = 8,      /* its contents are memoryviews of the C message */
+    FORM_VIEWS = 8,      /* the contents are memoryviews of the C message */
 };
 
 enum attribute {
@@ -116,7 +118,7 @@ add_piece(struct outgoing *out, PyObject *object)
     if (!PyBytes_CheckExact(object) && PyUnicode_Check(object) &&
         !(object = encoded = PyUnicode_AsEncodedString(object, NULL, "surrogateescape")))
         return false;
-    int rc = PyObject_GetBuffer(object, hold, 0); /* which is contiguous, or fails */
+    int rc = PyObject_GetBuffer(object, hold, 0); /* this returns a contiguous buffer, or fails */
     Py_XDECREF(encoded);
     if (rc < 0)
         return false;
@@ -208,7 +210,7 @@ bytes_of(const struct skein_bytes *view)
     return PyBytes_FromStringAndSize((const char *)view->data, (Py_ssize_t)view->count);
 }
 
-/* What a memoryview shows: a part of the message that @owner keeps alive. */
+/* The object behind a memoryview: a part of the message that @owner keeps alive. */
 struct piece {
     PyObject base;
     PyObject *owner;
@@ -232,7 +234,7 @@ piece_free(PyObject *object)
     Py_DECREF(piece_type);
 }
 
-/* A memoryview that keeps @viewed alive; a copy if that is NULL. */
+/* **Returns** a memoryview that keeps @viewed alive, or a copy of the bytes if @viewed is NULL. */
 static PyObject *
 contents_of(const struct skein_bytes *bytes, PyObject *viewed)
 {
@@ -248,7 +250,8 @@ contents_of(const struct skein_bytes *bytes, PyObject *viewed)
     return view;
 }
 
-/* Lists the parts, after the last @head_count of the topic and the body. */
+/* Lists the message's parts. They are preceded by the body if @head_count is 1, and by the topic
+ * and the body if it is 2. */
 static PyObject *
 list_of(const struct skein_msg *message, Py_ssize_t head_count, PyObject *viewed)
 {
@@ -287,7 +290,8 @@ fill_topic(PyObject *object, const struct skein_bytes *topic, long form)
     return set(object, TOPIC, text_of(topic->data, topic->count, "surrogateescape"));
 }
 
-/* The class has the defaults of all that is left out. */
+/* Sets the attributes of @object from @message. Attributes that are not set here keep the defaults
+ * of the class. */
 static bool
 fill(PyObject *object, const struct skein_msg *message, long form, PyObject *viewed)
 {
@@ -311,7 +315,8 @@ free_owned(PyObject *capsule)
     library.free(PyCapsule_GetPointer(capsule, NULL));
 }
 
-/* @owner frees the C message, and is NULL if the form needs none. */
+/* Converts @message to its Python @form. @owner frees the C message, and is NULL if the form does
+ * not keep it. */
 static PyObject *
 convert(struct skein_msg *message, long form, PyObject *owner)
 {
@@ -329,7 +334,8 @@ convert(struct skein_msg *message, long form, PyObject *owner)
     return object;
 }
 
-/* Takes over @message. **Returns** it in its @form; its address if it has a status; NULL. */
+/* Takes over @message. **Returns** the message in its @form; its address if it has a status; NULL
+ * after an exception. */
 static PyObject *
 adopt(struct skein_msg *message, long form)
 {
@@ -347,7 +353,8 @@ adopt(struct skein_msg *message, long form)
 
 /* ---- the functions ---- */
 
-/* Only a call without a timeout waits here, so that there is no time left to work out. */
+/* Tries once to send or reply. It waits only if the call has no timeout, so that the package never
+ * has to compute a remaining time. */
 static PyObject *
 attempt(PyObject *address, struct outgoing *out, bool is_valid, const struct skein_msg *request,
         PyObject *timeout)
@@ -398,9 +405,9 @@ send_reply(PyObject *module, PyObject *const *arguments, Py_ssize_t count)
 
 /*
  * offer(socket, timeout_ms, request, pieces, peer, tag, deadline_ns, flags, status, release,
- * ticket): the result of the library, for a message that the package has checked. `pieces` are its
- * topic, body and parts. `request` may be 0. Unless `release` is 0, the caller keeps the pieces in
- * place.
+ * ticket): sends a message that the package has checked, and returns the library's result. `pieces`
+ * are its topic, body and parts. `request` may be 0. Unless `release` is 0, the caller keeps the
+ * pieces in place.
  */
 static PyObject *
 offer(PyObject *module, PyObject *const *arguments, Py_ssize_t count)
