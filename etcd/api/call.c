@@ -87,7 +87,7 @@ open_context(struct etcd_call *call, enum etcd_freshness freshness,
              struct etcd_context *out_context)
 {
     etcd_context_init(out_context, NULL, &call->out);
-    /* The token may be from a node that is ahead of this one. */
+    /* Read linearizably if the token may come from a node that is ahead of this node. */
     if (call->user.password_revision >= call->server->meta->auth_revision &&
         call->user.password_revision > 0)
         freshness = ETCD_LINEARIZABLE;
@@ -123,7 +123,8 @@ etcd_call_as_reader(struct etcd_call *call, enum etcd_freshness freshness, struc
         error = ETCD_PERMISSION_DENIED;
     *out_store = context.store;
     etcd_context_deinit(&context);
-    /* The permission may just have been granted through another node. */
+    /* Retry with a linearizable read, because the permission may just have been granted through
+     * another node. */
     if (error == ETCD_PERMISSION_DENIED && freshness != ETCD_LINEARIZABLE)
         return etcd_call_as_reader(call, ETCD_LINEARIZABLE, keys, out_store);
     return error ? error : etcd_check_serving(&(*out_store)->meta);
@@ -176,7 +177,8 @@ enum etcd_error
 etcd_call_write(struct etcd_call *call, enum etcd_command kind, const ProtobufCMessage *message,
                 struct etcd_reply *out_reply)
 {
-    /* `apply` makes the decision, but unauthenticated requests should not even reach the log. */
+    /* Reject unauthenticated requests here, to keep them out of the log. The binding check is made
+     * when the command is applied. */
     if (call->server->meta->auth_enabled &&
         (call->user.name.count == 0 || call->user.password_revision < 0)) {
         struct etcd_store *store;
@@ -294,7 +296,7 @@ etcd_call_wait(struct etcd_call *call, struct skein_waitq *queue, uint64_t deadl
     uint64_t until_ns = skein_coarse_now_ns() + CHECK_NS;
     if (deadline_ns < until_ns)
         until_ns = deadline_ns;
-    etcd_buffer_deinit(&call->out); /* thousands of streams may be idle */
+    etcd_buffer_deinit(&call->out); /* free the buffer, because thousands of streams may be idle */
     int rc = queue ? skein_wait(queue, until_ns) : skein_sleep(until_ns);
     if (rc == -SKEIN_ETIMEDOUT && skein_now_ns() >= skein_deadline_ns())
         return ETCD_DEADLINE;

@@ -24,13 +24,14 @@ struct etcd_method {
     enum etcd_error (*handle)(struct etcd_call *call, void *request);
     uint8_t command; /* the enum etcd_command that the handler writes, if any */
     bool client_streams, server_streams;
-    bool is_local; /* it also answers on a node that has not reached a leader since its start */
+    /* The method also works on a node that has not reached a leader since its start. */
+    bool is_local;
 };
 
 extern const struct etcd_method etcd_methods[];
 extern const size_t etcd_method_count;
 
-/* Both may suspend, and one fiber may receive while another sends. */
+/* Both functions may suspend, and one fiber may receive while another sends. */
 struct etcd_transport {
     /* receive - get the next request of a client's stream, which is valid until the next call.
      * Returns 1, 0 at the end of the stream, or a negative code. */
@@ -46,11 +47,11 @@ struct etcd_call {
     const struct etcd_transport *transport;
     struct etcd_server *server;
     const struct etcd_method *method;
-    struct etcd_span request;     /* unless the client streams */
+    struct etcd_span request;     /* set unless the client streams its requests */
     const char *token;            /* the metadata `token` or `authorization`, or NULL */
     const char *certificate_name; /* the common name of a verified client certificate, or NULL */
     bool requires_leader;         /* the metadata `hasleader` is "true" */
-    bool awaits_changes; /* it waits for this node's own state to change, as a watch does */
+    bool awaits_changes; /* the call waits for this node's own state to change, as a watch does */
 
     struct etcd_user user;
     const void *message;    /* the decoded request, unless the client streams */
@@ -61,7 +62,8 @@ struct etcd_call {
  * ETCD_CANCELED after a failure of the transport. */
 enum etcd_error etcd_call_run(struct etcd_call *call);
 
-/* etcd_server_request_bytes_max - a transport need not read a request that is longer. */
+/* etcd_server_request_bytes_max - the size limit of a request. A transport need not read a longer
+ * request. */
 size_t etcd_server_request_bytes_max(const struct etcd_server *server);
 
 /* etcd_server_probe - check that this node can serve a read, which may suspend. */

@@ -20,15 +20,15 @@
 enum { TXN_SUCCEEDED = 2, LEADER_KV = 2 };
 
 struct waiter {
-    struct etcd_subscriber subscriber; /* first, for on_wake */
+    struct etcd_subscriber subscriber; /* must be the first member, for on_wake */
     struct skein_waitq *queue;
-    int64_t revision; /* the revision that woke it */
+    int64_t revision; /* the revision that woke the waiter */
 };
 
 struct contest {
     struct etcd_buffer bytes;
-    struct etcd_keys keys; /* of all candidates */
-    struct etcd_span key;  /* the caller's */
+    struct etcd_keys keys; /* the range of all candidates' keys */
+    struct etcd_span key;  /* the caller's own key */
     int64_t lease, create_revision;
     bool is_pending; /* no earlier call can have won with this key */
 };
@@ -41,7 +41,7 @@ on_wake(struct etcd_subscriber *subscriber, int64_t revision)
     skein_wake_one(waiter->queue);
 }
 
-/* Free contest->bytes, whatever the result. */
+/* The caller must free contest->bytes, whatever the result. */
 static enum etcd_error
 open_contest(struct contest *contest, ProtobufCBinaryData name, int64_t lease)
 {
@@ -51,7 +51,7 @@ open_contest(struct contest *contest, ProtobufCBinaryData name, int64_t lease)
     *contest = (struct contest){.lease = lease};
     struct etcd_buffer *bytes = &contest->bytes;
     etcd_put_raw(bytes, name.data, name.len);
-    etcd_put_raw(bytes, "0", 1); /* the byte after the slash */
+    etcd_put_raw(bytes, "0", 1); /* "0" is the byte after the slash */
     etcd_put_raw(bytes, name.data, name.len);
     etcd_put_raw(bytes, suffix, strlen(suffix));
     if (bytes->failed)
@@ -148,7 +148,8 @@ enter(struct etcd_call *call, struct contest *contest, ProtobufCBinaryData value
     }
     V3electionpb__LeaderKey owner = owner_of(contest);
     int64_t revision = 0;
-    /* A caller who gives up now must still learn which key to withdraw. */
+    /* Shield the write from cancellation, because a caller that gives up must still learn which key
+     * to withdraw. */
     skein_shield(true);
     error = change_if_owned(call, &owner, &value, &revision);
     skein_shield(false);
@@ -196,7 +197,8 @@ await_either(struct etcd_call *call, const struct etcd_span keys[2])
     return error;
 }
 
-/* Each candidate watches only its predecessor and itself, so a release wakes one of them. */
+/* Waits until the caller has won. Each candidate watches only its predecessor's key and its own, so
+ * a release wakes only one candidate. */
 static enum etcd_error
 await_turn(struct etcd_call *call, struct contest *contest)
 {
@@ -227,7 +229,8 @@ win(struct etcd_call *call, struct contest *contest, ProtobufCBinaryData name, i
     enum etcd_error error = lease == 0 ? grant_lease(call, &lease) : ETCD_OK;
     if (error || (error = open_contest(contest, name, lease)))
         return error;
-    /* Another call with the same lease may change the key in between. */
+    /* Retry, because another call with the same lease may change the key between the read and the
+     * write. */
     while ((error = enter(call, contest, value)) == ETCD_ELECTION_NOT_LEADER)
         continue;
     if (error)
@@ -347,7 +350,8 @@ etcd_handle_leader(struct etcd_call *call, void *message)
     return !error && sent.revision == 0 ? ETCD_ELECTION_NO_LEADER : error;
 }
 
-/* It goes through the revisions one by one, so that it shows every proclaimed value. */
+/* Sends each change of the leader's key. It goes through the revisions one by one, so that the
+ * client sees every proclaimed value. */
 static enum etcd_error
 observe(struct etcd_call *call, struct waiter *waiter)
 {

@@ -9,8 +9,8 @@
 #include "skein/log.h"
 
 #define PAUSE_NS (2000 * MS_NS)
-/* These are multiples of the peer timeout. A barrier must outlast an election, and a query needs
- * time for a detour. */
+/* These are multiples of the peer timeout. A read barrier must outlast an election, and a query
+ * needs time for a detour through a third node. */
 #define BARRIER_TIMEOUTS 5u
 #define ANSWER_TIMEOUTS 2u
 /* One failure is not enough, because a leader may have been elected just after it. */

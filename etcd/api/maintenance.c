@@ -46,7 +46,7 @@ etcd_handle_status(struct etcd_call *call, void *message)
         errors[response.n_errors++] = etcd_error_text(ETCD_IMPORTING);
     response.errors = (char **)errors;
     response.version = response.storageversion = (char *)ETCD_VERSION;
-    /* etcdctl divides by the size, so it is never 0. */
+    /* The reported size must never be 0, because etcdctl divides by it. */
     response.dbsizeinuse =
         (int64_t)sizeof(store->meta) + store->meta.live_bytes + store->meta.history_bytes;
     response.dbsize = response.dbsizeinuse;

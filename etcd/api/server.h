@@ -23,20 +23,20 @@ struct etcd_limits {
 struct etcd_server {
     struct skein_node *node;
     const struct etcd_limits *limits;
-    bool has_tls; /* on the client port */
+    bool has_tls; /* the client port uses TLS */
     struct skein_scope scope;
     const struct etcd_meta *meta; /* for reports; zeros until the store was first read */
-    int64_t answered_revision;    /* the newest in a reply to this node's writes */
+    int64_t answered_revision;    /* the newest revision in any reply to this node's writes */
     bool is_leaderless; /* there has been no leader for so long that streams with `hasleader` end */
-    bool is_left_behind; /* calls that wait for this node's state then end (lag.c) */
+    bool is_left_behind; /* this node lags, so calls that wait for its state end (lag.c) */
     bool is_ready, is_stopping;
-    bool is_leaving; /* its removal is planned, so it is not offered to clients */
+    bool is_leaving; /* this node's removal is planned, so it is not offered to clients */
     struct etcd_memory memory;
     struct etcd_interests interests;
     struct etcd_slices slices;
     struct etcd_pages pages;
     struct etcd_metrics metrics;
-    struct skein_mutex hashing, saving; /* one password and one backup at a time */
+    struct skein_mutex hashing, saving; /* allow one password hash and one backup at a time */
     uint64_t call_count, failed_count, watch_count, event_count;
 };
 
@@ -56,7 +56,7 @@ enum etcd_error etcd_server_ready(struct etcd_server *server);
 
 enum etcd_freshness {
     ETCD_ANY_AGE,
-    ETCD_OWN_WRITES, /* with every write that this node has answered */
+    ETCD_OWN_WRITES, /* the state includes every write that this node has answered */
     ETCD_LINEARIZABLE
 };
 
@@ -77,13 +77,13 @@ enum etcd_error etcd_server_write(struct etcd_server *server, struct etcd_buffer
 enum etcd_error etcd_server_write_own(struct etcd_server *server, enum etcd_command kind,
                                       const ProtobufCMessage *message);
 
-/* etcd_members_publish - bring this node's URL in the member list up to date, and as the leader
- * drop that of a former member. */
+/* etcd_members_publish - update this node's URL in the member list. The leader also removes the URL
+ * of a former member. */
 void etcd_members_publish(struct etcd_server *server);
 
 /* etcd_ticker_main - the fiber of ticker.c, which runs until it is cancelled. */
 void etcd_ticker_main(void *server);
-/* etcd_lag_main - likewise, the fiber of lag.c. */
+/* etcd_lag_main - the fiber of lag.c, which runs until it is cancelled. */
 void etcd_lag_main(void *server);
 
 #endif

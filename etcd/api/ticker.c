@@ -22,11 +22,12 @@
 
 struct ticker {
     struct etcd_server *server;
-    int64_t clock_ms;                 /* a reading of the lease clock */
-    uint64_t counted_ns;              /* the time up to which that reading has counted */
-    struct etcd_meta recent, settled; /* samples, of which `settled` is SETTLE_NS old at least */
+    int64_t clock_ms;    /* a reading of the lease clock */
+    uint64_t counted_ns; /* the local time up to which clock_ms has counted */
+    /* Samples of the state; `settled` is at least SETTLE_NS old. */
+    struct etcd_meta recent, settled;
     uint64_t sampled_ns;
-    int64_t change_count; /* at the previous step */
+    int64_t change_count; /* the store's count at the previous step */
     uint64_t led_ns;      /* when a leader was last known */
     uint64_t index_use_count, index_look_ns;
 };
@@ -52,7 +53,7 @@ choose_floor(const struct ticker *ticker, struct etcd_store *store)
     bool is_long = meta->history_bytes > (int64_t)ticker->server->limits->history_bytes ||
                    etcd_memory_wants_compaction(&ticker->server->memory, store);
     int64_t floor = meta->floor > 0 ? meta->floor : 0;
-    /* Give up a sixteenth of the revisions at a time, until the rest is small enough. */
+    /* If the history is too long, compact a sixteenth of its revisions at a time. */
     if (is_long && etcd_history_is_swept(meta) && ticker->settled.revision > floor)
         floor += (ticker->settled.revision - floor + 15) / 16;
     if (floor < ticker->settled.compacted)
@@ -66,7 +67,8 @@ plan(struct ticker *ticker, struct etcd_store *store, uint64_t now_ns, Skeinetcd
 {
     const struct etcd_meta *meta = &store->meta;
     uint64_t elapsed_ms = (now_ns - ticker->counted_ns) / MS_NS;
-    /* The sweep must outrun the writers. */
+    /* Sweep twice as many changes as were added since the last step, so that the sweep outruns the
+     * writers. */
     uint64_t sweep_count =
         SWEEP_COUNT_MIN + 2 * (uint64_t)(meta->change_count - ticker->change_count);
     tick->clock_ms = meta->clock_ms;
@@ -89,7 +91,8 @@ plan_relief(struct ticker *ticker, struct etcd_store *store, Skeinetcd__Tick *ti
 {
     if (store->meta.is_importing || !etcd_memory_wants_compaction(&ticker->server->memory, store))
         return false;
-    /* A follower that lags would free more than it has to, and bring back an old quota. */
+    /* Catch up first, because a lagging follower would free more history than necessary, and bring
+     * back an old quota. */
     if (etcd_server_store(ticker->server, ETCD_LINEARIZABLE, &store))
         return false;
     tick->quota_bytes = store->meta.quota_bytes;
@@ -117,7 +120,8 @@ step(struct ticker *ticker, bool leads)
         return false;
     if (tick.floor > 0)
         SKEIN_SOMETIMES("history.floor_raised");
-    /* The next step counts from the proposal, or the clock would lose the time of each commit. */
+    /* Start the next interval at the time of the proposal. Otherwise the lease clock would lose the
+     * duration of each commit. */
     if (tick.elapsed_ms > 0) {
         SKEIN_SOMETIMES("lease.clock_advanced");
         ticker->clock_ms += tick.elapsed_ms;

@@ -19,16 +19,16 @@
 enum response_field { WATCH_ID = 2, CREATED, CANCELED, COMPACT_REVISION, CANCEL_REASON, FRAGMENT };
 
 struct watch {
-    struct etcd_subscriber subscriber; /* first, for on_wake */
+    struct etcd_subscriber subscriber; /* must be the first member, for on_wake */
     struct stream *stream;
     TAILQ_ENTRY(watch) link;
     int64_t id;
-    int64_t start, next; /* revisions; `start` is as it was asked for */
+    int64_t start, next; /* revisions; `start` is the value that the client asked for */
     int64_t compacted;   /* the compacted revision when the watch was created */
-    int64_t auth_epoch;  /* at which its permission was last checked */
+    int64_t auth_epoch;  /* the auth_epoch at which the watch's permission was last checked */
     unsigned flags;      /* enum etcd_slice_flag */
     bool fragments, wants_progress;
-    bool had_events; /* since the last periodic progress */
+    bool had_events; /* events were sent since the last periodic progress report */
 };
 
 struct stream {
@@ -209,14 +209,16 @@ send_slice(struct stream *stream, struct watch *watch, const struct etcd_slice *
 
 /* ---- permissions ---- */
 
-/* It changes with every change of users or roles, and is 0 while authentication is off. */
+/* A number that changes with every change of users or roles. It is 0 while authentication is
+ * off. */
 static int64_t
 auth_epoch(const struct etcd_meta *meta)
 {
     return meta->auth_enabled ? meta->auth_revision : 0;
 }
 
-/* clientv3 compares the reason with the text of a Go error, and then logs in again. */
+/* The reason for a cancelled watch. Its text must be exact, because clientv3 compares it with a Go
+ * error to decide whether to log in again. */
 static const char *
 reason_for(enum etcd_error error)
 {
@@ -293,7 +295,8 @@ serve(struct stream *stream, struct watch *watch, int64_t ceiling)
     }
     if (watch->next > last && watch->next <= ceiling)
         watch->next = ceiling + 1;
-    /* This comes before the send, during which further changes are applied. */
+    /* Update the watch's state before the send, because further changes are applied while the send
+     * suspends. */
     dequeue(watch);
     if (watch->next > meta->revision)
         etcd_subscriber_sleep(&watch->subscriber);
@@ -400,8 +403,9 @@ unused_id(struct stream *stream)
     return stream->next_id++;
 }
 
-/* A watch that starts now should not get a write that another node has just answered. This is
- * best effort, because etcd does not promise it and needs no leader for a watch. */
+/* Tries to catch up with the leader, so that a watch that starts now does not get a write that
+ * another node has already answered. This is best effort, because etcd does not promise it and
+ * needs no leader for a watch. */
 static void
 try_to_catch_up(struct etcd_server *server)
 {

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Requests of the model become gRPC calls, and their responses become its answers. */
+/* Turns the model's requests into gRPC calls, and the responses into the model's answers. */
 #include "etcd/sim/client.h"
 
 #include <assert.h>
@@ -25,7 +25,7 @@ static void *
 decode(const void *type, const void *data, size_t count)
 {
     void *message = protobuf_c_message_unpack(type, NULL, count, data);
-    assert(message); /* or it would pass for a lost connection */
+    assert(message); /* returning NULL would look like a lost connection */
     return message;
 }
 
@@ -58,8 +58,8 @@ client_see(struct clients *clients, int64_t revision)
     {                                             \
         (const uint8_t *)(text), sizeof(text) - 1 \
     }
-/* In order. They are prefixes of each other, and have the lowest and the highest byte. The last is
- * the range_end for all keys. */
+/* The model's keys, in order. Some are prefixes of others, and some contain the lowest or the
+ * highest byte. The last entry is the range_end for all keys. */
 static const struct etcd_span keys[MODEL_KEY_COUNT + 1] = {KEY("a"),  KEY("a\0"),  KEY("a\0\0"),
                                                            KEY("a/"), KEY("a/b"),  KEY("a\xff"),
                                                            KEY("b"),  KEY("\xff"), KEY("\0")};
@@ -82,7 +82,7 @@ key_number(struct clients *clients, ProtobufCBinaryData key)
     return 0;
 }
 
-/* A value is its number, and then that number's low byte again and again. */
+/* A value consists of its number, followed by repetitions of that number's low byte. */
 static size_t
 value_bytes(int64_t value)
 {
@@ -268,14 +268,16 @@ send_txn(struct exchange *x, const struct model_txn *txn)
     compare->key = etcd_binary_of(keys[txn->compare.key]);
     compare->target = (int)txn->compare.target;
     compare->result = (int)txn->compare.result;
-    /* The operands follow the targets' order, and share a union. */
+    /* The union's cases have the same order as the compare targets, and all operands share its
+     * storage. */
     compare->target_union_case =
         ETCDSERVERPB__COMPARE__TARGET_UNION_VERSION + (int)txn->compare.target;
     compare->version = txn->compare.operand;
     for (size_t branch = 0; branch < 2; branch++)
         for (size_t i = 0; i < txn->op_counts[branch]; i++)
             ops[branch][i] = encode_op(x, &txn->ops[branch][i]);
-    /* Its other operations keep the transaction linearizable. */
+    /* Sometimes flag one read as serializable. The branch's other operations must keep the
+     * transaction linearizable. */
     for (size_t branch = 0; branch < 2; branch++)
         if (txn->op_counts[branch] > 1 && txn->ops[branch][0].kind == MODEL_GET)
             ops[branch][0]->request_range->serializable = client_one_in(2);

@@ -16,13 +16,14 @@ struct clients {
     struct skein_sim *sim;
     struct record *record;
     uint32_t node_count;
-    uint32_t stretch; /* distant nodes get so many times as long to answer */
+    uint32_t stretch; /* timeouts are multiplied by this factor for distant nodes */
     struct skein_rpc_channel *channels[SKEIN_SIM_NODES_MAX];
-    int64_t seen;                         /* the newest revision that any of them knows */
-    int64_t written[SKEIN_SIM_NODES_MAX]; /* the newest that each node has answered a write with */
+    int64_t seen; /* the newest revision that any client knows */
+    /* For each node, the newest revision in its replies to writes. */
+    int64_t written[SKEIN_SIM_NODES_MAX];
     bool has_stopped; /* no more requests are sent, and the watches end once they reach `seen` */
     int64_t last_value, last_lease;
-    int64_t leases[3]; /* that were granted lately, or 0 */
+    int64_t leases[3]; /* recently granted leases, or 0 */
 };
 
 static inline int64_t

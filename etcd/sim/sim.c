@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The simulated cluster. A seed's low digits choose its shape, so a few seeds in a row differ. */
+/* The simulated cluster. A seed's low digits choose the topology, so that consecutive seeds
+ * differ. */
 #include "etcd/sim/sim.h"
 
 #include "etcd/service/service.h"
@@ -14,7 +15,8 @@ struct run {
     struct record *record;
 };
 
-/* The longest round trip between two nodes. One seed in six leaves the LAN. */
+/* The longest round trip between two nodes. One seed in six simulates distant nodes instead of a
+ * LAN. */
 static uint64_t
 round_trip_ms(uint64_t seed)
 {
@@ -22,7 +24,8 @@ round_trip_ms(uint64_t seed)
     return seed % 6 == 5 ? distant_ms[seed / 6 % ETCD_COUNT_OF(distant_ms)] : 0;
 }
 
-/* The election timeout must be five round trips, so everything is so many times slower. */
+/* The factor by which all times are stretched, so that the election timeout covers five round
+ * trips. */
 static uint32_t
 stretch_of(uint64_t seed)
 {
@@ -94,7 +97,7 @@ node_main(struct skein_sim *sim, uint32_t number, void *arg)
     int rc = etcd_service_open(&service, argc, argv, why);
     if (rc == -SKEIN_EINVALID)
         skein_sim_fail(sim, "%s", why);
-    /* A node that cannot repair its directory asks its operator for this. */
+    /* Act as the operator: move away a data directory that the node cannot repair. */
     if (rc == -SKEIN_ECORRUPT && number == victim_of(&run->options) && skein_sim_calm(sim))
         (void)!skein_file_rename("etcd", "etcd.damaged");
     if (rc == 0) {

@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Watches that move from node to node, and resume where the server has told them that they are. */
+/* Watches that move from node to node, and resume at the last revision that the server has
+ * reported. */
 #include <inttypes.h>
 
 #include "etcd/proto/watch.pb-c.h"
@@ -9,14 +10,14 @@
 
 struct watch {
     struct watch_filter filter;
-    int64_t next; /* revision; 0 to start at the server's present */
+    int64_t next; /* the next revision; 0 starts at the server's current revision */
     bool is_running;
 };
 
 struct stream {
     struct clients *clients;
     struct skein_rpc_call *call;
-    struct watch watches[WATCH_COUNT_MAX]; /* with the ids from 1 */
+    struct watch watches[WATCH_COUNT_MAX]; /* their ids start at 1 */
     int64_t watch_count;
     bool is_history;
 };
@@ -71,8 +72,8 @@ extend_history(struct clients *clients, const struct delivery *delivery)
         model_change(next, delivery->events[i]);
 }
 
-/* @events are those of the revision @through. A revision that is split therefore seems to repeat.
- */
+/* Records @events as all events of the revision @through. If the server splits a revision, it
+ * therefore appears as a repeated revision. */
 static void
 deliver(struct stream *stream, struct watch *watch, int64_t through, Mvccpb__Event **events,
         size_t count)

@@ -8,7 +8,7 @@
 #define WRITER_COUNT 4
 #define INSISTER_COUNT 2
 #define WATCHER_COUNT 2
-/* Each writer goes on until it has had so many answers, however bad the faults were. */
+/* Each writer continues until it has received this many answers, however bad the faults were. */
 #define ANSWER_COUNT_MIN 20
 
 static struct model_op
@@ -87,7 +87,8 @@ draw_request(struct clients *clients, int64_t lease)
     return request;
 }
 
-/* A follower answers a write before it has applied it, and the others may lag even more. */
+/* Reads after a write, to catch stale reads. A follower answers a write before it has applied it,
+ * and the other nodes may lag even more. */
 static void
 read_back(struct clients *clients, uint32_t node)
 {
@@ -154,7 +155,8 @@ copy_main(void *arg)
     volley->is_answered |= sent->outcome != OUTCOME_UNKNOWN && sent->outcome != OUTCOME_NOT_APPLIED;
     if (!sent->has_written || volley->written_count++ > 0)
         return;
-    /* The other clients avoid a node that is silent, which a deposed or lagging one often is. */
+    /* Read from every node. The other clients avoid a node that does not answer, so they would miss
+     * stale reads from a deposed or lagging node. */
     const struct request read = read_of_all(0);
     send_volley(&(struct volley){clients, &read}, clients->node_count);
 }
@@ -184,16 +186,19 @@ draw_update(struct clients *clients)
                                     .op_counts = {1, 1}}};
 }
 
-/* Any client's earlier request, whose lease or revision may have gone since. */
+/* Chooses an earlier request of any client to send again. Its lease or revision may be gone by
+ * now. */
 static struct request
 draw_repetition(struct clients *clients)
 {
     const struct record *record = clients->record;
     const struct request *old = &record->requests[skein_random() % record->request_count];
-    /* A lease that is not found counts as ended, so only a granted one may be named. */
+    /* Repeat only a grant that has succeeded, because the model treats a lease that is not found as
+     * ended. */
     if (old->kind == REQUEST_GRANT && old->outcome != OUTCOME_DONE)
         return draw_update(clients);
-    /* A second grant would rightly revive a lease that has ended. */
+    /* Repeat a grant as a renewal, because a second grant would legitimately revive a lease that
+     * has ended. */
     return (struct request){.kind = old->kind == REQUEST_GRANT ? REQUEST_RENEW : old->kind,
                             .txn = old->txn,
                             .is_serializable = old->is_serializable,
@@ -201,7 +206,8 @@ draw_repetition(struct clients *clients)
                             .target = old->target};
 }
 
-/* It repeats each request until it has an answer. The model judges every copy by itself. */
+/* This client repeats each request until it gets an answer. The model judges each attempt
+ * separately. */
 static void
 insister_main(void *arg)
 {
@@ -228,7 +234,8 @@ insist(struct clients *clients, uint32_t node, const struct request *request,
         client_pause(400);
 }
 
-/* Every node must serve again, and every lease must end, or the run's time runs out. */
+/* Waits until every node serves again and every lease has ended. If that never happens, the run
+ * times out. */
 static void
 come_to_rest(struct clients *clients)
 {
@@ -276,7 +283,8 @@ workload_run(struct skein_sim *sim, uint32_t node_count, uint32_t stretch, struc
     skein_scope_join(&writers);
     come_to_rest(&clients);
     skein_scope_join(&watchers);
-    /* A write that its client gave up may have been applied after the history's watch ended. */
+    /* Record the history again, because an abandoned write may have been applied after the previous
+     * recording ended. */
     watcher_record_history(&clients);
     for (uint32_t i = 0; i < node_count; i++)
         skein_rpc_channel_close(clients.channels[i]);

@@ -13,7 +13,7 @@
 #include "skein/log.h"
 #include "skein/memory.h"
 
-/* A reply up to this size is always made. */
+/* A reply up to this size is always built, regardless of the memory limit. */
 #define SMALL_REPLY_BYTES ((size_t)64 << 10)
 
 /* ---- commands ---- */
@@ -145,7 +145,8 @@ apply(void *machine, const struct skein_command *command, struct skein_reply *re
     struct etcd_store *store = machine;
     struct etcd_pool pool = pool_for_reply(store, command->index);
     struct etcd_buffer out = {.pool = &pool};
-    /* No edition changes a rule yet. This call tells the library that editions were considered. */
+    /* No rule depends on the edition yet. This call tells the library that the state machine is
+     * aware of editions. */
     (void)skein_command_edition();
     enum etcd_error error =
         etcd_command_apply(store, (struct etcd_span){command->data, command->count},
@@ -170,11 +171,11 @@ etcd_reply_take(struct etcd_span *reply, int64_t *out_revision)
     uint64_t error;
     if (!etcd_take_varint(reply, &error) || error >= ETCD_ERROR_COUNT ||
         !etcd_take_varint(reply, (uint64_t *)out_revision))
-        return ETCD_TIMED_OUT; /* which tells a client that the outcome is unknown */
+        return ETCD_TIMED_OUT; /* this error tells a client that the outcome is unknown */
     return (enum etcd_error)error;
 }
 
-/* All reads are local (skein_node_local). */
+/* This is empty, because all reads use skein_node_local. */
 static void
 query(void *machine, const struct skein_command *command, struct skein_reply *reply)
 {

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "etcd/wire/errors.h"
 
-/* Clients recognize etcd's errors by their exact text. */
+/* The texts must match etcd's exactly, because clients recognize errors by their text. */
 static const struct {
     enum skein_rpc_code code;
     const char *text;
