@@ -98,8 +98,8 @@ config_env_name(const char *prefix, const struct skein_option *option, char out[
     return out;
 }
 
-/* A copy without a byte order mark, without white space at its ends or around commas, and without a
- * trailing comma. */
+/* Returns a copy of @text without a byte order mark, without white space at its ends or around
+ * commas, and without a trailing comma. */
 static char *
 tidy(struct text_pool *pool, const char *text)
 {
@@ -272,7 +272,8 @@ config_choose(struct skein_config *config, struct text_pool *pool)
         return NULL;
     for (size_t i = 0; i < schema->option_count; i++) {
         struct choice stronger = choose_explicit(config, i);
-        /* A bad value in the file is a problem even while a flag hides it. */
+        /* Parse the file's value even if a flag overrides it, so that a bad value is still
+         * reported. */
         if (stronger.text && choices[i].text)
             parse_choice(config, i, choices[i], pool, config_scratch(config, pool));
         if (stronger.text) {

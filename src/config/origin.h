@@ -48,7 +48,7 @@ int config_set_cluster(struct skein_config *config, struct skein_setting change,
                        char out_why[512]) SKEIN_MUST_CHECK;
 
 struct config_cluster_state {
-    uint64_t change_id; /* 0: the cluster has no value */
+    uint64_t change_id; /* 0 if the cluster has no value */
     const char *value;
     /* The node's own value and its run-time override. Each is NULL unless it was set and differs
      * from `value` once parsed.
