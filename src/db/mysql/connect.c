@@ -61,12 +61,14 @@ db_mysql_fail(struct mariadb *my, unsigned number, const char *state, const char
     int code = db->broken ? -SKEIN_ECLOSED : code_of(db, number);
     if (code == -SKEIN_ECLOSED || code == -SKEIN_ENOMEM)
         db_break(db);
-    /* The server closes the connection, but has run nothing, and a retry would fail too. */
+    /* The server closes the connection without running the statement. Report a refusal, because a
+     * retry would fail too. */
     if (number == ER_NET_PACKET_TOO_LARGE) {
         db->exposed = false;
         code = -SKEIN_EREFUSED;
     }
-    /* Within a procedure, these errors may come after it has committed. */
+    /* Retry after these errors only if nothing can have been committed. A procedure may commit
+     * first and then raise them. */
     db->stale = !db->partial && (number == ER_NEED_REPREPARE || number == ER_UNKNOWN_STMT_HANDLER);
     db->misplaced = number == ER_READ_ONLY_MODE ||
                     (number == ER_OPTION_PREVENTS_STATEMENT && strstr(text, "read-only"));
@@ -81,7 +83,8 @@ struct attempt {
     struct mariadb *my;
     const struct db_url *url;
     int events; /* what the library waits for; 0 before the first step */
-    int socket; /* a duplicate of the library's, which it cannot close under us; -1: none */
+    /* A duplicate of the library's descriptor, which the library cannot close; -1 if none. */
+    int socket;
     MYSQL *result;
 };
 
@@ -133,7 +136,7 @@ configure(struct mariadb *my, const struct db_url *url)
         return -SKEIN_ENOMEM;
     mysql_options(my->conn, MYSQL_OPT_PROTOCOL, &protocol);
     mysql_options(my->conn, MYSQL_SET_CHARSET_NAME, "utf8mb4");
-    /* LOAD DATA LOCAL would let the server ask for any of our files. */
+    /* Disable LOAD DATA LOCAL, because it would let the server ask for any of our files. */
     mysql_options(my->conn, MYSQL_OPT_LOCAL_INFILE, &no);
     return db_mysql_set_tls(my, url, url->hosts[my->host_index].name);
 }
@@ -173,7 +176,7 @@ follow_socket(struct attempt *attempt)
         attempt->events ? fcntl(mysql_get_socket(attempt->my->conn), F_DUPFD_CLOEXEC, 0) : -1;
 }
 
-/* A suspended call of the library cannot be dropped, so it is made to fail. */
+/* Makes the library's suspended call fail, because such a call cannot simply be abandoned. */
 static void
 abort_attempt(struct attempt *attempt)
 {
@@ -219,11 +222,12 @@ connect_host(struct mariadb *my, const struct db_url *url)
     abort_attempt(&attempt);
     if (rc < 0)
         return rc;
-    /* A duplicate, because the library closes its descriptor after an error. */
+    /* Duplicate the descriptor, because the library closes its own after an error. */
     db->socket = fcntl(mysql_get_socket(my->conn), F_DUPFD_CLOEXEC, 0);
     if (db->socket < 0)
         return -errno;
-    /* Without verification, the library silently falls back to plain text. */
+    /* Check that TLS is in use, because without certificate verification the library silently falls
+     * back to plain text. */
     if (my->tls && !mysql_get_ssl_cipher(my->conn))
         return db_fail(db, -SKEIN_EIDENTITY, "sslmode asks for TLS, but the server has none");
     const char *target = db_url_param(url, "target_session_attrs");

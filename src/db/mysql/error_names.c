@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The protocol has no fields for what an error concerns, so the names are taken from the server's
- * English messages. Those may quote a value too, but never after the name that is taken. */
+/* Extracts the table, column and constraint of an error from the server's English message, because
+ * the protocol has no fields for them. A message may also quote a value, but never after the name
+ * that is extracted. */
 #include <mysqld_error.h>
 
 #include "db/mysql/internal.h"

@@ -17,7 +17,8 @@ struct mariadb_column {
     unsigned long capacity, bytes;
     my_bool is_null;
     bool is_unsigned;
-    bool is_bits, is_computed; /* of type BIT; from an expression instead of a table */
+    /* The column has the type BIT; it comes from an expression, not a table. */
+    bool is_bits, is_computed;
 };
 
 #define MARIADB_IDENTITY_BYTES 400
@@ -27,8 +28,8 @@ struct mariadb {
     MYSQL *conn;
     bool tls;
     bool cancellable;  /* false while connecting or closing, and for the sender of a KILL */
-    size_t host_index; /* in the URL */
-    bool kills;        /* it is the sender of a KILL, and tries only host_index */
+    size_t host_index; /* the host's position in the URL */
+    bool kills;        /* this connection sends a KILL, and so tries only the host at host_index */
     /* Identifies this run of the server. It is "" if the server did not tell. */
     char identity[MARIADB_IDENTITY_BYTES];
     int64_t packet_bytes_max; /* the session's max_allowed_packet; 0: unknown */
@@ -85,9 +86,9 @@ bool db_mysql_keeps_changes(struct skein_db *db);
 
 /* delimiter.c */
 struct mariadb_parts {
-    const char *rest;       /* of the script */
-    const char *delimiter;  /* within the script */
-    size_t delimiter_bytes; /* 0: the semicolon */
+    const char *rest;       /* the part of the script that was not yet returned */
+    const char *delimiter;  /* points into the script */
+    size_t delimiter_bytes; /* 0 means that the delimiter is a semicolon */
 };
 /* db_mysql_next_part - **Returns** the next text for the server, for mem_free; NULL at the end. */
 char *db_mysql_next_part(struct skein_db *db, struct mariadb_parts *parts);

@@ -34,7 +34,8 @@ size_t
 db_mysql_execute_bytes(const struct mariadb_statement *statement,
                        const struct skein_db_value *params)
 {
-    /* The header, and with parameters a bitmap of NULLs, a flag and their types. */
+    /* Count the header. With parameters, the packet also has a bitmap of NULLs, a flag and the
+     * parameters' types. */
     size_t count = statement->mark_count,
            total = 10 + (count ? (count + 7) / 8 + 1 + 2 * count : 0);
     for (size_t i = 0; i < count; i++) {
@@ -136,7 +137,8 @@ db_mysql_bind_columns(struct mariadb *my, MYSQL_STMT *stmt)
     return mysql_stmt_bind_result(stmt, my->binds) == 0;
 }
 
-/* The library has the whole row in memory, so this does no I/O. */
+/* Fetches a column again whose buffer was too small. This does no I/O, because the library has the
+ * whole row in memory. */
 static bool
 fetch_truncated(struct mariadb *my, MYSQL_STMT *stmt, size_t index)
 {
@@ -166,7 +168,7 @@ value_of_bits(struct mariadb_column *column)
         column->buffer[bytes] = 0;
         return skein_db_text_bytes(column->buffer, bytes);
     }
-    /* Programs written for 0.2.0 read the server's bytes. */
+    /* Keep the raw bytes beside the integer, because programs written for 0.2.0 read them. */
     return (struct skein_db_value){SKEIN_DB_INT, (int64_t)bits, 0, column->buffer, column->bytes};
 }
 

@@ -18,7 +18,8 @@ take_turns(struct skein_db *db)
     return db_due(db);
 }
 
-/* libpq would buffer without limit. This reads too, because the server may be sending notices. */
+/* Waits until libpq has sent its output, which it would otherwise buffer without limit. It reads
+ * meanwhile, because the server may be sending notices. */
 static int
 flush(struct postgres *pg)
 {

@@ -12,7 +12,8 @@
 int
 postgres_lose(struct postgres *pg)
 {
-    /* libpq may have closed the descriptor, and its number may be somebody else's by now. */
+    /* Get the socket again, because libpq may have closed the descriptor, and its number may have
+     * been reused. */
     pg->base.socket = PQsocket(pg->conn);
     return db_lose(&pg->base, PQerrorMessage(pg->conn));
 }
@@ -44,9 +45,10 @@ name_of(const PGresult *result, int name)
     return (struct db_name){field(result, name), strlen(field(result, name))};
 }
 
-/* The server fixes the types of a statement's parameters when it prepares it. After a column has
- * changed its type, values are refused (class 22) or the statement no longer fits (class 42). An
- * error with a context comes from within a function, when the statement has already begun. */
+/* Flags a cached statement as outdated if its error suggests a schema change. The server fixes the
+ * types of a statement's parameters when it prepares it. After a column has changed its type,
+ * values are refused (class 22) or the statement no longer fits (class 42). An error with a context
+ * comes from within a function, when the statement has already begun. */
 static void
 note_outdated(struct skein_db *db, const PGresult *result, const char *state)
 {
@@ -60,7 +62,8 @@ note_outdated(struct skein_db *db, const PGresult *result, const char *state)
         db->running->outdated = true;
 }
 
-/* A transaction could not recover from using a statement that the server has dropped. */
+/* Detects a command that has dropped prepared statements on the server. This must be known in
+ * advance, because using a dropped statement would fail the whole transaction. */
 static void
 note_deallocation(struct postgres *pg, PGresult *result)
 {
@@ -103,7 +106,8 @@ postgres_check_result(struct postgres *pg, PGresult *result)
     const char *detail = field(result, PG_DIAG_MESSAGE_DETAIL);
     snprintf(text, sizeof(text), "%s%s%s", field(result, PG_DIAG_MESSAGE_PRIMARY),
              detail[0] ? ": " : "", detail);
-    /* Only the context says which line of the data is wrong. */
+    /* Append the context of a COPY error, because only the context says which line of the data is
+     * wrong. */
     const char *context = field(result, PG_DIAG_CONTEXT);
     if (strncmp(context, "COPY ", 5) == 0)
         snprintf(text + strlen(text), sizeof(text) - strlen(text), " (%s)", context);
@@ -114,7 +118,8 @@ postgres_check_result(struct postgres *pg, PGresult *result)
     return code;
 }
 
-/* libpq may take only part of a TLS record, and the socket does not show the rest. */
+/* Whether OpenSSL holds decrypted input. libpq may take only part of a TLS record, and the rest
+ * does not make the socket readable. */
 bool
 postgres_has_decrypted_input(const struct postgres *pg)
 {
@@ -190,7 +195,7 @@ postgres_changed_count(PGresult *result)
     return db_parse_int(text, strlen(text), &count) ? count : 0;
 }
 
-/* Reads to the end of the statement or script, whose first failure so far is @rc. */
+/* Reads to the end of the statement or script. @rc is its first failure so far, or 0. */
 static int
 drain(struct postgres *pg, int rc)
 {
@@ -270,7 +275,8 @@ escapes(struct skein_db *db)
     return standard && strcmp(standard, "off") == 0;
 }
 
-/* The server answers the COMMIT of a failed transaction with a successful rollback. */
+/* Notes a COMMIT of a failed transaction, because the server answers it with a successful rollback
+ * instead of an error. */
 static void
 note_doomed_commit(struct postgres *pg, const char *sql)
 {
@@ -278,7 +284,7 @@ note_doomed_commit(struct postgres *pg, const char *sql)
                         db_text_begins(&pg->base, sql, "COMMIT END");
 }
 
-/* Runs a query for one integer. *@out_number stays as it is unless there is one. */
+/* Runs a query that returns one integer. Without such a result, *@out_number is unchanged. */
 static int
 ask_number(struct postgres *pg, const char *sql, int64_t *out_number)
 {
@@ -313,8 +319,9 @@ run_script(struct postgres *pg, const char *sql)
     return drain(pg, 0);
 }
 
-/* A pooler makes up the process id that it reports at login, since it has to route cancellations.
- * Behind one, a named statement may be missing from the session of the next transaction. */
+/* Detects a pooler by comparing process ids. A pooler reports a made-up id at login, because it has
+ * to route cancellations. Behind a pooler, a named statement may be missing from the session of the
+ * next transaction. */
 static int
 probe_for_pooler(struct postgres *pg)
 {
@@ -334,8 +341,9 @@ deallocate_evicted(struct postgres *pg)
     return rc;
 }
 
-/* The driver's own statements run between transactions, where their failure does no harm: a
- * function may have dropped the evicted statements already. */
+/* Runs the driver's own housekeeping statements. They run only between transactions, where a
+ * failure does no harm. They can fail because a function may already have dropped the evicted
+ * statements. */
 static int
 keep_house(struct postgres *pg)
 {
@@ -379,7 +387,8 @@ copies_with_client(struct skein_db *db, const char *sql)
     return false;
 }
 
-/* The server would accept these, and may commit, but notifications or rows would reach nobody. */
+/* Refuses the statements whose notifications or rows would reach nobody. The server would accept
+ * them, and might commit. */
 static int
 refuse_streams(struct skein_db *db, const char *sql)
 {

@@ -9,11 +9,12 @@
 struct postgres {
     struct skein_db base;
     PGconn *conn;
-    int (*ssl_pending)(const void *ssl); /* of the OpenSSL that libpq loaded; NULL: no TLS */
-    PGresult *row;                       /* holds the bytes of base.values */
+    /* SSL_pending of the OpenSSL that libpq loaded; NULL without TLS. */
+    int (*ssl_pending)(const void *ssl);
+    PGresult *row; /* holds the bytes of base.values */
     /* These form the statements' names; the prefix is random. */
     uint64_t name_prefix, prepared_count;
-    bool probed;        /* base.shares_sessions is known */
+    bool probed;        /* the probe for a pooler has run, so base.shares_sessions is known */
     bool doomed_commit; /* the running statement is a COMMIT of a transaction that has failed */
     struct wire_writer deallocates; /* a script that drops evicted statements */
     struct wire_writer scratch;     /* the parameters of one statement, as libpq wants them */
@@ -22,7 +23,7 @@ struct postgres {
 struct postgres_statement {
     struct db_statement base;
     char name[48];
-    bool exists; /* on the server, under that name */
+    bool exists; /* the statement is prepared on the server under that name */
     uint64_t run_count;
     Oid *param_types;
 };
@@ -39,7 +40,8 @@ postgres_statement_of(struct db_statement *statement)
     return BASE_CONTAINER_OF(statement, struct postgres_statement, base);
 }
 
-/* The hosts that are left to try, as libpq's lists with commas. Zeroed: those of the URL. */
+/* The hosts that are left to try, as libpq's comma-separated lists. A zeroed struct means all hosts
+ * of the URL. */
 struct postgres_hosts {
     char *names, *addresses, *ports;
 };
@@ -47,8 +49,8 @@ struct postgres_hosts {
 /* hosts.c */
 /* postgres_hosts_read - the number of hosts that @conn was given, and its connect_timeout or 0. */
 size_t postgres_hosts_read(PGconn *conn, int64_t *out_timeout_s);
-/* postgres_hosts_skip - make @hosts those of @conn, without the address that it is trying. It
- * blocks to resolve a name. **Returns** whether any are left. */
+/* postgres_hosts_skip - set @hosts to the hosts of @conn, without the address that it is trying. It
+ * blocks to resolve a name. **Returns** whether any hosts are left. */
 bool postgres_hosts_skip(struct postgres_hosts *hosts, PGconn *conn);
 void postgres_hosts_deinit(struct postgres_hosts *hosts);
 
@@ -73,7 +75,7 @@ bool postgres_has_decrypted_input(const struct postgres *pg);
  * pipeline mode. **Returns** success. */
 bool postgres_send_prepare(struct postgres *pg,
                            struct postgres_statement *statement) SKEIN_MUST_CHECK;
-/* postgres_describe - take the result of that description. */
+/* postgres_describe - store the description that postgres_send_prepare has asked for. */
 void postgres_describe(struct postgres_statement *statement, const PGresult *result);
 
 /* shared_call.c */

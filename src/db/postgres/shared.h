@@ -31,7 +31,7 @@ struct db_sharing {
     uint32_t conn_count;
     struct skein_waitq opened; /* callers that wait for an attempt to connect */
     uint32_t waiter_count;
-    uint64_t reopen_ns; /* an attempt has failed, and none is made before this time */
+    uint64_t reopen_ns; /* after a failed attempt to connect, no other is made before this time */
     struct skein_gate calls;
     struct skein_scope keepers;
     struct skein_group *group;
@@ -40,7 +40,7 @@ struct db_sharing {
 enum shared_state {
     SHARED_CONNECTING,
     SHARED_OPEN,
-    SHARED_DRAINING, /* it takes no more statements, and closes after the last result */
+    SHARED_DRAINING, /* the connection takes no more statements, and closes after the last result */
     SHARED_CLOSED,   /* nothing is in flight, and it is freed once `holder_count` is 0 */
 };
 
@@ -56,9 +56,9 @@ struct shared_conn {
     size_t sent_bytes, window_bytes;
     uint32_t awaited_count; /* entries of `sent` whose caller is waiting */
     uint32_t holder_count;  /* callers that use this struct */
-    uint64_t round_trip_ns; /* the shortest so far */
+    uint64_t round_trip_ns; /* the shortest round trip so far */
     uint64_t opened_ns, used_ns, answered_ns;
-    uint64_t give_up_ns; /* the end of cleanup_ns after the first cancellation; 0: none was sent */
+    uint64_t give_up_ns; /* cleanup_ns after the first cancellation; 0 if none was sent */
     struct skein_waitq keeper;
 };
 
@@ -80,10 +80,10 @@ enum shared_load {
     SHARED_BLOCKED, /* it is not open, is full, or has a slow statement */
 };
 
-/* shared_conn_load - how well @conn suits a further statement of @bytes now. */
+/* shared_conn_load - rate how suitable @conn is now for another statement of @bytes. */
 enum shared_load shared_conn_load(struct shared_conn *conn, size_t bytes);
 
-/* shared_conn_hold, shared_conn_release - keep @conn and its `pg` from being freed in between. */
+/* shared_conn_hold, shared_conn_release - keep @conn and its `pg` allocated between these calls. */
 void shared_conn_hold(struct shared_conn *conn);
 void shared_conn_release(struct shared_conn *conn);
 

@@ -5,7 +5,7 @@
 #include "db/postgres/shared.h"
 #include "skein/timer.h"
 
-/* What the protocol adds at most to a statement's text, and to the bytes of each parameter. */
+/* The most bytes that the protocol adds to a statement's text, and to each parameter. */
 #define STATEMENT_OVERHEAD_BYTES 100
 #define PARAM_OVERHEAD_BYTES (10 + DB_NUMBER_BYTES)
 /* An attempt is repeated only if the statement has had no effect. */
@@ -111,7 +111,7 @@ is_shareable(struct skein_db *db, const char *sql)
     if (!db_text_begins(db, sql, "SELECT INSERT UPDATE DELETE MERGE WITH VALUES TABLE") ||
         db_text_has(db, sql, "TEMP TEMPORARY") || db_text_has(db, sql, names))
         return false;
-    /* Programs that generate SQL put every name in quotes. */
+    /* Check quoted names too, because programs that generate SQL put every name in quotes. */
     for (const char *at = db_text_skip(db, sql); *at; at = db_text_next(db, at))
         if (*at == '"' && db_text_begins(db, at + 1, names))
             return false;
@@ -139,7 +139,8 @@ prepare(struct call *call, struct shared_conn *conn, struct db_statement **out_s
     int rc = shared_conn_exchange(conn, postgres_send_prepare(conn->pg, statement), call->bytes,
                                   &reply, call->own.base.deadline_ns);
     if (rc < 0) {
-        statement->exists = statement->name[0] != 0; /* or it will exist, if the connection lasts */
+        /* The server will still prepare it, if the connection lasts. */
+        statement->exists = statement->name[0] != 0;
         shared_conn_forget(conn, base);
         return rc == -SKEIN_ECLOSED ? TRY_AGAIN : give_up(call, rc, "the statement was not sent");
     }
@@ -168,7 +169,7 @@ fail_without_reply(struct call *call, struct shared_conn *conn, int rc)
         return db_fail(db, rc, "%s", conn->pg->base.error.text);
     }
     rc = give_up(call, rc, "the statement may still run on its shared connection");
-    /* As on any connection, only a statement that seems read-only gets the timeout's own code. */
+    /* As on any connection, the outcome is unknown unless the statement looks read-only. */
     if (!db_text_is_query(db, call->request->sql))
         rc = db->error.code = -SKEIN_EUNKNOWN;
     return rc;
@@ -182,7 +183,8 @@ check_reply(struct call *call, struct shared_conn *conn, const struct shared_rep
     db->unconfirmed = reply->is_unconfirmed;
     if (status == PGRES_TUPLES_OK || status == PGRES_COMMAND_OK)
         return db_confirm(db);
-    /* The statement that was sent may have left the cache since. */
+    /* Look the statement up again, because it may have been evicted from the cache since it was
+     * sent. */
     db->running = db_statement_lookup(shared, call->request->sql);
     int rc = postgres_check_result(&call->own, reply->result);
     db->running = NULL;

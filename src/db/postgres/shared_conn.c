@@ -27,12 +27,13 @@
 #define CHORE_BYTES 128
 
 struct shared_entry {
-    struct skein_list link; /* in `sent`, until it has ended */
+    struct skein_list link; /* in `sent`, until the entry has ended */
     struct skein_waitq caller;
     struct shared_reply reply;
     uint64_t sent_ns;
     size_t bytes;
-    bool is_awaited; /* the caller frees it; otherwise the connection does */
+    /* The caller waits for the entry and frees it; if false, the connection frees it. */
+    bool is_awaited;
     bool is_answered, is_chore;
 };
 
@@ -65,7 +66,7 @@ end_entry(struct shared_conn *conn, struct shared_entry *entry)
     skein_wake_one(&entry->caller);
 }
 
-/* Gives the connection up. @why: NULL for libpq's message. */
+/* Gives the connection up. If @why is NULL, libpq's message is used as the reason. */
 static void
 lose(struct shared_conn *conn, const char *why)
 {
@@ -73,7 +74,8 @@ lose(struct shared_conn *conn, const char *why)
         return;
     conn->state = SHARED_CLOSED;
     db_break(&conn->pg->base);
-    /* db_lose would also blame the request that happens to run, which may yet succeed. */
+    /* Do not use db_lose, which would also record a failure for the current fiber's request. That
+     * request may still succeed. */
     db_error_set(&conn->pg->base.error, -SKEIN_ECLOSED, "the connection was lost: %s",
                  why ? why : PQerrorMessage(conn->pg->conn));
     while (!list_is_empty(&conn->sent))
@@ -219,7 +221,7 @@ shared_conn_exchange(struct shared_conn *conn, bool is_queued, size_t bytes,
     return 0;
 }
 
-/* Sends a statement of our own, whose result does not matter. */
+/* Sends a "chore": a statement of the driver's own, whose result does not matter. */
 static void
 send_chore(struct shared_conn *conn, const char *sql)
 {
@@ -281,7 +283,8 @@ shared_conn_load(struct shared_conn *conn, size_t bytes)
     const struct shared_entry *oldest = first_entry(conn);
     if (oldest && is_long_ago(conn, oldest->sent_ns, now_ns))
         return is_long_ago(conn, conn->answered_ns, now_ns) ? SHARED_BLOCKED : SHARED_BUSY;
-    /* The reader may not have had its turn since the server closed the connection. */
+    /* Check an idle connection first, because the server may have closed it and the reader fiber
+     * may not have run since. */
     if (!oldest && now_ns > conn->answered_ns + TRUST_NS &&
         db_is_closed_by_server(&conn->pg->base)) {
         lose(conn, "the server closed it while it was idle");
@@ -315,7 +318,8 @@ cancel_abandoned(struct shared_conn *conn)
     struct skein_db *db = &conn->pg->base;
     skein_assert(conn->awaited_count == 0);
     const struct shared_entry *oldest = first_entry(conn);
-    /* A chore is late only if the server is in trouble. */
+    /* Wait longer for the driver's own statements (chores), which are late only if the server is in
+     * trouble. */
     uint64_t patience_ns =
         oldest->is_chore ? db->options.cleanup_ns : 2 * conn->round_trip_ns + CANCEL_NS;
     uint64_t age_ns = skein_now_ns() - oldest->sent_ns;
@@ -330,7 +334,7 @@ cancel_abandoned(struct shared_conn *conn)
     return skein_deadline_in(CANCEL_NS);
 }
 
-/* Applies the pool's limits of time. **Returns** when to look again. */
+/* Applies the pool's time limits to the connection. **Returns** when to check again. */
 static uint64_t
 check_age(struct shared_conn *conn)
 {
@@ -396,9 +400,10 @@ serve(struct shared_conn *conn)
         (void)!skein_wait(&conn->keeper, SKEIN_NEVER);
 }
 
-/* A pooler gives the session to another client when every Sync that it has seen is answered, even
- * if it has forwarded the first half of a further statement. It cannot see half a statement as long
- * as all that is in flight fits one packet and its buffer. */
+/* The most bytes that may be in flight. A pooler gives the session to another client when every
+ * Sync that it has seen is answered, even if it has forwarded the first half of a further
+ * statement. It never sees half a statement if everything in flight fits into one packet and into
+ * its buffer. */
 static size_t
 window_bytes_of(const struct shared_conn *conn, size_t packet_bytes)
 {
@@ -471,7 +476,8 @@ shared_conn_open(struct db_sharing *sharing)
     conn->socket = -1;
     list_init(&conn->sent);
     skein_waitq_init(&conn->keeper);
-    /* The keeper outlives the request that happens to need it first. */
+    /* Detach the keeper fiber from the current request's failures, because it outlives that
+     * request. */
     struct failures *paused = failure_pause();
     int rc = skein_spawn_in(fiber_home_group(sharing->group), &sharing->keepers, "db keeper",
                             run_keeper, conn, SKEIN_STACK_SMALL);

@@ -92,8 +92,8 @@ is_exact(Oid type, const struct skein_db_value *value)
     return type != TYPE_FLOAT4 && type != TYPE_DATE && type != TYPE_TIME && type != TYPE_TIMESTAMP;
 }
 
-/* Without its name, the statement is parsed again in the same round trip, and the server infers the
- * types that are 0 from today's schema. */
+/* If the statement is sent without its name, the server parses it again in the same round trip, and
+ * infers each parameter type that is 0 from the current schema. */
 bool
 postgres_send(struct postgres *pg, const struct postgres_statement *statement,
               const struct skein_db_value *params)
@@ -138,7 +138,7 @@ postgres_send(struct postgres *pg, const struct postgres_statement *statement,
     return sent;
 }
 
-/* The decoded bytes are never longer than their text, so they replace it. */
+/* Decodes a bytea in place, which works because the bytes are never longer than their text. */
 static int
 decode_bytea(char *text, struct skein_db_value *out_value)
 {

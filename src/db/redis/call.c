@@ -57,8 +57,8 @@ redis_span_begin(struct skein_span *span, struct skein_redis_arg command)
     skein_span_set_text(span, "db.system.name", "redis");
 }
 
-/* An error reply judges the command or its data, unless it says that the server is out of order or
- * refuses the program's own login. */
+/* Whether an error reply is about the command or its data. It is not if it says that the server is
+ * out of order, or refuses the program's own login. */
 static bool
 is_answer(int rc, const struct skein_redis_reply *reply)
 {
@@ -107,7 +107,8 @@ static int
 judge_session_error(struct skein_redis *redis, struct redis_call *call)
 {
     struct skein_redis_reply *reply = &call->request.reply;
-    /* A script that has written may return the same code, and must not run again. */
+    /* For a script, match more of the text. A script may return the same error code after it has
+     * written, and must not run again. */
     bool is_script = call->traits & REDIS_SCRIPT;
     if (redis_is_error(reply, is_script ? "REPEATED this sequence" : "REPEATED"))
         return -SKEIN_EREPEATED;
@@ -190,8 +191,9 @@ send_in_session(struct redis_link *link, struct redis_call *call, uint64_t deadl
     return rc;
 }
 
-/* Skein answers a connection's session writes one by one, so each gets a private link, and they
- * share a commit. Until a session is open, the server may be Redis, which needs none. */
+/* Skein answers the session writes of one connection one by one, so each write gets a connection of
+ * its own, which lets concurrent writes share a commit. That starts only once a session is open,
+ * because until then the server may be Redis, which has no sessions. */
 static int
 exchange(struct skein_redis *redis, struct redis_call *call, struct redis_node *node,
          uint64_t deadline_ns)

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* A client's life, and its URL. */
+/* Opening and closing a client, and parsing its URL. */
 #include <stdio.h>
 
 #include "base/options.h"
@@ -97,7 +97,8 @@ redis_connect_first(struct skein_redis *redis, struct skein_redis_reply *reply,
     struct redis_link *link = NULL;
     int rc = redis_node_link_any(redis, REDIS_NO_SLOT, &node, &link, reply, deadline_ns);
     redis_link_release(link);
-    /* A replica that waits for its busy primary has at least proved the URL right. */
+    /* Accept a replica that is waiting for its busy primary, because it has proved that the URL is
+     * right. */
     return rc == -SKEIN_EAGAIN && node->replica ? 0 : rc;
 }
 
@@ -148,7 +149,7 @@ skein_redis_open(struct skein_redis **out_redis, const char *url,
     if (out_why)
         snprintf(out_why, 256, "%s", rc < 0 ? reply.data : "");
     failure_resume(paused);
-    /* The code alone would also stand for a server whose certificate is bad. */
+    /* Check the reply's text too, because a bad server certificate gives the same error code. */
     bool is_wrong_login =
         rc == -SKEIN_EIDENTITY && (strstr(reply.data, "WRONGPASS") || strstr(reply.data, "NOAUTH"));
     if (rc < 0)

@@ -82,8 +82,8 @@ skein_db_array_init(struct skein_db_array *array, char *text)
     *array = (struct skein_db_array){.at = bounds_end ? bounds_end + 1 : text};
 }
 
-/* An item is moved back by one byte, over the brace or comma before it. That leaves room for its
- * NUL, and keeps the character after it. */
+/* Reads one item in place. The item is moved back by one byte, over the brace or comma before it.
+ * That makes space for its NUL without overwriting the character after it. */
 static enum db_array_token
 read_item(struct skein_db_array *array, struct skein_db_value *out_item)
 {

@@ -10,7 +10,8 @@
 #include "db/sql/driver.h"
 #include "skein/shard.h"
 
-/* A server ignores a cancellation that overtakes its statement, so the request is repeated. */
+/* A cancellation is repeated at this interval, because the server ignores a cancellation that
+ * arrives before its statement. */
 #define CANCEL_AGAIN_NS UINT64_C(200000000)
 
 static int
@@ -18,7 +19,7 @@ set_error(struct skein_db_error *error, int code, const char *format, va_list ar
 {
     struct skein_db_error made = {.code = code};
     vsnprintf(made.text, sizeof(made.text), format, args);
-    /* libpq's messages span lines, and end with a line feed. */
+    /* Join the message into one line. libpq's messages span lines, and end with a line feed. */
     size_t end = 0;
     for (const char *c = made.text; *c; c++)
         if ((unsigned char)*c >= ' ')
@@ -58,8 +59,9 @@ rejects_values(const struct skein_db *db, const struct skein_db_error *error)
     return error->server_code == MYSQL_CHECK_VIOLATED;
 }
 
-/* Whether the server has refused a login, or a procedure has found no row. A missing password and
- * a refusal by PgBouncer have no such state, and share their code with a bad certificate. */
+/* Whether the server has refused a login, or a procedure has found no row. A missing password and a
+ * refusal by PgBouncer have no SQLSTATE for that, and share their error code with a bad
+ * certificate. */
 static bool
 is_answer(const struct skein_db_error *error)
 {
@@ -87,8 +89,8 @@ record_failure(const struct skein_db *db)
     }
     bool may_have_acted = db->partial || (db->busy && db->exposed);
     unsigned flags = may_have_acted ? FAILURE_MAY_HAVE_ACTED : 0;
-    /* A pool records a refused login again as an outage, because that login is the program's
-     * own. */
+    /* A refused login counts as an answer here. A pool records it again as an outage, because a
+     * pool's login is the program's own. */
     if (is_answer(&db->error))
         flags |= FAILURE_ANSWER;
     failure_record(rc, flags, "database: %s", db->error.text);
@@ -101,7 +103,7 @@ db_fail(struct skein_db *db, int code, const char *format, ...)
     va_start(args, format);
     set_error(&db->error, code, format, args);
     va_end(args);
-    if (!db->busy) /* otherwise db_leave records it */
+    if (!db->busy) /* during a call, db_leave records the failure */
         record_failure(db);
     return code;
 }
@@ -262,7 +264,8 @@ classify(struct skein_db *db, int rc)
     bool late = rc == -SKEIN_ETIMEDOUT || rc == -SKEIN_ECANCELED;
     if (error->code != rc)
         db_fail(db, rc, "%s", skein_error_text(rc));
-    /* Memory for a row runs out after the server has acted. */
+    /* The outcome is also unknown after -SKEIN_ENOMEM, because the memory for a row runs out after
+     * the server has acted. */
     if ((db->broken || rc == -SKEIN_ENOMEM) && (db->exposed || db->partial)) {
         add_to_error(db, "the outcome is unknown");
         return error->code = -SKEIN_EUNKNOWN;

@@ -84,12 +84,13 @@ destroy(struct skein_stream *stream)
     struct skein_db *db = BASE_CONTAINER_OF(stream, struct skein_db, stream);
     skein_assert(!db->busy);
     db->deadline_ns = skein_deadline_in(db->options.cleanup_ns);
-    /* A graceful close would first have to read the rest of the result. */
+    /* Break the connection if a statement is running, because a graceful close would first have to
+     * read the rest of the result. */
     if (db->running)
         db_break(db);
     db->driver->close(db);
     db_leave(db, 0);
-    db_span_end(db, 0); /* of a query whose rows were not all read */
+    db_span_end(db, 0); /* end the span of a query whose rows were not all read */
     db_free_columns(db);
     mem_free(db->kept);
     mem_free(db->url);
@@ -171,7 +172,8 @@ skein_db_open_why(struct skein_db **out_db, const char *url, const struct skein_
 {
     struct skein_db_error error;
     int rc = skein_db_open(out_db, url, options, &error, deadline_ns);
-    /* skein_db_open has recorded the failure, and knows whether it is an answer. */
+    /* Do not record the failure again. skein_db_open has recorded it, and has told a refusal from
+     * an outage. */
     struct failures *paused = failure_pause();
     rc = WHY_EXPLAIN(out_why, rc < 0 ? why_fail(rc, "%s", error.text) : rc, "database");
     failure_resume(paused);

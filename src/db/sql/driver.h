@@ -27,7 +27,7 @@ enum db_form {
     DB_FORM_NUMBER,
     DB_FORM_JSON,
     DB_FORM_TIME,
-    DB_FORM_ARRAY = 8, /* a flag: an array of one of the above */
+    DB_FORM_ARRAY = 8, /* a flag for an array of one of the forms above */
 };
 
 /* Drivers allocate this as the first member of a larger struct. */
@@ -35,7 +35,7 @@ struct db_statement {
     struct skein_list link; /* in the cache, most recently used first */
     char *sql;
     size_t sql_bytes;
-    uint64_t batch_number; /* of the last batch that used it */
+    uint64_t batch_number; /* the number of the last batch that used the statement */
     size_t param_count;
     bool may_commit[2]; /* db_text_may_commit, outside and inside a transaction */
     bool outdated;      /* set by the driver: prepare it anew before its next use */
@@ -51,7 +51,8 @@ struct db_copy {
 
 struct db_driver {
     enum skein_db_kind kind;
-    size_t db_bytes, statement_bytes; /* of the driver's structs */
+    /* The sizes of the driver's connection and statement structs. */
+    size_t db_bytes, statement_bytes;
     /* Connects to db->url. `close` is called also after a failure. */
     int (*connect)(struct skein_db *db);
     void (*close)(struct skein_db *db);
@@ -61,14 +62,15 @@ struct db_driver {
     /* Starts a statement, and copies what it still needs of @params. */
     int (*start)(struct skein_db *db, struct db_statement *statement,
                  const struct skein_db_value *params);
-    /* 1: a row is in db->values. 0: the statement has ended, and db->changed_count is set. A
-     * failure ends it too. */
+    /* Fetches the next row. **Returns** 1 if a row is in db->values, or 0 if the statement has
+     * ended and db->changed_count is set. A failure also ends the statement. */
     int (*fetch)(struct skein_db *db);
     int (*script)(struct skein_db *db, const char *sql);
-    /* Runs prepared steps atomically. NULL: they run one by one in a transaction. */
+    /* Runs prepared steps atomically. If this is NULL, the steps run one by one in a
+     * transaction. */
     int (*pipeline)(struct skein_db *db, struct db_statement **statements,
                     struct skein_db_step *steps, size_t count, skein_db_row_fn *on_row, void *arg);
-    /* The server's own view, as of its last reply. */
+    /* Whether a transaction is open, according to the server's last reply. */
     bool (*in_transaction)(struct skein_db *db);
     /* Asks the server to stop the running statement, by db->deadline_ns. **Returns** 0 once the
      * request cannot hit a later statement any more. Only for drivers that call db_wait. */
@@ -92,7 +94,7 @@ struct db_driver {
     bool (*share_run)(struct db_sharing *sharing, const struct db_request *request,
                       int64_t *out_result, struct skein_db_error *out_error, uint64_t deadline_ns);
     void (*share_close)(struct db_sharing *sharing);
-    const char *begin_sql[4]; /* by the flags of skein_db_begin */
+    const char *begin_sql[4]; /* indexed by the flags of skein_db_begin */
 };
 
 struct db_counts {
@@ -107,7 +109,7 @@ struct skein_db {
     const struct db_driver *driver;
     struct skein_db_options options;
     char *url;
-    int socket;  /* the library's; -1: none */
+    int socket;  /* the client library's socket; -1 if there is none */
     bool broken; /* the connection is lost, permanently */
     /* A pooler such as PgBouncer may run each transaction in another session of the server. */
     bool shares_sessions;
@@ -118,12 +120,14 @@ struct skein_db {
 
     /* The call in progress. */
     bool busy;
-    struct skein_span span; /* it lasts until the last row of a query */
+    struct skein_span span; /* lasts until the last row of a query */
     uint64_t deadline_ns;
-    int interruption; /* not 0: the call is shielded, and deadline_ns is the end of cleanup_ns */
-    bool exposed;     /* the server may commit something without hearing from us again */
-    bool stale;       /* set by the driver: the statement failed because it must be prepared anew */
-    bool misplaced;   /* set by the driver: the statement failed because the server is read-only */
+    /* If not 0, the call was interrupted: it is shielded, and deadline_ns is the end of
+     * cleanup_ns. */
+    int interruption;
+    bool exposed;   /* the server may commit something without hearing from us again */
+    bool stale;     /* set by the driver: the statement failed because it must be prepared anew */
+    bool misplaced; /* set by the driver: the statement failed because the server is read-only */
     bool callback_failed; /* set by the driver: a COPY was stopped by its source or sink */
     bool unconfirmed;     /* set by the driver: a commit has stopped waiting for its replicas */
     /* Part of the call, or of its transaction, may be committed even if the rest fails. */
@@ -144,16 +148,16 @@ struct skein_db {
     uint32_t statement_count;
     uint64_t batch_number;
 
-    unsigned depth; /* of transactions and savepoints */
+    unsigned depth; /* the nesting depth of transactions and savepoints */
     bool failed;    /* the innermost level can only be rolled back */
     bool read_only;
-    struct skein_db_error failure; /* why it has failed */
+    struct skein_db_error failure; /* why that level has failed */
 
     /* Set only on a listener's connection. It does not suspend. */
     void (*on_notification)(void *listener, const char *channel, const char *payload, int pid);
     void *listener;
 
-    struct skein_db_pool *pool; /* NULL: not pooled */
+    struct skein_db_pool *pool; /* NULL if the connection is not pooled */
     uint64_t pool_generation;
     struct skein_pool_conn lease;
     struct db_counts *counts, own_counts;
@@ -166,12 +170,12 @@ extern const struct db_driver db_postgres_driver, db_mysql_driver, db_sqlite_dri
 /* db_fail - record an error of the connection. **Returns** @code. */
 int db_fail(struct skein_db *db, int code, const char *format, ...)
     __attribute__((format(printf, 3, 4)));
-/* db_fail_server - the same, with the server's codes. @state may be NULL. */
+/* db_fail_server - like db_fail, with the server's codes. @state may be NULL. */
 int db_fail_server(struct skein_db *db, int code, const char *state, int server_code,
                    const char *text);
 /* db_lose - give up the connection. **Returns** -SKEIN_ECLOSED. */
 int db_lose(struct skein_db *db, const char *why);
-/* db_break - the same without recording an error. The socket then fails every call at once. */
+/* db_break - like db_lose, without recording an error. The socket then fails every call at once. */
 void db_break(struct skein_db *db);
 
 /*
@@ -197,8 +201,8 @@ void db_outdate_statements(struct skein_db *db);
 /* db_set_columns - make room for a row of @count columns. */
 void db_set_columns(struct skein_db *db, size_t count);
 void db_free_columns(struct skein_db *db);
-/* db_is_closed_by_server - whether an idle connection has ended. A statement that is sent on such a
- * connection would end as unknown. */
+/* db_is_closed_by_server - whether the server has closed an idle connection. A statement that is
+ * sent on such a connection would have an unknown outcome. */
 bool db_is_closed_by_server(const struct skein_db *db);
 /* db_check_params - refuse parameters that do not fit @statement, or are not initialized. */
 int db_check_params(struct skein_db *db, const struct db_statement *statement,
@@ -214,7 +218,7 @@ void db_statement_cache(struct skein_db *db, struct db_statement *statement);
 /* db_statement_free - unprepare and free a statement that is not in the cache. */
 void db_statement_free(struct skein_db *db, struct db_statement *statement);
 
-/* A name within a server's message. Zeroed: none. */
+/* A name within a server's message. A zeroed struct means that there is no name. */
 struct db_name {
     const char *data;
     size_t bytes;
@@ -245,15 +249,15 @@ int db_check_target(const char *url, const struct db_driver **out_driver,
 
 /* db_options_complete - @options, which may be NULL, with defaults in place of zeros. */
 struct skein_db_options db_options_complete(const struct skein_db_options *options);
-/* db_span_begin - begin the span of a call. Its name is @operation, or if that is NULL the first
- * word of @sql, which may be NULL otherwise. */
+/* db_span_begin - begin the span of a call. Its name is @operation, or the first word of @sql if
+ * @operation is NULL. @sql may be NULL if @operation is given. */
 void db_span_begin(struct skein_db *db, const char *operation, const char *sql);
-/* db_span_end - end that span, if there is one. */
+/* db_span_end - end the call's span, if there is one. */
 void db_span_end(struct skein_db *db, int rc);
 /* db_enter - begin a call and its span. Unless it fails, it is paired with db_leave. */
 int db_enter(struct skein_db *db, const char *operation, const char *sql,
              uint64_t deadline_ns) SKEIN_MUST_CHECK;
-/* db_resume - the same for a call that continues the running statement. */
+/* db_resume - like db_enter, for a call that continues the running statement. */
 void db_resume(struct skein_db *db, uint64_t deadline_ns);
 /* db_leave - end a call, and classify its failure. **Returns** the code for the caller. */
 int db_leave(struct skein_db *db, int rc);

@@ -8,7 +8,7 @@
 #include "db/sql/array.h"
 #include "db/sql/pool.h"
 
-#define DATE_BYTES 10 /* of 2026-11-20 */
+#define DATE_BYTES 10 /* the length of a date such as 2026-11-20 */
 
 struct output {
     struct skein_json *json, mark;
@@ -18,8 +18,8 @@ struct output {
     int failure;
 };
 
-/* Servers write 2026-11-20 21:00:00.5+01, where RFC 3339 has a T and the zone's minutes. Anything
- * else, such as "infinity", stays as it is. */
+/* Writes a timestamp in the form of RFC 3339. Servers send 2026-11-20 21:00:00.5+01, which lacks
+ * the T and the zone's minutes. Any other text, such as "infinity", stays as it is. */
 static void
 write_time(struct skein_json *json, const char *key, const struct skein_db_value *value)
 {

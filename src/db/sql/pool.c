@@ -104,7 +104,8 @@ translate(struct skein_db_pool *pool, const struct skein_db_pool_options *option
     made.check_ns = options->check_ns;
     made.target_count_max = 1;
     made.trust_ns = 1000000;
-    /* With one target, an open breaker would only prolong an outage and hide its cause. */
+    /* Disable the circuit breaker. With only one server, an open breaker would just prolong an
+     * outage and hide its cause. */
     made.breaker.call_count_min = UINT32_MAX;
     made.breaker.failure_run = 0;
     return made;
@@ -312,7 +313,8 @@ skein_db_transact(struct skein_db_pool *pool, uint32_t flags,
         if (rc >= 0)
             return rc;
         uint64_t again_ns = skein_deadline_in(backoff_jitter(BACKOFF_NS << attempt));
-        /* A full queue is backpressure, which a retry here would defeat. */
+        /* Do not retry after -SKEIN_EAGAIN, because a full queue is backpressure, which a retry
+         * would defeat. */
         if (!error.retry_safe || rc == -SKEIN_EAGAIN || attempt + 1 == ATTEMPT_COUNT_MAX ||
             again_ns >= deadline_ns || skein_sleep(again_ns) < 0) {
             if (out_error)

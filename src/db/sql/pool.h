@@ -9,11 +9,11 @@ struct skein_db_pool {
     struct skein_pool *pool;
     const struct db_driver *driver;
     char *url, *name, *setup_sql;
-    struct skein_db_pool_options options; /* with the strings above */
-    struct skein_db_error connect_error;  /* of the latest attempt that failed */
+    struct skein_db_pool_options options; /* its strings point to the copies above */
+    struct skein_db_error connect_error;  /* the error of the latest failed attempt to connect */
     struct db_counts counts;
-    /* It rises when a connection finds its server demoted. The other connections of that
-     * generation probably lead to the same server, so they are closed too. */
+    /* The generation rises when a connection finds its server demoted. The other connections of the
+     * old generation probably lead to the same server, so they are closed too. */
     uint64_t generation;
     struct db_sharing *sharing; /* the driver's; NULL unless skein_db_pool_share was called */
 };

@@ -389,7 +389,8 @@ prepare_steps(struct skein_db *db, const struct batch *batch, struct db_statemen
             return rc;
         distinct_count += statements[i]->batch_number != db->batch_number;
         statements[i]->batch_number = db->batch_number;
-        /* The cache has then evicted one of this batch's statements. */
+        /* Refuse a batch with more statements than the cache holds, because the cache has then
+         * evicted one of them. */
         if (distinct_count > db->options.statement_count_max)
             return db_fail(db, -SKEIN_ETOOBIG,
                            "the batch has more than %u different statements; raise "
@@ -439,7 +440,8 @@ run_batch(struct skein_db *db, const struct batch *batch, uint64_t deadline_ns)
     struct db_statement **statements = mem_try_alloc(batch->count * sizeof(struct db_statement *));
     rc = statements ? run_prepared(db, batch, statements) : -SKEIN_ENOMEM;
     mem_free(statements);
-    /* This does not retry, because on_row may have seen rows already. The caller must repeat it. */
+    /* Drop the stale statements, but leave the retry to the caller, because on_row may already have
+     * seen rows. */
     if (db->stale)
         db_forget_statements(db);
     return db_leave(db, rc);

@@ -32,7 +32,8 @@ quoted_bytes(const char *text, bool escapes)
     return at + (text[at] != 0);
 }
 
-/* PostgreSQL's $tag$...$tag$. **Returns** 0 for anything else, such as $1. */
+/* **Returns** the length of a PostgreSQL string of the form $tag$...$tag$, or 0 for anything else,
+ * such as $1. */
 static size_t
 dollar_quoted_bytes(const char *text)
 {
@@ -47,7 +48,7 @@ dollar_quoted_bytes(const char *text)
     return end ? (size_t)(end - text) + tag_bytes : strlen(text);
 }
 
-/* **Returns** 0 if no comment begins at @text. */
+/* **Returns** the length of the comment that begins at @text, or 0 if there is none. */
 static size_t
 comment_bytes(enum skein_db_kind kind, const char *text)
 {
@@ -179,7 +180,7 @@ db_text_is_query(struct skein_db *db, const char *text)
     return db_text_begins(db, text, "SELECT VALUES TABLE SHOW");
 }
 
-/* Most kinds of statement commit implicitly, so this lists those that do not. */
+/* In MySQL most kinds of statement commit implicitly, so this lists the kinds that do not. */
 static bool
 mysql_may_commit(struct skein_db *db, const char *text, bool inside)
 {

@@ -16,7 +16,8 @@ struct skein_db;
 size_t db_text_token(struct skein_db *db, const char *text);
 /* db_text_skip - the first token at or after @text that is neither white space nor a comment. */
 const char *db_text_skip(struct skein_db *db, const char *text);
-/* db_text_next - like db_text_skip, after the first token that counts. */
+/* db_text_next - skip one token that is neither white space nor a comment, and return the next such
+ * token. */
 const char *db_text_next(struct skein_db *db, const char *text);
 
 /* db_text_end - the end of the first statement, after its semicolon. A compound statement of MySQL

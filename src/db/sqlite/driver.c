@@ -35,12 +35,12 @@ struct sqlite {
     atomic_bool stop;
     bool may_wait; /* SQLite called the busy handler, so waiting cannot deadlock */
 
-    /* What a helper works on. */
+    /* The remaining fields are the input and output of a helper thread. */
     struct sqlite_statement *statement;
     const char *sql;           /* the rest of a script */
-    sqlite3_stmt *script_stmt; /* its current statement */
+    sqlite3_stmt *script_stmt; /* the script's current statement */
 
-    /* Values as structs, each followed by its bytes and a NUL. */
+    /* The copied rows. Each value is a struct, followed by its bytes and a NUL. */
     struct wire_writer chunk;
     size_t chunk_read;
     int status; /* what follows the chunk: SQLITE_ROW, SQLITE_DONE or an error */
@@ -134,7 +134,8 @@ fail(struct sqlite *lite, int status)
 
 /* ---- scripts ---- */
 
-/* This must be checked here, because SQLite would simply turn the transaction into a write. */
+/* Whether @stmt would write in a read-only transaction. SQLite does not refuse that, but turns the
+ * transaction into a write transaction. */
 static bool
 is_forbidden_write(const struct sqlite *lite, sqlite3_stmt *stmt)
 {
@@ -199,7 +200,8 @@ compile(void *arg)
     return alone ? SQLITE_OK : SQLITE_DONE;
 }
 
-/* SQLite numbers names such as $2 by their first appearance. **Returns** the caller's number. */
+/* **Returns** the caller's number for the parameter at SQLite's @index. They can differ, because
+ * SQLite numbers names such as $2 in the order of their first appearance. */
 static size_t
 param_number(sqlite3_stmt *stmt, int index)
 {
@@ -346,7 +348,8 @@ refill(struct sqlite *lite)
         abandon(lite);
         return;
     }
-    /* A row that could not be copied leaves the statement running, and its reset would commit. */
+    /* Abandon a statement that is still running because a row could not be copied. A plain reset
+     * would commit it. */
     if (lite->status == SQLITE_NOMEM && sqlite3_stmt_busy(stmt) && work_own(abandon, lite) < 0)
         abandon(lite);
     if (lite->status < 0)
@@ -377,8 +380,9 @@ fetch(struct skein_db *db)
         return 1;
     }
     int rc = lite->status == SQLITE_DONE ? 0 : fail(lite, lite->status);
-    /* sqlite3_changes64 keeps its value over statements that change no rows, and counts what DDL
-     * does behind the scenes. */
+    /* Use sqlite3_changes64 only if this statement has changed rows and is not DDL. That function
+     * keeps its old value after a statement without changes, and also counts the internal writes of
+     * DDL. */
     if (sqlite3_total_changes64(lite->conn) != lite->total_changes_before &&
         !db_text_begins(db, lite->statement->base.sql, "CREATE DROP ALTER"))
         db->changed_count = sqlite3_changes64(lite->conn);
@@ -436,9 +440,10 @@ make_uri(const char *path)
     return sqlite3_str_finish(uri);
 }
 
-/* After a failed sync and a crash, the log has a commit that is only in the page cache, and that no
- * later sync covers. A power loss would cut the log there, with all later commits. So the log is
- * copied to the database before a connection writes, and the next commit then starts a new one. */
+/* Checkpoints SQLite's write-ahead log before a connection writes, so that the next commit starts a
+ * new log. After a failed sync and a crash, the old log can have a commit that is only in the page
+ * cache, and that no later sync covers. A power loss would cut the log there, and lose all later
+ * commits. */
 static int64_t
 settle_log(void *arg)
 {

@@ -32,7 +32,7 @@ struct file {
     bool needs_directory_sync;
     int lock;                               /* SQLITE_LOCK_NONE and so on */
     struct wal_index *index;                /* NULL until it is mapped */
-    uint32_t shared_slots, exclusive_slots; /* its locks in the index, as bits */
+    uint32_t shared_slots, exclusive_slots; /* this connection's locks in the index, as bits */
 };
 
 /* What the connections to one database would share through the file NAME-shm. */
@@ -309,7 +309,7 @@ vfs_open(sqlite3_vfs *vfs, const char *path, sqlite3_file *base, int flags, int 
     uint32_t how = flags & SQLITE_OPEN_READWRITE ? SKEIN_FILE_RDWR : SKEIN_FILE_RDONLY;
     if (flags & SQLITE_OPEN_CREATE)
         how |= SKEIN_FILE_CREATE;
-    /* A temporary file loses its name at once, so one name serves all. */
+    /* All temporary files can use one name, because each is unlinked as soon as it is opened. */
     const char *name = path ? path : "/.sqlite-temporary";
     int64_t handle = perform_on_path(BACKEND_OPEN, name, path ? how : how | SKEIN_FILE_TRUNC, NULL);
     if (handle < 0)
@@ -363,7 +363,7 @@ vfs_full_path(sqlite3_vfs *vfs, const char *path, int capacity, char *out)
 static int
 vfs_sleep(sqlite3_vfs *vfs, int microseconds)
 {
-    return microseconds; /* no other connection could run meanwhile */
+    return microseconds; /* do not sleep, because no other connection could run meanwhile */
 }
 
 static int
@@ -375,7 +375,8 @@ vfs_time(sqlite3_vfs *vfs, sqlite3_int64 *out_ms)
     return SQLITE_OK;
 }
 
-/* SQLite's own generator belongs to the real process, and so cannot follow the seed. */
+/* Replaces SQL's random(), because SQLite's own generator belongs to the real process and cannot
+ * follow the simulation's seed. */
 static void
 sql_random(sqlite3_context *context, int count, sqlite3_value **values)
 {
@@ -403,7 +404,7 @@ register_vfs(void)
 {
     static sqlite3_vfs vfs = {.iVersion = 2,
                               .szOsFile = sizeof(struct file),
-                              .mxPathname = PATH_BYTES - 16, /* for the journal's suffix */
+                              .mxPathname = PATH_BYTES - 16, /* leave space for "-journal" */
                               .zName = VFS_NAME,
                               .xOpen = vfs_open,
                               .xDelete = vfs_delete,
@@ -423,7 +424,8 @@ abandon(void *conn)
 {
     sqlite3_stmt *stmt;
     struct stand_in *left = stand_in_leave();
-    /* A virtual table finalizes its own statements when it is disconnected, which this does. */
+    /* Try to close first. That disconnects the virtual tables, which finalize their own
+     * statements. */
     if (sqlite3_close(conn) != SQLITE_OK) {
         while ((stmt = sqlite3_next_stmt(conn, NULL)))
             sqlite3_finalize(stmt);
