@@ -9,9 +9,10 @@
 #include "skein/http_client.h"
 #include "skein/timer.h"
 
-/* Each byte that arrives buys this much more waiting: 1,000 bytes a second. */
+/* Each byte that arrives extends the allowed wait by this much, which demands a rate of 1,000 bytes
+ * a second. */
 #define CREDIT_PER_BYTE_NS UINT64_C(1000000)
-/* A declared length is trusted this far before the bytes have arrived. */
+/* At most this much of a declared length is allocated before the bytes have arrived. */
 #define RESERVE_BYTES_MAX 65536
 
 void
@@ -55,7 +56,8 @@ http_read_raw(struct skein_http_exchange *x, void *data, size_t count, uint64_t 
     return in->bytes > in->bytes_max ? -SKEIN_ETOOBIG : n;
 }
 
-/* The protocols interrupt their wait for early hints, because passing those on may suspend. */
+/* Waits for the final response, and passes early hints on meanwhile. The protocols return from
+ * their wait for each hint, because passing it on may suspend. */
 static int
 await_past_hints(struct skein_http_exchange *x, uint64_t deadline_ns)
 {
@@ -147,7 +149,8 @@ check_length(struct skein_http_exchange *x, size_t count, bool last)
 {
     struct http_outgoing *out = &x->out;
     if (out->length == HTTP_LENGTH_UNKNOWN) {
-        /* An empty answer to HEAD says nothing about the size of the resource. */
+        /* Derive the length from a body that is complete. An empty answer to HEAD is an exception,
+         * because it says nothing about the size of the resource. */
         if (last && !out->head_sent && out->trailers.count == 0 && (count > 0 || !x->is_head))
             out->length = count;
         return 0;
@@ -168,7 +171,7 @@ http_send_raw(struct skein_http_exchange *x, const void *data, size_t count, boo
     }
     if (!http_sends_body(x)) {
         count = 0;
-        /* Tell an endless response to HEAD that nobody is listening. */
+        /* Return -EPIPE to a handler that streams a response to HEAD, or it might never stop. */
         if (out->head_sent && !last)
             return x->is_head && out->length == HTTP_LENGTH_UNKNOWN ? -EPIPE : 0;
     }

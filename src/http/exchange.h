@@ -15,7 +15,7 @@
  */
 
 #define HTTP_FIELD_COUNT_MAX 128
-/* The most that one call of `send` gets, and the unit of the write timeout. */
+/* The most bytes that one call of `send` gets. The write timeout applies to each such piece. */
 #define HTTP_PIECE_BYTES ((size_t)65536)
 
 struct http_fields {
@@ -29,7 +29,7 @@ struct http_exchange_ops {
     int (*send)(struct skein_http_exchange *x, const void *data, size_t count, bool last,
                 uint64_t deadline_ns);
     void (*abort)(struct skein_http_exchange *x, uint32_t code);
-    /* NULL once the connection is gone. */
+    /* Returns the connection's stream, or NULL once the connection is gone. */
     struct skein_stream *(*transport)(struct skein_http_exchange *x);
     /* HTTP/1 only. */
     int (*upgrade)(struct skein_http_exchange *x, struct skein_stream **out_stream,
@@ -51,10 +51,11 @@ struct http_coding {
 
 struct http_incoming {
     struct http_fields headers, trailers;
-    uint64_t length; /* declared, or HTTP_LENGTH_UNKNOWN */
+    uint64_t length; /* the declared length, or HTTP_LENGTH_UNKNOWN */
     uint64_t bytes, bytes_max;
-    uint64_t credit_ns, credit_ns_max; /* how much longer the body may keep us waiting */
-    struct http_buffer body;           /* of skein_http_body */
+    /* How much longer the body may keep the reader waiting, and its cap. */
+    uint64_t credit_ns, credit_ns_max;
+    struct http_buffer body; /* the buffer of skein_http_body */
     struct http_coding *coding;
     int failure; /* the last error of a read */
     bool body_complete, timed_out, wants_continue;
@@ -63,23 +64,24 @@ struct http_incoming {
 struct http_outgoing {
     struct http_fields headers, trailers;
     size_t field_bytes; /* an upper bound on the size of those fields as HTTP/1 text */
-    uint64_t length;    /* or HTTP_LENGTH_UNKNOWN */
+    uint64_t length;    /* the body's length, or HTTP_LENGTH_UNKNOWN */
     uint64_t bytes;
     uint64_t piece_ns;
     const char *user_agent; /* added to a request's head, unless the caller sets that header */
     struct http_coding *coding;
     int failure;
     bool head_sent, ended, close, has_date;
-    bool refused;         /* a field was invalid, so the message must not go out without it */
+    bool refused;         /* a field was invalid, so sending fails instead of omitting the field */
     bool has_cors_policy; /* middleware has decided on CORS, even if it added no header */
 };
 
 /* What a client knows about a request that has failed without a response. */
 enum http_loss {
     HTTP_LOSS_OTHER,
-    /* With -SKEIN_EAGAIN: the connection has served other requests, and ended before this one. */
+    /* The error is -SKEIN_EAGAIN. The connection has served other requests, and ended before it
+     * took this request. */
     HTTP_LOSS_DISPLACED,
-    /* With a lost connection: it was reused, so the server may have closed it while it was idle. */
+    /* A reused connection was lost, so the server may have closed it while it was idle. */
     HTTP_LOSS_STALE,
 };
 
@@ -87,20 +89,21 @@ enum http_loss {
 struct http_tap {
     struct skein_http_exchange *attempt; /* NULL between attempts */
     bool is_abandoned;                   /* no further attempt may begin */
-    struct http_fields hints;            /* not yet passed on; in the memory of `attempt` */
+    struct http_fields hints; /* early hints that were not yet passed on; stored in `attempt` */
     /* Runs in the fiber that waits for the response, and may suspend. */
     void (*on_hints)(struct http_tap *tap, const struct http_fields *hints);
 };
 
-/* Whose fault it is that a request has failed, where its status cannot tell. */
+/* Whose fault a failed request is, for the cases in which its status does not show that. */
 enum http_blame { HTTP_BLAME_NOBODY, HTTP_BLAME_CLIENT, HTTP_BLAME_SERVER };
 
 /* Where a request stands in a router. */
 struct http_routing {
     const struct skein_http_router *router;
     const struct http_route *route;
-    const struct http_route *other_methods; /* for 405 */
-    size_t next;                            /* the index of the next middleware */
+    /* A route that matches the path but not the method, for a 405. */
+    const struct http_route *other_methods;
+    size_t next; /* the index of the next middleware */
 };
 
 struct skein_http_exchange {
@@ -108,10 +111,10 @@ struct skein_http_exchange {
     const struct http_exchange_ops *ops;
     struct skein_shard *shard;
     struct skein_budget *budget;
-    struct http_front *front; /* on a server */
-    struct http_conn *conn;   /* on a server */
-    struct http_call *call;   /* on a client */
-    struct http_tap *tap;     /* on a client; may be NULL */
+    struct http_front *front; /* set only on a server */
+    struct http_conn *conn;   /* set only on a server */
+    struct http_call *call;   /* set only on a client */
+    struct http_tap *tap;     /* set only on a client; may be NULL */
     /* HTTP/1 calls this, unless it is NULL, when the head of a client's response has arrived. */
     void (*on_answer)(struct skein_http_exchange *x);
     struct skein_span *span; /* NULL unless it is traced (http/trace.h) */
@@ -130,8 +133,8 @@ struct skein_http_exchange {
     struct http_incoming in;
     struct http_outgoing out;
     struct http_routing routing;
-    struct http_value *values;   /* of skein_http_set_value, newest first */
-    char *free_begin, *free_end; /* for skein_http_alloc */
+    struct http_value *values;   /* the values of skein_http_set_value, newest first */
+    char *free_begin, *free_end; /* the free memory of skein_http_alloc */
     struct http_block *blocks;
 };
 
@@ -141,7 +144,7 @@ void http_exchange_init(struct skein_http_exchange *x, const struct http_exchang
                         struct skein_budget *budget, void *memory, size_t memory_bytes);
 void http_exchange_deinit(struct skein_http_exchange *x);
 
-/* http_copy - a string in the exchange's memory; NULL if there is none left. */
+/* http_copy - copy the bytes to a string in the exchange's memory. Returns NULL without memory. */
 char *http_copy(struct skein_http_exchange *x, const void *data, size_t count);
 
 /* http_fields_add - append without copying the strings. Returns 0 or -SKEIN_ENOMEM. */
@@ -168,7 +171,8 @@ ssize_t http_read_raw(struct skein_http_exchange *x, void *data, size_t count,
 int http_send_raw(struct skein_http_exchange *x, const void *data, size_t count, bool last,
                   uint64_t deadline_ns) SKEIN_MUST_CHECK;
 
-/* http_status_has_body - RFC 9110, section 6.4.1. */
+/* http_status_has_body - whether a response with this status may have a body (RFC 9110, section
+ * 6.4.1). */
 static inline bool
 http_status_has_body(int status)
 {

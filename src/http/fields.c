@@ -41,7 +41,7 @@ http_fields_remove(struct http_fields *fields, const char *name)
     fields->count = kept;
 }
 
-/* Browsers act on these fields of early hints, and on no others. */
+/* Keeps only those fields of early hints on which browsers act. */
 int
 http_keep_hints(struct skein_http_exchange *x, int status)
 {
@@ -149,7 +149,7 @@ store(struct skein_http_exchange *x, struct http_fields *fields, const char *nam
 static int
 add(struct skein_http_exchange *x, struct http_fields *fields, const char *name, const char *value)
 {
-    /* HTTP/2 forbids white space around a value, and HTTP/1 ignores it. */
+    /* Trim the value, because HTTP/2 forbids white space around it, and HTTP/1 ignores it. */
     while (*value == ' ' || *value == '\t')
         value++;
     size_t name_bytes = http_token_bytes(name), value_bytes = strlen(value);

@@ -8,7 +8,7 @@
 #include "core/fiber/expire.h"
 #include "core/io/splice.h"
 
-/* fiber_expire needs a wait that has a timer. */
+/* This replaces SKEIN_NEVER, because fiber_expire can only interrupt a wait that has a timer. */
 #define DISTANT_NS (SKEIN_NEVER - 1)
 
 ssize_t

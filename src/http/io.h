@@ -8,7 +8,7 @@
 
 struct splice_call;
 
-/* One direction of a stream, in which another fiber can cut a call short. Zeroed is idle. */
+/* One direction of a stream, whose calls another fiber can interrupt. A zeroed struct is idle. */
 struct http_io {
     struct skein_fiber *fiber;
 };
@@ -17,7 +17,7 @@ ssize_t http_io_read(struct http_io *io, struct skein_stream *stream, void *data
                      uint64_t deadline_ns) SKEIN_MUST_CHECK;
 int http_io_writev(struct http_io *io, struct skein_stream *stream, struct iovec *iov,
                    int iov_count, uint64_t deadline_ns) SKEIN_MUST_CHECK;
-/* http_io_splice - splice_run, which either direction can cut short. */
+/* http_io_splice - like splice_run, but it can be interrupted through either direction. */
 ssize_t http_io_splice(struct http_io *reading, struct http_io *writing,
                        struct splice_call *call) SKEIN_MUST_CHECK;
 /* http_io_interrupt - make the call in progress, if any, time out now. Unlike a cancellation, this

@@ -152,7 +152,7 @@ http_format_number(char *out, uint64_t value)
 void
 http_format_date(char out[HTTP_DATE_BYTES + 1], uint64_t wall_ns)
 {
-    /* strftime would follow the program's locale. */
+    /* Format the date by hand, because strftime would follow the program's locale. */
     static const char days[] = "SunMonTueWedThuFriSat";
     static const char months[] = "JanFebMarAprMayJunJulAugSepOctNovDec";
     time_t seconds = (time_t)(wall_ns / 1000000000);

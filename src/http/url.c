@@ -96,7 +96,7 @@ http_form_decode(const char *value, size_t bytes, char *out)
     *out = '\0';
 }
 
-/* RFC 3986, section 2.3. */
+/* Whether @c needs no escaping in a URL (RFC 3986, section 2.3). */
 static bool
 is_unreserved(uint8_t c)
 {
@@ -153,7 +153,7 @@ http_url_parse(const char *text, struct http_url *out_url)
            http_url_of(&parts, secure ? 443 : 80, out_url);
 }
 
-/* RFC 3986, section 5.2.4, in place. @path begins with a slash. */
+/* Removes "." and ".." from @path in place (RFC 3986, section 5.2.4). @path begins with a slash. */
 static void
 remove_dot_segments(char *path)
 {
@@ -208,7 +208,8 @@ resolve(const struct http_url *base, const char *reference)
 char *
 http_url_resolve(const struct http_url *base, const char *reference)
 {
-    /* Servers put file names into Location as they are, and browsers encode them. */
+    /* Encode spaces and non-ASCII bytes as browsers do, because servers put file names into
+     * Location unencoded. */
     char *encoded = mem_alloc(3 * strlen(reference) + 1), *out = encoded;
     for (const uint8_t *at = (const uint8_t *)reference; *at; at++) {
         if (*at > ' ' && *at < 0x7f)

@@ -12,27 +12,28 @@
 /* A "HOST:PORT" or "unix:PATH" to connect to. */
 struct http_backend {
     struct skein_endpoint endpoint;
-    char host[HTTP_HOST_BYTES]; /* to be resolved; "" if `endpoint` is already complete */
+    char host[HTTP_HOST_BYTES]; /* the name to resolve; "" if `endpoint` is already complete */
 };
 
 struct skein_http_client {
     uint64_t magic; /* base/usage.h */
     struct skein_http_client_options options;
     struct skein_shard *shard;
-    struct skein_group *group; /* core/fiber/home_group.h */
+    /* The scheduling group of the client's own fibers (core/fiber/home_group.h). */
+    struct skein_group *group;
     struct owner_hold hold;
     struct skein_budget budget;
     struct http_backend *backends;
     struct http_proxies proxies;
-    char *user_agent;               /* NULL: none */
-    struct skein_tls *tls, *tls_h1; /* the second offers only HTTP/1.1, for upgrades */
+    char *user_agent;               /* NULL if no User-Agent is sent */
+    struct skein_tls *tls, *tls_h1; /* tls_h1 offers only HTTP/1.1, for upgrades */
     struct skein_dns *dns;
     struct skein_once tls_opened, dns_opened;
-    struct skein_list origins; /* the one used last comes first */
+    struct skein_list origins; /* the most recently used origin comes first */
     uint32_t origin_count;
-    /* For a reverse proxy, whose requests are unrelated: the circuit breakers only choose among
-     * servers, and do not blame a server for a slow route (verdict.c). Set before the first
-     * request. */
+    /* Set by a reverse proxy, before the first request. Its requests are unrelated to each other,
+     * so the circuit breakers only choose among servers, and do not blame a server for a slow route
+     * (verdict.c). */
     bool is_patient;
 };
 
@@ -52,7 +53,7 @@ struct http_sessions {
     bool spreading;
     uint64_t spread_after_ns;
     uint64_t ungreeted_count; /* connections that ended before the server's SETTINGS */
-    int ungreeted_rc;         /* of the last one */
+    int ungreeted_rc;         /* the error of the last such connection */
 };
 
 /* Why the last attempt to connect has failed. */
@@ -72,15 +73,16 @@ struct http_origin {
     struct skein_list link;
     struct skein_http_client *client;
     bool secure, h1_only;
-    bool upgrades; /* its requests upgrade their connections and keep them */
+    bool upgrades; /* requests to this origin upgrade their connections and keep them */
     uint16_t port;
     char host[HTTP_HOST_BYTES];
     char name[HTTP_AUTHORITY_BYTES + 64];
-    const struct http_proxy *proxy; /* the pool's targets are its addresses; or NULL */
+    /* If not NULL, the pool connects to this proxy instead of the host. */
+    const struct http_proxy *proxy;
     uint32_t use_count;
     struct skein_retry_budget retry;
     struct skein_pool *pool;    /* NULL with the option `connect` */
-    struct skein_stream *spare; /* with that option: an idle HTTP/1.1 connection */
+    struct skein_stream *spare; /* with the option `connect`: an idle HTTP/1.1 connection */
     uint64_t spare_expires_ns;
     struct http_target *targets;
     uint32_t target_count, last_id;
@@ -91,16 +93,18 @@ struct http_origin {
     bool speaks_h1;
     struct http_sessions sessions;
     struct http_failure failure;
-    /* When all breakers opened, or the last probe since; 0 if one is closed. */
+    /* The time when all circuit breakers opened, or of the last probe since then. It is 0 while any
+     * breaker is closed. */
     uint64_t shut_since_ns;
     struct http_answer answers[HTTP_ANSWER_COUNT];
 };
 
-/* A connection for one request: a session, or else an HTTP/1.1 connection of its own. */
+/* The connection that one request uses: a shared HTTP/2 session, or else an HTTP/1.1 connection of
+ * its own. */
 struct http_lease {
     struct h2_session *session;
     struct skein_pool_conn conn;
-    bool reused; /* `conn` has been idle */
+    bool reused; /* `conn` was an idle connection, not a new one */
 };
 
 /* An exchange's link to its origin and its connection. */
@@ -123,8 +127,9 @@ int http_origin_acquire(struct skein_http_client *client, const struct http_url 
 
 /* ---- fetch.c ---- */
 
-/* http_fetch_tapped, http_begin_tapped - skein_http_fetch and skein_http_begin with a @tap, which
- * may be NULL and must outlive the exchange. An abandoned tap gives -ECONNABORTED. */
+/* http_fetch_tapped, http_begin_tapped - skein_http_fetch and skein_http_begin with a @tap that
+ * follows the attempts. It may be NULL, and must outlive the exchange. An abandoned tap gives
+ * -ECONNABORTED. */
 int http_fetch_tapped(struct skein_http_client *client, const struct skein_http_request *request,
                       struct http_tap *tap, struct skein_http_exchange **out_exchange,
                       uint64_t deadline_ns) SKEIN_MUST_CHECK;
@@ -134,7 +139,7 @@ int http_begin_tapped(struct skein_http_client *client, const struct skein_http_
 
 /* ---- verdict.c: for exchanges on a connection of the pool ---- */
 
-/* http_verdict_answered - the head of the response has arrived. */
+/* http_verdict_answered - record that the head of the response has arrived. */
 void http_verdict_answered(struct skein_http_exchange *x);
 /* http_verdict_excuses - whether @x has timed out for a reason that is not its server's fault. */
 bool http_verdict_excuses(const struct skein_http_exchange *x);
@@ -147,7 +152,7 @@ int http_origin_resolve(struct http_origin *origin, uint64_t deadline_ns) SKEIN_
 
 /* ---- origin.c ---- */
 
-/* http_origin_open_pool - the pool, with TLS where the origin needs it. */
+/* http_origin_open_pool - open the origin's pool, with TLS if the origin needs it. */
 int http_origin_open_pool(struct http_origin *origin) SKEIN_MUST_CHECK;
 /* http_origin_tunnels - whether connections pass the proxy by CONNECT. Only plain HTTP/1.1 requests
  * can be handed to the proxy itself. */
@@ -167,8 +172,8 @@ int http_origin_fail(struct http_origin *origin, int rc, const char *format, ...
     __attribute__((format(printf, 3, 4)));
 /* http_origin_explain - put an error of http_origin_begin into words. */
 void http_origin_explain(const struct http_origin *origin, int rc, char out_why[SKEIN_WHY_BYTES]);
-/* http_stream_error_text - what TLS says of a failure on @stream, which may be NULL, or else the
- * text of @rc. */
+/* http_stream_error_text - the TLS error of @stream if there is one, or else the text of @rc.
+ * @stream may be NULL. */
 const char *http_stream_error_text(struct skein_stream *stream, int rc);
 
 /* ---- sessions.c ---- */

@@ -53,7 +53,7 @@ has_user(const char *url)
     return authority && authority[3 + strcspn(authority + 3, "@/?#")] == '@';
 }
 
-/* Whatever the result, hop_finish must follow. */
+/* The caller must call hop_finish afterwards, whatever the result. */
 static int
 hop_init(struct hop *hop, const struct skein_http_request *request, struct http_tap *tap)
 {
@@ -214,7 +214,8 @@ static int
 send_and_await(struct skein_http_exchange *x, struct hop *hop, uint64_t deadline_ns)
 {
     int rc = skein_http_end(x, hop->request.body, hop->request.body_bytes, deadline_ns);
-    /* A server may answer, with 413 for example, and close before it has read the whole body. */
+    /* Wait for a response even if the send has failed. A server may answer, with 413 for example,
+     * and close before it has read the whole body. */
     if (rc == 0 || is_lost_connection(rc))
         rc = skein_http_await(x, deadline_ns);
     hop->may_have_acted |= rc != -SKEIN_EAGAIN;
@@ -260,7 +261,8 @@ fetch_with_retries(struct http_origin *origin, struct hop *hop, struct skein_htt
     skein_retry_call(&origin->retry);
     for (;;) {
         uint64_t delay_ns;
-        /* The pool has its own retries for connecting. */
+        /* A failure to connect is not retried here, because the pool has its own retries for
+         * that. */
         int rc = begin_at(origin, hop, attempts.verify, out_x, deadline_ns);
         if (rc != 0 || (rc = send_and_await(*out_x, hop, deadline_ns)) == 0)
             return rc;
@@ -281,7 +283,7 @@ location_of(const struct skein_http_exchange *x)
     return moved ? skein_http_header(x, "location") : NULL;
 }
 
-/* RFC 9110, section 15.4. */
+/* Turns the request into the request for a redirect's target (RFC 9110, section 15.4). */
 static int
 follow(struct hop *hop, int status, const char *url_text)
 {
@@ -313,7 +315,7 @@ http_fetch_tapped(struct skein_http_client *client, const struct skein_http_requ
 {
     uint32_t count_max = client->options.redirect_count_max;
     struct hop hop;
-    char *url_text = NULL; /* that `hop.url` points into, after a redirect */
+    char *url_text = NULL; /* after a redirect, `hop.url` points into this text */
     int rc = hop_init(&hop, request, tap);
     for (uint32_t count = 0; rc == 0; count++) {
         struct http_origin *origin;

@@ -55,7 +55,7 @@ http_origin_explain(const struct http_origin *origin, int rc, char out_why[SKEIN
     char via[96] = "";
     if (origin->proxy)
         snprintf(via, sizeof(via), " through the proxy %.64s", origin->proxy->url.authority);
-    /* A cause that does not fit is cut. */
+    /* A cause that does not fit into the buffer is truncated. */
     if (snprintf(out_why, SKEIN_WHY_BYTES, "cannot connect to %.64s port %u%s: %s%s", origin->host,
                  (unsigned)origin->port, via, lead, cause) < 0)
         out_why[0] = '\0';
@@ -103,14 +103,15 @@ http_origin_open_pool(struct http_origin *origin)
     options.greet = options.check = NULL;
     options.arg = origin;
     if (!origin->h1_only)
-        options.conn_count_min = 0; /* nobody would answer an idle HTTP/2 server's settings */
+        options.conn_count_min = 0; /* nobody would answer an idle HTTP/2 connection's SETTINGS */
     int rc = skein_pool_open(&origin->pool, &options);
     if (rc == 0)
         origin->pool->never_refuses = origin->client->is_patient;
     return rc;
 }
 
-/* An address that drops packets must leave the caller time for the next one. */
+/* Takes a connection from the pool. Each address gets only part of the time, so that an address
+ * that drops packets leaves time for the next. */
 static int
 acquire(struct http_origin *origin, const struct skein_ask *ask, struct skein_pool_conn *out_conn,
         uint64_t deadline_ns)
@@ -195,7 +196,8 @@ http_origin_dial(struct http_origin *origin, const struct skein_ask *ask, bool v
     *out_lease = (struct http_lease){0};
     int rc = origin->pool ? dial_pool(origin, ask, verify, out_lease, deadline_ns)
                           : dial_callback(origin, out_lease, deadline_ns);
-    /* The host exists, but none of its addresses may be tried now. */
+    /* The pool's -SKEIN_ENOTFOUND means that the host exists, but that none of its addresses may be
+     * tried now. */
     if (rc == -SKEIN_ENOTFOUND && origin->pool)
         return -SKEIN_EBUSY;
     if (rc == 0)
@@ -241,7 +243,8 @@ http_origin_begin(struct http_origin *origin, bool verify,
                                      client->options.head_bytes_max);
     if (!x)
         return -SKEIN_ENOMEM;
-    /* The client's budget has no limit, and a new exchange has room for this. */
+    /* This allocation cannot fail, because the client's budget has no limit and a new exchange has
+     * enough space. */
     x->call = skein_http_alloc(x, sizeof(*x->call));
     *x->call =
         (struct http_call){.origin = origin, .pooled = lease.conn, .begun_ns = skein_now_ns()};
@@ -268,9 +271,9 @@ keep_alive_seconds(const char *value)
     return -1;
 }
 
-/* A request that meets the server's idle timeout fails with an unknown outcome, so the connection
- * is given up shortly before. The time counts from the request, because the server's timer starts
- * when it has sent the response, however late that is read. */
+/* When to stop reusing the connection. That is shortly before the server's idle timeout, because a
+ * request that meets the timeout fails with an unknown outcome. The time counts from the request,
+ * because the server's timer starts when it has sent the response, however late that is read. */
 static uint64_t
 expiry_of(struct skein_http_exchange *x)
 {

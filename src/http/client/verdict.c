@@ -1,10 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * What a request says about its server, for the server's circuit breaker.
- *
- * A timeout may mean a frozen server or a slow route. A patient client blames the server only on
- * evidence of both: since the request was sent, this server has answered nothing, and another
- * server has answered the same route.
+ * Decides whether a request counts against its server's circuit breaker. A timeout may mean a
+ * frozen server or just a slow route. A client with `is_patient` blames the server only if two
+ * things hold: this server has answered nothing since the request was sent, and another server has
+ * answered the same route meanwhile.
  */
 #include "http/client/client.h"
 #include "net/pool/pool_internal.h"

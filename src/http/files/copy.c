@@ -11,7 +11,8 @@
 #include "http/front/front.h"
 
 #define PIECE_BYTES ((size_t)32 << 10)
-/* A copy that exceeds its source by more than this saves nothing, and could take long to read. */
+/* A compressed copy is ignored if it exceeds its source by more than this, because it saves nothing
+ * and could take long to read. */
 #define GROWTH_BYTES_MAX 1024u
 
 struct pieces {

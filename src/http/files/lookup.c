@@ -9,7 +9,8 @@
 #include "http/files/send.h"
 #include "skein/log.h"
 
-/* This also covers "..", so a name that is not hidden stays below its root. */
+/* Whether any segment of @name, other than .well-known, begins with a dot. That includes "..", so a
+ * name that is not hidden stays below its root. */
 static bool
 is_hidden(const char *name)
 {
@@ -55,8 +56,9 @@ join(struct skein_http_exchange *x, const char *root, const char *name, const ch
     return path;
 }
 
-/* Relative links in an index page need the slash. The reference is relative too, because a target
- * that begins with "//" would name another host. */
+/* Redirects to the directory's name with a trailing slash, which the relative links in an index
+ * page need. The Location is relative too, because a target that begins with "//" would name
+ * another host. */
 static int
 redirect_to_directory(struct skein_http_exchange *x)
 {
@@ -141,7 +143,7 @@ skein_http_send_file(struct skein_http_exchange *x, const char *path,
         return rc;
     if (!is_missing(rc) && rc != -EISDIR)
         return failure_of(rc, 0, path);
-    /* With a root, the name usually comes from a client, whose mistakes need no warning. */
+    /* Log no warning if there is a root, because the name then usually comes from a client. */
     log_missing(options->root ? SKEIN_LOG_INFO : SKEIN_LOG_WARN, "cannot send a file", path, rc);
     return x->failing ? skein_http_reply_error(x, x->status) : reply_not_found(x, options->root);
 }

@@ -16,7 +16,7 @@
 
 struct file {
     const char *path;
-    const char *encoding; /* of the precompressed copy that is sent instead; or NULL */
+    const char *encoding; /* the encoding of the precompressed copy that is sent instead, or NULL */
     struct skein_stat stat;
     char tag[48], date[HTTP_DATE_BYTES + 1];
     char *piece; /* room for the whole file, or for HTTP_PIECE_BYTES of it */
@@ -88,8 +88,9 @@ send_range(struct skein_http_exchange *x, char *piece, int handle, uint64_t begi
     return 0;
 }
 
-/* Reproducible builds give every version of a file the same time, so the tag covers the content
- * too, as far as one read goes. The inode or its change time would differ between replicas. */
+/* Computes the ETag. It also covers the first piece of the content, because reproducible builds
+ * give every version of a file the same time. It does not use the inode or its change time, which
+ * would differ between servers. */
 static int
 make_tag(struct skein_http_exchange *x, struct file *file, int handle)
 {
@@ -107,7 +108,8 @@ make_tag(struct skein_http_exchange *x, struct file *file, int handle)
     return 0;
 }
 
-/* RFC 6266. The name may be a client's, so the quoted form keeps only harmless characters. */
+/* Sets Content-Disposition (RFC 6266). The name may come from a client, so the quoted form keeps
+ * only harmless characters. */
 static int
 set_download_name(struct skein_http_exchange *x, const char *name)
 {
@@ -178,7 +180,8 @@ answer(struct skein_http_exchange *x, const struct skein_http_send_file_options 
     return x->is_head ? 0 : send_range(x, file->piece, handle, begin, end);
 }
 
-/* Some compressors, such as brotli, give their output the source's time without its fraction. */
+/* Whether @copy is at least as new as @source. Some compressors, such as brotli, give their output
+ * the source's time without its fraction of a second. */
 static bool
 is_current(const struct skein_stat *copy, const struct skein_stat *source)
 {
@@ -220,7 +223,8 @@ open_precompressed(struct skein_http_exchange *x, struct file *file, enum http_c
         const char *encoding, *suffix;
     } kinds[] = {{"br", ".br"}, {"gzip", ".gz"}};
     const char *accepted = skein_http_header(x, "accept-encoding");
-    /* A part of a compressed file is of no use to a client that seeks. */
+    /* Do not use a compressed copy for a range request, because a part of a compressed file is
+     * useless to a client that seeks. */
     if (!accepted || skein_http_header(x, "range"))
         return -ENOENT;
     size_t first = http_list_weight(accepted, "gzip") > http_list_weight(accepted, "br");

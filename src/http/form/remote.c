@@ -71,7 +71,8 @@ http_is_trusted_proxy(const char *list, const struct skein_endpoint *endpoint)
     return trusted;
 }
 
-/* "192.0.2.1", "2001:db8::1", "192.0.2.1:80", "[2001:db8::1]:80"; each also in quotes. */
+/* Parses an address such as "192.0.2.1", "2001:db8::1", "192.0.2.1:80" or "[2001:db8::1]:80", with
+ * or without quotes. */
 static bool
 parse_node(const char *begin, const char *end, struct skein_endpoint *out)
 {
@@ -121,9 +122,9 @@ parse_element(struct http_text element, bool is_forwarded, struct skein_endpoint
            parse_node(node.begin, node.end, out);
 }
 
-/* The value is split from its end, so that a quote from the client cannot swallow what a proxy
- * has added.
- * **Returns** as http_is_trusted_proxy for the address at which it stops, or -SKEIN_EPROTO. */
+/* Walks the list of addresses backwards, past the trusted proxies. Going backwards keeps a
+ * quotation mark from the client from swallowing what a proxy has added. **Returns** as
+ * http_is_trusted_proxy for the address at which it stops, or -SKEIN_EPROTO. */
 static int
 walk_back(const char *value, bool is_forwarded, const char *trusted, struct http_remote *remote)
 {
@@ -178,7 +179,8 @@ http_remote_report(const struct skein_http_exchange *x, const struct skein_http_
         return none;
     if (proxies->header && http_same(proxies->header, "forwarded"))
         return find_parameter(remote->element, parameter, &value) ? trimmed(value) : none;
-    /* A proxy that appends leaves the client's own claim in front of its report. */
+    /* Use the last value, because a proxy that appends its report leaves the client's own claim in
+     * front. */
     for (size_t i = skein_http_headers(x, &fields); i-- > 0;) {
         if (!http_same(fields[i].name, header))
             continue;
@@ -212,7 +214,8 @@ http_remote_format(const struct skein_endpoint *endpoint, char out[INET6_ADDRSTR
     const uint8_t *ip = endpoint->addr.ip;
     if (memcmp(ip, mapped, sizeof(mapped)) != 0)
         return inet_ntop(AF_INET6, ip, out, INET6_ADDRSTRLEN);
-    /* A proxy does this for every request, and inet_ntop would call sprintf. */
+    /* Format IPv4 by hand, because a proxy does this for every request, and inet_ntop would call
+     * sprintf. */
     char *at = out;
     for (size_t i = sizeof(mapped); i < sizeof(endpoint->addr.ip); i++) {
         at += http_format_number(at, ip[i]);

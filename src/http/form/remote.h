@@ -7,7 +7,7 @@
 #include "skein/http_form.h"
 #include "skein/net.h"
 
-/* A part of a header's value. Zeroed is empty. */
+/* A part of a header's value. A zeroed struct is the empty text. */
 struct http_text {
     const char *begin, *end;
 };
@@ -15,8 +15,9 @@ struct http_text {
 /* The address from which a request reached the first trusted proxy. */
 struct http_remote {
     struct skein_endpoint endpoint;
-    bool is_behind_proxy;     /* the connection's peer is trusted */
-    struct http_text element; /* what that proxy added to `proxies.header`; may be empty */
+    bool is_behind_proxy; /* the connection's peer is trusted */
+    /* The text that the first trusted proxy added to `proxies.header`; may be empty. */
+    struct http_text element;
 };
 
 /* http_is_trusted_proxy - whether @list, as in struct skein_http_proxies, covers @endpoint.

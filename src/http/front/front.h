@@ -53,7 +53,7 @@ struct http_front {
     struct h2_blocks h2_blocks;
     struct http_proxy_client *proxy_clients;
     struct http_front_stats stats;
-    struct http_route_stats *route_stats; /* of the metrics middleware */
+    struct http_route_stats *route_stats; /* the counters of the metrics middleware */
     struct http_checked_copy checked_copies[HTTP_CHECKED_COPY_COUNT];
 };
 
@@ -61,7 +61,7 @@ struct http_conn {
     struct skein_list link;
     struct http_front *front;
     struct skein_stream *stream; /* NULL after an upgrade */
-    uint64_t aged_ns;            /* when it reaches `age_ns_max` */
+    uint64_t aged_ns;            /* when the connection reaches `age_ns_max` */
     /* Makes the connection end once its requests are answered. Does not suspend; may be NULL. */
     void (*drain)(void *arg);
     void *drain_arg;
@@ -72,10 +72,11 @@ struct http_conn {
 
 /* http_front_adopt - make a new exchange a request on @conn. */
 void http_front_adopt(struct http_conn *conn, struct skein_http_exchange *x);
-/* http_front_peer - like skein_http_peer, but it asks once for each connection. NULL on failure. */
+/* http_front_peer - like skein_http_peer, but it caches the address for the connection. Returns
+ * NULL on failure. */
 const struct skein_endpoint *http_front_peer(struct skein_http_exchange *x);
-/* http_front_client_left - in the fiber of the request @x: whether its client has closed the
- * connection, has reset the stream or has stopped reading. */
+/* http_front_client_left - whether the client of @x has closed the connection, has reset the stream
+ * or has stopped reading. Call it in the request's fiber. */
 bool http_front_client_left(const struct skein_http_exchange *x);
 /* http_front_date - the value of the Date header. */
 const char *http_front_date(struct http_front *front);

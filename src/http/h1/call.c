@@ -47,7 +47,8 @@ put_head(struct h1_exchange *h1)
     return 0;
 }
 
-/* A response may have more fields than a request; `head_bytes_max` bounds them. */
+/* Allocates the array for a response's fields. A response may have more fields than a request, and
+ * only `head_bytes_max` limits them. */
 static int
 make_room_for_fields(struct skein_http_exchange *x, const char *text, size_t bytes)
 {
@@ -88,7 +89,7 @@ take_head(struct call *call, size_t bytes)
         return rc == 0 && ++call->interim_count > INTERIM_COUNT_MAX ? -SKEIN_EPROTO : rc;
     }
     x->status = head.status;
-    x->version = is_tunnel(x) ? 11 : head.version; /* proxies answer as HTTP/1.0 */
+    x->version = is_tunnel(x) ? 11 : head.version; /* proxies often answer CONNECT as HTTP/1.0 */
     h1->chunks.sloppy = true;
     if (!bodiless && http_status_has_body(head.status))
         h1_expect_body(h1, &head, H1_BODY_UNTIL_CLOSE);
@@ -104,7 +105,8 @@ take_head(struct call *call, size_t bytes)
     return 0;
 }
 
-/* Some servers end a body with a line break that its length does not count. */
+/* Skips empty lines before a response, because some servers end a body with a line break that its
+ * length does not count. */
 static int
 skip_empty_lines(struct call *call)
 {
@@ -165,8 +167,8 @@ call_send(struct skein_http_exchange *x, const void *data, size_t count, bool la
     if (lookout->body_refused)
         return -EPIPE;
     int rc = x->out.head_sent ? 0 : put_head(h1_of(x));
-    /* A small body needs no lookout, because it fits in the socket buffers even if nobody reads
-     * it. */
+    /* Start the fiber that waits for an early response only for a large body. A small body fits in
+     * the socket buffers even if nobody reads it. */
     if (rc == 0 && x->out.bytes + count >= HTTP_PIECE_BYTES && x->status == 0 &&
         call->h1.read_failure == 0 && !lookout->caller_awaits && lookout->fiber.live_count == 0) {
         skein_scope_init(&lookout->fiber);

@@ -17,7 +17,7 @@ struct h1_conn {
     struct skein_budget *budget;
     char *data, *small;
     size_t begin, end, capacity, small_bytes;
-    char *retired; /* a large buffer that is no longer read into, but has the head */
+    char *retired; /* a replaced large buffer, which is kept because it holds the head */
     size_t scanned, head_bytes_max;
     bool pinned, filled;
     bool broken; /* a write failed */
@@ -36,7 +36,8 @@ struct h1_exchange {
     bool sends_until_close; /* only the end of the connection ends the body */
     /* Unsent output. On a server it outlasts the exchange, to collect a pipeline's responses. */
     struct http_buffer output;
-    struct skein_mutex output_lock; /* the reading fiber also flushes, and sends 100 Continue */
+    /* Needed because the reading fiber also flushes, and sends 100 Continue. */
+    struct skein_mutex output_lock;
     struct skein_http_field fields[HTTP_FIELD_COUNT_MAX];
     _Alignas(16) char memory[2048];
 };
@@ -51,7 +52,8 @@ h1_of(struct skein_http_exchange *x)
 
 void h1_conn_init(struct h1_conn *conn, struct skein_stream *stream, struct skein_budget *budget,
                   char *small, size_t small_bytes, size_t head_bytes_max);
-/* h1_conn_unpin - the exchange has ended. Frees the large buffers, unless input is left. */
+/* h1_conn_unpin - call this when the exchange has ended. It frees the large buffers, unless input
+ * is left. */
 void h1_conn_unpin(struct h1_conn *conn);
 void h1_conn_deinit(struct h1_conn *conn);
 /* h1_fill - read more input. Returns 0; -SKEIN_EEOF; -SKEIN_ENOMEM; an error of the stream. */
@@ -90,8 +92,9 @@ int h1_flush(struct h1_exchange *h1, uint64_t deadline_ns) SKEIN_MUST_CHECK;
 /* h1_may_splice - whether the next part of the response that the client's exchange @from reads can
  * go to the server's exchange @to within the kernel. Either may have any version. */
 bool h1_may_splice(struct skein_http_exchange *to, struct skein_http_exchange *from);
-/* h1_splice - move such a part, waiting for it until @deadline_ns. Returns its size, or an error of
- * skein_http_read, or of skein_http_write if `to->out.failure` is set. */
+/* h1_splice - move the next part of the response within the kernel, waiting for it until
+ * @deadline_ns. Returns its size, or an error of skein_http_read, or of skein_http_write if
+ * `to->out.failure` is set. */
 ssize_t h1_splice(struct skein_http_exchange *to, struct skein_http_exchange *from,
                   uint64_t deadline_ns) SKEIN_MUST_CHECK;
 
@@ -105,7 +108,8 @@ void h1_drop_spares(struct http_front *front);
 
 /* ---- call.c ---- */
 
-/* h1_call_open - a client's exchange on @stream, which is borrowed and has been idle if @reused. */
+/* h1_call_open - create a client's exchange that borrows @stream. @reused says that the connection
+ * was idle before. */
 struct skein_http_exchange *h1_call_open(struct skein_stream *stream, bool reused,
                                          struct skein_budget *budget, size_t head_bytes_max);
 

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Responses of servers that do not keep to RFC 9112, and that curl and browsers still accept. */
+/* Repairs responses that violate RFC 9112, but that curl and browsers still accept. */
 #include "http/h1/parse.h"
 
 static bool
@@ -8,7 +8,8 @@ is_blank(char c)
     return c == ' ' || c == '\t';
 }
 
-/* @line ends in a line feed, which stops the comparison. */
+/* Whether the line names a header that frames the body. @line ends in a line feed, which stops the
+ * comparison. */
 static bool
 mentions_framing(const char *line)
 {
@@ -20,7 +21,8 @@ mentions_framing(const char *line)
     return *rest == ':' || is_blank(*rest);
 }
 
-/* Returns NULL for a NUL or a bare carriage return, at which other parsers end the line. */
+/* Copies a field's value. Returns NULL if it has a NUL or a bare carriage return, at which other
+ * parsers would end the line. */
 static char *
 copy_value(char *out, const char *at, const char *end)
 {

@@ -37,7 +37,7 @@ acquire_exchange(struct serving *serving)
         return -SKEIN_ENOMEM;
     h1->output = (struct http_buffer){0};
     skein_mutex_init(&h1->output_lock);
-    /* This reserve lets a 503 go out after the budget has run out. */
+    /* Reserve output space now, so that a 503 can still be sent after the budget has run out. */
     if (http_buffer_reserve(&h1->output, &front->budget, OUTPUT_BYTES_MIN) < 0) {
         mem_free(h1);
         return -SKEIN_ENOMEM;
@@ -96,7 +96,8 @@ put_head(struct h1_exchange *h1, bool last)
      * streams its response. The client must learn now that the connection will end, or it would
      * send its next request here. */
     bool leaves_body = last || x->status >= 300;
-    /* A client that still waits for 100 Continue may or may not send its body. */
+    /* The connection cannot be reused if the end of the request's body is in doubt. For example, a
+     * client that still waits for 100 Continue may or may not send its body. */
     bool stranded = h1->body != H1_BODY_DONE &&
                     (x->in.wants_continue || x->in.timed_out || h1->read_failure < 0 ||
                      (leaves_body && h1->chunks.left > SKIP_BYTES_MAX));
@@ -137,7 +138,8 @@ serve_send(struct skein_http_exchange *x, const void *data, size_t count, bool l
            uint64_t deadline_ns)
 {
     struct h1_exchange *h1 = h1_of(x);
-    /* Only a fiber that reads the body can compete for the output. */
+    /* The lock is needed only while the request's body is unread, because only a fiber that reads
+     * the body also writes to the output. */
     bool lock = h1->body != H1_BODY_DONE;
     int rc = lock ? skein_mutex_lock(&h1->output_lock, deadline_ns) : 0;
     if (rc < 0)
@@ -178,7 +180,8 @@ serve_read(struct skein_http_exchange *x, void *data, size_t count, uint64_t dea
     struct h1_exchange *h1 = h1_of(x);
     bool may_wait = h1->body == H1_BODY_CHUNKED ||
                     (h1->body == H1_BODY_LENGTH && h1->conn->begin == h1->conn->end);
-    /* The client may be waiting for earlier responses. A writer that has the lock sends them. */
+    /* Flush before waiting, because the client may be waiting for earlier responses. If a writer
+     * holds the lock, that writer sends them. */
     if (may_wait && (x->in.wants_continue || h1->output.end > 0) &&
         skein_mutex_try_lock(&h1->output_lock)) {
         int rc = 0;
@@ -251,7 +254,8 @@ wait_for_head(struct serving *serving, bool first)
         ssize_t bytes = have > 0 ? h1_find_head(wire) : 0;
         if (bytes != 0)
             return bytes;
-        /* Another protocol, such as TLS, may never send an empty line. */
+        /* Reject a NUL byte at once, because another protocol, such as TLS, may never send the
+         * empty line that ends a head. */
         if (have > 0 && memchr(wire->data + wire->begin + scanned, '\0', have - scanned))
             return -SKEIN_EPROTO;
         if (release_exchange(serving) < 0)
@@ -362,8 +366,8 @@ is_h2_preface(const struct h1_conn *wire, ssize_t bytes)
     return bytes == sizeof(start) - 1 && memcmp(wire->data, start, sizeof(start) - 1) == 0;
 }
 
-/* Three words without a path or a version are a damaged preface rather than a request, and an
- * HTTP/2 client would take our 400 for a frame (RFC 9113, section 3.4). */
+/* Whether the first line is a damaged HTTP/2 preface: three words without a path or a version. It
+ * gets no 400, which an HTTP/2 client would misread as a frame (RFC 9113, section 3.4). */
 static bool
 is_bad_preface(const struct h1_conn *wire, ssize_t bytes)
 {

@@ -28,7 +28,7 @@ h1_may_splice(struct skein_http_exchange *to, struct skein_http_exchange *from)
     const struct h1_exchange *source = h1_of(from), *sink = h1_of(to);
     bool is_source_bare = source->body == H1_BODY_LENGTH && !from->in.coding &&
                           source->conn->begin == source->conn->end;
-    /* While a request's body is unread, its reader competes for the output. */
+    /* The request's body must have been read, because its reader may also write to the output. */
     bool is_sink_bare = to->out.head_sent && !to->out.coding && to->out.failure == 0 &&
                         sink->output.end == 0 && sink->body == H1_BODY_DONE && http_sends_body(to);
     return is_source_bare && is_sink_bare && to->out.length != HTTP_LENGTH_UNKNOWN &&

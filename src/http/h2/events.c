@@ -8,12 +8,13 @@
 #include "http/front/front.h"
 #include "skein/timer.h"
 
-/* RFC 9113, section 6.5.2. */
+/* Each field counts this much more toward the size of a header block (RFC 9113, section 6.5.2). */
 #define FIELD_OVERHEAD_BYTES 32
 #define FRAME_HEAD_BYTES 9
 /* The unread body of an answered request is dropped up to this size; then the stream is reset. */
 #define DISCARD_BYTES_MAX ((size_t)2 * H2_STREAM_WINDOW_BYTES)
-/* Each reset stream costs a credit. A completed stream earns one, and so does this much time. */
+/* Each reset stream costs a credit. One credit is earned for each completed stream, and one for
+ * each RESET_CREDIT_NS. */
 #define RESET_CREDIT_MAX 1000
 #define RESET_CREDIT_NS UINT64_C(10000000)
 
@@ -39,7 +40,8 @@ on_begin_headers(nghttp2_session *ng, const nghttp2_frame *frame, void *arg)
         }
         return 0;
     }
-    /* Handlers can outlast their reset streams, which nghttp2 no longer counts. */
+    /* Limit the running handlers to twice the stream limit. Handlers can outlast their reset
+     * streams, which nghttp2 no longer counts. */
     bool room = session->held_count / 2 < session->limits.stream_count_max;
     struct h2_stream *stream = room ? h2_stream_open(session) : NULL;
     if (!stream)
@@ -50,7 +52,7 @@ on_begin_headers(nghttp2_session *ng, const nghttp2_frame *frame, void *arg)
     return nghttp2_session_set_stream_user_data(ng, id, stream);
 }
 
-/* nghttp2 has checked which pseudo-headers there are, so a letter tells them apart. */
+/* Stores a pseudo-header. nghttp2 has already validated its name, so one letter identifies it. */
 static void
 take_pseudo_header(struct h2_stream *stream, const char *name, const char *value)
 {
@@ -103,7 +105,8 @@ on_header(nghttp2_session *ng, const nghttp2_frame *frame, const uint8_t *name, 
     if (!stream)
         return NGHTTP2_ERR_TEMPORAL_CALLBACK_FAILURE;
     stream->head_bytes += name_bytes + value_bytes + FIELD_OVERHEAD_BYTES;
-    /* A few bytes can repeat a large table entry many times, so stop decoding at some point. */
+    /* Stop decoding at four times the head limit, because a few bytes can repeat a large HPACK
+     * table entry many times. */
     if (stream->head_bytes / 4 > session->limits.head_bytes_max) {
         h2_stream_reset(stream, NGHTTP2_ENHANCE_YOUR_CALM, -SKEIN_ETOOBIG);
         return NGHTTP2_ERR_TEMPORAL_CALLBACK_FAILURE;
@@ -153,8 +156,8 @@ on_headers_end(struct h2_stream *stream)
     } else if (stream->refusal != 0) {
         h2_stream_reset(stream, NGHTTP2_CANCEL, stream->refusal);
     } else if (!stream->head_received && stream->status < 200) {
-        /* This is an interim response. Their total size is limited, because their memory is not
-         * freed. */
+        /* This is an interim response. The total size of interim responses is limited, because
+         * their memory is not freed. */
         int rc = http_keep_hints(x, stream->status);
         x->in.headers.count = 0;
         stream->discarded_bytes += stream->head_bytes;
@@ -180,7 +183,8 @@ on_frame_of_server(struct h2_session *session, const nghttp2_frame *frame)
         session->keepalive.pinged = false;
         client->served_some = true;
     } else if (type == NGHTTP2_GOAWAY) {
-        /* The largest stream id only announces a later GOAWAY. */
+        /* A GOAWAY with the largest stream id accepts no stream. It only announces a later
+         * GOAWAY. */
         int32_t last_id = frame->goaway.last_stream_id;
         client->served_some |= last_id > 0 && last_id < INT32_MAX;
         skein_wake_all(client->changed);
@@ -239,7 +243,8 @@ on_data(nghttp2_session *ng, uint8_t flags, int32_t id, const uint8_t *data, siz
     return 0;
 }
 
-/* Opening and resetting streams is cheap for a client and costly for us (CVE-2023-44487). */
+/* Limits the rate of resets, because opening and resetting streams is cheap for a client and costly
+ * for the server (CVE-2023-44487). */
 static void
 account_for_close(struct h2_session *session, bool reset)
 {
@@ -295,7 +300,8 @@ on_send_data(nghttp2_session *ng, nghttp2_frame *frame, const uint8_t *head, siz
         http_buffer_put(&session->output, stream->out.data + stream->out.begin, count);
         http_buffer_drop(&stream->out, count);
     }
-    /* A peer that opens its window by a few bytes at a time makes no progress. */
+    /* Only a sizeable frame counts as progress, so that a peer cannot avoid the timeout by opening
+     * its window a few bytes at a time. */
     if (count >= 1024)
         stream->progress_ns = skein_coarse_now_ns();
     if (http_buffer_count(&stream->out) < HTTP_PIECE_BYTES)
@@ -313,8 +319,8 @@ before_frame_sent(nghttp2_session *ng, const nghttp2_frame *frame, void *arg)
     return 0;
 }
 
-/* nghttp2 ends the connection at a field above 64 KiB. The stream that got it must not take that
- * for a lost connection, or its request would be repeated. */
+/* nghttp2 ends the connection when it receives a field above 64 KiB. The stream that got the field
+ * must fail with its own error, because after a lost connection its request would be repeated. */
 static void
 blame_oversized_field(struct h2_session *session)
 {
@@ -338,14 +344,16 @@ on_frame_sent(nghttp2_session *ng, const nghttp2_frame *frame, void *arg)
     return 0;
 }
 
-/* Without this, a response whose head is too large for nghttp2 would never end. */
+/* Fails a stream whose head is too large for nghttp2 to send. Such a response would otherwise never
+ * end. */
 static int
 on_frame_not_sent(nghttp2_session *ng, const nghttp2_frame *frame, int error, void *arg)
 {
     if (frame->hd.type != NGHTTP2_HEADERS || error != NGHTTP2_ERR_FRAME_SIZE_ERROR)
         return 0;
     struct h2_stream *stream = stream_of(arg, frame->hd.stream_id);
-    /* nghttp2 reports such a request as refused, and sending it again would not help. */
+    /* Replace the error, because nghttp2 reports such a request as refused, which would cause a
+     * useless retry. */
     if (stream && frame->headers.cat == NGHTTP2_HCAT_REQUEST)
         stream->failure = -SKEIN_ETOOBIG;
     else if (stream)

@@ -4,7 +4,8 @@
 
 #include "http/exchange.h"
 
-/* HTTP/2 as the server and the client see it. Without nghttp2, off.c stands in. */
+/* The interface of HTTP/2 for the server and the client. In a build without nghttp2, off.c provides
+ * stubs. */
 
 struct h2_session;
 struct http_conn;
@@ -14,12 +15,14 @@ extern const bool h2_available;
 
 struct h2_limits {
     uint32_t head_bytes_max, stream_count_max;
-    uint64_t idle_ns;   /* without any stream */
-    uint64_t answer_ns; /* for the rest of a header block, a server's preface, or an early probe */
+    uint64_t idle_ns; /* how long the connection may have no stream */
+    /* The wait for the rest of a header block, a server's preface, or the answer to an early
+     * probe. */
+    uint64_t answer_ns;
     uint64_t write_ns;
     uint64_t ping_ns, ping_timeout_ns; /* the silence before a probe, and the wait for its answer */
     uint64_t aged_ns;                  /* the time from which no new streams are taken */
-    uint64_t age_grace_ns;             /* from then until the connection is cut; 0: no limit */
+    uint64_t age_grace_ns; /* the time from aged_ns until the connection is cut; 0 means no limit */
 };
 
 #define H2_PING_TIMEOUT_NS (20 * SECOND_NS)
@@ -27,7 +30,7 @@ struct h2_limits {
 enum h2_client_state {
     H2_CLIENT_GREETING, /* the server's SETTINGS have not come */
     H2_CLIENT_OPEN,
-    H2_CLIENT_ENDING, /* it takes no more streams */
+    H2_CLIENT_ENDING, /* the session takes no more streams */
 };
 
 /* h2_serve - serve @conn until it ends. @data is input that was read from it already. */
@@ -41,13 +44,14 @@ void h2_defer_cancel(struct skein_http_exchange *x, struct skein_timer *timer);
  * in @changed are woken when its state changes or it has room for another stream. */
 struct h2_session *h2_client_open(struct skein_stream *stream, struct skein_budget *budget,
                                   const struct h2_limits *limits, struct skein_waitq *changed);
-/* h2_client_run - run the connection until it ends or the fiber is cancelled.
- * **Returns** 0 if the server had greeted us; else the reason for the end. */
+/* h2_client_run - run the connection until it ends or the fiber is cancelled. **Returns** 0 if the
+ * server's SETTINGS had arrived, or else the reason for the end. */
 int h2_client_run(struct h2_session *session);
 enum h2_client_state h2_client_state(const struct h2_session *session);
 /* h2_client_heard_ns - when the server last sent anything. */
 uint64_t h2_client_heard_ns(const struct h2_session *session);
-/* h2_client_retire - take no more streams, and end when the current ones have. */
+/* h2_client_retire - take no more streams, and close the connection when the current streams have
+ * ended. */
 void h2_client_retire(struct h2_session *session);
 /* h2_client_load - the number of exchanges, plus a large penalty while the server owes an
  * answer; UINT32_MAX if the session takes no more. */

@@ -38,7 +38,8 @@ open_nghttp2(struct h2_session *session)
     if (!session->front)
         nghttp2_option_set_no_rfc9113_leading_and_trailing_ws_validation(option, 1);
 #ifdef HAVE_NGHTTP2_RESET_RATE_LIMIT
-    /* That limit reads the real clock and punishes busy clients; events.c has its own. */
+    /* Disable nghttp2's limit on resets, which reads the real clock and punishes busy clients.
+     * events.c has its own limit. */
     nghttp2_option_set_stream_reset_rate_limit(option, UINT64_MAX / 2, 0);
 #endif
     int rc = session->front
@@ -128,8 +129,9 @@ fill_output(struct h2_session *session)
 void
 h2_frame_early(struct h2_session *session)
 {
-    /* This needs a woken writer, which will send the frames and handle a failure. It is skipped
-     * during a drain, whose notice must be sent in the writer's own order. */
+    /* Build frames only if the writer is already woken, because it must send them and handle a
+     * failure. Do not build them during a drain, whose GOAWAY must be sent in the writer's own
+     * order. */
     if (session->dirty && !session->keepalive.writing && session->failure == 0 &&
         session->drain == H2_DRAIN_NONE)
         fail(session, fill_output(session));
@@ -150,7 +152,8 @@ write_batch(struct h2_session *session)
     rc = skein_stream_write(session->stream, output->data, count,
                             http_after(skein_coarse_now_ns(), session->limits.write_ns));
     session->keepalive.writing = false;
-    /* Bulk data would soon fill the buffers of a dead peer, so its progress is a sign of life. */
+    /* A large write that completes counts as a sign of life, because bulk data would soon fill the
+     * buffers of a dead peer. */
     if (rc == 0 && count >= BULK_BYTES_MIN && session->front)
         h2_note_alive(session);
     output->end = 0;
@@ -183,8 +186,9 @@ writer_main(void *arg)
         if (rc >= 0 && !wants_write && !nghttp2_session_want_read(session->ng))
             fail(session, -SKEIN_ECLOSED);
     }
-    /* A server's last frames may still be unread, and its GOAWAY says which requests are safe to
-     * send again. The reader finds the end of the connection right after them. */
+    /* Keep reading after a failed write. The server's last frames may still be unread, and its
+     * GOAWAY says which requests are safe to send again. The reader finds the end of the connection
+     * right after those frames. */
     if (!session->front && (rc == -EPIPE || rc == -ECONNRESET)) {
         session->client.retired = true;
         session->keepalive.answer_due_ns = skein_deadline_in(session->limits.answer_ns);
@@ -251,10 +255,12 @@ check_timeouts(struct h2_session *session, uint64_t now_ns)
                 now_ns >= http_after(session->active_ns, limits->idle_ns);
     if (idle || session->drain == H2_DRAIN_PINGED)
         h2_go_away(session);
-    /* A stream without a handler has nobody else to time it out. */
+    /* Check the streams' timeouts here, because a stream whose handler has returned has no fiber
+     * that would time out. */
     list_for_each (link, &session->streams) {
         struct h2_stream *stream = LIST_ENTRY(link, struct h2_stream, link);
-        /* A stream may live for days, and should not keep the memory of one burst. */
+        /* Free an empty output buffer, because a stream may live for days and should not keep the
+         * memory of one burst. */
         if (!stream->out_in_memory && http_buffer_count(&stream->out) == 0)
             http_buffer_deinit(&stream->out, session->budget);
         bool sending = stream->head_received && !stream->out_sent;
@@ -300,7 +306,7 @@ read_until_end(struct h2_session *session)
             receive(session, input, (size_t)n);
         else if (n != -SKEIN_ETIMEDOUT || skein_deadline_ns() <= skein_now_ns())
             fail(session, n < 0 ? (int)n : -SKEIN_EEOF);
-        /* A pipe or a TLS stream may have more input without suspending. */
+        /* Yield, because a pipe or a TLS stream can keep returning input without suspending. */
         if (n == INPUT_BYTES || n == -SKEIN_ETIMEDOUT)
             skein_yield();
     }
@@ -430,7 +436,8 @@ h2_client_heard_ns(const struct h2_session *session)
     return session->keepalive.heard_ns;
 }
 
-/* The GOAWAY waits for the last stream, because some servers take it for the end of all streams. */
+/* The GOAWAY is sent only after the last stream has ended, because some servers treat it as the end
+ * of all streams. */
 void
 h2_client_retire(struct h2_session *session)
 {
@@ -450,7 +457,8 @@ h2_client_load(const struct h2_session *session)
         nghttp2_session_get_remote_settings(session->ng, NGHTTP2_SETTINGS_MAX_CONCURRENT_STREAMS);
     if (session->held_count >= allowed)
         return UINT32_MAX;
-    /* A frozen server soon has the fewest streams, so a server that owes an answer ranks last. */
+    /* A server with an unanswered probe ranks last, because a frozen server would otherwise soon
+     * look least loaded. */
     return session->held_count + (session->keepalive.answer_due_ns != SKEIN_NEVER ? INT32_MAX : 0);
 }
 

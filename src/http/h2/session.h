@@ -19,7 +19,7 @@
  * a stream that nobody reads holds up no other; the memory budget bounds the total.
  */
 
-/* Both grow on long links (window.c). */
+/* The initial flow control windows. Both grow on links with high latency (window.c). */
 #define H2_STREAM_WINDOW_BYTES (256 << 10)
 #define H2_CONNECTION_WINDOW_BYTES (4 << 20)
 
@@ -33,7 +33,7 @@ enum h2_drain {
 /* Whether the peer is still there (keepalive.c). */
 struct h2_keepalive {
     uint64_t heard_ns;      /* the last sign of life */
-    uint64_t answer_due_ns; /* of an unanswered probe; else SKEIN_NEVER */
+    uint64_t answer_due_ns; /* the deadline of an unanswered probe, or else SKEIN_NEVER */
     bool writing;           /* the writer waits for the peer, within `write_ns` */
     bool pinged;            /* a client has sent a PING since the server's last HEADERS or DATA */
 };
@@ -41,13 +41,13 @@ struct h2_keepalive {
 /* An answer to a ping that is held back while the timer is armed (ping.c). */
 struct h2_held_ping {
     struct skein_timer timer;
-    uint64_t sent_bytes; /* since the last answer */
+    uint64_t sent_bytes; /* the bytes sent since the last answer to a ping */
 };
 
-/* How a stream's receive window follows the link (window.c). */
+/* The state that adapts a stream's receive window to the link's speed and latency (window.c). */
 struct h2_window {
-    uint32_t grown_bytes; /* beyond H2_STREAM_WINDOW_BYTES */
-    uint32_t read_bytes;  /* since `since_ns` */
+    uint32_t grown_bytes; /* the window's size beyond H2_STREAM_WINDOW_BYTES */
+    uint32_t read_bytes;  /* the bytes read since `since_ns` */
     uint64_t since_ns;
 };
 
@@ -64,7 +64,8 @@ struct h2_runners {
     const struct skein_fiber *connection; /* the handlers see this fiber's local values */
     struct skein_list waiting;
     uint32_t waiting_count;
-    /* Runner fibers that have not started; at least 1 while a request waits. */
+    /* The number of runner fibers that have not started yet. It is at least 1 while a request
+     * waits. */
     uint32_t spawned_count;
 };
 
@@ -90,7 +91,7 @@ struct h2_session {
     uint64_t check_ns;  /* when the timeouts are looked at next */
     uint64_t active_ns; /* when a stream last began or ended */
     uint64_t opened_ns;
-    uint64_t round_trip_ns; /* until the peer acknowledged the SETTINGS; 0 before that */
+    uint64_t round_trip_ns; /* how long the peer took to acknowledge the SETTINGS; 0 until it has */
     struct h2_keepalive keepalive;
     struct h2_held_ping held_ping;
     struct h2_client client;
@@ -106,12 +107,12 @@ struct h2_stream {
     int32_t id; /* 0 until a client sends the head */
     bool open;  /* nghttp2 knows the stream */
     bool held, head_received, in_ended, out_ended, out_sent, deferred;
-    bool head_left;     /* a client's head has gone into a write, so the server may have it */
-    bool in_block;      /* a header block has begun to arrive, and is not complete */
+    bool head_left; /* a client's head was passed to a write, so the server may have received it */
+    bool in_block;  /* a header block has begun to arrive, and is not complete */
     bool out_in_memory; /* `out` lies in `memory` and is not to be freed */
     int refusal;        /* why a header block was not stored */
     int failure;
-    int status; /* of the header block that a client is receiving */
+    int status; /* the status in the header block that a client is receiving */
     size_t head_bytes, discarded_bytes;
     uint64_t progress_ns, read_count;
     struct h2_window window;
@@ -133,17 +134,18 @@ h2_wake(struct h2_session *session)
     skein_wake_one(&session->work);
 }
 
-/* h2_frame_early - turn what is queued into frames now, unless the writer is busy with earlier
- * ones. */
+/* h2_frame_early - turn the queued output into frames now, unless the writer is busy with earlier
+ * frames. */
 void h2_frame_early(struct h2_session *session);
-/* h2_go_away - accept no further streams, and end when the current ones have. */
+/* h2_go_away - accept no further streams, and close the connection when the current streams have
+ * ended. */
 void h2_go_away(struct h2_session *session);
-/* h2_let_go - a held stream was released; this may free the session. */
+/* h2_let_go - record that a held stream was released. This may free the session. */
 void h2_let_go(struct h2_session *session);
 
 /* ---- keepalive.c ---- */
 
-/* h2_note_alive - the peer has shown that it is there. */
+/* h2_note_alive - record a sign of life from the peer. */
 void h2_note_alive(struct h2_session *session);
 /* h2_probe - ask the peer for a sign of life within @timeout_ns. */
 void h2_probe(struct h2_session *session, uint64_t timeout_ns);
@@ -159,7 +161,7 @@ void h2_ping_note_sent(struct h2_session *session, size_t bytes);
 
 /* ---- window.c ---- */
 
-/* h2_window_note_read - the reader of an open stream has taken @count bytes. */
+/* h2_window_note_read - record that the reader of an open stream has taken @count bytes. */
 void h2_window_note_read(struct h2_stream *stream, size_t count);
 
 /* ---- events.c ---- */
@@ -173,11 +175,11 @@ struct h2_stream *h2_stream_open(struct h2_session *session);
 void h2_stream_start(struct h2_stream *stream);
 /* h2_stream_reset - send RST_STREAM and fail the stream's calls with @failure. */
 void h2_stream_reset(struct h2_stream *stream, uint32_t code, int failure);
-/* h2_stream_closed - nghttp2 has forgotten the stream; this may free it. */
+/* h2_stream_closed - call this when nghttp2 has closed the stream. It may free the stream. */
 void h2_stream_closed(struct h2_stream *stream, int failure);
 /* h2_stream_is_write - whether a handler has yet to answer a complete request that may write. */
 bool h2_stream_is_write(const struct h2_stream *stream);
-/* h2_stream_orphaned - h2_stream_closed, because the connection has ended. */
+/* h2_stream_orphaned - like h2_stream_closed, for a stream whose connection has ended. */
 void h2_stream_orphaned(struct h2_stream *stream, int failure);
 
 #endif

@@ -82,7 +82,7 @@ h2_stream_closed(struct h2_stream *stream, int failure)
     free_if_unused(stream);
 }
 
-/* A gRPC call does not count, because its protocol ends it with its connection. */
+/* A gRPC call does not count as a write, because gRPC cancels a call when its connection ends. */
 bool
 h2_stream_is_write(const struct h2_stream *stream)
 {
@@ -198,7 +198,7 @@ stream_await(struct skein_http_exchange *x, uint64_t deadline_ns)
 
 /* ---- writing ---- */
 
-/* RFC 9113, section 8.2.2. */
+/* Whether HTTP/2 forbids this field as specific to one connection (RFC 9113, section 8.2.2). */
 static bool
 is_connection_specific(const nghttp2_nv *nv)
 {
@@ -347,7 +347,8 @@ stream_send(struct skein_http_exchange *x, const void *data, size_t count, bool 
     struct h2_stream *stream = stream_of(x);
     int rc = stream->failure;
     while (rc == 0 && count > 0 && http_buffer_count(&stream->out) >= HTTP_PIECE_BYTES) {
-        /* A server that has refused the request need not open its window again. */
+        /* Do not wait if the server has refused the request, because it may never open its window
+         * again. */
         rc = !x->front && x->status >= 300 ? -EPIPE : skein_wait(&stream->writable, deadline_ns);
         if (stream->failure != 0 && rc != -SKEIN_ECANCELED)
             rc = stream->failure;
@@ -387,7 +388,8 @@ static enum skein_outcome
 stream_close(struct skein_http_exchange *x)
 {
     struct h2_stream *stream = stream_of(x);
-    /* Nothing at all has come since the request, so the connection may be dead. */
+    /* Probe the peer if nothing at all has arrived since the request, because the connection may be
+     * dead. */
     if (stream->open && stream->read_count == stream->session->read_count)
         h2_probe(stream->session, stream->session->limits.answer_ns);
     h2_stream_reset(stream, NGHTTP2_CANCEL, -ECONNABORTED);
@@ -408,8 +410,8 @@ h2_stream_open(struct h2_session *session)
 {
     if (skein_budget_take(session->budget, sizeof(struct h2_stream)) < 0)
         return NULL;
-    /* From the shard's heap, because malloc consolidates its free lists for an object this large.
-     */
+    /* Allocate from the shard's heap, because malloc would consolidate its free lists for an object
+     * this large. */
     struct h2_stream *stream = skein_alloc(sizeof(*stream));
     if (!stream) {
         skein_budget_give(session->budget, sizeof(*stream));

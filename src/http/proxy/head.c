@@ -6,7 +6,8 @@
 #include "http/trace.h"
 #include "http/url.h"
 
-/* The router ignores empty segments and ".", so they do not count here either. */
+/* Skips one segment of @path. Empty segments and "." do not count, because the router ignores
+ * them. */
 static const char *
 skip_segment(const char *path)
 {
@@ -41,7 +42,7 @@ proxy_url(struct skein_http_exchange *x, const struct skein_http_proxy *proxy)
 {
     const char *base = proxy->options.url;
     const char *target = proxy->has_path ? target_from_wildcard(x) : x->target;
-    /* Any other text would become a part of the backend's host name. */
+    /* The target must begin like this, or it would become a part of the backend's host name. */
     skein_assert(*target == '/' || *target == '?' || *target == '\0');
     size_t base_bytes = strlen(base);
     if (base[base_bytes - 1] == '/' && *target == '/')
@@ -52,7 +53,8 @@ proxy_url(struct skein_http_exchange *x, const struct skein_http_proxy *proxy)
     return url;
 }
 
-/* Received names are in lower case. This runs for every field, so it avoids http_list_find. */
+/* Whether @name, which is in lower case like all received names, is among @names. This runs for
+ * every field, so it avoids the slower http_list_find. */
 static bool
 is_among(const char *name, const char *const *names)
 {
@@ -74,7 +76,7 @@ static const char *const hop_by_hop_names[] = {"connection",
                                                "http2-settings",
                                                NULL};
 
-/* Whether the message's Connection header may name further such fields. */
+/* Whether the message's Connection header may name further hop-by-hop fields. */
 static bool
 has_own_hop_fields(const struct skein_http_exchange *from)
 {
@@ -95,8 +97,9 @@ is_hop_by_hop(const struct skein_http_exchange *from, bool has_own, const char *
 
 #define NAME_BYTES 128
 
-/* CGI, WSGI and Rack do not tell "_" from "-", so a client could forge a header of ours with the
- * other spelling. Returns @name or @out. */
+/* Replaces underscores in @name by hyphens, and returns @name or @out. CGI, WSGI and Rack treat
+ * both characters alike, so a client could otherwise forge one of the proxy's headers with an
+ * underscore. */
 static const char *
 with_hyphens(const char *name, char out[NAME_BYTES])
 {
@@ -119,7 +122,7 @@ is_overridden(const char *name, const struct skein_http_field *overrides, size_t
     return false;
 }
 
-/* CGI would turn "Proxy" into the variable HTTP_PROXY. */
+/* The list includes "Proxy", because CGI would turn that header into the variable HTTP_PROXY. */
 bool
 proxy_sets_itself(const char *name)
 {
@@ -168,7 +171,8 @@ may_pass(const struct skein_http_proxy *proxy, bool is_behind_proxy, const char 
     return true;
 }
 
-/* A URL's host may contain separators, with which a client could add its own "for=". */
+/* Whether @host is safe to put into Forwarded. A URL's host may contain separators, with which a
+ * client could add its own "for=". */
 static bool
 is_plain_host(const char *host)
 {
@@ -267,7 +271,8 @@ add_trace_context(struct skein_http_exchange *x, struct http_fields *headers)
     return rc;
 }
 
-/* Another upgrade, such as h2c, would let the client send requests that no middleware sees. */
+/* Only WebSocket upgrades are forwarded. Another upgrade, such as h2c, would let the client send
+ * requests that no middleware sees. */
 bool
 proxy_wants_websocket(const struct skein_http_exchange *x)
 {
@@ -339,8 +344,9 @@ proxy_copy_response_headers(struct skein_http_exchange *x,
                             const struct skein_http_exchange *upstream)
 {
     const struct http_fields *in = &upstream->in.headers;
-    /* What middleware has set takes precedence. CORS headers do so as a whole, because a mixture of
-     * two policies may allow what neither does. */
+    /* Headers that middleware has set take precedence over the backend's. If middleware has a CORS
+     * policy, all of the backend's CORS headers are dropped, because a mixture of two policies may
+     * allow what neither does. */
     const struct http_fields own = x->out.headers;
     bool drops_cors = has_cors_policy(x), has_own = has_own_hop_fields(upstream);
     x->out.length = HTTP_LENGTH_UNKNOWN;

@@ -17,7 +17,8 @@
 #include "http/proxy/proxy.h"
 #include "http/trace.h"
 
-/* Event streams are many and long-lived, and their buffers count against the server's memory. */
+/* Event streams get a small buffer, because they are many and long-lived, and their buffers count
+ * against the server's memory. */
 #define EVENT_PIECE_BYTES 4096
 
 struct pass {
@@ -27,13 +28,14 @@ struct pass {
     struct http_tap tap;
     struct proxy_watch watch;
     char *request_piece;
-    /* Its `body` is the part that had arrived at the start, which is all unless `is_uploading`. */
+    /* `request.body` is the part of the body that had arrived at the start. That is the whole body
+     * unless `is_uploading` is set. */
     struct skein_http_request request;
     uint64_t request_length;
     struct skein_scope fibers;
     bool is_uploading, is_body_read;
     uint64_t uploaded_ns;
-    int client_failure; /* of reading from the client */
+    int client_failure; /* the error from reading the client's body, or 0 */
     char why[SKEIN_WHY_BYTES];
 };
 
@@ -67,7 +69,8 @@ is_grpc_call(const struct skein_http_exchange *x)
 
 /* ---- failures ---- */
 
-/* A gRPC client reads 502 and 504 as UNAVAILABLE, and would repeat a call that may have run. */
+/* Answers with a gRPC status. A gRPC client would read 502 and 504 as UNAVAILABLE, and repeat a
+ * call that may have run. */
 static int
 reply_grpc_error(struct skein_http_exchange *x, int status, bool may_have_acted)
 {
@@ -105,7 +108,8 @@ fail_with(struct pass *pass, int status, int rc)
     return skein_http_reply_error(x, status);
 }
 
-/* An error of the client's body aborts the backend's exchange, so it is the cause if it is set. */
+/* Answers a request that has failed with @rc. If reading the client's body has failed, that error
+ * is the real cause, because it aborts the backend's exchange. */
 static int
 fail(struct pass *pass, int rc)
 {
@@ -139,13 +143,15 @@ watch_client(struct pass *pass)
         proxy_watch_start(&pass->watch);
 }
 
-/* A request that is held whole can be sent again if the backend refuses it unprocessed, as HTTP/2
- * servers do whenever they retire a connection. So a body that is known to be short is awaited. */
+/* Reads the part of the body that has arrived, and waits for all of a body that is known to be
+ * short. A request that is held whole can be sent again if the backend refuses it unprocessed, as
+ * HTTP/2 servers do whenever they retire a connection. */
 static int
 take_arrived_body(struct pass *pass)
 {
     struct skein_http_exchange *x = pass->x;
-    if (x->in.body_complete) { /* middleware has read it, as for a signature */
+    if (x->in.body_complete) {
+        /* Middleware has already read the body, for example to check a signature. */
         pass->request.body = x->in.body.data;
         pass->request.body_bytes = x->in.body.end;
         return 0;
@@ -155,7 +161,7 @@ take_arrived_body(struct pass *pass)
     /* One byte more lets the read find the end of the body. */
     size_t piece_bytes = is_short ? pass->request_length + 1 : PROXY_PIECE_BYTES, bytes = 0;
     char first;
-    /* Most requests have no body, and need no buffer. */
+    /* Read one byte first, because most requests have no body and need no buffer. */
     ssize_t n =
         is_short ? skein_http_read(x, &first, 1, SKEIN_NEVER) : read_without_waiting(x, &first, 1);
     if (n != 0 && !(pass->request_piece = skein_http_alloc(x, piece_bytes)))
@@ -233,7 +239,7 @@ send_and_await(struct pass *pass, struct skein_http_client *client)
 {
     if (!pass->is_uploading) {
         watch_client(pass);
-        /* This repeats a request that is safe to repeat, if its connection fails. */
+        /* This call retries after a failure of the connection, if the request is safe to repeat. */
         return http_fetch_tapped(client, &pass->request, &pass->tap, &pass->upstream,
                                  next_deadline(pass));
     }
@@ -345,8 +351,9 @@ copy_response(struct pass *pass)
     char small[2048],
         *large = piece_bytes > sizeof(small) ? skein_http_alloc(x, piece_bytes) : NULL;
     const struct piece piece = {large ? large : small, large ? piece_bytes : sizeof(small)};
-    /* The head of a stream must not wait for the body. An empty response must be one frame of
-     * HTTP/2, because that is how gRPC reports an early error. */
+    /* Read without waiting, because the head of a streamed response must not wait for the body. The
+     * read is needed because an empty response must leave as one HTTP/2 frame, which is how gRPC
+     * reports an early error. */
     ssize_t n = read_without_waiting(upstream, piece.data, piece.bytes);
     if (n < 0 && n != -SKEIN_ETIMEDOUT)
         return fail(pass, (int)n);
@@ -369,7 +376,8 @@ switch_protocols(struct pass *pass)
     if (rc < 0)
         return fail(pass, rc);
     rc = adopt_head(pass);
-    /* The tunnel may last for days, and must not count against the pool's limit. */
+    /* Close the exchange now, because the tunnel may last for days and must not count against the
+     * pool's limit. */
     skein_http_close(pass->upstream);
     pass->upstream = NULL;
     if (rc == 0 && !pass->x->out.head_sent)
@@ -425,7 +433,8 @@ skein_http_proxy_pass_with(struct skein_http_exchange *x, struct skein_http_prox
     rc = forward(&pass, proxy);
     skein_scope_cancel(&pass.fibers);
     skein_scope_join(&pass.fibers);
-    proxy_watch_stop(&pass.watch); /* after the upload, which may start it */
+    /* This comes after the upload has ended, because the upload may start the watch. */
+    proxy_watch_stop(&pass.watch);
     skein_http_close(pass.upstream);
     /* The backend may have acted, so no error may now become a status that invites a retry. */
     if (rc == -SKEIN_ENOMEM)

@@ -13,7 +13,8 @@
 
 #define TIMEOUT_NS (60 * SECOND_NS)
 #define IDLE_NS (3600 * SECOND_NS)
-/* This is a shard's default fiber limit. The server already limits the number of requests. */
+/* The connection limit equals a shard's default fiber limit. It can be this high because the server
+ * already limits the number of requests. */
 #define CONNECTION_COUNT_MAX 65536
 
 static const char *
@@ -98,7 +99,8 @@ skein_http_proxy_open_with(struct skein_http_proxy **out_proxy,
         proxy->options.timeout_ns = options->grpc ? proxy->options.idle_ns : TIMEOUT_NS;
     proxy->client = http_client_options_complete(options->client);
     proxy->extras.fail_fast |= !is_usual_breaker(&proxy->client.pool.breaker);
-    /* Each download, long poll and event stream holds a connection, and would keep others out. */
+    /* Raise the default connection limit, because each download, long poll and event stream holds a
+     * connection and would keep other requests waiting. */
     if (proxy->client.pool.conn_count_max == http_client_options_complete(NULL).pool.conn_count_max)
         proxy->client.pool.conn_count_max = CONNECTION_COUNT_MAX;
     if (!options->client)

@@ -6,23 +6,25 @@
 #include "skein/http_proxy.h"
 #include "skein/timer.h"
 
-/* The reverse proxy. Here `x` is the client's exchange, and `upstream` the one with the backend. */
+/* The reverse proxy. Here `x` is the exchange with the client, and `upstream` is the exchange with
+ * the backend. */
 
 /* The buffer for each direction of a body or a tunnel. */
 #define PROXY_PIECE_BYTES 16384
 
-/* It does not change after it was opened, so all shards can read it. */
+/* The struct does not change after it was opened, so all shards can read it. */
 struct skein_http_proxy {
     uint64_t magic; /* base/usage.h */
     struct skein_http_proxy_options options;
     struct skein_http_proxy_extras extras;
     struct skein_http_client_options client;
-    bool has_path; /* in `options.url` */
+    bool has_path; /* `options.url` has a path */
 };
 
 /* ---- proxy.c ---- */
 
-/* proxy_client - the client of this shard of @x's server. Returns as skein_http_client_open. */
+/* proxy_client - get the proxy's HTTP client for the current shard of @x's server. Returns as
+ * skein_http_client_open. */
 int proxy_client(struct skein_http_exchange *x, const struct skein_http_proxy *proxy,
                  struct skein_http_client **out_client,
                  char out_why[SKEIN_WHY_BYTES]) SKEIN_MUST_CHECK;
@@ -40,8 +42,8 @@ int proxy_request_headers(struct skein_http_exchange *x, const struct skein_http
                           struct http_fields *out_headers) SKEIN_MUST_CHECK;
 /* proxy_wants_websocket - whether the request asks for the only upgrade that is forwarded. */
 bool proxy_wants_websocket(const struct skein_http_exchange *x);
-/* proxy_copy_response_headers - all but Content-Length. Here and in proxy_copy_trailers, a field
- * that is refused fails the next write. */
+/* proxy_copy_response_headers - copy all headers except Content-Length. Here and in
+ * proxy_copy_trailers, a field that is refused makes the next write fail. */
 void proxy_copy_response_headers(struct skein_http_exchange *x,
                                  const struct skein_http_exchange *upstream);
 void proxy_copy_trailers(struct skein_http_exchange *to, const struct skein_http_exchange *from,

@@ -8,8 +8,8 @@
 #include "http/proxy/proxy.h"
 #include "skein/websocket.h"
 
-/* At shutdown: the time for frames in progress to end, and then for the answers to our close
- * frames. */
+/* At shutdown, frames in progress get LEAVE_NS to end. The answers to our close frames then get
+ * ANSWER_NS. */
 #define LEAVE_NS (3 * SECOND_NS)
 #define ANSWER_NS SECOND_NS
 
@@ -17,7 +17,8 @@
 #define FINAL 0x80u
 #define MASKED 0x80u
 
-/* The position in a sequence of frames (RFC 6455, section 5.2). Zeroed is between two frames. */
+/* The position in a sequence of frames (RFC 6455, section 5.2). A zeroed struct is between two
+ * frames. */
 struct frames {
     uint8_t header[14];
     size_t header_bytes;
@@ -28,7 +29,7 @@ struct frames {
 struct direction {
     struct tunnel *tunnel;
     struct skein_stream *from, *to;
-    bool is_masked; /* it leads to the backend */
+    bool is_masked; /* this direction leads to the backend, so its frames are masked */
     char *buffer;
     struct http_io reading;
     struct frames frames;
@@ -130,9 +131,9 @@ send_close(const struct direction *direction)
     return skein_stream_write(direction->to, frame, bytes, SKEIN_NEVER);
 }
 
-/* @rest is what was read beyond the last frame that passed. The other direction sends our close
- * frame to `from`, whose answer is awaited here: closing with unread input would reset the
- * connection, and the close frame could be lost. */
+/* Ends one direction at shutdown. @rest is the input beyond the last frame that was passed on. The
+ * other direction sends our close frame to `from`, and this function waits for the answer, because
+ * closing with unread input would reset the connection and could lose the close frame. */
 static void
 leave(struct direction *direction, const char *rest, size_t rest_bytes)
 {

@@ -9,7 +9,8 @@
 #include "http/proxy/proxy.h"
 
 #define WATCH_AFTER_NS (100 * MS_NS)
-/* Many servers drop a request whose connection closes before its handler has begun. */
+/* A write request stays open this long after it was sent, because many servers drop a request whose
+ * connection closes before its handler has begun. */
 #define DELIVERY_NS (2 * SECOND_NS)
 
 void

@@ -8,7 +8,7 @@
 
 static const struct skein_local user_key;
 
-/* The time taken depends only on the length of @given. */
+/* Compares @given with @secret in a time that depends only on the length of @given. */
 static bool
 is_secret(const char *given, const char *secret)
 {
@@ -44,8 +44,9 @@ credentials_of(const struct skein_http_exchange *x, const char *scheme)
     return rest && rest[0] == ' ' ? rest + strspn(rest, " ") : NULL;
 }
 
-/* Answers 401, unless `check` has met an outage since the position @mark. In that case the
- * credentials may well be right, and 401 would make the client discard them. */
+/* Answers 401, unless `check` has recorded an outage since the position @mark in the request's
+ * failures. In that case the credentials may well be right, and 401 would make the client discard
+ * them. */
 static int
 challenge(struct skein_http_exchange *x, const struct skein_http_auth_options *options,
           const char *scheme, const char *suffix, uint64_t mark)
@@ -141,7 +142,7 @@ http_count_failed_login(struct skein_http_exchange *x, uint32_t count_max)
         struct http_conn *conn = LIST_ENTRY(link, struct http_conn, link);
         if (!stream || conn->stream != stream || ++conn->failed_login_count < count_max)
             continue;
-        x->out.close = true; /* for HTTP/1 */
+        x->out.close = true; /* this closes an HTTP/1 connection */
         if (conn->drain)
             conn->drain(conn->drain_arg);
     }

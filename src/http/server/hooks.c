@@ -110,7 +110,8 @@ call_start(void *arg)
     return options->start(part->state, part->scope, options->arg, part->launch.why);
 }
 
-/* A call between shards has a small stack, and loading a configuration needs a large one. */
+/* Runs the start hook in a new fiber, because a call between shards has a small stack, and loading
+ * a configuration needs a large stack. */
 static int64_t
 start_on_large_stack(void *part, void *unused)
 {

@@ -134,7 +134,8 @@ stop_all(struct program *program)
     if (program->server && program->is_service) {
         skein_log(SKEIN_LOG_INFO, "main", "stopping", "signal=%d", program->stop_signal);
         notify_manager("STOPPING=1");
-        /* The delay is for load balancers. A person who presses Ctrl-C does not want it. */
+        /* Delay the stop only after SIGTERM. The delay is for load balancers, and a person who
+         * presses Ctrl-C does not want it. */
         if (program->stop_signal == SIGTERM)
             (void)skein_sleep(skein_deadline_in(program->options.stop_delay_ns));
     }
@@ -244,8 +245,8 @@ run_shards(struct program *program)
     struct skein_runtime_options runtime = program->extras.runtime;
     if (options->shard_count > 0) {
         runtime.shard_count = options->shard_count;
-        /* Pin only to explicit CPUs, or services that share a machine would all use its first
-         * ones. */
+        /* Pin threads only if CPUs were given. Otherwise all services on a machine would be pinned
+         * to its first CPUs. */
         runtime.pin = runtime.pin && runtime.cpus;
     }
     int result = 0;
@@ -270,7 +271,8 @@ report_failure(const struct program *program, int rc)
 static int
 run_program(struct program *program, const struct skein_http_main_extras *extras)
 {
-    /* Polling speeds up calls between shards. Requests make few, so by default it is off. */
+    /* Polling is off by default. It speeds up calls between shards, but requests make few such
+     * calls. */
     static const struct skein_http_main_extras no_extras = SKEIN_HTTP_MAIN_EXTRAS_INIT;
     struct skein_http_main_options *options = &program->options;
     if (options->server.tls_reload_ns == 0)
@@ -280,7 +282,8 @@ run_program(struct program *program, const struct skein_http_main_extras *extras
     struct skein_log_sink sink = skein_log_stderr(SKEIN_LOG_INFO);
     if (program->is_service)
         sink = skein_log_stderr_as(SKEIN_LOG_INFO, options->log_format);
-    /* Released programs rely on no rate limit for their own access logs. */
+    /* The plain skein_http_main has no rate limit on its log, because released programs write their
+     * own access logs there. */
     else
         sink.lines_per_second = 0;
     sink.levels = options->log_levels;

@@ -33,7 +33,7 @@ enum http_phase http_hooks_phase(void);
 
 /* ---- probes.c ---- */
 
-/* http_is_ready - what /readyz would say on the port of @x. It may suspend. */
+/* http_is_ready - whether /readyz would succeed on the port of @x. It may suspend. */
 bool http_is_ready(struct skein_http_exchange *x);
 
 /* http_reply_checks - answer with the result of every check, as JSON for the dashboard. */

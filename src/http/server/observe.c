@@ -55,7 +55,8 @@ static const struct skein_metric route_responses_row = {
     "skein_http_route_responses_total", "Responses, by route and by the class of their status.",
     SKEIN_COUNTER, 0, 8};
 
-/* A registry that is full counts what it refuses, so failures are ignored in this file. */
+/* Failures to register a metric are ignored in this file, because a full registry counts the series
+ * that it refuses. */
 static void
 add_classes(const uint64_t *counts, const struct skein_metric *row, struct skein_label *labels,
             size_t label_count)
@@ -142,7 +143,7 @@ skein_http_measure(struct skein_http_exchange *x, void *unused)
     return rc;
 }
 
-/* Returns NULL unless the options ask for the client. */
+/* Formats the client's address. Returns NULL unless the options ask for it. */
 static const char *
 client_of(struct skein_http_exchange *x, const struct skein_http_access_log_options *options,
           const struct skein_endpoint *peer, char out[INET6_ADDRSTRLEN])
@@ -209,7 +210,8 @@ serve_logged(struct skein_http_exchange *x, const struct skein_http_access_log_o
     bool has_peer = skein_http_peer(x, &peer) == 0;
     int rc = skein_http_next(x);
     skein_http_finish(x, rc);
-    /* The rate limit is against floods of one event, but an access log has to be complete. */
+    /* Bypass the log's rate limit. It protects against floods of one event, but an access log has
+     * to be complete. */
     struct skein_log_sink *sink = skein_log_set_sink(NULL);
     skein_log_set_sink(sink);
     if (!sink)
@@ -265,7 +267,8 @@ skein_http_serve_metrics(struct skein_http_exchange *x, void *unused)
         format = SKEIN_FORMAT_OPENMETRICS;
     if (format < 0)
         return skein_http_reply_error(x, 400);
-    /* The page is complete before it is sent: a part of it would look like missing series. */
+    /* Build the whole page before sending it, because a truncated page would look like missing
+     * series. */
     struct page page = {x->budget};
     struct skein_snapshot *snapshot = skein_snapshot_open();
     int rc = skein_metrics_gather(snapshot, skein_deadline_in(GATHER_NS));

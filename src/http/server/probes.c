@@ -71,8 +71,9 @@ survey_shard(void *arg)
     return 0;
 }
 
-/* A blocked shard leaves the probe unanswered, which is a failure too. A shard that merely has no
- * fiber to spare is alive, and a restart would only add to the overload. */
+/* Runs the checks on every shard. A blocked shard leaves the probe unanswered, which is a failure
+ * too. A shard that merely has no fiber to spare counts as alive, because a restart would only add
+ * to the overload. */
 static void
 survey_all(struct survey *survey)
 {
@@ -88,7 +89,7 @@ bool
 http_is_ready(struct skein_http_exchange *x)
 {
     struct survey survey = {.server = x->front->server, .probe = SKEIN_HEALTH_READY};
-    if (!http_hooks_health()) /* then no other shard has anything to add */
+    if (!http_hooks_health()) /* the program has its own runtime, so no shard has checks */
         return !x->front->draining;
     survey_all(&survey);
     return !survey.failed[0];

@@ -34,7 +34,8 @@ skein_http_reply_text(struct skein_http_exchange *x, int status, const char *tex
     OWNER_CHECK(x->shard);
     if (x->out.head_sent)
         return -SKEIN_ECLOSED;
-    /* Literals need neither the check nor the copy of skein_http_set_header. */
+    /* Add the header directly, because literals need neither the check nor the copy of
+     * skein_http_set_header. */
     http_fields_remove(&x->out.headers, name);
     x->out.field_bytes += sizeof(name) + sizeof(type) + 2;
     int rc = http_fields_add(x, &x->out.headers, name, type);
@@ -68,7 +69,8 @@ status_of(const struct skein_http_exchange *x, int result)
     return result == -SKEIN_ETIMEDOUT && x->in.timed_out ? 408 : http_status_of_error(result);
 }
 
-/* Drops what described the intended body, and keeps what middleware added, such as CORS. */
+/* Sends an error in place of the intended response. It drops the headers that described the
+ * intended body, and keeps those that middleware added, such as CORS. */
 static int
 reply_instead(struct skein_http_exchange *x, int result)
 {
@@ -89,7 +91,8 @@ reply_instead(struct skein_http_exchange *x, int result)
 static __attribute__((cold)) void
 give_up(struct skein_http_exchange *x, int result)
 {
-    /* The client's departure cancels the handler's calls, which then have not failed themselves. */
+    /* After a cancellation, a failed call is not the cause: the client has left, which cancels the
+     * handler's calls. */
     bool call_failed = !skein_cancelled() && failure_find(result);
     bool bad_request = result == x->in.failure && status_of(x, result) < 500;
     if (call_failed || !(bad_request || http_front_client_left(x)))
@@ -142,7 +145,8 @@ set_path(struct skein_http_exchange *x)
     return http_path_decode_for_routing(target, path) ? 0 : 400;
 }
 
-/* The line names the route, because the path may hold the user's values. */
+/* Logs a statement that the database has rejected. The line names the route, because the path may
+ * hold the user's values. */
 static __attribute__((cold)) void
 log_rejection(const struct skein_http_exchange *x)
 {
@@ -290,7 +294,7 @@ skein_http_send_event(struct skein_http_exchange *x, const char *event, const ch
     if (!x->out.head_sent) {
         skein_http_set_header(x, "Content-Type", "text/event-stream");
         skein_http_set_header(x, "Cache-Control", "no-cache");
-        /* Otherwise nginx holds the events back until its buffer is full. */
+        /* Without this header, nginx holds the events back until its buffer is full. */
         if (!http_fields_find(&x->out.headers, "x-accel-buffering"))
             skein_http_add_header(x, "X-Accel-Buffering", "no");
     }

@@ -22,9 +22,9 @@ struct skein_http_server {
     struct owner_hold hold;
     struct skein_tls *tls;
     struct skein_endpoint endpoint;
-    bool local; /* serves only the shard that started it */
+    bool local; /* the server runs only on the shard that started it */
     struct http_front **fronts;
-    /* TCP on all shards uses the listener; everything else the acceptor. */
+    /* A TCP server on all shards uses `listener`. Every other server uses `acceptor`. */
     struct skein_listener *listener;
     struct skein_acceptor acceptor;
     struct skein_scope accepting;

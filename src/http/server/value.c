@@ -41,7 +41,8 @@ skein_http_set_value(struct skein_http_exchange *x, const struct skein_local *ke
         *entry = (struct http_value){x->values, key, value};
         x->values = entry;
     }
-    /* This comes last, because a destructor may suspend while other fibers use the list. */
+    /* Destroy the old value last, because a destructor may suspend while other fibers use the
+     * list. */
     if (old)
         destroy(old);
 }

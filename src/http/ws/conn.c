@@ -10,7 +10,8 @@
 #include "core/failure.h"
 #include "core/fiber/expire.h"
 
-/* fiber_expire needs a deadline, however distant. */
+/* A wait always has a deadline, however distant, because fiber_expire cannot interrupt it
+ * otherwise. */
 #define WAIT_NS_MAX (UINT64_C(86400) * 1000000000)
 
 struct skein_ws *
@@ -30,7 +31,8 @@ ws_open(struct skein_stream *stream, const struct skein_ws_options *options,
                                       .compression = agreement->compression,
                                       .keeps_context = agreement->peer_keeps_context,
                                       .message_bytes_max = options->message_bytes_max};
-    /* zlib cannot compress with a window of 8 bits. */
+    /* Send uncompressed if the agreed window has 8 bits, because zlib cannot compress with that
+     * size. */
     if (agreement->compression && agreement->window_bits != 8)
         ws->window_bits = agreement->window_bits ? agreement->window_bits : 15;
     ws->silent_since_ns = skein_now_ns();
@@ -196,7 +198,8 @@ skein_ws_recv(struct skein_ws *ws, struct skein_ws_message *out_message, uint64_
     return failure_of(rc, flags, "receiving from a WebSocket");
 }
 
-/* Closing a socket with unread bytes resets it, and the peer may then miss our close frame. */
+/* Discards input until the peer closes. Closing a socket with unread bytes would reset it, and the
+ * peer might miss our close frame. */
 static void
 linger(struct skein_ws *ws, uint64_t deadline_ns)
 {

@@ -40,7 +40,8 @@ upgrades(const struct skein_http_exchange *x)
 
 /* ---- the server ---- */
 
-/* Browsers send cookies with a WebSocket request from any page and apply no CORS to it. */
+/* Checks the Origin header, because browsers send cookies with a WebSocket request from any page
+ * and apply no CORS to it. */
 static bool
 origin_allowed(const struct skein_http_exchange *x, const struct skein_ws_options *options)
 {
@@ -195,7 +196,8 @@ send_request(struct skein_http_client *client, const struct skein_http_request *
     return rc;
 }
 
-/* The server may choose only among what was offered. */
+/* Validates the server's handshake. The server may choose only among the protocols and extensions
+ * that were offered. */
 static bool
 read_answer(const struct skein_http_exchange *x, const struct skein_ws_options *options,
             const char *key, struct ws_agreement *out_agreement)
