@@ -9,15 +9,16 @@
 /* A message on its way to one or more peers. */
 struct msg_outgoing {
     const struct skein_msg *message;
-    size_t queued_bytes; /* an upper bound of its size in a send queue */
+    size_t queued_bytes; /* an upper bound of the message's size in a send queue */
     uint64_t stamp_us;
     uint64_t deadline_ns; /* sent along with the message in the msg dialect, or 0 */
     /* A request's id, the size of `route` in a reply, or a publication's FEED_AUDIENCE_MASK
      * flags. */
     uint32_t id;
-    bool is_error;        /* an error reply */
-    bool compress_tried;  /* the body is compressed once for all peers */
-    const uint8_t *route; /* of a reply in SP and ZMTP */
+    bool is_error; /* an error reply */
+    /* Set after the first attempt, because the body is compressed once for all peers. */
+    bool compress_tried;
+    const uint8_t *route; /* the return route of a reply in SP and ZMTP */
     struct skein_bytes compressed;
 };
 
@@ -67,9 +68,10 @@ msg_topic_is_separate(const struct skein_msg *message)
 }
 
 /*
- * To queue a message with parts, an encoder calls msg_parts_begin with the size of all its framing,
- * writes that and msg_parts_put in turn, and calls msg_parts_end. Large parts go by reference.
- * The first two **return** where to write next; msg_parts_begin NULL without memory.
+ * To queue a message with parts, an encoder first calls msg_parts_begin with the total size of its
+ * framing. For each part it then writes the framing and calls msg_parts_put, and finally it calls
+ * msg_parts_end. Large parts are queued by reference. msg_parts_begin and msg_parts_put **return**
+ * where to write next, and msg_parts_begin returns NULL without memory.
  */
 static inline uint8_t *
 msg_parts_begin(struct msg_peer *peer, const struct skein_msg *message, size_t framing_bytes)
@@ -114,7 +116,7 @@ msg_peer_put(struct msg_peer *peer, struct msg_outgoing *out)
     return peer->dialect == SKEIN_MSG_DIALECT_SP ? msg_sp_put(peer, out) : msg_zmtp_put(peer, out);
 }
 
-/* msg_peer_send - msg_peer_put, counted and written. */
+/* msg_peer_send - like msg_peer_put, but it also counts the message and wakes the writer. */
 static inline int
 msg_peer_send(struct msg_peer *peer, struct msg_outgoing *out)
 {
@@ -138,7 +140,8 @@ void msg_zmtp_consume(struct msg_peer *peer);
  * and take over the reference. **Returns** whether it did. */
 bool msg_native_consume_split(struct msg_peer *peer, struct skein_bytes body);
 
-/* Greetings. @first is the byte that a listener has read. They return as msg_peer_meet. */
+/* These run each dialect's greeting, and return as msg_peer_meet. @first is the byte that a
+ * listener has already read. */
 int msg_native_greet(struct msg_peer *peer) SKEIN_MUST_CHECK;
 int msg_sp_greet(struct msg_peer *peer, const uint8_t *first, uint64_t deadline_ns);
 int msg_zmtp_greet(struct msg_peer *peer, const uint8_t *first, uint64_t deadline_ns);
@@ -147,12 +150,12 @@ int msg_zmtp_greet(struct msg_peer *peer, const uint8_t *first, uint64_t deadlin
  * its own clock. */
 void msg_native_put_clock(struct msg_peer *peer);
 
-/* Subscription changes, at a SUB. */
+/* These queue a SUB's changes of its subscriptions. */
 void msg_native_put_filter(struct msg_peer *peer, bool add, const void *filter, size_t count);
 void msg_native_put_proxy_notice(struct msg_peer *peer);
 void msg_zmtp_put_filter(struct msg_peer *peer, bool add, const void *prefix, size_t count);
 
-/* Probes that a peer without Skein's extensions answers. */
+/* These queue a liveness probe that even a peer without Skein's extensions answers. */
 void msg_native_put_ping(struct msg_peer *peer);
 void msg_zmtp_put_ping(struct msg_peer *peer);
 
@@ -161,7 +164,8 @@ bool msg_zmtp_route_is_valid(const struct msg_peer *peer, const uint8_t *route, 
 /* msg_zmtp_route_split - list the parts of a request's envelope. **Returns** their number. */
 size_t msg_zmtp_route_split(const struct msg_peer *peer, const uint8_t *route, size_t route_bytes,
                             struct skein_bytes out_parts[MSG_ENVELOPE_PART_COUNT_MAX]);
-/* msg_zmtp_route_join - the reverse, in a new buffer whose `buf` is NULL without memory. */
+/* msg_zmtp_route_join - join the parts of an envelope into a route. The result is a new buffer,
+ * whose `buf` is NULL without memory. */
 struct skein_bytes msg_zmtp_route_join(const struct msg_peer *peer, const struct skein_bytes *parts,
                                        size_t count);
 

@@ -10,9 +10,9 @@
  */
 
 /* The flags of a FEED frame. The first three describe the publications that follow it. */
-#define FEED_FOR_NEW 1u     /* also for the subscriptions of the fetch that is being answered */
+#define FEED_FOR_NEW 1u     /* also for the subscriptions of the fetch in progress */
 #define FEED_NOT_FOR_OLD 2u /* not for the subscriptions from before that fetch */
-#define FEED_VALUE 4u       /* last values, and not new publications */
+#define FEED_VALUE 4u       /* cached last values, and not new publications */
 #define FEED_AUDIENCE_MASK 7u
 #define FEED_AUDIENCE 8u       /* the frame sets the three flags above */
 #define FEED_RECONNECTED 0x10u /* a connection upstream of the proxy has reconnected */
@@ -26,7 +26,7 @@
 #define MSG_AUDIENCE_SHIFT 24
 /* The publication has its audience flags at MSG_AUDIENCE_SHIFT, and a fetch's serial in `tag`. */
 #define MSG_STAMPED 0x08000000u
-#define MSG_APPLIED 0x10000000u /* the XSUB has this subscription already */
+#define MSG_APPLIED 0x10000000u /* the XSUB already has this subscription */
 #define MSG_RELAY_FLAGS (FEED_AUDIENCE_MASK << MSG_AUDIENCE_SHIFT | MSG_STAMPED)
 
 /* The `renewed` serial of a subscription that was made while no proxy was running. */
@@ -45,7 +45,8 @@ struct msg_audience {
     /* A range of subscription serials. If `after` is 0, the audience is the subscriptions made up
      * to `until`. Otherwise it is those made or repeated after `after` and up to `until`. */
     uint64_t after, until;
-    uint64_t source; /* the key of the publisher behind the proxy; 0 for the socket's own */
+    /* Identifies the publisher behind the proxy; 0 for the socket's own messages. */
+    uint64_t source;
     bool is_value;
     bool is_unreliable; /* a later publication of its topic might not arrive */
 };
@@ -54,10 +55,11 @@ struct msg_audience {
  * frame, or only for a gap. */
 struct msg_value {
     struct msg_entry *entry;
-    uint64_t position; /* it precedes the backlog's entries whose `tag` is at least this */
+    /* The value is sent before the backlog's entries whose `tag` is at least this. */
+    uint64_t position;
     uint32_t gap_count;
     bool reconnected;
-    uint8_t flags; /* of a FEED frame */
+    uint8_t flags; /* the flags of a FEED frame */
 };
 
 struct msg_values {
@@ -70,20 +72,22 @@ struct msg_values {
 struct msg_feed {
     struct msg_values values;
     uint64_t position;      /* the `tag` of the backlog's next entry */
-    struct msg_missed tail; /* missed after the last queued item */
+    struct msg_missed tail; /* what the subscriber has missed after the last queued item */
     bool gap_unreported;    /* a status frame has to tell the subscriber of the last drops */
-    bool is_proxy;          /* it is a proxy, whose subscriptions wait for its next fetch */
-    bool is_fetching;       /* its FEED_DONE has not been encoded yet */
-    bool is_stale;          /* it may have missed something since its last FEED_DONE */
-    uint8_t audience;       /* the audience flags that were last sent to it */
+    bool is_proxy;    /* the subscriber is a proxy, whose subscriptions wait for its next fetch */
+    bool is_fetching; /* the FEED_DONE for its fetch has not been encoded yet */
+    bool is_stale;    /* the subscriber may have missed something since its last FEED_DONE */
+    uint8_t audience; /* the audience flags that were last sent to the subscriber */
     /* Postponed changes, keyed by filter. A proxy's subscriptions wait here for its next fetch.
      * Another subscriber's cancellations wait here until its earlier subscriptions are in
      * effect. */
     struct msg_store held;
-    uint64_t first_serial, last_serial; /* of its first and latest subscription, at a proxy */
-    /* The serial of the peer's fetch, until this proxy's publishers have answered; else 0. */
+    /* At a proxy: the serials of its first and latest subscription. */
+    uint64_t first_serial, last_serial;
+    /* The serial of the peer's fetch while this proxy's publishers have not all answered it, and
+     * otherwise 0. */
     uint64_t fetch_serial;
-    struct skein_list link; /* in the socket's `unsettled` */
+    struct skein_list link; /* in the socket's `unsettled` list */
 };
 
 /* A proxy's state for one of its publishers. A fetch is first asked for, then answered, and then
@@ -91,39 +95,41 @@ struct msg_feed {
  * asked_serial. */
 struct msg_source {
     bool is_announced; /* the publisher was told that this socket is a proxy */
-    bool is_lost;      /* its connection has ended, and it may still be publishing */
-    uint8_t audience;  /* of the publications that arrive now */
+    bool is_lost;      /* the publisher's connection has ended, but it may still be publishing */
+    uint8_t audience;  /* the audience flags of the publications that arrive now */
     uint64_t asked_serial, answered_serial, forwarded_serial;
-    uint64_t stale_serial; /* of the last fetch that was answered with FEED_STALE */
+    uint64_t stale_serial; /* the serial of the last fetch that was answered with FEED_STALE */
     /* Subscriptions after this serial missed nothing in the last reconnect. */
     uint64_t reconnected_serial;
-    uint64_t key;              /* identifies the publisher across its connections */
-    uint64_t forgotten_serial; /* its cached values up to this cache serial are deleted */
+    uint64_t key; /* identifies the publisher across its connections */
+    /* The publisher's cached values up to this cache serial are deleted. */
+    uint64_t forgotten_serial;
 };
 
 /* The state of the two sockets of a proxy for publications. */
 struct msg_relay {
-    /* Of the SUB or XSUB. */
-    struct skein_msg_socket *downstream; /* while the proxy runs */
-    bool fetches;                        /* it uses fetches; set permanently by the first proxy */
-    bool is_forwarding;                  /* the proxy is forwarding a batch from the inbox */
+    /* The fields of the SUB or XSUB. */
+    struct skein_msg_socket *downstream; /* the proxy's publishing socket, while the proxy runs */
+    bool fetches;       /* the socket uses fetches; its first proxy sets this permanently */
+    bool is_forwarding; /* the proxy is forwarding a batch from the inbox */
     /* msg_sources_catch_up has an answer or a lost publisher to handle. */
     bool has_news;
-    bool has_forgotten;   /* values became outdated while no proxy ran */
+    bool has_forgotten;   /* cached values became outdated while no proxy ran */
     bool has_lost_dialer; /* a publisher that had dialed this socket has left */
-    uint64_t serial;      /* of the latest subscription */
+    uint64_t serial;      /* the serial of the latest subscription */
 
-    /* Of the XPUB. */
-    struct skein_msg_socket *upstream; /* the XSUB that takes its subscriptions */
-    uint64_t settled_serial;           /* the subscriptions up to it are in effect everywhere */
-    struct skein_list unsettled;       /* the peers that have subscriptions after that serial */
+    /* The fields of the XPUB. */
+    struct skein_msg_socket *upstream; /* the XSUB to which this socket passes its subscriptions */
+    /* The subscriptions up to this serial are in effect at every publisher. */
+    uint64_t settled_serial;
+    struct skein_list unsettled; /* the peers that have subscriptions after that serial */
     bool has_unasked;
     /* The last time that a publisher was disconnected, or that a message of a disconnected
      * publisher may have been forwarded. A subscriber that connected later has seen nothing from
      * before the interruption, so it does not get SKEIN_MSG_RECONNECTED. */
     uint64_t interrupted_ns;
 
-    /* Of both sockets. */
+    /* The fields of both sockets. */
     size_t gathering_count; /* proxies that hold publications back to gather them */
     bool is_about_to_close; /* no proxy may begin another pause */
 };

@@ -48,12 +48,13 @@ void msg_replies_on_bad_request(struct msg_peer *peer, uint32_t id, int error);
 
 /* msg_router_name - note the routing id that @peer has announced. Other patterns ignore it. */
 void msg_router_name(struct msg_peer *peer, struct skein_bytes routing_id);
-/* msg_router_add, msg_router_remove - @peer has become ready, or has ceased to be. Adding
- * **returns** false if the peer loses its routing id, which msg_router_refuse_name reports. */
+/* msg_router_add, msg_router_remove - call these when @peer becomes ready, and when it stops being
+ * ready. msg_router_add **returns** false if the peer cannot keep its routing id, which
+ * msg_router_refuse_name then reports. */
 bool msg_router_add(struct msg_peer *peer);
 void msg_router_remove(struct msg_peer *peer);
 void msg_router_refuse_name(struct msg_peer *peer);
-/* msg_router_on_answer - one request of this peer has been answered. */
+/* msg_router_on_answer - record that one request of this peer has been answered. */
 void msg_router_on_answer(struct skein_msg_socket *socket, uint64_t peer_id);
 /* msg_router_find - the latest ready peer with this routing id, or NULL. */
 struct msg_peer *msg_router_find(const struct skein_msg_socket *socket,
@@ -137,7 +138,7 @@ void msg_last_values_deinit(struct skein_msg_socket *socket);
 
 int msg_publish(struct skein_msg_socket *socket, struct msg_outgoing *out,
                 uint64_t deadline_ns) SKEIN_MUST_CHECK;
-/* msg_publish_for - msg_publish for some of the subscriptions, in a proxy. */
+/* msg_publish_for - like msg_publish, but only to some of the subscriptions. Proxies use it. */
 int msg_publish_for(struct skein_msg_socket *socket, struct msg_outgoing *out,
                     const struct msg_audience *audience, uint64_t deadline_ns) SKEIN_MUST_CHECK;
 /* msg_publisher_admits - whether a matching peer is connected and authorized to get @message. If it
@@ -149,7 +150,8 @@ int msg_broadcast_wait(struct skein_msg_socket *socket, const struct msg_outgoin
 /* msg_broadcast - offer a message to every peer, under the overflow policy. */
 void msg_broadcast(struct skein_msg_socket *socket, struct msg_outgoing *out);
 
-/* msg_match - topic_match for a publication, among the subscriptions that topic_restrict names. */
+/* msg_match - run topic_match for a publication, among the subscriptions that topic_restrict has
+ * selected. */
 static inline size_t
 msg_match(struct topic_index *index, const struct skein_msg *message, uint64_t after,
           uint64_t until)
@@ -162,27 +164,30 @@ msg_match(struct topic_index *index, const struct skein_msg *message, uint64_t a
 }
 
 struct msg_gather;
-/* msg_publisher_end_turn - the caller has published all that was waiting, and counted it in
- * @gather. **Returns** until when it should let the next publications gather, or 0. */
+/* msg_publisher_end_turn - call this after publishing all waiting messages and counting them in
+ * @gather. **Returns** the time until which the caller should pause to collect more publications,
+ * or 0. */
 uint64_t msg_publisher_end_turn(const struct skein_msg_socket *socket, struct msg_gather *gather);
 
 /* ---- fetch.c: how subscriptions take effect at a PUB ---- */
 
-/* msg_publisher_on_filter - apply a subscriber's change. */
+/* msg_publisher_on_filter - apply a subscriber's new or cancelled subscription. */
 void msg_publisher_on_filter(struct msg_peer *peer, bool add, enum topic_kind kind,
                              const void *text, size_t count);
 /* msg_publisher_acknowledge - tell a Skein subscriber if all its changes are in effect. */
 void msg_publisher_acknowledge(struct msg_peer *peer);
-/* msg_publisher_on_proxy - the subscriber has said that it is a proxy. */
+/* msg_publisher_on_proxy - record that the subscriber has announced itself as a proxy. */
 void msg_publisher_on_proxy(struct msg_peer *peer);
 void msg_publisher_on_fetch(struct msg_peer *peer);
-/* msg_publisher_settle - the subscriptions up to @serial are in effect at every publisher. */
+/* msg_publisher_settle - record that the subscriptions up to @serial are in effect at every
+ * publisher. */
 void msg_publisher_settle(struct skein_msg_socket *socket, uint64_t serial);
 void msg_publisher_on_peer_end(struct msg_peer *peer);
 
 /* ---- source.c: the SUB or XSUB of a proxy ---- */
 
-/* msg_sources_link, msg_sources_unlink - a proxy from @socket to @pub starts, or ends. */
+/* msg_sources_link, msg_sources_unlink - call these when a proxy from @socket to @pub starts, and
+ * when it ends. */
 void msg_sources_link(struct skein_msg_socket *socket, struct skein_msg_socket *pub);
 void msg_sources_unlink(struct skein_msg_socket *socket);
 /* msg_sources_answer - whether a connected publisher answers fetches. */
@@ -208,7 +213,8 @@ void msg_source_on_stop(struct msg_peer *peer);
 void msg_backlog_offer(struct msg_peer *peer, struct msg_outgoing *out);
 /* msg_backlog_refill - move a batch from the backlog to the send queue. */
 void msg_backlog_refill(struct msg_peer *peer);
-/* msg_backlog_note_missed - flag the next message that is queued for a subscriber. */
+/* msg_backlog_note_missed - report @missed with the next message that is queued for the
+ * subscriber. */
 void msg_backlog_note_missed(struct msg_peer *peer, struct msg_missed missed);
 /* msg_backlog_add_value - queue the last value @entry with its audience @flags. If @entry is NULL,
  * queue a FEED_DONE frame. */
@@ -221,7 +227,8 @@ size_t msg_backlog_clear_values(struct msg_peer *peer);
 
 /* ---- balance.c: giving work to a pool ---- */
 
-/* msg_balance_next_peer - msg_next_peer for a socket whose peers do not simply take turns. */
+/* msg_balance_next_peer - like msg_next_peer, but it chooses the least busy worker instead of using
+ * round robin. */
 struct msg_peer *msg_balance_next_peer(struct skein_msg_socket *socket, size_t bytes);
 /* msg_balance_send - msg_peer_send for work that expires at @deadline_ns, unless that is 0. */
 int msg_balance_send(struct msg_peer *peer, struct msg_outgoing *out,
@@ -237,11 +244,13 @@ void msg_balance_on_leave(struct msg_peer *peer);
 /* msg_worker_on_return - report the messages that the application has taken as finished, because it
  * is asking for more. */
 void msg_worker_on_return(struct skein_msg_socket *socket);
-/* msg_worker_on_taken - **Returns** false for an expired message, which has been released. */
+/* msg_worker_on_taken - record that the application takes @message. **Returns** false if the
+ * message has expired, in which case it has been released. */
 bool msg_worker_on_taken(struct skein_msg_socket *socket, struct skein_msg *message);
-/* msg_worker_set_awaited - say whether leaving has to wait for this peer's last message. */
+/* msg_worker_set_awaited - set whether the socket must wait for this peer's last message before it
+ * leaves the pool. */
 void msg_worker_set_awaited(struct msg_peer *peer, bool is_awaited);
-/* msg_worker_dismiss - if the socket is leaving, make @peer stop sending. */
+/* msg_worker_dismiss - if the socket is leaving its pool, make @peer stop sending. */
 void msg_worker_dismiss(struct msg_peer *peer);
 void msg_worker_put_report(struct msg_peer *peer);
 void msg_worker_on_deadline(struct msg_peer *peer, const uint8_t *body);
@@ -251,7 +260,8 @@ void msg_worker_on_close(struct skein_msg_socket *socket);
 
 /* ---- leftover.c: what was still queued for a connection that has ended ---- */
 
-/* msg_leftovers_keep - take over the send queue of @peer, if another peer may have its messages. */
+/* msg_leftovers_keep - take over the unsent messages of @peer, if the pattern allows sending them
+ * to another peer. */
 void msg_leftovers_keep(struct msg_peer *peer);
 /* msg_leftovers_pump - send leftovers to the peers that have room. */
 void msg_leftovers_pump(struct skein_msg_socket *socket);
@@ -260,7 +270,8 @@ void msg_leftovers_deinit(struct skein_msg_socket *socket);
 
 /* ---- subscribe.c: SUB ---- */
 
-/* msg_filters_add - skein_msg_subscribe. **Returns** 1 for a new filter; 0; an error. */
+/* msg_filters_add - the core of skein_msg_subscribe. **Returns** 1 for a new filter; 0 for a known
+ * filter; an error. */
 int msg_filters_add(struct skein_msg_socket *socket, const void *filter, size_t filter_bytes);
 /* msg_filters_repeat - send one filter to the publishers again. */
 void msg_filters_repeat(struct skein_msg_socket *socket, const void *filter, size_t count);
@@ -301,7 +312,8 @@ msg_subscriber_deliver(struct msg_peer *peer, struct skein_msg *message)
 
 /* ---- PUSH, PAIR, DEALER and REQ ---- */
 
-/* msg_deal - give a message of a PUSH, PAIR or DEALER to the next peer, waiting for one. */
+/* msg_deal - send a message of a PUSH, PAIR or DEALER to the next peer. It waits until a peer can
+ * take it. */
 int msg_deal(struct skein_msg_socket *socket, struct msg_outgoing *out,
              uint64_t deadline_ns) SKEIN_MUST_CHECK;
 

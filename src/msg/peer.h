@@ -20,7 +20,7 @@
 
 enum msg_peer_state { PEER_HANDSHAKE, PEER_READY, PEER_DRAINING, PEER_FAILED };
 
-/* What this side's frames look like. It follows from the patterns of both sides. */
+/* How this side frames its messages. The role follows from the patterns of both sides. */
 enum msg_role {
     ROLE_PLAIN,  /* messages without an envelope */
     ROLE_ASK,    /* sends an id with each message and gets it back */
@@ -29,23 +29,24 @@ enum msg_role {
     ROLE_SUBSCRIBE,
 };
 
-/* From this size, saving a copy is worth a system call. */
+/* From this size on, avoiding a copy is worth an extra system call. */
 #define MSG_BULK_BYTES ((size_t)32 << 10)
 
 /* The receive buffer. at..end has not been consumed, and end..limit is free. */
 struct msg_input {
     struct skein_bytes buffer;
     uint8_t *at, *end, *limit;
-    size_t need_bytes;     /* from `at`, before parsing can go on */
-    size_t message_bytes;  /* of the last message, with its framing */
-    size_t buffer_bytes;   /* of the next buffer */
-    size_t reserved_bytes; /* of the socket's budget, for the large message at `at` */
+    size_t need_bytes;     /* the bytes that are needed from `at` on before parsing can continue */
+    size_t message_bytes;  /* the size of the last message, with its framing */
+    size_t buffer_bytes;   /* the size of the next buffer */
+    size_t reserved_bytes; /* the share of the socket's budget for the large message at `at` */
     uint64_t read_ns;      /* when the messages that are being parsed arrived */
     /* The offset from `at` of the incomplete message's body, if that body can be read straight into
      * the application's buffer: nothing follows it, and it needs no decoding. Otherwise 0. */
     size_t body_offset;
-    bool has_tried_target; /* for this message (peer/target.h) */
-    size_t repeat_count;   /* reads in a row that ended with a message of the same size */
+    /* This message has tried to get the application's buffer (peer/target.h). */
+    bool has_tried_target;
+    size_t repeat_count; /* reads in a row that ended with a message of the same size */
     /* ZMTP: runs of complete parts that precede `at` in the current message. */
     struct skein_bytes *runs;
     size_t run_count, run_capacity, run_bytes;
@@ -60,53 +61,57 @@ struct msg_latency_run {
 
 /* The state of Skein's extensions and of heartbeats (peer/control.c). */
 struct msg_control {
-    /* The dialer's previous connection, and how many messages it has read from that. */
+    /* The dialer's previous connection, and how many messages the dialer has read from it. */
     uint64_t previous_id, previous_read_count;
     bool offered, hello_sent, hello_received;
-    bool offer_declined; /* a replier has answered the offer as a health check */
-    bool resends;        /* the peer repeats requests after a reconnect */
-    bool prefixes;       /* the peer's filters are prefixes */
-    bool takes_traces;   /* the peer reads FRAME_FLAG_TRACE */
-    bool takes_shapes;   /* the peer reads FRAME_FLAG_IN_BODY and FRAME_FLAG_EMPTY */
-    bool takes_busy;     /* the peer accepts silence after STATUS_BUSY */
-    bool takes_feeds;    /* the peer reads FEED frames, and answers a fetch */
-    bool reports_work;   /* the peer reads DEADLINE frames, and sends reports if it is asked to */
-    bool pulses;         /* while the peer is busy, its kernel sends keepalives (peer/watch.c) */
-    bool is_busy;        /* this side has sent STATUS_BUSY, and sends no heartbeats */
-    bool has_paused;     /* the reader has paused since the last heartbeat */
+    /* The replier lacks the extensions: it answered their offer as a health check. */
+    bool offer_declined;
+    bool resends;      /* the peer repeats requests after a reconnect */
+    bool prefixes;     /* the peer's filters are prefixes */
+    bool takes_traces; /* the peer reads FRAME_FLAG_TRACE */
+    bool takes_shapes; /* the peer reads FRAME_FLAG_IN_BODY and FRAME_FLAG_EMPTY */
+    bool takes_busy;   /* the peer accepts silence after STATUS_BUSY */
+    bool takes_feeds;  /* the peer reads FEED frames, and answers a fetch */
+    bool reports_work; /* the peer reads DEADLINE frames, and sends reports if it is asked to */
+    bool pulses;       /* while the peer is busy, its kernel sends keepalives (peer/watch.c) */
+    bool is_busy;      /* this side has sent STATUS_BUSY, and sends no heartbeats */
+    bool has_paused;   /* the reader has paused since the last heartbeat */
     bool peer_is_busy;
-    bool takes_last_word; /* it may be sent a final REFUSAL: it is Skein, and has sent none */
-    unsigned told_mask;   /* 1 << reason, for the refusals that the peer was sent */
-    int filter_error;     /* why the publisher last refused a subscription */
-    bool status_due;      /* the writer sends a status frame first */
-    bool farewell_sent;   /* the socket is closing and nothing more will be queued */
+    /* The peer may be sent a final REFUSAL: it is Skein, and has sent none itself. */
+    bool takes_last_word;
+    unsigned told_mask; /* a bit (1 << reason) for each kind of refusal that the peer was sent */
+    int filter_error;   /* why the publisher last refused a subscription */
+    bool status_due;    /* the writer sends a status frame first */
+    bool farewell_sent; /* the socket is closing and nothing more will be queued */
     uint64_t remote_id, connection_id;
     uint64_t written_count, confirmed_count, read_count; /* messages */
-    uint32_t filter_count;                               /* subscription changes sent, or read */
-    uint32_t filter_ack_count;                           /* of those, the ones that are in effect */
+    uint32_t filter_count;     /* the number of subscription changes that were sent or read */
+    uint32_t filter_ack_count; /* how many of those changes are in effect */
     uint32_t denied_count;
     uint64_t heartbeat_ns;
     uint64_t silent_ns;      /* for how long nothing was read */
     uint64_t answered_count; /* read_count + 1 when the peer last asked for a status */
     bool probing;            /* a probe is unanswered */
-    /* traffic.sent_count at the last heartbeat, probe, and answered probe. */
+    /* The value of traffic.sent_count at the last heartbeat, at the last probe, and at the last
+     * answered probe. */
     uint64_t idle_at_count, probe_at_count, caught_up_count;
-    uint64_t probe_written_count;    /* what an answer to the probe confirms */
-    uint64_t heard_bytes, ticked_ns; /* traffic.received_bytes at the last heartbeat, and when */
-    uint64_t last_write_count;       /* messages in the last write */
+    uint64_t probe_written_count; /* the written_count that an answer to the probe confirms */
+    /* traffic.received_bytes at the last heartbeat, and that heartbeat's time. */
+    uint64_t heard_bytes, ticked_ns;
+    uint64_t last_write_count; /* messages in the last write */
 };
 
-/* What TCP last showed of the peer's machine (peer/watch.c). */
+/* The last TCP statistics that show whether the peer's machine is alive (peer/watch.c). */
 struct msg_watch {
     bool is_running, is_impossible;
     bool is_suspect; /* a segment was unanswered */
-    bool has_pulse;  /* the peer's keepalives are known to get here */
+    bool has_pulse;  /* the peer's TCP keepalives are known to arrive here */
     uint32_t segment_count;
     uint64_t sampled_ns, pulse_ns;
 };
 
 struct msg_zmtp {
-    bool has_commands; /* version 3.1 */
+    bool has_commands; /* the peer speaks ZMTP 3.1, which has commands */
     bool encrypted;
     struct curve_session curve;
     /* Progress through a message whose last part has not arrived. */
@@ -117,7 +122,7 @@ struct msg_zmtp {
  * request to take the envelope from, can serve as the reply. */
 struct msg_asked {
     uint64_t count;
-    bool is_known; /* the envelope below is the only one that a reply can need */
+    bool is_known; /* all unanswered requests share the envelope below */
     uint32_t route_bytes_or_id;
     uint8_t route[96];
 };
@@ -132,7 +137,8 @@ struct msg_throttle {
 
 struct msg_peer {
     struct skein_msg_socket *socket;
-    uint64_t socket_id; /* unlike the pointer, it is never reused after the socket has closed */
+    /* Unlike the pointer above, this id is never reused after the socket has closed. */
+    uint64_t socket_id;
     size_t refs;
     uint64_t id;
     enum msg_peer_state state;
@@ -140,40 +146,43 @@ struct msg_peer {
     enum skein_msg_dialect dialect;
     bool extended;
     bool writing, shut_down;
-    bool within_frame; /* what was written may end in the middle of a frame */
-    bool dismissed;    /* by skein_msg_disconnect, so its queue goes to no other peer */
+    bool within_frame; /* the bytes written so far may end in the middle of a frame */
+    bool dismissed;    /* skein_msg_disconnect has ended it, so its queue goes to no other peer */
     bool paused;       /* the reader waits for a budget */
-    bool throttled;    /* it is not read from while its send queue is full */
-    bool is_held;      /* it is not read from before its sender's earlier connection has ended */
+    bool throttled;    /* the peer is not read from while its send queue is full */
+    /* The peer is not read from until the same sender's earlier connection has ended. */
+    bool is_held;
     bool sp_ipc, sp_hops, sp_websocket;
     bool has_metrics;
-    bool keeps_envelopes; /* a raw DEALER has sent requests to it */
-    uint32_t sequence;    /* of the next publication in either direction, or a DEALER's last id */
-    uint32_t gap_count;   /* to report with the next message */
-    uint32_t next_flags;  /* likewise */
+    bool keeps_envelopes; /* a raw DEALER has sent requests to this peer */
+    /* The number of the next publication in either direction, or a DEALER's last id. */
+    uint32_t sequence;
+    uint32_t gap_count;  /* missed publications, to be reported with the next message */
+    uint32_t next_flags; /* flags to be set on the next message */
     size_t burst_bytes;
     size_t recv_bytes_max;
     struct skein_msg_traffic traffic;
     struct msg_send_queue queue;
     struct msg_input input;
     struct msg_lane *lane;
-    struct msg_store backlog; /* messages that can still be dropped; they follow the queue */
+    /* Messages that can still be dropped; they are sent after the send queue. */
+    struct msg_store backlog;
     struct msg_feed feed;
     struct topic_subscriber subscriber;
     struct msg_latency_run latency;
     struct msg_control control;
     struct msg_zmtp *zmtp;
-    struct skein_bytes routing_id; /* at a ROUTER; owned */
-    struct msg_peer *next_route;   /* in its bucket */
+    struct skein_bytes routing_id; /* set at a ROUTER; the peer owns the bytes */
+    struct msg_peer *next_route;   /* the next peer in the same bucket of the ROUTER's hash table */
 
     struct msg_endpoint *endpoint;
     struct skein_stream *stream;
     struct skein_fiber *reader;
     struct skein_scope writer;
     struct skein_waitq resumed;
-    struct skein_timer timer; /* the end of the handshake, then heartbeats, then the farewell */
-    struct skein_list link;   /* while handshaking or draining */
-    struct skein_timer writer_retry; /* there was no fiber for the writer */
+    struct skein_timer timer; /* times the handshake, then the heartbeats, and finally the close */
+    struct skein_list link;   /* in the socket's list `handshaking` or `draining` */
+    struct skein_timer writer_retry; /* starts the writer again if no fiber was available for it */
     size_t ready_index;
     size_t in_flight_count; /* messages in the write that is in progress */
     uint64_t ready_ns, sample_due_ns, wrote_ns;
@@ -279,7 +288,8 @@ int msg_handshake(struct msg_peer *peer, uint64_t deadline_ns) SKEIN_MUST_CHECK;
 /* msg_reader_run - read and deliver until the peer has failed. */
 void msg_reader_run(struct msg_peer *peer);
 
-/* msg_reader_unread - put back the byte that told the dialect. **Returns** as msg_peer_meet. */
+/* msg_reader_unread - put back the byte that was read to detect the dialect. **Returns** as
+ * msg_peer_meet. */
 int msg_reader_unread(struct msg_peer *peer, uint8_t byte) SKEIN_MUST_CHECK;
 
 void msg_input_drop_runs(struct msg_input *input);

@@ -33,7 +33,7 @@ struct msg_request;
 struct msg_shard {
     size_t socket_count;
     uint64_t opened_count;
-    uint64_t serial; /* of the latest subscription at a proxy (pattern/fetch.c) */
+    uint64_t serial; /* the serial of the latest subscription at a proxy (pattern/fetch.c) */
     struct msg_buffers *buffers;
     struct skein_list inproc_listeners;
     struct skein_waitq gathering; /* the proxies that pause to let publications gather */
@@ -43,18 +43,19 @@ struct msg_shard {
 struct msg_lane {
     struct skein_msg *slots;
     size_t first, count, capacity;
-    struct skein_list link; /* in the inbox's turns while it has messages */
-    size_t refs;            /* connections that add to it; it also lives until it is empty */
-    uint64_t origin;        /* the same for a sender's next connection; 0 if that is unknown */
+    struct skein_list link; /* in the inbox's `turns` list while the lane has messages */
+    /* The connections that add to the lane; it is freed once it has none and is empty. */
+    size_t refs;
+    uint64_t origin; /* identifies the sender across its connections; 0 if that is unknown */
     bool conflates;
-    bool shrinks; /* its sender is idle, so the slots are freed once they are empty */
+    bool shrinks; /* the sender is idle, so the slots are freed once they are empty */
 };
 
 /* Received messages that the application has not taken. */
 struct msg_inbox {
     size_t count;
     struct skein_list turns;
-    struct msg_lane common;  /* for all peers, in the patterns that need one order */
+    struct msg_lane common;  /* the lane of all peers, in the patterns that need one order */
     struct msg_store latest; /* conflation: an entry for each message of `common`, by topic */
     struct skein_waitq readable;
     struct skein_waitq drained; /* readers that wait for the socket's budget */
@@ -78,28 +79,30 @@ struct msg_routes {
 struct msg_peers {
     struct msg_peer **ready; /* dense, in no particular order */
     size_t count, capacity;
-    size_t next;                   /* whose turn it is */
-    struct msg_peer **slots;       /* by the low half of a peer's id */
-    size_t slot_count, slot_next;  /* at least half of the slots are free */
-    uint32_t serial;               /* the high half of the last id */
-    size_t share_bytes;            /* of the socket's send budget that is reserved for each */
+    size_t next;                  /* the index of the peer whose turn is next */
+    struct msg_peer **slots;      /* indexed by the low half of a peer's id */
+    size_t slot_count, slot_next; /* at least half of the slots are free */
+    uint32_t serial;              /* the high half of the last id */
+    size_t share_bytes; /* the part of the socket's send budget that is reserved for each peer */
     struct skein_list handshaking; /* connections that are not peers yet, oldest first */
-    size_t silent_count;           /* of those, the ones that a PUB waits for without a deadline */
-    struct skein_list draining;    /* former peers that are still being read */
+    size_t silent_count; /* the handshaking connections for which a PUB waits without a deadline */
+    struct skein_list draining; /* former peers that are still being read */
     size_t metrics_count;
 };
 
 /* The outstanding requests of a REQ, or the surveys of a SURVEYOR. */
 struct msg_requests {
-    struct msg_request **table; /* by the low bits of the id; at most half full */
+    struct msg_request **table; /* indexed by the low bits of a request's id; at most half full */
     size_t capacity;
     uint32_t last_id;
-    struct skein_list usual; /* with the socket's timeout, and so in the order of their deadlines */
-    struct skein_list others; /* with a deadline of their own */
-    struct skein_list unsent; /* waiting for a peer that has room */
+    /* Requests with the socket's timeout, and so in the order of their deadlines. */
+    struct skein_list usual;
+    struct skein_list others; /* requests with a deadline of their own */
+    struct skein_list unsent; /* requests that wait for a peer that has room */
     struct skein_list spare;
-    size_t kept_bytes;        /* copies for sending later, which count as queued */
-    struct skein_timer timer; /* for the first of `usual`, or earlier */
+    size_t kept_bytes; /* the size of the copies for sending later, which count as queued */
+    /* Fires at the deadline of the first request in `usual`, or earlier. */
+    struct skein_timer timer;
     bool timer_is_armed;
 };
 
@@ -112,7 +115,7 @@ struct msg_leftovers {
 /* The state of waiting for peers while closing. All zeros means that the wait has not begun. */
 struct msg_linger {
     uint64_t until_ns;
-    uint64_t written_count; /* of the socket, when until_ns was set */
+    uint64_t written_count; /* the socket's written_count when until_ns was set */
 };
 
 /* The message counts of a connection that has ended. After a reconnect, both sides compare them to
@@ -120,19 +123,19 @@ struct msg_linger {
 struct msg_ledger {
     uint64_t connection_id;
     uint64_t written_count, confirmed_count, read_count;
-    uint64_t peer_id, resender_id; /* the latter is 0 unless the peer repeats its requests */
-    uint64_t url_hash;             /* of the endpoint, if this side has dialed */
+    uint64_t peer_id, resender_id; /* resender_id is 0 unless the peer repeats its requests */
+    uint64_t url_hash;             /* the hash of the endpoint's URL, if this side has dialed */
 };
 
 /* A buffer of the application that waits for the body of a message (peer/target.c). */
 struct msg_target {
-    uint8_t *data; /* NULL if there is none */
+    uint8_t *data; /* NULL if no buffer is waiting */
     size_t capacity;
-    uint64_t received_count; /* of the socket, when the wait began */
+    uint64_t received_count; /* the socket's count of received messages when the wait began */
     bool is_overtaken;       /* a message waits outside the inbox, for a thread */
     bool is_withdrawn, is_filled;
     struct skein_msg *out_message;
-    struct msg_peer *peer;      /* that is reading into it */
+    struct msg_peer *peer;      /* the peer that is reading into the buffer */
     uint8_t *hole;              /* where the body lies in that peer's buffer */
     size_t count;               /* bytes of the body so far */
     uint64_t expected_until_ns; /* the application will probably offer the next buffer by then */
@@ -140,14 +143,15 @@ struct msg_target {
 
 /* The filters of a SUB (pattern/subscribe.c). */
 struct msg_filters {
-    struct topic_subscriber own; /* in the socket's `topics` */
+    struct topic_subscriber own; /* this socket as a subscriber in its own `topics` */
     /* The text of each filter up to its first wildcard, which is all that SP and ZMTP can use. */
     struct topic_index prefix_index;
     struct topic_subscriber prefixes;
-    int error; /* of a refusal since the last skein_msg_wait_subscribed */
+    int error; /* the error of a refused subscription since the last skein_msg_wait_subscribed */
 };
 
-/* The topics in a PUB's `cache`, so that a filter need not try them all (pattern/last_value.c). */
+/* An index of the topics in a PUB's `cache`, so that a filter need not be tested against every
+ * topic (pattern/last_value.c). */
 struct msg_last_values {
     struct topic_index index;
     struct topic_subscriber topics;
@@ -175,16 +179,18 @@ struct skein_msg_socket {
     uint64_t magic; /* base/usage.h */
     struct skein_shard *shard;
     enum skein_msg_pattern pattern; /* PUB and SUB also stand for XPUB and XSUB */
-    bool relays_filters;            /* it is an XPUB or an XSUB */
-    bool heartbeat_chosen;          /* by the application, not by default */
+    bool relays_filters;            /* the socket is an XPUB or an XSUB */
+    bool heartbeat_chosen;          /* the application has set a heartbeat option explicitly */
     bool linger_chosen;             /* likewise */
     bool closing;
     bool yield_due; /* a batch is full, so the sender should let the writers run */
     size_t batch_bytes, burst_bytes;
-    size_t committed_bytes_max; /* of a send queue; later messages wait in the backlog */
+    /* The most bytes in a send queue; later messages wait in the backlog. */
+    size_t committed_bytes_max;
     size_t read_bytes_max;
-    struct skein_msg_options options;    /* with the defaults filled in */
-    struct msg_settings given, settings; /* without and with the defaults */
+    struct skein_msg_options options; /* with the defaults filled in */
+    /* The settings as they were given, and with the defaults filled in. */
+    struct msg_settings given, settings;
     struct skein_msg_stats stats;
     struct msg_inbox inbox;
     struct msg_partials partials;
@@ -192,19 +198,20 @@ struct skein_msg_socket {
     struct msg_routes routes;
     struct msg_requests requests;
     struct msg_leftovers leftovers;
-    struct msg_linger linger; /* of closing */
+    struct msg_linger linger; /* the wait for peers while the socket closes */
 
     struct topic_index topics; /* PUB: its peers' subscriptions. SUB: its own filters. */
     /* PUB: the last values. REP and ROUTER: recent replies. DEALER: the envelopes of raw requests.
      */
     struct msg_store cache;
-    struct msg_store prefixes; /* XPUB: `id` is the number of subscriptions to each */
-    uint64_t answered_ns;      /* raw DEALER: when a REP peer last answered */
-    uint64_t sweep_ns;         /* raw DEALER: when to look for expired envelopes */
+    /* XPUB: the subscribed prefixes; an entry's `id` counts its subscriptions. */
+    struct msg_store prefixes;
+    uint64_t answered_ns; /* raw DEALER: when a REP peer last answered */
+    uint64_t sweep_ns;    /* raw DEALER: when to look for expired envelopes */
     uint64_t stamp_us, stamp_at_ns;
 
-    struct skein_waitq room;    /* a send queue has shrunk, or a peer has come or gone */
-    struct skein_waitq changed; /* peers, subscriptions or callers */
+    struct skein_waitq room;    /* woken when a send queue has shrunk, or a peer has come or gone */
+    struct skein_waitq changed; /* woken when the peers, the subscriptions or the callers change */
     size_t caller_count;        /* fibers that are suspended in a call */
 
     struct skein_list endpoints;
@@ -214,7 +221,7 @@ struct skein_msg_socket {
     struct skein_msg_close_report report;
 
     uint64_t id;   /* random; identifies this socket to peers across connections */
-    uint64_t seed; /* of hash tables; secret */
+    uint64_t seed; /* the secret seed of the hash tables */
     struct prng prng;
     struct owner_hold hold;
     struct msg_shard *shared;
@@ -229,9 +236,10 @@ struct skein_msg_socket {
     struct msg_last_values last_values;
     struct msg_relay relay;
     struct msg_pool pool;
-    struct msg_recent_refusals refusals; /* of the application's own messages */
+    struct msg_recent_refusals refusals; /* the recent refusals of the application's own messages */
     char last_error[MSG_ERROR_BYTES];
-    void (*on_error)(void *arg, const char *text); /* a socket for threads keeps a copy */
+    /* Lets a socket for threads keep a copy of the last error. */
+    void (*on_error)(void *arg, const char *text);
     void *on_error_arg;
 };
 
@@ -239,14 +247,14 @@ struct msg_endpoint {
     struct skein_list link;
     struct skein_msg_socket *socket;
     int number;
-    struct skein_msg_endpoint_options options; /* its texts are copies */
+    struct skein_msg_endpoint_options options; /* the strings in these options are copies */
     struct skein_msg_place place;
     void *listener;
     struct skein_scope scope; /* the fiber that accepts or dials, and those of the connections */
     char url[SKEIN_MSG_URL_BYTES];
     char address[SKEIN_MSG_URL_BYTES];
 
-    /* A dialer's. */
+    /* Only a dialer uses the remaining fields. */
     struct skein_waitq ended;
     uint64_t repeat_count; /* further calls of connect that share this endpoint */
     bool was_connected;
@@ -314,7 +322,7 @@ msg_socket_receives(const struct skein_msg_socket *socket)
            (socket->pattern != SKEIN_MSG_PUB || socket->relays_filters);
 }
 
-/* msg_socket_deals - whether the pattern can give work to a pool. */
+/* msg_socket_deals - whether the pattern can distribute work to a pool of workers. */
 static inline bool
 msg_socket_deals(const struct skein_msg_socket *socket)
 {
@@ -330,14 +338,15 @@ msg_socket_works(const struct skein_msg_socket *socket)
            socket->pattern == SKEIN_MSG_DEALER || socket->pattern == SKEIN_MSG_ROUTER;
 }
 
-/* msg_socket_has_left - whether it is a worker that has left its pool and taken all its work. */
+/* msg_socket_has_left - whether the socket is a worker that has left its pool and taken all its
+ * work. */
 static inline bool
 msg_socket_has_left(const struct skein_msg_socket *socket)
 {
     return socket->pool.is_leaving && socket->pool.awaited_count == 0 && socket->inbox.count == 0;
 }
 
-/* msg_socket_needs_peer - whether it has messages that are in no peer's queue yet. */
+/* msg_socket_needs_peer - whether the socket has messages that are in no peer's queue yet. */
 static inline bool
 msg_socket_needs_peer(const struct skein_msg_socket *socket)
 {

@@ -37,7 +37,8 @@ msg_stats_flush_latency(struct msg_peer *peer)
     if (peer->latency.count == 0)
         return;
     record(&peer->socket->latency, 2, &peer->latency);
-    record(&peer->latency.histogram, 1, &peer->latency); /* coarser, to keep a peer small */
+    /* A peer's histogram is coarser, to save memory. */
+    record(&peer->latency.histogram, 1, &peer->latency);
     peer->latency.count = 0;
 }
 

@@ -35,7 +35,8 @@ msg_listener_report(struct skein_msg_socket *socket, const struct skein_msg_plac
         socket->stats.refused_count++;
     else
         socket->stats.handshake_failure_count++;
-    /* The list is not intact while msg_endpoints_close frees its entries. */
+    /* Do nothing while the socket closes, because msg_endpoints_close may be freeing the list's
+     * entries. */
     if (socket->closing)
         return;
     list_for_each (link, &socket->endpoints) {
@@ -308,7 +309,8 @@ same_options(struct skein_msg_endpoint_options *a, struct skein_msg_endpoint_opt
            a->zmtp.arg == b->zmtp.arg;
 }
 
-/* A second connection between a publisher and a subscriber would deliver everything twice. */
+/* Finds another endpoint that already dials the same address. A second connection between a
+ * publisher and a subscriber would deliver everything twice. */
 static struct msg_endpoint *
 find_twin(struct msg_endpoint *dialer)
 {
@@ -400,7 +402,8 @@ skein_msg_endpoint_url(struct skein_msg_socket *socket, int endpoint)
     return found ? found->url : NULL;
 }
 
-/* Cancellation alone would not stop a reader whose stream always has more. */
+/* Fails the peers explicitly, because cancellation alone would not stop a reader whose stream
+ * always has more input. */
 static void
 fail_peers(struct skein_msg_socket *socket, const struct msg_endpoint *only)
 {

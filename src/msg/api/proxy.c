@@ -6,7 +6,8 @@
 #include "msg/stats.h"
 
 #define BATCH_COUNT 64
-/* How long closing waits for gathered publications. Only a full queue under BLOCK delays them. */
+/* How long closing waits until the publications that a proxy holds back (pattern/gather.h) are
+ * sent. Only a full queue under BLOCK delays them. */
 #define GATHERED_WAIT_NS SECOND_NS
 
 struct proxy {
@@ -68,7 +69,7 @@ count_failure(struct skein_msg_socket *to, int rc)
     return ends ? rc : 0;
 }
 
-/* A message waits for a worker only until its deadline. */
+/* Forwards a message that has a deadline. It waits for a worker only until that deadline. */
 static int
 forward_expiring(struct skein_msg_socket *to, const struct skein_msg *message)
 {
@@ -187,11 +188,13 @@ direction_main(void *arg)
     struct msg_gather gather = {0};
     struct skein_msg batch[BATCH_COUNT];
     int result = 0;
-    /* Without the pause these would have been sent, so even a stopped proxy forwards them. */
+    /* Even a stopped proxy forwards the publications that arrived during its pause, because without
+     * the pause they would already have been sent. */
     size_t gathered_count = 0;
     while (result == 0 && (!skein_cancelled() || gathered_count > 0)) {
         int count = skein_msg_recv_batch(direction->from, batch, BATCH_COUNT, SKEIN_NEVER);
-        /* A socket that has left its pool may still have replies to send. */
+        /* End only this direction, because a socket that has left its pool of workers may still
+         * have replies to send. */
         if (count == -SKEIN_EEOF && sends(direction->from))
             return;
         if (count < 0) {

@@ -61,8 +61,8 @@ msg_lane_shrink(struct msg_lane *lane)
         mem_free(lane);
 }
 
-/* Whether all peers share one lane. For example, the end of a survey must follow its responses, and
- * an XPUB must receive a cancellation after its subscription. */
+/* Whether all peers must share one queue (lane) of the inbox. For example, the end of a survey must
+ * follow its responses, and an XPUB must receive a cancellation after its subscription. */
 static bool
 needs_one_order(const struct skein_msg_socket *socket)
 {
@@ -77,13 +77,15 @@ msg_lane_join(struct msg_peer *peer)
     struct skein_msg_socket *socket = peer->socket;
     if (needs_one_order(socket))
         return;
-    /* A sender that has reconnected must not overtake what it sent before. */
+    /* A sender that has reconnected reuses its lane, so that its new messages cannot overtake its
+     * earlier messages. */
     uint64_t origin = msg_peer_origin(peer);
     struct msg_lane *lane = NULL;
     list_for_each (link, &socket->inbox.turns)
         if (origin != 0 && LIST_ENTRY(link, struct msg_lane, link)->origin == origin)
             lane = LIST_ENTRY(link, struct msg_lane, link);
-    /* The lane of a connection that is still being read may be empty at this moment. */
+    /* Also search the connections that are still being read, because their lanes may be empty at
+     * this moment, and so not in `turns`. */
     list_for_each (link, &socket->peers.draining)
         if (origin != 0 && LIST_ENTRY(link, struct msg_peer, link)->lane->origin == origin)
             lane = LIST_ENTRY(link, struct msg_peer, link)->lane;
@@ -142,14 +144,14 @@ skein_msg_release(struct skein_msg *messages, size_t count)
         if (message->identity)
             msg_peer_unref(msg_peer_of(message));
         message->identity = NULL;
-        message->internal.queued_bytes = 0; /* it cannot be replied to any more */
+        message->internal.queued_bytes = 0; /* the message cannot be replied to any more */
     }
 }
 
 /* ---- taking ---- */
 
-/* Readers resume when half of a budget is free, so that they have a batch to work on.
- * **Returns** the bytes that were freed. */
+/* Takes @count messages from @lane. Paused readers resume only when half of their budget is free,
+ * so that they have a batch to work on. **Returns** the bytes that were freed. */
 static inline uint64_t
 take_from(struct msg_lane *lane, struct skein_msg *out_messages, size_t count)
 {
@@ -198,7 +200,7 @@ take(struct skein_msg_socket *socket, struct skein_msg *out_messages, size_t cou
     if (socket->stats.traffic.recv_queue_bytes <= socket->options.recv_bytes_max / 2)
         msg_wake_all(&inbox->drained);
     if (socket->requests.capacity > 0)
-        msg_wake_all(&socket->room); /* outcomes count toward request_count_max */
+        msg_wake_all(&socket->room); /* unread outcomes count toward request_count_max */
     return count;
 }
 

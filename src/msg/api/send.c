@@ -8,7 +8,8 @@
 #include "msg/pattern.h"
 #include "msg/codec/trace.h"
 
-/* With two callers, the compiler would make this a call, which costs a tenth of a small send. */
+/* This is always inlined, because the compiler would otherwise emit a call, which costs a tenth of
+ * a small send. */
 static inline __attribute__((always_inline)) int
 send_in_turn(struct skein_msg_socket *socket, struct msg_outgoing *out, uint64_t deadline_ns)
 {

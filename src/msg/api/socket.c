@@ -146,7 +146,8 @@ apply_settings(struct skein_msg_socket *socket)
 {
     struct msg_settings *settings = &socket->settings;
     *settings = socket->given;
-    /* Programs written for 0.3.0 raise peer_recv_bytes_max for more subscriptions. */
+    /* The default grows with peer_recv_bytes_max, because programs written for 0.3.0 raise that
+     * option to allow more subscriptions. */
     OR_DEFAULT(
         settings->subscription_count_max,
         (uint32_t)msg_max(250000, msg_min(socket->options.peer_recv_bytes_max, UINT32_MAX) / 256));
@@ -371,8 +372,8 @@ msg_socket_yield(struct skein_msg_socket *socket, uint64_t deadline_ns)
     if (deadline_ns == SKEIN_MSG_NOW)
         return;
     msg_socket_enter(socket);
-    /* With many peers, the writes complete two turns of the event loop after they start. Waiting
-     * for them lets the next burst reuse their buffers. */
+    /* With many peers, yield three times, because the writes complete two turns of the event loop
+     * after they start. Waiting for them lets the next burst reuse their buffers. */
     for (unsigned i = socket->peers.count > 16 ? 3 : 1; i > 0; i--)
         skein_yield();
     msg_socket_leave(socket);
@@ -436,7 +437,8 @@ msg_linger_next(const struct skein_msg_socket *socket, struct msg_linger *linger
                : msg_min(deadline_ns, now_ns + LINGER_CHECK_NS);
 }
 
-/* Each peer's writer ends its connection once the other side has everything (peer/control.c). */
+/* Waits until the connections have ended. Each peer's writer ends its connection once the other
+ * side has received everything (peer/control.c). */
 static void
 linger(struct skein_msg_socket *socket, uint64_t deadline_ns)
 {

@@ -15,7 +15,8 @@
 #include "msg/pattern.h"
 #include "msg/peer/control.h"
 
-/* Waiting values count as this much of the send queue, so that flushing and closing await them. */
+/* Queued last values count as this many bytes of the send queue, so that flushing and closing wait
+ * for them. */
 #define VALUES_QUEUED_BYTES 1
 #define VALUE_CAPACITY_MIN 16
 
@@ -279,8 +280,8 @@ msg_backlog_offer(struct msg_peer *peer, struct msg_outgoing *out)
      * may since have used up the shared budget, but the message must not be dropped. */
     bool blocks = policy == SKEIN_MSG_OVERFLOW_BLOCK;
     if (msg_peer_has_backlog(peer) || displaces) {
-        /* The policies that keep older messages have a backlog only while last values are queued
-         * before it. */
+        /* The overflow policies that keep older messages use the backlog only while last values are
+         * queued ahead of the new message. */
         bool fits =
             blocks || peer->backlog.count == 0 || msg_peer_has_room(peer, out->queued_bytes);
         sometimes_if(peer->feed.values.entry_count > 0, "msg.publication_behind_last_values");
@@ -330,15 +331,16 @@ encode_value(struct msg_peer *peer)
         encode_entry(peer, value.entry, value.flags);
         msg_last_values_unref(peer->socket, value.entry);
     } else if (value.flags == FEED_DONE) {
-        /* If more is queued, the drop may come after this frame in the stream, so the next
-         * FEED_DONE must be flagged as stale too. */
+        /* Keep `is_stale` while more is queued. The drop may then come after this frame in the
+         * stream, so the next FEED_DONE must be flagged as stale too. */
         msg_control_put(peer, CONTROL_FEED, FEED_DONE | (feed->is_stale ? FEED_STALE : 0), 0);
         feed->is_stale &= msg_peer_has_backlog(peer);
         feed->is_fetching = false;
     }
 }
 
-/* Values take only a few batches of the budget, which leaves the rest to new publications. */
+/* Last values may fill only a few batches of the send queue, which leaves the rest of the budget to
+ * new publications. */
 static bool
 has_room_for_value(const struct msg_peer *peer)
 {

@@ -12,12 +12,14 @@
 #include "msg/pattern.h"
 #include "msg/peer/control.h"
 
-/* **Returns** when the requests of @peer can be written off. */
+/* **Returns** the time from which the unanswered requests of @peer no longer count as
+ * outstanding. */
 static uint64_t
 write_off_ns(const struct msg_peer *peer)
 {
     const struct msg_worker *worker = &peer->worker;
-    /* Without reports, a hung worker looks like one that chose not to reply. */
+    /* If the worker sends no reports, wait an extra heartbeat timeout, because a hung worker then
+     * looks like a worker that chose not to reply. */
     if (!peer->control.reports_work)
         return msg_after(worker->due_ns, peer->socket->options.heartbeat_timeout_ns);
     return worker->finished_count == peer->traffic.sent_count ? worker->due_ns : SKEIN_NEVER;
@@ -36,9 +38,9 @@ outstanding_count(struct msg_peer *peer)
     return unanswered_count - worker->written_off_count;
 }
 
-/* Under the pool's options, a replier gets no work before it has answered the offer of extensions.
- * Until then it cannot be sent deadlines, and it may be a hung process whose kernel has accepted
- * the connection. */
+/* Whether @peer can take a message now. If any option for worker pools is set, a replier gets no
+ * work before it has answered the offer of Skein's extensions. Until then it cannot be sent
+ * deadlines, and it may be a hung process whose kernel has accepted the connection. */
 static bool
 is_available(const struct msg_peer *peer, size_t bytes)
 {
@@ -101,7 +103,8 @@ msg_balance_send(struct msg_peer *peer, struct msg_outgoing *out, uint64_t deadl
     uint64_t due_ns = deadline_ns;
     if (due_ns == 0)
         due_ns = msg_after(skein_coarse_now_ns(), socket->options.timeout_ns);
-    /* The distant deadline of an answered request must not delay writing off later ones. */
+    /* Restart `due_ns` if nothing is outstanding, so that the distant deadline of an answered
+     * request does not delay writing off later requests. */
     bool is_first = outstanding_count(peer) == 0;
     peer->worker.due_ns = is_first ? due_ns : msg_max(peer->worker.due_ns, due_ns);
     bool travels = socket->settings.send_deadlines && peer->control.reports_work &&

@@ -86,8 +86,9 @@ subscribe(struct msg_peer *peer, enum topic_kind kind, struct skein_bytes filter
     }
     struct topic_subscription *item =
         topic_find(&socket->topics, &peer->subscriber, kind, filter.data, filter.count);
-    item->ref_count = 1; /* msg-rs and ZeroMQ cancel once, however often they asked */
-    /* A proxy before 0.8.0 repeats a filter in case it was refused further upstream. */
+    item->ref_count = 1; /* msg-rs and ZeroMQ cancel only once, however often they subscribed */
+    /* Pass a repeated filter on, because a proxy before 0.8.0 repeats a filter in case it was
+     * refused further upstream. */
     if (rc == 0 && !peer->feed.is_proxy) {
         msg_xpub_ask_again(socket, kind, filter);
         return false;

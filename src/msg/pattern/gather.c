@@ -5,7 +5,8 @@
 
 #define PERIOD_WINDOW_COUNT 8
 #define FAILURE_COUNT_MAX 7
-/* A sparser feed costs too little to be worth a delay. */
+/* Gathering needs at least this many messages per window. A sparser feed costs too little CPU time
+ * to justify a delay. */
 #define WINDOW_COUNT_MIN 8
 #define SCALE 16
 

@@ -18,14 +18,14 @@
  *   its messages. Each such failed attempt doubles the next measuring period.
  */
 struct msg_gather {
-    size_t count, bytes; /* of the current turn; the caller adds to them */
+    size_t count, bytes; /* the size of the current turn; the caller adds to these */
 
     uint64_t period_ns; /* when the measurement began */
     uint64_t period_turn_count, period_count, period_bytes;
     unsigned failure_count; /* attempts in a row that have slowed the feed down */
 
-    /* Messages per window, times 16: as measured before gathering, and the moving average since.
-     * Both are 0 during a measuring period. */
+    /* Messages per window, times 16. `expected` was measured before gathering began, and `average`
+     * is the moving average since then. Both are 0 during a measuring period. */
     uint64_t expected, average;
 };
 

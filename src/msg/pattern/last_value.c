@@ -188,7 +188,8 @@ msg_last_values_send(struct msg_search *search, struct msg_peer *peer)
         qsort((void *)search->found, search->count, sizeof(struct msg_entry *), compare_age);
     for (size_t i = 0; i < search->count && peer->state == PEER_READY && !peer->socket->closing;
          i++) {
-        /* A forwarded value, whose publisher may have left. */
+        /* A forwarded value counts as an interruption of the feed, because its publisher may have
+         * left. */
         if (search->found[i]->message.peer != 0)
             peer->socket->relay.interrupted_ns = skein_now_ns();
         if (msg_publisher_admits(peer, &search->found[i]->message))

@@ -1,8 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * What a PUSH, DEALER or PAIR had not written when a connection ended goes to the next peer. The
- * send queue is kept as it is, so sending pays nothing for this. Its frames are decoded one message
- * at a time, because the next peer may have another dialect or key.
+ * When a connection of a PUSH, DEALER or PAIR ends, its unwritten messages ("leftovers") go to the
+ * next peer. The send queue is kept as it is, so normal sending pays nothing for this. Its frames
+ * are decoded one message at a time, because the next peer may have another dialect or key.
  */
 #include "base/mem.h"
 #include "msg/pattern.h"
@@ -12,20 +12,22 @@
 struct leftover {
     struct skein_list link;
     struct msg_send_queue queue;
-    size_t count; /* messages, including `next` */
-    size_t bytes; /* of the socket's send_queue_bytes */
+    size_t count; /* the number of messages, including `next` */
+    size_t bytes; /* its share of the socket's send_queue_bytes */
 
     /* How the frames were encoded. */
     enum skein_msg_dialect dialect;
     bool asks, sp_ipc, sp_hops, encrypted;
     struct curve_session curve;
 
-    struct skein_bytes piece; /* the one being decoded, up to `at` */
+    /* The piece of the queue that is being decoded; `at` is the position. */
+    struct skein_bytes piece;
     size_t at;
     struct skein_bytes plain; /* a decompressed body */
-    uint64_t deadline_ns;     /* of the next message, or 0 */
+    uint64_t deadline_ns;     /* the deadline of the next message, or 0 */
     struct skein_bytes *parts;
-    size_t part_count, part_capacity; /* of the next message, with its body; 0 if not decoded */
+    /* The next message's parts, including its body; 0 if it is not decoded yet. */
+    size_t part_count, part_capacity;
 };
 
 /* ---- decoding this socket's own frames ---- */
@@ -43,8 +45,8 @@ take_piece(struct leftover *left)
     return piece.message_count;
 }
 
-/* Large parts are pieces of their own. This joins them to the piece in which their message starts.
- */
+/* Joins a message's large parts, which are queued as separate pieces, to the piece in which the
+ * message starts. */
 static void
 join_continuations(struct leftover *left)
 {
@@ -67,7 +69,8 @@ join_continuations(struct leftover *left)
     left->piece.count = bytes;
 }
 
-/* A piece in which no message starts has control frames, or the rest of a half-written message. */
+/* Finds the next message's header. It skips the pieces in which no message starts, which hold
+ * control frames or the rest of a half-written message. */
 static const uint8_t *
 find_header(struct leftover *left)
 {
@@ -178,8 +181,8 @@ static bool
 is_worth_keeping(const struct msg_peer *peer)
 {
     enum skein_msg_pattern pattern = peer->socket->pattern;
-    /* The next client of a listening PAIR may be somebody else. A raw request cannot be rebuilt,
-     * because its envelope ends with the connection. */
+    /* A listening PAIR is excluded, because its next client may be somebody else. Raw requests are
+     * excluded, because their envelopes end with the connection. */
     return pattern == SKEIN_MSG_PUSH || (pattern == SKEIN_MSG_DEALER && !peer->keeps_envelopes) ||
            (pattern == SKEIN_MSG_PAIR && !peer->endpoint->place.listens);
 }
@@ -207,7 +210,8 @@ msg_leftovers_keep(struct msg_peer *peer)
     }
     peer->traffic.send_queue_bytes -= left->bytes;
     peer->queue = (struct msg_send_queue){.buffers = left->queue.buffers};
-    /* Any other leftovers were still waiting when this peer got its messages, so they are newer. */
+    /* These leftovers go first. Any others were still waiting when this peer got its messages, so
+     * they are newer. */
     list_push_front(&socket->leftovers.queues, &left->link);
     socket->leftovers.go_first = true;
     /* A closing socket now has more to send to its other peers, so it must announce the close to
@@ -248,7 +252,8 @@ send_next(struct skein_msg_socket *socket, struct leftover *left)
     rc = msg_deal(socket, &out, SKEIN_MSG_NOW);
     socket->leftovers.go_first = true;
     msg_outgoing_deinit(&out);
-    socket->stats.traffic.sent_count -= rc == 0; /* it was counted the first time */
+    /* The message was already counted when it was first sent. */
+    socket->stats.traffic.sent_count -= rc == 0;
     return rc;
 }
 

@@ -37,7 +37,8 @@ static inline bool
 admits(struct msg_peer *peer, const struct skein_msg *message)
 {
     if (MSG_UNLIKELY(peer->state != PEER_READY)) {
-        /* A failed peer keeps its subscriptions until its fiber has ended. */
+        /* Count the message as dropped. A failed peer still matches, because it keeps its
+         * subscriptions until its fiber has ended. */
         msg_peer_count_sent(peer);
         msg_peer_count_drop(peer, SKEIN_MSG_DROP_DISCONNECTED, 1);
         peer->socket->yield_due = true;
@@ -124,7 +125,8 @@ msg_broadcast(struct skein_msg_socket *socket, struct msg_outgoing *out)
         count_unmatched(socket);
     if (should_share(message, socket->peers.count))
         share_body(socket, out, &shared);
-    /* Backwards, because a peer that is disconnected is replaced by the last one. */
+    /* Iterate backwards, because a peer that is disconnected is replaced by the array's last
+     * peer. */
     for (size_t i = socket->peers.count; i-- > 0;)
         offer(socket->peers.ready[i], out);
     unshare_body(out, &shared, message);
@@ -196,7 +198,8 @@ publish_and_keep(struct skein_msg_socket *socket, struct msg_outgoing *out,
     if (!entry)
         return -SKEIN_ENOMEM;
     entry->stamp_us = out->stamp_us;
-    /* This reference keeps the entry alive if a peer that has just got it fails. */
+    /* This reference keeps the entry alive if a peer fails just after the entry was queued for
+     * it. */
     entry->ref_count = 1;
     if (audience->is_value)
         add_value_to_matches(socket, entry, audience, count);
@@ -265,7 +268,8 @@ msg_publisher_end_turn(const struct skein_msg_socket *socket, struct msg_gather 
     return now_ns + window_ns;
 }
 
-/* A peer that has failed stays in the index until its fiber has run. */
+/* Counts only the subscribers that are still connected. A peer that has failed stays in the index
+ * until its fiber has run. */
 static size_t
 count_subscribers(struct skein_msg_socket *socket, const void *topic, size_t topic_bytes)
 {

@@ -1,20 +1,21 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * ROUTER and DEALER with ZeroMQ's envelopes as parts of the message, in every dialect. A ROUTER
- * turns what the dialect keeps of a request into parts, and back. A DEALER cannot pass parts
- * through a REP of the other dialects, so it keeps each envelope until the reply arrives.
+ * Raw ROUTER and DEALER sockets, which expose ZeroMQ's envelopes as parts of the message in every
+ * dialect. A ROUTER turns the dialect's form of a request's return address into parts, and back. In
+ * the dialects other than ZMTP, a DEALER cannot pass parts through a REP, so it keeps each envelope
+ * until the reply arrives.
  */
 #include "base/mem.h"
 #include "msg/pattern.h"
 #include "msg/codec/trace.h"
 
-/* A zero byte and the peer's number. */
+/* A generated routing id consists of a zero byte and the peer's number. */
 #define GENERATED_ID_BYTES 9
 #define ID_BYTES 4
 #define KEY_BYTES 12
 #define SWEEP_NS (100 * MS_NS)
 
-/* @message without its first @count parts, borrowed. */
+/* **Returns** a view of @message without its first @count parts. */
 static struct skein_msg
 rest_of(const struct skein_msg *message, uint32_t count)
 {
@@ -28,7 +29,8 @@ rest_of(const struct skein_msg *message, uint32_t count)
                                   message->flags & (MSG_TRACE_TO_SEND | SKEIN_MSG_SHARE_PARTS)};
 }
 
-/* **Returns** the index after the first empty part from @first on; 0 if no body follows one. */
+/* Finds the end of the envelope, which is the first empty part from @first on. **Returns** the
+ * index after that part, or 0 if there is no such part with a body after it. */
 static uint32_t
 envelope_end(const struct skein_msg *message, uint32_t first)
 {
@@ -96,7 +98,8 @@ msg_raw_wrap(struct skein_msg *message)
     message->internal.route_bytes_or_id = 0;
 }
 
-/* Turns the @count parts of an envelope back into what the dialect keeps of a request. */
+/* Turns the @count parts of an envelope back into the dialect's form of a request's return
+ * address. */
 static int
 restore_request(const struct msg_peer *peer, const struct skein_bytes *envelope, size_t count,
                 struct skein_msg *request, struct skein_bytes *out_buffer)
@@ -209,7 +212,8 @@ static int
 ask(struct msg_peer *peer, const struct skein_msg *message)
 {
     struct skein_msg_socket *socket = peer->socket;
-    /* Skein's own DEALER sends no empty part, so a ROUTER's routing id may be all there is. */
+    /* Without an empty part, the first part alone is the envelope, because Skein's own DEALER sends
+     * no empty part after a ROUTER's routing id. */
     uint32_t count = envelope_end(message, 0);
     if (count == 0 && message->part_count > 0)
         count = 1;
@@ -233,7 +237,8 @@ ask(struct msg_peer *peer, const struct skein_msg *message)
         msg_entry_close(entry);
         return rc;
     }
-    struct msg_entry *stale = msg_store_find(&socket->cache, envelope.topic); /* ids wrap around */
+    /* Ids wrap around, so an old entry may exist. */
+    struct msg_entry *stale = msg_store_find(&socket->cache, envelope.topic);
     if (stale)
         msg_store_delete(&socket->cache, stale);
     entry->id = count;

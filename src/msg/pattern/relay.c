@@ -68,14 +68,15 @@ msg_xpub_on_filter(struct msg_peer *peer, bool add, enum topic_kind kind, const 
         mem_exhausted("a subscription cannot be reported");
     frame_copy(frame_store(msg_writable(body), add, 1), filter, count);
     body.count = 1 + count;
-    /* No peer has counted this as sent, so it does not count as received. */
+    /* Leave this message out of the received count, because no peer has counted it as sent. */
     struct skein_msg *message = msg_inbox_begin(peer->lane, body);
     message->peer = peer->id;
     message->identity = &peer->identity;
     peer->refs++;
     peer->traffic.recv_queue_bytes += message->internal.queued_bytes;
     msg_inbox_commit(socket, peer->lane, message);
-    /* In a proxy the XSUB gets it at once, so that both sockets see changes in the same order. */
+    /* In a proxy the XSUB gets the change at once, so that both sockets see changes in the same
+     * order. */
     if (socket->relay.upstream && !apply(socket->relay.upstream, message) && add)
         msg_xpub_ask_again(socket, TOPIC_PREFIX, prefix);
 }
@@ -199,6 +200,7 @@ msg_xsub_send(struct skein_msg_socket *socket, struct msg_outgoing *out)
         return -SKEIN_ETOOBIG;
     if (body.data[0] == 1)
         return skein_msg_subscribe(socket, body.data + 1, body.count - 1);
-    (void)skein_msg_unsubscribe(socket, body.data + 1, body.count - 1); /* ZeroMQ ignores strays */
+    /* Like ZeroMQ, ignore the cancellation of an unknown filter. */
+    (void)skein_msg_unsubscribe(socket, body.data + 1, body.count - 1);
     return 0;
 }

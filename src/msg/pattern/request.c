@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The asking side: requests and surveys, from sending to their one outcome. */
+/* The client side of requests and surveys, from sending them to delivering exactly one outcome for
+ * each. */
 #include <errno.h>
 
 #include "base/mem.h"
@@ -13,7 +14,7 @@
 #define ID_MASK UINT32_C(0x7fffffff)
 #define TABLE_CAPACITY_MIN 16
 
-/* A fiber in skein_msg_request. */
+/* A fiber that waits in skein_msg_request. */
 struct waiter {
     struct skein_waitq done;
     struct skein_msg *reply;
@@ -21,16 +22,16 @@ struct waiter {
 };
 
 struct msg_request {
-    struct skein_list link; /* in `usual`, `others` or `spare` */
+    struct skein_list link; /* in the socket's list `usual`, `others` or `spare` */
     uint32_t id;
     bool has_timer;
-    struct msg_peer *peer; /* NULL while it is unsent, and for a survey */
+    struct msg_peer *peer; /* NULL while the request is unsent, and for a survey */
     uint64_t tag, deadline_ns, sent_ns;
-    uint64_t expires_ns; /* the deadline, or that of its waiter if that is earlier */
+    uint64_t expires_ns; /* the request's deadline, or its waiter's if that is earlier */
     struct waiter *waiter;
-    struct msg_entry *kept; /* for sending it later, or again; its link is in `unsent` */
+    struct msg_entry *kept; /* a copy for sending later or again; its link is in `unsent` */
     struct skein_msg_socket *socket;
-    struct skein_timer timer; /* only for a deadline of its own */
+    struct skein_timer timer; /* used only if the request has a deadline of its own */
 };
 
 static struct msg_request *
@@ -183,8 +184,9 @@ set_deadline(struct skein_msg_socket *socket, struct msg_request *request, uint6
 
 /* ---- sending ---- */
 
-/* Until a peer has answered the offer of extensions it might be msg-rs, for which parts are joined.
- * So a request with parts waits for that answer, and others leave at once. */
+/* Chooses the peer for a request. A request with parts waits until the peer has answered the offer
+ * of Skein's extensions, because the peer might be msg-rs, for which parts must be joined. Other
+ * requests leave at once. */
 static inline struct msg_peer *
 next_replier(struct skein_msg_socket *socket, const struct msg_outgoing *out)
 {

@@ -59,14 +59,15 @@ note_interruption(const struct skein_msg_socket *socket, uint64_t age_ns)
         pub->relay.interrupted_ns = msg_max(pub->relay.interrupted_ns, now_ns - age_ns);
 }
 
-/* The topics of the missed publications are unknown, so every subscriber gets the flag. */
+/* Tells every subscriber of the gap or reconnect, because the topics of the missed publications are
+ * unknown. */
 static void
 pass_on_missed(struct msg_peer *peer, const struct skein_msg *message)
 {
     const struct skein_msg_socket *pub = peer->socket->relay.downstream;
     sometimes_if(message->gap_count > 0, "msg.proxy_passes_gap_on");
     msg_source_forget(peer);
-    /* Backwards, because a peer that fails is replaced by the last one. */
+    /* Iterate backwards, because a peer that fails is replaced by the array's last peer. */
     for (size_t i = pub->peers.count; i-- > 0;) {
         struct msg_peer *subscriber = pub->peers.ready[i];
         bool was_there = subscriber->feed.first_serial <= peer->source.reconnected_serial &&
@@ -191,8 +192,9 @@ msg_source_stamp(const struct msg_peer *peer, struct skein_msg *message)
 
 /* ---- connections ---- */
 
-/* A publisher that dials cannot be recognized after a restart. So once one has left, any newcomer
- * may be that publisher, and subscribers may have missed what it has published meanwhile. */
+/* Whether @peer may be an earlier publisher that has restarted. A publisher that dials cannot be
+ * recognized after a restart. So once such a publisher has left, any newcomer may be the same
+ * publisher, and subscribers may have missed what it has published meanwhile. */
 static bool
 may_have_returned(const struct msg_peer *peer)
 {
@@ -302,11 +304,13 @@ msg_sources_link(struct skein_msg_socket *socket, struct skein_msg_socket *pub)
     if (relay->has_forgotten)
         forget(socket, 0, 0);
     relay->has_forgotten = false;
-    for (size_t i = 0; i < socket->peers.count; i++) /* @pub may have another cache than before */
+    /* @pub may have a different cache than the previous proxy's. */
+    for (size_t i = 0; i < socket->peers.count; i++)
         socket->peers.ready[i]->source.forgotten_serial = 0;
     if (!socket->relays_filters || !pub->relays_filters)
         return;
-    /* Conflation would let a value for one subscriber replace a publication for all. */
+    /* A conflating socket uses no fetches, because a last value for one subscriber could replace a
+     * publication for all subscribers. */
     if (!relay->fetches && !socket->inbox.common.conflates) {
         relay->fetches = true;
         relay->serial = ++socket->shared->serial;
@@ -318,8 +322,8 @@ msg_sources_link(struct skein_msg_socket *socket, struct skein_msg_socket *pub)
     msg_sources_catch_up(socket);
 }
 
-/* The closing XSUB has discarded its unforwarded publications, and gets no later ones. If the XPUB
- * is used again, its subscribers have to learn that. */
+/* Flags a reconnect for the XPUB's subscribers, in case the XPUB is used again. The closing XSUB
+ * has discarded its unforwarded publications, and receives no later publications. */
 static void
 flag_end_of_source(struct skein_msg_socket *socket)
 {

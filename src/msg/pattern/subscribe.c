@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* A subscriber's filters: telling publishers about them, and applying them where those cannot. */
+/* A subscriber's filters. They are sent to the publishers, and are applied locally for publishers
+ * that cannot apply them. */
 #include <errno.h>
 
 #include "base/usage.h"
@@ -11,8 +12,8 @@
 
 struct filter {
     const void *text;
-    size_t prefix_bytes, bytes; /* they differ if there is a wildcard */
-    enum topic_kind kind;       /* as this socket applies it to the messages of SP and ZMTP */
+    size_t prefix_bytes, bytes; /* the two sizes differ if the filter has a wildcard */
+    enum topic_kind kind;       /* how this socket applies the filter to messages of SP and ZMTP */
 };
 
 static struct filter
@@ -55,7 +56,8 @@ note_serial(struct skein_msg_socket *socket)
     return socket->relay.serial;
 }
 
-/* Only the msg dialect carries refusals and fetches. A repeated filter has no other effect. */
+/* A filter is repeated only in the msg dialect. Repeating it serves only to get refusals and
+ * fetches, which no other dialect has. */
 void
 msg_filters_repeat(struct skein_msg_socket *socket, const void *filter, size_t count)
 {

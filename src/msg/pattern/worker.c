@@ -72,7 +72,7 @@ msg_worker_on_taken(struct skein_msg_socket *socket, struct skein_msg *message)
         peer->sender.skipped_count++;
         report(peer);
         msg_peer_count_drop(peer, SKEIN_MSG_DROP_LATE, 1);
-        skein_msg_release(message, 1); /* which may free the peer */
+        skein_msg_release(message, 1); /* this may free the peer */
         return false;
     }
     if (peer->state == PEER_READY && peer->sender.held_count++ == 0)

@@ -26,7 +26,7 @@
 #define SETTLE_BYTES 16
 
 #define LEDGER_COUNT 256
-/* A peer cannot ask for more heartbeats than this. */
+/* The shortest heartbeat interval that a peer can ask for. */
 #define HEARTBEAT_NS_MIN (10 * MS_NS)
 /* Closing a socket with unread input resets the connection and discards what the kernel has not
  * sent. So even a peer whose confirmation is not awaited gets this long to close its side first. */
@@ -69,8 +69,9 @@ url_hash_of(const struct msg_peer *peer)
     return msg_store_hash(&peer->socket->cache, skein_bytes_static(url, strlen(url)));
 }
 
-/* A publisher that has closed its endpoint and connects to the same URL again continues the same
- * feed, so the subscriber has to know which connection comes first. */
+/* Finds the record of the previous connection. A publisher that has closed its endpoint and
+ * connects to the same URL again continues the same feed, so the subscriber has to know which
+ * connection comes first. */
 static const struct msg_ledger *
 find_previous(const struct msg_peer *peer)
 {
@@ -95,8 +96,9 @@ has_outcomes(const struct msg_peer *peer)
 }
 
 /*
- * Other libraries send no counts. But a socket that is closed with unread input, or gets more
- * afterwards, resets the connection, so an orderly end means that the peer has read everything.
+ * Other libraries do not report how many messages they have read. But an orderly end proves that
+ * the peer has read everything, because a socket resets the connection if it is closed with unread
+ * input, or gets more input afterwards.
  */
 void
 msg_control_on_eof(struct msg_peer *peer)
@@ -110,7 +112,8 @@ msg_control_on_eof(struct msg_peer *peer)
         return;
     if (peer->state != PEER_READY)
         return;
-    /* The last write may have crossed the peer's close, and its reset may still be on the way. */
+    /* Do not confirm a recent last write. The peer may have closed before that write arrived, and
+     * its reset may still be on the way. */
     bool crossed = !peer->shut_down && peer->tcp_rtt_ns >= REMOTE_RTT_NS &&
                    skein_now_ns() - peer->wrote_ns < peer->tcp_rtt_ns / 2;
     uint64_t count =
@@ -128,7 +131,7 @@ msg_control_on_end(struct msg_peer *peer)
      * loss. */
     if (peer->shut_down && peer->sp_websocket)
         control->confirmed_count = control->written_count;
-    /* Each reply proves that a request has arrived, also before a status has counted it. */
+    /* Each reply proves that a request has arrived, even before a STATUS frame confirms it. */
     uint64_t answered_count = msg_min(control->read_count, control->written_count);
     if (peer->role == ROLE_ASK && answered_count > control->confirmed_count)
         control->confirmed_count = answered_count;
@@ -170,7 +173,8 @@ msg_control_resender_of(const struct skein_msg_socket *socket, uint64_t peer_id)
     return 0;
 }
 
-/* The other side has read @read_count messages in all, so the rest was lost. */
+/* Counts the lost messages of an ended connection: the other side has read @read_count messages in
+ * total, and the rest were lost. */
 static void
 settle(struct skein_msg_socket *socket, struct msg_ledger *ledger, uint64_t read_count)
 {
@@ -208,7 +212,8 @@ msg_control_settle_late(struct msg_peer *ended)
     }
 }
 
-/* A sender could keep its replaced connections alive, so they count toward the limit too. */
+/* Whether another replaced connection may be read to its end. Such connections count toward
+ * peer_count_max, because a sender could keep them alive. */
 static bool
 may_drain_another(struct skein_msg_socket *socket)
 {
@@ -345,7 +350,8 @@ on_hello(struct msg_peer *peer, const uint8_t *body, size_t body_bytes)
     on_hello_flags(peer, flags);
     if (body_bytes > HELLO_BYTES && body[HELLO_BYTES] < body_bytes - HELLO_BYTES)
         msg_router_name(peer, skein_bytes_static(body + HELLO_BYTES + 1, body[HELLO_BYTES]));
-    /* Mixed with the identity, so that nobody gets another client's replies by naming its id. */
+    /* Mix the peer's id with its authenticated identity, so that no client can get another client's
+     * replies by claiming that client's id. */
     struct skein_bytes name = skein_bytes_static(peer->identity.name, strlen(peer->identity.name));
     control->remote_id = frame_load(body + 8, 8) ^ msg_store_hash(&peer->socket->cache, name);
     if (heartbeat_ms != UINT32_MAX) {
@@ -438,7 +444,8 @@ on_status(struct msg_peer *peer, uint32_t flags, const uint8_t *body)
         control->denied_count = denied_count;
         msg_wake_all(&peer->socket->changed);
     }
-    /* Two sides that both close would otherwise answer each other's answers. */
+    /* Answer only once for each value of read_count. Two sides that both close would otherwise
+     * answer each other's answers forever. */
     if ((flags & STATUS_ANSWER) && control->answered_count != control->read_count + 1) {
         control->answered_count = control->read_count + 1;
         control->status_due = true;
@@ -474,7 +481,7 @@ msg_control_on_frame(struct msg_peer *peer, const struct frame *frame, const uin
         msg_peer_fail(peer, -SKEIN_EPROTO, "the peer uses extensions, which are switched off here");
     } else if (frame->flags == CONTROL_HELLO && frame->body_bytes >= HELLO_BYTES) {
         on_hello(peer, body, frame->body_bytes);
-    } else if (frame->flags == CONTROL_REFUSAL) { /* which may come instead of a HELLO */
+    } else if (frame->flags == CONTROL_REFUSAL) { /* a refusal may come instead of a HELLO */
         msg_refusal_on_frame(peer, frame->id, skein_bytes_static(body, frame->body_bytes));
     } else if (!peer->extended) {
         msg_peer_fail(peer, -SKEIN_EPROTO, "the peer sent a control frame before its HELLO");
@@ -490,7 +497,7 @@ msg_control_on_frame(struct msg_peer *peer, const struct frame *frame, const uin
         on_work(peer, frame, body);
     } else if (frame->flags == CONTROL_DEADLINE && frame->body_bytes >= DEADLINE_BYTES) {
         msg_worker_on_deadline(peer, body);
-    } else if (frame->flags <= CONTROL_SETTLE) { /* later types are skipped */
+    } else if (frame->flags <= CONTROL_SETTLE) { /* the types of later versions are ignored */
         msg_peer_fail(peer, -SKEIN_EPROTO, "the peer sent a malformed control frame");
     }
 }
@@ -503,7 +510,8 @@ msg_control_on_drained(struct msg_peer *peer)
         return;
     if (peer->extended && control->confirmed_count < control->written_count)
         return;
-    /* A peer that has sent messages may have more on the way, which are counted as unread. */
+    /* Do not close at once after a peer without the extensions has sent messages. More may be on
+     * the way, and must be counted as unread. */
     bool done = peer->extended || control->written_count + peer->traffic.received_count == 0;
     /* ZeroMQ and nng close their side when they have read everything. Closing ours before that
      * loses messages: a heartbeat of theirs causes a reset, and on ipc:// libzmq stops reading.
@@ -535,8 +543,9 @@ msg_control_start_heartbeats(struct msg_peer *peer)
         skein_timer_arm_periodic(&peer->timer, skein_deadline_in(period_ns), period_ns);
 }
 
-/* The sender may give up waiting for a slow receiver and close. Its kernel still delivers the rest,
- * unless a heartbeat provokes a reset. So the receiver announces silence while it is behind. */
+/* Announces that this side stops its heartbeats while it is behind. The sender may give up waiting
+ * for a slow receiver and close. Its kernel then still delivers the rest, unless a heartbeat
+ * provokes a reset. */
 void
 msg_control_on_behind(struct msg_peer *peer)
 {
@@ -623,7 +632,8 @@ msg_control_on_timer(void *arg)
         return;
     }
     if (peer->shut_down) {
-        control->confirmed_count = control->written_count; /* nothing more will be known */
+        /* The peer's library will never confirm more. */
+        control->confirmed_count = control->written_count;
         msg_peer_fail(peer, -SKEIN_ECLOSED, "the socket was closed");
         return;
     }
@@ -638,7 +648,8 @@ msg_control_on_timer(void *arg)
         msg_watch_start(peer);
         return;
     }
-    /* Silence is counted in heartbeats, so a pause of this process does not look like one. */
+    /* Silence is counted in heartbeat intervals and not by the clock, so that a pause of this
+     * process does not look like a silent peer. */
     if (control->silent_ns >= options->heartbeat_timeout_ns) {
         peer->socket->stats.heartbeat_failure_count++;
         msg_peer_fail(peer, -SKEIN_ETIMEDOUT, "the peer has stopped sending heartbeats");

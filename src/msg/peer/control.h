@@ -34,8 +34,8 @@ void msg_control_send_status(struct msg_peer *peer);
 /* msg_control_before_write - queue the control frames that are due. */
 void msg_control_before_write(struct msg_peer *peer);
 
-/* msg_control_on_drained - the send queue is empty. While the socket closes, this ends the
- * connection once the peer has everything. Runs in the writer and may suspend. */
+/* msg_control_on_drained - call this when the send queue is empty. While the socket closes, it ends
+ * the connection once the peer has everything. It runs in the writer and may suspend. */
 void msg_control_on_drained(struct msg_peer *peer);
 
 /* msg_control_on_pong - a peer without the extensions has answered a probe. */
@@ -48,7 +48,7 @@ void msg_control_on_behind(struct msg_peer *peer);
 /* msg_control_on_eof - the peer has closed its side. Runs in the reader and may suspend. */
 void msg_control_on_eof(struct msg_peer *peer);
 
-/* msg_control_start_heartbeats - for a peer that has become ready. */
+/* msg_control_start_heartbeats - start the heartbeats of a peer that has become ready. */
 void msg_control_start_heartbeats(struct msg_peer *peer);
 
 /* msg_control_on_timer - the function of peer->timer. */
@@ -56,8 +56,8 @@ void msg_control_on_timer(void *arg);
 
 /* msg_control_on_end - count what the peer has not confirmed, and remember the connection. */
 void msg_control_on_end(struct msg_peer *peer);
-/* msg_control_settle_late - a broken connection has been read to its end. If its dialer has already
- * reconnected, exchange the final message counts over the new connection. */
+/* msg_control_settle_late - call this when a broken connection has been read to its end. If its
+ * dialer has already reconnected, it exchanges the final message counts over the new connection. */
 void msg_control_settle_late(struct msg_peer *ended);
 
 /* msg_control_resender_of - the remote_id of a recently ended peer that resends, or else 0. */

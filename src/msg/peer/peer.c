@@ -220,7 +220,8 @@ msg_peer_ready(struct msg_peer *peer)
         msg_source_on_ready(peer);
         msg_filters_send(peer);
     } else if (peer->role == ROLE_PUBLISH && peer->dialect == SKEIN_MSG_DIALECT_SP) {
-        msg_publisher_on_filter(peer, true, TOPIC_PREFIX, "", 0); /* it filters by itself */
+        /* An SP subscriber filters by itself, so it gets everything. */
+        msg_publisher_on_filter(peer, true, TOPIC_PREFIX, "", 0);
     } else if (!peer->extended) {
         msg_worker_dismiss(peer);
     }
@@ -338,7 +339,8 @@ void
 msg_peer_free(struct msg_peer *peer)
 {
     mem_free(msg_writable(peer->routing_id));
-    mem_free(peer->zmtp); /* the envelopes of unread messages are parsed with it */
+    /* Freed this late because the envelopes of unread messages are parsed with it. */
+    mem_free(peer->zmtp);
     mem_free(peer);
 }
 
@@ -399,7 +401,8 @@ recv_bytes_max_of(const struct skein_msg_socket *socket)
      * replacing the stale ones. */
     if (socket->pattern == SKEIN_MSG_REQ || socket->inbox.common.conflates)
         return options->recv_bytes_max;
-    /* Subscriptions take effect even at an XPUB whose application does not read them. */
+    /* Allow enough space for all of a peer's subscriptions, because they must take effect even at
+     * an XPUB whose application does not read them. */
     if (socket->pattern == SKEIN_MSG_PUB)
         return msg_min(options->recv_bytes_max, msg_max(options->peer_recv_bytes_max,
                                                         socket->settings.subscription_count_max *
@@ -431,7 +434,7 @@ msg_peer_start(struct msg_endpoint *endpoint, struct skein_stream *stream)
     struct skein_msg_socket *socket = endpoint->socket;
     const struct skein_msg_options *options = &socket->options;
     struct msg_peer *peer = mem_zalloc(sizeof(*peer));
-    /* Hooks, TLS and compression run foreign code on this stack. */
+    /* The stack is large, because hooks, TLS and compression run foreign code on it. */
     int rc = skein_spawn(&endpoint->scope, "msg-peer", peer_main, peer, SKEIN_STACK_LARGE);
     if (rc < 0) {
         mem_free(peer);

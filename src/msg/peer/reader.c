@@ -26,7 +26,7 @@
 #define UNRESERVED_BYTES_MAX ((size_t)64 << 10)
 #define BEHIND_NS (100 * MS_NS)
 #define RESERVE_RETRY_NS (250 * MS_NS)
-/* See wait_for_writer. */
+/* wait_for_writer explains these limits. */
 #define STALL_NS (100 * MS_NS)
 #define RAISE_COUNT_MAX 24
 #define PROGRESS_RAISE_COUNT_MAX 4
@@ -105,7 +105,7 @@ make_room_for_bulk(struct msg_peer *peer)
     struct msg_input *input = &peer->input;
     size_t count = unread_bytes(input), wanted = input->need_bytes + BUFFER_BYTES_MIN;
     bool begins = count <= 2 * BUFFER_BYTES_MIN;
-    /* A message keeps its whole buffer alive. */
+    /* Replace a buffer that is much too large, because a message keeps its whole buffer alive. */
     bool wasteful = begins && input->buffer.count > msg_max(LARGE_BUFFER_BYTES, 3 * wanted);
     if (begins && !msg_buffer_is_shared(input->buffer.buf)) {
         input->at = memmove(msg_writable(input->buffer), input->at, count);
@@ -137,7 +137,8 @@ make_room(struct msg_peer *peer)
         input->at = input->end = msg_writable(input->buffer);
     bool fits = input->buffer.buf && (size_t)(input->limit - input->at) >= expected &&
                 (large || (size_t)(input->limit - input->end) >= wanted / 4);
-    /* The buffer of a huge message is not kept for smaller ones, which have not reserved it. */
+    /* Do not reuse the buffer of a huge message for smaller messages, because they have no
+     * reservation in the budget for it. */
     if (input->buffer.count > LARGE_BUFFER_BYTES && input->buffer.count / 4 > input->need_bytes &&
         input->buffer.count / 4 > input->message_bytes)
         fits = false;
@@ -147,7 +148,8 @@ make_room(struct msg_peer *peer)
     size_t room = (large ? span - span % expected : span) - unread_bytes(input);
     if (expected >= MSG_BULK_BYTES || input->buffer_bytes >= peer->socket->read_bytes_max)
         return room;
-    /* After a bulk message reads grow step by step, because another one may follow soon. */
+    /* After a bulk message, reads grow only step by step, because another bulk message may follow
+     * soon. */
     return msg_min(room, msg_max(input->buffer_bytes, input->need_bytes - unread_bytes(input)));
 }
 
@@ -162,7 +164,8 @@ on_end(struct msg_peer *peer, ssize_t result)
                       "the peer sent too large a WebSocket message; message_bytes_max is %zu",
                       peer->socket->options.message_bytes_max);
     }
-    /* A Skein sender counts the loss itself. */
+    /* Count a half-received message as dropped, unless the sender is Skein, which counts the loss
+     * itself. */
     if (peer->state != PEER_FAILED && peer->id != 0 && !peer->extended && !peer->shut_down &&
         peer->role != ROLE_PUBLISH && result != -SKEIN_ECANCELED && is_within_message(&peer->input))
         msg_peer_count_drop(peer, SKEIN_MSG_DROP_DISCONNECTED, 1);
@@ -194,8 +197,8 @@ on_idle(struct msg_peer *peer)
 
 /* ---- the budget of half-received messages ---- */
 
-/* The inbox always keeps a little room, so that small messages pass peers that are slow to finish
- * large ones. */
+/* Sets the peer's reservation for a large message. The inbox always keeps a little of the budget,
+ * so that small messages can pass while other peers are slow to finish large messages. */
 static void
 set_reservation(struct msg_peer *peer, size_t bytes)
 {
@@ -450,7 +453,8 @@ msg_reader_run(struct msg_peer *peer)
                 wait_for_budget(peer);
             continue;
         }
-        /* The application takes a batch while it is in the processor's cache. */
+        /* Yield after each batch, so that the application takes the messages while they are in the
+         * processor's cache. */
         if (batch_bytes >= socket->read_bytes_max / 2) {
             batch_bytes = 0;
             skein_yield();
@@ -462,7 +466,8 @@ msg_reader_run(struct msg_peer *peer)
         peer->control.silent_ns = 0;
         peer->traffic.received_bytes += n;
         socket->stats.traffic.received_bytes += n;
-        /* msg_target_finish has to run before this fiber suspends. */
+        /* Skip the sample, which may suspend, while this peer reads into the application's buffer:
+         * msg_target_finish has to run first. */
         if (socket->target.peer != peer)
             msg_stats_sample(peer);
     }

@@ -25,7 +25,8 @@ static const int errors[REFUSAL_COUNT] = {
     [REFUSAL_LIMIT] = -SKEIN_ETOOBIG, [REFUSAL_MALFORMED] = -SKEIN_EINVALID,
     [REFUSAL_FULL] = -ENOBUFS,        [REFUSAL_PATTERN] = -EPROTOTYPE};
 
-/* Filters and reasons come from peers, and end up in logs and on terminals. */
+/* Makes @bytes safe to print, because filters and reasons come from peers and end up in logs and on
+ * terminals. */
 static const char *
 printable(struct skein_bytes bytes, char *out_text, size_t capacity)
 {
@@ -98,7 +99,7 @@ encode(uint8_t *frame, uint32_t flags, const char *why, struct skein_bytes filte
 static void
 tell(struct msg_peer *peer, uint32_t flags, const char *why, struct skein_bytes filter)
 {
-    /* The first refusal for each reason passes even a full queue. */
+    /* The first refusal for each reason is sent even if the queue is full. */
     unsigned bit = 1u << (flags & REASON_MASK);
     size_t bytes_max = peer->socket->options.peer_send_bytes_max / QUEUE_DIVISOR;
     if (!peer->extended || !peer->control.hello_sent ||
@@ -161,7 +162,7 @@ msg_refusal_write_last(struct msg_peer *peer)
     uint8_t frame[FRAME_DATA_HEADER_BYTES + 1 + WHY_BYTES_MAX];
     struct iovec iov = {frame, frame_bytes(peer->why, no_filter)};
     encode(frame, reason | FLAG_FINAL, peer->why, no_filter);
-    skein_shield(true); /* failing has cancelled this fiber */
+    skein_shield(true); /* msg_peer_fail has cancelled this fiber */
     (void)!skein_stream_writev(peer->stream, &iov, 1, skein_deadline_in(LAST_WRITE_NS));
     skein_shield(false);
 }

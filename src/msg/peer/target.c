@@ -7,13 +7,15 @@
 #define EXPECT_NS (50 * MS_NS)
 /* How long other messages wait for a body that is being read into the application's buffer. */
 #define PRIORITY_NS (100 * MS_NS)
-/* A read cannot be interrupted from outside, so it ends this often to look for a withdrawal. */
+/* A read cannot be interrupted from outside, so it ends at this interval to check whether the
+ * application wants its buffer back. */
 #define SLICE_NS (10 * MS_NS)
 
 static bool
 has_other_message(const struct skein_msg_socket *socket)
 {
-    /* A worker of a pool has to look at each message before the application gets it. */
+    /* A worker of a pool always counts as having another message, because it must check each
+     * message before the application gets it. */
     return socket->inbox.count > 0 || socket->target.is_overtaken || socket->pool.is_worker ||
            socket->stats.traffic.received_count != socket->target.received_count;
 }

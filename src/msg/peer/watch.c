@@ -18,7 +18,8 @@
 
 #define PULSE_NS SECOND_NS
 #define PULSE_COUNT_MAX 127
-/* One unanswered segment may just be on its way. */
+/* At least this many segments must be unanswered, because a single segment may still be on its
+ * way. */
 #define UNANSWERED_COUNT_MIN 2
 
 static const enum skein_socket_option_name keepalive_names[] = {
@@ -65,7 +66,8 @@ has_vanished(struct msg_peer *peer, int handle)
     uint64_t elapsed_ns = now_ns - watch->sampled_ns;
     watch->sampled_ns = now_ns;
     watch->is_suspect = health.unanswered_count > 0;
-    /* While this side does not read, the peer may have data waiting, which stops its keepalives. */
+    /* Expect no keepalives while this side does not read, because the peer may then have unsent
+     * data, which stops its keepalives. */
     bool expects_pulse = peer->control.peer_is_busy && peer->control.pulses && !peer->paused;
     if (health.segment_count != watch->segment_count || !expects_pulse)
         watch->pulse_ns = now_ns;

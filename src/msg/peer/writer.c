@@ -104,8 +104,9 @@ writer_main(void *arg)
         if (peer->queue.bytes > 0)
             write_batch(peer);
     }
-    msg_wake_all(&peer->socket->room);  /* the last of a backlog may have needed no write */
-    msg_send_queue_clear(&peer->queue); /* an idle peer keeps no chunk */
+    /* The end of a backlog may have been handled without a write. */
+    msg_wake_all(&peer->socket->room);
+    msg_send_queue_clear(&peer->queue); /* free the queue's memory while the peer is idle */
     if (peer->socket->closing)
         msg_control_on_drained(peer);
     peer->writing = false;

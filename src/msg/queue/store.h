@@ -12,13 +12,13 @@
 
 struct msg_entry {
     struct skein_list link;
-    struct msg_entry *next; /* in its bucket */
+    struct msg_entry *next; /* the next entry in the same hash bucket */
     uint64_t hash;
-    size_t bytes; /* the memory that it keeps alive */
+    size_t bytes; /* the memory that the entry keeps alive */
     uint64_t stamp_us;
-    uint64_t serial; /* of a subscription at a proxy */
+    uint64_t serial; /* at a proxy: the serial of a subscription */
     uint32_t id;
-    uint32_t ref_count;       /* of a last value: the subscribers that wait for it */
+    uint32_t ref_count;       /* for a last value: the number of subscribers that have it queued */
     struct skein_msg message; /* only body, topic, parts, status and flags are set */
 };
 
@@ -26,15 +26,16 @@ struct msg_store {
     struct skein_list entries;
     size_t count, bytes;
     bool keyed;
-    uint64_t seed; /* so that a peer cannot choose keys that collide */
+    uint64_t seed; /* a secret hash seed, so that a peer cannot choose keys that collide */
     struct msg_entry **buckets;
     size_t bucket_count;
 };
 
 /* msg_entry_open - a copy of @message that references large counted parts; NULL without memory. */
 struct msg_entry *msg_entry_open(const struct skein_msg *message);
-/* msg_entry_open_cached - the same for an entry of a cache, which outlasts the delivery. It copies
- * the buffers that the application has lent, because the cache might never give them back. */
+/* msg_entry_open_cached - like msg_entry_open, for a cache entry, which outlasts the delivery. It
+ * copies the buffers that the application has lent, because the cache might never give them
+ * back. */
 struct msg_entry *msg_entry_open_cached(const struct skein_msg *message);
 /* msg_entry_close - free an entry that is in no store. @entry may be NULL. */
 void msg_entry_close(struct msg_entry *entry);
@@ -57,7 +58,7 @@ void msg_store_delete(struct msg_store *store, struct msg_entry *entry);
 /* msg_store_trim - delete the oldest entries until at most @bytes_max remain. */
 void msg_store_trim(struct msg_store *store, size_t bytes_max);
 
-/* msg_store_oldest - of a store that is not empty. */
+/* msg_store_oldest - the oldest entry. The store must not be empty. */
 static inline struct msg_entry *
 msg_store_oldest(const struct msg_store *store)
 {

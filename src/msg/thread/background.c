@@ -30,7 +30,8 @@ struct background {
     char why[SKEIN_WHY_BYTES];
     struct skein_waitq stop;
     atomic_bool has_callbacks;
-    _Atomic uint64_t probed_ns; /* 0 once the thread has answered */
+    /* The time of the unanswered probe; 0 once the thread has answered. */
+    _Atomic uint64_t probed_ns;
 };
 
 static pthread_mutex_t lock = PTHREAD_MUTEX_INITIALIZER;
@@ -90,7 +91,8 @@ static void *
 thread_main(void *arg)
 {
     struct background *background = arg;
-    /* The processors belong to the program's own threads: no pinning and no polling. */
+    /* Use neither pinning nor polling, because the processors belong to the program's own
+     * threads. */
     struct skein_runtime_options options = {.shard_count = 1,
                                             .stall_ns = SKEIN_NEVER,
                                             .fiber_count_max = 1 << 20,

@@ -10,7 +10,7 @@
 /* The one shard, on a thread of its own, that serves the sockets of skein/msg_thread.h. */
 struct background;
 
-/* background_acquire - take a reference, and start the thread if it is the first. */
+/* background_acquire - take a reference. The first reference starts the thread. */
 int background_acquire(struct background **out_background,
                        char out_why[SKEIN_WHY_BYTES]) SKEIN_MUST_CHECK;
 
@@ -27,7 +27,8 @@ bool background_inherited(const struct background *background);
 /* background_post - run @fn on the shard, between two fibers. Posts and calls begin in order. */
 void background_post(struct background *background, void (*fn)(void *arg), void *arg);
 
-/* background_note_callback - from now on, code of the application may run on the thread. */
+/* background_note_callback - record that code of the application may run on the thread from now
+ * on. */
 void background_note_callback(struct background *background);
 bool background_has_callbacks(struct background *background);
 
@@ -38,7 +39,8 @@ uint64_t background_stalled_ns(struct background *background, uint64_t now_ns);
 /* background_call - run @fn in a fiber and wait for it. **Returns** as skein_thread_call. */
 int background_call(struct background *background, int64_t (*fn)(void *arg), void *arg);
 
-/* background_call_surely - the same for an @fn that returns 0. It waits until there is room. */
+/* background_call_surely - like background_call, for an @fn that returns 0. It waits instead of
+ * failing if too many calls are in progress. */
 void background_call_surely(struct background *background, int64_t (*fn)(void *arg), void *arg);
 
 #endif

@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The functions that run their namesake of skein/msg.h on the shard while the thread waits. */
+/* Each function here runs the function of the same name in skein/msg.h on the background shard,
+ * while the calling thread waits. */
 #include <errno.h>
 #include <stdio.h>
 
@@ -56,7 +57,7 @@ add_endpoint(struct skein_msgt *socket, int (*fn)(struct skein_msg_socket *, voi
              const char *url, const struct skein_msg_endpoint_options *options, char *out_why)
 {
     char why[SKEIN_MSG_WHY_BYTES] = "";
-    /* The options of TLS may have a callback too. */
+    /* Transport options count too, because the TLS options may have a callback. */
     if (options && (options->hook.run || options->zmtp.admit || options->transport_options))
         background_note_callback(socket->background);
     int rc = skein_msgt_call(socket, fn,

@@ -17,12 +17,14 @@
 
 struct handoff_chunk {
     atomic_size_t ref_count;
-    char padding[MEM_LINE_BYTES]; /* the consumer writes above, the producer below */
+    /* Keeps the consumer's field above and the producer's fields below in separate cache lines. */
+    char padding[MEM_LINE_BYTES];
     size_t record_count, used_bytes, capacity_bytes;
     /* The latest identity, which messages of the same peer share. */
     const struct skein_identity *identity;
     uint64_t identity_peer;
-    struct handoff_lender lender; /* for its only record; else zero */
+    /* Set if the chunk's only record has lent bytes; otherwise zero. */
+    struct handoff_lender lender;
     _Alignas(8) uint8_t data[];
 };
 
@@ -109,7 +111,8 @@ chunk_take_view(struct handoff_chunk *chunk, struct skein_bytes *view, bool is_l
         view->data = chunk_copy(chunk, view->data, view->count);
 }
 
-/* @lent says for the body and each part whether it stays where it is. NULL means that none does. */
+/* Copies the message's contents into @chunk. @lent has a flag for the body and for each part, which
+ * says that it is lent and not copied. If @lent is NULL, everything is copied. */
 static void
 copy_contents(struct handoff_chunk *chunk, struct skein_msg *copy, const bool *lent)
 {
@@ -165,7 +168,7 @@ handoff_push(struct handoff *queue, const struct skein_msg *message)
         return NULL;
     struct handoff_record *record = push_into(queue, chunk, message, NULL, 0);
     if (chunk->capacity_bytes > CHUNK_BYTES_MAX)
-        seal(queue); /* or an idle queue would keep a huge message alive */
+        seal(queue); /* otherwise an idle queue would keep a huge message alive */
     return record;
 }
 

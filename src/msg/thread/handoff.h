@@ -13,7 +13,8 @@
  * needs a lock; a record that was taken from it does not. Zeroed memory is an empty queue.
  */
 
-/* A smaller body is copied, because it would keep too much other memory alive. */
+/* A smaller body is copied instead of lent, because lending it would keep a much larger buffer
+ * alive. */
 #define HANDOFF_LEND_BYTES_MIN (32 << 10)
 
 struct handoff_chunk;
@@ -30,10 +31,11 @@ struct handoff_record {
     struct skein_msg message;
     struct handoff_chunk *chunk;
     struct handoff_record *next;
-    size_t bytes; /* of the record and its contents */
+    size_t bytes; /* the size of the record and its contents */
     bool is_reply, is_cancelled;
-    bool has_foreign_body; /* in a buffer of the application, so the record cannot lend it */
-    const void *receiver;  /* the socket that gave it to the application */
+    /* The body is in a buffer of the application, so the record cannot lend it. */
+    bool has_foreign_body;
+    const void *receiver; /* the socket that gave the message to the application */
 };
 
 struct handoff {
@@ -45,18 +47,20 @@ struct handoff {
 /* handoff_push - append a copy of @message. **Returns** it, or NULL without memory. */
 struct handoff_record *handoff_push(struct handoff *queue, const struct skein_msg *message);
 
-/* handoff_push_received - the same on the shard, without copying large parts if possible. */
+/* handoff_push_received - like handoff_push, but on the shard, where it avoids copying large parts
+ * if possible. */
 struct handoff_record *handoff_push_received(struct handoff *queue,
                                              const struct skein_msg *message);
 
-/* handoff_push_lent - the same without copying the body, nor the parts under SKEIN_MSG_SHARE_PARTS.
- * The record takes over @lender, unless the result is NULL. The lent bytes add to the queue's size
- * after a division by @divisor. */
+/* handoff_push_lent - like handoff_push, but the body is not copied, and with SKEIN_MSG_SHARE_PARTS
+ * neither are the parts. The record takes over @lender, unless the result is NULL. The lent bytes,
+ * divided by @divisor, count toward the queue's size. */
 struct handoff_record *handoff_push_lent(struct handoff *queue, const struct skein_msg *message,
                                          struct handoff_lender lender, size_t divisor);
 
-/* handoff_share - on the shard, let a socket keep the contents of @message, a copy of the record's,
- * by reference. Call handoff_unshare after sending it. */
+/* handoff_share - let a socket refer to the record's contents instead of copying them. @message is
+ * a copy of the record's message. Call this on the shard, and call handoff_unshare after
+ * sending. */
 void handoff_share(struct handoff_record *record, struct skein_msg *message);
 void handoff_unshare(struct skein_msg *message);
 

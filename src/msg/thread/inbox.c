@@ -10,7 +10,7 @@
 
 #define BATCH_COUNT 128
 #define WINDOW_COUNT_MIN 16
-#define WINDOW_COUNT_MAX 2048 /* more than fit in MSGT_QUEUE_BYTES */
+#define WINDOW_COUNT_MAX 2048 /* more messages than fit in MSGT_QUEUE_BYTES */
 #define WINDOW_NS (2 * MS_NS)
 
 struct skein_msg *
@@ -108,8 +108,8 @@ hand_over(struct skein_msgt *socket, bool *out_sleep)
     return room;
 }
 
-/* Each hand-over can cost a switch of threads, so small messages go over in several batches at
- * once. */
+/* Takes up to @count messages from the socket. Small messages are collected from several batches,
+ * because each hand-over to the threads can cost a thread switch. */
 static void
 take(struct skein_msgt *socket, size_t count)
 {
@@ -241,7 +241,7 @@ offer_on_shard(struct skein_msgt *socket, void *arg)
     int rc = possible
                  ? msg_target_recv(core, offer->data, offer->capacity, &message, offer->deadline_ns)
                  : 0;
-    if (!is_polled) /* a program that polls offers a buffer only once a message is there */
+    if (!is_polled) /* a program that polls offers a buffer only after a message has arrived */
         msg_target_expect(core);
     if (rc <= 0)
         return rc;

@@ -12,16 +12,18 @@
 #include "msg/thread/socket.h"
 
 #define RETRY_NS 10000000
-/* All spills together hold at most this fraction of send_bytes_max. Beyond it the pump waits. */
+/* All spill queues together hold at most this fraction of send_bytes_max. Beyond that, the send
+ * pump waits. */
 #define SPILLS_BUDGET_DIVISOR 4
 /* A lent body counts toward the outbox's limit with only this fraction of its size. It uses no
  * memory there, and counting large bodies in full would force a thread switch every few
  * messages. */
 #define LENT_BYTES_DIVISOR 4
-/* A pump that lets publications gather is woken at this size, long before a sender has to wait. */
+/* A send pump that pauses to collect publications is woken when the outbox reaches this size, long
+ * before a sender has to wait. */
 #define GATHER_BYTES_MAX (MSGT_QUEUE_BYTES / 4)
 
-/* See await_room. */
+/* await_room explains these limits. */
 #define STALL_CHECK_NS_MIN (2 * MS_NS)
 #define STALL_CHECK_NS_MAX (100 * MS_NS)
 #define STALL_NS (20 * MS_NS)
@@ -119,7 +121,7 @@ forward(struct skein_msgt *socket, struct handoff_record *record, uint64_t deadl
     return 0;
 }
 
-/* **Returns** how many messages it still had. */
+/* Frees the spill queue. **Returns** how many messages it still had. */
 static size_t
 spill_close(struct spill *spill)
 {
@@ -152,7 +154,8 @@ spill_open(struct skein_msgt *socket, const struct skein_msg *message)
 {
     struct spill *spill = mem_zalloc(sizeof(*spill));
     spill->socket = socket;
-    /* Messages stay in order even if some name the peer and others its routing id. */
+    /* Resolve the peer first, so that its messages stay in order even if some name it by its id and
+     * others by its routing id. */
     const struct msg_peer *peer = message->peer != 0
                                       ? msg_peer_find(socket->core, message->peer)
                                       : msg_router_find(socket->core, message->topic);
@@ -213,8 +216,8 @@ forward_addressed(struct skein_msgt *socket, struct handoff_record *record)
     }
 }
 
-/* The pump itself waits for room, because the request may be cancelled meanwhile.
- * **Returns** 0; an error if the pump has to end. */
+/* Sends a request. The pump waits for a peer here, and not inside the send, because the request may
+ * be cancelled meanwhile. **Returns** 0; an error if the pump has to end. */
 static int
 forward_request(struct skein_msgt *socket, struct handoff_record *record)
 {
@@ -245,8 +248,8 @@ forward_next(struct skein_msgt *socket, struct handoff_record *record)
     return forward(socket, record, SKEIN_NEVER);
 }
 
-/* Lets the socket write, while the threads queue more. During a pause they need not wake the pump,
- * which saves them a system call for each message. */
+/* Lets the socket write, while the threads queue more messages. If the pump pauses to collect
+ * publications, the threads need not wake it, which saves them a system call for each message. */
 static void
 end_turn(struct skein_msgt *socket, struct msg_gather *gather)
 {

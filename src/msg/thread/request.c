@@ -11,7 +11,7 @@ struct exchange {
     const struct skein_msg *request;
     uint64_t deadline_ns;
     struct skein_msg *reply;
-    struct handoff_record *record; /* of the request, if it has one */
+    struct handoff_record *record; /* the record that holds the request, if there is one */
 };
 
 struct skein_msgt_pending {
@@ -111,7 +111,7 @@ skein_msgt_request_wait(struct skein_msgt_pending *pending, struct skein_msg **o
     int rc = msgt_job_wait(&pending->job, condition_deadline(timeout_ms));
     if (rc == 0) {
         rc = pending->job.result;
-        pending->job.result = -SKEIN_EINVALID; /* the outcome is given once */
+        pending->job.result = -SKEIN_EINVALID; /* the outcome is returned only once */
         *out_reply = pending->exchange.reply;
         pending->exchange.reply = NULL;
     } else if (rc == -SKEIN_ETIMEDOUT) {

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The life of a socket that threads share: opening, counting the calls inside it, closing. */
+/* A socket that threads share: opening it, counting the calls in progress, and closing it. */
 #include "msg/thread/socket.h"
 
 #include <errno.h>
@@ -276,7 +276,7 @@ closing_await(struct skein_msgt *socket, uint64_t deadline_ns)
         int rc = msgt_job_end(job);
         if (!socket->core)
             return rc;
-        /* There was no fiber for the job, and closing must not fail. */
+        /* The job could not get a fiber. Start it again, because closing must not fail. */
         msgt_job_start(job, socket, close_on_shard, NULL);
     }
 }

@@ -36,35 +36,37 @@ struct msgt_pump {
     struct condition changed; /* threads wait here, for room or for messages */
     struct msgt_lamp lamp;
     bool asleep;  /* the pump sleeps until msgt_pump_wake */
-    bool gathers; /* the send pump pauses, and needs a post only if the queue fills up */
-    /* The rest belongs to the shard. */
+    bool gathers; /* the send pump is pausing, and needs a wake-up only if the queue fills up */
+    /* Only the shard uses the remaining fields. */
     struct skein_waitq wake;
     struct handoff in_hand;
 };
 
-/* The messages for addressees that have no room, so that those for the others can pass. */
+/* The messages for addressees whose send queues are full. They wait here so that messages for other
+ * addressees can pass. */
 struct msgt_spills {
-    struct skein_list list; /* only the shard changes it, with the socket's lock */
-    size_t bytes;           /* belongs to the shard */
+    struct skein_list list; /* only the shard changes the list, while it holds the socket's lock */
+    size_t bytes;           /* only the shard uses this */
 };
 
 /* How far the receive pump reads ahead of the threads. */
 struct msgt_window {
     size_t count_max;
-    size_t taken_count; /* by the threads, since period_ns */
+    size_t taken_count; /* the messages that the threads have taken since period_ns */
     uint64_t period_ns;
     /* Whether the pump reads ahead. Otherwise it takes a message only for a waiting thread. It
      * never reads ahead for a socket that conflates or is a worker, before the first
      * skein_msgt_recv, or during a proxy. */
     bool open;
     bool conflates;
-    bool is_worker;      /* of a pool, whose senders must know what the threads have really taken */
+    /* The socket is a pool's worker, whose senders must know what the threads have really taken. */
+    bool is_worker;
     bool has_returned;   /* a thread has asked for more since the pump last looked */
     bool has_left;       /* the socket has left its pool, and nothing more will come */
     bool proxied;        /* a proxy receives from the socket, so the pump does not */
     size_t waiter_count; /* threads in skein_msgt_recv */
-    bool has_waiting;    /* when the pump last looked, the socket had more */
-    bool caught_up;      /* the socket had no more, and its next message will wake the pump */
+    bool has_waiting;    /* the socket had more messages when the pump last looked */
+    bool caught_up; /* the socket had no more messages, and its next message will wake the pump */
 };
 
 struct msgt_closing {
@@ -81,22 +83,24 @@ struct skein_msgt {
     size_t message_bytes_max;
     bool raw;
 
-    pthread_mutex_t lock; /* of the fields down to `close` */
+    pthread_mutex_t lock; /* protects the fields down to `close` */
     struct msgt_pump out, in;
     struct msgt_spills spills;
     struct msgt_window window;
     unsigned call_count; /* jobs, and threads that are inside a function */
     struct condition calls_ended;
     bool closing;
-    bool retired; /* it has no lamps any more, and may have outlived the background thread */
+    /* The socket has closed its poll descriptors, and may have outlived the background thread. */
+    bool retired;
     char last_error[SKEIN_MSG_WHY_BYTES]; /* a copy, which can be read while a callback runs */
     struct msgt_closing close;
 
-    /* These belong to the shard. */
-    struct skein_msg_socket *core; /* NULL once it is being closed */
+    /* Only the shard uses the remaining fields. */
+    struct skein_msg_socket *core; /* NULL once the socket is being closed */
     struct skein_scope pumps;
-    struct skein_waitq drained; /* the outbox or a spill has shrunk */
-    size_t unwritten_bytes;     /* of the requests since the send pump last yielded */
+    struct skein_waitq drained; /* woken when the outbox or a spill queue has shrunk */
+    /* The size of the requests that were sent since the send pump last yielded. */
+    size_t unwritten_bytes;
 };
 
 /* ---- socket.c ---- */
@@ -104,13 +108,14 @@ struct skein_msgt {
 /* msgt_enter - count the caller and take the lock. **Returns** false if the socket is closing. */
 bool msgt_enter(struct skein_msgt *socket);
 
-/* msgt_enter_anyway - the same for a socket that may be closing. **Returns** false in a fork. */
+/* msgt_enter_anyway - like msgt_enter, for a socket that may be closing. **Returns** false in a
+ * forked child. */
 bool msgt_enter_anyway(struct skein_msgt *socket);
 
 /* msgt_leave - undo msgt_enter. */
 void msgt_leave(struct skein_msgt *socket);
 
-/* msgt_post - background_post with the lock held, which it lets go of meanwhile. */
+/* msgt_post - call background_post. The caller holds the lock, which is released meanwhile. */
 void msgt_post(struct skein_msgt *socket, void (*fn)(void *arg), void *arg);
 
 /* msgt_pump_wake - wake a pump that is asleep, as msgt_post does. */
@@ -141,17 +146,20 @@ int msgt_drain(struct skein_msgt *socket, uint64_t deadline_ns);
 /* msgt_outbox_cancel - drop the oldest message with @tag. **Returns** whether there was one. */
 bool msgt_outbox_cancel(struct skein_msgt *socket, uint64_t tag);
 
-/* msgt_outbox_discard - with the lock, after the pumps have ended. **Returns** how many it held. */
+/* msgt_outbox_discard - empty the outbox. Call it with the lock, after the pumps have ended.
+ * **Returns** how many messages it held. */
 size_t msgt_outbox_discard(struct skein_msgt *socket);
 
-/* msgt_copy_out - make a received message one that skein_msgt_free frees; NULL without memory. */
+/* msgt_copy_out - copy a received message into the form that skein_msgt_free frees. **Returns**
+ * NULL without memory. */
 struct skein_msg *msgt_copy_out(const struct skein_msg *message);
 
 /* ---- poll.c ---- */
 
 void msgt_lamp_flip(struct msgt_lamp *lamp);
 
-/* msgt_lamps_update - call it with the lock after a change of either queue. */
+/* msgt_lamps_update - update the descriptors for poll. Call it with the lock after a change of
+ * either queue. */
 static inline void
 msgt_lamps_update(struct skein_msgt *socket)
 {

@@ -11,14 +11,16 @@
  */
 struct topic_node {
     struct topic_node *parent;
-    struct topic_node **children; /* followed by one byte per child: its first after this key */
+    /* The array is followed by one byte per child: the child's first byte after this node's key. */
+    struct topic_node **children;
     struct topic_list subscriptions;
     uint32_t child_count;
     uint32_t key_bytes;
     char key[];
 };
 
-/* A place in a tree: the first `depth` bytes of the node's key. A NULL node means nowhere. */
+/* A position in a tree: the first `depth` bytes of the node's key. `node` is NULL if the tree has
+ * no such position. */
 struct place {
     const struct topic_node *node;
     size_t depth;
@@ -301,7 +303,8 @@ token_is(const char *token, size_t count, char wildcard)
     return count == 1 && token[0] == wildcard;
 }
 
-/* @at is the start of a token. The recursion is as deep as a pattern has wildcards. */
+/* Matches the rest of @topic from @at, which is the start of a token. The recursion goes one level
+ * deeper for each wildcard of a pattern. */
 static void
 match_dotted(struct topic_index *index, struct place at, const char *topic, size_t count)
 {
@@ -314,7 +317,8 @@ match_dotted(struct topic_index *index, struct place at, const char *topic, size
             collect(index, node_at(advance(at, topic, n)));
             return;
         }
-        /* A published token "*" leads where the wildcard does; going twice would be exponential. */
+        /* Skip the wildcard branch if the published token is itself "*". The literal step below
+         * takes the same branch, and taking it twice would cost exponential time. */
         if (star.node && !token_is(topic, n, '*'))
             match_dotted(index, advance(star, ".", 1), topic + n + 1, count - n - 1);
         at = advance(at, topic, n + 1);
@@ -323,7 +327,7 @@ match_dotted(struct topic_index *index, struct place at, const char *topic, size
     }
 }
 
-/* The child of @node with whose key @text starts, or NULL. */
+/* The child of @node whose key is a prefix of @text, or NULL. */
 static inline const struct topic_node *
 next_prefix(const struct topic_node *node, const char *text, size_t count)
 {

@@ -49,17 +49,17 @@ struct topic_list {
 struct topic_subscriber {
     uint32_t count_max; /* set by the owner; 0 means no limit */
     size_t bytes_max;   /* set by the owner; 0 means no limit */
-    size_t bytes;       /* an upper bound of the memory that its subscriptions use */
+    size_t bytes;       /* an upper bound of the memory that the subscriber's subscriptions use */
     struct topic_list subscriptions;
     uint64_t match_id;  /* the last match that listed this subscriber */
-    uint32_t hit_count; /* its subscriptions that this match has found */
+    uint32_t hit_count; /* how many of its subscriptions that match has found */
 };
 
 struct topic_index {
     size_t bytes_max; /* set by the owner; 0 means no limit */
     size_t bytes;
-    struct topic_node *roots[2]; /* by kind */
-    size_t subscriber_count;     /* with at least one subscription */
+    struct topic_node *roots[2]; /* indexed by enum topic_kind */
+    size_t subscriber_count;     /* the subscribers with at least one subscription */
 
     uint64_t after, until; /* see topic_restrict */
 
@@ -152,7 +152,8 @@ void topic_visit_related(const struct topic_index *index, enum topic_kind kind, 
                          void (*visit)(void *arg, const struct topic_subscription *item),
                          void *arg);
 
-/* topic_pattern_valid - whether the pattern is within the limits above, and ">" is only last. */
+/* topic_pattern_valid - whether the pattern is within the limits above, and has ">" only as its
+ * last token. */
 bool topic_pattern_valid(enum topic_kind kind, const void *pattern, size_t count);
 
 /* topic_pattern_matches - test one valid pattern against one topic, without an index. */

@@ -15,15 +15,14 @@
 #define PROTOCOL "msg"
 #define DRAIN_NS_DEFAULT UINT64_C(5000000000)
 #define IDLE_NS_MIN (30 * SECOND_NS)
-/* Connections beyond peer_count_max: those that are being told so, and those that are ending. */
+/* The connections that are allowed beyond peer_count_max. They are being refused, or are ending. */
 #define SURPLUS_COUNT 1024
 
 struct endpoint {
     struct skein_quic *quic;
     uint64_t drain_ns;
     struct skein_msg_socket *socket;
-    const struct skein_msg_place
-        *place; /* only to be compared; the caller may have passed a copy */
+    const struct skein_msg_place *place; /* used only for comparison */
 };
 
 /* The connection as a stream. msg-rs opens its stream only with its first message, so an accepted
@@ -34,7 +33,7 @@ struct session {
     struct skein_stream *inner;
     bool accepting;
     struct skein_waitq accepted;
-    struct endpoint own; /* a dialer's */
+    struct endpoint own; /* a dialer's own endpoint */
 };
 
 static struct session *

@@ -25,7 +25,8 @@ struct listener {
     int handle;
     struct skein_endpoint local;
     struct msg_fork_entry fork_entry;
-    uint64_t file_made_ns; /* tells its socket file from a later one at that path; 0 if unknown */
+    /* Distinguishes the socket file from a later file at that path; 0 if unknown. */
+    uint64_t file_made_ns;
 };
 
 static bool
@@ -34,7 +35,8 @@ has_file(const struct skein_endpoint *local)
     return local->is_unix && local->unix_addr.path[0] != '@';
 }
 
-/* Traffic does not change the modification time of a socket file. */
+/* The creation time of a socket file. Its modification time serves as that, because traffic does
+ * not change it. */
 static uint64_t
 file_made_ns(const struct skein_endpoint *local)
 {
@@ -93,8 +95,9 @@ open_listener(const struct skein_msg_place *place, struct skein_endpoint local, 
     struct skein_net_options options = net_options_of(place);
     uint32_t mode = local.is_unix && place->socket ? place->socket->settings.ipc_mode : 0;
     int handle = net_listen_with_mode(&local, &options, mode);
-    /* A killed process gives its address back a moment after it is gone; see net_listen. The pauses
-     * grow, because a living ipc:// listener sees each attempt as a connection. */
+    /* Retry for a while, because a killed process releases its address a moment after it is gone
+     * (see net_listen). The pauses grow, because a living ipc:// listener sees each attempt as a
+     * connection. */
     struct backoff backoff = backoff_of(NET_LISTEN_PATIENCE_NS / 32, NET_LISTEN_PATIENCE_NS);
     while (handle == -EADDRINUSE && backoff.pause_ns < backoff.max_ns)
         if ((handle = backoff_sleep(&backoff, SKEIN_NEVER)) == 0)
@@ -106,7 +109,7 @@ open_listener(const struct skein_msg_place *place, struct skein_endpoint local, 
         skein_close(handle);
         return rc;
     }
-    if (!local.is_unix) { /* connections inherit both */
+    if (!local.is_unix) { /* accepted connections inherit both settings */
         keep_alive(place->socket, handle);
         limit_unsent(handle);
     }
@@ -134,7 +137,8 @@ static void
 socket_close(void *arg)
 {
     struct listener *listener = arg;
-    /* Somebody may have removed the file, and a successor may listen there now. */
+    /* Remove the socket file only if it is still ours. Somebody may have removed it, and another
+     * listener may use the path now. */
     if (has_file(&listener->local) &&
         (listener->file_made_ns == 0 || listener->file_made_ns == file_made_ns(&listener->local)))
         (void)!skein_file_unlink(listener->local.unix_addr.path, 0);
@@ -157,7 +161,8 @@ check_host_and_port(const struct skein_msg_place *place, char out_why[SKEIN_MSG_
     return rc;
 }
 
-/* Dialing a closed local port again and again can end with the kernel choosing that very port. */
+/* Detects a TCP self-connection. When a closed local port is dialed repeatedly, the kernel may
+ * choose that very port as the source. */
 static bool
 is_connected_to_itself(int handle)
 {
@@ -276,7 +281,8 @@ ipc_listen(const struct skein_msg_place *place, void **out_listener,
 {
     if (strcmp(place->address, "*") != 0)
         return open_listener(place, ipc_endpoint(place->address), out_listener);
-    /* As in ZeroMQ, this picks a name. An abstract one leaves no file behind. */
+    /* As in ZeroMQ, the library picks the name. It is an abstract name, which leaves no file
+     * behind. */
     snprintf(out_address, SKEIN_MSG_URL_BYTES, "@skein-%016" PRIx64, skein_random());
     return open_listener(place, ipc_endpoint(out_address), out_listener);
 }

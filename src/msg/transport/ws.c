@@ -24,7 +24,7 @@ struct lower {
     struct skein_msg_place place;
     char address[SKEIN_MSG_URL_BYTES];
     const char *path;
-    char *why; /* of a connect */
+    char *why; /* receives the reason if connecting fails */
 };
 
 struct ws_listener {

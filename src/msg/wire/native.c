@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The msg dialect: the frames of msg-rs, and how two Skein peers agree on more. */
+/* The msg dialect: the frames of msg-rs, and how two Skein peers agree on extensions. */
 #include <errno.h>
 
 #include "msg/pattern.h"
@@ -166,7 +166,8 @@ put_unusual(struct msg_peer *peer, struct msg_outgoing *out)
         if (!joined.buf)
             return -SKEIN_ENOMEM;
         flags |= peer->extended ? FRAME_FLAG_PARTS : 0;
-        msg_unref(&out->compressed); /* it was made for another peer's way of joining */
+        /* The cached copy was made for a peer that joins parts differently. */
+        msg_unref(&out->compressed);
         out->compress_tried = false;
     }
     if (options->compression && body.count > options->compress_bytes_min && !out->compress_tried) {
@@ -179,20 +180,23 @@ put_unusual(struct msg_peer *peer, struct msg_outgoing *out)
         body = out->compressed;
         flags |= options->compression;
     } else if (peer->role == ROLE_ASK && !peer->extended && equals(body.data, body.count, "PING")) {
-        /* The server would take these four bytes for a health check, unless they are wrapped. */
+        /* Wrap this body in Snappy, because an msg-rs server would otherwise mistake its four bytes
+         * for a health check. */
         body = skein_bytes_static(snappy_ping, sizeof(snappy_ping));
         flags = COMPRESS_SNAPPY;
     }
     int rc = put_frame(peer, out, flags, &body);
     msg_unref(&joined);
-    if (flags & FRAME_FLAG_TRACE) { /* the next peer may not take the context */
+    if (flags & FRAME_FLAG_TRACE) {
+        /* Drop the cached copy, because the next peer may not accept a trace context. */
         msg_unref(&out->compressed);
         out->compress_tried = false;
     }
     return rc;
 }
 
-/* Unlike other control frames, it does not fail the peer when there is no memory. */
+/* Queues a FEED frame with the audience flags. Unlike other control frames, it does not fail the
+ * peer when there is no memory. */
 static __attribute__((noinline)) int
 put_audience(struct msg_peer *peer, uint32_t audience)
 {
@@ -266,7 +270,8 @@ msg_native_greet(struct msg_peer *peer)
 {
     const struct skein_msg_socket *socket = peer->socket;
     bool asks = socket->pattern == SKEIN_MSG_REQ;
-    if (!asks && socket->pattern != SKEIN_MSG_SUB) { /* msg-rs has no such listener */
+    if (!asks && socket->pattern != SKEIN_MSG_SUB) {
+        /* The listener must be Skein, since msg-rs has no listener for this pattern. */
         msg_control_put_hello(peer);
         msg_peer_wake_writer(peer);
         return peer->error;
@@ -290,7 +295,8 @@ msg_native_greet(struct msg_peer *peer)
 
 /* ---- receiving ---- */
 
-/* The first frame of a dialer that may be msg-rs. **Returns** whether it was an offer. */
+/* Handles the first frame of a dialer that may be msg-rs. **Returns** whether the frame was an
+ * offer of Skein's extensions. */
 static bool
 on_first_frame(struct msg_peer *peer, const struct frame *frame, const uint8_t *body)
 {
@@ -320,7 +326,7 @@ on_filter(struct msg_peer *peer, const struct frame *frame)
     bool add = starts_with(frame->topic, frame->topic_bytes, SUBSCRIBE);
     if (frame->body_bytes > 0 ||
         (!add && !starts_with(frame->topic, frame->topic_bytes, UNSUBSCRIBE)))
-        return; /* as msg-rs does */
+        return; /* ignore the frame, as msg-rs does */
     size_t skip = strlen(add ? SUBSCRIBE : UNSUBSCRIBE), count = frame->topic_bytes - skip;
     enum topic_kind kind = peer->control.prefixes || count == 0 ? TOPIC_PREFIX : TOPIC_DOTTED;
     if (peer->extended && equals(frame->topic, frame->topic_bytes, UNSUBSCRIBE PROXY_FILTER))
@@ -335,7 +341,8 @@ on_filter(struct msg_peer *peer, const struct frame *frame)
 static bool
 on_health_check(struct msg_peer *peer, const struct frame *frame, const uint8_t *body)
 {
-    /* An idle REQ may send one before it has seen the HELLO. No request has the id 0 then. */
+    /* An idle Skein REQ may also send a health check, before it has seen the HELLO. Its id is 0,
+     * which no request has. */
     if (peer->role == ROLE_ANSWER && (!peer->extended || frame->id == 0) &&
         equals(body, frame->body_bytes, "PING")) {
         put_health_check(peer, 0, "PONG");
@@ -444,7 +451,8 @@ decode(struct msg_peer *peer, unsigned flags, struct skein_msg *message)
     return rc == 0 && trace_bytes ? msg_trace_detach(message) : rc;
 }
 
-/* A body that cannot be decoded costs only its message. **Returns** whether it could be. */
+/* Decodes the body. If that fails, only this message is dropped, and the connection continues.
+ * **Returns** whether the body was decoded. */
 static __attribute__((noinline)) bool
 decode_or_drop(struct msg_peer *peer, const struct frame *frame, struct skein_msg *message)
 {
@@ -483,7 +491,7 @@ on_message(struct msg_peer *peer, const struct frame *frame, struct skein_bytes 
         peer->sender.deadline_ns = 0;
     }
     if (MSG_UNLIKELY(frame->flags != 0)) {
-        struct frame copy = *frame; /* keeps the caller's in registers */
+        struct frame copy = *frame; /* passing a copy lets the caller's frame stay in registers */
         if (!decode_or_drop(peer, &copy, message))
             return;
     }
