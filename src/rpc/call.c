@@ -31,7 +31,7 @@ set_text(struct skein_rpc_call *call, const char *format, va_list arguments)
     char text[TEXT_BYTES_MAX + 2];
     if (vsnprintf(text, sizeof(text), format, arguments) > TEXT_BYTES_MAX) {
         size_t length = TEXT_BYTES_MAX;
-        while (length > 0 && (text[length] & 0xc0) == 0x80) /* never inside a character */
+        while (length > 0 && (text[length] & 0xc0) == 0x80) /* never cut inside a UTF-8 character */
             length--;
         text[length] = '\0';
     }
@@ -229,7 +229,7 @@ skein_rpc_send_piece(struct skein_rpc_call *call, const void *data, size_t count
     if (call->code != RPC_UNDECIDED)
         return -SKEIN_ECLOSED;
     call->sent_count += is_first;
-    /* A short response leaves together with its status. */
+    /* A short response is held back, so that it is sent together with its status. */
     if (is_first && !streams && remaining_bytes == 0 && count <= HTTP_PIECE_BYTES) {
         char *to = skein_rpc_buffer_append(&call->out, RPC_PREFIX_BYTES + count);
         if (!to)
@@ -265,8 +265,8 @@ read_bytes(struct skein_rpc_call *call, size_t count)
         if (n == 0)
             n = skein_http_read(call->x, call->in.data + call->in.end, step, call->deadline_ns);
         call->receiving_ended = n == 0;
-        /* A handler that cancels its receiving fiber in order to return must keep its own
-         * status. */
+        /* Do not end the call if the handler has cancelled its receiving fiber in order to return,
+         * because the handler's own status must be sent. */
         if (n == -SKEIN_ECANCELED && call->handler && call->handler != skein_fiber_self()) {
             call->receiver_cancelled = true;
             return -SKEIN_ECANCELED;
@@ -340,7 +340,7 @@ int
 rpc_read(struct skein_rpc_call *call)
 {
     rpc_release_message(call);
-    if (call->receiver_cancelled) /* perhaps inside a message */
+    if (call->receiver_cancelled) /* that receive may have stopped inside a message */
         return -SKEIN_ECANCELED;
     int rc = read_bytes(call, RPC_PREFIX_BYTES);
     if (rc < 0 || call->in.end == 0)

@@ -75,7 +75,7 @@ skein_rpc_channel_open(struct skein_rpc_channel **out_channel, const char *targe
     snprintf(channel->origin, sizeof(channel->origin), "http%s://%s", http.tls ? "s" : "", host);
     skein_budget_init(&channel->memory, NULL, UINT64_MAX);
     int rc = skein_http_client_open(&channel->http, &http);
-    /* The client has checked these options. */
+    /* skein_retry_init cannot fail, because skein_http_client_open has checked the same options. */
     skein_assert(rc < 0 || skein_retry_init(&channel->retry, &http.pool.retry) == 0);
     if (rc < 0)
         mem_free(channel);
@@ -161,7 +161,8 @@ rpc_blame_back_end(const struct skein_rpc_call *call, int rc)
 {
     if (rc >= 0)
         return rc;
-    /* Like a duplicate key, these are the answers of a working service about the data. */
+    /* These statuses are not recorded as failures. Like a duplicate key in a database, they are a
+     * working service's answers about the data. */
     if ((call->code == SKEIN_RPC_NOT_FOUND || call->code == SKEIN_RPC_ALREADY_EXISTS) &&
         rc == skein_rpc_code_error(call->code))
         return failure_forget(rc);
@@ -223,7 +224,8 @@ skein_rpc_end_sending(struct skein_rpc_call *call)
 
 /* ---- the response ---- */
 
-/* For an answer that comes from a proxy or a web server instead of a gRPC server. */
+/* Maps an HTTP status to a gRPC status, for an answer that comes from a proxy or a web server
+ * instead of a gRPC server. */
 static int
 code_of_status(int status)
 {

@@ -10,11 +10,11 @@
 #include "core/sched/internal.h"
 #include "skein/metrics.h"
 
-/* The limit for each side. Further methods share one set of series, as do methods that a server
- * lacks. */
+/* The most methods with their own metrics, on clients and on servers each. Further methods share
+ * one set of series, as do methods that a server lacks. */
 #define METHOD_COUNT_MAX 256
 
-/* As grpc-go spells them. */
+/* The names of the status codes, as grpc-go spells them. */
 static const char *const code_names[] = {
     "OK",       "Canceled",       "Unknown",          "InvalidArgument",   "DeadlineExceeded",
     "NotFound", "AlreadyExists",  "PermissionDenied", "ResourceExhausted", "FailedPrecondition",
@@ -74,7 +74,8 @@ static const struct skein_metric status_rows[][2] = {
                      .decimals = 9}},
 };
 
-/* @code may be NULL. A full registry counts the refusal itself. */
+/* Registers the series of one method. @code may be NULL. Errors are ignored, because a full
+ * registry counts the series that it refuses. */
 static void
 add_series(const struct rpc_method_metrics *metrics, const char *code, const void *object,
            const struct skein_metric *rows, size_t row_count)

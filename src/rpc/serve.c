@@ -42,7 +42,8 @@ code_of_error(int rc)
     default:
         break;
     }
-    /* Both protocols invite a retry for the same errors. */
+    /* Use UNAVAILABLE where HTTP would use 502 or 503, so that both protocols invite a retry for
+     * the same errors. */
     int status = http_status_of_error(rc);
     return status == 502 || status == 503 ? SKEIN_RPC_UNAVAILABLE : SKEIN_RPC_UNKNOWN;
 }
@@ -120,7 +121,8 @@ skein_rpc_next(struct skein_rpc_call *call)
     /* A failure of the call itself takes precedence over the handler's result. */
     if (call->code != RPC_UNDECIDED)
         return call->code;
-    /* The old API forms return a back end's status unchanged, but the back end may have acted. */
+    /* A handler that uses the older calls may return a back end's UNAVAILABLE unchanged. Treat that
+     * as the recorded failure, because the back end may have acted. */
     if (rc == SKEIN_RPC_UNAVAILABLE && !call->text && failure_find(-ENOTCONN))
         rc = -ENOTCONN;
     if (rc >= 0)
@@ -202,8 +204,8 @@ assign_blame(struct skein_rpc_call *call, int code)
         code = SKEIN_RPC_CANCELLED;
     else if (call->owed_bytes > 0 && code == SKEIN_RPC_OK)
         code = SKEIN_RPC_INTERNAL;
-    /* gRPC prescribes UNIMPLEMENTED and INTERNAL also for unknown methods and malformed requests.
-     */
+    /* Blame the client for an unknown method or a malformed request, although gRPC prescribes
+     * UNIMPLEMENTED and INTERNAL for them. */
     bool bad_request = call->next_interceptor == 0 || call->code == SKEIN_RPC_INTERNAL ||
                        call->code == SKEIN_RPC_UNIMPLEMENTED;
     if (code != SKEIN_RPC_OK)
@@ -259,7 +261,8 @@ skein_rpc_dispatch(struct skein_http_exchange *x, void *arg)
                                    http_has_gzip ? "gzip,deflate,identity" : "identity");
     if (rc == 0) {
         int code = run_observed(&call);
-        /* An error resets the stream. A status cannot follow a part of a message. */
+        /* After half a message, return an error, which resets the stream, because a status cannot
+         * follow a part of a message. */
         rc = call.owed_bytes > 0 ? -SKEIN_EEOF : send_status(&call, code);
     }
     rpc_call_deinit(&call);

@@ -14,12 +14,14 @@ struct service {
     const struct proto_file *file;
     const char *name, *prefix; /* "my.Shop" and "my_shop" */
     bool avoids_reserved;
-    struct wire_writer members, routes; /* of its struct of handlers, and of its _serve function */
+    /* The generated text of the service's struct of handlers, and of its _serve function. */
+    struct wire_writer members, routes;
 };
 
 struct method {
     const char *name;
-    const char *lower, *member;     /* its part of functions' names, and its handler's name */
+    /* The method's name within function names, and its handler's name. */
+    const char *lower, *member;
     const char *request, *response; /* C types */
     bool client_streams, server_streams;
 };
