@@ -23,7 +23,7 @@
 #define PERIOD_NS UINT64_C(2000000000)
 #define SECTOR_BYTES 512
 
-/* In the order of /proc/stat. */
+/* The CPU modes, in the order of /proc/stat. */
 static const char *const cpu_modes[] = {"user",   "nice", "system",  "idle",
                                         "iowait", "irq",  "softirq", "steal"};
 
@@ -124,7 +124,8 @@ read_number(const char *path, const char *key)
     return number;
 }
 
-/* Field 22 of /proc/self/stat, in ticks since boot. The name in field 2 may contain anything. */
+/* Reads the process's start time from field 22 of /proc/self/stat, which is in ticks since boot.
+ * The name in field 2 may contain any character. */
 static uint64_t
 read_start_s(void)
 {
@@ -147,7 +148,8 @@ count_descriptors(void)
 {
     struct stat status;
     uint64_t count = 0;
-    if (stat("/proc/self/fd", &status) == 0 && status.st_size > 0) /* since Linux 6.2 */
+    /* Since Linux 6.2, the size is the number of descriptors. */
+    if (stat("/proc/self/fd", &status) == 0 && status.st_size > 0)
         return (uint64_t)status.st_size;
     DIR *directory = opendir("/proc/self/fd");
     if (!directory)
@@ -155,7 +157,7 @@ count_descriptors(void)
     while (readdir(directory))
         count++;
     closedir(directory);
-    return count > 3 ? count - 3 : 0; /* ".", ".." and the listing itself */
+    return count > 3 ? count - 3 : 0; /* do not count ".", ".." and the listing's own descriptor */
 }
 
 static void
@@ -207,7 +209,7 @@ read_host(struct sample *sample)
     read_numbers("/proc/stat", "cpu ", ticks, BASE_COUNT_OF(ticks));
     for (size_t i = 0; i < BASE_COUNT_OF(ticks); i++) {
         uint64_t ms = ticks[i] * 1000 / (uint64_t)sysconf(_SC_CLK_TCK);
-        /* The kernel's iowait can decrease, which a counter must not. */
+        /* Keep the maximum, because the kernel's iowait can decrease, but a counter must not. */
         sample->mode_ms[i] = ms > sample->mode_ms[i] ? ms : sample->mode_ms[i];
     }
     if (getloadavg(&load, 1) == 1)
@@ -241,7 +243,8 @@ static int64_t
 read_blocking(void *arg)
 {
     struct skein_host_metrics *metrics = arg;
-    /* Real figures would make a simulation's replies differ between runs. */
+    /* Read nothing in a simulation, because real figures would make its replies differ between
+     * runs. */
     if (stand_in_has_main())
         return 0;
     read_process(&metrics->next);

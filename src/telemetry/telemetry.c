@@ -18,7 +18,7 @@ struct signal {
     const char *name;
     uint64_t failure_count;
     bool is_failing;
-    struct why_collector why; /* of the export in progress */
+    struct why_collector why; /* collects the error of the export in progress */
 };
 
 struct skein_telemetry {
@@ -30,7 +30,7 @@ struct skein_telemetry {
     struct signal traces, metrics;
     uint64_t exported_count, failed_count; /* spans */
     struct skein_scope scope;
-    struct skein_waitq changed; /* `closing` is set, or a fiber has ended */
+    struct skein_waitq changed; /* woken when `closing` is set, or a fiber has ended */
     unsigned fiber_count;
     bool closing;
 };
@@ -73,7 +73,7 @@ close_metrics(struct skein_telemetry *telemetry)
         skein_metrics_remove(skein_shard_metrics(), counters[i]);
 }
 
-/* Only changes are logged, because a collector may be down for days. */
+/* Logs only when exports begin to fail or work again, because a collector may be down for days. */
 static void
 note_result(struct signal *signal, int rc)
 {
@@ -176,7 +176,8 @@ start_tracing(struct skein_telemetry *telemetry)
 {
     const struct skein_telemetry_options *options = &telemetry->options;
     struct tracer *tracer = &telemetry->tracer;
-    /* Half of the queue stays free for the spans that end during an export. */
+    /* A batch is at most half of the queue, so that the other half stays free for the spans that
+     * end during an export. */
     uint32_t half = (options->queue_spans_max + 1) / 2;
     if (!trace_install(tracer))
         return -SKEIN_EEXIST;
