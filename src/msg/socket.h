@@ -181,7 +181,7 @@ struct skein_msg_socket {
     enum skein_msg_pattern pattern; /* PUB and SUB also stand for XPUB and XSUB */
     bool relays_filters;            /* the socket is an XPUB or an XSUB */
     bool heartbeat_chosen;          /* the application has set a heartbeat option explicitly */
-    bool linger_chosen;             /* likewise */
+    bool linger_chosen;             /* the application has set the linger time explicitly */
     bool closing;
     bool yield_due; /* a batch is full, so the sender should let the writers run */
     size_t batch_bytes, burst_bytes;
