@@ -21,12 +21,12 @@ struct kv_caller {
     struct skein_redis *redis;
     kv_caller_prepare_fn *prepare; /* may be NULL */
     enum replica_level level;
-    bool has_level; /* else the server's default applies */
+    bool has_level; /* if false, the server's default read level applies */
     uint64_t stale_ms;
-    uint64_t connect_ns;    /* the limit of the next attempt to connect */
+    uint64_t connect_ns;    /* the timeout of the next attempt to connect */
     uint64_t round_trip_ns; /* the time that the last connection took to open */
-    uint32_t connect_count; /* during this call */
-    uint32_t refused_count; /* connections in a row */
+    uint32_t connect_count; /* the attempts to connect during this call */
+    uint32_t refused_count; /* how many connections in a row were refused */
     int refusal; /* the last node's error, if all nodes refused before any command was sent */
     char why[256];
 };
@@ -97,7 +97,8 @@ connect_node(void *arg, const struct redis_node *node, struct redis_wire *wire,
     if (rc < 0)
         return redis_fail(reply, rc == -SKEIN_ECANCELED ? rc : -SKEIN_ECLOSED, "%s",
                           skein_error_text(rc));
-    /* The limit doubles once all nodes were tried, because then the command itself is slow. */
+    /* The silence timeout doubles each time that all nodes have been tried, because then the
+     * command itself must be slow. */
     redis->options.silence_ns = backoff_doubled(
         silence_ns(caller), caller->connect_count++ / (uint32_t)redis->node_count, SKEIN_NEVER);
     return caller->has_level ? set_level(caller, wire, reply, deadline_ns) : 0;

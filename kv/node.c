@@ -37,14 +37,16 @@
 
 struct kv_node {
     struct kv_node_options options;
-    struct replica_options unfitted; /* as configured, whatever the memory limit is */
+    /* The configured options, before they are lowered to the memory limit. */
+    struct replica_options unfitted;
     struct skein_scope expirer_scope;
     struct node_replicas replicas;
     struct kv_shards *shards;
     struct kv_acl_cache *acl_cache;
     struct kv_server *server;
     struct kv_expirer expirer;
-    struct partition_router router; /* for the recovery of transactions, without shards */
+    /* Routes the recovery of transactions if the node has no `shards`. */
+    struct partition_router router;
     struct kv_shortage shortage;
     struct kv_room room;
     struct kv_long_reads long_reads;
@@ -84,7 +86,7 @@ update_replicas(struct kv_node *node)
         replica_update(node->replicas.root, fitted);
     if (node->replicas.host)
         partition_host_update(node->replicas.host, fitted);
-    /* The default of --maxmemory follows from these. */
+    /* The default of --maxmemory is derived from these sizes. */
     node->options.replica.checkpoint_log_bytes = fitted->checkpoint_log_bytes;
     node->options.replica.keep_log_bytes = fitted->keep_log_bytes;
     mem_free(fitted);
@@ -254,7 +256,7 @@ kv_node_open(struct kv_node **out_node, const struct kv_node_options *options, c
         .edition_max = (uint8_t)options->replica.edition_max.machine,
         .tap = options->tap,
         .out_why = out_why};
-    if (!options->replica.machine_ops) /* the simulator may bring another build's */
+    if (!options->replica.machine_ops) /* the simulator may supply another build's operations */
         node->options.replica.machine_ops =
             options->store == KV_STORE_LMDB ? &kv_machine_disk_ops : &kv_machine_ops;
     node->options.replica.machine_config = &machine;
@@ -283,12 +285,12 @@ kv_node_open(struct kv_node **out_node, const struct kv_node_options *options, c
 void
 kv_node_update(struct kv_node *node, const struct kv_node_options *options)
 {
-    if (!node->server) /* it is stopping */
+    if (!node->server) /* the node is stopping */
         return;
     struct kv_server_options *server = &node->server->options;
     kv_settings_copy_live(server, &options->server);
     server->command_timeout_ns = options->command_timeout_ns;
-    skein_wake_one(&node->server->clients.reaper_q); /* it closes idle clients */
+    skein_wake_one(&node->server->clients.reaper_q); /* the woken fiber closes idle clients */
     kv_slowlog_trim(&node->server->slowlog, server->slowlog.entries_max);
     node->server->pubsub.event_mask = server->event_mask;
     (void)kv_follower_start(node->server);
@@ -397,7 +399,7 @@ kv_node_stop(struct kv_node *node)
     skein_scope_cancel(&node->expirer_scope);
     (void)kv_node_drain(node, deadline_ns);
     kv_node_stop_timers(node);
-    /* Whatever uses the replicas has ended, and they no longer know the server. */
+    /* All users of the replicas have ended, and the replicas no longer refer to the server. */
     skein_assert(node->expirer_scope.live_count == 0);
     skein_assert(!node->shards || !node->shards->of[0]->server);
     uint64_t least_ns = skein_deadline_in(REPLICA_STOP_NS_MIN);

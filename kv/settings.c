@@ -110,7 +110,7 @@ parse_events(const struct skein_option *row, const char *text, void *field, char
     return -SKEIN_EINVALID;
 }
 
-/* "auto" leaves 0, which derive() replaces. */
+/* The value "auto" leaves the field at 0, which derive() replaces. */
 static int
 parse_room(const struct skein_option *row, const char *text, void *field, char out_why[256])
 {
@@ -407,7 +407,8 @@ fit_value_limit(struct kv_server_options *server, uint64_t room_bytes)
             room_bytes > rest_bytes + MIB ? room_bytes - rest_bytes : MIB;
 }
 
-/* A node may hold several copies of a value for a moment. */
+/* Lowers the limits to fit the memory, because a node may briefly hold several copies of a
+ * value. */
 static void
 fit_to_memory(struct kv_server_options *server)
 {
@@ -476,7 +477,7 @@ kv_settings_schema(struct skein_option out_rows[KV_ROW_COUNT_MAX])
     _Static_assert(NODE_ROW_COUNT_MAX + BASE_COUNT_OF(rows) <= KV_ROW_COUNT_MAX, "they all fit");
     struct skein_config_schema schema = node_schema(
         out_rows, NODE_ROWS_PARTITIONS | NODE_ROWS_PROCESS, rows, BASE_COUNT_OF(rows), 0);
-    /* For other services this row has a fixed default. */
+    /* For other services, this option has a fixed default. */
     for (struct skein_option *row = out_rows; row < out_rows + schema.option_count; row++) {
         if (strcmp(row->name, "command-bytes-max") != 0)
             continue;
@@ -525,7 +526,7 @@ kv_settings_note_derived(const struct kv_settings *settings, uint64_t process_by
         {"catchup-log-bytes", replica.catchup_log_bytes},
         {"pending-bytes-max", replica.pending_bytes_max},
         {"command-timeout-ms", node_command_timeout_ns(&settings->node) / MS_NS},
-        {"node", replica.node}, /* a ticket or discovery decides these two */
+        {"node", replica.node}, /* a ticket or discovery decides this option and the next */
         {"groups", replica.group_count},
     };
     for (size_t i = 0; i < BASE_COUNT_OF(derived); i++)
@@ -551,6 +552,6 @@ kv_node_options_init(struct kv_node_options *options)
     kv_settings_options(settings, options);
     mem_free(settings);
     mem_free(all);
-    /* The row's default suits only a program that lowers it to its memory limit. */
+    /* The option's default suits only a program that then lowers it to fit its memory limit. */
     options->server.limits.value_bytes_max = 16 * MIB;
 }

@@ -19,30 +19,36 @@
 #include "table/compactor.h"
 
 #define MIB (UINT64_C(1) << 20)
-/* A follower sees writes only as they are applied, so it must look often when little room is left.
- */
+/* A follower sees writes only as they are applied, so it must measure often when little space is
+ * left. */
 #define NEAR_BYTES ACCOUNT_NEAR_BYTES
 #define LOOK_NEAR_NS (10 * MS_NS)
 #define LOOK_NS (100 * MS_NS)
 #define LOOK_IDLE_DISK_NS (1000 * MS_NS)
 #define COMPACT_GAP_NS (500 * MS_NS)
-/* A smaller loss of data is not worth a checkpoint or a walk over the heap. */
+/* If the data has shrunk by less than this, that is not worth a checkpoint or a walk over the
+ * heap. */
 #define SHRUNK_BYTES_MIN (32 * MIB)
 #define TRIM_BYTES_PER_MS (2 * MIB)
-/* Near the limit the heap is trimmed this often, but for at most this part of the time. */
+/* Near the limit the heap is trimmed at this interval, but trimming takes at most a twentieth of
+ * the time. */
 #define RELEASE_GAP_NS (200 * MS_NS)
 #define RELEASE_TIME_SHARE 20u
-/* The data may take this part of the process's limit, however much else the process needs. */
+/* The data may always take an eighth of the process's limit, however much else the process
+ * needs. */
 #define DATA_DIVISOR_MAX 8u
-/* Less than this is no copy of a partition, but an empty table. */
+/* A surplus below this size is only an empty table, not a copy of a partition. */
 #define SPLIT_BYTES_MIN MIB
 /* Writes wait this long for memory that only a snapshot or a compaction can free. */
 #define PATIENCE_NS (2 * SECOND_NS)
-/* Health reports an eviction for the process's limit for this long. */
+/* After keys were evicted because of the process's limit, the health check reports it for this
+ * long. */
 #define EVICTED_EARLY_NS (60 * SECOND_NS)
-/* A peer's report is taken to lack what this node has applied in the last one or two of these. */
+/* A peer's report is assumed not to include what this node has applied in the last one or two
+ * periods of this length. */
 #define LAG_NS (500 * MS_NS)
-/* The allowance of a node that is short, for the partitions of other nodes. */
+/* The bytes that a node with a shortage may admit between measurements, for writes to other nodes'
+ * partitions. */
 #define FORWARDED_BYTES MIB
 
 /* NOLINTNEXTLINE(misc-redundant-expression) */
@@ -54,7 +60,7 @@ group_count(const struct kv_shortage *shortage)
     return shortage->replica ? replica_group_count(shortage->replica) : 0;
 }
 
-/* NULL if the cluster has none. */
+/* Returns NULL if the cluster has no partition map. */
 static const struct partition_map *
 map_of(const struct kv_shortage *shortage)
 {
@@ -118,7 +124,8 @@ follow_limits(struct kv_shortage *shortage)
     }
     if (now.limit_bytes == before.limit_bytes && now.hard_bytes == before.hard_bytes)
         return;
-    /* What was measured under the old limit says nothing about the new one. */
+    /* Discard the measurements, because those taken under the old limit say nothing about the new
+     * limit. */
     if (memory->room)
         memory->room->measured_ns = 0;
     memory->peak_bytes = memory->earlier_peak_bytes = 0;
@@ -162,7 +169,7 @@ stats_of(const struct kv_shortage *shortage)
     return stats;
 }
 
-/* Also frees what their deleted data holds. Suspends. */
+/* Surveys the partition replicas, and also frees the memory of their deleted data. Suspends. */
 static void
 survey_part_replicas(struct kv_shortage *shortage)
 {
@@ -198,12 +205,12 @@ exchange_with_peers(struct kv_shortage *shortage)
     shortage->is_by_partition = has_map && (own || peers) && !shortage->has_lost_files;
     shortage->peer_reclaims = peers == reclaims;
     shortage->peers = shortage->peer_reclaims ? 0 : peers;
-    /* Migrated connections have allowances of their own. */
+    /* Recall the migrated connections, because they have write allowances of their own. */
     if (shards && shards->of[0]->server && (own || peers > before))
         kv_server_recall(shards->of[0]->server);
 }
 
-/* LMDB copies the changes while it writes them. */
+/* The memory available for changes, allowing for the copy that LMDB makes while it writes them. */
 static uint64_t
 room_for_changes(struct kv_room *room, const struct kv_machine_stats *stats)
 {
@@ -211,7 +218,8 @@ room_for_changes(struct kv_room *room, const struct kv_machine_stats *stats)
     return stats->on_disk ? amount_less(bytes, stats->disk.active_bytes) / 3 * 2 : bytes;
 }
 
-/* Each change of the result costs a message to every peer. A witness applies no command. */
+/* The available memory to report to peers. Each change of the result costs a message to every peer.
+ * A witness applies no commands, and so needs no memory for them. */
 static uint64_t
 room_to_report(const struct kv_shortage *shortage, const struct kv_machine_stats *stats)
 {
@@ -223,8 +231,9 @@ room_to_report(const struct kv_shortage *shortage, const struct kv_machine_stats
     return last == 0 || change > last / 8 + MIB ? bytes : last;
 }
 
-/* A voter's report is a moment old, and the voter may be behind. So whatever room this node has
- * lost lately, or loses until the next call, is taken from that voter's too. */
+/* Exchanges reports of available memory with the voters. A voter's report is slightly old, and the
+ * voter may lag. So the memory that this node has used up lately, or uses until the next call, is
+ * subtracted from the voter's figure too. */
 static void
 exchange_room(struct kv_shortage *shortage, const struct kv_machine_stats *stats)
 {
@@ -309,8 +318,8 @@ log_change(const struct kv_shortage *shortage, uint8_t own)
         obs_log(OBS_INFO, "kv", "there is room for writes again", NULL);
 }
 
-/* What counts against --maxmemory. What only a checkpoint, a backup or a split holds counts against
- * the process's room instead. */
+/* The memory that counts against --maxmemory. Memory that only a checkpoint, a backup or a split
+ * holds counts against the process's limit instead. */
 static uint64_t
 counted_bytes(const struct kv_shortage *shortage, const struct table_stats *table)
 {
@@ -322,7 +331,8 @@ counted_bytes(const struct kv_shortage *shortage, const struct table_stats *tabl
         bytes = amount_min(bytes, amount_less(table->current_bytes, surplus.current_bytes));
     if (!surplus.is_mixed)
         return bytes;
-    /* The last figure stands in, so that a full node stays full. No eviction could lower it. */
+    /* Use the last figure instead, so that a full node stays full. Cap it at the eviction level,
+     * because no eviction could lower it. */
     uint64_t last_bytes = amount_min(shortage->memory_bytes, kv_shortage_level(shortage));
     return amount_max(bytes, amount_min(last_bytes, table->memory_bytes));
 }
@@ -347,8 +357,9 @@ kept_room_bytes(const struct kv_shortage *shortage)
     return server && shortage->policy != KV_EVICT_NONE ? kv_server_kept_room_bytes(server) : 0;
 }
 
-/* No key is evicted for memory that comes back by itself. With partitions some snapshot is nearly
- * always open, so the capacity cannot wait for their end, as it does for a split's. */
+/* The data that the process can hold. No key may be evicted for memory that will be freed anyway.
+ * The measurement can wait for a split to end, but not for snapshots, because with partitions some
+ * snapshot is nearly always open. */
 static uint64_t
 measure_capacity(struct kv_shortage *shortage, const struct kv_machine_stats *stats)
 {
@@ -395,7 +406,8 @@ static enum admission
 judge_memory(struct kv_shortage *shortage, uint64_t *out_available_bytes)
 {
     const struct kv_machine_stats stats = stats_of(shortage);
-    /* A table on disk bounds its own memory, by holding writers back. */
+    /* The limit does not apply to a table on disk, which bounds its own memory by holding writers
+     * back. */
     bool limited = shortage->maxmemory_bytes && !stats.on_disk;
     if (stats.table.memory_bytes > shortage->highest_memory_bytes)
         shortage->highest_memory_bytes = stats.table.memory_bytes;
@@ -435,14 +447,15 @@ judge(struct kv_shortage *shortage)
     shortage->own = own;
     shortage->own_reclaims = memory == ADMISSION_WAIT;
     exchange_with_peers(shortage);
-    /* A byte that is written takes room in the log and in the data, with their overheads. */
+    /* The allowance is only a fraction of the space left, because each written byte takes space in
+     * the log and in the data, with their overheads. */
     uint64_t room = amount_min(memory_room, shortage->disk_room_bytes);
     if (shortage->is_by_partition)
         shortage->allowance_bytes = room ? room / 4 : FORWARDED_BYTES;
     else
         shortage->allowance_bytes =
             kv_shortage_admission(shortage) == ADMISSION_ADMIT ? room / 4 : 0;
-    /* A write that draws on the allowance is not judged again. */
+    /* A write that fits in the allowance is not checked again. */
     bool is_short = own || shortage->own_reclaims || shortage->peers || shortage->peer_reclaims;
     skein_assert(shortage->is_by_partition || shortage->allowance_bytes <= (is_short ? 0 : room));
     if (shortage->shards) {
@@ -453,8 +466,8 @@ judge(struct kv_shortage *shortage)
     return room;
 }
 
-/* Writes to deleted files succeed, and are gone at the next start. The node does not exit, because
- * its memory may now be the last copy. */
+/* Records that the node's files were deleted. Writes to them still succeed, but are gone at the
+ * next start. The node does not exit, because its memory may now hold the last copy. */
 static void
 note_lost_files(struct kv_shortage *shortage)
 {
@@ -467,7 +480,8 @@ note_lost_files(struct kv_shortage *shortage)
         partition_host_note_lost_files(shortage->shards->host);
 }
 
-/* Those that were seen before, and the log as soon as it is in use. */
+/* The folders that must exist: those that were seen before, and the log's as soon as it is in
+ * use. */
 static uint8_t
 expected_folders(const struct kv_shortage *shortage)
 {
@@ -477,7 +491,7 @@ expected_folders(const struct kv_shortage *shortage)
     return shortage->folders | (status.raft.last_index ? KV_FOLDER_LOG : 0);
 }
 
-/* Any other error than its absence is for writes to find out. */
+/* Only the folder's absence counts here. Any other error is left for writes to discover. */
 static bool
 has_folder(const struct kv_shortage *shortage, const char *name)
 {
@@ -497,7 +511,7 @@ check_folders(struct kv_shortage *shortage)
         note_lost_files(shortage);
 }
 
-/* Frees a little of what deleted data holds. Returns whether there is more. */
+/* Frees a little of the memory of deleted data. Returns whether more remains. */
 static bool
 reclaim_some(struct kv_shortage *shortage)
 {
@@ -517,7 +531,8 @@ reclaim_all(struct kv_shortage *shortage)
         survey_part_replicas(shortage);
 }
 
-/* For a client's write, which must not be refused because of what it has just deleted. */
+/* Measures for a client's write. It first frees deleted data, so that the write is not refused for
+ * memory that the client has just released. */
 static void
 measure(struct kv_shortage *shortage)
 {
@@ -542,7 +557,8 @@ static void
 compact(struct kv_shortage *shortage, const struct kv_machine_stats *stats, uint64_t now_ns)
 {
     bool due = has_shrunk(&shortage->peak_data_bytes, stats->table.data_bytes);
-    /* LMDB frees a bounded number of pages in each transaction. */
+    /* Count the disk's used bytes too, because LMDB frees only a bounded number of pages in each
+     * transaction. */
     uint64_t state = 1 + stats->commands_total + stats->disk.used_bytes;
     /* A checkpoint also frees the log's memory, and a table's unwritten changes. */
     if (!(shortage->own & KV_SHORT_OF_DISK) && !shortage->memory.is_exhausted)
@@ -562,9 +578,9 @@ compact(struct kv_shortage *shortage, const struct kv_machine_stats *stats, uint
         replica_want_checkpoint(replica_group(shortage->replica, i));
 }
 
-/* After the checkpoint that the loss has caused, so that the log's memory is free too. It stops the
- * node for a while, and waits for a settled map, because a split or move would use the memory
- * again. */
+/* Trims the heap once the data has shrunk. It waits for the checkpoint that the shrinking has
+ * caused, so that the log's memory is free too. Trimming stalls the node for a while, so it also
+ * waits for a settled map: a split or move would use the memory again. */
 static void
 trim(struct kv_shortage *shortage, const struct kv_machine_stats *stats, uint64_t now_ns)
 {
@@ -581,7 +597,8 @@ trim(struct kv_shortage *shortage, const struct kv_machine_stats *stats, uint64_
     shortage->resources.trim_heap();
 }
 
-/* The kernel counts the tables' gaps and malloc's free blocks until they are given back. */
+/* The kernel counts the tables' gaps and malloc's free blocks as used memory until they are given
+ * back. */
 static void
 release_near_limit(struct kv_shortage *shortage, uint64_t now_ns)
 {
@@ -612,7 +629,8 @@ watch(void *arg)
         if (now_ns - shortage->folders_ns > (busy ? LOOK_NS : LOOK_IDLE_DISK_NS) - LOOK_NEAR_NS)
             check_folders(shortage);
         release_near_limit(shortage, skein_now_ns());
-        /* A shortage begins only when the history and held logs have given way. */
+        /* Measure the disk's use again first, because a shortage begins only after the history and
+         * the retained logs have given up their space. */
         if (shortage->disk_room_bytes && disk_of(shortage).room_bytes == 0)
             account_measure(shortage->resources.account);
         pause_ns = judge(shortage) < NEAR_BYTES && busy ? LOOK_NEAR_NS : LOOK_NS;

@@ -21,7 +21,7 @@ struct scan {
     struct kv_import_visitor *visitor;
     uint64_t time_ms;
     uint64_t offset;    /* about how much of the file has been visited */
-    uint64_t key_bytes; /* of the file, for an average key of this Raft group */
+    uint64_t key_bytes; /* the bytes of the file that an average key of this Raft group takes */
     bool stopped;
 };
 
@@ -97,7 +97,7 @@ visit_group(struct scan *scan, struct keyspace *keys, bool is_first)
     for (size_t db = 0; db < KV_DB_COUNT; db++)
         key_count += keys->dbs[db].key_count;
     scan->key_bytes = stats.data_bytes / key_count;
-    if (is_first) /* every Raft group has the same functions */
+    if (is_first) /* only once, because every Raft group has the same functions */
         kv_keyspace_meta_each(keys, KV_ROWS_OF(KV_ROW_LIBRARY), visit_library, scan);
     for (keys->db = 0; keys->db < KV_DB_COUNT; keys->db++)
         visit_database(scan, keys);

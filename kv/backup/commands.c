@@ -12,7 +12,8 @@
 #include "kv/machine/types/stream_idempotence.h"
 #include "kv/rdb/rdb.h"
 
-/* A server executes a command in one step, and other clients wait meanwhile. */
+/* Commands are kept this small, because a server executes a command in one step, and other clients
+ * wait meanwhile. */
 #define COMMAND_BYTES ((size_t)256 << 10)
 #define COMMAND_ARGUMENTS 2048u
 /* A longer string is written in parts. */
@@ -23,7 +24,7 @@ struct builder {
     struct kv_command_sink *sink;
     struct kv_arg key;
     struct wire_writer text;
-    struct kv_arg *argv; /* only the counts are set before it is sent */
+    struct kv_arg *argv; /* only the lengths are set until the command is sent */
     size_t argc, capacity;
     bool stopped;
 };
@@ -388,7 +389,7 @@ put_record(void *builder, const struct stream_record *record)
     finish(builder);
 }
 
-/* No command sets the statistics, so they start again. */
+/* No command can set a stream's idempotence statistics, so they restart from zero. */
 static void
 put_idempotence(struct builder *builder, struct kv_stream *stream)
 {

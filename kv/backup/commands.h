@@ -8,10 +8,12 @@
 /* The commands that recreate a key on a running server, replacing what it holds there. */
 
 struct kv_command_sink {
-    /* The arguments are borrowed. It may suspend, and returns false to stop. */
+    /* Receives one command, whose arguments are borrowed. It may suspend, and returns false to
+     * stop. */
     bool (*put)(struct kv_command_sink *sink, const struct kv_arg *argv, uint32_t argc);
-    bool keeps; /* kv_commands_of_small: the command fails, or replies nil, if the key exists */
-    const struct kv_arg *name; /* write this key instead; may be NULL */
+    /* In kv_commands_of_small, keep an existing key: the command then fails or replies nil. */
+    bool keeps;
+    const struct kv_arg *name; /* a key name to write instead of the original; may be NULL */
     bool leaves_expiry;        /* kv_commands_of_large: the caller sets the key's expiry */
 };
 
@@ -28,10 +30,10 @@ kv_command_is_signed(struct kv_arg name)
 /* The expected answer to a query that checks whether a key on a server has a certain value. */
 struct kv_probe {
     uint8_t type;   /* enum kv_type */
-    bool is_length; /* the value is too large for a digest */
+    bool is_length; /* only the length is compared, because the value is too large for a digest */
     uint64_t expiry_ms;
     uint64_t length;
-    uint8_t digest[SHA1_BYTES]; /* of the reply */
+    uint8_t digest[SHA1_BYTES]; /* the digest of the expected reply */
 };
 /* kv_probe_of - the probe for @key. Its type is KV_NONE if the key is absent. It has a digest if
  * the value has at most @bytes_max bytes. */

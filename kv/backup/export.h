@@ -6,25 +6,25 @@
 #include "replica/snapshot/backup_sink.h"
 #include "kv/command/route.h"
 
-/*
- * All partitions of the store, at one instant, as one RDB file (docs/design/0010-backups.md).
- * Each partition comes by a transfer (cluster/partition/backup/transfer.h).
- */
+/* Exports all partitions of the store, as of one instant, as one RDB file
+ * (docs/design/0010-backups.md). Each partition is fetched with a transfer
+ * (cluster/partition/backup/transfer.h). */
 
 /* ---- the node that was asked (export.c) ---- */
 
 enum kv_export_content {
     KV_EXPORT_FUNCTIONS,
-    KV_EXPORT_KEYS,  /* and functions */
-    KV_EXPORT_BACKUP /* and roles, tokens and journals */
+    KV_EXPORT_KEYS,  /* the keys and the functions */
+    KV_EXPORT_BACKUP /* also the roles, tokens and journals */
 };
 
 struct kv_export {
     struct partition_shard *shard;
     enum kv_export_content content;
-    uint64_t timeout_ns; /* of one call; a partition is given up after a few of them */
-    /* Takes the next bytes of the file, and may suspend. While a partition is being fetched it gets
-     * no bytes about once a second. An error ends the export. */
+    /* The timeout of one call. The export gives up on a partition after a few timeouts. */
+    uint64_t timeout_ns;
+    /* Receives the next bytes of the file, and may suspend. While a partition is being fetched, it
+     * is called with zero bytes about once a second. An error ends the export. */
     int (*write)(struct kv_export *export, const void *data, size_t count);
     bool is_stale; /* take each partition as its best replica has it, without a leader or a lock */
 };
@@ -41,7 +41,8 @@ int kv_export_backup(struct partition_shard *shard, uint64_t timeout_ns, struct 
 
 extern const struct transfer_source_ops kv_source_ops;
 
-/* The registry comes alone, from the root's first group. */
+/* The parts that a source can write. The registry is never combined with another part, and comes
+ * from the root's first Raft group. */
 enum kv_source_part {
     KV_SOURCE_KEYS = 1,
     KV_SOURCE_FUNCTIONS = 2,
@@ -51,7 +52,8 @@ enum kv_source_part {
 struct keyspace;
 struct rdb_writer;
 struct table;
-/* The records of one partition, by enum kv_source_part, and those of the root's registry. */
+/* These write RDB records: the selected @parts (enum kv_source_part) of one partition, and the
+ * root's registry. */
 int kv_source_write_keys(struct rdb_writer *writer, struct keyspace *keys, struct kv_slots slots,
                          unsigned parts) SKEIN_MUST_CHECK;
 int kv_source_write_registry(struct rdb_writer *writer, struct table *registry) SKEIN_MUST_CHECK;

@@ -12,8 +12,8 @@
 
 struct source {
     struct transfer_source base;
-    struct keyspace keys;   /* a view, unless the registry is wanted */
-    struct table *registry; /* a view, if it is */
+    struct keyspace keys;   /* a read-only view of the keys, unless the registry is requested */
+    struct table *registry; /* a read-only view of the registry, if it is requested */
     struct rdb_writer writer;
     int failure;
 };
@@ -45,7 +45,8 @@ kv_source_write_keys(struct rdb_writer *writer, struct keyspace *keys, struct kv
     return keys->failure;
 }
 
-/* The table also has the sessions and the partition map, which mean nothing to a new cluster. */
+/* Only the registry's records are written. The table also has the sessions and the partition map,
+ * which mean nothing to a new cluster. */
 int
 kv_source_write_registry(struct rdb_writer *writer, struct table *registry)
 {

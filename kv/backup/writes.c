@@ -13,13 +13,14 @@
 #include "kv/machine/txn_commands.h"
 #include "kv/machine/watcher.h"
 
-/* The checksum covers only this much, so a small change to a large string stays cheap. */
+/* A row's checksum covers only this many bytes, so that a small change to a large string stays
+ * cheap. */
 #define SUMMED_BYTES_MAX ((size_t)16 << 10)
 #define EFFECTS_ARGC 4u
 
 struct touched_key {
     uint8_t db;
-    size_t offset; /* of the name within `names`, whose buffer moves as it grows */
+    size_t offset; /* the name's offset in `names`, whose buffer moves as it grows */
     struct kv_arg name;
 };
 
@@ -28,9 +29,9 @@ struct watching {
     struct kv_watcher watcher;
     struct keyspace_observer observer;
     struct kv_write_visitor *visitor;
-    struct replay_step command; /* that the replay is applying */
+    struct replay_step command; /* the command that the replay is applying */
     bool is_reported;           /* whether the visitor is told of that command's writes */
-    uint32_t position;          /* of the batch's next command */
+    uint32_t position;          /* the position of the batch's next command */
 
     /* The write that is running. Its earlier state is in `view`, or else in `only_before`. */
     bool is_open;
@@ -85,7 +86,8 @@ compare_key(const struct comparing *comparing, uint8_t db, struct kv_arg key)
         comparing->visit(comparing->arg, &watching->write, &change);
 }
 
-/* After a split, a partition still has the keys that it has given away, until it prunes them. */
+/* Only keys that the partition owns are compared. After a split it still has the keys that it has
+ * given away, until it prunes them. */
 static void
 compare_database(const struct comparing *comparing, struct keyspace *keys, uint8_t db)
 {
@@ -246,7 +248,8 @@ name_of(const struct kv_command *command, const struct kv_arg *argv)
         return "script";
     if (!is_internal(argv[0], KV_INTERNAL_INSTALL))
         return command->name;
-    /* A transaction's coordinator has run the commands, and the log has only their results. */
+    /* The name is generic, because a transaction's coordinator has run the commands, and the log
+     * has only their results. */
     return is_internal(argv[1], KV_INSTALL_DELETE) ? "del" : "write";
 }
 

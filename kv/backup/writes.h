@@ -18,7 +18,7 @@ struct kv_key_state {
     enum kv_type type; /* KV_NONE: the key is absent */
     uint64_t expiry_ms;
     uint64_t row_bytes;
-    uint32_t row_checksum; /* of the beginning of the key's own row */
+    uint32_t row_checksum; /* the checksum of the beginning of the key's own row */
     bool is_summed_whole;  /* the checksum covers all of the value */
 };
 
@@ -39,13 +39,13 @@ kv_change_keeps_row(const struct kv_change *change)
 
 struct kv_write {
     uint64_t time_ms;
-    struct history_write_id id; /* of its first command */
+    struct history_write_id id; /* the id of the write's first command */
     uint32_t last_position;
     uint64_t identity;  /* not 0, and equal for all parts of a transaction */
-    const char *name;   /* of the first command that changed something */
+    const char *name;   /* the name of the first command that changed something */
     const char *within; /* "MULTI", "transaction" or NULL */
     bool is_transaction;
-    bool is_signed;        /* by an undo: see kv_command_is_signed */
+    bool is_signed;        /* an undo made the write: see kv_command_is_signed */
     uint32_t replaced_dbs; /* a bit for each database that was emptied or swapped */
     /* Read-only keyspaces. `before` is NULL unless the write's time is between the visitor's
      * values_from_ms and values_until_ms. */
@@ -57,8 +57,8 @@ struct kv_write {
 typedef void kv_change_fn(void *arg, const struct kv_write *write, const struct kv_change *change);
 void kv_write_each_change(const struct kv_write *write, kv_change_fn *visit, void *arg);
 
-/* The callbacks may suspend. The writes of one key come in their order, but those of different
- * partitions do not. */
+/* The callbacks may suspend. Writes to one key are reported in order, but writes to different
+ * partitions are not. */
 struct kv_write_visitor {
     uint64_t from_ms;                         /* earlier writes need not be reported */
     uint64_t values_from_ms, values_until_ms; /* the span in which `before` is needed */

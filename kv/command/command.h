@@ -29,7 +29,7 @@ enum kv_scatter {
     KV_SCATTER_CONCAT,  /* the parts' arrays are concatenated */
     KV_SCATTER_OK,      /* OK if every part replies OK */
     KV_SCATTER_ANY,     /* one part's reply, which is null only if all replies are null */
-    KV_SCATTER_WALK,    /* a cursor that advances through all parts together */
+    KV_SCATTER_WALK,    /* SCAN: one cursor advances through all parts together */
     KV_SCATTER_ANYWHERE /* not divided: any one group will do, and by default the first */
 };
 
@@ -37,15 +37,15 @@ enum kv_scatter {
 enum kv_reach {
     KV_REACH_FEW,
     KV_REACH_WHOLE,    /* all elements of each of its keys */
-    KV_REACH_EDIT,     /* a few in place, but a table on disk copies the whole string */
+    KV_REACH_EDIT,     /* a few bytes in place, but a table on disk copies the whole string */
     KV_REACH_OFFSET,   /* as EDIT, and the string may grow to the offset in argv[2] */
     KV_REACH_STRING,   /* all of a string, and nothing of a collection */
     KV_REACH_RANKS,    /* between the ranks in argv[2] and argv[3], unless these are scores */
-    KV_REACH_OUTSIDE,  /* all but those ranks */
+    KV_REACH_OUTSIDE,  /* all elements outside the ranks in argv[2] and argv[3] */
     KV_REACH_RANGE,    /* between two scores, names or ids; LIMIT or COUNT may bound it */
     KV_REACH_NUMBER,   /* as many as argv[2] says */
     KV_REACH_DRAWS,    /* as NUMBER, but a negative number may exceed the collection's size */
-    KV_REACH_COUNTED,  /* as many as COUNT says, of any of its keys */
+    KV_REACH_COUNTED,  /* as many as COUNT says, from any of its keys */
     KV_REACH_CURSOR,   /* as many as COUNT says */
     KV_REACH_KEYSPACE, /* all keys */
     KV_REACH_EXPIRED,  /* the expired keys that are not counted yet */
@@ -98,17 +98,17 @@ enum kv_growth {
     KV_GROWS_BY_ARGUMENTS,
     KV_GROWS_TO_BYTE, /* a string, up to the offset in argv[2] */
     KV_GROWS_TO_BIT,
-    KV_GROWS_UNKNOWN /* it depends on other keys or on encoded data */
+    KV_GROWS_UNKNOWN /* the growth depends on other keys or on encoded data */
 };
 
 /* What the client of a blocking command waits for (kv/server/conn/conn_block.c). */
 enum kv_blocks {
     KV_BLOCKS_NEVER,
     KV_BLOCKS_POP,   /* an element of any of its lists */
-    KV_BLOCKS_MOVE,  /* an element of its first list, for its second */
+    KV_BLOCKS_MOVE,  /* an element of its first list, to move to its second list */
     KV_BLOCKS_ZPOP,  /* a member of any of its sorted sets */
     KV_BLOCKS_READ,  /* with BLOCK, an entry of any of its streams, which every reader gets */
-    KV_BLOCKS_GROUP, /* the same, but one consumer of each group gets it */
+    KV_BLOCKS_GROUP, /* as KV_BLOCKS_READ, but only one consumer of each group gets the entry */
 };
 
 /* What a LOCAL command needs that a witness lacks (kv/server/conn/conn_witness.c). */
@@ -154,22 +154,23 @@ struct kv_command {
     int first_key, last_key, key_step;
     enum kv_scatter scatter;
     void (*exec)(struct kv_exec *exec, const struct kv_arg *argv,
-                 uint32_t argc); /* READ and WRITE */
-    void (*local)(struct kv_local *local, const struct kv_arg *argv, uint32_t argc); /* LOCAL */
+                 uint32_t argc); /* executes a READ or WRITE command */
+    /* Executes a LOCAL command. */
+    void (*local)(struct kv_local *local, const struct kv_arg *argv, uint32_t argc);
     bool counts_keys; /* argv[2] is how many keys follow it; first_key is 0 */
-    /* For other commands whose keys move with their arguments. */
+    /* Finds the keys of any other command whose key positions depend on its arguments. */
     struct kv_key_range (*find_keys)(const struct kv_arg *argv, uint32_t argc);
-    uint8_t edition; /* of the command as a whole; 0: kv_edition_of decides */
+    uint8_t edition; /* The edition that the whole command needs, or 0 if kv_edition_of decides. */
     uint8_t blocks;  /* enum kv_blocks */
-    bool brief;      /* kv_command_replies_briefly */
+    bool brief;      /* its reply is always short: see kv_command_replies_briefly */
     uint8_t revised; /* the last edition that changed its behaviour (kv/compat/commands.h), or 0 */
-    bool has_new_options;   /* later editions than its own have added syntax */
+    bool has_new_options;   /* a later edition has added syntax to the command */
     bool script;            /* it runs Lua, or replaces such a command (kv/machine/scripting.h) */
-    bool publishes;         /* kv/machine/publish.h */
+    bool publishes;         /* it publishes a message (kv/machine/publish.h) */
     bool internal;          /* only nodes use it, and it runs even where nobody waits for a reply */
     bool lists_keys;        /* its reply names keys that are not among its arguments */
     bool caches_script;     /* EVAL or EVALSHA: argv[1] is a script or its digest */
-    bool manages_functions; /* FUNCTION */
+    bool manages_functions; /* the command is FUNCTION */
     bool of_patterns;       /* it subscribes to patterns, or unsubscribes from them */
     bool wakes;             /* it can make data available to a blocked client */
     /* The next five fields are for LOCAL commands. A passive command does not end its pipeline's
@@ -186,7 +187,8 @@ struct kv_command {
     /* The enum kv_key_use of the first key, and of the other keys if it differs. By default a
      * command reads its keys, and updates them unless it has KV_FLAG_READONLY. */
     uint16_t uses[2];
-    uint32_t categories; /* beyond what its group and flags imply (kv_command_categories) */
+    /* ACL categories beyond those that its group and flags imply (kv_command_categories). */
+    uint32_t categories;
     const struct kv_subcommands *subcommands; /* ends with NULL names; may be NULL */
     /* For COMMAND DOCS. In the syntax TOKEN is a keyword and name a value. [a b] is optional, <a b>
      * is a group, a|b is a choice within either, and a + after an element repeats it. */
@@ -224,16 +226,16 @@ struct kv_key_range kv_command_keys(const struct kv_command *command, const stru
 unsigned kv_command_key_use(const struct kv_command *command, const struct kv_arg *argv,
                             uint32_t argc, uint32_t n);
 
-/* kv_command_may_grow - whether it is refused while memory or disk space is short. A script is
- * not, but the commands that it calls may be. */
+/* kv_command_may_grow - whether the command may add data, and so is refused while memory or disk
+ * space is short. A script itself is not refused, but the commands that it calls may be. */
 bool kv_command_may_grow(const struct kv_command *command, const struct kv_arg *argv);
 
 /* kv_command_replies_briefly - whether it is a write whose reply is short, whatever is stored. */
 bool kv_command_replies_briefly(const struct kv_command *command, const struct kv_arg *argv,
                                 uint32_t argc);
 
-/* Values of find_keys (command_keys.c). The first three are for a number of keys at argument 1, at
- * argument 2, and at argument 2 after a destination. */
+/* Functions for the field find_keys (command_keys.c). The first three serve commands that state
+ * their number of keys: in argument 1, in argument 2, or in argument 2 after a destination key. */
 struct kv_key_range kv_keys_counted(const struct kv_arg *argv, uint32_t argc);
 struct kv_key_range kv_keys_counted_second(const struct kv_arg *argv, uint32_t argc);
 struct kv_key_range kv_keys_counted_store(const struct kv_arg *argv, uint32_t argc);
@@ -244,12 +246,13 @@ struct kv_key_range kv_keys_georadius(const struct kv_arg *argv, uint32_t argc);
 
 /* Redis' error for keys of several Raft groups in a command that must run in one group. */
 #define KV_REPLY_CROSSSLOT "CROSSSLOT Keys in request don't hash to the same slot"
-/* The same for a client that has not asked for redirections, and so expects a transaction. */
+/* The CROSSSLOT error for a client that has not asked for redirections, and so expects a
+ * transaction across partitions. */
 #define KV_REPLY_NO_TRANSACTIONS                                                                \
     KV_REPLY_CROSSSLOT ", and transactions across partitions begin only once every member has " \
                        "run version 0.4.0 or later; start, upgrade or remove the others"
 
-/* Client libraries recognize these words. */
+/* Client libraries recognize the text of these errors. */
 #define KV_REPLY_OOM "OOM command not allowed when used memory > 'maxmemory'."
 #define KV_REPLY_NOSPACE \
     "NOSPACE command not allowed when the disk is nearly full; delete keys or free disk space."

@@ -5,8 +5,8 @@
 void
 kv_compat_raise(struct wire_writer *batch, const struct kv_command *command, uint32_t in_force)
 {
-    /* A script may call any command. Until every node has real Lua, it stays in the frozen
-     * interpreter. */
+    /* A script may call any command, so it asks for the newest edition. Until every node has real
+     * Lua, scripts run in the frozen interpreter of the earlier releases. */
     uint32_t wanted = command->script ? KV_EDITION : command->revised;
     if (in_force >= KV_EDITION_FIELDS)
         kv_batch_require(batch, (uint8_t)(wanted < in_force ? wanted : in_force));

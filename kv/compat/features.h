@@ -18,22 +18,22 @@ struct replica;
 
 /* The value of a feature is the edition that brought it. */
 enum kv_feature {
-    /* 0.2.0 */
+    /* Added in release 0.2.0. */
     KV_FEATURE_DATABASES = KV_EDITION_TYPES,
     KV_FEATURE_EVICTION = KV_EDITION_TYPES,
     KV_FEATURE_FUNCTIONS = KV_EDITION_TYPES,
     KV_FEATURE_PARTITIONS = KV_EDITION_TYPES,
-    /* 0.3.0 */
-    KV_FEATURE_FEEDS = KV_EDITION_FIELDS,    /* kv/server/feed.h */
-    KV_FEATURE_METADATA = KV_EDITION_FIELDS, /* on the writes of partitions */
+    /* Added in release 0.3.0. */
+    KV_FEATURE_FEEDS = KV_EDITION_FIELDS,    /* see kv/server/feed.h */
+    KV_FEATURE_METADATA = KV_EDITION_FIELDS, /* writes to partitions carry metadata */
     KV_FEATURE_ORIGINS = KV_EDITION_FIELDS,  /* a batch names its tracking client */
     KV_FEATURE_USERS = KV_EDITION_USERS,
-    /* 0.4.0 */
+    /* Added in release 0.4.0. */
     KV_FEATURE_MULTI_MARK = KV_EDITION_REDIS_8,      /* the flag kv_context.in_multi */
     KV_FEATURE_RETRY_RULES = KV_EDITION_REDIS_8,     /* kv_batch_checksum ignores rules */
     KV_FEATURE_SCRIPT_SHORTAGE = KV_EDITION_REDIS_8, /* a script carries an enum kv_lack */
-    KV_FEATURE_TXN_TIME = KV_EDITION_TXN_TIME,       /* which every transaction needs */
-    /* 0.5.0 */
+    KV_FEATURE_TXN_TIME = KV_EDITION_TXN_TIME,       /* every transaction needs this */
+    /* Added in release 0.5.0. */
     KV_FEATURE_SHARED_BATCHES = KV_EDITION_SHARED, /* kv/server/conn/turn.h */
     KV_FEATURE_JOINED = KV_EDITION_JOINED,         /* kv_context.is_joined */
     KV_FEATURE_WEIGH = KV_EDITION_WEIGH,           /* kv/machine/txn_commands.h */
@@ -55,8 +55,9 @@ bool kv_replica_has(const struct replica *replica, enum kv_feature feature);
  * Suspends. */
 bool kv_compat_session_form(struct kv_conn *conn, struct wire_writer *batch, uint32_t form);
 
-/* kv_compat_start_versions - unless @part is known to record key versions, make @batch one that
- * starts them, and return true. The batch must then go through the log. */
+/* kv_compat_start_versions - unless @part is known to record key versions already, turn @batch into
+ * a batch that makes it start recording them, and return true. The batch must then go through the
+ * log. */
 bool kv_compat_start_versions(const struct kv_server *server, const struct kv_part *part,
                               struct wire_writer *batch);
 /* kv_compat_versions_started - record that the partition of @slot now keeps key versions. */

@@ -15,7 +15,8 @@
 #include "skein/shard.h"
 #include "table/cold.h"
 
-/* Each holds a reply and the old version of whatever is written meanwhile. The rest wait. */
+/* The most long reads that run at once; further reads wait. Each running read holds a reply, and
+ * the old version of all data that is written meanwhile. */
 #define RUNNING_MAX 4u
 #define LOCKED_NS UINT64_C(1000000)
 
@@ -24,7 +25,7 @@ struct job {
     struct wire_writer reply;
     int status;
     bool is_short;
-    struct crash_activity *client; /* of the fiber that waits; may be NULL */
+    struct crash_activity *client; /* the activity of the waiting client's fiber; may be NULL */
 };
 
 static void
@@ -90,7 +91,7 @@ await_freshness(const struct replica_call *call, uint64_t deadline_ns)
     kv_batch_begin(&out, &reader.limits);
     empty.command = bytes_copy(out.data, out.count);
     wire_writer_deinit(&out);
-    /* REPLICA_FOLLOWER is linearizable too, and is answered here. */
+    /* REPLICA_FOLLOWER is linearizable too, and is answered by the local replica. */
     empty.level = call->level == REPLICA_STALE ? REPLICA_STALE : REPLICA_FOLLOWER;
     empty.prefers_local = false;
     replica_submit_all(&empty, 1, deadline_ns);
@@ -112,7 +113,8 @@ warm_job(void *arg)
     (void)crash_set_activity(NULL);
 }
 
-/* In a fiber of its own, because commands need a larger stack than a connection has. */
+/* Runs the job in a separate fiber, because commands need a larger stack than a connection's fiber
+ * has. */
 static int
 run_aside(void (*run)(void *job), struct job *job)
 {
@@ -125,7 +127,7 @@ run_aside(void (*run)(void *job), struct job *job)
     return rc;
 }
 
-/* A read that was only cold must not wait behind the long ones. */
+/* A short read that only needed data from the disk must not wait behind the long reads. */
 static bool
 proves_short(const struct replica_call *call)
 {

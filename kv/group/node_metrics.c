@@ -10,7 +10,8 @@ static struct kv_machine_stats
 stats_of(const void *object)
 {
     struct kv_machine_stats stats;
-    /* The registry keeps its objects const; the machines are only looked at. */
+    /* The metrics registry stores const pointers. The cast is safe, because the machines are only
+     * read. */
     struct replica *replica = (struct replica *)(uintptr_t)object;
     kv_group_stats(replica, replica_group_count(replica), &stats);
     return stats;
@@ -83,7 +84,7 @@ read_slow(const void *object)
     return (int64_t)stats_of(object).disk.slow_read_total;
 }
 
-/* With a table on disk (table/table.h). */
+/* The metrics of a table on disk (table/table.h). */
 static const struct skein_metric disk_rows[] = {
     {"skein_kv_table_file_bytes", "Size of the LMDB file.", SKEIN_GAUGE, .read = read_file},
     {"skein_kv_table_unwritten_bytes", "Memory of changes that are not in the file yet.",

@@ -112,8 +112,8 @@ may_overflow_by_bound(struct machine *machine, struct bytes batch)
                                   kv_bound_by_keys(&machine->keys, &machine->pending, batch));
 }
 
-/* On a cold table the guard's answer may be assumed. A needless trial costs less than blocking
- * on the disk, because a trial's data is read ahead. */
+/* Returns the answer of @guard. If that would need the disk, it assumes true, because a needless
+ * trial run costs less than blocking: a trial's data is read ahead. */
 static bool
 ask(struct machine *machine, bool (*guard)(struct machine *, struct bytes), struct bytes batch)
 {
@@ -164,7 +164,8 @@ kv_machine_classify(void *opaque, struct bytes batch, uint16_t edition,
         machine->pending =
             (struct kv_pending_writes){.is_unknown = preceding == REPLICA_AFTER_UNKNOWN};
     if (!survey(batch, &machine->pending, &traits)) {
-        machine->pending.is_unknown = true; /* it may stand for the commit of a transaction */
+        /* The batch may stand for the commit of a transaction. */
+        machine->pending.is_unknown = true;
         return 0;
     }
     if (traits.has_script && kv_compat_resolves(traits.start.edition, edition))

@@ -21,12 +21,14 @@
 #include "table/cold.h"
 #include "table/view.h"
 
-/* Microseconds for each element; a string counts as one for every STRING_STEP_BYTES. */
+/* The estimated microseconds to read and to write one element. A string counts as one element for
+ * every STRING_STEP_BYTES. */
 #define READ_US 1u
 #define WRITE_US 8u
 #define STRING_STEP_BYTES 2048u
 #define ON_DISK_FACTOR 3u
-/* Shorter commands count as nothing, so that ordinary load announces no work. */
+/* A command that is estimated below COMMAND_US_MIN counts as free, so that a node announces no long
+ * work under ordinary load. */
 #define MANY_ARGUMENTS 1024u
 #define COMMAND_US_MIN 500u
 #define LONG_READ_US 20000u
@@ -35,7 +37,7 @@
 #define LCS_CELLS_PER_US 64u
 #define INSTALLED_BYTES_PER_US 64u
 #define SKETCH_ELEMENTS 32u
-/* More random elements than this fit in no reply. */
+/* No reply can hold more random elements than this. */
 #define DRAWS_MAX (KV_REPLY_BYTES_MAX / 6)
 /* A pattern this long can cost far more than reading the name that it is matched against. */
 #define LONG_PATTERN_BYTES 64u
@@ -240,7 +242,7 @@ pattern_factor(const struct kv_arg *argv, uint32_t argc)
     return 1;
 }
 
-/* XREAD and XREADGROUP. */
+/* The number of stream entries that XREAD or XREADGROUP visits. */
 static uint64_t
 unread_entries(struct keyspace *keys, const struct kv_arg *argv, uint32_t argc,
                struct kv_key_range range)
@@ -271,14 +273,14 @@ unread_entries(struct keyspace *keys, const struct kv_arg *argv, uint32_t argc,
         else if (has_id)
             unread = kv_stream_entries(&stream, after, STREAM_ID_MAX);
         total += smaller(unread.count, bound);
-        if (claims) /* it looks at every pending entry */
+        if (claims) /* a read that claims looks at every pending entry */
             total += (stream.object.count - stream.length) / PAGE_ELEMENTS;
         kv_stream_close(&stream, NULL);
     }
     return total;
 }
 
-/* XTRIM and XADD. */
+/* The number of stream entries that XTRIM or XADD trims. */
 static uint64_t
 trimmed_entries(struct keyspace *keys, const struct kv_arg *argv, uint32_t argc)
 {
@@ -324,7 +326,7 @@ pending_rows(struct keyspace *keys, const struct kv_arg *argv, uint32_t argc,
                                                              : count;
 }
 
-/* SORT. With STORE a set is sorted in any case. */
+/* The number of elements that SORT visits. With STORE a set is sorted in any case. */
 static uint64_t
 sorted_elements(const struct kv_arg *argv, uint32_t argc, struct kv_key_range range, uint64_t size)
 {
@@ -335,7 +337,7 @@ sorted_elements(const struct kv_arg *argv, uint32_t argc, struct kv_key_range ra
     return size;
 }
 
-/* SETBIT and SETRANGE. */
+/* The cost of the padding that SETBIT or SETRANGE writes. */
 static uint64_t
 padding_steps(struct keyspace *keys, const struct kv_command *command, const struct kv_arg *argv)
 {
@@ -411,7 +413,8 @@ elements_of(struct keyspace *keys, const struct kv_command *command, enum kv_rea
     return 0;
 }
 
-/* The batch of KV_INTERNAL_WEIGH. A nested internal command is not looked into. */
+/* The estimated time of the batch inside KV_INTERNAL_WEIGH. Nested internal commands are not
+ * examined. */
 static uint64_t
 weighed_us(struct keyspace *keys, struct kv_arg batch)
 {
@@ -520,10 +523,11 @@ kv_command_may_take_long(const struct kv_command *command, const struct kv_arg *
 
 /* An estimate of a batch's work, measured in elements. */
 struct batch_work {
-    uint32_t costly_count; /* of the commands that can repeat work */
+    uint32_t costly_count; /* the number of commands that can repeat work */
     uint32_t move_count;   /* the costly commands that only move a value to another key */
-    uint64_t visited;      /* assuming that no command sees an earlier command's writes */
-    uint64_t made;         /* an upper bound of the elements that the writes add to any key */
+    /* The elements visited, if no command sees an earlier command's writes. */
+    uint64_t visited;
+    uint64_t made; /* an upper bound of the elements that the writes add to any key */
 };
 
 static void
@@ -633,7 +637,7 @@ batch_us(struct machine *machine, struct bytes batch, bool for_snapshot)
         }
         machine->keys.db = reader.context.db;
         us += kv_command_expected_us(&machine->keys, machine->argv, argc);
-        /* The user's rules may hide nearly every key. */
+        /* RANDOMKEY may visit every key, because the user's rules may hide nearly all of them. */
         if (reader.context.rules.count > 0 && kv_exec_is(machine->argv[0], "randomkey"))
             us += machine->keys.dbs[machine->keys.db].key_count / LONG_READ_US * LONG_READ_US;
     }
@@ -717,7 +721,7 @@ kv_machine_query_snapshot(void *opaque, struct bytes batch, uint64_t now_ms,
     copy->keys.scratch = mem_alloc(TABLE_KEY_BYTES_MAX);
     copy->keys.usage = NULL;
     copy->keys.may_yield = true;
-    machine->keys.drawn += UINT32_MAX; /* the copy uses up random numbers */
+    machine->keys.drawn += UINT32_MAX; /* skip the random numbers that the copy may use */
     copy->scripting = NULL;
     copy->argv = NULL;
     copy->argv_capacity = 0;

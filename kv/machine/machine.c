@@ -29,7 +29,7 @@
 #define DEFERRED_BYTES 8192u
 /* An argument array with more slots than this is freed after its batch. */
 #define ARGV_KEPT_MAX 4096
-/* What the machine puts before a key and before a value. */
+/* The bytes that the machine puts before each key and before each value in the table. */
 #define KEY_OVERHEAD_BYTES KEYSPACE_KEY_HEAD_BYTES_MAX
 #define VALUE_OVERHEAD_BYTES 16
 
@@ -170,7 +170,7 @@ run_batch(struct machine *machine, const struct replica_command *command, struct
     int rc = kv_batch_open(&reader, command->data);
     if (rc < 0)
         return rc;
-    if (!may_write) /* else check_batch has done it */
+    if (!may_write) /* for a write, check_batch has done this */
         prepare_next(machine, &reader);
     uint32_t done_count = 0;
     if (machine->replaces)
@@ -249,7 +249,8 @@ kv_machine_apply(void *opaque, const struct replica_command *command, struct wir
     kv_keyspace_expire(&machine->keys, EXPIRE_COUNT_MAX);
     kv_fields_expire(&machine->keys, EXPIRE_FIELDS_MAX);
     machine->keys.new_page_count = 0;
-    /* A transaction's locks have kept the rows of its keys, even if they have expired since. */
+    /* A transaction runs at its own time. Its locks have kept the rows of its keys, even if they
+     * have expired since. */
     uint64_t log_ms = machine->keys.time_ms;
     if (command->txn_time_ms)
         machine->keys.time_ms = command->txn_time_ms;
@@ -266,7 +267,8 @@ kv_machine_apply(void *opaque, const struct replica_command *command, struct wir
         machine->keys.hit_count = hit_count;
         machine->keys.miss_count = miss_count;
     }
-    if (!machine->intercepts) /* no command sees garbage, and a fork frees none */
+    /* Skipped on the fork: commands never see garbage, and a fork frees none. */
+    if (!machine->intercepts)
         kv_keyspace_collect(&machine->keys, COLLECT_COUNT + 2 * machine->keys.new_page_count);
     machine->keys.locks = NULL;
     if (machine->keys.room && !machine->fork)
@@ -289,7 +291,7 @@ query(struct machine *machine, const struct replica_command *command, struct wir
     uint64_t expected = tap ? tap->on_query(tap, &machine->keys, machine->tap_mark, command) : 0;
     if (machine->scripting)
         kv_scripting_begin(machine->scripting, KV_SCRIPT_QUERY, command, command->is_long);
-    uint64_t log_ms = machine->keys.time_ms; /* KV_FETCH_AT changes it */
+    uint64_t log_ms = machine->keys.time_ms; /* restored below, because KV_FETCH_AT changes it */
     machine->keys.locks = command->locks;
     machine->keys.query_ms = command->now_ms;
     int rc = run_batch(machine, command, reply, false);

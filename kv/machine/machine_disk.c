@@ -48,7 +48,7 @@ read_note(struct table *table, struct keyspace *keys, struct bytes *out_rest)
         return rc;
     struct wire_reader in = wire_reader_of(note.data, note.count);
     uint8_t version = wire_get_u8(&in);
-    /* The rows are not read at the start, so they may have any length. */
+    /* The rows are not read at startup, so assume the largest possible lengths. */
     keys->string_bytes_max = keys->page_bytes_max = TABLE_VALUE_BYTES_MAX;
     keys->time_ms = wire_get_u64(&in);
     keys->expired_total = wire_get_u64(&in);

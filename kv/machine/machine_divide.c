@@ -103,7 +103,7 @@ begin(void *machine, struct bytes fields, bool clears)
     if (!kv_keyspace_restore(keys, &in))
         kv_row_note(keys, -SKEIN_EFORMAT);
     keys->garbage_count = garbage_count;
-    keys->evicted_total = 0; /* the parent goes on reporting them */
+    keys->evicted_total = 0; /* the parent keeps reporting the earlier evictions */
     for (struct keyspace_db *db = keys->dbs; db < keys->dbs + KV_DB_COUNT; db++) {
         const struct keyspace_db *own = db_with(before, db->space);
         db->key_count = own ? own->key_count : 0;

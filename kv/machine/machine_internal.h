@@ -7,7 +7,7 @@
 #include "kv/machine/reply_bound.h"
 #include "kv/machine/tap.h"
 
-/* The inside of the built-in machine, shared by kv/machine*.c. */
+/* The internals of the built-in machine, shared by the files kv/machine/machine*.c. */
 
 #define MACHINE_MAGIC 0x6b766d6163686e65u
 
@@ -15,7 +15,8 @@
  * over many batches. */
 #define EXPIRE_COUNT_MAX 64
 #define EXPIRE_FIELDS_MAX 128
-/* Rows of garbage removed after a batch, plus two for each page that it created. */
+/* The rows of garbage that are removed after a batch. Two more are removed for each page that the
+ * batch created. */
 #define COLLECT_COUNT 64
 
 /* The memory that a trial has reserved for the leader's last entry, until that entry is applied. */
@@ -26,17 +27,17 @@ struct kv_promise {
 struct machine {
     uint64_t magic;
     struct keyspace keys;
-    uint8_t edition_max; /* the newest edition that it can read */
+    uint8_t edition_max; /* the newest edition that the machine can read */
     uint8_t unread;      /* the edition of a batch that was too new to read, or 0 */
     struct kv_arg *argv;
     size_t argv_capacity;
     struct kv_scripting *scripting; /* shared with the fork */
-    struct kv_fork *fork;           /* while the leader resolves scripts (machine_resolve.c) */
+    struct kv_fork *fork;           /* set while the leader runs scripts (machine_resolve.c) */
     struct kv_machine_tap *tap;     /* may be NULL */
     uint64_t tap_mark;
     struct kv_watcher *watcher; /* may be NULL */
     struct kv_promise promise;
-    struct kv_pending_writes pending; /* of the batches that a leader has classified */
+    struct kv_pending_writes pending; /* the unapplied writes that a leader has classified */
     bool closes_slowly;
     bool intercepts;             /* this is the fork, and the batch has scripts or needs a trial */
     bool replaces;               /* this is the fork, and the batch has scripts to replace */
@@ -59,12 +60,12 @@ int kv_machine_digest(void *opaque, struct replica_sink *sink);
 int kv_machine_snapshot_save(void *opaque, struct replica_sink *sink);
 int kv_machine_snapshot_load(void *opaque, struct replica_source *source);
 
-/* summary.c */
+/* Defined in summary.c. */
 /* The first argument of the command that this thread runs, or ran last. */
 extern _Thread_local const uint8_t *kv_machine_running_name;
 void kv_machine_summarize(struct bytes batch, command_summary_fn *visit, void *arg);
 
-/* classify.c: is_needed and classify of replica_resolver_ops. */
+/* Defined in classify.c. These implement is_needed and classify of replica_resolver_ops. */
 bool kv_batch_may_be_replaced(struct bytes batch, uint16_t edition);
 unsigned kv_machine_classify(void *opaque, struct bytes batch, uint16_t edition,
                              enum replica_preceding preceding);
@@ -72,7 +73,7 @@ unsigned kv_machine_classify(void *opaque, struct bytes batch, uint16_t edition,
  * exactly @keys. */
 uint64_t kv_batch_reply_bound(struct keyspace *keys, struct bytes batch);
 
-/* machine_resolve.c */
+/* Defined in machine_resolve.c. */
 struct kv_command;
 extern const struct replica_resolver_ops kv_machine_resolver;
 /* kv_machine_replace - add the command in machine->argv to the replacement of its batch. Returns
@@ -80,19 +81,21 @@ extern const struct replica_resolver_ops kv_machine_resolver;
 bool kv_machine_replace(struct machine *machine, struct kv_exec *exec,
                         const struct kv_batch_reader *reader, uint32_t argc);
 
-/* trial_resolve.c: the trial of one batch on the fork (trial.h). `is_first` says that the batch
- * is the first of its log entry, and `refused` lists the commands that lacked memory. */
+/* Defined in trial_resolve.c: the state of a trial, in which the leader runs one batch on its fork,
+ * under limits, before it logs the batch (trial.h). */
 struct kv_trial {
     uint64_t bytes_max; /* the limit on all that the fork has written; 0 if there is no trial */
     bool is_large, in_multi;
-    bool is_divisible;         /* a pipeline, which its node divides if any command finds no room */
-    uint64_t growth_bytes_max; /* of table_overlay_growth; 0: no limit */
-    bool is_first;             /* of its entry */
-    struct wire_writer refused; /* for each such command, u32: how many follow it */
-    uint64_t end_ns;            /* no command begins after this; 0: the batch is not timed */
-    bool is_late;               /* end_ns has passed, so the batch has stopped */
+    /* The batch is a pipeline, which its node divides if any command runs out of space. */
+    bool is_divisible;
+    uint64_t growth_bytes_max; /* the limit on table_overlay_growth, or 0 for none */
+    bool is_first;             /* the batch is the first of its log entry */
+    /* For each command that ran out of memory, a u32 with the number of commands after it. */
+    struct wire_writer refused;
+    uint64_t end_ns; /* no command begins after this; 0: the batch is not timed */
+    bool is_late;    /* end_ns has passed, so the batch has stopped */
 };
-/* kv_trial_begin - an empty @batch is not tried. */
+/* kv_trial_begin - start the trial of @batch. An empty @batch gets no trial. */
 void kv_trial_begin(struct kv_trial *trial, struct keyspace *keys, struct bytes batch,
                     uint16_t edition, bool is_first);
 /* kv_trial_end_ns - the time limit of a batch that may take long and begins at @now_ns. */
@@ -118,10 +121,10 @@ void kv_trial_promise(struct machine *machine, uint64_t index, uint64_t bytes);
 void kv_trial_forget_lost_entry(struct machine *machine);
 /* kv_trial_on_applied - call this after each batch of the entry @index, if keys.room is set. */
 void kv_trial_on_applied(struct machine *machine, uint64_t index);
-/* kv_machine_has_room - replica_machine_ops.has_room. */
+/* kv_machine_has_room - implements replica_machine_ops.has_room. */
 bool kv_machine_has_room(void *opaque, uint64_t reply_bytes);
 
-/* machine_prepare.c */
+/* Defined in machine_prepare.c. */
 typedef void kv_machine_key_fn(void *owner, const struct keyspace *keys, struct kv_arg key);
 /* kv_machine_each_key - visit the keys that the commands of these batches name, in order.
  * Commands that cannot be decoded are skipped. */
@@ -138,10 +141,8 @@ int kv_machine_prepare_long(struct machine *machine, struct kv_batch_reader *rea
 #define KV_PREPARED_COMMANDS 32u
 
 /* machine_disk.c: the operations for a table that is stored on disk. */
-/*
- * The note of such a table: u8 version | u64 time_ms | u64 expired_total | u64 commands_total |
- * u64 expiring_count | kv_keyspace_save's fields | the replica's note.
- */
+/* The note that is stored with a table on disk: u8 version | u64 time_ms | u64 expired_total | u64
+ * commands_total | u64 expiring_count | kv_keyspace_save's fields | the replica's note. */
 /* kv_machine_restore - load the machine's part of the note. **Returns** 0; -SKEIN_ENOTFOUND if
  * there is no note; -SKEIN_EFORMAT; or an error of the table. */
 int kv_machine_restore(struct machine *machine) SKEIN_MUST_CHECK;
@@ -150,7 +151,7 @@ bool kv_machine_disk_prepare(void *opaque, const struct bytes *commands, size_t 
 int kv_machine_persist(void *opaque, struct bytes note);
 int kv_machine_note(void *opaque, struct bytes *out_note);
 
-/* machine_divide.c */
+/* Defined in machine_divide.c. */
 extern const struct replica_divide_ops kv_machine_divide_ops;
 
 #endif

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Which table the machine works on, and its callbacks. */
+/* Opens the machine on the configured kind of table, and defines the machine's callbacks. */
 #include <errno.h>
 #include <stdio.h>
 #include <string.h>

@@ -1,14 +1,14 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Before commands are executed: the keys they are about are looked at all together. */
+/* Prefetches the keys of several commands together, before the commands are executed. */
 #include "kv/machine/exec.h"
 #include "kv/machine/machine_internal.h"
 #include "kv/machine/noop.h"
 #include "kv/machine/txn_commands.h"
 
-/* Handed to the table at once, and what of a key counts. */
+/* The most keys that are passed to the table at once, and the most bytes of a key that are used. */
 #define PREFETCH_KEYS_MAX 64u
 #define PREFETCH_KEY_BYTES_MAX 64u
-/* A key is not fetched again if it is among so many before it. */
+/* A key is not prefetched again if it is among this many preceding keys. */
 #define RECENT_KEYS 3u
 /* A batch this long has enough keys of its own to overlap their cache misses. They are fetched just
  * before it runs, because the keys of a whole entry of such batches do not fit in the cache. */
@@ -18,7 +18,7 @@ static void
 visit_command(const struct keyspace *space, const struct kv_arg *argv, uint32_t argc,
               kv_machine_key_fn *visit, void *owner)
 {
-    /* GET and SET need no lookup. No other name has three letters and ends so. */
+    /* GET and SET need no lookup in the command table. No other three-letter command ends in T. */
     if (argc >= 2 && argv[0].count == 3 && (argv[0].data[2] | 0x20) == 't') {
         visit(owner, space, argv[1]);
         return;
@@ -84,7 +84,7 @@ struct prefetching {
     struct kv_arg names[PREFETCH_KEYS_MAX];
 };
 
-/* Keys of one length mostly differ in their last byte. */
+/* Compares the last byte first, because keys of equal length mostly differ there. */
 static bool
 is_same(struct kv_arg a, struct kv_arg b)
 {
@@ -104,7 +104,8 @@ add_key(void *owner, const struct keyspace *keys, struct kv_arg key)
 {
     struct prefetching *prefetching = owner;
     uint8_t *room = prefetching->room[prefetching->count];
-    /* Pipelines often stay with a few keys, such as the lists of one queue. */
+    /* Skip a recently seen key. Pipelines often repeat a few keys, such as the lists of one
+     * queue. */
     for (size_t back = 1; back <= RECENT_KEYS && back <= prefetching->count; back++)
         if (is_same(key, prefetching->names[prefetching->count - back]))
             return;

@@ -17,34 +17,40 @@
 #include "skein/error.h"
 #include "table/overlay.h"
 
-/* If fewer scripts use up the quick budget, a pipeline of them might use up the long one too. */
+/* If fewer scripts than this use up the quick time budget, a pipeline of such scripts might use up
+ * the long budget too. */
 #define SHORT_SCRIPTS_MIN 64u
 #define REPLAYED_BYTES_MAX ((size_t)1 << 20)
 #define KEPT_BYTES_MAX ((size_t)1 << 20)
-/* A shorter batch is tried although it has a bound, because others can then follow in its entry. */
+/* A batch that is expected to take less time than this gets a trial even if its memory use has a
+ * known bound, because other batches can then follow it in the same entry. */
 #define BOUNDED_MS_MIN 20u
-/* A bound is promised in full, so it must leave most of the room to other writes. */
+/* A batch's memory bound is reserved in full, so it may take only a fraction (one over this) of the
+ * available memory. The rest is left for other writes. */
 #define BOUNDED_SHARE 4u
 
 struct kv_fork {
     struct machine machine;
-    uint64_t steps; /* of the whole entry */
+    uint64_t steps; /* the script steps of the whole entry */
     uint32_t checksum;
-    /* Of the scripts of this batch so far. */
+    /* Totals for the scripts that this batch has run so far. */
     struct tally {
         size_t replied_bytes, written_bytes;
         uint32_t count, finished_count;
         bool in_multi;
-        bool is_crowded;   /* one found no room after others had taken some */
-        bool is_discarded; /* one has reached a limit in a MULTI; `reply` says which */
+        bool is_crowded;   /* a script ran out of space that earlier scripts had used */
+        bool is_discarded; /* a script in a MULTI has reached a limit, which `reply` names */
     } scripts;
     struct wire_writer batch, reply;
-    uint64_t reply_bytes_max; /* of a shared batch */
-    bool checks_bound;        /* by which other batches are spared their trial (reply_bound.h) */
+    uint64_t reply_bytes_max; /* the limit on the replies of a shared batch */
+    /* Whether to verify the reply bound that lets other batches skip their trial
+     * (reply_bound.h). */
+    bool checks_bound;
     struct kv_trial trial;
-    uint32_t batch_count;     /* that the entry has so far */
-    struct kv_promise taken;  /* by those */
-    struct kv_promise before; /* the machine's, which still holds if its entry is replayed */
+    uint32_t batch_count;    /* the batches that the entry has so far */
+    struct kv_promise taken; /* the memory that those batches have taken */
+    /* The machine's previous reservation, which still holds if its entry is replayed. */
+    struct kv_promise before;
 };
 
 static bool
@@ -67,7 +73,8 @@ begin(void *opaque)
         true; /* this entry may have writes that were classified earlier */
     struct kv_fork *fork = machine->fork = mem_alloc(sizeof(*fork));
     *fork = (struct kv_fork){.machine = *machine, .before = before};
-    /* That check reads rows which nobody has fetched ahead from a disk. */
+    /* The check is skipped for a table on disk, because it reads rows that were not fetched
+     * ahead. */
     fork->checks_bound = audit_is_on() && !machine->keys.table->ops->disk;
     struct keyspace *keys = &fork->machine.keys;
     keys->listener = (struct keyspace_listener){0};
@@ -86,7 +93,8 @@ end(void *opaque)
     struct machine *machine = kv_machine_of(opaque);
     struct kv_fork *fork = machine->fork;
     struct keyspace *keys = &fork->machine.keys;
-    /* The scripts saw wrong data, and applying the log would meet the same failure. */
+    /* Pass the fork's failure on to the machine. The scripts saw wrong data, and applying the log
+     * would meet the same failure. */
     if (!machine->keys.failure && keys->failure != -SKEIN_ENOMEM)
         machine->keys.failure = keys->failure;
     kv_trial_promise(machine, fork->taken.index, fork->taken.bytes);
@@ -105,7 +113,7 @@ end(void *opaque)
     machine->fork = NULL;
 }
 
-/* Takes back all since table_overlay_mark, when the keyspace was @before. */
+/* Undoes all changes since table_overlay_mark. @before is the keyspace as it was then. */
 static void
 undo(struct keyspace *keys, const struct keyspace *before, bool is_refused)
 {
@@ -115,7 +123,7 @@ undo(struct keyspace *keys, const struct keyspace *before, bool is_refused)
     keys->failure = failure ? failure : rc;
 }
 
-/* Runs a command that is no script within the trial's limit. */
+/* Runs a command other than a script, within the trial's limit. */
 static void
 try_command(struct kv_fork *fork, struct kv_exec *outer, const struct kv_command *command,
             const struct kv_batch_reader *reader, uint32_t argc)
@@ -135,8 +143,8 @@ try_command(struct kv_fork *fork, struct kv_exec *outer, const struct kv_command
     outer->stopped |= !kv_trial_goes_on(&fork->trial);
 }
 
-/* Runs a command that is no script, if the trial needs more of it than applying does. A timed
- * batch's reads take their time only if they have a reply to build. */
+/* Runs a command other than a script, if the trial needs more from it than plain applying gives. A
+ * timed batch builds the replies of its reads, because a read without a reply skips its work. */
 static bool
 try_if_needed(struct kv_fork *fork, struct kv_exec *exec, const struct kv_command *command,
               const struct kv_batch_reader *reader, uint32_t argc)
@@ -158,7 +166,7 @@ try_if_needed(struct kv_fork *fork, struct kv_exec *exec, const struct kv_comman
     exec->out = &fork->reply;
     try_command(fork, exec, command, reader, argc);
     exec->out = NULL;
-    keys->hit_count = hit_count; /* it is counted when it is applied */
+    keys->hit_count = hit_count; /* hits are counted when the command is applied */
     keys->miss_count = miss_count;
     return true;
 }
@@ -172,8 +180,9 @@ run_script(struct kv_fork *fork, const struct kv_exec *outer, const struct kv_co
     struct keyspace *keys = &fork->machine.keys, before = *keys;
     struct kv_exec exec = *outer;
     exec.out = &fork->reply;
-    /* Only the leader judges this, and the entry has its verdict. The budget is not that of the
-     * other writes, which must do the same here as where the entry is applied. */
+    /* Scripts have their own reply budget. Only the leader checks it, and the entry records the
+     * result. The other writes do not share this budget, because they must behave the same here as
+     * where the entry is applied. */
     exec.out_bytes_max -= fork->scripts.replied_bytes < exec.out_bytes_max
                               ? fork->scripts.replied_bytes
                               : exec.out_bytes_max;
@@ -207,7 +216,8 @@ kv_machine_replace(struct machine *machine, struct kv_exec *exec,
     struct kv_scripting *scripting = machine->scripting;
     const struct kv_command *command = kv_data_command_find(machine->argv[0]);
     bool is_valid = command && kv_command_arity_ok(command, argc);
-    /* Only try_shared builds replies, and it is going to refuse these. */
+    /* Stop once the replies are too large. Only try_shared builds replies, and it will refuse the
+     * batch. */
     if (exec->out && exec->out->count > fork->reply_bytes_max) {
         exec->stopped = true;
         return true;
@@ -227,7 +237,8 @@ kv_machine_replace(struct machine *machine, struct kv_exec *exec,
     fork->scripts.finished_count += !scripting->ran_out;
     fork->scripts.in_multi |= reader->context.in_multi;
     fork->scripts.is_crowded |= scripting->is_full && taken > 0;
-    /* FUNCTION is undone after any error, but a script only at a limit. */
+    /* A FUNCTION command is undone after any error, but a script is undone only when it reaches a
+     * limit. */
     exec->stopped = fork->scripts.is_discarded =
         scripting->undo && reader->context.in_multi && command->counts_keys;
     exec->stopped |= !kv_trial_goes_on(&fork->trial);
@@ -245,8 +256,8 @@ kv_machine_replace(struct machine *machine, struct kv_exec *exec,
     return true;
 }
 
-/* The scripts of a pipeline share a batch only to save commits, so none may fail for what the
- * others have used. The client's node then divides the batch. */
+/* The scripts of a pipeline share a batch only to save commits, so no script may fail because of
+ * resources that the others have used. In that case the client's node divides the batch. */
 static bool
 must_run_singly(const struct kv_fork *fork, uint8_t batch_edition)
 {
@@ -257,8 +268,9 @@ must_run_singly(const struct kv_fork *fork, uint8_t batch_edition)
            kv_compat_marks_multi(batch_edition) && (fork->scripts.is_crowded || are_long);
 }
 
-/* Runs a shared batch with its replies. False if a command may have failed for what the others have
- * used. The scripts' replies are not among them here, and take room too. */
+/* Runs a shared batch and builds its replies. Returns false if a command may have failed because of
+ * resources that the others have used. The scripts' replies are not built here, but count towards
+ * the limit too. */
 static bool
 try_shared(struct kv_fork *fork, const struct replica_command *command, bool is_strict)
 {
@@ -273,7 +285,7 @@ try_shared(struct kv_fork *fork, const struct replica_command *command, bool is_
         fork->checks_bound ? kv_batch_reply_bound(keys, command->data) : UINT64_MAX;
     kv_machine_apply(&fork->machine, command, &replies);
     skein_assert(replies.count <= bound_bytes || keys->failure);
-    if (fork->scripts.count == 0) { /* its reads are counted when it is applied */
+    if (fork->scripts.count == 0) { /* the batch's reads are counted when it is applied */
         keys->hit_count = hit_count;
         keys->miss_count = miss_count;
     }
@@ -298,7 +310,7 @@ refuse_batch(struct kv_fork *fork, struct bytes batch, struct wire_writer *out)
             out, "ERR the commands and what their scripts write exceed the 63 MiB of a log entry");
 }
 
-/* Appends the batch as it enters the log, unless that is @batch itself. */
+/* Appends to @out the form in which the batch enters the log, unless the batch is unchanged. */
 static enum replica_resolved
 admit(struct kv_fork *fork, const struct replica_command *command, struct wire_writer *out)
 {
@@ -315,9 +327,9 @@ admit(struct kv_fork *fork, const struct replica_command *command, struct wire_w
     if (fork->trial.bytes_max)
         fork->taken =
             (struct kv_promise){table_overlay_bytes(fork->machine.keys.table), command->index};
-    /* A rewritten batch may have a later edition, so the state behind it is not known exactly. */
+    /* A rewritten batch may have a later edition, so the state after it is not known exactly. */
     bool is_exact = fork->trial.refused.count == 0 && !fork->machine.keys.failure;
-    /* What a timed batch has cost is not among the steps. */
+    /* The work of a timed batch is not counted in fork->steps. */
     is_exact &= !fork->trial.end_ns;
     return is_exact && fork->steps < KV_SCRIPT_QUICK_STEPS ? REPLICA_RESOLVED
                                                            : REPLICA_RESOLVED_LAST;
@@ -340,8 +352,8 @@ admit_by_bound(struct kv_fork *fork, const struct replica_command *command, uint
     return true;
 }
 
-/* Whether no part of the batch can be applied for lack of memory. The error that replaces a single
- * command is a script's effect, which a cluster cannot log in its first second. */
+/* Whether the whole batch must be refused for lack of memory. Refusing a single command needs an
+ * error that is logged as a script's effect, which a cluster cannot do in its first second. */
 static bool
 lacks_room(const struct kv_fork *fork, const struct replica_command *command)
 {
@@ -352,7 +364,8 @@ lacks_room(const struct kv_fork *fork, const struct replica_command *command)
             !kv_compat_may_hold_effects((uint8_t)command->edition));
 }
 
-/* A pipeline's commands are then sent again separately, which older nodes may not know. */
+/* Sets the batch's time limit. If a pipeline exceeds it, its commands are sent again separately,
+ * which older nodes may not support. */
 static void
 limit_time(struct kv_fork *fork, const struct replica_command *command, bool is_long)
 {
@@ -405,12 +418,14 @@ resolve(void *opaque, const struct replica_command *command, unsigned flags,
     struct bytes batch = command->data;
     bool is_long = flags & REPLICA_RESOLVE_LONG;
     begin_batch(fork, command, flags, &reader);
-    /* Its replacement is built, handed over, and copied into the entry. */
+    /* The replacement needs three times the batch's size: it is built, handed over, and copied into
+     * the entry. */
     if (fork->machine.replaces && !spare_allows(3 * batch.count)) {
         kv_trial_refuse_all(&fork->trial, batch, out);
         return REPLICA_RESOLVED_REFUSED;
     }
-    /* The other commands run on the fork too. */
+    /* The estimate covers the whole batch, because commands other than scripts run on the fork
+     * too. */
     uint64_t expected_ms = kv_machine_expected_ms(&fork->machine, &batch, 1);
     if (!is_long && expected_ms > KV_SCRIPT_QUICK_NS / 1000000)
         return REPLICA_RESOLVED_TOO_LONG;
@@ -430,7 +445,7 @@ resolve(void *opaque, const struct replica_command *command, unsigned flags,
     if (fork->trial.is_late)
         return refuse_late(is_long, out);
     if (lacks_room(fork, command)) {
-        if (fork->batch_count > 0) /* it may fit once the earlier ones are applied */
+        if (fork->batch_count > 0) /* the batch may fit once the earlier batches are applied */
             return REPLICA_RESOLVED_TOO_LONG;
         kv_trial_refuse_all(&fork->trial, batch, out);
         return REPLICA_RESOLVED_REFUSED;
@@ -451,7 +466,8 @@ resolve(void *opaque, const struct replica_command *command, unsigned flags,
     return admit(fork, command, out);
 }
 
-/* Nothing limits this work, so it is done only for an entry that was small and quick. */
+/* Replays an unapplied entry on the fork. This work has no limit, so it is done only for an entry
+ * that was small and quick. */
 static bool
 replay(void *opaque, const struct replica_command *command)
 {
@@ -465,7 +481,7 @@ replay(void *opaque, const struct replica_command *command)
         return false;
     kv_scripting_begin(fork->machine.scripting, KV_SCRIPT_REPLAY, command, false);
     kv_machine_apply(&fork->machine, command, NULL);
-    keys->hit_count = hit_count; /* its reads are counted when it is applied */
+    keys->hit_count = hit_count; /* the batch's reads are counted when it is applied */
     keys->miss_count = miss_count;
     fork->batch_count++;
     return !keys->failure;

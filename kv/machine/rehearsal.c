@@ -13,31 +13,36 @@
 #include "table/cold.h"
 #include "table/overlay.h"
 
-/* A leader refuses a batch that takes longer than a script may, and estimates are generous. */
+/* A dry run skips work that is estimated to take longer than this. A leader refuses a batch that
+ * takes longer than a script may, and the factor allows for overestimates. */
 #define EXPECTED_US_MAX (2 * KV_LUA_TIME_NS_MAX / 1000)
-/* A longer read is left to its view, which reads ahead by itself. */
+/* A read that is estimated to take longer gets no dry run, because its view reads ahead by
+ * itself. */
 #define ASIDE_US_MAX 2000u
-/* Enough for a script to visit some 100,000 keys. Its time in Lua has the quick limit. */
+/* This is enough for a script to visit some 100,000 keys. The script's time in Lua is bounded by
+ * the quick time limit. */
 #define SCRIPT_STEPS_MAX (4 * KV_SCRIPT_QUICK_STEPS)
 
 struct rehearsal {
     const struct upcoming *upcoming;
     bool is_aside;
-    struct keyspace start;  /* as of the snapshot */
-    struct keyspace keys;   /* of the current pass */
-    struct keyspace before; /* the current step */
+    struct keyspace start;  /* the keyspace as of the snapshot */
+    struct keyspace keys;   /* the keyspace of the current pass */
+    struct keyspace before; /* the keyspace before the current step */
     struct kv_scripting scripting;
     struct replica_command command;
     struct kv_arg *argv;
     size_t argv_capacity;
     struct wire_writer reply;
-    struct wire_writer done;   /* a byte for each query: it has found all its pages */
-    uint64_t script_run_count; /* which seeds math.random */
+    /* A byte for each query, set once the query has found all its pages. */
+    struct wire_writer done;
+    uint64_t script_run_count; /* the count of script runs, which seeds math.random */
     uint8_t edition_max;
     struct pass {
         uint64_t overlay_bytes_max, expected_us;
         size_t command_count;
-        /* Once these have missed, they would miss the same pages in each further batch. */
+        /* Whether expiry or garbage collection has needed a page that is not in memory. They would
+         * then miss the same pages in each further batch. */
         bool expiry_has_missed, garbage_has_missed;
         bool is_over;
     } pass;
@@ -62,8 +67,8 @@ begin_step(struct rehearsal *rehearsal)
     table_overlay_mark(rehearsal->keys.table);
 }
 
-/* A step that has failed is taken back, so that the next one finds a consistent state.
- * **Returns** whether it has succeeded. */
+/* A step that has failed is undone, so that the next one finds a consistent state. **Returns**
+ * whether it has succeeded. */
 static bool
 end_step(struct rehearsal *rehearsal)
 {
@@ -82,7 +87,8 @@ end_step(struct rehearsal *rehearsal)
 
 /* ---- upkeep ---- */
 
-/* Reads the keys that are due in the index whose first possible row is in the scratch buffer. */
+/* Reads the keys that are due to expire according to an index. The scratch buffer holds the first
+ * possible row of that index. */
 static void
 read_due(struct keyspace *keys, size_t head_bytes, uint64_t *left)
 {
@@ -104,7 +110,8 @@ read_due(struct keyspace *keys, size_t head_bytes, uint64_t *left)
     keys->table->ops->cursor_close(cursor);
 }
 
-/* Expiry cannot go on to its next key after a miss, so those of all the batches are read here. */
+/* Reads the keys that will expire in any of the batches. Expiry itself cannot find them, because it
+ * stops at the first page that is not in memory. */
 static void
 read_expired(struct rehearsal *rehearsal)
 {
@@ -197,15 +204,16 @@ run_commands(struct rehearsal *rehearsal, struct kv_batch_reader *reader, struct
         begin_step(rehearsal);
         run_command(rehearsal, exec, argc);
         bool has_succeeded = end_step(rehearsal);
-        /* Queries go on regardless, so that each has the same number in every pass. */
+        /* Queries never stop early, so that each query has the same number in every pass. */
         exec->stopped &= has_succeeded && writes(rehearsal);
-        /* What a random read picks depends on those before it, so it is always repeated. */
+        /* A random read is repeated in every pass, because its choice depends on the reads before
+         * it. */
         rehearsal->done.data[number] =
             has_succeeded && !writes(rehearsal) && exec->keys->drawn == rehearsal->before.drawn;
     }
 }
 
-/* As kv_machine_apply, kv_machine_query or the resolver would. */
+/* Runs @batch as kv_machine_apply, kv_machine_query or the resolver would. */
 static void
 run_batch(struct rehearsal *rehearsal, struct bytes batch)
 {
@@ -240,7 +248,7 @@ run_batch(struct rehearsal *rehearsal, struct bytes batch)
         kv_machine_limit_query(&exec, 0);
     keys->new_page_count = 0;
     run_commands(rehearsal, &reader, &exec);
-    keys->time_ms = rehearsal->start.time_ms; /* KV_FETCH_AT changes it */
+    keys->time_ms = rehearsal->start.time_ms; /* KV_FETCH_AT changes the time */
     if (writes(rehearsal))
         collect(rehearsal);
 }
@@ -263,7 +271,7 @@ run_pass(void *arg, struct table *view)
     }
     for (size_t i = 0; i < rehearsal->upcoming->count && !rehearsal->pass.is_over; i++)
         run_batch(rehearsal, rehearsal->upcoming->commands[i]);
-    /* The log's timer asks this next, and so do reads. */
+    /* Fetch the next expiries too, because the log's timer and reads will ask for them next. */
     if (!rehearsal->pass.is_over && !rehearsal->is_aside) {
         (void)kv_keyspace_next_expiry_ms(keys);
         (void)kv_fields_next_expiry_ms(keys);
@@ -272,7 +280,8 @@ run_pass(void *arg, struct table *view)
         keys->table->ops->close(keys->table);
 }
 
-/* Only the driver runs scripts, so it can lend its interpreter with all that is compiled. */
+/* Borrows the machine's interpreter, with its compiled scripts. That is safe because only the
+ * driver runs scripts. */
 static void
 borrow_scripting(struct rehearsal *rehearsal, const struct kv_scripting *own)
 {
@@ -284,7 +293,8 @@ borrow_scripting(struct rehearsal *rehearsal, const struct kv_scripting *own)
                                                  .process_bytes_max = own->process_bytes_max,
                                                  .pool = own->pool,
                                                  .is_rehearsal = true};
-    /* The owner is freed if its replica begins to close while a pass waits for the disk. */
+    /* Look up the slots now, because their owner is freed if its replica begins to close while a
+     * pass waits for the disk. */
     if (own->find_slots)
         rehearsal->scripting.slots = own->find_slots(own->owner);
 }
@@ -343,7 +353,8 @@ kv_ask_or_assume(struct machine *machine, bool (*question)(struct machine *, str
 {
     struct table *table = machine->keys.table;
     const struct table_cold_ops *cold = table_cold_ops_of(table);
-    /* A miss would leave wrong counts in the keyspace's memos, so the question gets a copy. */
+    /* The question runs on a copy, because a page that is not in memory would leave wrong counts in
+     * the keyspace's caches. */
     struct machine *copy = mem_alloc(sizeof(*copy));
     *copy = *machine;
     cold->on_miss(table, NULL, TABLE_MISS_FAILS);

@@ -27,7 +27,8 @@ kv_scratch_open_machine(void **out_machine, const char *dir, void *unused)
 {
     char why[512];
     int rc = open_one_of(1, out_machine, dir, why);
-    /* A replay has the tables of all partitions, which no single node has. */
+    /* Save memory, because a replay holds the tables of all partitions, more than any one node
+     * has. */
     if (rc == 0)
         table_lmdb_save_memory(kv_machine_keys(*out_machine)->table);
     return rc;
@@ -47,7 +48,8 @@ kv_scratch_open(struct kv_scratch *scratch, const char *dir, uint32_t count, cha
             break;
         if ((rc = open_one_of(count, machine, own, out_why)) < 0)
             return rc;
-        /* A table that is filled after a clear writes its parts whenever it is relieved. */
+        /* Clear the table first, because a table that is filled after a clear writes its data to
+         * disk in parts, whenever it is asked to release memory. */
         struct table *table = kv_machine_keys(*machine)->table;
         table->ops->clear(table);
     }

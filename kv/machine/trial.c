@@ -10,8 +10,9 @@
 #include "kv/machine/shared.h"
 #include "kv/machine/takes.h"
 
-/* Batches without a trial are in flight together, so each may take only a small part of the room.
- * The replica bounds the sum of their sizes, but not of what they amplify. */
+/* Many batches without a trial can be in flight together, so each may take only a small part of the
+ * available memory. The replica limits their total size, but not the memory that they take beyond
+ * their size. */
 #define UNTRIED_SIZE_SHARE 64u
 #define UNTRIED_SIZE_BYTES_MIN (UINT64_C(128) << 10)
 #define UNTRIED_GROWTH_SHARE 4096u
@@ -19,14 +20,16 @@
 /* Any write may rewrite some pages of a collection, which adds up in a long transaction. */
 #define UNTRIED_COMMAND_BYTES 512u
 #define SKETCH_BYTES (UINT64_C(12) << 10)
-/* Both rows of a pending entry, in pages that are half full. */
+/* The memory for both rows of a stream's pending entry, in pages that are half full. */
 #define PENDING_BYTES 160u
-/* A table of at most this part of the room can have all its strings copied. Partitions share it. */
+/* If a table takes at most this fraction of the available memory, all its strings can be copied. A
+ * partition's fraction is smaller, because all partitions share the memory. */
 #define COPIED_SHARE 4u
 #define COPIED_PARTITION_SHARE 256u
-/* A batch that names more keys gets no bound. */
+/* No memory bound is computed for a batch that names more keys than this. */
 #define BOUND_KEYS_MAX 64u
-/* A sorted set has each member twice, and either entry can become a separator in branches. */
+/* A sorted set stores each member twice, and either entry can also be copied into the tree's
+ * branches as a separator. */
 #define COMBINED_FACTOR 8u
 #define COMBINED_MEMBER_BYTES 128u
 
@@ -45,7 +48,7 @@ kv_keyspace_reserve(struct keyspace *keys, uint64_t bytes)
 {
     uint64_t before = keys->work_bytes;
     keys->work_bytes += bytes;
-    /* Long reads run side by side, so each looks at the room again as it grows. */
+    /* Long reads run concurrently, so each checks the available memory again as it grows. */
     if (keys->work_bytes_max &&
         keys->work_bytes / KV_ROOM_SMALL_BYTES != before / KV_ROOM_SMALL_BYTES &&
         (keys->work_bytes > keys->work_bytes_max || bytes > kv_room_own(keys->room)))
@@ -100,9 +103,9 @@ kv_command_may_amplify(const struct kv_command *command)
     return kv_command_amplifies(command) != KV_AMPLIFIES_NOTHING;
 }
 
-/* XREADGROUP and XCLAIM. Each entry that they return becomes pending, with a copy of the consumer's
- * name. An earlier command of the batch may make or rewind the group, so only the arguments bound
- * them. */
+/* The memory that XREADGROUP or XCLAIM may add. Each entry that they return becomes pending, with a
+ * copy of the consumer's name. Only the arguments bound the number of entries, because an earlier
+ * command of the batch may create or rewind the consumer group. */
 static uint64_t
 pending_bytes(const struct kv_command *command, const struct kv_arg *argv, uint32_t argc)
 {
@@ -115,8 +118,9 @@ pending_bytes(const struct kv_command *command, const struct kv_arg *argv, uint3
     return count * (PENDING_BYTES + 2 * argv[3].count);
 }
 
-/* However many writes are in flight, they copy each string once. A trial would itself copy a string
- * that is renamed, which applying the entry seldom does. */
+/* Whether there is memory to copy every string. However many writes are in flight, they copy each
+ * string only once. A trial is then best avoided, because it copies a string that is renamed, which
+ * applying the entry seldom does. */
 static bool
 has_room_for_all_copies(struct keyspace *keys)
 {
@@ -129,8 +133,8 @@ has_room_for_all_copies(struct keyspace *keys)
                (keys->room->has_several_leaders ? COPIED_PARTITION_SHARE : COPIED_SHARE);
 }
 
-/* At most what the command needs beside its arguments; KV_ROOM_UNLIMITED if only a trial can tell.
- */
+/* An upper bound on the memory that the command needs beside its arguments, or KV_ROOM_UNLIMITED if
+ * only a trial can tell. */
 static uint64_t
 amplified_bytes(struct keyspace *keys, const struct kv_command *command, const struct kv_arg *argv,
                 uint32_t argc)
@@ -183,7 +187,7 @@ kv_trial_may_be_needed(struct keyspace *keys, const struct kv_batch_reader *read
            !has_room_for_all_copies(keys);
 }
 
-/* A batch that only deletes is never tried, because it is the way out of a shortage. */
+/* A batch that only deletes never needs a trial, because deleting is the way out of a shortage. */
 bool
 kv_trial_is_needed(struct keyspace *keys, struct bytes batch)
 {
@@ -217,7 +221,7 @@ kv_trial_is_needed(struct keyspace *keys, struct bytes batch)
 /* ---- a bound instead of a trial ---- */
 
 struct bound {
-    struct kv_arg written[BOUND_KEYS_MAX]; /* in any database */
+    struct kv_arg written[BOUND_KEYS_MAX]; /* the keys that the batch writes, in any database */
     uint32_t written_count, named_count;
     uint64_t bytes;
 };
@@ -256,7 +260,7 @@ combined_bytes(struct keyspace *keys, struct kv_arg source)
            COMBINED_MEMBER_BYTES * size_of(keys, source, false);
 }
 
-/* The first key is the destination. An intersection is a part of its smallest source. */
+/* The first key is the destination. An intersection is no larger than its smallest source. */
 static bool
 bound_combination(struct bound *bound, struct keyspace *keys, const struct kv_arg *argv,
                   struct kv_key_range range, bool intersects)
@@ -277,7 +281,8 @@ bound_combination(struct bound *bound, struct keyspace *keys, const struct kv_ar
     return true;
 }
 
-/* False if only a trial can tell, as when a source is the result of an earlier command. */
+/* Adds the command's memory to @bound. Returns false if only a trial can tell, as when a source is
+ * the result of an earlier command. */
 static bool
 bound_command(struct bound *bound, struct keyspace *keys, const struct kv_command *command,
               const struct kv_arg *argv, uint32_t argc)

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The leader's side of a trial (trial.h): the limit around each command, what becomes of those that
- * pass it, and the memory that is promised to an entry until it is applied. */
+/* The leader's side of a trial (trial.h): the memory limit around each command, the handling of
+ * commands that exceed it, and the memory that is reserved for an entry until it is applied. */
 #include "kv/command/edition.h"
 #include "kv/machine/machine_internal.h"
 #include "table/overlay.h"
@@ -9,9 +9,10 @@
 #include "kv/machine/trial.h"
 #include "skein/shard.h"
 
-/* An entry that is not applied by then was lost with the leadership. */
+/* A reservation ends after this time. An entry that is not applied by then was lost in a change of
+ * leader. */
 #define PROMISE_NS UINT64_C(10000000000)
-/* A batch is not to blame for the time that it has waited. */
+/* A batch gets at least this much time, however long it has already waited. */
 #define TIME_NS_MIN UINT64_C(1000000000)
 
 static bool
@@ -26,7 +27,8 @@ is_multi(struct kv_batch_reader reader)
     return reader.context.in_multi;
 }
 
-/* A single command may come with internal ones, whose names have one byte. */
+/* Internal commands, whose names have one byte, are not counted, because they may accompany a
+ * single command. */
 static bool
 has_several_commands(struct kv_batch_reader reader)
 {
@@ -100,7 +102,7 @@ kv_trial_leave(struct kv_trial *trial, struct keyspace *keys, const struct kv_ba
         keys->failure = -SKEIN_ENOMEM;
     if (keys->failure != -SKEIN_ENOMEM)
         return false;
-    trial->in_multi |= reader->context.in_multi; /* a script can fail so without a limit too */
+    trial->in_multi |= reader->context.in_multi; /* a script can lack memory even without a limit */
     wire_put_u32(&trial->refused, reader->left);
     return true;
 }
@@ -147,7 +149,7 @@ kv_trial_rewrite(const struct kv_trial *trial, struct bytes batch, struct wire_w
         kv_batch_add(&rewritten, refusal, BASE_COUNT_OF(refusal));
         next = wire_get_u32(&refused);
     }
-    skein_assert(refused.failed); /* each has been found */
+    skein_assert(refused.failed); /* each refused command has been found */
     kv_batch_set_edition(&rewritten,
                          reader.edition > KV_EDITION_TYPES ? reader.edition : KV_EDITION_TYPES);
     wire_put_raw(out, rewritten.data, rewritten.count);
@@ -180,8 +182,9 @@ kv_trial_on_applied(struct machine *machine, uint64_t index)
     struct kv_room *room = machine->keys.room;
     if (machine->promise.bytes && index >= machine->promise.index)
         kv_trial_promise(machine, 0, 0);
-    /* Deleted data is freed in the background, and the leader has admitted the next entry after
-     * that. A replica that catches up or replays its log gets there sooner. */
+    /* Free deleted data now if memory is short. It is normally freed in the background, which the
+     * leader waited for before it admitted the next entry. A replica that catches up or replays its
+     * log reaches that entry sooner. */
     while (room->process_bytes_max && kv_room_is_limited(room) && kv_machine_reclaim(machine, 1) &&
            kv_room_own(room) < room->process_bytes_max / 2)
         (void)kv_machine_reclaim(machine, KV_RECLAIM_NODES);

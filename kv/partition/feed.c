@@ -1,9 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/*
- * The feed of one replica (kv/server/feed.h). Every replica records its feed, whether or not it is
- * asked, so that a follower can continue at any other replica. The feeds of a shard share one
- * memory limit.
- */
+/* The feed of one replica (kv/server/feed.h). Every replica records its feed, even if nobody asks
+ * for it, so that a node which follows the feed can continue at any other replica. The feeds of a
+ * shard share one memory limit. */
 #include <string.h>
 
 #include "base/audit_act.h"
@@ -26,7 +24,7 @@
  * because a gap in them only makes clients empty their caches. */
 #define UNASKED_NS UINT64_C(30000000000)
 
-/* The records of some whole entries. */
+/* A chunk holds the records of one or more whole log entries. */
 struct chunk {
     struct skein_list link, shard_link;
     struct kv_feed *feed;
@@ -69,7 +67,7 @@ put_record(struct wire_writer *out, const struct kv_feed_record *record)
 {
     uint8_t *head =
         wire_put_space(out, RECORD_HEAD_BYTES + record->name.count + record->text.count);
-    /* The chunk's memory has long since left the CPU cache. */
+    /* Prefetch ahead, because the chunk's memory is unlikely to be in the CPU cache. */
     __builtin_prefetch(head + 512, 1);
     head[0] = record->kind;
     head[1] = record->db;
@@ -107,8 +105,8 @@ newest_chunk(const struct kv_feed *feed)
     return list_is_empty(&feed->chunks) ? NULL : LIST_ENTRY(feed->chunks.prev, struct chunk, link);
 }
 
-/* A feed that has filled a chunk will probably fill the next, so that gets its full size at
- * once. */
+/* A feed that has filled a chunk will probably fill the next, so the next chunk gets its full size
+ * at once. */
 static struct chunk *
 add_chunk(struct kv_shard *shard, struct kv_feed *feed)
 {
@@ -200,7 +198,7 @@ void
 kv_feed_expect_subscribers(void *owner)
 {
     struct kv_shards *shards = owner;
-    /* Every shard reads it for each event, so it is written only once. */
+    /* The flag is written only once, because every shard reads it for each event. */
     if (!atomic_load(&shards->has_had_subscribers))
         atomic_store(&shards->has_had_subscribers, true);
 }
@@ -261,7 +259,8 @@ begin_at(struct kv_part_replica *part_replica, struct kv_feed_position position)
         part_replica->feed.lacked[i] = position;
 }
 
-/* The replica has read the snapshot's generation, but does not count it as applied yet. */
+/* At this point the replica has read the snapshot's generation, but does not count the snapshot as
+ * applied yet. */
 static void
 on_load(void *owner)
 {
@@ -317,7 +316,7 @@ collect(const struct kv_feed *feed, struct kv_feed_request *request, struct kv_f
         struct kv_feed_record record;
         if (out->count >= request->reply_bytes || !spare_reserve(out, chunk->records.count))
             return false;
-        /* The last entry may still be half applied. */
+        /* Stop at @end, because a later entry may still be half applied. */
         while (kv_feed_next(&in, &record, &at) && at.index <= end.index) {
             if (record.kind == KV_FEED_ENTRY || !kv_feed_precedes(request->position, at) ||
                 !is_wanted(request, record.kind))
@@ -403,8 +402,8 @@ kv_feed_serve(struct kv_part_replica *part_replica, struct wire_reader *in,
     /* The request may come from a node that is not yet in this shard's map. */
     if (request.flags & KV_FEED_SUBSCRIBED)
         kv_feed_expect_subscribers(part_replica->shard->shards);
-    /* Only the leader serves this. Otherwise each replica that is asked in turn would start
-     * recording changed keys only then, and report a gap. */
+    /* Only the leader serves a read barrier that asks for changed keys. Otherwise each replica that
+     * is asked in turn would start recording changed keys only then, and report a gap. */
     if (is_barrier && request.flags & KV_FEED_CHANGES && !replica_leads(part_replica->replica))
         return -SKEIN_ENOTLEADER;
     int rc = is_barrier ? control_catch_up(part_replica->replica, deadline_ns) : 0;

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The machine of one partition on this node, and what runs beside it. */
+/* The state machine of one partition on this node, and the fibers that run beside it. */
 #include <stdio.h>
 
 #include "base/amount.h"
@@ -17,7 +17,7 @@
 #define PRUNE_STEPS_MAX 16u
 #define PRUNE_ROW_BYTES 1024u
 
-/* A node's limits are for about this many partition replicas together. */
+/* A node's limits are sized for about this many partition replicas together. */
 #define PART_REPLICAS_EXPECTED 8u
 #define DORMANT_SURVEY_NS UINT64_C(10000000000)
 
@@ -29,7 +29,8 @@ kv_part_replica_slots(const struct kv_part_replica *part_replica)
     uint32_t generation = fence_generation(part_replica->replica);
     if (!map)
         return part_replica->is_home && generation == 0 ? part_replica->first_slots : KV_SLOTS_NONE;
-    /* A map that is newer than the replica shows no more slots than it has. */
+    /* A map that is newer than the replica is safe to use, because it never shows more slots than
+     * the replica has. */
     const struct partition *partition = partition_map_find(map, part_replica->id);
     bool is_known = partition && !partition_is_child(map, partition) &&
                     partition->generation >= generation && !partition_is_empty(map, partition);
@@ -184,8 +185,9 @@ kv_part_replica_close(void *owner, uint32_t id, struct replica *replica)
     remove_part_replica(part_replica);
 }
 
-/* The steps of pruning for one entry. Each entry waits for a sync, but holds up the shard while it
- * runs. That takes longer with large rows, several databases or a table on disk. */
+/* The number of pruning steps in one log entry. Each entry waits for a sync, which favours many
+ * steps, but blocks the shard while it runs. A step takes longer with large rows, several databases
+ * or a table on disk. */
 static uint8_t
 prune_step_count(struct replica *replica)
 {
@@ -284,7 +286,8 @@ struct kv_surplus
 kv_part_replicas_surplus(struct kv_shards *shards, struct kv_surplus surveyed)
 {
     const struct kv_shard *shard = shards->of[0];
-    /* By maps from before and after a commit, a key would count in the parent and in the child. */
+    /* If a split was committed during the survey, a key could be counted in both the parent and the
+     * child. */
     if (surveyed.partition_count != partition_count_of(shard))
         return (struct kv_surplus){UINT64_MAX, UINT64_MAX, .is_mixed = true};
     list_for_each (link, &shard->part_replicas) {
@@ -400,7 +403,8 @@ struct notice {
     uint64_t ms;
 };
 
-/* The replicas of a shard announce long work together, so any of them will do. */
+/* The replicas of a shard announce long work together, so any one replica can make the
+ * announcement. */
 static int64_t
 announce(void *arg)
 {

@@ -18,7 +18,8 @@
 #include "skein/shard.h"
 
 #define SHORTAGE_REPEAT_NS (500 * MS_NS)
-/* A node that has gone silent holds up no write for longer than this. */
+/* A shortage report expires after this time, so that a silent node cannot hold up writes for
+ * longer. */
 #define SHORTAGE_VALID_NS (2000 * MS_NS)
 #define ROOM_REPEAT_NS (2000 * MS_NS)
 #define ROOM_VALID_NS (5000 * MS_NS)
@@ -111,7 +112,7 @@ kv_relay_shortage(struct kv_shards *shards, uint8_t own, uint32_t *out_node)
     uint64_t now_ns = skein_now_ns();
     if (!partitions || !partition_shard_map(partitions))
         return 0;
-    /* As without partitions, no write waits for a learner. */
+    /* No write waits for a learner's shortage, just as in a cluster without partitions. */
     const struct partition_map *map = partition_shard_map(partitions);
     const struct partition_node *self = partition_map_node(map, shards->options.replica.node);
     uint64_t room_bytes = shards->reported_room_bytes;
@@ -173,7 +174,8 @@ owners_of(const struct kv_shards *shards, struct kv_slots slots)
     return owners;
 }
 
-/* A leaving replica still applies every write, and so does the child of a pending split. */
+/* Whether @node holds any of these partitions. A leaving replica counts, because it still applies
+ * every write, and so does the child of a pending split. */
 static bool
 are_held_by(const struct owners *owners, uint32_t node)
 {

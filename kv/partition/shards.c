@@ -37,11 +37,11 @@ on_map(void *owner, struct partition_shard *partitions)
     shard->is_alone = partition_shard_map(partitions)->node_count == 1;
     if (!shard->server)
         return;
-    /* A saved map arrives while the host is still opening, and the server then asks for editions.
-     */
+    /* Set this now, because a saved map arrives while the host is still opening, and the server
+     * then asks the partitions for their editions. */
     shard->server->partitions = partitions;
     if (shard->server->layout->epoch == 0) {
-        /* Data nodes do not see the root's log, so it has a feed too from now on. */
+        /* From now on the root has a feed too, because data nodes do not see the root's log. */
         list_for_each (link, &shard->part_replicas)
             kv_feed_attach(LIST_ENTRY(link, struct kv_part_replica, link));
         if (skein_shard_index() == 0 && partition_shard_options(partitions)->root)

@@ -31,10 +31,10 @@ struct kv_part_replica {
     struct kv_shard *shard;
     uint32_t id;
     bool is_home;
-    struct kv_slots first_slots; /* of a group of the root, before any fence */
+    struct kv_slots first_slots; /* For a Raft group of the root, its slots before any fence. */
     struct replica *replica;
     struct kv_feed feed;
-    /* For the root's Raft groups, the node runs these itself. */
+    /* These are unused for the root's Raft groups, for which the node runs them itself. */
     struct kv_blocking *blocking;
     struct kv_expirer expirer;
     struct skein_scope scope;
@@ -43,13 +43,14 @@ struct kv_part_replica {
 struct kv_shard {
     struct kv_shards *shards;
     struct partition_shard *partitions;
-    struct kv_server *server; /* NULL once it is closed */
+    struct kv_server *server; /* NULL once the server is closed */
     struct skein_list part_replicas;
-    struct skein_list chunks; /* of their feeds, the least recently written first */
+    struct skein_list chunks; /* the chunks of the shard's feeds, least recently written first */
     uint64_t feed_bytes;
     struct kv_feed_readers readers;
-    bool is_alone;                 /* its map has one node */
-    struct kv_machine_stats stats; /* of its partition replicas, by the last survey */
+    bool is_alone; /* the shard's partition map has only one node */
+    /* The totals of the shard's partition replicas, as of the last survey. */
+    struct kv_machine_stats stats;
     struct kv_surplus surplus;
     uint64_t stats_ns; /* the time of the last survey with `tends` */
     struct kv_long_reads long_reads;
@@ -60,8 +61,8 @@ struct kv_shard {
 struct kv_node_report {
     _Atomic uint32_t node;
     _Atomic uint8_t shortage;    /* KV_SHORT_ bits */
-    _Atomic uint64_t room_bytes; /* 0: it has no limit */
-    uint64_t heard_ns;           /* only for shard 0 */
+    _Atomic uint64_t room_bytes; /* the node's available memory, or 0 if it has no limit */
+    uint64_t heard_ns;           /* only shard 0 uses this */
 };
 
 struct kv_node_reports {
@@ -73,20 +74,21 @@ struct kv_node_reports {
 };
 
 struct kv_shards {
-    /* Fixed while the shards run. */
+    /* These fields do not change while the shards run. */
     struct kv_node_options options;
     struct kv_machine_config machine; /* for a partition replica, without its directory */
     struct partition_host *host;
     unsigned count;
     struct kv_shard **of;
-    uint64_t feed_bytes_max; /* on each shard */
+    uint64_t feed_bytes_max; /* the limit on the feeds of each shard */
     atomic_bool has_had_subscribers;
     struct kv_node_reports reports;
 
-    /* The rest belongs to shard 0. */
+    /* The remaining fields belong to shard 0. */
     struct skein_scope scope;
-    uint64_t room_bytes;  /* the available memory, as kv/server/shortage.h last computed it */
-    uint64_t limit_bytes; /* of the data in memory, above which it evicts or refuses writes */
+    uint64_t room_bytes; /* the available memory, as kv/server/shortage.h last computed it */
+    /* Above this much data in memory, the node evicts keys or refuses writes. */
+    uint64_t limit_bytes;
     bool evicts;
     uint8_t reported_shortage;
     uint64_t reported_ns;
@@ -110,7 +112,7 @@ int kv_shards_start(struct kv_shards *shards, struct kv_server *server,
 /* kv_shards_close - call it after the servers close and before the root. @shards may be NULL. */
 void kv_shards_close(struct kv_shards *shards, struct node_replicas *replicas,
                      uint64_t deadline_ns);
-/* For kv_server_options. */
+/* Callbacks for kv_server_options. */
 void kv_shards_collect_stats(void *shards, bool may_reuse, struct kv_machine_stats *out_stats);
 void kv_shards_forget_server(void *shards);
 
@@ -128,9 +130,11 @@ struct kv_survey {
 /* kv_part_replicas_surplus - @surveyed plus the present surplus of the root's Raft groups. Runs
  * on shard 0. */
 struct kv_surplus kv_part_replicas_surplus(struct kv_shards *shards, struct kv_surplus surveyed);
-/* kv_part_replicas_survey - on shard 0. Suspends. */
+/* kv_part_replicas_survey - run @survey on every partition replica. Call it on shard 0.
+ * Suspends. */
 void kv_part_replicas_survey(struct kv_shards *shards, struct kv_survey *survey);
-/* kv_part_replicas_visit - for kv_server_options. It omits the root's Raft groups. */
+/* kv_part_replicas_visit - call @visit for each partition replica, except for the root's Raft
+ * groups. It is a callback for kv_server_options. */
 void kv_part_replicas_visit(void *shards, kv_visit_part_replica_fn *visit, void *arg);
 /* kv_part_replicas_expect_work - replica_expect_work for all shards, which share the heap.
  * Suspends. */
@@ -140,7 +144,7 @@ void kv_part_replicas_release_root(struct kv_shard *shard);
 /* kv_part_replica_of - the entry for @replica, which must be open on this shard. */
 struct kv_part_replica *kv_part_replica_of(const struct kv_shard *shard,
                                            const struct replica *replica);
-/* The hooks of the same names. */
+/* These implement the partition library's hooks of the same names. */
 int kv_part_replica_open(void *shards, uint32_t id, struct replica_options *options,
                          struct replica **out_replica, char out_why[512]);
 int kv_part_replica_rescue(void *shards, struct rescue_options *options,
@@ -153,7 +157,8 @@ int kv_part_replica_open_offline(void *owner, struct replica **out_replica,
 int kv_part_replica_prune(void *shards, struct replica *replica, uint32_t generation,
                           const struct skein_partition_range *keep, struct wire_writer *cursor,
                           uint64_t deadline_ns);
-/* kv_part_replica_slots - the slots that it certainly owns as of its last applied entry. */
+/* kv_part_replica_slots - the slots that the replica certainly owns as of its last applied
+ * entry. */
 struct kv_slots kv_part_replica_slots(const struct kv_part_replica *part_replica);
 
 /* ---- relay.c ---- */

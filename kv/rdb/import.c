@@ -13,7 +13,7 @@
 
 #define CHECKSUM_BYTES 8
 #define COLLECT_STEP_ROWS 1024
-/* The field with the version is among the first. */
+/* A backup's version field lies within this many bytes of the start of the file. */
 #define MARKED_BYTES 64
 
 static const struct kv_limits limits = {KV_KEY_BYTES_MAX, KV_VALUE_BYTES_MAX};
@@ -21,7 +21,7 @@ static const struct kv_limits limits = {KV_KEY_BYTES_MAX, KV_VALUE_BYTES_MAX};
 struct loading {
     struct rdb_target target;
     struct kv_import *import;
-    struct kv_import_visitor *visitor; /* NULL: the keys are kept */
+    struct kv_import_visitor *visitor; /* if NULL, the keys are kept */
     struct kv_scripting scripting;
     bool is_backup;
 };
@@ -129,7 +129,7 @@ kv_import_is_backup(const void *data, size_t count)
            memmem(data, count < MARKED_BYTES ? count : MARKED_BYTES, mark, sizeof mark - 1);
 }
 
-/* Checked first, so that damage is never reported as an unsupported feature. */
+/* The checksum is verified first, so that damage is never reported as an unsupported feature. */
 static bool
 is_intact(const uint8_t *data, size_t count)
 {

@@ -11,17 +11,17 @@ struct table;
 
 /* An RDB file as the state of a new cluster: one machine for each Raft group. */
 struct kv_import {
-    void *machines[KV_GROUPS_MAX]; /* of kv_machine_ops */
+    void *machines[KV_GROUPS_MAX]; /* machines that use kv_machine_ops */
     uint32_t group_count;
-    bool borrows_machines; /* from kv_import_visitor.scratch */
+    bool borrows_machines; /* the machines belong to kv_import_visitor.scratch */
     uint64_t key_count, expired_count, library_count;
-    uint64_t left_out_count; /* keys and auxiliary data of modules */
+    uint64_t left_out_count; /* the skipped keys and auxiliary data of modules */
     bool is_checkpoint;      /* the counts are those of kv/backup/checkpoint_scan.h */
     bool has_new_streams;    /* as in struct rdb_reader */
     uint32_t stream_db; /* the database that the replication stream after the file has selected */
     /* These two come from the backup of a partitioned store, and are zero otherwise. */
     uint32_t partition_count;
-    struct table *registry; /* replica/registry.h */
+    struct table *registry; /* see replica/registry.h */
 };
 
 /* kv_import_is_backup - whether @data begins like the backup of a partitioned store. */
@@ -44,8 +44,9 @@ struct kv_import_visitor {
     bool (*library)(struct kv_import_visitor *visitor, struct kv_arg code);
     void (*yield)(void);                      /* as in struct rdb_reader */
     const struct rdb_module_skipper *skipper; /* as in struct rdb_target */
-    bool keeps_keys;                          /* as kv_import_open does; `key` is then not called */
-    /* For the keys that are kept, with a machine for each Raft group; NULL: they are in memory. */
+    /* Keep the keys, as kv_import_open does; `key` is then not called. */
+    bool keeps_keys;
+    /* Holds the kept keys, with a machine for each Raft group. If NULL, they are kept in memory. */
     struct kv_scratch *scratch;
 };
 
@@ -59,7 +60,8 @@ int kv_import_scan(struct kv_import *import, const void *data, size_t count, uin
 int kv_import_payload(struct kv_import *import, struct kv_arg key, struct kv_arg payload,
                       uint64_t time_ms, void (*yield)(void), char out_why[256]) SKEIN_MUST_CHECK;
 
-/* kv_import_edition - the lowest that can hold the imported state (kv/command/edition.h). */
+/* kv_import_edition - the lowest edition that can hold the imported state
+ * (kv/command/edition.h). */
 uint16_t kv_import_edition(const struct kv_import *import);
 
 void kv_import_close(struct kv_import *import);

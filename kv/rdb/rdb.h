@@ -21,13 +21,15 @@
 struct rdb_reader {
     struct wire_reader in;
     const uint8_t *begin;
-    uint64_t key_bytes_max, value_bytes_max; /* the latter also of each element */
-    uint64_t inflate_bytes_left;             /* that compressed strings may still expand to */
+    uint64_t key_bytes_max, value_bytes_max; /* value_bytes_max also limits each element */
+    /* How many more bytes compressed strings may expand to. */
+    uint64_t inflate_bytes_left;
     void (*yield)(void);   /* called often during long work; it may suspend, and may be NULL */
     struct keyspace *keys; /* counts the expanded strings as working memory; may be NULL */
     bool is_valkey;
-    /* For the state that XADD IDMP and XNACK leave in a stream: the first flag refuses such
-     * state, as release 0.4.0 does, and the second reports that some was stored. */
+    /* These concern the state that XADD IDMP and XNACK leave in a stream. wants_plain_streams
+     * refuses such state, as release 0.4.0 does, and has_new_streams reports that some was
+     * stored. */
     bool wants_plain_streams, has_new_streams;
     /* The first failure: -SKEIN_ECORRUPT, -SKEIN_EFORMAT (unsupported) or -SKEIN_ETOOBIG. */
     int failure;
@@ -44,7 +46,7 @@ bool rdb_is_file(const void *data, size_t count);
 #define RDB_MODULE_TYPE_BYTES 9
 #define RDB_MODULE_HINT "to leave out all data of modules, give --skip-modules"
 
-/* A key of a module's type, or without a key the auxiliary data of that type. */
+/* Describes a key of a module's type. If `key` is NULL, it describes that type's auxiliary data. */
 struct rdb_module_data {
     const char *type;
     const struct kv_arg *key;
@@ -63,7 +65,7 @@ struct rdb_target {
     struct keyspace *(*keyspace_of)(struct rdb_target *target, struct kv_arg key);
     /* Takes a library of functions. On failure it calls rdb_fail. */
     void (*add_library)(struct rdb_target *target, struct rdb_reader *reader, struct kv_arg code);
-    /* Takes an auxiliary field, likewise. */
+    /* Takes an auxiliary field. On failure it calls rdb_fail. */
     void (*add_aux)(struct rdb_target *target, struct rdb_reader *reader, struct kv_arg name,
                     struct kv_arg value);
     /* Called after each key, even a skipped key. It may call rdb_fail, and may be NULL. */
@@ -96,17 +98,17 @@ bool rdb_fail(struct rdb_reader *reader, int failure, const char *format, ...)
 
 struct rdb_writer {
     struct wire_writer out;
-    /* Called between elements once `out` has flush_bytes. It takes bytes with rdb_writer_take, or
-     * returns false to stop the writer. It may suspend. */
+    /* Called between elements once `out` holds flush_bytes. It consumes the bytes with
+     * rdb_writer_take, or returns false to stop the writer. It may suspend. */
     bool (*flush)(struct rdb_writer *writer);
     size_t flush_bytes;
     /* If set, the writer stops at a string that would exceed flush_bytes or the spare memory. */
     bool is_bounded;
     bool stopped;
-    uint64_t checksum; /* of the bytes that were taken */
+    uint64_t checksum; /* the checksum of the bytes that were taken so far */
 };
 
-/* rdb_goes_on - flush if it is time; false once the writer has stopped. */
+/* rdb_goes_on - flush if enough bytes have collected. Returns false once the writer has stopped. */
 bool rdb_goes_on(struct rdb_writer *writer);
 /* rdb_writer_take - account for the bytes in `out`, which were sent, and empty it. */
 void rdb_writer_take(struct rdb_writer *writer);
@@ -115,14 +117,15 @@ void rdb_writer_take(struct rdb_writer *writer);
 void rdb_write_head(struct rdb_writer *writer);
 void rdb_write_aux(struct rdb_writer *writer, const char *name, const void *value, size_t count);
 void rdb_write_library(struct rdb_writer *writer, struct kv_arg code);
-/* rdb_write_database - those keys of the current database that are in @slots. */
+/* rdb_write_database - write those keys of the current database that are in @slots. */
 void rdb_write_database(struct rdb_writer *writer, struct keyspace *keys, struct kv_slots slots);
-/* rdb_write_key - one key of the current database. @selects names that database first. */
+/* rdb_write_key - write one key of the current database. With @selects, first write the record that
+ * selects that database. */
 void rdb_write_key(struct rdb_writer *writer, struct keyspace *keys,
                    const struct keyspace_item *item, bool selects);
 void rdb_write_end(struct rdb_writer *writer);
 
-/* A payload is a value or some libraries, and then its end. */
+/* A DUMP payload is a value or some libraries, followed by rdb_write_payload_end. */
 void rdb_write_value(struct rdb_writer *writer, struct keyspace *keys, struct kv_arg key,
                      const struct keyspace_entry *entry);
 void rdb_write_payload_end(struct rdb_writer *writer);

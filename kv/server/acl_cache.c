@@ -112,9 +112,9 @@ catch_up(struct kv_acl_cache *base, uint64_t deadline_ns)
     return rc;
 }
 
-/* Waits until the users are known to be current. Once the node could serve commands, it waits
- * only one second, and only once: a node that lags behind a known leader, or whose partitions
- * work without the root, must still serve a cluster that has no users. */
+/* Waits until the cached users are known to be current. Once the node could serve commands, it
+ * waits only one second, and only once. A cluster without users must still be served by a node that
+ * lags behind a known leader, or whose partitions work without the root. */
 static int
 settle(struct kv_acl_cache *base, uint64_t deadline_ns)
 {
@@ -132,7 +132,8 @@ settle(struct kv_acl_cache *base, uint64_t deadline_ns)
         int rc = catch_up(base, until_ns);
         if (rc == -SKEIN_ECANCELED || cache->server->stopping)
             return -SKEIN_ECLOSED;
-        /* If a member fails at once, the command will fail too, and will report the cause. */
+        /* On a member, give up after an immediate failure. The command will fail too, and will
+         * report the cause. */
         if (rc < 0 && skein_now_ns() < until_ns && replica)
             return 0;
         if (rc < 0 && skein_now_ns() < until_ns && skein_sleep(skein_deadline_in(RETRY_NS)) < 0)

@@ -36,14 +36,15 @@ struct record {
 
 /* What the replicas of one partition have answered. */
 struct tally {
-    struct record best; /* the leader's, or else any */
+    struct record best; /* the leader's record, or any replica's if the leader has not answered */
     uint32_t answer_count;
     /* The leader that each of the first answers named. */
     uint16_t named_leaders[PARTITION_HOLDERS_MAX];
-    /* The replicas did not agree, so the partition itself was asked, and named this leader or 0. */
+    /* Set if the replicas disagreed, so that the partition itself was asked. asked_leader is the
+     * leader that it named, or 0. */
     bool was_asked;
     uint32_t asked_leader;
-    bool was_leaderless; /* in the previous census */
+    bool was_leaderless; /* the partition had no leader in the previous census */
 };
 
 struct kv_census {
@@ -53,7 +54,7 @@ struct kv_census {
     bool has_ended;
     struct skein_waitq ended;
     uint32_t count, unheard_count;
-    struct tally tallies[]; /* by the partitions' ids */
+    struct tally tallies[]; /* sorted by partition id */
 };
 
 /* ---- answering ---- */
@@ -111,7 +112,7 @@ compare_ids(const void *left, const void *right)
     return (a > b) - (a < b);
 }
 
-/* NULL if the partition owned no keys when the census began. */
+/* Returns NULL if the partition owned no keys when the census began. */
 static struct tally *
 tally_of(struct kv_census *census, uint32_t id)
 {
@@ -232,12 +233,13 @@ recent_census(struct kv_server *server)
             remember_leaderless(census, *latest);
         kv_census_unref(*latest);
         *latest = census;
-        census->refs += 2; /* the caller's and the fiber's */
+        census->refs += 2; /* one reference for the caller and one for the fiber */
         if (server->stopping ||
             skein_spawn(&server->scope, "census", census_main, census, SKEIN_STACK_SMALL) < 0)
             census_main(census);
     }
-    /* A hanging node delays clients by this much each second, until it is known to be silent. */
+    /* A hung node delays clients by up to this timeout each second, until it is known to be
+     * silent. */
     await_end(census, timeouts_ns(kv_server_timeouts(server), TIMEOUT_EXCHANGE));
     return census;
 }
@@ -321,11 +323,13 @@ decide_leader(void *arg, struct partition_summary *summary)
         summary->leader = 0;
     } else if (tally->was_leaderless && tally->answer_count > 0 && inquiry->census->has_ended &&
                tally->best.flags == RECORD_NAMES_LEADER && tally->best.leader == 0) {
-        /* A client waits for a change of leader, but not again for a partition that stays down. */
+        /* Do not ask again. A client waits for a change of leader, but not repeatedly for a
+         * partition that stays down. */
         tally->was_asked = true;
         summary->leader = 0;
     } else {
-        /* The reply also corrects this node's guess, by which it routes and redirects. */
+        /* The reply also corrects this node's guess of the leader, by which it routes and
+         * redirects. */
         wire_put_u32(&inquiry->asked, summary->id);
         return false;
     }

@@ -15,7 +15,8 @@
 #include "skein/shard.h"
 
 #define PIECE_BYTES ((size_t)60 << 10)
-/* Further requests are dropped, and their senders time out. */
+/* The limits on requests being served. Requests beyond them are dropped, and their senders time
+ * out. */
 #define SERVING_COUNT_MAX 1024u
 #define SERVING_BYTES_MAX (8 * KV_FANOUT_BYTES_MAX)
 
@@ -36,7 +37,7 @@ struct kv_fanout {
 
 struct message {
     struct kv_server *server;
-    uint32_t node; /* the other end */
+    uint32_t node; /* the node at the other end */
     enum kv_fanout_kind kind;
     uint64_t call_id;
     struct bytes body;
@@ -183,7 +184,7 @@ on_answer(const struct message *answer)
 {
     struct kv_server *server = answer->server;
     struct peer_path path;
-    /* A late answer also shows that the node is worth waiting for again. */
+    /* Even a late answer shows that the node is worth waiting for again. */
     if (server->options.fanout_link &&
         server->options.fanout_link->path_to(server, answer->node, &path))
         peer_path_on_answer(&path, false, skein_now_ns());
@@ -223,7 +224,8 @@ on_request(const struct message *borrowed)
 {
     struct kv_server *server = borrowed->server;
     struct kv_fanout *fanout = server->fanout;
-    /* A stopping node is closing its clients, so it has nothing to add. */
+    /* A stopping node sends an empty answer, because it is closing its clients and has nothing to
+     * add. */
     if (server->stopping) {
         send_message(
             &(struct message){server, borrowed->node, KV_FANOUT_ANSWER, borrowed->call_id});

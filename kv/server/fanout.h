@@ -16,7 +16,7 @@
  */
 
 #define KV_FANOUT_TAG 0xff                    /* the first byte of every frame */
-#define KV_FANOUT_BYTES_MAX ((size_t)8 << 20) /* of a request or an answer */
+#define KV_FANOUT_BYTES_MAX ((size_t)8 << 20) /* the size limit of a request or an answer */
 
 struct kv_server;
 struct peer_path;
@@ -27,20 +27,22 @@ enum kv_fanout_kind {
     KV_FANOUT_ANSWER,
     KV_FANOUT_COMMAND,
     KV_FANOUT_SCRIPT,
-    KV_FANOUT_CENSUS, /* kv/server/census.h; it is asked in every mode */
+    KV_FANOUT_CENSUS, /* asked in every --redis-mode (kv/server/census.h) */
     KV_FANOUT_SUBSCRIPTIONS,
     KV_FANOUT_REFRESH,
-    KV_FANOUT_RUNNING, /* kv/server/monitor.h; it is asked in every mode */
-    KV_FANOUT_EDITION  /* likewise; the answer is kv_server_edition as a u8, if there is a map */
+    KV_FANOUT_RUNNING, /* asked in every --redis-mode (kv/server/monitor.h) */
+    /* Asked in every --redis-mode. If there is a map, the answer is kv_server_edition as a u8. */
+    KV_FANOUT_EDITION
 };
 
 /* How frames travel (kv/fanout_link.c). No function suspends. */
 struct kv_fanout_link {
     /* Appends the u32 number of every other node that is up and serves clients. */
     void (*list_nodes)(struct kv_server *server, struct wire_writer *out);
-    /* Frames arrive in order or not at all. False: there is no connection to @node. */
+    /* Sends a frame. Frames arrive in order or not at all. Returns false if there is no connection
+     * to @node. */
     bool (*send)(struct kv_server *server, uint32_t node, struct bytes frame);
-    /* The path that frames take. False: there is none. */
+    /* Finds the path that frames take to @node, or returns false if there is none. */
     bool (*path_to)(struct kv_server *server, uint32_t node, struct peer_path *out_path);
     struct peer_table *(*peer_table)(const struct kv_server *server); /* may be NULL */
 };
@@ -51,7 +53,8 @@ struct peer_table *kv_fanout_peer_table(const struct kv_server *server);
 /* kv_fanout_is_on - whether this server speaks for the whole cluster. */
 bool kv_fanout_is_on(const struct kv_server *server);
 
-/* It borrows @answer, which is empty if the node does not understand the request. */
+/* Receives one node's answer. @answer is borrowed, and is empty if the node does not understand the
+ * request. */
 typedef void kv_fanout_take_fn(void *arg, struct bytes answer);
 /* kv_fanout_ask - send @request to all other nodes, and pass each answer to @take, which may be
  * NULL and must not suspend. It asks nobody unless kv_fanout_is_on, or @kind is asked in every

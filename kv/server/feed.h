@@ -31,7 +31,8 @@
  */
 
 /* How long a replica holds a request for which it has no records. This is shorter than a closing
- * replica's wait for its calls, so a follower still learns that replica's last position. */
+ * replica's wait for its calls, so a node that follows the feed still learns that replica's last
+ * position. */
 #define KV_FEED_WAIT_NS UINT64_C(800000000)
 
 /* The bounds of a reply's size limit, which adapts to the link (base/link_window.h). */
@@ -39,12 +40,13 @@
 #define KV_FEED_REPLY_BYTES_MAX (8u << 20)
 
 /* Flags of a request. */
-#define KV_FEED_CHANGES 1u      /* include changed keys */
-#define KV_FEED_SUBSCRIBED 2u   /* include messages, and the events of the mask */
-#define KV_FEED_BARRIER 4u      /* catch up with the leader first, and then do not wait */
+#define KV_FEED_CHANGES 1u    /* include changed keys */
+#define KV_FEED_SUBSCRIBED 2u /* include messages, and the events of the mask */
+/* First catch up with the leader, then reply without waiting for records. */
+#define KV_FEED_BARRIER 4u
 #define KV_FEED_SEEKS_LEADER 8u /* a leader answers at once, so a shared request can follow */
 /* Flags of a reply. */
-#define KV_FEED_MORE 1u  /* it was cut short */
+#define KV_FEED_MORE 1u  /* the reply was cut short */
 #define KV_FEED_LEADS 4u /* the replica leads, and its node takes shared requests */
 
 /* Any other kind is the letter of a keyspace event, whose name and key follow. */
@@ -90,7 +92,8 @@ kv_feed_get_position(struct wire_reader *in)
     return (struct kv_feed_position){generation, wire_get_u64(in)};
 }
 
-/* kv_feed_next - false at the end of @in, or if it is malformed. A KV_FEED_ENTRY sets @position. */
+/* kv_feed_next - read the next record. Returns false at the end of @in, or if the record is
+ * malformed. A KV_FEED_ENTRY sets @position. */
 static inline bool
 kv_feed_next(struct wire_reader *in, struct kv_feed_record *out, struct kv_feed_position *position)
 {

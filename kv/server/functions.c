@@ -49,7 +49,7 @@ call_deinit(struct replica_call *call)
     bytes_unref(&call->reply);
 }
 
-/* The bulk string that a dump has returned, as a view; empty if it has failed. */
+/* A view of the bulk string that a dump has returned. It is empty if the dump failed. */
 static struct kv_arg
 payload_of(const struct replica_call *call)
 {
@@ -110,8 +110,8 @@ call_replica(struct replica *replica, const struct kv_limits *limits, struct kv_
     return call;
 }
 
-/* The spare copy may be older than the replica's own libraries, so it is used only if there are
- * none. */
+/* The spare copy may be older than the replica's own libraries, so it is used only if the replica
+ * has none. */
 static int
 dump_spare(struct partition_shard *shard, struct replica *replica, const struct kv_limits *limits,
            uint64_t deadline_ns, struct replica_call *out_dump)
@@ -131,7 +131,7 @@ kv_functions_replenish(struct partition_shard *shard, struct replica *replica,
 {
     struct replica_call dump;
     char quoted[300];
-    /* An empty partition gains its features a moment after it starts. */
+    /* Try again later, because an empty partition gains its features a moment after it starts. */
     if (!kv_replica_has(replica, KV_FEATURE_FUNCTIONS))
         return -SKEIN_EAGAIN;
     /* Try with a short timeout first, because a lost partition uses up the whole timeout. */
@@ -144,7 +144,8 @@ kv_functions_replenish(struct partition_shard *shard, struct replica *replica,
         /* Nothing is flushed, because the replica may have the last copy of a library. */
         struct replica_call restore =
             call_replica(replica, limits, payload_of(&dump), "replace", deadline_ns);
-        /* A refusal counts as done, because retrying it would keep the keys unavailable too. */
+        /* A refusal counts as success, because retrying would keep the partition's keys unavailable
+         * as well. */
         bool is_refused =
             restore.status == -SKEIN_ETOOBIG || kv_reply_error_code(restore.reply) != KV_NO_ERROR;
         rc = is_refused ? 0 : restore.status;
@@ -167,7 +168,8 @@ kv_functions_save_spare(struct partition_shard *shard, const struct kv_limits *l
     struct partition_map *map = partition_shard_map(shard);
     uint64_t deadline_ns = timeouts_deadline(partition_timeouts(shard), TIMEOUT_ANSWER);
     struct replica_call dump;
-    /* While the root owns keys, it gets every change as a partition does. */
+    /* While the root owns keys, it receives every change to the libraries like any other
+     * partition. */
     if (!partition_is_empty(map, partition_map_find(map, 0)))
         return true;
     dump_any(shard, limits, 1, deadline_ns, &dump);

@@ -13,17 +13,19 @@
 #define LOOK_NS (500 * MS_NS)
 /* A healthy replica gets a barrier only this often, so that an idle replica can stay quiet. */
 #define ROUTINE_NS (8 * SECOND_NS)
-/* Each turn costs a log entry, so the pause grows with the number of blocked clients. */
+/* Each attempt by a blocked client costs a log entry, so the pause between attempts grows with the
+ * number of blocked clients. */
 #define TURN_NS (200 * MS_NS)
 #define TURN_NS_PER_CLIENT (MS_NS / 4)
-/* A replica that catches up sooner delivers all messages. The manual promises 30 s in all. */
+/* Subscribers are closed once the replica has lagged for this long. If it catches up sooner, it
+ * delivers all messages. The manual promises 30 s in total. */
 #define SUBSCRIBERS_NS (15 * SECOND_NS)
 
 struct watch {
     struct kv_server *server;
     uint32_t group;
     uint64_t routine_ns;
-    uint64_t behind_since_ns; /* 0 if a barrier has passed since it last fell behind */
+    uint64_t behind_since_ns; /* when the replica fell behind, or 0 if a barrier has passed since */
     bool is_barrier_open;
     struct skein_waitq barrier_ended;
 };

@@ -21,7 +21,7 @@ void kv_lag_main(void *server);
  * route, and that a majority follows. Suspends for a second at most. */
 bool kv_leader_answers(struct kv_server *server, uint16_t slot);
 /* kv_leader_is_known - whether a replica of the partition of @slot follows a leader. Unlike
- * kv_leader_answers, this does not wait for a slow disk. It suspends for at most as long. */
+ * kv_leader_answers, this does not wait for a slow disk. It too suspends for a second at most. */
 bool kv_leader_is_known(struct kv_server *server, uint16_t slot);
 
 #endif

@@ -13,7 +13,7 @@
 #define TOPIC_HEAD_BYTES 6
 #define CLIENT_HEAD_BYTES 10
 #define ID_BYTES 8
-/* What a subscription takes besides its name, which is stored twice. */
+/* The memory that a subscription takes besides its name, which is stored twice. */
 #define ROW_BYTES 128
 
 static void
@@ -97,7 +97,7 @@ kv_pubsub_deinit(struct kv_pubsub *pubsub)
     wire_writer_deinit(&pubsub->key);
 }
 
-/* A row that stayed behind would point to a connection that is freed. */
+/* The removal must not fail, because a row that remained would point to a freed connection. */
 static void
 remove_row(struct kv_pubsub *pubsub)
 {
@@ -129,7 +129,8 @@ kv_pubsub_add(struct kv_conn *conn, enum kv_topic_kind kind, struct kv_arg name)
     void *pointer = conn;
     if (is_subscribed(conn, kind, name))
         return true;
-    /* Half of the memory for input stays free for commands. */
+    /* Subscriptions may use only half of the memory for input, so that the rest stays free for
+     * commands. */
     if (server->buffers.query_bytes + bytes > kv_server_query_bytes_max(server) / 2 ||
         (!pubsub->table && table_memtable_open(&pubsub->table) < 0))
         return false;
@@ -216,7 +217,8 @@ kv_pubsub_is_allowed(struct kv_conn *conn)
     return allowed;
 }
 
-/* A subscriber may have logged in as another user since, and an event also reveals its key. */
+/* Checks the rules for each message, because the client may have logged in as another user since it
+ * subscribed, and a keyspace event also reveals its key. */
 static bool
 may_receive(const struct walk *walk, struct kv_arg channel)
 {
@@ -338,7 +340,8 @@ kv_pubsub_report_gap(struct kv_server *server)
     kv_pubsub_report_gap_in(server, 0, KV_SLOT_COUNT - 1);
 }
 
-/* A client that only takes invalidations stays, because it is told to drop its whole cache. */
+/* A client that only receives invalidations is not closed, because it is told to drop its whole
+ * cache instead. */
 void
 kv_pubsub_report_gap_in(struct kv_server *server, uint32_t first_slot, uint32_t last_slot)
 {

@@ -23,7 +23,7 @@
 #include "table/table.h"
 
 #define HEARTBEAT_NS UINT64_C(1000000000)
-/* The other nodes do not count a node's topics beyond this size. */
+/* The limit on the size of a node's records. Other nodes do not count its topics beyond that. */
 #define RECORDS_BYTES_MAX (KV_FANOUT_BYTES_MAX - 2 * KV_PUBSUB_NAME_BYTES_MAX)
 #define RECORD_FRAME_BYTES 9u
 
@@ -34,7 +34,7 @@ struct copy {
     uint32_t node;
     uint64_t sequence, expiry_ns;
     struct table *table; /* u8 kind | name -> u32 subscribers */
-    size_t bytes;        /* that its records would take */
+    size_t bytes;        /* the size that the copy's records would take in an update */
 };
 
 struct kv_pubsub_remote {
@@ -43,7 +43,7 @@ struct kv_pubsub_remote {
     struct wire_writer key;
     bool is_refreshed;
 
-    /* Sending. A round announces every change that was made before it began. */
+    /* The state of sending. Each round announces every change that was made before it began. */
     bool is_running, needs_full;
     /* A node missed an update since the last heartbeat, and may need a full one. */
     bool has_missed_answer;
@@ -59,7 +59,8 @@ remote_of(struct kv_server *server)
     struct kv_pubsub_remote *remote = server->pubsub.remote;
     if (!remote) {
         remote = server->pubsub.remote = mem_zalloc(sizeof(*remote));
-        /* The sequence starts at random, so that it never continues an earlier process's. */
+        /* The sequence starts at random, so that it never continues the sequence of an earlier
+         * process. */
         remote->sequence = skein_random();
         skein_waitq_init(&remote->wanted);
         skein_waitq_init(&remote->ended);
@@ -121,7 +122,7 @@ apply_record(struct copy *copy, struct wire_writer *key, struct wire_reader *in)
     set_key(key, kind, name);
     int64_t before = count_in(copy, key->data, key->count), after = before + change;
     if (before == 0 && (after <= 0 || copy->bytes >= RECORDS_BYTES_MAX))
-        return true; /* a topic beyond the limit */
+        return true; /* a topic beyond the limit is ignored */
     if (after <= 0) {
         copy->bytes -= RECORD_FRAME_BYTES + name.count;
         return table->ops->remove(table, key->data, key->count) >= 0;

@@ -27,11 +27,13 @@
 #include "skein/error.h"
 
 #define BACKLOG 1024
-/* Client ids are unique in the cluster, and small enough for the doubles of JavaScript and Lua. */
+/* Client ids are unique in the cluster, and small enough to be exact as doubles in JavaScript and
+ * Lua. */
 #define CLIENT_IDS_PER_NODE UINT64_C(100000000000)
 #define REFUSE_NS (100 * MS_NS)
 #define UNPARK_RETRY_NS (10 * MS_NS)
-/* Fewer clients leave too little memory behind to be worth giving back. */
+/* Memory is given back only after at least this many clients were connected. Fewer leave too little
+ * to be worth it. */
 #define CROWD_COUNT_MIN 256u
 /* This many clients are admitted despite any shortage, so that an operator can delete keys. */
 #define CLIENT_COUNT_GRANTED 100u
@@ -41,7 +43,7 @@ static void
 refuse(struct kv_server *server, struct skein_stream *stream, bool tls, const char *text)
 {
     server->stats.rejected++;
-    /* Telling a TLS client why would cost a handshake. */
+    /* A TLS client is not told the reason, because that would cost a handshake. */
     int rc = tls ? 0 : skein_stream_write(stream, text, strlen(text), skein_deadline_in(REFUSE_NS));
     if (rc < 0)
         obs_log(OBS_DEBUG, "kv", "client refused unheard", "error=%s", skein_error_name(rc));
@@ -151,9 +153,9 @@ set_keepalive(int listener, uint64_t timeout_ns)
     }
 }
 
-/* Returns memory to the system after many clients have left. The heap is trimmed only if there
- * is little data: trimming stalls the shard for a time that grows with the data, and next to
- * much data the clients' memory does not matter. */
+/* Returns memory to the system after many clients have left. The heap is trimmed only if there is
+ * little data: trimming stalls the shard for a time that grows with the data, and the clients'
+ * memory does not matter beside a large data set. */
 static void
 give_memory_back(struct kv_server *server)
 {
@@ -410,7 +412,7 @@ kv_server_group(const struct kv_server *server, uint32_t group)
 static void
 cancel_conns(struct kv_server *server, bool all)
 {
-    skein_assert(server->stopping); /* or new clients would follow */
+    skein_assert(server->stopping); /* otherwise new clients would keep arriving */
     list_for_each (link, &server->clients.open) {
         struct kv_conn *conn = LIST_ENTRY(link, struct kv_conn, link);
         if (all)

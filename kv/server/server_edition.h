@@ -6,7 +6,8 @@
 
 struct kv_server;
 
-/* The edition of the partitions (kv/compat/server). A worker is told by the main server. */
+/* The edition of the partitions (kv/compat/server). A worker shard learns it from the main
+ * server. */
 struct kv_server_edition {
     uint32_t known; /* every partition has at least this edition */
     bool is_followed;
@@ -19,7 +20,8 @@ struct kv_server_edition {
 /* kv_server_edition - the edition of commands that every node can read, in every Raft group
  * (kv/command/edition.h). */
 uint32_t kv_server_edition(const struct kv_server *server);
-/* kv_server_edition_comes - no node is known to lack @edition, so it is worth waiting for. */
+/* kv_server_edition_comes - whether @edition is worth waiting for, because no node is known to lack
+ * it. */
 bool kv_server_edition_comes(const struct kv_server *server, uint32_t edition);
 /* kv_server_transacts - false while some partition has no transactions (kv/server/txn.h). It
  * waits if that is about to change. */

@@ -23,10 +23,11 @@
  * it, and the write that exhausts it measures again, so the common path costs one subtraction.
  */
 
-/* These are sent to peers. The last goes with KV_SHORT_OF_MEMORY, and asks writes to wait. */
+/* These bits are sent to peers. KV_SHORT_RECLAIMS accompanies KV_SHORT_OF_MEMORY, and asks writes
+ * to wait. */
 enum { KV_SHORT_OF_MEMORY = 1, KV_SHORT_OF_DISK = 2, KV_SHORT_RECLAIMS = 4 };
 
-/* The worst that some nodes are short of. */
+/* The worst shortage among some nodes, and the node that has it. */
 struct kv_short_node {
     uint8_t reasons; /* KV_SHORT_ bits; 0: no node is short */
     uint32_t node;
@@ -40,7 +41,8 @@ kv_short_admission(struct kv_short_node found)
     return found.reasons & KV_SHORT_RECLAIMS ? ADMISSION_WAIT : ADMISSION_REFUSE;
 }
 
-/* kv_short_worse - a full disk is the worst, because scripts get no exception from it. */
+/* kv_short_worse - the worse of two shortages. A full disk is the worst, because even scripts get
+ * no exception from it. */
 static inline struct kv_short_node
 kv_short_worse(struct kv_short_node a, struct kv_short_node b)
 {
@@ -62,22 +64,26 @@ struct kv_process {
 
 struct kv_shortage;
 
-/* What a program knows of its machine. The simulator's nodes leave it zeroed. */
+/* What a program knows about the resources of its computer. The simulator's nodes leave it
+ * zeroed. */
 struct kv_resources {
-    uint64_t maxmemory_bytes;    /* of the data in memory; 0: no limit; or KV_LIMIT_AUTO */
+    /* The limit on the data in memory, 0 for no limit, or KV_LIMIT_AUTO. */
+    uint64_t maxmemory_bytes;
     enum kv_evict_policy policy; /* what happens near that limit */
-    uint64_t disk_reserve_bytes; /* 0: the disk is not watched; or KV_LIMIT_AUTO */
-    uint64_t process_bytes_max;  /* the hard memory limit at the start; 0: none */
-    uint64_t machine_bytes;      /* bounds the room in place of that; 0: unknown */
-    struct account *account;     /* kv_node_open sets it */
-    struct kv_room *room;        /* kv_node_open sets it; may be NULL */
-    uint32_t descriptor_count;   /* that the process may open; 0: plenty */
-    bool is_watched;             /* otherwise no write is refused for room */
+    /* The disk space to keep free, 0 if the disk is not watched, or KV_LIMIT_AUTO. */
+    uint64_t disk_reserve_bytes;
+    uint64_t process_bytes_max; /* the hard memory limit at the start; 0: none */
+    /* The computer's memory, which is the bound if there is no hard limit. 0 if unknown. */
+    uint64_t machine_bytes;
+    struct account *account;   /* kv_node_open sets it */
+    struct kv_room *room;      /* kv_node_open sets it; may be NULL */
+    uint32_t descriptor_count; /* how many files the process may open; 0 means plenty */
+    bool is_watched;           /* if false, no write is refused for lack of space */
     /* How much more memory the process can take (kv/command/room.h). May be NULL. */
     uint64_t (*measure_headroom)(void);
-    /* The limits now. If it is NULL, they stay as they were at the start. */
+    /* Reads the current limits. If this is NULL, the limits stay as they were at the start. */
     struct headroom_limits (*read_limits)(void);
-    /* The limit has changed. kv_node_open sets it; may be NULL. */
+    /* Called when the memory limit has changed. kv_node_open sets it. May be NULL. */
     void (*on_limit)(struct kv_shortage *shortage);
     void (*trim_heap)(void); /* returns free memory to the kernel; may be NULL */
     void (*measure_process)(struct kv_process *out_process); /* for INFO; may be NULL */
@@ -90,49 +96,57 @@ struct kv_shards;
 
 /* What kv/shortage.c remembers in order to keep the node's struct kv_room up to date. */
 struct kv_room_watch {
-    struct kv_room *room;    /* NULL: the process's memory is not watched */
-    uint64_t reported_bytes; /* to the peers; 0: no limit */
+    struct kv_room *room;    /* NULL if the process's memory is not watched */
+    uint64_t reported_bytes; /* the available memory last reported to the peers; 0 for no limit */
     uint64_t least_bytes;    /* as of the last measurement */
-    /* This node's most room in the present period and in the one before it. */
+    /* This node's highest available memory in the current period and in the previous period. */
     uint64_t peak_bytes, earlier_peak_bytes, period_end_ns;
     bool is_exhausted;             /* no memory is available even to small writes */
-    uint64_t exhausted_ns;         /* since when */
-    struct headroom_limits limits; /* as last followed */
+    uint64_t exhausted_ns;         /* when is_exhausted became true */
+    struct headroom_limits limits; /* the limits that were last adopted */
     struct kv_capacity capacity;
     uint64_t next_release_ns;
 };
 
-/* What splits hold of the tables' memory. It does not count against --maxmemory. */
+/* The part of the tables' memory that is held only because of splits. It does not count against
+ * --maxmemory. */
 struct kv_surplus {
     uint64_t memory_bytes, current_bytes; /* as in struct table_stats */
-    bool is_mixed;            /* it includes keys that do count, and cannot be told apart yet */
-    uint32_t partition_count; /* in the maps that it was measured by; 0 if those differed */
+    /* The surplus includes keys that do count against the limit, but cannot be told apart yet. */
+    bool is_mixed;
+    /* The number of partitions in the maps used for the measurement, or 0 if those maps
+     * differed. */
+    uint32_t partition_count;
 };
 
 struct kv_shortage {
     uint64_t allowance_bytes;
     uint64_t refused_total;
-    /* As of the last measurement. */
+    /* These fields are as of the last measurement. */
     uint8_t own, peers; /* KV_SHORT_OF_ bits of this node, and of the voter peer_node */
     uint32_t peer_node;
-    bool own_reclaims, peer_reclaims; /* in place of such a bit: writes wait */
-    uint64_t memory_bytes;            /* what maxmemory limits */
-    uint64_t highest_memory_bytes;    /* of the tables, ever */
-    uint64_t disk_room_bytes; /* free, less the reserve and what the next checkpoint needs */
+    /* Set instead of such a bit while memory is being reclaimed, so that writes wait. */
+    bool own_reclaims, peer_reclaims;
+    uint64_t memory_bytes;         /* the memory that counts against maxmemory */
+    uint64_t highest_memory_bytes; /* the most memory that the tables have ever used */
+    /* The free space, less the reserve and what the next checkpoint needs. */
+    uint64_t disk_room_bytes;
     /* Measures again. Suspends. It is a pointer so that the server links without a replica. */
     void (*measure)(struct kv_shortage *shortage);
-    /* A node is short, and only its partitions are affected. The allowance then covers just the
-     * others, so each write must ask find_short. Any shard may use these two. */
+    /* is_by_partition is set while a node's shortage affects only that node's partitions. The
+     * allowance then covers just the other partitions, so each write must ask find_short. Any shard
+     * may use these two fields. */
     atomic_bool is_by_partition;
     struct kv_short_node (*find_short)(struct kv_shards *shards, struct kv_slots slots);
-    /* The limits in force, without KV_LIMIT_AUTO; kv_shortage_set_limits. */
+    /* The limits in force, with KV_LIMIT_AUTO resolved. kv_shortage_set_limits sets them. */
     uint64_t maxmemory_bytes, disk_reserve_bytes;
     uint64_t capacity_bytes; /* the data that the process can hold; 0: no limit applies */
     enum kv_evict_policy policy;
     bool evicts; /* there is a policy, and a limit that applies to this store */
     /* Eviction keeps these two up to date. */
-    bool has_no_victims;            /* its last round found nothing to evict */
-    uint64_t evicted_early_ns;      /* when the process's limit last cost keys; 0: never */
+    bool has_no_victims; /* its last round found nothing to evict */
+    /* When keys were last evicted because of the process's limit, or 0 if never. */
+    uint64_t evicted_early_ns;
     struct skein_waitq above_level; /* woken by each measurement that finds keys to be evicted */
 
     /* The rest is private. */
@@ -144,17 +158,19 @@ struct kv_shortage {
     const struct replica_options *options;
     struct kv_resources resources;
     struct kv_room_watch memory;
-    bool has_lost_files; /* a folder was deleted under the running node; only a restart ends it */
-    uint8_t folders;     /* KV_FOLDER_* that the data directory had, as of folders_ns */
+    /* A folder was deleted under the running node; only a restart clears this. */
+    bool has_lost_files;
+    uint8_t folders; /* KV_FOLDER_* that the data directory had, as of folders_ns */
     uint64_t folders_ns;
-    uint64_t commands_total;    /* applied, at the last look */
-    uint64_t peak_data_bytes;   /* since the last checkpoint that was asked for */
+    uint64_t commands_total;    /* the commands applied, as of the last check */
+    uint64_t peak_data_bytes;   /* the most data since a checkpoint was last requested */
     uint64_t peak_memory_bytes; /* since the heap was last trimmed */
     uint64_t compacted_state;   /* changes whenever a checkpoint could free more; 0: none yet */
     uint64_t compacted_ns;
 };
 
-/* kv_shortage_level - the memory above which keys are evicted, or else writes are refused. */
+/* kv_shortage_level - the memory use above which keys are evicted or, without eviction, writes are
+ * refused. */
 static inline uint64_t
 kv_shortage_level(const struct kv_shortage *shortage)
 {
@@ -165,7 +181,8 @@ kv_shortage_level(const struct kv_shortage *shortage)
     return capacity_bytes && (bytes == 0 || capacity_bytes < bytes) ? capacity_bytes : bytes;
 }
 
-/* kv_shortage_limit - the limit of the data that binds first, which users see; 0: none. */
+/* kv_shortage_limit - the lower of the two limits on the data, which is shown to users. It is 0 if
+ * there is no limit. */
 static inline uint64_t
 kv_shortage_limit(const struct kv_shortage *shortage)
 {
@@ -173,7 +190,7 @@ kv_shortage_limit(const struct kv_shortage *shortage)
     return capacity_bytes && (bytes == 0 || capacity_bytes < bytes) ? capacity_bytes : bytes;
 }
 
-/* kv_shortage_excess - how much is to be evicted. */
+/* kv_shortage_excess - how many bytes must be evicted. */
 static inline uint64_t
 kv_shortage_excess(const struct kv_shortage *shortage)
 {
@@ -181,7 +198,8 @@ kv_shortage_excess(const struct kv_shortage *shortage)
     return shortage->evicts && shortage->memory_bytes > level ? shortage->memory_bytes - level : 0;
 }
 
-/* kv_shortage_admission - of a write that adds data on all nodes, as of the last measurement. */
+/* kv_shortage_admission - the decision on a write that adds data on all nodes, as of the last
+ * measurement. */
 static inline enum admission
 kv_shortage_admission(const struct kv_shortage *shortage)
 {

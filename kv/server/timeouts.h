@@ -12,7 +12,7 @@ kv_server_timeouts(const struct kv_server *server)
     return node_timeouts(server->options.replica, server->partitions);
 }
 
-/* kv_txn_timeouts - the same, as the hook of the server's coordinator. */
+/* kv_txn_timeouts - kv_server_timeouts, in the form of a hook for the server's coordinator. */
 static inline struct timeouts
 kv_txn_timeouts(struct txn_coordinator *coordinator)
 {

@@ -15,12 +15,12 @@
 
 #define KEY_HEAD_BYTES 5u
 #define ID_BYTES 8u
-/* What the table spends on a row beside its key. */
+/* The memory that the table needs for a row beside its key. */
 #define ROW_BYTES 64u
 #define SWEEP_STEP_BYTES (32u << 10)
 #define SWEEP_PAUSE_MS_MAX 100u
-/* A full table is swept so much faster than it grows, so it exceeds its budget by this part at
- * most. */
+/* A full table is swept this many times faster than it grows, so it exceeds its budget by at most a
+ * sixteenth. */
 #define SWEEP_FACTOR 16u
 
 static void plan_sweep(struct kv_tracking *tracking);
@@ -48,7 +48,7 @@ id_of_row(const struct wire_writer *row)
     return wire_load(row->data + row->count - ID_BYTES, ID_BYTES);
 }
 
-/* NULL if it has stopped. Its rows are then dead, and are removed by a sweep. */
+/* Returns NULL if the tracker has stopped. Its rows are then dead, and a sweep removes them. */
 static struct kv_tracker *
 find_tracker(struct kv_tracking *tracking, uint64_t id)
 {
@@ -195,7 +195,8 @@ put_text(struct wire_writer *out, const char *text)
     kv_reply_bulk(out, text, strlen(text));
 }
 
-/* In RESP2 only a subscriber can tell a message from a reply. @key NULL: all keys. */
+/* Sends an invalidation of @key, or of all keys if @key is NULL. In RESP2 only a subscriber can get
+ * one, because other clients cannot tell a message from a reply. */
 static void
 send_invalidation(struct kv_tracker *tracker, const struct kv_arg *key)
 {
@@ -227,7 +228,7 @@ send_invalidation(struct kv_tracker *tracker, const struct kv_arg *key)
     kv_conn_push_raw(to, message);
 }
 
-/* Replaces tracking->row by the first row from it on that begins with its first @prefix_bytes. */
+/* Advances tracking->row to the first row, at or after it, that shares its first @prefix_bytes. */
 static bool
 seek(struct kv_tracking *tracking, size_t prefix_bytes)
 {
@@ -305,7 +306,7 @@ kv_tracking_flush(struct kv_tracker *tracker)
     send_invalidation(tracker, NULL);
 }
 
-/* Rows stay, because the reply to a read may still be on its way to a client. */
+/* The rows are kept, because the reply to a read may still be on its way to a client. */
 static void
 invalidate_all(struct kv_tracking *tracking)
 {
@@ -362,7 +363,8 @@ kv_tracking_release_flush(struct kv_server *server, uint64_t age_ns)
 
 /* ---- remembering ---- */
 
-/* Like the other memory for clients, it follows --query-bytes-max. */
+/* The memory budget of the tracking table. Like other memory for clients, it is derived from
+ * --query-bytes-max. */
 static uint64_t
 bytes_max(const struct kv_server *server)
 {
@@ -371,7 +373,8 @@ bytes_max(const struct kv_server *server)
     return bytes < budget_bytes ? bytes : budget_bytes;
 }
 
-/* Moves @hand to the next row of a key, going round, and copies that to tracking->row. */
+/* Moves the cursor @hand to the next row of a key, wrapping around at the end, and copies that row
+ * to tracking->row. */
 static void
 advance(struct kv_tracking *tracking, struct wire_writer *hand)
 {
@@ -402,7 +405,7 @@ sweep(struct kv_tracking *tracking, uint64_t bytes)
     }
 }
 
-/* The fewer rows are dead, the less time the search for them is worth. */
+/* Schedules the next sweep. The fewer rows are dead, the less time is spent searching for them. */
 static void
 plan_sweep(struct kv_tracking *tracking)
 {
@@ -420,9 +423,9 @@ on_sweeper(void *tracking)
     plan_sweep(tracking);
 }
 
-/* A live row leaves only if the live ones alone exceed the budget. The hand goes round the table,
- * so a key that is read again stays for a whole round, while those that nobody reads any more
- * leave. */
+/* A live row is evicted only if the live rows alone exceed the budget. The eviction cursor cycles
+ * through the table, so a key that is read again stays for a whole cycle, while keys that nobody
+ * reads any more are evicted. */
 static void
 make_room(struct kv_tracking *tracking, uint64_t added_bytes, uint64_t budget_bytes)
 {
@@ -441,7 +444,7 @@ remember(struct kv_tracker *tracker, struct kv_arg key)
     struct table *table = tracking->table;
     const struct wire_writer *row = &tracking->row;
     struct bytes value = {0};
-    if (key.count > KV_KEY_BYTES_MAX) /* it can never exist */
+    if (key.count > KV_KEY_BYTES_MAX) /* such a key can never exist */
         return;
     if (kv_follower_misses_key(tracker->conn->server, key))
         send_invalidation(tracker, &key);
@@ -492,8 +495,8 @@ note_write(struct kv_tracker *tracker, const struct kv_command *command, const s
         note_slots(tracker, kv_slots_of(argv[kv_key_at(keys, n)]));
 }
 
-/* A script may write keys that it has not declared. Only across partitions can those lie outside
- * the partition of its declared ones. */
+/* A script may write keys that it has not declared. Those can lie outside the partition of its
+ * declared keys only if it runs across partitions. */
 void
 kv_tracking_note_spanning(struct kv_conn *conn)
 {
@@ -534,7 +537,7 @@ kv_tracking_note_batch(struct kv_conn *conn, struct bytes batch)
     mem_free(argv);
 }
 
-/* Without an origin, a client hears of its own writes too, which is safe. */
+/* If the batch gets no origin, the client is told of its own writes too, which is safe. */
 void
 kv_tracking_mark(const struct kv_conn *conn, struct wire_writer *batch)
 {

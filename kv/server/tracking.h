@@ -20,48 +20,52 @@
  */
 
 #define KV_TRACKING_CHANNEL "__redis__:invalidate"
-#define KV_TRACKING_PREFIXES_MAX 1024u                  /* of one client */
-#define KV_TRACKING_PREFIX_BYTES_MAX ((size_t)64 << 10) /* of all of those together */
+#define KV_TRACKING_PREFIXES_MAX 1024u /* the most prefixes of one client */
+/* The total size of one client's prefixes. */
+#define KV_TRACKING_PREFIX_BYTES_MAX ((size_t)64 << 10)
 
 struct kv_conn;
 struct kv_server;
 
 struct kv_tracking_mode {
     bool broadcasts, opts_in, opts_out, skips_own;
-    uint64_t redirect_id; /* 0: none */
+    uint64_t redirect_id; /* the client that gets the invalidations, or 0 */
 };
 
-/* The part of a connection with tracking on. */
+/* The extra state of a connection that has tracking on. */
 struct kv_tracker {
     struct skein_list link;
     struct kv_conn *conn;
     struct kv_conn
         *target; /* gets the invalidations; NULL once a redirection's target has closed */
-    uint64_t id; /* unique in the cluster: the origin of its writes */
+    uint64_t id; /* unique in the cluster, and used as the origin of the client's writes */
     struct kv_tracking_mode mode;
     bool is_ready;               /* CLIENT TRACKING has been answered */
-    bool has_chosen;             /* CLIENT CACHING, for the next command or transaction */
-    bool has_written;            /* since its last replies */
-    bool has_run_script;         /* likewise */
+    bool has_chosen;             /* CLIENT CACHING was sent for the next command or transaction */
+    bool has_written;            /* the client has written since its last replies */
+    bool has_run_script;         /* the client has run a script since its last replies */
     struct wire_writer written;  /* an array of struct kv_slots, which covers those writes */
     struct wire_writer prefixes; /* each is u32 bytes | bytes */
     uint32_t prefix_count;
-    uint64_t bytes; /* of its rows */
+    uint64_t bytes; /* the memory of this tracker's rows */
 };
 
 struct kv_tracking {
-    /*   'k' u32(length) key id -> empty      'c' id -> the tracker      NULL without trackers */
+    /* The table is NULL without trackers. A row 'k' u32(length) key id has an empty value, and a
+     * row 'c' id points to the tracker. */
     struct table *table;
     struct wire_writer row, message;
     struct skein_list trackers; /* those that broadcast come first */
     uint32_t tracker_count;
     uint64_t last_id, key_count, bytes;
-    uint64_t distinct_count; /* key_count counts a key once for each client */
-    uint64_t dead_bytes;     /* of `bytes`, the rows of trackers that have stopped */
-    /* The row at which the search for dead rows continues, and the eviction of live ones. */
+    /* Distinct keys, whereas key_count counts a key once for each client. */
+    uint64_t distinct_count;
+    uint64_t dead_bytes; /* the part of `bytes` in rows of trackers that have stopped */
+    /* The rows at which the search for dead rows and the eviction of live rows continue. */
     struct wire_writer sweep_hand, evict_hand;
     struct skein_timer sweeper;
-    /* Partitions that have reported a flush of which clients have not been told, and since when. */
+    /* How many partitions have reported a flush that clients have not been told of, and since
+     * when. */
     uint32_t flushed_count;
     uint64_t flushed_ns;
 };
@@ -69,29 +73,34 @@ struct kv_tracking {
 /* ---- tracking.c; nothing suspends ---- */
 
 void kv_tracking_init(struct kv_server *server);
-/* kv_tracking_start - give @conn a tracker, if it has none. False: there is no memory. */
+/* kv_tracking_start - give @conn a tracker, if it has none. Returns false if there is no memory. */
 bool kv_tracking_start(struct kv_conn *conn, struct kv_tracking_mode mode, struct kv_conn *target);
-/* kv_tracking_stop - @conn may have no tracker. */
+/* kv_tracking_stop - stop the tracker of @conn, if it has one. */
 void kv_tracking_stop(struct kv_conn *conn);
-/* kv_tracking_close - the same, and redirections to @conn are broken. */
+/* kv_tracking_close - like kv_tracking_stop, but it also breaks the redirections to @conn. */
 void kv_tracking_close(struct kv_conn *conn);
 
-/* kv_tracking_note - @conn, which has a tracker, is about to submit this command, or this batch. */
+/* kv_tracking_note - record that @conn, which must have a tracker, is about to submit this command
+ * or batch. */
 void kv_tracking_note(struct kv_conn *conn, const struct kv_command *command,
                       const struct kv_arg *argv, uint32_t argc);
 void kv_tracking_note_batch(struct kv_conn *conn, struct bytes batch);
-/* kv_tracking_note_spanning - @conn, which may have no tracker, runs commands across partitions. */
+/* kv_tracking_note_spanning - record that @conn runs commands across partitions. It need not have a
+ * tracker. */
 void kv_tracking_note_spanning(struct kv_conn *conn);
 /* kv_tracking_flush - tell one client to drop its whole cache. */
 void kv_tracking_flush(struct kv_tracker *tracker);
 /* kv_tracking_mark - with NOLOOP, add the client's id to a batch that writes. */
 void kv_tracking_mark(const struct kv_conn *conn, struct wire_writer *batch);
-/* kv_tracking_invalidate - as keyspace_listener.changed. */
+/* kv_tracking_invalidate - invalidate @key. The arguments are those of
+ * keyspace_listener.changed. */
 void kv_tracking_invalidate(struct kv_server *server, const struct kv_arg *key, uint64_t origin);
 /* kv_tracking_on_flush - one partition reports that all its keys have changed. A FLUSHALL makes
- * each report that, so clients are told once: after the last, or by kv_tracking_release_flush. */
+ * every partition report that, but clients are told only once: after the last report, or by
+ * kv_tracking_release_flush. */
 void kv_tracking_on_flush(struct kv_server *server);
-/* kv_tracking_release_flush - tell them of a flush that has been held for @age_ns or longer. */
+/* kv_tracking_release_flush - tell the clients of a flush that has been held for @age_ns or
+ * longer. */
 void kv_tracking_release_flush(struct kv_server *server, uint64_t age_ns);
 /* kv_tracker_next_prefix - false at the end of @in, which reads a tracker's prefixes. */
 bool kv_tracker_next_prefix(struct wire_reader *in, struct kv_arg *out_prefix);

@@ -19,7 +19,8 @@ struct kv_scripting;
 /* State that keeps a forwarded request from overtaking its client's later writes
  * (txn/forward.c). */
 struct kv_txn_views {
-    uint64_t own; /* changes with any of the versions; 0 before its first use */
+    /* This server's view, which changes with any of `versions`; 0 before its first use. */
+    uint64_t own;
     struct kv_txn_version *versions;
     size_t version_count, version_capacity;
     /* The last views that other servers reported, indexed by partition id modulo the array's
@@ -31,15 +32,19 @@ struct kv_server_txn {
     struct txn_coordinator coordinator;
     struct kv_contention contention;
     struct kv_txn_views views;
-    struct texts libraries;      /* as they were last fetched, by the digests of their names */
-    struct kv_txn_group *groups; /* open or running, the latest first (txn/request.c) */
-    /* A script may suspend in a transaction, so each that runs has an interpreter of its own. */
+    /* The function libraries as last fetched, by the digests of their names. */
+    struct texts libraries;
+    /* The open or running transaction groups, latest first (txn/request.c). */
+    struct kv_txn_group *groups;
+    /* Spare interpreters. A script may suspend in a transaction, so each running script needs its
+     * own. */
     struct kv_scripting *spares[KV_TXN_SPARE_MAX];
     uint32_t spare_count;
-    uint32_t lent_count;                        /* interpreters in use */
-    const struct kv_txn_request *last_borrower; /* while it has its interpreter; or NULL */
-    uint8_t *scratch;                           /* a spare for keyspace.scratch, or NULL */
-    uint32_t paused_count;                      /* long-running scripts that have paused */
+    uint32_t lent_count; /* interpreters in use */
+    /* The last request to borrow an interpreter, while it still has it. */
+    const struct kv_txn_request *last_borrower;
+    uint8_t *scratch;      /* a spare for keyspace.scratch, or NULL */
+    uint32_t paused_count; /* long-running scripts that have paused */
     uint64_t kill_count;
     struct {
         uint32_t count;
@@ -55,7 +60,8 @@ struct kv_conn_txn {
 void kv_txn_init(struct kv_server *server);
 void kv_txn_deinit(struct kv_server *server);
 
-/* kv_txn_kill - stop the long scripts in this server's transactions. False if there is none. */
+/* kv_txn_kill - stop the long scripts in this server's transactions. Returns false if there is
+ * none. */
 static inline bool
 kv_txn_kill(struct kv_server_txn *txn)
 {
@@ -71,19 +77,22 @@ kv_txn_kill(struct kv_server_txn *txn)
 int kv_txn_submit(struct kv_conn *conn, struct replica_call *call,
                   uint64_t deadline_ns) SKEIN_MUST_CHECK;
 
-/* kv_txn_submit_alone - the same, but it joins no transaction group, so its commands run where
- * their keys are. If it has committed but some partitions have not replied, it returns
- * -SKEIN_EUNKNOWN and sets the reply nevertheless, with KV_TXN_REPLY_LOST for their commands. */
+/*
+ * kv_txn_submit_alone - like kv_txn_submit, but the batch joins no transaction group, so its
+ * commands run where their keys are. If it has committed but some partitions have not replied, it
+ * returns -SKEIN_EUNKNOWN and sets the reply nevertheless, with KV_TXN_REPLY_LOST for their
+ * commands.
+ */
 int kv_txn_submit_alone(struct kv_conn *conn, struct replica_call *call,
                         uint64_t deadline_ns) SKEIN_MUST_CHECK;
 
-/* A transaction that only saves commits, because its entries could run in sequence instead. */
+/* A transaction that exists only to save commits. Its entries could also run one after another. */
 struct kv_txn_bulk {
     uint64_t fetched_bytes_max; /* above this it ends with KV_TXN_TOO_LARGE */
     bool yields;                /* it ends with -SKEIN_EBUSY at its first conflict */
     bool needs_one_clock;       /* it has a MULTI for several partitions */
 };
-/* kv_txn_submit_bulk - as kv_txn_submit_alone. */
+/* kv_txn_submit_bulk - like kv_txn_submit_alone, with the options in @bulk. */
 int kv_txn_submit_bulk(struct kv_conn *conn, struct replica_call *call,
                        const struct kv_txn_bulk *bulk, uint64_t deadline_ns) SKEIN_MUST_CHECK;
 

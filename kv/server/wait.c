@@ -60,7 +60,7 @@ kv_wait_for_turn(struct kv_server *server, struct kv_slots slots,
     const struct kv_part *part;
     bool goes = false;
     encode(&out, wanted, batch);
-    /* If a split has separated the keys, the caller divides them anew. */
+    /* If a split has separated the keys, the loop ends and the caller divides them again. */
     while (!goes && !skein_cancelled() && (part = kv_layout_find(server->layout, slots))) {
         wire_store(out.data + GENERATION_AT, part->generation, 4);
         struct partition_call call = {

@@ -17,11 +17,12 @@
 
 #define KV_WAIT_NS UINT64_C(1000000000)
 
-/* kv_wait_for_turn - suspends until the command in @batch should be attempted again. False if the
- * fiber is cancelled. */
+/* kv_wait_for_turn - suspends until the command in @batch should be attempted again. Returns false
+ * if the fiber is cancelled. */
 bool kv_wait_for_turn(struct kv_server *server, struct kv_slots slots,
                       const struct keyspace_waiter *wanted, struct bytes batch);
-/* kv_conn_give_turn - if @conn is blocked, it attempts its command again (conn/conn_block.c). */
+/* kv_conn_give_turn - if @conn is blocked, make it attempt its command again
+ * (conn/conn_block.c). */
 void kv_conn_give_turn(struct kv_conn *conn);
 /* kv_wait_serve - the replica's side (wait_serve.c). @in is past the first byte. It waits
  * for the turn until @deadline_ns, the client's timeout or the fiber's cancellation. */

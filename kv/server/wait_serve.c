@@ -39,7 +39,8 @@ decode(struct wire_reader *in, struct keyspace_waiter *wanted, struct kv_arg **o
     return !in->failed;
 }
 
-/* Checks again, because a write may have come between the client's attempt and this request. */
+/* Runs the client's read again, because a write may have come between the client's attempt and this
+ * request. */
 static bool
 finds_nothing(struct replica *replica, struct bytes batch, uint64_t deadline_ns)
 {

@@ -7,14 +7,14 @@
 #include "skein/shard.h"
 #include "table/cold.h"
 
-/* As on a network volume. */
+/* The latency of a read, as on a network volume. */
 #define READ_NS UINT64_C(500000)
 
 static _Thread_local struct cold {
     struct table_cold_judge judge;
     void (*on_violation)(void *owner, const char *why);
     void *owner;
-    /* The reads in a row, which all fall into one turn of one machine. */
+    /* Counts the consecutive blocking reads within one turn of one machine. */
     const struct sim_host *host;
     uint64_t turn;
     uint32_t read_count;

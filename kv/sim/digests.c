@@ -1,18 +1,21 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Digests and copies of the state under random faults. No run changes a value, so digests of one
- * index must be equal (oracle_state.c), and the verifier must find nothing. Now and then an intact
- * replica is quarantined all the same, and the other oracles judge what the copy does to it.
+ * Exercises digests and copies of the state under random faults. No run corrupts a value, so all
+ * digests of one index must be equal (oracle_state.c), and the verifier must find nothing. Now and
+ * then an intact replica is quarantined anyway, and the other oracles check the effect of copying
+ * its state again.
  */
 #include "cluster/admin/internal.h"
 #include "replica/white_box.h"
 #include "kv/sim/cluster.h"
 
 #define PAUSE_NS_MAX (3 * SECOND_NS)
-/* Slow enough that commands are applied and faults fall while the larger states are read. */
+/* Digests are slow enough that commands are applied and faults strike while a large state is being
+ * read. */
 #define BYTES_PER_SECOND (UINT64_C(512) << 10)
 #define QUARANTINE_ONE_IN 6
-/* The other copies may have been lost meanwhile, and this one is not really wrong. */
+/* A quarantine is lifted after this time, because the other copies may have been lost meanwhile,
+ * and the quarantined copy is actually intact. */
 #define QUARANTINE_NS_MAX (8 * SECOND_NS)
 
 static bool
@@ -60,7 +63,7 @@ int
 sim_digests_start_verifier(struct sim_node *node, struct skein_admin *admin)
 {
     node->verification = (struct admin_verification){2 * SECOND_NS, BYTES_PER_SECOND};
-    /* A low rate makes short ranges, so that even a small state has several. */
+    /* A low rate makes the verified ranges short, so that even a small state has several ranges. */
     if (node->cluster->plan.seed / 8 % 2)
         node->verification.bytes_per_second = 2048;
     return admin_start_verifier(admin, &node->verification);
@@ -74,7 +77,7 @@ sim_digests_run(struct sim_node *node, struct replica *root, const struct skein_
         uint64_t index;
         if (admin)
             check_findings(node, admin);
-        /* The run ends once the nodes have come to rest. */
+        /* Stop verifying after the faults, because the run ends only once the nodes are idle. */
         if (!node->cluster->faults_on) {
             node->verification.interval_ns = node->verification.bytes_per_second = 0;
             continue;

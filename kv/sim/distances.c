@@ -12,7 +12,8 @@
 #define DISTANCES_SEED UINT64_C(0x6469737400003300)
 #define DISTANT_ONE_IN 4
 #define ROUND_TRIP_NS_MIN (MS_NS / 10)
-/* The manual's advice (docs/store/by-hand.md), and the defaults that it begins with. */
+/* The manual's advice for distant nodes (docs/store/by-hand.md), and the defaults that it starts
+ * from. */
 #define ROUND_TRIPS_PER_ELECTION 5u
 #define ELECTIONS_PER_COMMAND 5u
 #define DEFAULT_TICK_NS (50 * MS_NS)
@@ -28,7 +29,8 @@
 #define REDIAL_NS (12 * SECOND_NS)
 #define CATCH_UP_NS (2 * SECOND_NS)
 /* Transactions across partitions take turns on the workload's few keys. Each holds its locks for
- * several round trips, so as the manual says, a client must allow for those ahead of it. */
+ * several round trips, so as the manual says, a client's timeout must allow for the transactions
+ * ahead of it. */
 #define CONTENTION_FACTOR 4u
 /* A hiccup lasts this fraction of the election timeout at most, as under a CPU quota. */
 #define HICCUP_DIVISOR 10u
@@ -59,7 +61,7 @@ recovery_ns(const struct sim_plan *plan)
 
 /* ---- the plan ---- */
 
-/* These runs are about something else, or bring their own timing. */
+/* These runs stay on the LAN, because they test something else or have their own timing. */
 static bool
 stays_on_lan(const struct sim_plan *plan, const struct sim_run_options *options)
 {
@@ -95,7 +97,8 @@ sim_distances_draw(struct sim_plan *plan, const struct sim_run_options *options)
     plan->round_trip_ns_max = round_trip_ns;
     plan->firewall = has_firewall;
     plan->outage = has_outage;
-    /* A run that asks for a feature gets it, although a calm one would go without. */
+    /* A feature that the options ask for takes precedence over a calm run, which would leave it
+     * out. */
     plan->calm = is_calm && options->everything && !options->members &&
                  !sim_settings_exclude_gentle(&options->settings);
     set = *plan;
@@ -112,7 +115,8 @@ advise_election_timeout(struct sim_plan *plan)
         advised_ns = amount_max(advised_ns, DEFAULT_ELECTION_NS);
     if (plan->tick_ns * plan->election_ticks >= advised_ns)
         return;
-    /* Either flag may be raised. Many short ticks cost the run their heartbeats. */
+    /* Either the number of ticks or their length may be raised. Most seeds lengthen the ticks,
+     * because many short ticks mean many heartbeats to simulate. */
     if (plan->seed % 4 == 0) {
         plan->tick_ns = DEFAULT_TICK_NS;
         plan->election_ticks = (uint32_t)amount_max(5, (advised_ns - 1) / plan->tick_ns + 1);
@@ -140,7 +144,7 @@ sim_distances_fit(struct sim_plan *plan)
             plan->client_count = (uint32_t)amount_min(plan->client_count, CONTENTION_FACTOR);
         }
         plan->client_timeout_ns = 2 * plan->command_timeout_ns;
-        plan->replica_count = 3; /* fewer are not healthy */
+        plan->replica_count = 3; /* health reports fewer replicas as a problem */
     } else {
         plan->command_timeout_ns = amount_max(plan->command_timeout_ns, command_ns);
         plan->client_timeout_ns = amount_max(plan->client_timeout_ns, command_ns);
@@ -166,7 +170,7 @@ sim_distances_fit(struct sim_plan *plan)
 static void
 set_round_trip(struct sim_cluster *cluster, uint32_t a, uint32_t b, uint64_t round_trip_ns)
 {
-    /* A relayed path consists of two of these. */
+    /* A relayed path has two legs, so each leg gets half of the delay. */
     uint64_t way_ns = round_trip_ns / (cluster->plan.routers ? 4 : 2);
     sim_net_rule(cluster->world.net, a, b)->delay_ns = way_ns;
     sim_net_rule(cluster->world.net, b, a)->delay_ns = way_ns;
@@ -174,7 +178,8 @@ set_round_trip(struct sim_cluster *cluster, uint32_t a, uint32_t b, uint64_t rou
                    2 * way_ns / 1000, b);
 }
 
-/* Half of the nodes have a long line, and the others one of any order of magnitude. */
+/* The delay of a node's line. Half of the nodes have a long delay, and the others a delay of any
+ * order of magnitude. */
 static uint64_t
 access_ns(uint64_t dice, uint32_t node, uint64_t round_trip_ns)
 {
@@ -227,7 +232,8 @@ on_firewall(struct sim_event *event)
                                : "nothing");
 }
 
-/* No real machine is always punctual, and only a late heartbeat sets the detector to work. */
+/* Pauses a machine briefly. No real machine is always punctual, and only a late heartbeat exercises
+ * the failure detector. */
 static void
 on_hiccup(struct sim_event *event)
 {
@@ -291,7 +297,8 @@ on_outage(struct sim_event *event)
     sim_event_at(&cluster->world, event, distances->healed_ns);
 }
 
-/* It begins in the first part of the time that is judged, so that some of that time follows it. */
+/* The outage begins early in the period that is checked, so that a part of that period follows
+ * it. */
 static void
 schedule_outage(struct sim_cluster *cluster)
 {
@@ -321,7 +328,7 @@ sim_distances_start(struct sim_cluster *cluster)
     if (!plan->distant)
         return;
     place_nodes(cluster);
-    /* A firewall is there from the start, or somebody changes it under open connections. */
+    /* The firewall either exists from the start, or is turned on while connections are open. */
     uint64_t firewall_ns = prng_below(&distances->random, plan->safety_ns / 2);
     if (plan->firewall)
         sim_event_at(&cluster->world, &distances->firewall_event,

@@ -27,11 +27,12 @@ struct sim_distances {
     uint64_t outage_ns, healed_ns, recovered_ns; /* all SKEIN_NEVER without an outage */
 };
 
-/* sim_distances_draw - the plan's longest round trip and what goes with it, before settings. */
+/* sim_distances_draw - draw the plan's longest round trip and the related options. Call it before
+ * the settings are applied. */
 void sim_distances_draw(struct sim_plan *plan, const struct sim_run_options *options);
 /* sim_distances_fit - give the otherwise final @plan the timeouts that suit its distances. */
 void sim_distances_fit(struct sim_plan *plan);
-/* sim_distances_start - once all hosts exist. */
+/* sim_distances_start - call this once all hosts exist. */
 void sim_distances_start(struct sim_cluster *cluster);
 void sim_distances_stop(struct sim_cluster *cluster);
 

@@ -84,7 +84,7 @@ draw_node(struct sim_cluster *cluster)
     return &cluster->nodes[sim_draw(&cluster->world, 0, cluster->plan.node_count - 1)];
 }
 
-/* Where there are several, each fault is for the leader of one. */
+/* Draws the Raft group whose leader the next fault targets. */
 static uint32_t
 draw_group(struct sim_cluster *cluster)
 {
@@ -168,7 +168,7 @@ crash_all(struct sim_cluster *cluster)
         sim_node_crash(&cluster->nodes[i], power_loss, sim_faults_restart_ns(cluster));
 }
 
-/* One draw a statement: the order in which arguments are evaluated is the compiler's. */
+/* Each draw has its own statement, because compilers evaluate arguments in different orders. */
 static void
 crash_one(struct sim_cluster *cluster, struct sim_node *leader, struct sim_node *other)
 {
@@ -193,7 +193,7 @@ sim_faults_begin_transfer(struct sim_node *leader, uint32_t group)
     return begun ? replica_raft_node(status.transferee) : 0;
 }
 
-/* The old leader hands over; half the time it hears nothing of what comes of it. */
+/* The old leader hands over. Half of the time it is then cut off, and does not hear the result. */
 bool
 sim_faults_transfer(struct sim_node *leader, uint32_t group)
 {
@@ -239,7 +239,8 @@ leave_leader_behind(struct sim_node *leader, uint32_t group)
     return true;
 }
 
-/* What a node sends to some others, and half the time what it hears from them. */
+/* Delays what a node sends to some other nodes, and half of the time also what it receives from
+ * them. */
 static bool
 clog_paths(struct sim_cluster *cluster, uint32_t number)
 {
@@ -371,7 +372,7 @@ inject(struct sim_node *node, uint32_t group, enum sim_fault fault)
                    done ? "" : " (not now)");
 }
 
-/* If the node leads groups, the fault is for one of those. */
+/* If the node leads Raft groups, the fault targets one of those groups. */
 static void
 on_strike(struct sim_event *event)
 {
@@ -434,7 +435,7 @@ on_step(struct sim_event *event)
                  world->now_ns + sim_draw(world, 20 * MS_NS, cluster->plan.fault_gap_ns_max));
 }
 
-/* A crash just when something was promised: the instant that tells whether it was durable. */
+/* Crashes a node just after it has made a promise, which tests whether the promise was durable. */
 static void
 on_aimed(struct sim_event *event)
 {
@@ -453,10 +454,8 @@ aims(struct sim_cluster *cluster)
     return sim_chance(&cluster->world, cluster->plan.aimed_per_mille);
 }
 
-/*
- * Trouble just when it hurts: a candidate that only some can hear, and whoever has promised
- * something to it dies before or after that is durable.
- */
+/* Injects faults at the worst moments of an election. Only some nodes hear a candidate, and a node
+ * that has voted for it crashes just before or after the vote is durable. */
 static void
 trouble(struct sim_cluster *cluster, uint32_t from, uint32_t to, uint8_t type)
 {
@@ -477,7 +476,8 @@ trouble(struct sim_cluster *cluster, uint32_t from, uint32_t to, uint8_t type)
         sim_faults_isolate(cluster, to, false, true);
 }
 
-/* Nor is a write as often on its way as a crash needs to tear it. */
+/* Aims a crash at a durable write, because a randomly timed crash too seldom meets a write that it
+ * could tear. */
 static void
 on_write(struct sim_host *host, uint64_t latency_ns)
 {
@@ -561,8 +561,8 @@ heal_node(struct sim_cluster *cluster, struct sim_node *node)
         sim_node_start(node);
 }
 
-/* One very late segment stalls its whole stream past an election timeout, and a healed cluster is
- * expected to serve. */
+/* Healing also caps the heavy tail of latencies, because one very late segment stalls its whole
+ * stream past an election timeout, and a healed cluster is expected to serve. */
 static void
 heal_network(struct sim_cluster *cluster)
 {
@@ -572,7 +572,7 @@ heal_network(struct sim_cluster *cluster)
     sim_net_options(cluster->world.net)->heavy_ns_max = 100 * MS_NS;
 }
 
-/* What stays broken, in one of several ways. */
+/* Keeps a node of the minority broken, in one of several ways. */
 static void
 keep_broken(struct sim_cluster *cluster, struct sim_node *node, uint32_t majority)
 {

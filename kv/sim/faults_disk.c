@@ -12,7 +12,8 @@ sim_faults_lost_count(const struct sim_cluster *cluster)
     return count;
 }
 
-/* How many nodes may lack data at a time. A witness's acknowledgement is no copy. */
+/* How many nodes may lack data at a time. A witness does not count, because it acknowledges entries
+ * without keeping a copy. */
 static uint32_t
 lost_count_max(const struct sim_plan *plan)
 {
@@ -37,8 +38,9 @@ votes_for_all(const struct replica *voter, const struct replica *const *replicas
     return voter->config.count > 0;
 }
 
-/* The map names the voters that a moving partition is to have, and not those that it has. It also
- * names a member that was replaced and has lost its disk. Only open replicas prove a vote then. */
+/* Whether the partition has too few real voters. For a moving partition the map lists the future
+ * voters, not the current ones. It may also list a member that was replaced and has lost its disk.
+ * In these cases only open replicas prove a vote. */
 static bool
 lacks_voters(const struct sim_cluster *cluster, const struct partition *partition)
 {
@@ -56,7 +58,8 @@ lacks_voters(const struct sim_cluster *cluster, const struct partition *partitio
     return voter_count < cluster->plan.replica_count;
 }
 
-/* As after a recovery, until the planner has added replicas one by one. */
+/* Whether a partition has too few voters, as it does after a recovery until the planner has added
+ * replicas one by one. */
 static bool
 has_thin_partition(const struct sim_cluster *cluster)
 {
@@ -104,7 +107,8 @@ sim_faults_disk_calm(struct sim_node *node)
     node->host->memory_error_per_mille = always->memory_error;
 }
 
-/* Most of all the write that would end a repair. */
+/* The chance that a write of @replica fails. It is highest for the write that would complete a
+ * repair. */
 static uint32_t
 aimed_error_per_mille(const struct replica *replica)
 {
@@ -126,8 +130,8 @@ sim_faults_aim_at_write(struct sim_node *node)
     }
 }
 
-/* A bit rots, or a write turns out to have gone astray, while the machine is off; what its node
- * says to it is seen at the start. */
+/* Corrupts the disk while the machine is off, by a flipped bit or a misdirected write. The node's
+ * reaction is seen when it starts again. */
 static bool
 damage(struct sim_node *node, bool (*one)(struct sim_disk *disk, char *out_path, size_t path_bytes),
        uint64_t count)
@@ -148,7 +152,7 @@ damage(struct sim_node *node, bool (*one)(struct sim_disk *disk, char *out_path,
     return true;
 }
 
-/* One bad place, or a bad day: many. */
+/* Draws how many places of the disk are damaged: usually one, and sometimes many. */
 static uint64_t
 draw_places(struct sim_world *world)
 {

@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* What is asked of a cluster after its faults: the transcript of inspection.txt, and tidy disks. */
+/* The final checks of a cluster after its faults: the transcript inspection.txt must pass, and the
+ * disks must have no leftover files. */
 #include "kv/sim/inspection.h"
 
 #include <string.h>
@@ -24,7 +25,8 @@ draw_member(struct sim_cluster *cluster)
 {
     const struct sim_node *chosen = NULL;
     uint64_t count = 0;
-    /* A member that was removed while it was away still finds itself in its own list. */
+    /* Ask the leader, because a member that was removed while it was away still finds itself in its
+     * own list. */
     const struct sim_node *leader = sim_leader_of(cluster, 0);
     for (const struct sim_node *node = cluster->nodes;
          node < cluster->nodes + cluster->plan.node_count; node++) {
@@ -43,10 +45,10 @@ sim_inspect(struct sim_cluster *cluster, FILE *output)
 {
     struct sim_world *world = &cluster->world;
     const struct sim_node *member = draw_member(cluster);
-    skein_assert(member); /* they have converged */
+    skein_assert(member); /* the nodes have converged */
     size_t bytes = strlen(sim_inspection_text) + 32;
     char *text = mem_alloc(bytes);
-    /* In place of the first two lines, which are a comment. */
+    /* These statements replace the file's first two lines, which are a comment. */
     snprintf(text, bytes, "let member %u\nwithin %u%s", member->host->number,
              (unsigned)(sim_stretch_ns(&cluster->plan, ANSWER_NS) / MS_NS),
              strchr(strchr(sim_inspection_text, '\n') + 1, '\n'));
@@ -78,7 +80,8 @@ sim_inspect_disks(struct sim_cluster *cluster)
         struct wire_writer files = {0};
         sim_disk_list_below(node->host->disk, "", &files);
         wire_put_u8(&files, 0);
-        /* That of index 0 is the spare, which the next checkpoint overwrites. */
+        /* The temporary file of index 0 is allowed. It is the spare, which the next checkpoint
+         * overwrites. */
         if (node->stop_asked &&
             transcript_match(NULL, "-%p.skc.tmp ", (const char *)files.data, true))
             sim_violation(

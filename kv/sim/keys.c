@@ -1,9 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/*
- * An operator of a cluster with keys (skein sim --set keys=on). It rotates one key at a time as the
- * manual says. With --members it also invites nodes, and sets removed ones up with a new key and
- * their old ticket. No unknown key may get in, and no ticket may work twice.
- */
+/* An operator of a cluster with keys (skein sim --set keys=on). It rotates one key at a time as the
+ * manual says. With --members it also invites nodes, and sets removed nodes up with a new key and
+ * their old ticket. No unknown key may get in, and no ticket may work twice. */
 #include <inttypes.h>
 #include <stdio.h>
 #include <string.h>
@@ -22,7 +20,7 @@ has_real_keys(const struct sim_plan *plan)
     return plan->discovery || (plan->keys && plan->link_tcp);
 }
 
-/* The simulated link needs no secrets, which saves most of a run's time. */
+/* A simulated link needs no secret keys, and not generating them saves most of a run's time. */
 static void
 make_key(struct sim_node *node)
 {
@@ -37,7 +35,8 @@ make_key(struct sim_node *node)
     node->key = node->secret.public_key;
 }
 
-/* Discovery numbers the founders by their keys, and the oracles take a number for a machine. */
+/* Sorts the keys by machine number. Discovery numbers the founders in the order of their keys, and
+ * the oracles assume that a node has its machine's number. */
 static void
 sort_keys(struct sim_cluster *cluster)
 {
@@ -101,7 +100,7 @@ check_tickets(struct sim_cluster *cluster, const struct replica *leader)
         keys->redeemed[at].left = !present[at];
 }
 
-/* Every member is up and has recorded the key that @node has now. */
+/* Whether every member is up and has recorded the key that @node has now. */
 static bool
 all_know(const struct sim_node *node, const struct roster *members)
 {
@@ -195,7 +194,8 @@ sim_keys_on_start(struct sim_node *node, struct replica_options *options)
         make_key(node);
         node->rotates = false;
     }
-    /* A founder keeps its first list, however stale. A new disk is given the current one. */
+    /* A founder keeps its first list of keys, however stale. A node with a new disk gets the
+     * current list. */
     if (node->late || node->replaced)
         list_keys(node);
     options->ticket = bytes_borrow(node->ticket, node->ticket_bytes);

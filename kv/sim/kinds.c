@@ -5,7 +5,8 @@
 
 #include "base/mem.h"
 
-/* A trial takes one alternative of half of the knobs. Repeating one makes it likelier. */
+/* A trial sets half of these knobs, each to one of its alternatives. Repeating an alternative makes
+ * it likelier. */
 #define ANY_RUN                                                                                   \
     "strike=5%|strike=10%|strike=25%", "loaded=50%|loaded=50%|loaded=on",                         \
         "buggify=off|buggify=50%|buggify=on", "leases=on", "midway=20%|aimed=30%|aimed-write=on", \
@@ -27,10 +28,11 @@ static const char *const history[] = {ANY_RUN, "--groups 1|--groups 3", "transac
 static const char *const routed[] = {ANY_RUN, "--members|--members|--partitions",
                                      "nat=100|relay=60", NULL};
 static const char *const general[] = {ANY_RUN, NULL};
-/* Half of these runs have no faults but their operators' mistakes, and stay so. */
+/* Half of these runs have no faults except their operators' mistakes, so no knob here adds
+ * faults. */
 static const char *const careless[] = {"loaded=50%", "leaks=on|--shuffle", NULL};
-/* LMDB holds writes back while it flushes, and reads ahead on helper threads. These waits can add
- * up to more than oracle_calm.c allows a reply. */
+/* Calm runs leave LMDB out. It holds writes back while it flushes, and reads ahead on helper
+ * threads. These waits can add up to more than oracle_calm.c allows for a reply. */
 static const char *const calm[] = {"transactions=on|partitions=on", "--quiesce", NULL};
 static const char *const distant_calm[] = {"transactions=on|partitions=on", "--quiesce",
                                            "witness=on|discovery=on", NULL};

@@ -20,7 +20,8 @@
 #define WRITE_GAP_NS (100 * MS_NS)
 #define DATA_BYTES 1000000u
 
-/* What the judges allow. The bytes include all headers, also those of a relay's second QUIC. */
+/* The limits that the checks allow. The bytes include all headers, also those of the second QUIC
+ * layer through a relay. */
 #define SENT_PERCENT_MAX 130u
 #define QUEUE_NS_MAX (250 * MS_NS)
 #define WRITE_NS_MAX (500 * MS_NS)
@@ -33,13 +34,13 @@
 
 enum task { TASK_REFILL, TASK_CATCH_UP, TASK_BACKUP, TASK_COUNT };
 
-/* The stages of a run with `copies`. The client's fiber ends those marked "fiber", and on_copy_step
- * ends the others. */
+/* The stages of a run with `copies`. The client's fiber ends the stages labelled "by the fiber",
+ * and on_copy_step ends the others. */
 enum stage {
     STAGE_FORMING,
-    STAGE_FILLING, /* fiber */
+    STAGE_FILLING, /* ended by the fiber */
     STAGE_SETTLING,
-    STAGE_COPYING, /* fiber, for a backup */
+    STAGE_COPYING, /* ended by the fiber, if the copy is a backup */
     STAGE_COPIED,
     STAGE_COMPARING, /* both followers get only heartbeats and new entries */
     STAGE_DONE
@@ -51,14 +52,15 @@ struct sim_lines {
     struct sim_event event;
     enum task task;
     enum stage stage;
-    uint64_t stage_ns; /* when it began */
+    uint64_t stage_ns; /* when the current stage began */
     struct sim_host *host;
     /* The bystander gets the same heartbeats and new entries as the target, but no copy. */
     struct sim_node *leader, *target, *bystander;
     uint64_t term, write_ns_max;
     uint64_t target_bytes, bystander_bytes; /* received during the copy */
     uint32_t value_bytes;
-    struct sim_line_options line; /* of the target among faults; with copies, only its delay */
+    /* The target's line in a run with faults. With `copies`, only its delay is used. */
+    struct sim_line_options line;
 };
 
 static const char *const task_names[TASK_COUNT] = {"a refill", "a catch-up", "a backup"};
@@ -123,7 +125,8 @@ on_fault_step(struct sim_event *event)
     lift_lines(cluster);
     if (!cluster->faults_on)
         return;
-    /* A line that stayed too slow for the load would leave the run without work to check. */
+    /* The line changes from time to time, because a line that stayed too slow for the load would
+     * leave the run without work to check. */
     if (cluster->world.now_ns >= lines->stage_ns) {
         lines->stage_ns = cluster->world.now_ns + prng_range(&lines->random, 1, 6) * SECOND_NS;
         lines->target = &cluster->nodes[prng_below(&lines->random, cluster->plan.node_count)];
@@ -319,8 +322,9 @@ received_bytes(const struct sim_lines *lines, const struct sim_host *host)
     return sim_line_stats(lines->cluster->world.net, host->number)->received_bytes;
 }
 
-/* The bystander shows what the target would have received without a copy. But their paths may have
- * different headers, so its bytes are scaled by what the two have received since the copy. */
+/* The bystander shows what the target would have received without a copy. Their paths may have
+ * different headers, so the bystander's bytes are scaled by the ratio of what the two have received
+ * since the copy. */
 static void
 judge_bytes(struct sim_lines *lines)
 {
@@ -361,7 +365,8 @@ judge_copy(struct sim_lines *lines)
     if (wait_ns > factor * QUEUE_NS_MAX)
         sim_violation(cluster, SIM_LIVENESS, "%s makes the line's queue %" PRIu64 " ms long", name,
                       wait_ns / MS_NS);
-    /* An emptied node stays down for a while, and must then be admitted. */
+    /* The allowance includes 10 s because an emptied node stays down for a while, and must then be
+     * admitted. */
     if (took_ns > 10 * SECOND_NS + DATA_BYTES * 8 * SECOND_NS / rate * 100 / LINE_PERCENT_MIN)
         sim_violation(cluster, SIM_LIVENESS, "%s at %" PRIu64 " bit/s takes %" PRIu64 " ms", name,
                       rate, took_ns / MS_NS);
@@ -433,7 +438,8 @@ void
 sim_lines_open(struct sim_cluster *cluster)
 {
     const struct sim_plan *plan = &cluster->plan;
-    /* The judges of these runs accept no fault, and a dense run is too short for a queue. */
+    /* These runs get no slow lines. Their checks accept no fault, and a dense run is too short to
+     * build up a queue. */
     bool is_spared = plan->calm || plan->gentle || plan->large || plan->dense || plan->faults_none;
     if (!plan->copies && (!plan->lines || is_spared))
         return;

@@ -9,25 +9,26 @@
 #include "sim/world/net_line.h"
 #include "skein/error.h"
 
-/* A message on its way; the world's memory. */
+/* A message in flight. It lives in the world's memory. */
 struct mail {
     struct skein_list link;
     struct sim_event event;
     struct sim_links *links;
-    uint32_t from, to, claims; /* @from: what the link will say */
-    bool notice;               /* not a message: tell @to that @from may have missed something */
-    bool down;                 /* of a notice: @from seems to have ended */
-    bool refusal;              /* nor this: @from does not know @to */
-    bool late;                 /* sent before any partition that exists now */
+    uint32_t from, to, claims; /* `from` is the sender that the link will report */
+    /* Not a message, but a notice that `from` may have missed something. */
+    bool notice;
+    bool down;                 /* in a notice: `from` seems to have ended */
+    bool refusal;              /* not a message, but a notice that `from` does not know `to` */
+    bool late;                 /* sent before any network partition that exists now */
     bool held;                 /* a rare message that is late on purpose */
-    uint64_t id;               /* of the message, for the trace; a copy has the same */
-    enum link_verdict verdict; /* of a refusal */
+    uint64_t id;               /* the message's id in the trace, which its copies share */
+    enum link_verdict verdict; /* the reason for a refusal */
     struct sim_proof *proof;   /* NULL without keys */
     size_t bytes;
     uint8_t data[];
 };
 
-/* A message that has arrived and waits for the link's fiber; the host's memory. */
+/* A message that has arrived and waits for the link's fiber. It lives in the host's memory. */
 struct arrived {
     struct skein_list link;
     uint32_t from;
@@ -38,15 +39,15 @@ struct arrived {
 };
 
 struct sim_link {
-    struct replica_link base; /* first */
+    struct replica_link base; /* must be the first field */
     struct sim_links *links;
     struct sim_host *host;
     const struct replica_link_handler *handler;
     struct skein_scope scope;
     struct skein_waitq waiting;
-    struct skein_list inbox;    /* struct arrived */
-    uint32_t strangers;         /* bits of the nodes that are no peers: they are refused */
-    struct sim_link_keys *keys; /* NULL: nodes are believed to be who they say */
+    struct skein_list inbox;    /* a list of struct arrived */
+    uint32_t strangers;         /* a bit for each node that is not a peer, and so is refused */
+    struct sim_link_keys *keys; /* NULL if nodes are believed to be who they say */
     struct replica_link_stats stats;
 };
 
@@ -120,7 +121,7 @@ arrive(struct sim_link *link, const struct mail *mail)
 static struct mail *post(struct sim_links *links, uint32_t claims, uint32_t from, uint32_t to,
                          struct bytes message, uint64_t delay_ns);
 
-/* Who is no peer is told so. */
+/* Tells @node that the node @by does not accept it as a peer. */
 static void
 refuse(struct sim_links *links, uint32_t by, uint32_t node, enum link_verdict verdict)
 {
@@ -217,7 +218,7 @@ sim_links_repeat_replies(struct sim_links *links, uint32_t to)
     }
 }
 
-/* The sender of something lost hears of it half of the time. */
+/* Drops a message. Half of the time, its sender is told of the loss. */
 static void
 lose(struct sim_links *links, uint32_t from, uint32_t to)
 {
@@ -271,7 +272,7 @@ forge(struct sim_links *links, uint32_t claims, uint32_t to, struct bytes messag
     post(links, claims, from, to, message, sim_draw(links->world, 0, SECOND_NS));
 }
 
-/* The same message and credential once more, from somebody with a key of its own. A ticket is left
+/* Repeats the message and its credential from an impostor who has a different key. A ticket is left
  * out, because it admits whoever shows it first. */
 static void
 impersonate(struct sim_links *links, uint32_t from, uint32_t to, struct bytes message,
@@ -286,7 +287,7 @@ impersonate(struct sim_links *links, uint32_t from, uint32_t to, struct bytes me
     mail->proof->impostor = true;
 }
 
-/* Raft's types follow the envelopes' kinds. */
+/* Numbers the types of messages. Raft's types come after the kinds of envelopes. */
 static uint32_t
 type_of(const struct mail *mail)
 {
@@ -295,8 +296,8 @@ type_of(const struct mail *mail)
     return mail->bytes > 0 ? mail->data[0] : 0;
 }
 
-/* An old message does most harm where it can be taken for a new one. So some of those that are held
- * arrive just before or after the next of their type. */
+/* An old message does most harm where it can be mistaken for a new one. So some held messages
+ * arrive just before or after the next message of their type. */
 static void
 release_held(struct sim_links *links, const struct mail *next)
 {
@@ -332,7 +333,7 @@ disturb_if_rare(struct sim_links *links, struct mail *mail)
     sim_event_at(world, &mail->event, world->now_ns + sim_draw(world, 0, links->rare_delay_ns_max));
 }
 
-/* What a message is, for the trace. */
+/* The names of the kinds of messages, for the trace. */
 static const char *const kinds[] = {"?",          "raft",     "forward",        "forward-reply",
                                     "snap-chunk", "snap-ack", "bootstrap",      "beat",
                                     "recovered",  "status",   "pending-change", "roster",
@@ -360,7 +361,8 @@ name_of(struct bytes message)
 {
     uint8_t kind = message.count > 0 ? message.data[0] : 0;
     if (kind == ENVELOPE_RAFT && message.count > ENVELOPE_RAFT_FIRST_BYTES) {
-        uint8_t type = message.data[ENVELOPE_RAFT_FIRST_BYTES]; /* of the first of them */
+        /* The type of the first Raft message. */
+        uint8_t type = message.data[ENVELOPE_RAFT_FIRST_BYTES];
         return raft_types[type < BASE_COUNT_OF(raft_types) ? type : 0];
     }
     return kinds[kind < BASE_COUNT_OF(kinds) ? kind : 0];

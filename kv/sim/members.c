@@ -1,10 +1,11 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * An operator who changes the members while the clients work and things break (skein sim
- * --members): three nodes found the cluster, the others are spare machines. A change is drawn,
- * given to whoever leads, and given to the next leader when that one goes, as `skein cluster
- * --wait` does. A node that says it was removed gets a new disk and is spare again: so a node that
- * stopped without having been removed costs a disk, and the oracles see what that does.
+ * An operator who changes the members while the clients work and faults strike (skein sim
+ * --members). Three nodes found the cluster, and the others are spare machines. Each change is
+ * drawn at random and given to the leader, and again to the next leader if leadership changes, as
+ * `skein cluster --wait` does. A node that reports that it was removed gets a new disk and becomes
+ * a spare again. So a node that wrongly stops as removed loses its disk, and the oracles see the
+ * consequences.
  */
 #include <inttypes.h>
 #include <stdio.h>
@@ -20,18 +21,18 @@
 
 #define TURN_NS (100 * MS_NS)
 #define ANSWER_NS (500 * MS_NS)
-/* A change that does not come on is left alone after so long. */
+/* The operator gives up on a change that makes no progress for this long. */
 #define PATIENCE_NS (20 * SECOND_NS)
 
 struct sim_members {
     bool stopping;
     bool active; /* a change is wanted */
-    bool begun;  /* by some leader */
+    bool begun;  /* some leader has begun the change */
     struct replica_change change;
     uint64_t wanted_ns, next_ns;
-    uint64_t id; /* at the node that carries it out */
+    uint64_t id; /* the change's id at the node that carries it out */
     struct sim_node *leader;
-    struct raft_config config; /* in force at the leader that was heard last */
+    struct raft_config config; /* the configuration of the leader that was heard last */
 };
 
 static struct sim_node *
@@ -54,7 +55,8 @@ say(struct sim_cluster *cluster, const char *what)
     mem_arena_set_current(previous);
 }
 
-/* A node that is (@inside) or is not in the roster of @replica; 0: there is none. */
+/* Draws a node that is in the roster of @replica if @inside, and otherwise outside it. Returns 0 if
+ * there is no such node. */
 static uint32_t
 draw_number(struct sim_cluster *cluster, const struct replica *replica, bool inside)
 {
@@ -104,7 +106,8 @@ draw_change(struct sim_cluster *cluster, const struct replica *replica)
     struct replica_change *change = &members->change;
     *change = (struct replica_change){
         .kind = kinds[sim_draw(&cluster->world, 0, BASE_COUNT_OF(kinds) - 1)]};
-    /* Two voters stand still when one is gone: not for long. */
+    /* With only two voters, add a node at once, because the loss of either would stop the
+     * cluster. */
     if (raft_config_count(&replica->config, RAFT_VOTER) < 3)
         change->kind = REPLICA_ADD;
     uint32_t present = draw_number(cluster, replica, true);
@@ -142,13 +145,15 @@ end_change(struct sim_cluster *cluster, const char *how)
 {
     struct sim_members *members = cluster->members;
     members->active = false;
-    /* Careless operators are refused while a change runs, and would get little done. */
+    /* Pause longer if there are careless operators. They are refused while a change runs, and would
+     * otherwise get little done. */
     uint64_t pause_ns_max = cluster->plan.careless ? 8 * SECOND_NS : SECOND_NS;
     members->next_ns = cluster->world.now_ns + sim_draw(&cluster->world, 50 * MS_NS, pause_ns_max);
     say(cluster, how);
 }
 
-/* SKEIN at a node, as skein cluster asks it. @out: its answer, or "". */
+/* Sends the SKEIN command for the change to @node, as `skein cluster` does. @out gets the answer,
+ * or "". */
 static void
 ask(struct sim_cluster *cluster, const struct sim_node *node, char out[128])
 {
@@ -212,7 +217,7 @@ look_at_change(struct sim_cluster *cluster)
     } else if (status.id == members->id && status.failure != -SKEIN_ENOTLEADER) {
         end_change(cluster, "failed");
     } else {
-        members->leader = NULL; /* with the next leader */
+        members->leader = NULL; /* try again with the next leader */
     }
 }
 
@@ -272,7 +277,7 @@ sim_members_settled(const struct sim_cluster *cluster)
     return !cluster->members || !cluster->members->active;
 }
 
-/* The voters of @config, each by a draw, without the leader. */
+/* Draws a random subset of the voters of @config, without the leader. */
 static uint32_t
 draw_former(struct sim_cluster *cluster, const struct raft_config *config, uint64_t leader)
 {
@@ -304,7 +309,8 @@ sim_members_on_sent(struct sim_cluster *cluster, uint32_t from)
     say(cluster, "cut off from those of before");
 }
 
-/* Whether somebody adds it again who did not wait until it knew that it was removed. */
+/* Whether the current change adds node @number again, without having waited until the node knew
+ * that it was removed. */
 static bool
 is_awaited(const struct sim_cluster *cluster, uint32_t number)
 {
@@ -329,7 +335,7 @@ sim_members_removed(struct sim_node *node)
     sim_disk_wipe(node->host->disk);
     node->host->state = SIM_HOST_DOWN;
     node->late = true;
-    node->older = false; /* whoever sets it up again takes the newest build */
+    node->older = false; /* a node that is set up again gets the newest build */
     node->spare = node->held_down = !awaited;
     if (awaited)
         sim_event_at(&cluster->world, &node->restart_event, cluster->world.now_ns);

@@ -69,7 +69,8 @@ sim_node_repairing(const struct sim_node *node)
     return repairing;
 }
 
-/* A founder knows the founders; whoever comes later knows all, and does not found anything. */
+/* A founder knows only the founders. A node that comes later knows all nodes, and founds no
+ * cluster. */
 static uint32_t
 peer_count(const struct sim_node *node)
 {
@@ -113,7 +114,7 @@ sim_node_options(struct sim_node *node, struct kv_node_options *options)
     options->replica.join = node->late && !sim_node_is_data_node(node);
     options->replica.witness = sim_node_is_witness(node);
     options->replica.group_count = sim_node_is_data_node(node) ? 1 : plan->group_count;
-    /* Otherwise each group has a port and keys of its own (groups.c). */
+    /* Without an operator, each Raft group has its own port and keys (groups.c). */
     options->route_keys = sim_plan_has_operator(plan);
     options->store = node->store;
     options->replica.quiesce_ticks = plan->quiesce_ticks;
@@ -140,7 +141,7 @@ sim_node_options(struct sim_node *node, struct kv_node_options *options)
     options->command_timeout_ns = plan->command_timeout_ns;
     options->listen = sim_host_addr(node->host->number, SIM_CLIENT_PORT);
     options->shutdown_timeout_ns = 2 * SECOND_NS;
-    options->allow_plaintext = true; /* simulated addresses are none of loopback */
+    options->allow_plaintext = true; /* the simulated addresses are not loopback addresses */
     if (sim_node_sends_events(plan, node->host->number))
         (void)kv_events_parse((struct kv_arg){(const uint8_t *)"KA", 2},
                               &options->server.event_mask);
@@ -180,7 +181,7 @@ open_link(struct sim_node *node, struct kv_node_options *options, struct reconci
                               replica->peer_count);
         return 0;
     }
-    if (options->partitions.is_data_node) { /* its link is there only for the port */
+    if (options->partitions.is_data_node) { /* a data node's link exists only for its port */
         link.peers += replica->node - 1;
         link.peer_count = 1;
     }
@@ -232,7 +233,8 @@ run_reconciler(void *arg)
     }
 }
 
-/* As a load balancer does: often until the node is ready, and then now and then. */
+/* Probes readiness as a load balancer does: often until the node is ready, and then
+ * occasionally. */
 static void
 probe_readiness(void *arg)
 {
@@ -253,7 +255,8 @@ probe_health(void *arg)
     sim_oracle_health(process->node, process->admin);
 }
 
-/* In a large run no node stays away, so one that seems to be gone is only loading. */
+/* Checks that the failure detector declares no node gone. In a large run no node stays away, so a
+ * node that seems to be gone is only loading. */
 static void
 probe_detector(void *arg)
 {
@@ -282,7 +285,8 @@ take_digests(void *arg)
     sim_digests_run(process->node, kv_node_replica(process->kv), process->admin);
 }
 
-/* The nodes' reports take time, so only some runs have them. */
+/* Whether the nodes run their management layer. Their reports take time to simulate, so only some
+ * runs have it. */
 static bool
 is_managed(const struct sim_plan *plan)
 {
@@ -307,7 +311,8 @@ spawn_fibers(struct process *process, struct skein_scope *scope)
     if (rc == 0 && node->cluster->plan.dense && kv_node_replica(process->kv) &&
         !sim_node_is_witness(node))
         rc = skein_spawn(scope, "pins", pin_state, process, SKEIN_STACK_LARGE);
-    /* The first digest raises the log edition, so the other runs keep the lower ones covered. */
+    /* Only some runs take digests. The first digest raises the log edition, so the other runs keep
+     * the lower editions covered. */
     if (node->cluster->plan.seed % 2 == 0 || node->cluster->plan.large ||
         !kv_node_replica(process->kv) || sim_node_is_witness(node))
         return rc;
@@ -318,7 +323,7 @@ spawn_fibers(struct process *process, struct skein_scope *scope)
     return rc;
 }
 
-/* The process ends as it is; the world clears up behind it. */
+/* Ends the process without any cleanup. The world frees its resources afterwards. */
 static int
 die(struct sim_node *node, int code)
 {
@@ -329,7 +334,8 @@ die(struct sim_node *node, int code)
     return skein_sleep(SKEIN_NEVER);
 }
 
-/* Its damaged disk was given up (replica/recovery/aside.h): another one waits to be admitted. */
+/* Notes that the node has quarantined its damaged directory (replica/recovery/aside.h), so that its
+ * new incarnation waits to be admitted. */
 static void
 note_quarantined(struct sim_node *node)
 {
@@ -343,7 +349,7 @@ note_quarantined(struct sim_node *node)
                       node->host->number);
         return;
     }
-    node->damaged = node->cluster->plan.partitions; /* its partitions stay where they are */
+    node->damaged = node->cluster->plan.partitions; /* its damaged partitions are not replaced */
     node->replaced = true;
     node->cluster->quarantined++;
     sim_trace_text(&node->cluster->world.trace, node->host->number, "aside", "%s", "a new disk");
@@ -381,7 +387,8 @@ choose_build(struct sim_node *node, struct kv_node_options *options,
         options->replica.machine_ops = out_machine;
 }
 
-/* Followers then report the keys that they read, although no limit makes the leader evict any. */
+/* Turns on the tracking of key use. Followers then report the keys that they read, although no
+ * limit makes the leader evict any. */
 static void
 track_usage(const struct sim_node *node)
 {
@@ -429,7 +436,8 @@ node_main(void *arg)
     while (rc == 0 && !node->stop_asked && process.failure == 0)
         rc = skein_wait(&node->stopping, SKEIN_NEVER);
     int code = node->stop_asked ? 0 : process.failure;
-    /* Mostly a node that has failed ends in order, as the program does, and works on until then. */
+    /* A node that has failed usually ends in an orderly way, as the real program does, and keeps
+     * working until then. */
     if (code < 0 && skein_random() % 4 == 0)
         return die(node, code);
     skein_scope_cancel(&scope);
@@ -450,7 +458,8 @@ start_later(struct sim_node *node, uint64_t delay_ns)
                      node->cluster->world.now_ns + delay_ns);
 }
 
-/* Whether @code says that the directory cannot be used, rather than that the disk had a bad day. */
+/* Whether @code says that the directory cannot be used, rather than that the disk had a transient
+ * error. */
 static bool
 is_refusal(int code)
 {
@@ -471,7 +480,8 @@ process_ended(struct sim_node *node, int code)
         sim_node_lose_disk(node);
         return;
     }
-    /* With its old directory it would come back under a new number, which no machine has here. */
+    /* A removed node loses its disk. With its old directory it would come back under a new number,
+     * which no simulated machine has. */
     if (code == -SKEIN_EREMOVED && cluster->plan.replaces) {
         cluster->member_changes++;
         sim_oracle_removed(node);
@@ -488,13 +498,14 @@ process_ended(struct sim_node *node, int code)
         sim_members_removed(node);
         return;
     }
-    /* It starts once the operator has corrected its key or its build. */
+    /* The node starts once the operator has corrected its key or its build. */
     bool is_corrected = (node->is_misnamed && strstr(node->why, "key for node")) ||
                         (node->is_wrong_build && code == -SKEIN_EFORMAT);
     if (is_refusal(code) && !is_corrected) {
         node->refusals++;
-        /* A disk that is lost during the bootstrap can leave a node in a cluster without a quorum
-         * (docs/design/0005-membership-of-disks.md), which yields. */
+        /* A disk that is lost during the bootstrap can leave a node in a cluster without a quorum.
+         * That cluster then yields to the older cluster
+         * (docs/design/0005-membership-of-disks.md). */
         bool has_yielded = cluster->fault_counts[SIM_FAULT_WIPE] > 0 &&
                            strstr(node->why, "has met an older cluster") != NULL;
         if (!node->damaged && !has_yielded) {
@@ -565,11 +576,11 @@ sim_node_start(struct sim_node *node)
     node->kv = NULL;
     node->why[0] = '\0';
     skein_waitq_init(&node->stopping);
-    /* A directory opens under any number of shards. */
+    /* Draw a new shard count, because a directory must open with any number of shards. */
     if (sim_plan_has_operator(&node->cluster->plan))
         node->host->shard_count = (unsigned)sim_draw(&node->cluster->world, 1, SHARD_COUNT_MAX);
     if (node->cluster->plan.dense && node->cluster->plan.seed % 3 > 0 && node->host->shard_count)
-        node->host->shard_count = 1; /* which costs less */
+        node->host->shard_count = 1; /* one shard costs less to simulate */
     sim_oracle_on_start(node);
     sim_host_start(node->host);
 }

@@ -91,7 +91,7 @@ sim_discovery_close(struct reconciler *reconciler)
     reconciler_close(reconciler);
 }
 
-#else /* No plan has discovery then, so there is never a reconciler. */
+#else /* In this build no plan has discovery, so there is never a reconciler. */
 
 bool
 sim_discovery_is_built(void)

@@ -8,18 +8,18 @@
 
 #define RELAY_PORT 7400
 #define RELAY_TCP_PORT 443
-/* What Linux gives a UDP flow at first. */
+/* The timeout that Linux first gives the NAT mapping of a UDP flow. */
 #define MAPPING_NS (30 * SECOND_NS)
 
 struct sim_routers {
     struct replica_relays relays;
     uint32_t router_count;
     bool has_member_relay;
-    bool has_old_relay;    /* the separate one speaks only version 1, and has no TCP port */
+    bool has_old_relay;    /* the separate relay speaks only version 1, and has no TCP port */
     uint32_t udp_blocked;  /* a bit for each router */
     struct roster members; /* as of members_index */
     uint64_t members_index;
-    struct sim_host *relay_host; /* of the separate relay; may be NULL */
+    struct sim_host *relay_host; /* the host of the separate relay; may be NULL */
     struct skein_key relay_key;
     struct sim_event restart_event;
     struct skein_addr listen[REPLICA_NODES_MAX];
@@ -123,7 +123,8 @@ sim_routers_open(struct sim_cluster *cluster)
             .addr = sim_host_addr(1, SIM_PEER_PORT), .key = cluster->nodes[0].key};
     if (routers->has_member_relay && sim_chance(&cluster->world, 500))
         routers->relays.tcp_ports[0] = RELAY_TCP_PORT;
-    /* The operator's recoveries may lose node 1 permanently, and no guard can refuse that. */
+    /* A run with an operator always gets a separate relay, because recoveries may lose node 1
+     * permanently, and no guard can refuse that. */
     if (plan->seed % 3 != 1 || sim_plan_has_operator(plan))
         add_separate_relay(cluster, routers);
     for (uint32_t number = 1; number <= plan->node_count; number++) {
@@ -147,7 +148,7 @@ void
 sim_routers_on_link(const struct sim_node *node, struct link_tcp_options *link)
 {
     const struct sim_cluster *cluster = node->cluster;
-    /* The operator tries its backups on a machine of its own. */
+    /* The operator's machine, on which it tries its backups, gets no relays. */
     if (!cluster->routers || node->host->number > cluster->plan.node_count)
         return;
     link->relays = &cluster->routers->relays;

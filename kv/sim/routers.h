@@ -12,7 +12,7 @@
  * functions do nothing.
  */
 
-/* sim_routers_open - after sim_keys_open, and before the nodes run. */
+/* sim_routers_open - call this after sim_keys_open, and before the nodes run. */
 void sim_routers_open(struct sim_cluster *cluster);
 void sim_routers_close(struct sim_cluster *cluster);
 /* sim_routers_on_link - give the relays to a link, before it is opened. */
@@ -25,12 +25,12 @@ bool sim_routers_is_only_relay(const struct sim_node *node);
 /* sim_routers_check_members - judge the leader's @members, as of the applied @index. */
 void sim_routers_check_members(struct sim_cluster *cluster, const struct roster *members,
                                uint64_t index);
-/* sim_routers_isolate - as sim_faults_isolate, for the way to the separate relay. */
+/* sim_routers_isolate - like sim_faults_isolate, for the path to the separate relay. */
 void sim_routers_isolate(struct sim_cluster *cluster, uint32_t number, bool inbound, bool outbound);
 
-/* sim_routers_heal - the separate relay runs again. */
+/* sim_routers_heal - make the separate relay run again. */
 void sim_routers_heal(struct sim_cluster *cluster);
-/* SIM_FAULT_NAT and SIM_FAULT_RELAY. **Returns** whether it has begun. */
+/* These begin SIM_FAULT_NAT and SIM_FAULT_RELAY. Each **returns** whether its fault has begun. */
 bool sim_routers_disturb_nat(struct sim_node *node);
 bool sim_routers_disturb_relay(struct sim_cluster *cluster);
 

@@ -15,10 +15,10 @@
 #include "kv/sim/transactions/transactions.h"
 
 #define PHASE_SECONDS 30
-/* Runs have some 5000 events a second; a storm has millions. */
+/* A normal run has some 5000 events a second, whereas a storm of messages has millions. */
 #define EVENTS_PER_SECOND_MAX 60000
-/* Time for elections, timeouts of commands on the way and reconnects, before a client has to get
- * on. */
+/* The time allowed for elections, timeouts of commands in flight and reconnects, before a client
+ * must make progress. */
 #define SETTLE_NS (15 * SECOND_NS)
 /* One seed in this many keeps its minority broken for the whole liveness phase. */
 #define LONG_LIVENESS_EVERY 16
@@ -56,8 +56,8 @@ draw_weights(struct sim_plan *plan, struct prng *random)
     size_t flavour = (size_t)prng_below(random, BASE_COUNT_OF(flavours));
     memcpy(plan->weights, flavours[flavour], sizeof(flavours[flavour]));
     if (flavour == BASE_COUNT_OF(flavours) - 1) {
-        /* Leaders come and go before they are done, and keep nothing behind their checkpoints: who
-         * comes back with a longer log of its own gets a snapshot. */
+        /* Leaders change before they finish their work, and keep no log before their checkpoints.
+         * So a node that returns with a longer log of its own gets a snapshot. */
         plan->fault_gap_ns_max = prng_range(random, 150, 800) * MS_NS;
         plan->checkpoint_log_bytes = 256;
         plan->keep_log_bytes = 0;
@@ -72,8 +72,8 @@ draw_weights(struct sim_plan *plan, struct prng *random)
     plan->aimed_write_per_mille = (uint32_t)pick(random, aimed_writes, BASE_COUNT_OF(aimed_writes));
 }
 
-/* Nodes come and go: disks that lose what was synced are another run's trouble, since how many may
- * at a time hangs on who is a voter just then. */
+/* Plans a run in which nodes come and go. It has no disks that lose synced data, because how many
+ * disks may do so at a time depends on who is a voter at that moment. */
 static void
 change_members(struct sim_plan *plan)
 {
@@ -84,7 +84,7 @@ change_members(struct sim_plan *plan)
     plan->weights[SIM_FAULT_REPAIR_ELECTION] = 0;
 }
 
-/* From a stream of its own. */
+/* Draws whether the run has an upgrade, from a separate random stream. */
 static bool
 draw_upgrade(const struct sim_plan *plan)
 {
@@ -102,8 +102,9 @@ draw_balance(const struct sim_plan *plan)
     return pick(&random, loads, BASE_COUNT_OF(loads));
 }
 
-/* From a stream of its own. Some features exclude others (sim_settings_apply), and a run with all
- * the rest would get little of each done, so every seed has another combination. */
+/* Draws the features from a separate random stream. Each seed gets a different combination, because
+ * some features exclude others (sim_settings_apply), and a run with all the rest would exercise
+ * each of them too little. */
 static void
 draw_features(struct sim_plan *plan, const struct sim_run_options *options)
 {
@@ -141,7 +142,8 @@ draw_features(struct sim_plan *plan, const struct sim_run_options *options)
     plan->partitions |= options->partitions;
 }
 
-/* From a stream of its own. Without faults, whatever goes wrong is the work of the operators. */
+/* Draws the careless operators from a separate random stream. In a run without faults, whatever
+ * goes wrong is the work of the operators. */
 static void
 draw_careless(struct sim_plan *plan)
 {
@@ -176,13 +178,15 @@ count_nodes(struct sim_plan *plan, const struct sim_run_options *options)
         plan->founder_count >= 3 && (!plan->members || plan->careless) && !plan->replaces;
 }
 
-/* Partitions split and move, and an operator gets things done, only between the faults. */
+/* Spaces the faults further apart, because partitions split and move, and an operator makes
+ * progress, only between faults. */
 static void
 leave_time_for_operator(struct sim_plan *plan)
 {
     plan->fault_gap_ns_max *= plan->partitions ? 3 : 2;
     plan->aimed_write_per_mille /= 3;
-    /* The races of fault points need a cluster that mostly serves. */
+    /* Space the faults further apart, because the races that fault points provoke need a cluster
+     * that mostly serves. */
     if (plan->buggify_per_mille > 500) {
         plan->fault_gap_ns_max *= 3;
         plan->aimed_write_per_mille = 0;
@@ -195,7 +199,8 @@ leave_time_for_operator(struct sim_plan *plan)
     }
     if (plan->partitions && plan->checkpoint_log_bytes < 2 << 10)
         plan->checkpoint_log_bytes = 2 << 10;
-    if (plan->partitions && plan->catchup_log_bytes < 64 << 10) /* or every split is aborted */
+    /* Keep enough log for catching up, or every split would be aborted. */
+    if (plan->partitions && plan->catchup_log_bytes < 64 << 10)
         plan->catchup_log_bytes = 64 << 10;
 }
 
@@ -203,7 +208,8 @@ leave_time_for_operator(struct sim_plan *plan)
 static void
 apply_options(struct sim_plan *plan, const struct sim_run_options *options)
 {
-    /* A run that asks for a feature gets it, although a gentle one would go without. */
+    /* A feature that the options ask for takes precedence over a gentle run, which would leave it
+     * out. */
     plan->gentle &= !sim_settings_exclude_gentle(&options->settings) && !options->members;
     struct sim_plan set = *plan;
     sim_settings_apply(&options->settings, &set);
@@ -225,7 +231,7 @@ apply_options(struct sim_plan *plan, const struct sim_run_options *options)
         plan->safety_ns = options->seconds ? options->seconds * SECOND_NS : plan->safety_ns;
         plan->node_count = plan->founder_count = options->node_count ? options->node_count : 3;
     }
-    if (set.gentle) /* above 1 MiB, and in one seed of eight above 8 MiB */
+    if (set.gentle) /* jobs exceed 1 MiB, and in one seed of eight 8 MiB */
         plan->job_bytes_max = plan->seed % 8 ? 1100 << 10 : 8300 << 10;
     if (set.gentle && plan->seed % 2) /* no commit is then slower than the timeout */
         plan->command_timeout_ns = 20 * SECOND_NS;
@@ -312,8 +318,8 @@ draw_plan(struct sim_plan *plan, const struct sim_run_options *options, struct p
     sim_distances_fit(plan);
 }
 
-/* From a stream of their own: with one group the run is the one that it was before there could be
- * more. Disks that change in number are one group's trouble (docs/design/0014). */
+/* Draws the Raft groups from a separate random stream, so that a run with one group is unaffected.
+ * Changes of the members are tested only with one group (docs/design/0014). */
 static void
 draw_groups(struct sim_plan *plan, const struct sim_run_options *options)
 {
@@ -323,7 +329,8 @@ draw_groups(struct sim_plan *plan, const struct sim_run_options *options)
     plan->group_count = 1;
     if (prng_chance(&random, 1, 4))
         plan->group_count = (uint32_t)pick(&random, counts, BASE_COUNT_OF(counts));
-    if ((plan->partitions || plan->dense) && plan->group_count > 3) /* each becomes a partition */
+    /* Use few Raft groups here, because each becomes a partition. */
+    if ((plan->partitions || plan->dense) && plan->group_count > 3)
         plan->group_count = 3;
     if ((plan->dense && plan->partitions) || plan->large || plan->copies)
         plan->group_count = 1;
@@ -352,7 +359,8 @@ open_cluster(struct sim_cluster *cluster, const struct sim_run_options *options)
     cluster->world.log = options->log;
     cluster->world.shuffle = options->shuffle;
     uint64_t team_count = (cluster->plan.client_count + SIM_TEAM_CLIENTS - 1) / SIM_TEAM_CLIENTS;
-    /* One replica makes 32 partitions, and a copy on every node then makes 200 replicas of them. */
+    /* Careless operators need more events. A policy of one replica makes 32 partitions, and a later
+     * policy of a copy on every node makes 200 replicas of them. */
     uint64_t layout_factor = cluster->plan.careless && cluster->plan.partitions ? 3 : 1;
     cluster->world.event_count_max =
         EVENTS_PER_SECOND_MAX * team_count * layout_factor *
@@ -429,9 +437,9 @@ retry_if_out_of_memory(struct sim_node *node, uint32_t group)
     replica->fatal.retry_ns = 0;
 }
 
-/* The store halts for good only where injected lack of memory has failed one entry twice. Once the
- * fault is healed an operator says retry-entry, as the manual asks. Halts after kills get no help.
- */
+/* The store halts permanently only where injected lack of memory has failed one entry twice. Once
+ * the fault is healed an operator says retry-entry, as the manual asks. Halts after kills get no
+ * help. */
 static void
 retry_halted_replicas(struct sim_cluster *cluster)
 {
@@ -458,7 +466,8 @@ run_healed(struct sim_cluster *cluster, uint64_t healed_ns, bool may_end_early)
     }
 }
 
-/* No one majority serves every partition, or suffices for an operator's task, so all is healed. */
+/* Heals all nodes, because no single majority serves every partition, or suffices for an operator's
+ * task. */
 static void
 run_calm(struct sim_cluster *cluster)
 {
@@ -503,7 +512,7 @@ run_liveness(struct sim_cluster *cluster)
 static void
 run_convergence(struct sim_cluster *cluster)
 {
-    /* A longer run has written more keys, and each is read once more. */
+    /* A longer run gets more time, because it has written more keys, and each is read once more. */
     uint64_t longer_ns =
         cluster->plan.liveness_ns - sim_stretch_ns(&cluster->plan, PHASE_SECONDS * SECOND_NS);
     uint64_t until_ns =
@@ -530,11 +539,12 @@ run_convergence(struct sim_cluster *cluster)
                       "the members did not come to the same state after all was healed");
     if (cluster->verdict == SIM_PASSED)
         sim_oracle_ownership(cluster);
-    /* One more look at every state, all at the same index now. */
+    /* Check every state once more, now that all are at the same index. */
     run_until(cluster, cluster->world.now_ns + 200 * MS_NS);
 }
 
-/* Also after a failure to make progress: a history that does not fit says more. */
+/* The history is checked even after a failure to make progress, because a history that is not
+ * linearizable is the more informative failure. */
 static void
 check_history_too(struct sim_cluster *cluster, FILE *report)
 {
@@ -729,7 +739,7 @@ run_small(const struct sim_run_options *options, struct sim_run_result *out_resu
     static const enum sim_verdict verdicts[] = {
         [SMALL_PASSED] = SIM_PASSED, [SMALL_UNSAFE] = SIM_SAFETY, [SMALL_STUCK] = SIM_LIVENESS};
     struct small_result result;
-    (void)sim_sites_table(); /* numbers the marks */
+    (void)sim_sites_table(); /* this assigns numbers to the marks */
     small_run(options->world, options->seed, options->trace, options->log, &result);
     *out_result = (struct sim_run_result){.verdict = verdicts[result.verdict],
                                           .marks = result.marks,

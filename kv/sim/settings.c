@@ -14,18 +14,18 @@
 
 enum kind {
     KIND_RATE,   /* per mille, written as a percentage */
-    KIND_NUMBER, /* times @unit */
+    KIND_NUMBER, /* a number that is multiplied by `unit` */
     KIND_SHAPE,  /* one of shapes[] */
     KIND_SWITCH,
-    KIND_WEIGHT /* of a fault; behind the table's rows, by enum sim_fault */
+    KIND_WEIGHT /* a fault's weight; these follow the table's rows, by enum sim_fault */
 };
 
 struct row {
     const char *name;
     enum kind kind;
-    size_t offset, bytes; /* in struct sim_plan */
-    uint64_t min, max;    /* as written; of a rate: per mille */
-    uint64_t unit;        /* of a rate: what "on" means, per mille */
+    size_t offset, bytes; /* the field's place in struct sim_plan */
+    uint64_t min, max;    /* in the units that users write; per mille for a rate */
+    uint64_t unit;        /* for a rate, the value of "on", per mille */
     const char *help;
 };
 
@@ -348,14 +348,16 @@ sim_settings_apply(const struct sim_settings *settings, struct sim_plan *plan)
         plan->upkeep = plan->discovery = plan->upgrade = false;
         memset(plan->task_per_mille, 0, sizeof plan->task_per_mille);
     }
-    /* Careless operators and the final inspection of the API name the nodes by their addresses. */
+    /* These runs cannot have routers, because careless operators and the final inspection of the
+     * API name the nodes by their addresses. */
     char libraries[SKEIN_QUIC_LIBRARIES_BYTES];
     bool has_quic = sim_discovery_is_built() && skein_quic_libraries(libraries)[0];
     plan->routers &= has_quic && !plan->careless && !plan->api;
     plan->quic &= has_quic;
     plan->keys |= plan->routers || plan->quic;
     plan->discovery &= !plan->routers && !plan->quic;
-    /* Partitions and gossip share the real link's port, and only connections have versions. */
+    /* These features need the real link. Partitions and gossip share its port, and only real
+     * connections negotiate versions. */
     bool needs_tcp = plan->partitions || plan->discovery || plan->careless || plan->history ||
                      plan->routers || plan->quic || (plan->distant && plan->calm);
     plan->discovery &= sim_discovery_is_built();

@@ -11,9 +11,11 @@
 #define SPELLS_SEED UINT64_C(0x7370656c6c73)
 #define STEP_NS (50 * MS_NS)
 #define FORMED_NS (5 * SECOND_NS)
-/* Longer than the first two attempts at a call to a partition, as a network volume can be. */
+/* A sync can outlast the first two attempts at a call to a partition, as it can on a network
+ * volume. */
 #define SYNC_DELAY_NS_MAX (1000 * MS_NS)
-/* Clients give up on a connection that takes 100 ms. */
+/* The latency stays low enough to connect, because clients give up on a connection that takes 100
+ * ms. */
 #define LATENCY_NS_MAX (40 * MS_NS)
 /* A follower is left behind for the rest of the faults, which is longer than any judge waits. */
 #define STRANDED_NS (14 * SECOND_NS)

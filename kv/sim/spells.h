@@ -5,11 +5,9 @@
 #include "base/prng.h"
 #include "sim/world/world.h"
 
-/*
- * Spells are troubles that last for many timeouts, whereas most faults end within one: slow disks,
+/* Spells are troubles that last for many timeouts, whereas most faults end within one: slow disks,
  * slow links, a series of planned transfers, and a follower that is left behind. They have a random
- * stream of their own, so a run with spells=off is the one that it would be without them.
- */
+ * stream of their own, so spells=off does not change the rest of a run. */
 
 struct sim_cluster;
 struct sim_plan;
@@ -24,14 +22,15 @@ struct sim_spells {
         SIM_SPELL_TRANSFERS,
         SIM_SPELL_STRANDED
     } kind;
-    uint64_t end_ns;        /* of the current spell or pause */
-    uint32_t slow_nodes;    /* whose syncs are delayed, a bit each */
-    uint64_t sync_delay_ns; /* by so much */
-    uint64_t window_bytes;  /* of the network between spells */
+    uint64_t end_ns;        /* the end of the current spell or pause */
+    uint32_t slow_nodes;    /* a bit for each node whose syncs are delayed */
+    uint64_t sync_delay_ns; /* the delay of those syncs */
+    uint64_t window_bytes;  /* the network's window between spells */
     uint32_t stranded_node; /* the follower that has been left behind, or 0 */
 };
 
-/* sim_spells_draw - the plan's spells and the sizes of its jobs, before settings prevail. */
+/* sim_spells_draw - draw the plan's spells and the sizes of its jobs. Call it before the settings
+ * are applied. */
 void sim_spells_draw(struct sim_plan *plan, bool may_be_gentle);
 /* sim_spells_make_gentle - take from @plan all that makes a node or a link fail. */
 void sim_spells_make_gentle(struct sim_plan *plan);

@@ -16,9 +16,10 @@ gap_ms_max(const struct sim_plan *plan)
 }
 
 /*
- * A cluster of the former build, whose nodes are replaced by those of this one in the middle of its
- * work: each is told to end and comes back newer. A process that is paused or still starting is
- * killed instead, or it would run the former build forever. The times have a stream of their own.
+ * Upgrades a working cluster from the former build to this build, one node at a time. Each node is
+ * told to end, and comes back with the new build. A process that is paused or still starting is
+ * killed instead, or it would run the former build forever. The times come from a separate random
+ * stream.
  */
 static void
 on_upgrade(struct sim_event *event)
@@ -64,7 +65,7 @@ sim_upgrade_close(struct sim_cluster *cluster)
 struct replica_edition
 sim_upgrade_edition(const struct sim_node *node)
 {
-    /* Those of the oldest release that a node runs beside. */
+    /* An older node has the editions of the oldest release that this build can run beside. */
     static const struct replica_edition former = {OLDEST_PEER_LOG_EDITION, KV_EDITION_BOUNDED};
     return node->older ? former : (struct replica_edition){0};
 }

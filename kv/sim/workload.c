@@ -11,15 +11,14 @@
 #include "kv/sim/transactions/transactions.h"
 #include "skein/error.h"
 
-/*
- * One client: connect to a drawn node, send one to PIPELINE_MAX commands, wait for the answers,
- * think. An answer that says "not applied" is a failure, a lost or late one leaves the outcome
- * open, and either way the client goes to another node.
- */
+/* Each client connects to a random node, sends one to PIPELINE_MAX commands, waits for the answers,
+ * and pauses. An answer that says "not applied" is a failure, and a lost or late answer leaves the
+ * outcome unknown. In both cases the client moves to another node. */
 
 #define IMPATIENT_ONE_IN 50
 #define IMPATIENT_NS_MAX (10 * MS_NS)
-/* Stale reads overlap: each is a process of its own. */
+/* Stale reads overlap in the history, so each is recorded as a separate process, numbered from
+ * here. */
 #define STALE_PROCESS_MIN 100000u
 
 static struct skein_linear_value
@@ -28,7 +27,8 @@ text_value(const char *text)
     return (struct skein_linear_value){text, strlen(text)};
 }
 
-/* When each event of the history was; the C library's heap is current. */
+/* Records the time of each new event of the history. The C library's heap must be the current
+ * arena. */
 static void
 note_events(struct sim_cluster *cluster)
 {
@@ -54,8 +54,8 @@ events_before(const struct sim_cluster *cluster, uint64_t at_ns)
     return low;
 }
 
-/* A stale read has to see what was answered its bound before it began, by a clock that may be a
- * little slow: it counts as called then. */
+/* A stale read must see every write that was answered at least its staleness bound before it began.
+ * So it is recorded as if it had been called that much earlier, with a margin for a slow clock. */
 static void
 record_stale(struct sim_client *client, struct workload_op *op)
 {
@@ -68,7 +68,7 @@ record_stale(struct sim_client *client, struct workload_op *op)
         text_value(op->key), text_value(op->arg), SKEIN_LINEAR_ABSENT, now_ns);
 }
 
-/* "kind key argument", the argument's beginning only. */
+/* Traces a call as "kind key argument", with only the beginning of the argument. */
 static void
 trace_call(struct sim_client *client, const struct workload_op *op)
 {
@@ -142,7 +142,7 @@ end_op(struct sim_client *client, uint32_t slot, enum ending ending, bool has_ob
     mem_arena_set_current(previous);
 }
 
-/* What an answer tells; false: it is none that the command can have. */
+/* Extracts the value that a reply shows. Returns false if the command cannot have such a reply. */
 static bool
 observe(const struct workload_op *op, const struct kv_reply *reply, char number[32],
         bool *out_has_observed, struct skein_linear_value *out_observed)
@@ -188,7 +188,7 @@ observe(const struct workload_op *op, const struct kv_reply *reply, char number[
     return false;
 }
 
-/* A later SET .. IFEQ goes by it. */
+/* Remembers the value that was read, for a later SET .. IFEQ. */
 static void
 note_seen(struct sim_client *client, const struct workload_op *op, const struct kv_reply *reply)
 {
@@ -209,7 +209,7 @@ begins_with(struct bytes text, const char *word)
     return text.count >= n && memcmp(text.data, word, n) == 0;
 }
 
-/* Returns whether the client had better go to another node. */
+/* Returns whether the client should move to another node. */
 static bool
 take_reply(struct sim_client *client, uint32_t slot, const struct kv_reply *reply)
 {
@@ -249,7 +249,7 @@ workload_disconnect(struct sim_client *client)
     client->connection = NULL;
 }
 
-/* Each connection has a level of reads of its own. False: it broke. */
+/* Each connection has its own read level. Returns false if the connection has broken. */
 static bool
 draw_level(struct sim_client *client)
 {
@@ -283,7 +283,8 @@ ensure_connected(struct sim_client *client)
 {
     if (client->connection)
         return 0;
-    /* The next node in turn: whoever always meets the broken one proves nothing. */
+    /* Take the nodes in turn, because a client that always met the broken node would prove
+     * nothing. */
     client->node = 1 + client->node % client->cluster->plan.node_count;
     struct skein_addr addr = sim_group_addr(client->cluster, client->node, client->group);
     int rc = kv_client_connect(&client->connection, &addr, skein_deadline_in(400 * MS_NS));
@@ -294,7 +295,7 @@ ensure_connected(struct sim_client *client)
     return 0;
 }
 
-/* Any group in turn, by chance; those that nobody is at may sleep. */
+/* Draws a Raft group for the client's next connection. Groups without a client may go to sleep. */
 static void
 draw_group(struct sim_client *client)
 {
@@ -302,13 +303,14 @@ draw_group(struct sim_client *client)
     if (group_count <= 1 || client->connection)
         return;
     uint64_t dice = skein_random();
-    /* Where leaders move by load, some groups have more of it. */
+    /* Where leaders are balanced by load, some groups get more load than others. */
     if (client->cluster->plan.balance_load)
         group_count = 1 + (uint32_t)((dice >> 32) % group_count);
     client->group = (uint32_t)(dice % group_count);
 }
 
-/* Now and then a client gives up in the middle of what others wait for, too. */
+/* Now and then a client is impatient, and gives up in the middle of an operation that other clients
+ * are also waiting for. */
 static uint64_t
 draw_patience_ns(const struct sim_client *client)
 {
@@ -340,8 +342,8 @@ execute(struct sim_client *client, uint32_t count)
         workload_disconnect(client);
 }
 
-/* One write in a session, from node to node until it is answered: unknown only when its time is
- * over, or its session. */
+/* Sends one write in a session to one node after another, until it is answered. Its outcome is
+ * unknown only if its time runs out or its session ends. */
 static void
 execute_once(struct sim_client *client)
 {
@@ -412,7 +414,7 @@ work(struct sim_client *client)
     }
 }
 
-/* In the end every key is read once more: what was acknowledged must be there. */
+/* At the end every key is read once more, because every acknowledged write must be there. */
 static void
 read_group(struct sim_client *client, uint32_t group)
 {

@@ -106,7 +106,8 @@ check_error(struct workload_call *call, const struct kv_reply *reply)
                     workload_error_kind(reply->text) & (WORKLOAD_OUTAGE | WORKLOAD_SIDE_EFFECT);
     if (is_known || !sim_transactions_are_on(client->cluster))
         return;
-    /* A founder that has been down from the start holds the edition back. */
+    /* CROSSSLOT is allowed until transactions are available. A founder that has been down from the
+     * start keeps the edition from rising. */
     if (client->cluster->transactions->are_due || !is_error(reply, "CROSSSLOT"))
         sim_violation(client->cluster, SIM_SAFETY, "client %u got the error %.*s", client->number,
                       (int)reply->text.count, (const char *)reply->text.data);
@@ -128,7 +129,8 @@ judge(struct workload_call *call)
     sim_trace_text(&client->cluster->world.trace, client->number, "client.error", "%.*s",
                    (int)text.count, (const char *)text.data);
     call->broken = true;
-    /* A node that is down holds the edition back, and each such command then waits in vain. */
+    /* A node that is down keeps the edition from rising, and each newer command then waits in vain,
+     * so avoid those commands for a while. */
     if (is_error(&call->reply, "NOTYET"))
         client->plain_until_ns = skein_deadline_in(PLAIN_NS);
     return is_error(&call->reply, "UNKNOWN") ? WORKLOAD_UNKNOWN : WORKLOAD_REFUSED;

@@ -6,7 +6,7 @@
  *
  * 1. The consumer gets the job whole, or the job stays in the queue. Only UNKNOWN, which needs a
  *    cause of its own (oracle_excuses.c), or a connection that a failure has broken excuses a loss.
- * 2. The consumer does not sleep beside its job while its node serves other commands on those keys.
+ * 2. The consumer does not stay blocked with its job queued while its node serves those keys.
  */
 #include <stdio.h>
 #include <string.h>
@@ -22,27 +22,28 @@
 #define CONSUMER_COUNT 3u
 #define WORDS_MAX 12
 #define NAME_BYTES 40
-/* More than the bytes that a reply or a command has around the job. */
+/* This exceeds the framing that a reply or a command has around the job. */
 #define MARGIN_BYTES 200u
 #define LOOK_NS (500 * MS_NS)
 #define SLEEP_NS_MAX (6 * SECOND_NS)
 #define PATIENCE_NS (10 * SECOND_NS)
-/* Large jobs cost processor time, so those of one consumer add up to so many of the largest. */
+/* Large jobs cost processor time, so one consumer's jobs add up to at most this many jobs of the
+ * largest size. */
 #define LARGEST_COUNT 4u
 
 static const size_t thresholds[] = {TEXT_BYTES_MIN,
-                                    1024, /* the short replies among the outcome records */
+                                    1024, /* a short reply in the outcome records */
                                     4096, /* a block of the log */
                                     REPLICA_LONG_REPLY_BYTES,
                                     KV_ROOM_SMALL_BYTES,
                                     SESSIONS_REPLY_BYTES_MAX,
                                     SPARE_LARGE_BYTES,
-                                    OUTCOME_REPLY_BYTES_MAX, /* and a message of forwards */
+                                    OUTCOME_REPLY_BYTES_MAX, /* and a forwarding message */
                                     4 << 20,                 /* a piece of a long reply */
                                     8 << 20 /* all long replies among the outcome records */};
 
-/* "K" stands for the queue, "D" for a key with the same hash tag, "F" for one with another, and "J"
- * for the job. */
+/* In these commands, "K" stands for the queue, "D" for a key with the same hash tag, "F" for a key
+ * with another tag, and "J" for the job. */
 static const struct form {
     const char *take[WORDS_MAX], *push[WORDS_MAX], *count;
     bool never_waits, spans, is_stream;
@@ -63,16 +64,16 @@ struct consumer {
     uint32_t number, round;
     uint64_t spent_bytes;
 
-    /* Of the current round. */
+    /* The state of the current round. */
     const struct form *form;
     uint32_t node;
     char key[NAME_BYTES], near[NAME_BYTES], far[NAME_BYTES];
     struct bytes job;
-    struct kv_client *helper, *taker; /* of the same process of the node */
+    struct kv_client *helper, *taker; /* both connected to the same process of the node */
     struct skein_stream *taker_stream;
     struct kv_reply reply, taken;
     uint64_t sent_ns;
-    bool has_ended, is_broken; /* the taker's wait for its reply */
+    bool has_ended, is_broken; /* how the taker's wait for its reply has ended */
     struct skein_waitq ended;
 };
 
@@ -100,7 +101,7 @@ send_words(const struct consumer *self, struct kv_client *connection, const char
     kv_client_send(connection, argv, argc);
 }
 
-/* On the helper's connection. False if there is no reply, or an error. */
+/* Sends a command on the helper's connection. Returns false if there is no reply, or an error. */
 static bool
 ask(struct consumer *self, const char *const *words)
 {
@@ -144,7 +145,8 @@ begin_taking(struct consumer *self, struct skein_scope *scope, bool closes_sendi
     skein_assert(rc == 0);
 }
 
-/* Whether the node promptly writes beside the consumer's keys, and shows the job. */
+/* Whether the node promptly serves a write near the consumer's keys, and shows the job in the
+ * queue. */
 static bool
 could_serve(struct consumer *self)
 {
@@ -155,7 +157,7 @@ could_serve(struct consumer *self)
            skein_now_ns() - begun_ns < sim_stretch_ns(&self->cluster->plan, LOOK_NS);
 }
 
-/* Rule 2. */
+/* Waits for the consumer's reply, and checks rule 2. */
 static void
 await_reply(struct consumer *self)
 {
@@ -184,7 +186,7 @@ holds_job(const struct consumer *self, const struct kv_reply *reply)
            memcmp(reply->text.data, self->job.data, self->job.count) == 0;
 }
 
-/* Rule 1. */
+/* Checks rule 1. */
 static void
 judge_reply(struct consumer *self)
 {
@@ -195,7 +197,8 @@ judge_reply(struct consumer *self)
         return;
     if (self->is_broken && sim_oracle_has_failure(self->cluster))
         return;
-    /* The last moments of a run may have a FLUSHALL, and a stream keeps what it has delivered. */
+    /* Skip the check for a stream, which keeps what it has delivered, and at the end of a run,
+     * which may have a FLUSHALL. */
     if (self->form->is_stream || !ask(self, WORKLOAD_WORDS(self->form->count, "K")) ||
         self->cluster->workload_stopping || self->reply.integer == !is_delivered)
         return;
@@ -264,7 +267,8 @@ run_round(struct consumer *self)
     snprintf(self->near, NAME_BYTES, "job:{%u.%u}done", self->number, self->round);
     snprintf(self->far, NAME_BYTES, "job:%u.%u:urgent", self->number, self->round);
     struct skein_addr addr = sim_group_addr(cluster, self->node, 0);
-    /* If the helper outlives the taker's connecting, they have reached the same process. */
+    /* The helper connects first. If it is still connected after the taker has connected, both have
+     * reached the same process. */
     self->helper = transactions_connect(cluster, self->node);
     int handle = self->helper
                      ? skein_socket_connect(

@@ -57,7 +57,7 @@ name_key(const struct sim_client *client, struct workload_op *op, uint32_t key)
     *to = '\0';
 }
 
-/* A value nobody else writes, of a drawn length. */
+/* Draws a value of random length that no other operation writes. */
 static void
 draw_value(struct sim_client *client, struct workload_op *op, size_t bytes_max)
 {
@@ -118,7 +118,7 @@ draw_on_register(struct sim_client *client, struct workload_op *op)
         op->kind = SKEIN_LINEAR_CAS;
         put_arg(op, "IFEQ");
         put_arg(op, client->seen);
-        client->seen_key[0] = '\0'; /* until it has read again: what is seen stays as it is */
+        client->seen_key[0] = '\0'; /* each value that was read is used only once */
         return;
     }
     op->kind = dice < 76   ? SKEIN_LINEAR_WRITE
@@ -173,7 +173,8 @@ draw_on_list(struct sim_client *client, struct workload_op *op)
     put_arg(op, op->arg);
 }
 
-/* Keys that expire: not in the history, but in every member's state. */
+/* Draws a command on keys that expire. They are not in the history, but are in every member's
+ * state. */
 static void
 draw_noise(struct sim_client *client, struct workload_op *op)
 {
@@ -204,7 +205,7 @@ workload_draw(struct sim_client *client, uint32_t count)
             continue;
         }
         uint32_t key = epoch * WORKLOAD_KEYS + (uint32_t)(skein_random() % WORKLOAD_KEYS);
-        if (skein_random() % 12 == 0) { /* an older one: only read */
+        if (skein_random() % 12 == 0) { /* keys of an older epoch are only read */
             name_key(client, op, (uint32_t)(skein_random() % (key + 1)));
             draw_read(op);
             continue;

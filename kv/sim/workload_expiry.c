@@ -6,7 +6,7 @@
  *
  * 1. A key that was absent, or whose deadline a write's TIME has passed, never comes back.
  * 2. TIME in a script is not before that of an earlier write, nor before an expiry that was seen.
- * 3. The time that is left never exceeds what the latest write has left.
+ * 3. A key's remaining time never exceeds what it was at the latest write.
  */
 #include <inttypes.h>
 #include <stdio.h>
@@ -41,7 +41,8 @@ struct watcher {
     struct kv_client *connections[2], **connection;
     struct kv_reply reply;
     char key[TEXT_BYTES], far[TEXT_BYTES];
-    int64_t deadline_ms, shown_ms; /* the latest time that the key's partition has reached */
+    /* shown_ms is the latest time that the key's partition is known to have reached. */
+    int64_t deadline_ms, shown_ms;
     uint64_t eviction_count;
     enum form form, shown_by;
 };
@@ -86,8 +87,9 @@ is_awaited_by(const struct replica *leading, const struct replica *replica)
            replica->applied_index <= raft_figures(leading->raft).commit;
 }
 
-/* Whether a plain read could still find the key, so that no second request has to be in time. While
- * it is locked, the transaction that has seen it expire may still be committed. */
+/* Whether a plain read could still find the key. This inspects the replicas, so that no second
+ * request has to arrive in time. While the key is locked, the transaction that has seen it expire
+ * may still be committed. */
 static bool
 could_come_back(const struct watcher *self)
 {
@@ -100,7 +102,8 @@ could_come_back(const struct watcher *self)
     for (uint32_t i = 0; i < self->cluster->plan.node_count; i++) {
         const struct sim_node *node = &self->cluster->nodes[i];
         const struct replica *replica = sim_node_group(node, group);
-        /* A node that is down may have been the only one to know. */
+        /* Nothing can be concluded if a node is down, because it may have been the only node to
+         * know of the expiry. */
         if (!node->spare && (!sim_node_up(node) || !node->kv))
             return false;
         if (replica && replica->raft && raft_term(replica->raft) > raft_term(leading->raft))
@@ -134,7 +137,7 @@ see_time_left(struct watcher *self, const struct kv_reply *reply)
            "has gained time");
 }
 
-/* A read's TIME is its node's estimate, which binds nobody. */
+/* The TIME of a read is only its node's estimate, which promises nothing. */
 static void
 see_script(struct watcher *self)
 {
@@ -147,7 +150,7 @@ see_script(struct watcher *self)
     see_time_left(self, &replies[0]);
 }
 
-/* False if the key may have been changed. */
+/* Returns false if the key may have been changed. */
 static bool
 step(struct watcher *self)
 {
@@ -184,7 +187,8 @@ step(struct watcher *self)
     }
 }
 
-/* It spins on SETNX, as a client of a lock does, until its connection tries that as a read. */
+/* Repeats SETNX, as a client that waits for a lock does, until its connection starts to try that
+ * write as a read. */
 static void
 spin(struct watcher *self)
 {
@@ -202,7 +206,7 @@ follow(struct watcher *self)
         self->connection = &self->connections[transactions_below(2)];
         self->form = (enum form)transactions_below(SKIPPED_WRITE);
         if (after_count == 1 && transactions_below(2))
-            self->form = PTTL; /* the quickest */
+            self->form = PTTL; /* the quickest form */
         snprintf(self->far, TEXT_BYTES, "%u.expiry", transactions_below(TAG_COUNT));
         (void)step(self);
     }
@@ -217,8 +221,8 @@ step_clock(struct sim_node *node)
         node->cluster->clock_ahead_ns = node->host->wall_offset_ns;
 }
 
-/* Busy partitions have almost the same log time, and random clock faults seldom meet a deadline.
- * So the clock of another partition's leader leaps past it, and the others follow later. */
+/* Busy partitions have almost the same log time, and random clock faults seldom meet a deadline. So
+ * the clock of another partition's leader leaps past the deadline, and the others follow later. */
 static void
 leap(struct watcher *self)
 {

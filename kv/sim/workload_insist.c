@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
  * A client that insists. It sends each write of its session to several nodes at once, and keeps
- * repeating earlier ones: unanswered and answered, long after splits, moves and snapshots, beyond
+ * repeating earlier writes: unanswered and answered, long after splits, moves and snapshots, beyond
  * the session's window, and after the session was closed. The writes take every path that a session
  * can: plain, scripted, refused by the leader for a key elsewhere, and across partitions.
  *
@@ -14,20 +14,20 @@
 #include "kv/sim/transactions/transactions.h"
 
 #define KEY_COUNT 6u
-#define WRITE_COUNT_MAX 80u /* of one session */
+#define WRITE_COUNT_MAX 80u /* the most writes of one session */
 #define COPY_COUNT_MAX 3u
 #define TEXT_BYTES 32
 #define PATIENCE_NS (400 * MS_NS)
 #define GAP_NS_MAX (150 * MS_NS)
 
-/* Those before MSETNX increment their first key, and reply its value. */
+/* The kinds before MSETNX increment their first key, and reply with its value. */
 enum kind { INCR, SCRIPT, PAIR, ROAMING, FICKLE, MSETNX, DEL, RENAME, KIND_COUNT };
 
 static const char *const scripts[] = {
     [SCRIPT] = "return redis.call('INCR', KEYS[1])",
     [PAIR] = "redis.call('INCR', KEYS[2]) return redis.call('INCR', KEYS[1])",
     [ROAMING] = "redis.call('INCR', ARGV[1]) return redis.call('INCR', KEYS[1])",
-    /* Its copies may take different paths. */
+    /* Copies of this write may take different paths. */
     [FICKLE] = "local n = redis.call('INCR', KEYS[1]) "
                "if n % 2 == 0 then redis.call('INCR', ARGV[1]) end return n",
 };
@@ -43,7 +43,7 @@ struct insister {
     struct sim_cluster *cluster;
     struct kv_client *connections[COPY_COUNT_MAX];
     struct kv_reply reply;
-    char session[TEXT_BYTES]; /* empty: there is none */
+    char session[TEXT_BYTES]; /* empty if there is no session */
     bool is_closed;
     struct write writes[WRITE_COUNT_MAX]; /* by sequence - 1 */
     uint32_t write_count;
@@ -105,7 +105,8 @@ expect(const struct insister *self, uint32_t sequence, bool is_so, const char *w
                       self->session, self->writes[sequence - 1].kind, what);
 }
 
-/* @least: the answered increments of its key when it was first sent; 0 for a later copy. */
+/* @least is the number of answered increments of the write's key when it was first sent, or 0 for a
+ * later copy. */
 static void
 judge(struct insister *self, uint32_t sequence, int64_t least)
 {
@@ -143,7 +144,7 @@ send_copies(struct insister *self, uint32_t sequence, uint32_t count, int64_t le
         if (kv_client_flush(*connection, skein_deadline_in(sim_stretch_ns(&self->cluster->plan,
                                                                           PATIENCE_NS))) < 0)
             workload_close(connection);
-        /* The next copy finds this one at any of its steps. */
+        /* Pause at random, so that the next copy can meet this copy at any of its steps. */
         if (i + 1 < count && transactions_below(2))
             (void)!skein_sleep(skein_deadline_in(skein_random() % (10 * MS_NS)));
     }
@@ -171,7 +172,8 @@ write_anew(struct insister *self)
                 self->answered_counts[write->keys[0]]);
 }
 
-/* A sequence that was answered must refuse another command on the same keys. */
+/* Checks that a sequence number which was answered is refused for another command on the same
+ * keys. */
 static void
 misuse(struct insister *self, uint32_t sequence)
 {
@@ -222,7 +224,7 @@ take_turn(struct insister *self)
     } else if (dice == 8) {
         misuse(self, 1 + transactions_below(count));
     } else {
-        /* Mostly one of the latest, and otherwise any. */
+        /* Usually repeat one of the latest writes, and otherwise any write. */
         uint32_t back = transactions_below(dice < 12 && count > 3 ? 3 : count);
         send_copies(self, count - back, 1 + transactions_below(2), 0);
     }
@@ -232,7 +234,7 @@ void
 workload_insist_main(void *arg)
 {
     struct insister self = {.cluster = arg};
-    /* Some seeds hurry, so that their sessions outgrow the window. */
+    /* Some seeds write faster, so that their sessions outgrow the window of remembered replies. */
     uint64_t gap_ns_max = GAP_NS_MAX >> transactions_below(3);
     while (skein_sleep(skein_deadline_in(
                transactions_pause_ns(self.cluster, skein_random() % gap_ns_max))) == 0 &&

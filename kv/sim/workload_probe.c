@@ -1,9 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * A client that knows where a stale answer is to be had. It writes at a Raft group's leader, and at
- * once asks a node that is deposed without knowing it, or that lags. It asks at every level and in
- * every form, also with writes that a connection may answer as reads. The judge (sim/world/judge.h)
- * checks the replicas; this client checks what the server has made of their answers.
+ * A client that looks for stale answers where they are most likely. It writes at a Raft group's
+ * leader, and at once asks a node that is deposed without knowing it, or that lags. It asks at
+ * every level and in every form, also with writes that a connection may answer as reads. The judge
+ * (sim/world/judge.h) checks the replicas; this client checks what the server has made of their
+ * answers.
  */
 #include <inttypes.h>
 #include <stdio.h>
@@ -20,7 +21,7 @@
 #define IDLE_ONE_IN 16u
 #define LAGGING_ONE_IN 4u
 #define HISTORY_COUNT 16u
-/* A connection tries writes as reads after so many have changed nothing. */
+/* A connection tries writes as reads after this many writes in a row have changed nothing. */
 #define WARMING_COUNT 8u
 
 enum form { GET, MGET, MULTI, WATCHED, SCRIPT, ROAMING, PIPELINE, FORM_COUNT };
@@ -29,11 +30,12 @@ struct counter {
     struct {
         uint64_t at_ns;
         int64_t value;
-    } answers[HISTORY_COUNT]; /* the latest ones */
+    } answers[HISTORY_COUNT]; /* the latest answers */
     uint32_t answer_count;
 };
 
-/* A connection stays, because a node that is cut off could not warm a new one. */
+/* A connection that is kept open. It is warm once it tries writes as reads, and a node that is cut
+ * off could not warm a new connection. */
 struct line {
     struct kv_client *connection;
     enum replica_level level;
@@ -86,7 +88,7 @@ read_in_pipeline(struct prober *self, struct line *line)
     if (!line->connection)
         return false;
     kv_client_send(line->connection, argv, 2);
-    (void)ASK("GET", self->key); /* this takes the reply of the first */
+    (void)ASK("GET", self->key); /* this receives the reply to the first command */
     kv_reply_deinit(&self->reply);
     self->reply = (struct kv_reply){0};
     if (line->connection &&
@@ -192,7 +194,7 @@ idle(struct prober *self)
     uint32_t node = 1 + transactions_below(count);
     if (transactions_below(4) == 0)
         workload_close(&self->lines[node - 1].connection);
-    /* Compilers evaluate arguments in different orders, so each draw has a statement. */
+    /* Compilers evaluate arguments in different orders, so each draw has its own statement. */
     uint32_t writer = 1 + transactions_below(count);
     probe(self, transactions_below(TAG_COUNT), writer, node);
     struct line *line = line_to(self, node);

@@ -3,9 +3,9 @@
  * Messages and keyspace events. A script increments one of a few counters, which are spread over
  * the slots, and publishes its value. For as long as a subscriber stays connected, it must get each
  * counter's values in order, each once and each after its event, whatever happens to the cluster.
- * Once all is healed it must get the last value or be closed, also on a node that was removed.
- * It has one pattern, or adds and drops channels or shard channels, which changes its node's
- * filter. Other keys are set and expire, and no expiry may be reported twice.
+ * Once all is healed the subscriber must get the last value or be closed, also on a node that was
+ * removed. It has one pattern, or adds and drops channels or shard channels, which changes its
+ * node's filter. Other keys are set and expire, and no expiry may be reported twice.
  */
 #include <inttypes.h>
 #include <stdio.h>
@@ -29,7 +29,8 @@ static const char script[] = "local n = redis.call('INCR', KEYS[1]) "
 enum style { BY_PATTERN, BY_CHANNEL, BY_SHARD_CHANNEL, STYLE_COUNT };
 
 struct heard {
-    uint64_t first_max; /* UINT64_MAX without a subscription */
+    /* The most that the first value received may be, or UINT64_MAX without a subscription. */
+    uint64_t first_max;
     uint64_t last, event_count;
     bool has_expired;
 };
@@ -43,7 +44,8 @@ struct subscriber {
     struct heard channels[SIM_CHANNELS];
 };
 
-/* The clients that send every command also change which events a node sends. */
+/* No node is known to send events if the plan has the clients that send every command, because they
+ * change that setting. */
 bool
 sim_node_sends_events(const struct sim_plan *plan, uint32_t node)
 {
@@ -116,7 +118,7 @@ take_message(struct subscriber *subscriber, const struct kv_reply *message)
     }
 }
 
-/* Takes messages up to the reply to a command. False if the connection has ended. */
+/* Takes messages up to the reply to a command. Returns false if the connection has ended. */
 static bool
 ask(struct subscriber *subscriber, const struct kv_arg *argv, uint32_t argc)
 {
@@ -149,7 +151,7 @@ has_all(const struct subscriber *subscriber)
     return true;
 }
 
-/* Subscribes to a channel, or unsubscribes from it. False if the connection has ended. */
+/* Subscribes to a channel, or unsubscribes from it. Returns false if the connection has ended. */
 static bool
 toggle(struct subscriber *subscriber, unsigned number)
 {
@@ -190,10 +192,12 @@ listen_until_closed(struct subscriber *subscriber)
     uint64_t until_ns = SKEIN_NEVER;
     if (!subscribe(subscriber))
         return;
-    /* A dense run is short, and most mistakes in a filter show just after it has changed. */
+    /* A dense run pauses less, because it is short, and most mistakes in a filter show just after
+     * it has changed. */
     uint64_t pause_ns = cluster->plan.dense ? PING_NS / SIM_DENSE_DIVISOR : PING_NS;
     while (skein_sleep(skein_deadline_in(pause_ns)) == 0 && ask(subscriber, &ARG("PING"), 1)) {
-        /* Now and then it moves, so that subscriptions begin under all circumstances too. */
+        /* Now and then the subscriber reconnects, so that subscriptions also begin under all
+         * circumstances. */
         if (!cluster->workload_stopping && skein_random() % 16 == 0)
             return;
         if (subscriber->style != BY_PATTERN && !cluster->workload_stopping &&
@@ -242,7 +246,7 @@ workload_pubsub_listen(void *arg)
         if (sim_node_is_witness(&cluster->nodes[node - 1]) ||
             kv_client_connect(&subscriber.connection, &addr, skein_deadline_in(400 * MS_NS)) < 0)
             continue;
-        /* A node with this many lends the next subscriber to another shard. */
+        /* A node with this many clients migrates the next subscriber to another shard. */
         struct kv_client *crowd[CROWD_COUNT];
         uint32_t count = 0, wanted_count = skein_random() % 3 == 0 ? CROWD_COUNT : 0;
         while (count < wanted_count && join_crowd(&crowd[count], &addr))

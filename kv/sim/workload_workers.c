@@ -18,7 +18,7 @@
 #define WORKER_COUNT 5u
 #define SCRIPT_COUNT 3u
 #define PAUSE_NS_MAX (2 * SECOND_NS)
-/* Without faults, a worker has its place after this long. */
+/* Without faults, a worker has its place in the queue of waiters after this long. */
 #define APART_NS (100 * MS_NS)
 #define PATIENCE_NS (400 * MS_NS)
 #define WORDS_MAX 16
@@ -83,7 +83,7 @@ hand_out_jobs(struct workers *self)
 {
     struct sim_cluster *cluster = self->cluster;
     const struct form *form = &forms[transactions_below(BASE_COUNT_OF(forms))];
-    /* A worker at a distant node may take its place after one that came later. */
+    /* A worker at a distant node may take its place after a worker that came later. */
     bool is_judged = oracle_is_calm(cluster) && !cluster->plan.distant;
     /* A witness serves no worker, and neither does a data node that is not attached. */
     bool serves_all =
@@ -114,7 +114,7 @@ hand_out_jobs(struct workers *self)
     }
 }
 
-/* All texts have the same length, so only its reply shows which of them has run. */
+/* All script texts have the same length, so only the reply shows which script has run. */
 static void
 call_script(struct workers *self, struct kv_client **connection)
 {

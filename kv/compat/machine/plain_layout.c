@@ -71,7 +71,7 @@ kv_plain_count_keys(struct keyspace *keys, uint64_t expiring_count)
     keys->dbs[0].key_count = stats.key_count - expiring_count;
 }
 
-/* Multiply and fold: all bits of both count in all of the result. */
+/* Mixes @word into @sum, so that every bit of either affects every bit of the result. */
 static uint64_t
 fold(uint64_t sum, uint64_t word)
 {
@@ -111,7 +111,7 @@ kv_plain_compare(const struct keyspace *keys, struct kv_arg seen, const uint8_t 
         *out_is_same = kv_exec_same(seen, (struct kv_arg){now, KV_DIGEST_BYTES});
         return true;
     }
-    /* The layout may have ended since WATCH found the key absent. */
+    /* The keyspace may have left the plain layout since WATCH found the key absent. */
     *out_is_same = is_absent && wire_load(seen.data, 8) == fold(fold(fold(1, 0), 0), 0);
     return *out_is_same;
 }

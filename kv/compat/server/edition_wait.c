@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Commands that need a later edition than the one in force. */
+/* Handles commands that need a later edition than the edition in force. */
 #include "kv/compat/features.h"
 #include "kv/server/conn.h"
 #include "skein/timer.h"
@@ -66,7 +66,8 @@ kv_compat_session_form(struct kv_conn *conn, struct wire_writer *batch, uint32_t
         kv_batch_set_edition(batch, KV_EDITION_USERS);
         return true;
     }
-    /* A node that has just started may not know the edition that the first attempt used. */
+    /* Wait for the edition, because a node that has just started may not know the edition that the
+     * first attempt used. */
     uint64_t deadline_ns = skein_deadline_in(conn->server->options.command_timeout_ns);
     if (form == 0 ? !kv_server_has(conn->server, KV_FEATURE_RETRY_RULES)
                   : !kv_server_await(conn->server, KV_FEATURE_RETRY_RULES, deadline_ns))

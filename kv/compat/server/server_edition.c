@@ -73,7 +73,8 @@ begin_wait(struct kv_server *server)
     server->edition.is_root_raised = is_raised;
 }
 
-/* In doubt this returns true, because a partition refuses a transaction that it cannot read. */
+/* If in doubt this returns true, which is safe because a partition refuses a transaction that it
+ * cannot read. */
 bool
 kv_server_transacts(struct kv_server *server)
 {

@@ -15,7 +15,8 @@ struct row_name {
     uint8_t bytes[ROW_NAME_BYTES_MAX];
 };
 
-/* A name that is cut off is still longer than any valid one. */
+/* Builds the name of a row. An overlong name is truncated, but remains longer than any valid
+ * name. */
 static struct kv_arg
 row_name(struct row_name *out, uint8_t kind, struct kv_arg name)
 {
@@ -37,7 +38,8 @@ get_row(struct kv_script_host *host, uint8_t kind, struct kv_arg name, struct by
 {
     struct kv_scripting *scripting = host->scripting;
     struct row_name row;
-    /* A coordinator waits for the row's partition, which is not the function's own time. */
+    /* On a transaction's coordinator, the read waits for the row's partition. That wait does not
+     * count as the function's running time. */
     bool waits = scripting->mode == KV_SCRIPT_COORDINATOR;
     uint64_t begun_ns = waits ? scripting->now_ns() : 0;
     bool found = kv_keyspace_meta_get(host->exec->keys, row_name(&row, kind, name), out_value);
@@ -46,7 +48,7 @@ get_row(struct kv_script_host *host, uint8_t kind, struct kv_arg name, struct by
     return found;
 }
 
-/* Without a value the row is removed. */
+/* Writes a row, or removes it if @value is NULL. */
 static void
 write_row(struct kv_script_host *host, uint8_t kind, struct kv_arg name, const struct kv_arg *value)
 {
@@ -67,9 +69,10 @@ kv_exec_cmd_meta(struct kv_exec *exec, const struct kv_arg *argv, uint32_t argc)
     kv_exec_ok(exec);
 }
 
-/* Names that are collected during a walk, which must not write. */
+/* Row names that are collected during a walk, because the table must not be written while it is
+ * walked. */
 struct names {
-    const struct kv_arg *value; /* only of the rows with this value; NULL: of all */
+    const struct kv_arg *value; /* collect only the rows with this value, or all rows if NULL */
     struct wire_writer list;
     uint64_t count;
 };
@@ -142,7 +145,8 @@ collect_function(void *owner, const struct kv_lua_function *function)
     wire_put_raw(&names->list, function->name.data, function->name.count);
 }
 
-/* On failure some rows may have been written. @exists surrounds the name in that error. */
+/* Adds a library. On failure some rows may have been written. If the library exists already, the
+ * error is its name between the two strings of @exists. */
 static bool
 add_library(struct kv_script_host *host, struct kv_arg code, bool replace,
             const char *const exists[2], struct kv_arg *out_name)
@@ -290,7 +294,8 @@ list_function(void *owner, const struct kv_lua_function *function)
 {
     struct listing *listing = owner;
     struct kv_exec *exec = &listing->exec;
-    /* Any number of functions can share one long description. */
+    /* The size is checked for each function, because any number of functions can share one long
+     * description. */
     listing->is_too_large |= exec->out->count + function->description.count > listing->bytes_max;
     if (listing->is_too_large)
         return;

@@ -16,13 +16,14 @@
 #include "replica/machine.h"
 #include "skein/error.h"
 
-/* Each script of a batch gets so many steps after an earlier one has used up the batch's, until
- * these too add up to half of the limit. */
+/* Once an earlier script has used up a batch's steps, each later script still gets this many spare
+ * steps. The spare steps may add up to half of the limit. */
 #define SPARE_STEPS 100000u
 #define KEPT_BYTES_MAX ((size_t)1 << 20)
 #define QUOTED_BYTES_MAX 128
 #define WRITE_STEPS 200u
-/* A rehearsal does not time its commands, so their estimates use up its steps in some seconds. */
+/* A dry run does not time its commands. It charges their estimated time as steps at this rate, so
+ * that the steps run out after some seconds of work. */
 #define REHEARSED_STEPS_PER_US 10u
 #define WORKED_BYTES_PER_STEP 8u
 
@@ -81,7 +82,8 @@ host_of(struct kv_lua_run *run)
     return BASE_CONTAINER_OF(run, struct kv_script_host, run);
 }
 
-/* A write must do the same here and when its effects are applied, so both start alike. */
+/* Runs a command of a script. A write must behave the same in the script and when the script's
+ * effects are applied, so both start from the same state. */
 static void
 run_inner(const struct kv_exec *exec, struct wire_writer *out, bool resp3,
           const struct kv_command *command, const struct kv_arg *argv, uint32_t argc)
@@ -107,7 +109,8 @@ execute(struct kv_script_host *host, const struct kv_command *command, const str
     struct keyspace *keys = host->exec->keys;
     uint64_t worked_bytes = keys->worked_bytes - keys->spared_bytes;
     bool records = command->kind == KV_WRITE && scripting->mode == KV_SCRIPT_RESOLVE;
-    /* Nothing can stop a command, so a long one must not begin before the peers wait. */
+    /* A running command cannot be interrupted, so a long command must not begin until the peers
+     * have been told to wait for it. */
     uint64_t expected_us =
         scripting->mode == KV_SCRIPT_COORDINATOR ? 0 : kv_command_expected_us(keys, argv, argc);
     if (scripting->is_rehearsal) {
@@ -135,7 +138,8 @@ execute(struct kv_script_host *host, const struct kv_command *command, const str
     host->run.steps += steps;
     if (scripting->mode == KV_SCRIPT_COORDINATOR) {
         host->run.aborted |= keys->failure != 0;
-        host->run.deadline_ns = run_deadline_ns(scripting); /* waiting for keys has moved it */
+        /* Waiting for keys has moved the deadline. */
+        host->run.deadline_ns = run_deadline_ns(scripting);
     }
     if (records)
         scripting->write_steps +=
@@ -165,8 +169,8 @@ is_in_group(const struct kv_script_host *host, const struct kv_command *command,
     return kv_slots_cover(owned, used);
 }
 
-/* A leader cannot wait in the middle of a script, so a locked key counts as one that is elsewhere.
- */
+/* A leader cannot wait in the middle of a script, so a locked key is treated like a key of another
+ * partition, and needs a transaction. */
 static bool
 needs_transaction(const struct kv_script_host *host, const struct kv_command *command,
                   const struct kv_arg *argv, uint32_t argc)
@@ -210,7 +214,7 @@ judge(const struct kv_script_host *host, const struct kv_request *given)
     return kv_rules_check(host->exec->rules, &request);
 }
 
-/* False, with the error replied, if the user's rules refuse the command. */
+/* Returns false, after replying with the error, if the user's rules refuse the command. */
 static bool
 is_permitted(struct kv_script_host *host, const struct kv_command *command,
              const struct kv_arg *argv, uint32_t argc)
@@ -220,7 +224,8 @@ is_permitted(struct kv_script_host *host, const struct kv_command *command,
     struct kv_verdict verdict = judge(host, &request);
     char name[KV_REQUEST_NAME_BYTES];
     if (verdict.refusal == KV_ALLOWED) {
-        if (request.categories & KV_ACL_AUDITED && server->answer) /* the server records it */
+        /* Tell the server of an audited command, so that it records the command. */
+        if (request.categories & KV_ACL_AUDITED && server->answer)
             server->answer(server->owner, argv, argc, &host->scripting->reply);
         return true;
     }
@@ -233,9 +238,9 @@ is_permitted(struct kv_script_host *host, const struct kv_command *command,
     return false;
 }
 
-/* False, with the error replied, if the command must not add data now. As in Redis, a script that
- * has begun to write may exceed the memory limit. A full disk allows no exception, so there the
- * script is stopped and undone. */
+/* Returns false, after replying with the error, if the command must not add data now. As in Redis,
+ * a script that has begun to write may exceed the memory limit. A full disk allows no exception, so
+ * there the script is stopped and undone. */
 static bool
 has_room(struct kv_script_host *host, const struct kv_command *command, const struct kv_arg *argv)
 {
@@ -314,8 +319,9 @@ publish(struct kv_script_host *host, const struct kv_command *command, const str
     kv_script_host_write(host, counted.argv, BASE_COUNT_OF(counted.argv));
 }
 
-/* The time of a command is mostly the disk's, and does not count. A miss is an ordinary error,
- * because stopping the script would cost the interpreter its compiled code. */
+/* Runs a script's command in a dry run. The command's time is mostly spent on the disk, and does
+ * not count. A page that is not in memory causes an ordinary error, because stopping the script
+ * would discard the interpreter's compiled code. */
 static void
 rehearse(struct kv_script_host *host, const struct kv_command *command, const struct kv_arg *argv,
          uint32_t argc, bool resp3)
@@ -372,7 +378,7 @@ on_permits(struct kv_lua_run *run, const struct kv_arg *argv, uint32_t argc)
            judge(host_of(run), &request).refusal == KV_ALLOWED;
 }
 
-/* When the scripts must end, so that their client gets a reply before its timeout. */
+/* The time by which the scripts must end, so that their client gets a reply before its timeout. */
 static uint64_t
 reply_deadline_ns(const struct kv_scripting *scripting, uint64_t now_ns)
 {
@@ -389,7 +395,8 @@ static bool
 on_pause(struct kv_lua_run *run)
 {
     struct kv_scripting *scripting = host_of(run)->scripting;
-    /* A checkpoint or a long read would see a change that is in no log entry. */
+    /* Do not pause after the script has edited the base table in place, because a checkpoint or a
+     * long read would see a change that is in no log entry. */
     if (scripting->mode == KV_SCRIPT_RESOLVE &&
         table_overlay_has_edited_base(host_of(run)->exec->keys->table))
         return false;
@@ -450,9 +457,9 @@ static void
 contain_lack_of_memory(struct kv_script_host *host)
 {
     enum kv_script_mode mode = host->scripting->mode;
-    if (host->scripting->is_rehearsal) /* which takes the whole script back */
+    if (host->scripting->is_rehearsal) /* a dry run undoes the whole script */
         return;
-    if (host->exec->keys->work_bytes_max) /* the trial or the query replies OOM (trial.h) */
+    if (host->exec->keys->work_bytes_max) /* the trial or the query then replies OOM (trial.h) */
         return;
     if (host->exec->keys->failure != -SKEIN_ENOMEM || host->earlier_failure ||
         (mode != KV_SCRIPT_QUERY && mode != KV_SCRIPT_RESOLVE) || !host->scripting->command)
@@ -472,7 +479,8 @@ kv_script_host_close(struct kv_script_host *host)
     scripting->ran_out |= host->run.steps > host->run.steps_max || host->run.late;
     scripting->is_full = host->run.is_full;
     scripting->undo |= host->run.aborted;
-    /* A script that returns this very text has run, and its batch must not be repeated. */
+    /* Alter the reply if a script has itself returned the "key is elsewhere" error. That script has
+     * run, so its batch must not be repeated. */
     if (!scripting->is_elsewhere &&
         kv_reply_is_elsewhere(bytes_borrow(host->result.data, host->result.count)))
         host->result.data[strlen("-ERR ")] = 's';
@@ -522,7 +530,7 @@ kv_exec_cmd_eval(struct kv_exec *exec, const struct kv_arg *argv, uint32_t argc)
     kv_script_host_close(&host);
 }
 
-/* head, reply, writes */
+/* The arguments are a head, the script's reply and the script's writes. */
 void
 kv_exec_cmd_effects(struct kv_exec *exec, const struct kv_arg *argv, uint32_t argc)
 {

@@ -15,7 +15,7 @@
 #include "kv/machine/txn_commands.h"
 #include "replica/locks/locks.h"
 
-/* No function library has a row of this name (kv/machine/libraries.h). */
+/* This name cannot collide with the rows of a function library (kv/machine/libraries.h). */
 static const struct kv_arg partition_version_row = {(const uint8_t *)"t", 1};
 
 static uint64_t
@@ -24,7 +24,8 @@ fold(uint64_t sum, uint64_t value)
     return kv_keyspace_mix(sum ^ value) + 1;
 }
 
-/* Only a query may depend on this node's memory. */
+/* Only a query's limit may depend on this node's memory. Applying the log must give the same result
+ * on every node. */
 static uint64_t
 fetch_bytes_max(const struct keyspace *keys)
 {
@@ -60,8 +61,8 @@ db_version(struct keyspace *keys)
     return version & ~KV_VERSION_ABSENT;
 }
 
-/* Appends the keys' versions, and to @out_rows their rows as far as a reply can hold them. Returns
- * the next expiry among them. */
+/* Appends the keys' versions to @out, and as many of their rows as fit in a reply to @out_rows.
+ * Returns the earliest expiry among the keys. */
 static uint64_t
 put_versions(struct keyspace *keys, const struct kv_arg *names, uint32_t count,
              struct wire_writer *out, struct wire_writer *out_rows)
@@ -185,7 +186,8 @@ put_lock_states(const struct keyspace *keys, const struct kv_arg *names, uint32_
     }
 }
 
-/* kv_machine_query restores the time. A log entry has no query_ms, and must not change it. */
+/* Reads as of @time. Only a query may change the keyspace's time, which kv_machine_query then
+ * restores. A log entry, which has no query_ms, must not change it. */
 static void
 read_at(struct keyspace *keys, struct kv_arg time, struct wire_writer *out)
 {
@@ -201,7 +203,7 @@ read_at(struct keyspace *keys, struct kv_arg time, struct wire_writer *out)
         keys->time_ms = keys->query_ms = wire_load(time.data, 8);
 }
 
-/* Appends the key versions to @out, and what the operation adds to @rest. */
+/* Appends the key versions to @out, and any further result of the operation to @rest. */
 static void
 run_fetch(struct keyspace *keys, uint8_t op, const struct kv_arg *argv, uint32_t argc,
           struct wire_writer *out, struct wire_writer *rest)
@@ -270,7 +272,7 @@ install_pages(struct keyspace *keys, uint64_t id, struct kv_arg pages)
         bool exists = wire_get_u8(&in);
         struct bytes page = txn_get_list(&in);
         keys->new_page_count++;
-        /* A page may have come and gone within the transaction. */
+        /* The page may be absent, because the transaction may have created and deleted it. */
         if (!exists && !in.failed)
             kv_row_note(keys, keys->table->ops->remove(keys->table, name, sizeof(name)));
         else if (!in.failed && kv_tree_page_ok(page_view(page)))
@@ -278,7 +280,7 @@ install_pages(struct keyspace *keys, uint64_t id, struct kv_arg pages)
     }
 }
 
-/* key head value pages */
+/* The arguments are the key, the head, the value and the pages. */
 static void
 install_value(struct keyspace *keys, const struct kv_arg *argv)
 {
@@ -298,7 +300,7 @@ install_value(struct keyspace *keys, const struct kv_arg *argv)
                            entry.expiry_ms);
         return;
     }
-    /* The key's lock has kept the old value, even if it has expired since. */
+    /* Read the old row even if the key has expired since, because the key's lock has kept it. */
     uint64_t id = !keeps_pages ? ++keys->object_count
                   : kv_row_read_key(keys, argv[0], &old)
                       ? kv_tree_id(old.type, (struct kv_arg){old.value, old.value_bytes})
@@ -367,7 +369,8 @@ run_on(struct keyspace *copy, const struct kv_exec *outer, struct kv_batch_reade
         copy->db = reader->context.db;
         if ((trying->is_late = trying->end_ns && outer->scripting->now_ns() > trying->end_ns))
             break;
-        /* A read takes its time only if it has a reply to build. */
+        /* A timed batch builds the replies of its reads, because a read without a reply skips its
+         * work. */
         if (trying->end_ns && command && command->kind == KV_READ) {
             unused.count = 0;
             exec.out = &unused;

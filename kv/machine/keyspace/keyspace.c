@@ -13,11 +13,11 @@
 #include "skein/fiber.h"
 #include "table/view.h"
 
-/* Values up to this are put together on the stack; the table copies them. */
+/* Values up to this size are assembled on the stack, and the table copies them. */
 #define SMALL_VALUE_BYTES 1200
 #define PAUSE_NS UINT64_C(2000000)
 
-/* What a key is given: @head followed by @tail. */
+/* The new value of a key: `head` followed by `tail`. */
 struct value {
     enum kv_type type;
     struct kv_arg head, tail;
@@ -101,7 +101,7 @@ load_tail(struct kv_arg key, size_t count)
            (uint64_t)end[-1] << (8 * (count - 1));
 }
 
-/* Fixed for ever: it orders the table, and checkpoints are in its order. */
+/* This hash must never change, because the table and its checkpoints are ordered by it. */
 static inline __attribute__((always_inline)) uint64_t
 hash_of(struct kv_arg key)
 {
@@ -133,7 +133,8 @@ kv_keyspace_table_key(const struct keyspace *keys, struct kv_arg key, uint8_t *t
     return at + count;
 }
 
-/* The table key of a user's key, in scratch; 0: longer than any key can be. */
+/* Writes the table key of a user's key to the scratch buffer. Returns its length, or 0 if @key is
+ * too long to be a key. */
 static size_t
 make_key(struct keyspace *keys, struct kv_arg key)
 {
@@ -381,7 +382,7 @@ kv_keyspace_set_expiry(struct keyspace *keys, struct kv_arg key, struct keyspace
 void
 kv_keyspace_adopt(struct keyspace *keys, struct kv_arg key, const struct keyspace_entry *entry)
 {
-    /* A row that LMDB lends cannot be written. */
+    /* A row that is borrowed from LMDB is read-only. */
     const struct bytes_buf *buf = entry->held.buf;
     bool is_own = kv_row_is_reusable(keys, entry) && buf && buf->refs == 1 &&
                   buf->capacity_bytes != BYTES_OWNED;
@@ -449,7 +450,8 @@ void
 kv_row_remove_expired(struct keyspace *keys, struct kv_arg key, uint64_t expiry_ms)
 {
     struct keyspace_entry entry;
-    /* The holder of a lock may commit at a time at which the key had not yet expired. */
+    /* A locked key must not be removed, because the lock's transaction may commit with a time at
+     * which the key had not yet expired. */
     skein_assert(!kv_keyspace_is_locked(keys, key));
     if (may_own_rows(keys) && kv_row_read_key(keys, key, &entry)) {
         move_in_field_index(keys, key, entry.field_expiry_ms, 0);

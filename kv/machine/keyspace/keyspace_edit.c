@@ -1,10 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Changing part of a string. A large one is changed where it lies, if the table allows that. */
+/* Changes part of a string. A large string is changed in place, if the table allows that. */
 #include "kv/machine/changes.h"
 #include "kv/machine/keyspace/rows.h"
 #include "kv/machine/trial.h"
 
-/* Below this, a copy costs no more than the further lookup. */
+/* Below this size, copying a string costs no more than the extra lookup of an in-place edit. */
 #define IN_PLACE_BYTES_MIN 1024
 
 void
@@ -39,7 +39,8 @@ kv_row_edit(struct keyspace *keys, struct kv_arg key, struct keyspace_entry *ent
     enum kv_type type = entry->type;
     uint8_t *row;
     skein_assert(kv_row_is_reusable(keys, entry) && value_bytes >= entry->value_bytes);
-    /* The frozen interpreter's step count must not depend on the store. */
+    /* Count the bytes as if they had been copied, because the step count of the frozen interpreter
+     * (that of earlier releases) must not depend on the store. */
     keys->worked_bytes += value_bytes;
     keys->spared_bytes += entry->value_bytes;
     kv_keyspace_entry_deinit(entry);

@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Whole databases, the rows that outlive them, and the collection of garbage. */
+/* Flushing and swapping of whole databases, the metadata rows that outlive them, and garbage
+ * collection. */
 #include <string.h>
 
 #include "kv/machine/changes.h"
@@ -44,7 +45,8 @@ void
 kv_keyspace_meta_each(struct keyspace *keys, struct kv_arg prefix, kv_meta_fn *visit, void *owner)
 {
     struct bytes key, value;
-    /* A copy, because @visit may read the keyspace and so reuse the scratch buffer. */
+    /* The prefix is copied, because @visit may read the keyspace and so reuse the scratch
+     * buffer. */
     struct bytes from = bytes_copy(keys->scratch, meta_key(keys, prefix));
     struct table_cursor *cursor =
         keys->table->ops->cursor_open(keys->table, NULL, from.data, from.count);
@@ -143,8 +145,8 @@ kv_keyspace_swap(struct keyspace *keys, uint8_t a, uint8_t b)
     kv_changes_report(keys, NULL);
 }
 
-/* Copies the key of the first row with @prefix, from @from on, to the scratch buffer; 0: there is
- * none. */
+/* Copies the key of the first row with @prefix, at or after @from, to the scratch buffer. Returns
+ * its length, or 0 if there is no such row. */
 static size_t
 first_row(struct keyspace *keys, struct kv_arg prefix, struct kv_arg from)
 {
@@ -158,7 +160,8 @@ first_row(struct keyspace *keys, struct kv_arg prefix, struct kv_arg from)
     return key_bytes;
 }
 
-/* Removes the row in the scratch buffer. A collection's pages become garbage in their turn. */
+/* Removes the row whose key is in the scratch buffer. If it holds a collection, the collection's
+ * pages become garbage. */
 static void
 collect_row(struct keyspace *keys, size_t key_bytes)
 {
@@ -173,7 +176,8 @@ collect_row(struct keyspace *keys, size_t key_bytes)
 }
 
 /* Removes up to @count_max pages of one collection, and returns how many. One search finds a run of
- * them. Each goes on from the last, because an overlay steps over removed rows. */
+ * them. Each search resumes where the last ended, because an overlay would otherwise step over the
+ * removed rows again. */
 static uint64_t
 collect_pages(struct keyspace *keys, struct kv_arg prefix, uint64_t count_max)
 {
@@ -217,7 +221,8 @@ kv_keyspace_collect(struct keyspace *keys, uint64_t count_max)
         prefix = (struct kv_arg){job + 1, job_bytes - 1};
         if (prefix.data[0] == ROW_PAGE)
             count_max -= collect_pages(keys, prefix, count_max);
-        /* Each search goes on from the last row, because an overlay steps over removed ones. */
+        /* Each search resumes at the last row, because an overlay would otherwise step over the
+         * removed rows again. */
         for (struct kv_arg from = prefix; count_max > 0 && key_bytes > 0; count_max--) {
             key_bytes = first_row(keys, prefix, from);
             from = (struct kv_arg){keys->scratch, key_bytes};

@@ -4,7 +4,8 @@
 
 #include "kv/machine/keyspace/rows.h"
 
-/* The expired keys that a bounded cursor passes in one step. It is part of store edition 8. */
+/* The most expired keys that a bounded cursor skips in one step. The value is fixed as part of
+ * store edition 8. */
 #define SKIP_COUNT_MAX 64u
 #define FEW_EXPIRED 1024u
 
@@ -104,7 +105,8 @@ kv_keyspace_each_expiring(struct keyspace *keys,
 void
 kv_keyspace_expire(struct keyspace *keys, size_t count_max)
 {
-    /* This runs before every batch, and usually no key has an expiry. */
+    /* Check cheaply first, because this runs before every batch, and usually no key has an
+     * expiry. */
     uint64_t any = 0;
     for (size_t i = 0; i < KV_DB_COUNT; i++)
         any |= keys->dbs[i].expiring_count;
@@ -142,7 +144,7 @@ kv_keyspace_next_expiry_ms(struct keyspace *keys)
     return first_ms;
 }
 
-/* The index entries after @after_ms and up to @until_ms, but no more than @count_max. */
+/* Counts the index entries after @after_ms and up to @until_ms, and stops at @count_max. */
 static uint64_t
 count_expiries(struct keyspace *keys, uint64_t after_ms, uint64_t until_ms, uint64_t count_max)
 {
@@ -157,13 +159,14 @@ count_expiries(struct keyspace *keys, uint64_t after_ms, uint64_t until_ms, uint
     return count;
 }
 
-/* Brings the memo up to date, unless that means visiting @count_max keys. After a mass expiry it is
- * cheaper to count the keys that have yet to expire. */
+/* Brings the cached count of expired keys up to date, unless that means visiting @count_max keys.
+ * After a mass expiry it is cheaper to count the keys that have yet to expire. */
 static bool
 count_expired(struct keyspace *keys, uint64_t count_max)
 {
     struct keyspace_db *db = &keys->dbs[keys->db];
-    /* A transaction's time can be before log time. */
+    /* The count may have to go back in time, because a transaction's time can be before log
+     * time. */
     bool goes_back = db->counted_ms > keys->time_ms;
     uint64_t count = goes_back ? count_expiries(keys, keys->time_ms, db->counted_ms, count_max)
                                : count_expiries(keys, db->counted_ms, keys->time_ms, count_max);
@@ -180,7 +183,8 @@ count_expired(struct keyspace *keys, uint64_t count_max)
 uint64_t
 kv_keyspace_count(struct keyspace *keys)
 {
-    /* The limit grows until the smaller side fits, but never costs more than half a walk. */
+    /* The limit grows until either the expired or the unexpired keys can be counted within it. It
+     * never costs more than half a walk of the index. */
     for (uint64_t count_max = FEW_EXPIRED; !count_expired(keys, count_max);) {
         keys->walked_dbs |= 1u << keys->db;
         count_max =
@@ -195,7 +199,8 @@ kv_keyspace_learn(struct keyspace *keys, const struct keyspace *copy, bool may_w
     uint8_t selected = keys->db;
     for (keys->db = 0; keys->db < KV_DB_COUNT; keys->db++) {
         keys->dbs[keys->db].live_hash = copy->dbs[keys->db].live_hash;
-        /* The copy's own count is of other rows, if either side has been written since. */
+        /* Count again instead of taking the copy's count, which is for different rows if either
+         * keyspace has been written since. */
         if (may_walk && copy->walked_dbs >> keys->db & 1)
             (void)kv_keyspace_count(keys);
     }
@@ -233,7 +238,8 @@ kv_keyspace_cursor_next(struct keyspace_cursor *cursor, struct keyspace_item *ou
     size_t at = kv_row_prefix(prefix, ROW_KEY, cursor->space), head = at + KEYSPACE_HASH_BYTES;
     uint32_t skip_count = 0;
     while (kv_row_next(keys, cursor->cursor, (struct kv_arg){prefix, at}, &key, &value)) {
-        if (!value.data && value.count > 0 && key.count >= head) { /* it was skipped (names.h) */
+        /* The cursor may have skipped reading a large value (names.h). */
+        if (!value.data && value.count > 0 && key.count >= head) {
             entry = (struct keyspace_entry){.type = KV_STRING};
         } else if (!value.data || !kv_row_decode(value, &entry)) {
             kv_row_note(keys, -SKEIN_ECORRUPT);

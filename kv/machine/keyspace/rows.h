@@ -8,10 +8,11 @@
 /* The rows of the keyspace's table (keyspace.h), for the files that implement it. */
 
 /* The first byte of a row's key. In spaces other than 0, keys and the index use the next letter. */
-#define ROW_UNFINISHED 'e' /* alone: a split's child, whose indexes need not match its keys yet */
+/* A one-byte key that flags a split's child, whose indexes need not match its keys yet. */
+#define ROW_UNFINISHED 'e'
 #define ROW_META 'f'
 #define ROW_GARBAGE 'g'
-#define ROW_FIELDS 'h' /* always with its space */
+#define ROW_FIELDS 'h' /* always followed by its space, even by space 0 */
 #define ROW_KEY 'k'
 #define ROW_PAGE 'p'
 #define ROW_INDEX 'x'
@@ -36,13 +37,14 @@ kv_store_big_endian(uint8_t *to, uint64_t value, size_t bytes)
 static inline uint64_t
 kv_load_big_endian(const uint8_t *from, size_t bytes)
 {
-    /* The compiler would put six bytes together in memory, and the load of that stalls. */
+    /* Use two loads for six bytes. The compiler would assemble them in memory, and loading that
+     * result stalls the processor. */
     if (bytes == 6)
         return __builtin_bswap64(wire_load(from, 4) << 16 | wire_load(from + 4, 2) << 48);
     return bytes ? __builtin_bswap64(wire_load(from, bytes)) >> (64 - 8 * bytes) : 0;
 }
 
-/* Records the first code of the table that is none of the expected ones. */
+/* Records the table's first unexpected error code as the keyspace's failure. */
 static inline void
 kv_row_note(struct keyspace *keys, int rc)
 {
@@ -58,7 +60,8 @@ kv_row_get(struct keyspace *keys, const uint8_t *key, size_t key_bytes, struct b
     return rc == 0;
 }
 
-/* The keyspace always assumes rows of this length, which covers pages that grow in place. */
+/* The keyspace's maximum row lengths are never below this, which covers pages that grow in
+ * place. */
 #define ROW_SHORT_BYTES 1536u
 /* kv_row_note_length - raise the keyspace's maxima for a row whose key begins with @kind. */
 void kv_row_note_length(struct keyspace *keys, uint8_t kind, struct bytes value);
@@ -71,7 +74,7 @@ kv_row_put(struct keyspace *keys, const uint8_t *key, size_t key_bytes, struct b
     kv_row_note(keys, keys->table->ops->put(keys->table, key, key_bytes, value));
 }
 
-/* The row must exist. */
+/* Removes a row, which must exist. */
 static inline void
 kv_row_remove(struct keyspace *keys, const uint8_t *key, size_t key_bytes)
 {
@@ -103,33 +106,37 @@ kv_row_prefix(uint8_t *to, uint8_t kind, uint64_t space)
     return ROW_PREFIX_BYTES_MAX;
 }
 
-/* A hash with expiring fields has this meta: u48 their number | u64 the first expiry. */
+/* The metadata of a hash with expiring fields: u48 the number of such fields | u64 the earliest
+ * expiry. */
 #define ROW_FIELDS_META_BYTES (ROW_ID_BYTES + 8)
-/* kv_row_field_expiry - the first expiry of a field, from the start of a value; 0: none. */
+/* kv_row_field_expiry - the earliest expiry of a field, read from the start of @value, or 0 if no
+ * field expires. */
 uint64_t kv_row_field_expiry(enum kv_type type, struct kv_arg value);
 /* kv_row_fields_key - write the key of an 'h' row to keys->scratch, and return its length. */
 size_t kv_row_fields_key(struct keyspace *keys, uint64_t expiry_ms, struct kv_arg key);
-/* kv_row_first_fields - the first expiry of a field in the current database, with its key appended
- * to @out_key, which may be NULL. UINT64_MAX: there is none. */
+/* kv_row_first_fields - the earliest expiry of a field in the current database, or UINT64_MAX if
+ * there is none. The hash's key is appended to @out_key, which may be NULL. */
 uint64_t kv_row_first_fields(struct keyspace *keys, struct wire_writer *out_key);
 
-/* kv_row_decode - the value of a key's row; @out_entry takes over @stored. false: malformed. */
+/* kv_row_decode - decode the value of a key's row, or return false if it is malformed. @out_entry
+ * takes over @stored. */
 bool kv_row_decode(struct bytes stored, struct keyspace_entry *out_entry);
 /* kv_row_read_key - as kv_keyspace_get, but also finds a key that has expired. */
 bool kv_row_read_key(struct keyspace *keys, struct kv_arg key, struct keyspace_entry *out_entry);
-/* kv_row_head_bytes - before the value in a row that is written now. */
+/* kv_row_head_bytes - the size of the head that precedes the value in a newly written row. */
 static inline size_t
 kv_row_head_bytes(const struct keyspace *keys)
 {
     return kv_plain_head_bytes(keys->plain, ROW_TYPED_HEAD_BYTES);
 }
-/* kv_row_put_head - the expiry, the key version and the type. */
+/* kv_row_put_head - write a row's head: the expiry, the key version and the type. */
 void kv_row_put_head(const struct keyspace *keys, uint8_t *row, enum kv_type type,
                      uint64_t expiry_ms);
-/* kv_row_is_reusable - @entry is too large to copy, and has the head of a row written now. */
+/* kv_row_is_reusable - whether @entry is too large to copy, and has the same head format as a newly
+ * written row. */
 bool kv_row_is_reusable(const struct keyspace *keys, const struct keyspace_entry *entry);
 /* kv_row_edit - make the reusable row of @entry writable, with a value of @value_bytes and a new
- * head. This releases @entry. NULL: the keyspace has failed. */
+ * head. This releases @entry. Returns NULL if the keyspace has failed. */
 uint8_t *kv_row_edit(struct keyspace *keys, struct kv_arg key, struct keyspace_entry *entry,
                      size_t value_bytes, uint64_t expiry_ms);
 void kv_row_remove_expired(struct keyspace *keys, struct kv_arg key, uint64_t expiry_ms);
@@ -140,7 +147,7 @@ bool kv_row_next(struct keyspace *keys, struct table_cursor *cursor, struct kv_a
                  struct bytes *out_key, struct bytes *out_value);
 /* kv_row_add_garbage - rows that begin with @prefix are removed by later batches. */
 void kv_row_add_garbage(struct keyspace *keys, const uint8_t *prefix, size_t prefix_bytes);
-/* kv_row_reset_dbs - the fields of a keyspace without keys. */
+/* kv_row_reset_dbs - reset the fields of @keys to those of a keyspace without keys. */
 void kv_row_reset_dbs(struct keyspace *keys);
 
 #endif

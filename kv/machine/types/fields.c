@@ -178,7 +178,8 @@ kv_fields_next_expiry_ms(struct keyspace *keys)
     return keys->field_expiry_ms = first_ms;
 }
 
-/* Returns how much of @count_max it has used, which is at least 1. */
+/* Removes expired fields of @key. Returns how much of @count_max it has used, which is at least
+ * 1. */
 static uint64_t
 expire_in(struct keyspace *keys, struct kv_arg key, uint64_t count_max)
 {

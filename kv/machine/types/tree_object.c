@@ -13,7 +13,7 @@
 
 #define META_BYTES_MAX 255
 #define HEAD_BYTES_MAX (3 + 3 * ROW_ID_BYTES + META_BYTES_MAX)
-/* What the table spends on a row beside its value. */
+/* The memory that the table needs for a row beside its value. */
 #define ROW_OVERHEAD_BYTES 80
 #define SAMPLE_COUNT 8
 /* Rows with longer keys are not changed in place. */
@@ -93,8 +93,9 @@ kv_object_open(struct kv_object *object, struct keyspace *keys, struct kv_arg ke
     return false;
 }
 
-/* Whether the root is still the stored one, in a row whose other fields keep their places. A table
- * that can take changes back would have to be told of each. */
+/* Whether the root page can be changed inside its row. It must still be the stored root, and the
+ * row's other fields must keep their offsets. A table that can undo changes is excluded, because it
+ * would have to be told of each change. */
 static bool
 may_stay_in_row(const struct kv_object *object)
 {
@@ -104,7 +105,8 @@ may_stay_in_row(const struct kv_object *object)
            !object->keys->table->ops->preserve;
 }
 
-/* Makes the key's row writable. false: the keyspace has failed, and the object is empty. */
+/* Makes the key's row writable. Returns false, and leaves the object empty, if the keyspace has
+ * failed. */
 static bool
 open_row(struct kv_object *object)
 {
@@ -117,7 +119,7 @@ open_row(struct kv_object *object)
     keys->db = object->db;
     size_t key_bytes = kv_keyspace_table_key(keys, object->key, key, sizeof(key));
     keys->db = selected;
-    /* With our reference the table would have to copy the row. */
+    /* Drop our reference first, or the table would have to copy the row. */
     bytes_unref(&object->stored.held);
     int rc = keys->table->ops->edit(keys->table, key, key_bytes, row_bytes, &object->row);
     if (rc == 0) {
@@ -186,7 +188,7 @@ save(struct kv_object *object)
         update_in_row(object, (struct kv_arg){head, at});
         return;
     }
-    /* Without our reference the table can reuse the row's memory. */
+    /* Drop our reference first, so that the table can reuse the row's memory. */
     if (object->root.data == object->buffer.data)
         bytes_unref(&object->stored.held);
     kv_keyspace_update(object->keys, object->key, &object->stored, object->type,
@@ -317,8 +319,8 @@ count_pages(struct kv_object *object, struct kv_arg branch, uint8_t height)
     return count;
 }
 
-/* As copy_pages for the whole tree, but in the table's order. false: nothing is copied, for example
- * because the rows are not those that the branches list. */
+/* Like copy_pages for the whole tree, but in the table's order. Returns false if nothing was
+ * copied, for example because the rows are not those that the branches list. */
 static bool
 copy_run(struct kv_object *from, uint64_t id)
 {

@@ -2,7 +2,7 @@
 /* Finding entries of a collection's tree by rank and by key. */
 #include "kv/machine/types/page.h"
 
-/* Keys mostly differ in their first eight bytes, which saves the call of memcmp. */
+/* Compares eight bytes inline first. Keys mostly differ there, which saves a call to memcmp. */
 static inline __attribute__((always_inline)) int
 compare(struct kv_arg a, struct kv_arg b)
 {
@@ -96,7 +96,8 @@ descend(struct tree_cursor *cursor, const struct tree_entry *link)
     *level = (struct tree_level){.number = link ? page_link_child(link) : 0};
     if (link && ((cursor->to_write && peek_page(object, level)) ||
                  kv_page_load(object, level->number, &level->page))) {
-        /* Peeking does this itself, and the few pages above the lowest branches stay cached. */
+        /* Prefetch only a copied page near the leaves. The table prefetches a page that it lends,
+         * and the few pages higher up stay cached. */
         if (!level->in_place && cursor->depth + 1 >= object->height)
             mem_prefetch(level->page.data,
                          level->page.count < TREE_PAGE_BYTES ? level->page.count : TREE_PAGE_BYTES);
@@ -129,8 +130,9 @@ kv_tree_hold(struct tree_cursor *cursor)
     return true;
 }
 
-/* The links of a list have no keys, so the place of each is known without reading the one before.
- * Returns the offset of a link at or before that of the entry *@left, which it reduces. */
+/* Skips links of a list towards entry number *@left. These links have no keys, so their offsets are
+ * known without reading them in turn. Returns the offset of a link at or before that entry's link,
+ * and subtracts the skipped entries from *@left. */
 static inline size_t
 skip_bare_links(struct kv_arg page, uint64_t *left)
 {
@@ -204,11 +206,11 @@ kv_tree_at_to_write(struct tree_cursor *cursor, struct kv_object *object, uint64
 }
 
 /*
- * Most of a search is stepping over entries, so that has loops of its own. They compare the eight
- * bytes at which an entry's key begins with @head, the first eight of the wanted key, padded with
- * zeros. If the key is shorter, other bytes of the page take part. That does no harm: when they
- * make the number smaller, the entry's key is a prefix of the wanted one, and so below it as well.
- * The loops stop at the first entry that is in any way unusual.
+ * A search spends most of its time stepping over entries, so special loops do that. They compare
+ * the first eight bytes at an entry's key with @head, the first eight bytes of the wanted key,
+ * padded with zeros. If the entry's key is shorter, the bytes after it in the page are compared
+ * too. That is harmless: if they make the number smaller, the entry's key is a prefix of the wanted
+ * key, and so is below it as well. The loops stop at the first entry that is in any way unusual.
  */
 #define HEAD_END 10u
 
@@ -218,8 +220,9 @@ head_at(const uint8_t *entry)
     return __builtin_bswap64(wire_load(entry + 2, 8));
 }
 
-/* The keys of pending entries and of expiries share their heads, so further words are compared in
- * the same way. False may also mean that the page's @end is too near to tell. */
+/* Whether the key of @entry is below @key. If their first eight bytes are equal, as is common for
+ * pending entries and expiries, further words are compared in the same way. False may also mean
+ * that the page's @end is too near to tell. */
 static inline __attribute__((always_inline)) bool
 is_below(const uint8_t *entry, const uint8_t *end, struct kv_arg key, uint64_t head)
 {
@@ -246,7 +249,8 @@ skip_links(struct kv_arg page, size_t second, struct kv_arg key, uint64_t head, 
         size_t step = 2 + PAGE_LINK_BYTES + (sizes & 0xff);
         if ((sizes & 0xff80) != PAGE_LINK_BYTES << 8)
             break;
-        /* Most links have one size. The next one's place then does not wait for this one's load. */
+        /* Most links have the same size. Assuming that size lets the processor find the next link
+         * without waiting for the current link to load. */
         do {
             if (!is_below(at, end, key, head))
                 return (size_t)(last - page.data);
@@ -311,7 +315,8 @@ find_link(struct kv_arg page, struct kv_arg key, uint64_t head, uint64_t *rank, 
     return next != 0;
 }
 
-/* The same in a leaf, for the first entry that is not below @key. Returns whether it has @key. */
+/* Like find_link, but finds the first entry of a leaf that is not below @key. Returns whether that
+ * entry has @key. */
 static inline __attribute__((always_inline)) bool
 find_entry(struct kv_arg page, struct kv_arg key, uint64_t head, uint64_t *rank, size_t *out_at,
            struct kv_arg *out_value)
@@ -459,7 +464,7 @@ kv_tree_search(struct tree_cursor *cursor, struct kv_object *object, size_t skip
     struct tree_entry entry;
     size_t at = 0, rank = 0, end;
     for (; (end = page_read(root, at, &entry)); at = end, rank++) {
-        /* Names often begin alike, and seldom end so. */
+        /* Compare the last byte first, because names often share a prefix but seldom a suffix. */
         if (entry.key.count == skip + wanted.count &&
             (wanted.count == 0 ||
              (entry.key.data[entry.key.count - 1] == wanted.data[wanted.count - 1] &&
@@ -491,7 +496,7 @@ reopen(struct tree_cursor *cursor, uint64_t rank)
     return cursor->depth ? &cursor->levels[cursor->depth - 1] : NULL;
 }
 
-/* Most leaves have their successor under the same branch. */
+/* Moves to the next leaf, which is usually under the same branch. */
 static __attribute__((noinline)) struct tree_level *
 next_leaf(struct tree_cursor *cursor)
 {

@@ -12,9 +12,11 @@
 
 #define MERGED_BYTES_MAX (TREE_PAGE_BYTES * 3 / 4)
 #define MERGE_BELOW_BYTES (TREE_PAGE_BYTES / 4)
-/* A branch is held as a level's content, as its parent's, and as the root. */
+/* A change holds three copies of a branch: as its level's content, in its parent's content, and as
+ * the root. */
 #define BRANCH_COPY_COUNT 3u
-/* Later small writes copy the branches too, but without a trial, so they must stay far smaller. */
+/* A write that grows a branch must leave memory for more copies of it, because later small writes
+ * copy the branches too, and have no trial. */
 #define GROWING_BRANCH_COPY_COUNT 8u
 
 /* Where a leaf is cut. Lists and streams grow at one end, so their old pages are left full. */
@@ -65,7 +67,8 @@ separator(struct kv_arg left, struct kv_arg right)
     return (struct kv_arg){right.data, common < right.count ? common + 1 : right.count};
 }
 
-/* The offset at which @page is split, with the key that separates the parts; 0: it stays whole. */
+/* Returns the offset at which to split @page, or 0 if it stays whole. @out_key gets the key that
+ * separates the parts. */
 static size_t
 find_cut(struct kv_arg page, bool is_leaf, enum cut cut, struct kv_arg *out_key)
 {
@@ -101,9 +104,9 @@ count_entries(struct kv_arg page, bool is_leaf)
     return count;
 }
 
-/* Stores @page, with @count entries in or below it, as one or more pages, the first as @number (0:
- * a new one), and appends their links to @parent. Only large entries cause more than one cut, so
- * the recursion is shallow. */
+/* Stores @page, which has @count entries in or below it, as one or more pages, and appends their
+ * links to @parent. The first page gets @number, or a new number if that is 0. Only large entries
+ * cause more than one cut, so the recursion is shallow. */
 static void
 save_split(struct kv_object *object, struct kv_arg page, uint64_t count, bool is_leaf, enum cut cut,
            uint64_t number, struct kv_arg key, struct tree_buffer *parent)
@@ -126,10 +129,10 @@ save_split(struct kv_object *object, struct kv_arg page, uint64_t count, bool is
     put_link(parent, key, number, count);
 }
 
-/* A child as its parent lists it. */
+/* A child page, with the link by which its parent refers to it. */
 struct child {
     struct tree_entry link;
-    size_t at, end; /* of the link */
+    size_t at, end; /* the offsets at which the link begins and ends */
     uint64_t count;
     struct kv_arg page;
 };
@@ -142,7 +145,8 @@ join(struct kv_object *object, const struct child *left, const struct child *rig
     struct tree_entry first;
     tree_buffer_init(&joined);
     tree_buffer_put(&joined, left->page.data, left->page.count);
-    /* The key of the right branch's first link gains a meaning, and comes from the parent. */
+    /* The key of a branch's first link is unused. After the merge, the right branch's first link
+     * needs a key, which it takes from the parent. */
     size_t skip = is_leaf ? 0 : page_read(right->page, 0, &first);
     if (skip)
         page_put_entry(&joined, right->link.key, first.value);
@@ -175,7 +179,7 @@ merge_with(struct kv_object *object, const struct child *own, size_t at, bool is
     return fits;
 }
 
-/* A page looks at its siblings each time it shrinks below another power of two. */
+/* A page tries to merge with a sibling each time that it shrinks below another power of two. */
 static bool
 seeks_merge(size_t old_bytes, size_t new_bytes)
 {
@@ -213,7 +217,7 @@ save_level(struct tree_cursor *cursor, uint8_t depth, struct kv_arg page, int64_
     own.end = page_read_link(parent, own.at, &own.link);
     skein_assert(own.end > 0);
     own.count = page_link_count(&own.link) + (uint64_t)delta;
-    /* Without our reference the table can reuse the row's memory. */
+    /* Drop our reference first, so that the table can reuse the row's memory. */
     bytes_unref(&level->page);
     if (page.count > 0 && merge(object, &own, old_bytes, is_leaf, parent, out))
         return true;
@@ -277,7 +281,7 @@ save_root(struct kv_object *object, struct kv_arg page, enum cut cut)
 }
 
 /* Whether a leaf of @new_bytes would be stored without a split or a merge on any level, and all
- * pages on the way may be changed where they lie. */
+ * pages on the way may be changed in place. */
 static bool
 can_splice_in_place(const struct tree_cursor *cursor, size_t new_bytes)
 {
@@ -306,8 +310,8 @@ resize_leaf(struct kv_object *object, uint64_t number, size_t new_bytes)
     return rc == 0 ? data : NULL;
 }
 
-/* A page that shrinks is stored anew now and then, which gives its memory back. That ends the loan
- * of the other pages. */
+/* A page that shrinks is stored again from time to time, to give its memory back. Doing so
+ * invalidates the other pages that the table has lent. */
 static void
 shrink_leaf(struct kv_object *object, const struct tree_level *leaf, size_t new_bytes)
 {
@@ -339,7 +343,7 @@ add_to_links(struct tree_cursor *cursor, int64_t delta)
     }
 }
 
-/* As splice. false: nothing was done, because it cannot be done in place. */
+/* Like splice, but only in place. Returns false, and changes nothing, if that is not possible. */
 static bool
 splice_in_place(struct tree_cursor *cursor, size_t end, const struct tree_entry *entry,
                 int64_t delta)
@@ -349,7 +353,8 @@ splice_in_place(struct tree_cursor *cursor, size_t end, const struct tree_entry 
     size_t at = leaf->at, rest_bytes = leaf->page.count - end;
     size_t new_bytes = at + entry_bytes + rest_bytes;
     uint8_t *data = leaf->in_place;
-    /* Both lengths must take one byte, also in an entry that is replaced. */
+    /* The lengths of the key and the value must each fit in one byte, also in an entry that is
+     * replaced. */
     if ((entry && ((entry->key.count | entry->value.count) >= 0x80 || end - at >= 0x80)) ||
         !can_splice_in_place(cursor, new_bytes))
         return false;
@@ -359,7 +364,8 @@ splice_in_place(struct tree_cursor *cursor, size_t end, const struct tree_entry 
     if (new_bytes != leaf->page.count)
         memmove(data + at + entry_bytes, data + end, rest_bytes);
     if (entry) {
-        /* A replacement keeps its key, whose old copy may have been freed just now. */
+        /* Copy the key only for a new entry. A replacement keeps its key, whose old copy may have
+         * been freed just now. */
         if (delta > 0)
             mem_copy(data + at + 2, entry->key.data, entry->key.count);
         data[at] = (uint8_t)entry->key.count;
@@ -408,7 +414,7 @@ has_room_for_copies(const struct tree_cursor *cursor, const struct tree_entry *e
     if (bytes < KV_ROOM_SMALL_BYTES)
         return true;
     bool has_room = kv_keyspace_reserve(keys, bytes);
-    keys->work_bytes -= bytes; /* they are free again before the next element */
+    keys->work_bytes -= bytes; /* the copies are freed before the next element */
     return has_room;
 }
 
@@ -467,7 +473,8 @@ kv_tree_insert(struct tree_cursor *cursor, struct kv_arg key, struct kv_arg valu
         splice(cursor, cursor->levels[cursor->depth - 1].at, &(struct tree_entry){key, value}, 1);
 }
 
-/* The end of the entry after the cursor; 0, and the cursor is closed, if there is none. */
+/* Returns the end offset of the entry after the cursor. If there is no such entry, it closes the
+ * cursor and returns 0. */
 static size_t
 entry_end(struct tree_cursor *cursor, struct tree_entry *out_entry)
 {

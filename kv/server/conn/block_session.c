@@ -11,12 +11,13 @@
 #include "skein/timer.h"
 
 #define RETRY_NS (20 * MS_NS)
-/* How long an unknown outcome is pursued. Replicas keep a long reply for this time, and the
- * session lasts longer. */
+/* How long a node keeps asking about an attempt whose outcome is unknown. Replicas keep a long
+ * reply for this time, and the session lasts longer. */
 #define DOUBT_NS (60 * SECOND_NS)
 /* The pause between retries, which can fail at once, as when there is no memory for the reply. */
 #define DOUBT_PAUSE_NS (100 * MS_NS)
-/* A session that was idle for longer is abandoned, so that none expires while it is in use. */
+/* A session that was idle for longer than this is abandoned, so that no session expires while it is
+ * in use. */
 #define SESSION_IDLE_NS (30000 * MS_NS)
 #define SPARE_SESSIONS_MAX 1024u
 
@@ -51,7 +52,8 @@ kv_block_session_return(struct kv_blocked *blocked, const struct kv_block_sessio
 bool
 kv_block_may_learn_outcome(struct kv_server *server, uint16_t slot, uint64_t begun_ns)
 {
-    /* With slow disks, even a planned change of the leader leaves none for seconds. */
+    /* With slow disks, even a planned change of leader leaves the partition leaderless for
+     * seconds. */
     uint64_t election_end_ns = timeouts_deadline(kv_server_timeouts(server), TIMEOUT_FAILOVER);
     while (!server->stopping && skein_now_ns() < begun_ns + DOUBT_NS &&
            skein_sleep(skein_deadline_in(DOUBT_PAUSE_NS)) == 0) {
@@ -86,8 +88,9 @@ kv_block_session_settle(struct kv_server *server, struct kv_slots slots,
     struct replica_call rival = *attempt;
     skein_assert(attempt->session != 0);
     rival.command = leave;
-    /* A split may have separated the keys, but no key is touched here. The lower half keeps the
-     * session, and the fence keeps the attempt from being applied after the split. */
+    /* Submit to the first slot only. A split may have separated the keys, but this batch touches no
+     * key. The lower half keeps the session, and the fence keeps the attempt from being applied
+     * after the split. */
     slots.last = slots.first;
     skein_shield(true);
     int rc = submit_until_certain(server, slots, &rival, deadline_ns);
@@ -106,7 +109,8 @@ kv_block_session_settle(struct kv_server *server, struct kv_slots slots,
     return was_applied ? 0 : -SKEIN_ECANCELED;
 }
 
-/* A follower passes the repetition to the leader, and adds the reply if the leader lacks it. */
+/* A follower forwards the repeated attempt to the leader, and supplies the reply if the leader
+ * lacks it. */
 int
 kv_block_session_recover(struct kv_server *server, uint16_t slot, struct replica_call *attempt)
 {

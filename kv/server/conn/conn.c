@@ -78,15 +78,15 @@ execute_measured(struct kv_local *local, const struct kv_command *command,
     conn->server->command_stats.rows[kv_stats_row(command)].took_ns += skein_now_ns() - begun_ns;
 }
 
-/* In RESP2 a subscriber could not tell a reply from a message. */
+/* In RESP2 a subscriber may only listen, because it could not tell a reply from a message. */
 static bool
 only_listens(const struct kv_conn *conn)
 {
     return conn->subscriber && !conn->resp3 && kv_conn_subscriptions(conn);
 }
 
-/* The rows of MEMORY and OBJECT require a key. So a subcommand without a key, such as MEMORY
- * DOCTOR, fails the arity check, although more arguments would not help. It gets a clearer
+/* In the command table, MEMORY and OBJECT require a key. So a subcommand without a key, such as
+ * MEMORY DOCTOR, fails the arity check, although more arguments would not help. It gets a clearer
  * error. */
 static void
 refuse_arity(struct wire_writer *out, const struct kv_command *command, uint32_t argc)
@@ -173,7 +173,7 @@ is_watched(const struct kv_conn *conn, const struct kv_command *command)
     return kv_monitor_traces(conn, command) || asks_function_stats(conn, command);
 }
 
-/* Adds a data command to the turn. One that spans partitions ends the turn and runs alone. */
+/* Adds a data command to the turn. A command that spans partitions ends the turn and runs alone. */
 static int
 handle_data(struct kv_conn *conn, struct kv_turn *turn, const struct kv_command *command)
 {
@@ -221,7 +221,8 @@ await_invalidations(struct kv_conn *conn, const struct kv_slots *ranges, size_t 
         kv_tracking_flush(conn->tracker);
 }
 
-/* A client that has written must not find the old value in its cache afterwards. */
+/* Waits for the invalidations that the client's own writes cause, so that it does not find an old
+ * value in its cache afterwards. */
 static void
 await_own_invalidations(struct kv_conn *conn)
 {
@@ -232,7 +233,7 @@ await_own_invalidations(struct kv_conn *conn)
     wire_writer_deinit(written);
 }
 
-/* A PING of a tracking client waits for its invalidations. */
+/* A tracking client's PING is not passive, because it waits for the client's invalidations. */
 static bool
 is_passive(const struct kv_conn *conn, const struct kv_command *command)
 {
@@ -282,7 +283,8 @@ handle_other(struct kv_conn *conn, struct kv_turn *turn, const struct kv_command
     if (!permitted || !may_pass_turn(conn, turn, command, arity_ok)) {
         if ((rc = kv_turn_end(conn, turn)) < 0)
             return rc;
-        /* Most local commands do not suspend, so a pipeline of them would keep Raft waiting. */
+        /* Yield now and then. Most local commands do not suspend, so a pipeline of them would keep
+         * Raft waiting. */
         if (skein_should_yield())
             skein_yield();
         if (conn->tracker && arity_ok && command->local == kv_local_ping && !conn->multi.open)
@@ -302,7 +304,7 @@ handle_other(struct kv_conn *conn, struct kv_turn *turn, const struct kv_command
 }
 
 /* A web page or a server-side request forgery can send an HTTP request here, and its body would be
- * parsed as inline commands. One of these two lines always comes before the body. */
+ * parsed as inline commands. A POST line or a Host header always comes before the body. */
 static bool
 is_http(struct kv_arg name)
 {
@@ -422,7 +424,8 @@ handle_command(struct kv_conn *conn, struct kv_turn *turn)
         if (status < 0 || (status = kv_conn_await_unpause(conn, command)) < 0)
             return status;
     }
-    if (!conn->migration.block_rest.batch.count) /* otherwise the other shard has counted it */
+    /* A blocking command that another shard has handed over was already counted there. */
+    if (!conn->migration.block_rest.batch.count)
         count_command(conn, command);
     if (!is_plain(command))
         conn->migration.plain_count = 0;
@@ -485,7 +488,8 @@ handle_migrated_command(struct kv_conn *conn, struct kv_turn *turn)
     return handle_other(conn, turn, command, true, true);
 }
 
-/* CLIENT REPLY SKIP mutes one command, whose reply must therefore be complete. */
+/* CLIENT REPLY SKIP mutes exactly one command, so that command's reply must be complete before
+ * replies resume. */
 static int
 count_skipped(struct kv_conn *conn, struct kv_turn *turn)
 {
@@ -498,7 +502,7 @@ count_skipped(struct kv_conn *conn, struct kv_turn *turn)
     return rc;
 }
 
-/* The parser has passed over a command with too many arguments. */
+/* Refuses a command that the parser has skipped because it has too many arguments. */
 static __attribute__((cold)) int
 refuse_arguments(struct kv_conn *conn, struct kv_turn *turn)
 {
@@ -511,9 +515,12 @@ refuse_arguments(struct kv_conn *conn, struct kv_turn *turn)
     return conn->output.mode >= KV_REPLIES_SKIP_NEXT ? count_skipped(conn, turn) : 0;
 }
 
-/* Counts the socket reads that needed no shard 0, which decide when the connection migrates. A
- * read that needed shard 0 has reset the count, and counts as one however long it was. Otherwise
- * a client with such a command in every pipeline would move back and forth for each. */
+/*
+ * Counts the socket reads whose commands did not need shard 0. The count decides when the
+ * connection migrates. A read that needed shard 0 has reset the count, and counts as one however
+ * long it was. Otherwise a client with such a command in every pipeline would move back and forth
+ * for each pipeline.
+ */
 static void
 count_plain_read(struct kv_conn *conn, uint64_t command_count)
 {
@@ -617,7 +624,7 @@ park(struct kv_conn *conn)
     return true;
 }
 
-/* Bytes received; 0 at the end of the stream, or if the connection has been parked. */
+/* Returns the bytes received, or 0 if the stream has ended or the connection was parked. */
 static ssize_t
 receive(struct kv_conn *conn)
 {
@@ -657,7 +664,8 @@ kv_conn_serve_migration(struct kv_conn *conn)
     bool had_company = false;
     int rc = 0;
     skein_assert(conn->migration.plain_count > 0 && conn->active_ns > 0);
-    skein_assert(list_is_linked(&conn->link)); /* or a new map would not reach it while it blocks */
+    /* Otherwise a new map would not reach the blocked connection. */
+    skein_assert(list_is_linked(&conn->link));
     while (rc == 0 && !migration->is_over && !conn->closing) {
         ssize_t n = conn_input_receive(conn, skein_coarse_now_ns() + KV_MIGRATION_IDLE_NS);
         bool is_idle = n == -SKEIN_ETIMEDOUT;

@@ -63,7 +63,7 @@
 
 enum block_state { ATTEMPTING, WAITING, ANSWERED, GIVEN_UP, HANDED_OVER };
 
-/* What it takes to retract the attempt that is in flight (invariant 7). */
+/* The state needed to retract the attempt that is in flight (invariant 7). */
 struct retraction {
     const struct replica_call *attempt;
     struct skein_scope scope;
@@ -75,19 +75,19 @@ struct kv_block {
     const struct kv_command *command;
     struct kv_slots slots;
     struct keyspace_waiter wanted;
-    struct bytes batch;            /* of the next attempt */
-    struct retraction *retraction; /* NULL unless it is possible */
+    struct bytes batch;            /* the batch for the next attempt */
+    struct retraction *retraction; /* NULL unless the attempt can be retracted */
     bool is_attempting;
     bool has_input_ended;
     /* Each of these times is SKEIN_NEVER unless it applies. */
-    uint64_t deadline_ns; /* of the client's timeout */
+    uint64_t deadline_ns; /* when the client's timeout ends */
     uint64_t handover_ns; /* when the wait on another shard is over */
     uint64_t retry_ns;    /* when to attempt the command again, even without a turn */
     bool has_waited;      /* the client counts as blocked */
     const char *ending;   /* the reply with which another fiber has ended the wait, or NULL */
     /* Woken when retry_ns, has_waited, ending or has_input_ended changes. */
     struct skein_waitq changed;
-    struct skein_fiber *asker; /* the connection's fiber while it asks for a turn, or NULL */
+    struct skein_fiber *asker; /* the connection's fiber while it waits for its turn, or NULL */
 };
 
 static const char timed_out[] = "*-1\r\n";
@@ -131,8 +131,8 @@ kv_conn_may_block(const struct kv_command *command, const struct kv_arg *argv, u
 }
 
 /* Whether the CLAIM option would take a released entry, which counts as idle since 1970 by log
- * time. The test leaves a wide margin for the leader's clock, because a turn that finds nothing
- * would repeat endlessly. */
+ * time. The test leaves a wide margin for the leader's clock, because otherwise the client could be
+ * woken endlessly for attempts that find nothing. */
 static bool
 claims_released(const struct kv_arg *argv, uint32_t argc)
 {
@@ -176,7 +176,8 @@ wanted_by(const struct kv_conn *conn, const struct kv_command *command)
     return wanted;
 }
 
-/* Without @argv, the batch says that the client has stopped waiting. */
+/* Builds the batch of an attempt. Without @argv, the batch says that the client has stopped
+ * waiting. */
 static struct bytes
 make_batch(const struct kv_block *block, uint64_t waiter, const struct kv_arg *argv, uint32_t argc)
 {
@@ -243,8 +244,9 @@ has_stopped_waiting(const struct kv_block *block)
     return block->has_waited && (block->has_input_ended || block->ending);
 }
 
-/* As in withdraw, a batch that leaves the queues competes for the attempt's sequence number.
- * Here the attempt continues, so that it gets its reply, however long, if it wins. */
+/* As in withdraw, a batch that removes the client from the queues competes for the attempt's
+ * sequence number. But here the attempt stays in flight, so that if it wins it gets its reply,
+ * however long that is. */
 static void
 retract_main(void *arg)
 {
@@ -301,8 +303,9 @@ ask_again(struct kv_block *block, struct replica_call *call, uint64_t deadline_n
     return rc == 0 || rc == -SKEIN_EREPEATED || rc == -SKEIN_ECANCELED ? rc : -SKEIN_EUNKNOWN;
 }
 
-/* In a session, an attempt is repeated at the next leader and gets its reply from there. Without
- * one, a leader that died after the commit would take the popped element with it. */
+/* Submits the attempt in a session, so that it can be repeated at the next leader and get its reply
+ * from there. Without a session, the popped element would be lost if the leader died after the
+ * commit. */
 static int
 submit_once(struct kv_block *block, struct bytes *out_reply)
 {
@@ -360,7 +363,7 @@ count_as_blocked(struct kv_block *block)
     note_change(block);
 }
 
-/* @reply is the first KV_BLOCKED, of an attempt that began at @begun_ns (invariant 4). */
+/* @reply is the first KV_BLOCKED reply, from an attempt that began at @begun_ns (invariant 4). */
 static void
 begin_waiting(struct kv_block *block, struct bytes reply, uint64_t begun_ns)
 {
@@ -392,8 +395,8 @@ attempt(struct kv_block *block)
     block->is_attempting = false;
     server->stats.batches++;
     server->stats.failed_batches += rc < 0;
-    /* Invariant 5. A session that was opened just as its partition split exists in only one
-     * half. */
+    /* Retry after these errors (invariant 5). The session can be missing because, if it was opened
+     * just as its partition split, it exists in only one half. */
     if (rc == -SKEIN_ESESSION ||
         (block->has_waited && (rc == -SKEIN_ENOLEADER || rc == -SKEIN_EBUSY || rc == -ENOLCK))) {
         block->retry_ns = 0;
@@ -410,7 +413,8 @@ attempt(struct kv_block *block)
         conn_buffer_reply(conn, reply);
         return ANSWERED;
     }
-    /* With CLAIM, pending entries become idle enough without any write. */
+    /* With CLAIM, retry on a timer, because pending entries become idle enough to claim without any
+     * write. */
     if (block->command->blocks == KV_BLOCKS_GROUP && reply.count == KV_BLOCKED_BYTES + 8) {
         uint64_t after_ms = earlier(wire_load(reply.data + KV_BLOCKED_BYTES, 8), UINT32_MAX);
         block->retry_ns = earlier(block->retry_ns, skein_deadline_in((after_ms + 1) * MS_NS));
@@ -438,8 +442,8 @@ struct asking {
     struct keyspace_waiter wanted;
 };
 
-/* A key that is too long to exist is left out, because a replica would refuse the request.
- * **Ownership**: mem_free the result, which holds the keys too. */
+/* Groups the keys by partition. A key that is too long to exist is left out, because a replica
+ * would refuse the request. **Ownership**: mem_free the result, which holds the keys too. */
 static struct asking *
 divide_keys(struct kv_block *block, uint32_t *out_count)
 {
@@ -500,7 +504,8 @@ wait_end_ns(const struct kv_block *block)
     return earlier(block->deadline_ns, earlier(block->retry_ns, block->handover_ns));
 }
 
-/* The connection's own fiber asks for the turn, because stacks are scarce before Linux 6.13. */
+/* The connection's own fiber asks for the turn. That saves a fiber, whose stacks are scarce before
+ * Linux 6.13. */
 static void
 ask_until_change(struct asking *asking)
 {
@@ -566,7 +571,8 @@ leave_queues(struct kv_block *block)
     mem_free(askings);
 }
 
-/* Invariant 3. Shard 0 handles the command anew, and finds the rest of the wait. */
+/* Hands the wait over to shard 0, with the same waiter id (invariant 3). Shard 0 handles the
+ * command again, and continues the wait. */
 static void
 hand_over(struct kv_block *block)
 {
@@ -718,7 +724,8 @@ kv_conn_block(struct kv_conn *conn, struct kv_slots slots, const struct kv_comma
     skein_scope_join(&scope);
     if (!skein_cancelled())
         return state == GIVEN_UP && block.has_input_ended ? -SKEIN_ECLOSED : 0;
-    if (block.has_input_ended) { /* invariant 6, also for the client's earlier pops */
+    /* Deliver what was popped, also by earlier commands (invariant 6). */
+    if (block.has_input_ended) {
         skein_shield(true);
         (void)!(state == ANSWERED ? conn_output_flush(conn) : conn_output_drain(conn));
         skein_shield(false);

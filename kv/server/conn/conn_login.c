@@ -133,7 +133,8 @@ kv_access_check_password(const struct kv_server *server, struct kv_arg name, str
     const struct kv_users *users = &server->access.users;
     const struct kv_user *listed = users->count ? kv_users_find(users, name, password) : NULL;
     struct kv_account account = {0};
-    /* These users hold the rules for other proofs, so their "nopass" must admit nobody. */
+    /* Reserved users hold the rules for other kinds of login, such as tokens, so their "nopass"
+     * must admit nobody. */
     if (kv_account_name_is_reserved(name) || !kv_access_find(server, name, &account) ||
         !(listed || kv_account_accepts(&account, password))) {
         bytes_unref(&account.record);
@@ -157,8 +158,8 @@ kv_login_role(const struct kv_login *login)
     return login->preset <= KV_PRESET_ADMIN ? (enum skein_role)login->preset : SKEIN_ROLE_OBSERVER;
 }
 
-/* A token has the rules of the user "token:NAME", or else those of its role. False if it is no
- * longer valid. */
+/* A token has the rules of the user "token:NAME", or else those of its role. Returns false if the
+ * token is no longer valid. */
 static bool
 find_token_rules(const struct kv_server *server, struct kv_login *login)
 {
@@ -213,8 +214,8 @@ find_certificate_user(const struct kv_conn *conn, struct skein_identity *out_pee
                        out_account);
 }
 
-/* Whether logging in as @name would shed the rules of the connection's certificate without any
- * proof, because that user takes every password. */
+/* Whether logging in as @name would escape the rules of the connection's certificate without any
+ * proof of identity, because that user accepts every password. */
 static bool
 escapes_certificate(const struct kv_conn *conn, struct kv_arg name)
 {
@@ -277,7 +278,7 @@ static void
 refuse_login(struct kv_conn *conn, struct kv_arg name)
 {
     struct kv_account account;
-    /* An unknown name may be a password in the wrong place. */
+    /* Log the name only if it is known, because an unknown name may be a misplaced password. */
     bool is_known = kv_access_find(conn->server, name, &account);
     bytes_unref(&account.record);
     access_log_failed_login("resp", &conn->peer);
@@ -412,7 +413,7 @@ review(struct kv_conn *conn)
     if (conn->closing)
         return true;
     if (conn->migration.is_away &&
-        !conn->migration.of_subscriber) { /* the other shard is reading its rules */
+        !conn->migration.of_subscriber) { /* the other shard is reading the connection's rules */
         kv_server_recall(conn->server);
         return login.proof != KV_BY_FILE || has_file_password(conn);
     }
@@ -451,15 +452,15 @@ kv_access_review(struct kv_server *server)
         struct kv_conn *conn = LIST_ENTRY(link, struct kv_conn, link);
         skein_assert(conn->user.generation != server->access.generation);
         closed_count += !review(conn);
-        /* A migrated connection is reviewed when it has returned. */
+        /* A migrated connection is reviewed when it returns to this shard. */
         skein_assert(conn->closing || conn->migration.is_away ||
                      conn->user.generation == server->access.generation);
     }
     return closed_count;
 }
 
-/* Each audit record changes the registry's version too, which is no reason to visit every client.
- */
+/* Whether the access records have changed. The registry's version alone does not tell, because
+ * every audit record changes it too, and that is no reason to visit every client. */
 static bool
 have_records_changed(struct kv_server *server)
 {

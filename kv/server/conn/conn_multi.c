@@ -43,7 +43,7 @@ kv_conn_multi_reset(struct kv_conn *conn)
     *multi = (struct kv_conn_multi){0};
 }
 
-/* The batch is useless now, so its memory is freed without waiting for EXEC. */
+/* The queued batch can no longer run, so its memory is freed without waiting for EXEC. */
 void
 kv_conn_multi_spoil(struct kv_conn *conn)
 {
@@ -51,7 +51,8 @@ kv_conn_multi_spoil(struct kv_conn *conn)
     conn->multi.open = conn->multi.spoilt = true;
 }
 
-/* The text of a script is kept only once, and counts from the next command on. */
+/* The bytes that a command adds to the batch, without a script's text. That text is stored only
+ * once, and counts towards the size from the next command on. */
 static size_t
 batch_bytes(const struct kv_command *command, const struct kv_arg *argv, uint32_t argc)
 {
@@ -69,7 +70,8 @@ slots_so_far(const struct kv_conn *conn)
     return conn->multi.count ? conn->multi.slots : kv_conn_watched_slots(conn);
 }
 
-/* The error if @bytes more would exceed the transaction's or the node's limits, else NULL. */
+/* Returns an error text if adding @bytes would exceed the transaction's or the node's limits, or
+ * else NULL. */
 static const char *
 refusal(const struct kv_conn *conn, size_t bytes)
 {
@@ -203,7 +205,8 @@ queue(struct kv_conn *conn, const struct kv_command *command, const struct kv_ar
     conn->server->buffers.query_bytes += held_bytes(multi) - before;
 }
 
-/* The excluded commands would change how EXEC's reply is sent, in the middle of that reply. */
+/* Whether @command may be queued. Some commands are excluded because they would change how EXEC's
+ * reply is sent, in the middle of that reply. */
 static bool
 may_queue(const struct kv_command *command, const struct kv_arg *argv)
 {
@@ -211,7 +214,7 @@ may_queue(const struct kv_command *command, const struct kv_arg *argv)
            !(command->local == kv_local_client && kv_local_is(&argv[1], "reply"));
 }
 
-/* In a transaction these are executed at once. */
+/* Within a MULTI, these commands are executed at once instead of being queued. */
 static bool
 ends_transaction(const struct kv_command *command)
 {
@@ -220,8 +223,8 @@ ends_transaction(const struct kv_command *command)
            command->local == kv_local_watch || command->local == kv_local_reset;
 }
 
-/* Redis checks a subcommand's name and arity as early as a command's, so a mistake in either
- * spoils the transaction. False, with the error replied, after such a mistake. */
+/* Redis checks a subcommand's name and arity as early as a command's, so a mistake in either spoils
+ * the transaction. After such a mistake, this replies with the error and returns false. */
 static bool
 check_subcommand(struct kv_conn *conn, const struct kv_command *command, const struct kv_arg *argv,
                  uint32_t argc)
@@ -298,7 +301,7 @@ kv_local_discard(struct kv_local *local, const struct kv_arg *argv, uint32_t arg
     kv_reply_simple(local->out, "OK");
 }
 
-/* An EXEC that submits nothing. kv_conn_exec handles the others. */
+/* Handles an EXEC that has nothing to submit. kv_conn_exec handles every other EXEC. */
 void
 kv_local_exec(struct kv_local *local, const struct kv_arg *argv, uint32_t argc)
 {
@@ -326,8 +329,8 @@ kv_conn_is_exec(const struct kv_conn *conn, const struct kv_command *command)
            !multi->is_outdated && (held_bytes(multi) > 0 || conn->watch);
 }
 
-/* A read-only MULTI with scripts may not share a batch, because the scripts of a read share
- * their limits, and the leader runs no trial of it. */
+/* A read-only MULTI with scripts may not share a batch. The scripts of a read-only batch share
+ * their limits, and the leader runs no trial that would notice one script exhausting them. */
 bool
 kv_conn_exec_may_share(const struct kv_conn *conn)
 {
@@ -340,7 +343,7 @@ kv_conn_exec_may_share(const struct kv_conn *conn)
            kv_server_has(conn->server, KV_FEATURE_SHARED_BATCHES);
 }
 
-/* The LOCAL commands of a transaction, which outlive it until its reply is made. */
+/* The LOCAL commands of a transaction, which are kept after it ends until its reply is built. */
 struct locals {
     struct wire_writer batch, places;
 };
@@ -403,7 +406,8 @@ kv_conn_exec_reply(struct kv_conn *conn, uint32_t count, struct bytes replies)
     conn_buffer_put(conn, replies.data, replies.count);
 }
 
-/* Memory or disk space may have become short since the commands were queued. */
+/* Checks for a shortage again, because memory or disk space may have become short since the
+ * commands were queued. */
 static bool
 refuse_growth(struct kv_conn *conn)
 {
@@ -458,8 +462,8 @@ submit(struct kv_conn *conn, const struct locals *locals)
     }
     if (is_traced)
         kv_monitor_unwrap(conn, &reply);
-    /* A leader's discard notice has no reply of WATCH's guard before it, but a coordinator's
-     * may. So look for the notice both before and after that reply. */
+    /* Look for the notice of a discarded batch both before and after the reply of WATCH's guard. A
+     * leader's notice comes first, but a coordinator's may follow that reply. */
     if (report_discard(conn, reply) ||
         (conn->watch && (kv_conn_exec_stopped(conn, &reply) || report_discard(conn, reply)))) {
         bytes_unref(&reply);

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* MOVED and ASK, for clients that want to talk to each partition's leader themselves. Any node can
- * serve any command, so in every doubt the command is served here instead. */
+ * serve any command, so in case of doubt the command is served here instead. */
 #include <string.h>
 
 #include "cluster/partition/node.h"
@@ -36,7 +36,7 @@ kv_server_leads(const struct kv_server *server, const struct kv_part *part)
     return leader_of(server, part) == server->options.node;
 }
 
-/* NULL unless the keys are all in one partition. */
+/* The partition of the command's keys, or NULL unless they are all in one partition. */
 static const struct kv_part *
 part_of(const struct kv_conn *conn, const struct kv_command *command)
 {

@@ -86,7 +86,8 @@ divide_keys(struct kv_scatter_gather *scatter)
     return 0;
 }
 
-/* Partitions never merge, so those of a newer layout lie within @slots or outside. */
+/* Partitions never merge, so each partition of a newer layout lies entirely inside @slots or
+ * entirely outside. */
 static void
 divide_slots(struct kv_scatter_gather *scatter, struct kv_slots slots, const struct kv_arg *argv)
 {

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Merges the replies of a command's pieces into one (kv/server/conn/scatter.h). Each reply is
+/* Merges the replies of a command's pieces into one reply (kv/server/conn/scatter.h). Each reply is
  * consumed as it is read. */
 #include <inttypes.h>
 #include <stdio.h>
@@ -82,8 +82,8 @@ put_gathered(struct kv_scatter_gather *scatter, struct wire_writer *out)
     return true;
 }
 
-/* An array of the keys of all pieces, without those that a partition no longer owns, and without
- * those from the hash @end on, unless that is 0. */
+/* Appends an array of the keys of all pieces. It omits keys that a partition no longer owns and,
+ * unless @end is 0, keys whose hash is @end or above. */
 static bool
 put_keys(struct kv_scatter_gather *scatter, uint64_t end, struct wire_writer *out)
 {
@@ -208,7 +208,7 @@ kv_scatter_reply(struct kv_scatter_gather *scatter, struct wire_writer *out)
     if (bytes > kv_scatter_limits(scatter)->reply_bytes_max) {
         kv_reply_too_large(out, kv_scatter_limits(scatter));
     } else if (!spare_reserve(out, bytes) || (!scatter->call_of && !spare_allows(bytes))) {
-        kv_reply_error(out, KV_REPLY_NO_ROOM); /* put_keys makes a second copy */
+        kv_reply_error(out, KV_REPLY_NO_ROOM); /* put_keys needs memory for a second copy */
     } else if (!put_pieces(scatter, out)) {    /* another node sent a malformed reply */
         out->count = begun;
         kv_conn_error(out, -SKEIN_EUNKNOWN, read, options->command_timeout_ns);

@@ -19,7 +19,7 @@
 
 #define TTL_MS 600000
 #define ID_DIGITS 16u
-/* SKEIN ONCE <session> <sequence> <command> */
+/* The arguments of SKEIN ONCE <session> <sequence> <command>. */
 #define ONCE_ARGC_MIN 5u
 
 static uint64_t
@@ -157,13 +157,14 @@ submit_batch(struct kv_conn *conn, struct kv_slots slots, bool may_span,
     struct kv_server *server = conn->server;
     int rc = -SKEIN_EBUSY;
     uint64_t begun_ns = skein_now_ns();
-    if (!spare_allows(2 * batch->count)) /* it is copied again with its session's head */
+    if (!spare_allows(2 * batch->count)) /* the batch is copied again, after the session's header */
         return KV_TXN_NO_ROOM;
     call->command = bytes_copy(batch->data, batch->count);
     server->clients.waiting_count++;
     if (!kv_server_is_congested(server))
         rc = kv_submit(server, slots, call, deadline(conn));
-    /* A write in doubt cannot be repeated as it was once a split has separated its keys. */
+    /* A write with an unknown outcome cannot be repeated unchanged once a split has separated its
+     * keys. */
     bool has_moved = rc == -SKEIN_EMOVED || (rc == -SKEIN_EUNKNOWN && call->is_doubtful &&
                                              !kv_layout_find(server->layout, slots));
     if ((has_moved && may_span) || (rc == 0 && kv_reply_is_elsewhere(call->reply))) {
@@ -198,7 +199,8 @@ submit_once(struct kv_conn *conn, struct kv_slots slots, uint64_t id, uint64_t s
     const struct replica_call blank = {.kind = REPLICA_WRITE, .session = id, .sequence = sequence};
     struct replica_call call = blank;
     int rc = -SKEIN_EINVALID;
-    /* A sequence number that is already used applies nothing, so trying the other form is safe. */
+    /* Trying the batch's other form is safe, because a write with a sequence number that is already
+     * used applies nothing. */
     for (uint32_t form = 0; rc == -SKEIN_EINVALID && kv_compat_session_form(conn, &out, form);
          form++) {
         call = blank;
@@ -232,7 +234,7 @@ once(struct kv_conn *conn, const struct kv_arg *argv, uint32_t argc)
     argv += 2;
     argc -= 2;
     const struct kv_command *command = find_write(conn, argv, argc);
-    /* A retry must have the same bytes, so a script cannot be told of a shortage here. */
+    /* A script is not told of a shortage here, because a retry must have the same bytes. */
     if (!command ||
         (!kv_conn_has_room(conn, NULL, command, argv, argc) &&
          kv_conn_refuse_growth(conn, &(struct kv_write_target){command, argv, argc}, false)))

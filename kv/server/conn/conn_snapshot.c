@@ -12,7 +12,7 @@
 #include "replica/snapshot/backup.h"
 #include "skein/error.h"
 
-/* SKEIN SNAPSHOT [STALE] [PIECES] */
+/* Whether the command is SKEIN SNAPSHOT [STALE] [PIECES]. */
 bool
 kv_conn_is_snapshot(const struct kv_arg *argv, uint32_t argc)
 {
@@ -31,8 +31,9 @@ kv_conn_wants_stale_snapshot(const struct kv_conn *conn)
            kv_local_is(&conn->parser.argv[2], "stale");
 }
 
-/* A linearizable read on this node proves that it has applied all acknowledged writes. Being the
- * leader does not, because it may have been elected or deposed a moment ago. */
+/* A linearizable read on this node proves that the node has applied all acknowledged writes. Being
+ * the leader does not prove that, because the node may have been elected or deposed a moment
+ * ago. */
 int
 kv_server_catch_up(const struct kv_server *server, uint64_t timeout_ns)
 {
@@ -143,7 +144,8 @@ send_string(struct kv_conn *conn, bool is_stale)
         kv_reply_errorf(conn_buffer_out(conn), "ERR %s", why);
         return 0;
     }
-    /* A client that expects one reply would be out of step afterwards, so the connection ends. */
+    /* The connection ends after this, because a client that expects a single reply would be out of
+     * step. */
     kv_reply_simple(conn_buffer_out(conn), BACKUP_ANNOUNCEMENT
                     " the cluster is partitioned; use skein snapshot save of this node's version");
     conn->closing = true;

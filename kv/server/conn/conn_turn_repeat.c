@@ -11,11 +11,13 @@
 #include "kv/server/txn/outcome.h"
 #include "kv/server/write_target.h"
 
-/* An entry as it is read back. A single command is in the argv of struct kv_turn_repeat. */
+/* An entry that was read back from the batch. If it is a single command, its arguments are in the
+ * argv of struct kv_turn_repeat. */
 struct repeated {
     struct kv_conn_multi multi;
-    bool needs_room; /* the available memory must be checked before it runs */
-    bool is_locked;  /* it has waited for a lock for as long as it would have alone */
+    bool needs_room; /* the available memory must be checked before the entry runs */
+    /* The entry has already waited for a lock as long as it would have on its own. */
+    bool is_locked;
 };
 
 void
@@ -109,7 +111,7 @@ read_entry(const struct kv_turn_end *ending, uint32_t place, struct repeated *ou
         if (ending->turn->traits & KV_TRAIT_LIMITS_GROWTH && !command->script)
             out->needs_room |=
                 !kv_conn_draw_allowance(conn, NULL, command, again->argv, again->argc);
-        /* The lock may be a shared one, which stops only writes. */
+        /* The lock may be a shared lock, which stops only writes. */
         if (ending->has_met_lock &&
             (entry->writes || ending->calls[entry->batch].call.kind == REPLICA_READ))
             out->is_locked |= names_key(again, command, &conn->txn.locked_key);
@@ -126,7 +128,7 @@ read_entry(const struct kv_turn_end *ending, uint32_t place, struct repeated *ou
 
 /* ---- running ---- */
 
-/* Replies and returns true if the entry is not to run again. */
+/* If the entry must not run again, replies with an error and returns true. */
 static bool
 refuse(struct kv_conn *conn, const struct kv_turn_entry *entry, const struct repeated *repeated,
        const char *shortage)
@@ -157,7 +159,8 @@ run_multi_alone(struct kv_conn *conn, struct kv_conn_multi *multi)
     bytes_unref(&reply);
 }
 
-/* A script may turn out to need a transaction, which a turn of one entry does not begin. */
+/* Runs a repeated entry. A script may turn out to need a transaction, which a turn with a single
+ * entry would not start. */
 static int
 run(struct kv_conn *conn, struct kv_turn_repeat *again, const struct kv_command *command,
     struct kv_conn_multi *multi)
@@ -195,7 +198,8 @@ kv_turn_repeat(struct kv_turn_end *ending, uint32_t place)
         target = (struct kv_write_target){kv_turn_command_of(entry), again->argv, again->argc};
     if (repeated.needs_room && (rc = kv_turn_end(conn, &again->turn)) == 0)
         shortage = kv_conn_admit(conn, &target);
-    conn->db = again->readers[entry->batch].context.db; /* a SELECT may have followed */
+    /* A later SELECT may have changed the database. */
+    conn->db = again->readers[entry->batch].context.db;
     if (rc == 0 && !refuse(conn, entry, &repeated, shortage))
         rc = run(conn, again, kv_turn_command_of(entry), &repeated.multi);
     conn->db = db;

@@ -20,17 +20,17 @@ struct kv_conn_multi {
     bool is_outdated; /* the user's rules have changed since its commands were checked */
     const struct kv_command *audited; /* the last audited command, such as a flush, or NULL */
     bool write;                       /* there is a WRITE among the commands */
-    bool grows;                       /* one of them may add data */
+    bool grows;                       /* a queued command may add data */
     bool is_marked;                   /* a command has kv_context.in_multi */
     bool has_script;
     bool is_traced;        /* one of its scripts is traced (kv/server/monitor.h) */
-    bool is_costly;        /* one of them does not suit a bulk turn */
+    bool is_costly;        /* a queued command does not suit a bulk turn (kv_turn_suits_bulk) */
     uint32_t long_count;   /* the commands whose replies may be long */
-    uint8_t db;            /* after the queued SELECTs */
-    uint32_t count;        /* in the batch */
-    struct kv_slots slots; /* of all of them, if there are any */
+    uint8_t db;            /* the selected database, after the queued SELECTs */
+    uint32_t count;        /* the number of commands in the batch */
+    struct kv_slots slots; /* the slots of all queued commands, if there are any */
     struct wire_writer batch;
-    struct wire_writer texts; /* for kv_batch_share_texts */
+    struct wire_writer texts; /* the script texts, for kv_batch_share_texts */
     /* The LOCAL commands as a batch, and for each a u32: how many commands of `batch` precede it.
      */
     struct wire_writer locals, places;
@@ -51,7 +51,8 @@ bool kv_conn_multi_queue(struct kv_conn *conn, const struct kv_command *command,
 bool kv_conn_is_exec(const struct kv_conn *conn, const struct kv_command *command);
 /* kv_conn_exec - execute EXEC, and append its reply. Suspends. */
 void kv_conn_exec(struct kv_conn *conn);
-/* kv_conn_exec_may_share - whether that EXEC needs only its batch applied, as a turn can do. */
+/* kv_conn_exec_may_share - whether this EXEC only needs its batch applied, so that it can share a
+ * turn with other pipelined commands. */
 bool kv_conn_exec_may_share(const struct kv_conn *conn);
 /* kv_conn_exec_reply - append the reply to a shared EXEC of @count commands, given the @replies
  * of its batch. */

@@ -24,8 +24,9 @@ struct kv_scatter_gather {
     const struct kv_arg *argv;
     uint32_t argc;
     struct kv_context context;
-    const struct kv_layout *layout; /* of a transaction; NULL: the server's, as it changes */
-    const struct kv_limits *limits; /* likewise */
+    /* A transaction's layout, or NULL for the server's current layout. */
+    const struct kv_layout *layout;
+    const struct kv_limits *limits; /* a transaction's limits, or NULL for the server's */
     struct kv_call *calls;
     size_t count, capacity;
     uint32_t *call_of;  /* for each argument that is a key: 1 + the number of its call */
@@ -44,19 +45,18 @@ kv_scatter_counts(const struct kv_call *call)
     return call->call.status != -SKEIN_EMOVED;
 }
 
-/* kv_scatter_is_refused - whether it is an MSET that the machine refuses as a whole. */
+/* kv_scatter_is_refused - whether the command is an MSET that the machine refuses as a whole. */
 bool kv_scatter_is_refused(const struct kv_limits *limits, const struct kv_command *command,
                            const struct kv_arg *argv, uint32_t argc);
-/* kv_scatter_divide - make the calls, each a batch of one command. 0 or -SKEIN_ENOMEM. */
+/* kv_scatter_divide - make the calls, each a batch of one command. **Returns** 0 or
+ * -SKEIN_ENOMEM. */
 int kv_scatter_divide(struct kv_scatter_gather *scatter) SKEIN_MUST_CHECK;
 /* kv_scatter_reply - append the reply. Every call that was not replaced must have succeeded. */
 void kv_scatter_reply(struct kv_scatter_gather *scatter, struct wire_writer *out);
 void kv_scatter_deinit(struct kv_scatter_gather *scatter);
 
-/*
- * kv_conn_scatter - execute a command whose keys are in several partitions, or which is for all,
- * and append one reply. Suspends.
- */
+/* kv_conn_scatter - execute a command whose keys are in several partitions, or which addresses all
+ * partitions, and append one reply. Suspends. */
 void kv_conn_scatter(struct kv_conn *conn, const struct kv_command *command,
                      const struct kv_arg *argv, uint32_t argc);
 

@@ -31,10 +31,10 @@ struct kv_conn_multi;
 
 #define KV_CONN_BATCH_BYTES ((size_t)1 << 20)
 #define KV_CONN_BATCH_COMMANDS 1024u
-/* Batches of one turn, each for another partition or phase. */
+/* The most batches in one turn. Each is for a different partition or phase. */
 #define KV_SERVER_BATCHES_MAX 64u
 
-/* The entries_max of a turn that repeats nothing. */
+/* The value of entries_max for a turn that is not repeating refused entries. */
 #define KV_TURN_FIRST_TRY UINT32_MAX
 
 struct kv_open_batch {
@@ -48,38 +48,39 @@ struct kv_open_batch {
 /* The batches of the turn under construction, one set for each server. */
 struct kv_turn_batches {
     struct kv_open_batch batches[KV_SERVER_BATCHES_MAX];
-    bool is_open; /* invariant 1 */
-    /* The remaining fields are used only with several partitions. This one has 1 + the index of
-     * each partition's batch, or 0. */
+    bool is_open; /* a turn has entries in these batches (invariant 1) */
+    /* The remaining fields are used only with several partitions. batch_of_part has 1 + the index
+     * of each partition's batch, or 0. */
     uint8_t batch_of_part[KV_PHASE_COUNT][SKEIN_PARTITION_COUNT_MAX + KV_GROUPS_MAX];
     struct kv_turn_order order;
-    uint64_t contended_until_ns; /* a short bulk turn has just met a conflict */
+    uint64_t contended_until_ns; /* set when a short bulk turn meets a conflict */
 };
 
 struct kv_turn_entry {
-    uint32_t reply_at;         /* the bytes of replies that were pending when it was added */
+    uint32_t reply_at;         /* the bytes of replies that were pending when the entry was added */
     uint16_t multi_count : 15; /* the commands of a MULTI; 0 for a single command */
     uint16_t writes : 1;
     uint8_t batch;
-    uint8_t row; /* of a single command, in kv_data_commands */
+    uint8_t row; /* for a single command, its index in kv_data_commands */
 };
 
 /* How a turn is spread over partitions. It is zeroed in a plain turn. */
 struct kv_turn_spread {
-    uint64_t late_batches;    /* a bit for each batch of KV_PHASE_LATE */
-    uint32_t unordered_count; /* the latest entries of a bulk turn that did not need a bulk turn */
-    uint32_t spanning_count;  /* the entries of a bulk turn that are for several partitions */
+    uint64_t late_batches; /* a bit for each batch of KV_PHASE_LATE */
+    /* How many of a bulk turn's latest entries did not need a bulk turn. */
+    uint32_t unordered_count;
+    uint32_t spanning_count; /* the entries of a bulk turn that are for several partitions */
     bool has_costly_multi, has_spanning_multi;
 };
 
 struct kv_turn {
     uint32_t entries_max;
     uint32_t count, batch_count;
-    uint32_t edition; /* in force when the first entry came; 0 without entries */
-    /* The rest is valid only with entries. */
+    uint32_t edition; /* the edition in force at the first entry; 0 without entries */
+    /* The remaining fields are valid only if the turn has entries. */
     enum kv_turn_kind kind;
     uint32_t commands_left;
-    size_t bytes_max; /* of one batch */
+    size_t bytes_max; /* the size limit of one batch */
     uint32_t traits;  /* enum kv_trait */
     struct kv_turn_spread spread;
     uint32_t capacity;
@@ -88,10 +89,11 @@ struct kv_turn {
 
 /* What a connection remembers of its earlier turns. */
 struct kv_turn_history {
-    uint8_t noop_count;          /* turns in a row that have changed nothing (kv/machine/noop.h) */
-    bool had_bulk, follows_bulk; /* this window, or the last, has had a bulk turn of some length */
+    uint8_t noop_count; /* turns in a row that have changed nothing (kv/machine/noop.h) */
+    /* Whether the current window of input, and the previous one, had a bulk turn of some length. */
+    bool had_bulk, follows_bulk;
     uint32_t cut_count;  /* turns that were ended early to keep the order among partitions */
-    size_t parsed_bytes; /* in this window, since cut_count was last 0 */
+    size_t parsed_bytes; /* the bytes parsed in this window since cut_count was last 0 */
     uint64_t bulk_paused_until_ns; /* set after a bulk turn had to be repeated */
     /* The entry limit of the next turn, if the last turn has read long values. Otherwise 0. */
     uint16_t entries_max;
@@ -110,16 +112,17 @@ kv_turn_begin(struct kv_turn *turn, uint32_t entries_max)
  * error of kv_turn_end. */
 int kv_turn_add(struct kv_conn *conn, struct kv_turn *turn, const struct kv_command *command,
                 const struct kv_arg *argv, uint32_t argc) SKEIN_MUST_CHECK;
-/* kv_turn_add_multi - the same for the commands that @multi has queued. */
+/* kv_turn_add_multi - like kv_turn_add, for the commands that @multi has queued. */
 int kv_turn_add_multi(struct kv_conn *conn, struct kv_turn *turn,
                       const struct kv_conn_multi *multi) SKEIN_MUST_CHECK;
 /* kv_turn_end - submit the batches, put the replies into the buffer in the commands' order, and
- * begin the next turn. Suspends. Negative: the connection is broken. */
+ * begin the next turn. Suspends. A negative result means that the connection is broken. */
 int kv_turn_end(struct kv_conn *conn, struct kv_turn *turn) SKEIN_MUST_CHECK;
-/* kv_turn_send_if_long - if much is pending, end the turn and send. Between turns, also send
- * replies that have waited for a command timeout. Returns as kv_turn_end. */
+/* kv_turn_send_if_long - if many reply bytes are pending, end the turn and send them. Between
+ * turns, also send replies that have waited for a command timeout. Returns as kv_turn_end. */
 int kv_turn_send_if_long(struct kv_conn *conn, struct kv_turn *turn) SKEIN_MUST_CHECK;
-/* kv_turn_end_window - call this once a window, the input that arrived together, is executed. */
+/* kv_turn_end_window - call this after executing a window, which is the input that arrived
+ * together. */
 void kv_turn_end_window(struct kv_turn_history *history);
 
 /* kv_turn_suits_bulk - whether a transaction's coordinator can run @command cheaply. */

@@ -17,7 +17,7 @@ struct wait {
     size_t range_count;
     uint64_t ticket, begun_ns;
     bool joins;
-    uint64_t version; /* of the first filter that includes the topics being joined */
+    uint64_t version; /* the version of the first filter that includes the topics being joined */
     bool has_missed;
 };
 
@@ -86,8 +86,8 @@ static uint64_t
 deadline_of(const struct wait *wait, const struct feed_stream *stream, uint64_t since_ns)
 {
     struct census census = census_of(stream);
-    /* Wait longer for the stream's first position. If it came after the subscription, the
-     * subscriber would be closed, and any live replica can provide it. */
+    /* Wait longer for the stream's first position, which any live replica can provide. If it
+     * arrived only after the subscription, the subscriber would be closed. */
     if (wait->joins && stream->position.generation == FEED_UNKNOWN && census.live_count > 0)
         return since_ns + wait->follower->server->options.command_timeout_ns;
     if (!feed_has_live_majority(stream))
@@ -244,8 +244,8 @@ kv_follower_catch_up(struct kv_server *server, const struct kv_slots *ranges, si
     return !wait.has_missed;
 }
 
-/* The slots that the topics depend on. An ordinary channel depends on all, because a script or a
- * transaction can publish to it in any partition. **Ownership**: mem_free the result. */
+/* The slots that the topics depend on. An ordinary channel depends on all slots, because a script
+ * or a transaction can publish to it in any partition. **Ownership**: mem_free the result. */
 static struct kv_slots *
 ranges_of(enum kv_topic_kind kind, const struct kv_arg *names, uint32_t count, size_t *out_count)
 {

@@ -16,7 +16,8 @@
 #include "kv/server/timeouts.h"
 #include "replica/peer_table.h"
 
-/* This shard may be wrong about a leader for a while, and must not spin meanwhile. */
+/* The pause before a stream shares requests again. This shard may be wrong about a leader for a
+ * while, and must not spin meanwhile. */
 #define SHARE_PAUSE_NS (200 * MS_NS)
 #define REQUEST_BYTES (6 + KV_FEED_POSITION_BYTES + 4)
 #define UNFILTERED UINT64_MAX /* the filter version of a request without a filter */
@@ -25,9 +26,9 @@ struct feed_source {
     struct skein_list link;
     uint32_t node, shard;
     uint64_t reader;           /* identifies this node's filter at the source */
-    uint64_t known_version;    /* of that filter */
-    struct link_window window; /* the size of a reply */
-    /* Only within feed_fetch_tend. */
+    uint64_t known_version;    /* the version of that filter which the source knows */
+    struct link_window window; /* the size limit of a reply */
+    /* These fields are used only within feed_fetch_tend. */
     struct feed_fetch *next_poll, *next_barrier;
 };
 
@@ -43,7 +44,8 @@ struct feed_fetch {
     size_t count, capacity;
 };
 
-/* A reply's messages are all queued before any is sent, so they must not fill an outbox. */
+/* All messages of a reply are queued before any is sent, so a reply must be too small to fill a
+ * subscriber's outbox. */
 static struct link_window
 first_window(const struct kv_server *server)
 {
@@ -127,7 +129,8 @@ make_call(const struct feed_fetch *fetch, struct partition_call *call, struct li
                                                         TIMEOUT_ROUND)));
     if (fetch->is_barrier)
         return;
-    /* Only a full reply measures the link, because the replica may have delayed any other reply. */
+    /* Only a reply that hit its size limit is used to measure the link, because the replica may
+     * have delayed any other reply. */
     if (call->call.status < 0)
         *window = first_window(server);
     else if (call->call.reply.count > 0 && call->call.reply.data[0] & KV_FEED_MORE)
@@ -137,7 +140,8 @@ make_call(const struct feed_fetch *fetch, struct partition_call *call, struct li
 static enum feed_outcome
 end_barrier(const struct feed_fetch *fetch, struct feed_stream *stream, enum feed_outcome outcome)
 {
-    /* After a split, a child that this shard does not know yet may have taken writes. */
+    /* Hold the stream after a split, because a child that this shard does not know yet may have
+     * taken writes. */
     if (outcome == FEED_CURRENT && stream->position.generation > stream->generation)
         outcome = FEED_HELD;
     if (outcome == FEED_CURRENT)
@@ -162,7 +166,8 @@ take(const struct feed_fetch *fetch, const struct fetch_item *item, int status, 
         fetch->follower->in_touch_ns = skein_now_ns();
     if (fetch->is_barrier)
         outcome = end_barrier(fetch, stream, outcome);
-    /* After a fence, the children's streams may start and this stream may end. */
+    /* Wake the follower after a fence, because the children's streams may start and this stream may
+     * end. */
     if (stream->position.generation != generation)
         skein_wake_one(&fetch->follower->wake);
     if (outcome != FEED_FAILED)
@@ -183,7 +188,7 @@ take(const struct feed_fetch *fetch, const struct fetch_item *item, int status, 
 
 /* ---- separate requests ---- */
 
-/* Asks the replica on @node, or the leader, if it is reachable, when @node is 0. */
+/* Asks the replica on @node. If @node is 0, it asks the leader, provided that is reachable. */
 static enum feed_outcome
 ask_replica(struct feed_fetch *fetch, uint32_t node, bool accepts_gap)
 {
@@ -195,7 +200,8 @@ ask_replica(struct feed_fetch *fetch, uint32_t node, bool accepts_gap)
         request[1] |= KV_FEED_SEEKS_LEADER;
     kv_feed_store_position(request + 6, stream->position);
     wire_store(request + 6 + KV_FEED_POSITION_BYTES, stream->route.window.bytes, 4);
-    /* A first position needs no leader, so a subscription during an election misses nothing. */
+    /* Any replica may supply a first position. That needs no leader, so a subscription during an
+     * election misses nothing. */
     bool anywhere = stream->position.generation == FEED_UNKNOWN && !fetch->is_barrier;
     struct partition_call call = {PARTITION_SERVE,
                                   stream->id,
@@ -250,7 +256,8 @@ ask_alone(struct feed_fetch *fetch)
         outcome = ask_replica(fetch, 0, true);
     if (outcome <= FEED_BEHIND)
         return;
-    /* A removed member keeps running, but no replica will answer it again. */
+    /* A node that was removed from the cluster keeps running, but no replica will answer it again,
+     * so report a gap. */
     if (partition_is_removed(server->partitions))
         kv_pubsub_report_gap(server);
     (void)!skein_sleep(skein_deadline_in(FEED_RETRY_NS));
@@ -272,7 +279,7 @@ put_shared_request(const struct feed_fetch *fetch, struct wire_writer *out)
     }
 }
 
-/* False if it is malformed. */
+/* Returns false if the reply is malformed. */
 static bool
 take_shared_reply(const struct feed_fetch *fetch, struct bytes reply)
 {
@@ -298,7 +305,8 @@ ask_source(struct feed_fetch *fetch)
     bool has_whole_filter = source->known_version == 0;
     note_wishes(fetch);
     put_shared_request(fetch, &request);
-    /* The first partition only selects the shard, so it need not have a leader. */
+    /* The request is addressed to the first partition only to select the shard, so that partition
+     * need not have a leader. */
     struct partition_call call = {PARTITION_SERVE,
                                   fetch->items->stream->id,
                                   source->node,
@@ -393,7 +401,8 @@ launch_alone(struct feed_stream *stream, bool is_barrier)
 
 /* ---- what is due ---- */
 
-/* No client needs the stream's records. If one does later, it restarts at the end of the feed. */
+/* No client needs the stream's records any more. If a client needs them later, the stream restarts
+ * at the end of the feed. */
 static void
 close_route(struct feed_stream *stream)
 {
@@ -404,7 +413,8 @@ close_route(struct feed_stream *stream)
         feed_tickets_serve(&stream->tickets, stream->tickets.wanted);
 }
 
-/* A poll that lacks newly wanted records is replaced, or they would wait until it is answered. */
+/* A poll that does not ask for newly wanted records is replaced. Otherwise those records would wait
+ * until the old poll is answered. */
 static bool
 needs_poll(const struct feed_stream *stream, uint64_t interest)
 {
@@ -447,7 +457,8 @@ tend_stream(struct feed_stream *stream, uint64_t interest)
         leave_former_leader(stream);
     struct feed_source *source = route->source;
     bool needs_barrier = feed_tickets_are_open(&stream->tickets) && !route->barrier;
-    /* Raising this once per barrier lets a burst of subscriptions share one new poll. */
+    /* version_min is raised only once per barrier, so that a burst of subscriptions shares one new
+     * poll. */
     if (needs_barrier)
         stream->version_min = amount_max(stream->version_min, stream->next_version);
     if (!source)

@@ -10,16 +10,19 @@
 #include "replica/control.h"
 #include "replica/fence.h"
 
-/* The pause between two checks grows with the partitions, so that their cost is bounded. */
+/* The pause between two checks grows with the number of partitions, so that the cost of checking is
+ * bounded. */
 #define CHECK_NS (200 * MS_NS)
 #define CHECK_NS_PER_PART (MS_NS / 2)
-/* The pause before the filter is rebuilt grows too, because that visits all subscriptions. */
+/* The pause before the filter is rebuilt grows with the number of subscriptions, because rebuilding
+ * visits them all. */
 #define NARROW_NS (200 * MS_NS)
 #define NARROW_NS_PER_SUBSCRIPTION (MS_NS / 4)
 #define FLUSH_HOLD_NS (100 * MS_NS)
 #define IDLE_NS (5000 * MS_NS)
-/* The manual promises 30 s, so these do not grow with the distance. UNREACHED_NS leaves room for
- * IDLE_NS and for one request to fail, which takes 5 s at a round trip of 700 ms. */
+/* The manual promises to close a cut-off subscriber within 30 s, so these times do not grow with
+ * the distance between nodes. UNREACHED_NS leaves time for IDLE_NS and for one request to fail,
+ * which takes 5 s at a round trip of 700 ms. */
 #define CUT_OFF_NS (29000 * MS_NS)
 #define UNREACHED_NS (20000 * MS_NS)
 
@@ -71,7 +74,8 @@ static void
 narrow(struct kv_follower *follower)
 {
     follower->narrow_ns = SKEIN_NEVER;
-    /* Visiting so many topics would stall the shard, and would probably give the same filter. */
+    /* Keep the filter, because visiting so many topics would stall the shard, and would probably
+     * give the same filter. */
     if (follower->filter.passes_all &&
         subscription_count(follower->server) > KV_FEED_FILTER_CHANNELS_MAX)
         return;
@@ -125,8 +129,9 @@ kv_follower_misses_key(const struct kv_server *server, struct kv_arg key)
     return follower->streams[id]->tickets.has_flushed;
 }
 
-/* The node does not see what a client with BCAST reads, and a redirected invalidation can overtake
- * the value. So these clients may have cached keys of a partition that is down. */
+/* Flushes the caches of clients that use BCAST or REDIRECT, because they may have cached keys of a
+ * partition that is down. The node does not see what a BCAST client reads, and a redirected
+ * invalidation can overtake the value. */
 static void
 flush_indirect_trackers(struct kv_server *server)
 {
@@ -229,8 +234,8 @@ close_if_cut_off(struct kv_follower *follower, bool was_idle)
 }
 
 /* Closes the subscribers of a partition that this node cannot reach although the root's leader
- * reports its voters as up, because it probably still commits. A partition that is down has no
- * messages that anybody could miss. */
+ * reports its voters as up. Such a partition probably still commits messages. If the partition is
+ * really down, there are no messages to miss. */
 static void
 close_if_unreached(struct kv_follower *follower)
 {
@@ -251,7 +256,8 @@ close_if_unreached(struct kv_follower *follower)
 
 /* ---- the fiber ---- */
 
-/* This suspends only after detaching from the server, which may start a new follower meanwhile. */
+/* This function suspends only after it has detached from the server, because the server may start a
+ * new follower meanwhile. */
 static void
 finish(struct kv_follower *follower)
 {
@@ -367,8 +373,8 @@ kv_follower_on_map(struct kv_server *server, const struct kv_layout *old)
             feed_stream_add(follower, part->id, part->slots)->position = (struct kv_feed_position){
                 fence_generation(part->replica), control_figures(part->replica).applied_index};
     feed_adopt_map(follower);
-    /* Request a barrier: a fence does not end a poll, and a child waits for its parent to reach
-     * it. */
+    /* Request a barrier to bring the stream past the fence. A fence does not end a poll, and a
+     * child's stream waits until its parent's has reached the fence. */
     for (uint32_t id = 0; id < follower->stream_count; id++) {
         struct feed_stream *stream = follower->streams[id];
         if (stream && stream->position.generation < stream->last_split)

@@ -27,8 +27,8 @@
 /* The generation of an unknown position; it sorts after all records. */
 #define FEED_UNKNOWN UINT32_MAX
 
-/* A client that needs a barrier draws a ticket. A barrier serves all tickets that were drawn
- * before it began. */
+/* A client that needs a barrier takes a numbered ticket. A barrier serves all tickets that were
+ * taken before it began. */
 struct feed_tickets {
     uint64_t wanted, served;
     uint64_t since_ns; /* when the wait for the open tickets began */
@@ -39,9 +39,11 @@ struct feed_tickets {
 struct feed_stream {
     struct kv_follower *follower;
     uint32_t id, first_slot;
-    uint32_t generation;                  /* by this shard's map */
-    struct kv_slots slots, earlier_slots; /* from that generation on, and before it */
-    /* The stream that it was split from, and the generation of that fence. */
+    uint32_t generation; /* the partition's generation in this shard's map */
+    /* The partition's slots from that generation on, and before it. */
+    struct kv_slots slots, earlier_slots;
+    /* The stream of the partition that this one was split from, and the generation of that split's
+     * fence. */
     const struct feed_stream *parent;
     uint32_t birth;
     uint32_t last_split; /* the generation of the last fence that gave or took slots */
@@ -49,18 +51,19 @@ struct feed_stream {
      * one. */
     uint32_t traced_since;
     struct kv_feed_position position; /* everything up to here is delivered */
-    bool has_subscribers;             /* a subscription that depends on it has been confirmed */
-    /* The filter version that the next barrier puts in force, and the least that a reply must
-     * have. */
+    /* A subscription that depends on this stream has been confirmed. */
+    bool has_subscribers;
+    /* The filter version that the next barrier puts in force, and the lowest version that a reply
+     * must have. */
     uint64_t next_version, version_min;
     struct feed_tickets tickets;
 
-    struct feed_route { /* fetch.c */
+    struct feed_route { /* how fetch.c requests the stream */
         bool is_open;
         bool has_failed;            /* its last barrier has failed */
         struct feed_source *source; /* NULL if the stream is requested separately */
         uint64_t failing_since_ns;  /* 0 if its last request was answered */
-        uint64_t share_ns;          /* when it may get a source again */
+        uint64_t share_ns;          /* when the stream may share a source's requests again */
         struct feed_fetch *poll, *barrier;
         struct link_window window; /* the reply size of separate requests */
     } route;
@@ -80,11 +83,11 @@ struct kv_follower {
     uint32_t stream_count;
     struct skein_list sources, joiners;
     struct skein_scope fetches;
-    uint64_t ticket;           /* the last one drawn */
+    uint64_t ticket;           /* the last ticket that was taken */
     struct feed_tickets fixed; /* for all the Raft groups of a fixed layout */
     uint32_t waiter_count;
 
-    /* What the clients need. These sets grow at once, and shrink at `narrow_ns`. */
+    /* What the clients need. These sets grow immediately, but shrink only at `narrow_ns`. */
     struct kv_feed_filter filter;
     bool wants_all_slots, wants_changes;
     uint64_t wanted_slots[KV_SLOT_COUNT / 64];
@@ -93,7 +96,7 @@ struct kv_follower {
     struct skein_waitq wake;
     bool is_ending;
     uint64_t check_ns, flushed_ns;
-    uint64_t tend_ns;     /* only within feed_fetch_tend */
+    uint64_t tend_ns;     /* used only within feed_fetch_tend */
     uint64_t in_touch_ns; /* when the node last had evidence that it is in the cluster */
 };
 
@@ -125,9 +128,9 @@ feed_tickets_are_open(const struct feed_tickets *tickets)
 
 enum feed_outcome {
     FEED_CURRENT,
-    FEED_BEHIND, /* ask again at once */
+    FEED_BEHIND, /* the stream is behind, so ask again at once */
     FEED_HELD,   /* the rest must wait for a newer map, or for the parent */
-    FEED_GAP,    /* that replica lacks messages */
+    FEED_GAP,    /* the replica that answered lacks messages */
     FEED_FAILED
 };
 
@@ -146,7 +149,8 @@ void feed_adopt_map(struct kv_follower *follower);
 /* feed_stream_slots - the slots that the further records of @stream can concern. */
 struct kv_slots feed_stream_slots(const struct feed_stream *stream);
 bool feed_stream_awaits_parent(const struct feed_stream *stream);
-/* feed_stream_take - deliver what is new. With @accepts_gap, a gap closes the subscribers. */
+/* feed_stream_take - deliver the new records of @reply. With @accepts_gap, a gap closes the
+ * subscribers. */
 enum feed_outcome feed_stream_take(struct feed_stream *stream, const struct feed_reply *reply,
                                    bool accepts_gap);
 /* feed_lose_all - close all subscribers, and empty all caches. */

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The position in one partition's feed: each record is delivered once and in order, also across
- * splits. After a gap, subscribers are closed and caches are emptied. */
+/* Tracks the position in one partition's feed: each record is delivered once and in order, also
+ * across splits. After a gap, subscribers are closed and caches are emptied. */
 #include "kv/server/feed/internal.h"
 
 void
@@ -85,7 +85,7 @@ is_sibling(struct partition_map *map, const struct feed_stream *previous,
             partition_map_find(map, previous->id)->generation == previous->birth);
 }
 
-/* Repeats the splits that have led to the map, in their order, to find where each child begins. */
+/* Replays the splits that have led to the map, in their order, to find where each child begins. */
 void
 feed_adopt_map(struct kv_follower *follower)
 {
@@ -106,7 +106,8 @@ feed_adopt_map(struct kv_follower *follower)
         struct feed_stream *stream = feed_stream_add(follower, id, slots);
         if (!parent)
             continue;
-        /* The child begins at the fence, so earlier records about its keys would never be read. */
+        /* If the parent has no position yet, report a gap. The child begins at the fence, so
+         * earlier records about its keys would never be read. */
         if (parent->position.generation == FEED_UNKNOWN)
             lose(parent);
         if (parent->id >= known_count && is_sibling(map, parent, partition)) {
@@ -123,7 +124,8 @@ feed_adopt_map(struct kv_follower *follower)
     for (const struct partition *one = map->partitions; one < map->partitions + map->count; one++) {
         skein_assert(one->id < follower->stream_count && follower->streams[one->id]);
         struct feed_stream *stream = follower->streams[one->id];
-        /* This node has also missed an aborted split or a recovery, and cannot tell when. */
+        /* Besides this split, the node has missed an aborted split or a recovery, and cannot tell
+         * when that happened. */
         if (known_count && one->id >= known_count && stream->generation != one->generation) {
             stream->parent = NULL;
             stream->position.generation = FEED_UNKNOWN;
@@ -168,7 +170,8 @@ deliver(const struct feed_stream *stream, uint32_t generation, const struct kv_f
     bool is_change = record->kind == KV_FEED_CHANGE || record->kind == KV_FEED_CHANGE_OF_ALL;
     skein_assert(generation <= stream->generation);
     bool is_event = record->kind > KV_FEED_CHANGE_OF_ALL;
-    /* The key may now belong to a child whose stream has skipped the records that follow. */
+    /* Report a gap, because the key may now belong to a child whose stream has skipped the records
+     * that follow. */
     if (!is_change && generation < stream->traced_since)
         kv_pubsub_report_gap(stream->follower->server);
     else if (!is_event || owned(stream, generation, record->text))
@@ -182,7 +185,8 @@ take_records(struct feed_stream *stream, const struct feed_reply *reply, struct 
     const struct kv_feed_position begin = stream->position;
     struct kv_feed_position at = begin;
     struct kv_feed_record record;
-    /* The position passes only entries that the reply has covered for all confirmed subscribers. */
+    /* The position may advance only over entries that the reply has covered for all confirmed
+     * subscribers. */
     skein_assert(reply->version >= stream->version_min && !feed_stream_awaits_parent(stream));
     skein_assert(!kv_feed_precedes(begin, reply->asked) || !kv_feed_precedes(begin, end));
     while (kv_feed_next(in, &record, &at)) {
@@ -229,7 +233,7 @@ feed_stream_take(struct feed_stream *stream, const struct feed_reply *reply, boo
         begin_at(stream, end);
     if (feed_stream_awaits_parent(stream))
         return FEED_HELD;
-    /* The request was made before the clients needed more records than it asked for. */
+    /* The request is outdated, because the clients now need records that it did not ask for. */
     if (feed_interest(server) & ~reply->interest || reply->version < stream->version_min)
         return FEED_BEHIND;
     /* The request began after the stream's present position, so the reply may skip entries. */

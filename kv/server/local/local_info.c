@@ -18,14 +18,14 @@
 #include "table/compactor.h"
 
 /*
- * INFO: Redis' sections with the figures that exist here, and a section `skein` with everything
- * that replica_status knows. Every node takes reads and writes, so `role` is master everywhere; the
- * Raft role is `raft_role` in `skein`. That section also has it as `role`, except in the reply to
- * INFO without arguments, which client libraries parse into one map.
+ * INFO replies with Redis' sections, for the figures that exist here, and a section `skein` with
+ * everything that replica_status knows. Every node takes reads and writes, so `role` is master
+ * everywhere. The Raft role is `raft_role` in `skein`. That section also has it as `role`, except
+ * in the reply to INFO without arguments, which client libraries parse into one map.
  *
- * With several groups a count is that of all of them; what only one group has (term, commit,
- * voters, peers) is group 0's, and a line `group_N` for each has the most important of it. The
- * role is leader then when the node leads any of them.
+ * With several Raft groups, each count is the total of all groups. Figures of a single group (term,
+ * commit, voters, peers) are those of group 0, and a line `group_N` gives the main ones for each
+ * group. The role is then leader if the node leads any group.
  *
  * In a partitioned cluster, keys, memory and counts are those of this node's replicas, each of
  * which has a line in the section `partitions`. A data node has no group 0, and its role is `data`.
@@ -45,7 +45,7 @@ enum counter {
     OVERFLOWS,
     AUTH_FAILURES,
     DENIED,
-    BATCHES, /* the first that is not in the section `stats` */
+    BATCHES, /* the first counter that is not in the section `stats` */
     FAILED_BATCHES,
     PROTOCOL_ERRORS,
     TRANSACTIONS_STARTED,
@@ -59,11 +59,11 @@ enum counter {
 struct view {
     struct kv_server *server;
     struct replica_status status;
-    struct kv_machine_stats machine; /* of all groups and partition replicas */
+    struct kv_machine_stats machine; /* totals of all groups and partition replicas */
     struct partition_map_status map_status;
     struct kv_process process;
     uint64_t counters[COUNTER_COUNT];  /* since CONFIG RESETSTAT */
-    struct kv_command_stats *commands; /* likewise */
+    struct kv_command_stats *commands; /* also since CONFIG RESETSTAT */
     uint32_t led_count;
     bool for_script;
     bool plain; /* no section was named */
@@ -145,7 +145,7 @@ kv_info_reset(struct kv_server *server)
         server->info_base->calls[i] = calls_of(server, kv_command_at(i));
 }
 
-/* As Redis writes sizes: "1.50M". */
+/* Formats a size as Redis does, such as "1.50M". */
 static void
 put_size(struct wire_writer *text, const char *name, uint64_t bytes)
 {
@@ -241,7 +241,8 @@ info_persistence(struct wire_writer *text, const struct view *view)
 {
     kv_local_printf(text, "loading:0\r\naof_enabled:1\r\naof_last_write_status:%s\r\n",
                     view->status.phase == REPLICA_FAILED ? "err" : "ok");
-    /* Alerts watch these. Every acknowledged write is on disk, and nothing is saved by forking. */
+    /* Monitoring alerts read these fields, so they report health. Every acknowledged write is on
+     * disk, and nothing is saved by forking. */
     kv_local_printf(
         text,
         "async_loading:0\r\nrdb_changes_since_last_save:0\r\nrdb_bgsave_in_progress:0\r\n"
@@ -331,11 +332,11 @@ info_replication(struct wire_writer *text, const struct view *view)
     const struct raft_config *config = &view->status.raft.config;
     kv_local_printf(text, "role:%s\r\nconnected_slaves:%u\r\nmaster_repl_offset:%" PRIu64 "\r\n",
                     view->server->options.is_witness ? "witness"
-                                                     : "master", /* for load balancers */
+                                                     : "master", /* load balancers check this */
                     config->count ? config->count - 1 : 0, view->status.raft.applied);
 }
 
-/* A line for each module, of which there are none. */
+/* Redis lists its modules here. Skein has none, so the section is empty. */
 static void
 info_modules(struct wire_writer *text, const struct view *view)
 {
@@ -535,7 +536,8 @@ add_locks(void *arg, uint32_t id, struct replica *replica)
     sum->recovered += status.recovered;
 }
 
-/* The first five count what this node coordinates, and the others what its replicas do. */
+/* The first five figures count transactions that this node coordinates. The others count what its
+ * replicas do. */
 static void
 info_transactions(struct wire_writer *text, const struct view *view)
 {
@@ -611,10 +613,11 @@ add_counts(struct replica_status *to, const struct replica_status *from)
 
 struct part_replica_counts {
     struct replica_status *sum;
-    unsigned next_shard; /* the logs of those before it are counted */
+    unsigned next_shard; /* the logs of the shards before this one are counted already */
 };
 
-/* The partition replicas of a shard share a log, and the shards are visited in order. */
+/* The partition replicas of a shard share a log, which must be counted only once. The shards are
+ * visited in order. */
 static void
 add_part_replica_counts(void *arg, uint32_t id, struct replica *replica)
 {
@@ -645,7 +648,7 @@ count_since_reset(struct view *view)
             view->counters[i] < base->counters[i] ? view->counters[i] : base->counters[i];
 }
 
-/* The first group's figures, with the counts of all. */
+/* Collects the first Raft group's figures, with the counts summed over all groups. */
 static void
 look(struct view *view)
 {
@@ -746,7 +749,8 @@ kv_local_memory(struct kv_local *local, const struct kv_arg *argv)
     wire_put_raw(local->out, "+OK\r\n", 5);
 }
 
-/* As rdb_last_save_time: every write that has been acknowledged by now is on disk. */
+/* Replies with the current time, as rdb_last_save_time does, because every acknowledged write is
+ * already on disk. */
 void
 kv_local_lastsave(struct kv_local *local, const struct kv_arg *argv, uint32_t argc)
 {

@@ -366,7 +366,8 @@ claim_room(struct kv_attempt *attempt, uint64_t bytes, uint64_t logged_bytes)
     return 0;
 }
 
-/* The writes count twice: a participant stores them at the LOCK, and later builds its rows. */
+/* The writes count twice, because a participant stores them at the LOCK, and later builds rows from
+ * them. */
 static int
 claim_room_for_writes(struct kv_attempt *attempt)
 {
@@ -391,7 +392,7 @@ ask_weight(struct kv_attempt *attempt, struct kv_sub_batch *sub)
                  (const struct kv_arg[]){{&name, 1}, {batch->data, batch->count}}, 2);
 }
 
-/* The partitions' weights add up, because one node may hold them all. */
+/* The partitions' memory needs are summed, because one node may hold all those partitions. */
 static int
 claim_room_for_weights(struct kv_attempt *attempt)
 {
@@ -505,7 +506,8 @@ prepare(struct kv_attempt *attempt)
         txn_allow(attempt->txn, 2 * (skein_now_ns() - begun_ns));
     if (rc != -SKEIN_EAGAIN || !is_trial_late)
         return rc;
-    /* The partition has answered between the attempts, so it is the trial that takes the time. */
+    /* The partition has answered between the attempts, so the delay must come from the trial
+     * itself. */
     if (attempt->has_time_to_weigh && attempt->txn->timeout_count > 0 &&
         skein_now_ns() >= attempt->txn->deadline_ns)
         return KV_TXN_TOO_SLOW;
@@ -535,7 +537,7 @@ check(struct kv_attempt *attempt, bool commits)
         if (sub->guard.count > 0)
             kv_batch_append(kv_attempt_begin(attempt, &sub->query), txn_view(&sub->guard));
         if ((attempt->is_unconfirmed || attempt->has_peeked) && sub->has_answered &&
-            sub->checks.count == 0) /* only for the term */
+            sub->checks.count == 0) /* the query serves only to learn the term */
             kv_attempt_add(attempt, &sub->checks, 0, KV_INTERNAL_FETCH, KV_FETCH_VERSIONS, NULL, 0);
         if (checks && sub->checks.count > 0)
             kv_batch_append(kv_attempt_begin(attempt, &sub->query), txn_view(&sub->checks));
@@ -574,12 +576,14 @@ kv_attempt_finish(struct kv_attempt *attempt)
                    (attempt->extends && attempt->txn->locks_first);
     for (uint32_t i = 0; i < attempt->used_count; i++)
         commits |= attempt->used[i]->writes.count > 0;
-    /* A write that changes nothing still commits, because its LOCKs shut out an abandoned write. */
+    /* A write that changes nothing may still have to commit, because its LOCKs prevent an abandoned
+     * earlier write from being applied later. */
     if (!commits && attempt->writes && attempt->used_count > 0)
         commits = !kv_barrier_is_passed(attempt->conn->server);
     for (uint32_t i = 0; i < attempt->request_count; i++)
         attempt->txn->asks_order |= attempt->requests[i]->view != 0;
-    /* Join a transaction group instead, because these locks would only disturb it. */
+    /* Restart and join a transaction group, because taking these locks separately would only
+     * disturb that group. */
     if (commits && kv_attempt_should_join(attempt))
         return KV_TXN_RESTART;
     kv_attempt_extend(attempt);
@@ -591,7 +595,7 @@ kv_attempt_finish(struct kv_attempt *attempt)
     rc = check(attempt, commits);
     if (rc < 0 || kv_attempt_is_stopped(attempt))
         return rc;
-    /* A pop for a client that has gone would lose the element. */
+    /* Restart if a client has gone, because a pop for it would lose the element. */
     for (uint32_t i = 0; i < attempt->request_count; i++)
         if (attempt->requests[i]->is_withdrawn)
             return KV_TXN_RESTART;
@@ -638,7 +642,7 @@ add_guard_reply(struct kv_attempt *attempt)
     kv_reply_integer(&out, !attempt->is_guard_broken);
     if (kv_attempt_is_stopped(attempt))
         reply->count = 0;
-    /* In place, because the reply may be large and the commit cannot fail any more. */
+    /* Prepend in place, because the reply may be large and nothing may fail after the commit. */
     (void)wire_put_space(reply, out.count);
     memmove(reply->data + out.count, reply->data, reply->count - out.count);
     memcpy(reply->data, out.data, out.count);
@@ -656,7 +660,7 @@ tell_tap(const struct kv_attempt *attempt)
 
 struct noted_message {
     const struct txn_part *part;
-    size_t reply_at, reply_end; /* the end is 0 while its command runs */
+    size_t reply_at, reply_end; /* reply_end is 0 while the command runs */
 };
 
 void

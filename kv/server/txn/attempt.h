@@ -24,15 +24,16 @@
 struct kv_sub_batch {
     const struct kv_part *part;
     struct txn_part *txn;
-    struct wire_writer query;   /* the queries that the next round sends */
-    struct wire_writer writes;  /* what the commit applies */
-    struct wire_writer events;  /* keyspace events, which go where their keys are (remote_emit.c) */
-    struct wire_writer weighed; /* the writes that may amplify, for KV_INTERNAL_WEIGH */
-    bool weighs_all;            /* the weight of such a write depends on the other writes */
+    struct wire_writer query;  /* the queries that the next round sends */
+    struct wire_writer writes; /* what the commit applies */
+    /* Keyspace events, each sent to its key's partition (remote_emit.c). */
+    struct wire_writer events;
+    struct wire_writer weighed; /* the writes that may need much memory, for KV_INTERNAL_WEIGH */
+    bool weighs_all;            /* the memory that such a write needs depends on the other writes */
     struct wire_writer guard;   /* the command that checks its watched keys */
     /* The queries that validate the reads, and the key versions that they must find. */
     struct wire_writer checks, versions;
-    uint64_t partition_version, term; /* of its first answer */
+    uint64_t partition_version, term; /* from the partition's first answer */
     bool has_answered;
     bool changes_version; /* the writes include KV_INSTALL_NEW_VERSION */
     struct bytes replies; /* the unread replies of the last round, as a view */
@@ -41,43 +42,46 @@ struct kv_sub_batch {
 /* What an attempt that executes its commands has done so far (large.c). */
 struct kv_work {
     uint64_t begun_ns; /* when the first round had been answered; 0 before */
-    uint64_t took_ns;  /* since then, at the last check */
+    uint64_t took_ns;  /* the time since begun_ns, as of the last check */
     uint32_t page_round_count;
     bool is_large;
     /* These fields cover all attempts. */
     uint32_t large_count;
-    uint64_t usual_deadline_ns; /* before the first large one got more time */
+    uint64_t usual_deadline_ns; /* the deadline before the first large attempt extended it */
 };
 
 struct kv_attempt {
-    struct kv_conn *conn; /* of the first request */
+    struct kv_conn *conn; /* the connection of the first request */
     struct txn *txn;
     struct kv_txn_request **requests;
     uint32_t request_count;
     bool is_group; /* other requests were allowed to join, even if none has */
     struct kv_limits limits;
-    struct kv_txn_request *request; /* whose commands are running */
+    struct kv_txn_request *request; /* the request whose commands are running */
     struct kv_layout *layout;
     struct kv_sub_batch **subs; /* parallel to layout->parts; NULL for untouched partitions */
     struct kv_sub_batch **used;
     uint32_t used_count;
-    uint32_t read_count; /* calls to partitions */
+    uint32_t read_count; /* the number of reads sent to partitions */
     bool writes;
     bool grows;              /* its writes may add data */
     uint64_t promised_bytes; /* reserved from the node's memory until the attempt ends */
     bool is_unconfirmed;     /* a leader has answered a read without asking a majority */
-    uint8_t guard_mode;      /* of the batch's first command; 0 if that is not a guard */
+    /* The mode of the WATCH guard that begins the batch, or 0 without a guard. */
+    uint8_t guard_mode;
     bool is_guard_broken;
-    bool is_shared;                     /* set by KV_INTERNAL_SHARED, as is message_part */
-    const struct kv_part *message_part; /* NULL: any participant */
-    struct kv_arg origin;               /* KV_INTERNAL_ORIGIN; may be empty */
-    struct wire_writer messages;        /* of kv_attempt_note_message */
-    bool has_peeked;                    /* some reads need validation although locks are held */
-    bool advances_time; /* it saw a key expire before the key's partition did, and so must commit */
+    bool is_shared; /* set by KV_INTERNAL_SHARED, as is message_part */
+    /* The partition that sends messages, or NULL for any participant. */
+    const struct kv_part *message_part;
+    struct kv_arg origin;        /* KV_INTERNAL_ORIGIN; may be empty */
+    struct wire_writer messages; /* recorded by kv_attempt_note_message */
+    bool has_peeked;             /* some reads need validation although locks are held */
+    /* The attempt saw a key expire before the key's partition did, and so must commit. */
+    bool advances_time;
     uint64_t valid_until_ms; /* the next expiry among the keys that it has read without locks */
 
-    /* These outlast the attempt. */
-    size_t unjudged_bytes; /* for kv_attempt_spend */
+    /* These fields are kept from one attempt to the next. */
+    size_t unjudged_bytes; /* bytes that kv_attempt_spend has not yet checked */
     bool has_time_to_weigh;
     struct kv_work work;
     uint64_t read_ns; /* spent waiting for partitions */
@@ -90,28 +94,29 @@ struct kv_times {
     uint64_t log_ms, next_expiry_ms;
 };
 
-/* kv_attempt_run - one attempt at the requests, whose replies it sets. The caller provides the
- * fields up to `limits`, and `writes`. */
+/* kv_attempt_run - make one attempt at the requests, and set their replies. The caller fills in the
+ * fields up to `limits`, and also `writes`. */
 int kv_attempt_run(struct kv_attempt *attempt) SKEIN_MUST_CHECK;
 /* kv_attempt_use_key - note that the running request needs a key that it has not named. **Returns**
  * 0, or KV_TXN_RESTART if the request should join a group or leave its group. */
 int kv_attempt_use_key(struct kv_attempt *attempt, struct kv_arg key) SKEIN_MUST_CHECK;
 
-/* kv_attempt_return_served - call this when the running request takes long, which only the
- * client's own node can wait for. **Returns** KV_TXN_RESTART if any request was forwarded by
- * another node, and otherwise 0. */
+/* kv_attempt_return_served - call this when the running request takes long, because only the
+ * client's own node can wait for a long request. **Returns** KV_TXN_RESTART if any request was
+ * forwarded by another node, and otherwise 0. */
 int kv_attempt_return_served(struct kv_attempt *attempt) SKEIN_MUST_CHECK;
 
 /* kv_attempt_note_message - the running command or script sends a message through @sub. In a bulk
  * or mixed turn, its reply then counts as lost unless @sub confirms the commit. */
 void kv_attempt_note_message(struct kv_attempt *attempt, const struct kv_sub_batch *sub);
-/* kv_attempt_note_reply - that command has ended, and its reply begins at byte @reply_at. */
+/* kv_attempt_note_reply - record that the running command has ended, and its reply begins at byte
+ * @reply_at. */
 void kv_attempt_note_reply(struct kv_attempt *attempt, size_t reply_at);
 
 /* kv_attempt_commit - txn_commit, with more time if a request is a blocking command. */
 int kv_attempt_commit(struct kv_attempt *attempt) SKEIN_MUST_CHECK;
-/* kv_txn_call_all - txn_coordinator.call_all. A stopping server cuts a commit's extra time
- * short. */
+/* kv_txn_call_all - implements txn_coordinator.call_all. If the server is stopping, a commit loses
+ * its extra time. */
 void kv_txn_call_all(struct kv_server *server, struct txn_call *calls, uint32_t count,
                      uint64_t deadline_ns);
 /* kv_attempt_should_join - whether a key of a lone request has become contended meanwhile. */
@@ -125,14 +130,15 @@ kv_attempt_spend(struct kv_attempt *attempt, size_t bytes)
     return spare_spend(&attempt->unjudged_bytes, bytes) ? 0 : KV_TXN_NO_ROOM;
 }
 
-/* kv_attempt_peeks - whether the next fetch must have KV_FETCH_PEEK, because locks are held. */
+/* kv_attempt_peeks - whether the attempt holds locks, so that its next fetch must not wait for
+ * other locks (KV_FETCH_PEEK). */
 static inline bool
 kv_attempt_peeks(const struct kv_attempt *attempt)
 {
     return attempt->txn->phase == TXN_PHASE_LOCKING;
 }
 
-/* kv_attempt_sub - add the partition to the transaction, unless it is in it. */
+/* kv_attempt_sub - add the partition to the transaction, if necessary, and return its sub-batch. */
 struct kv_sub_batch *kv_attempt_sub(struct kv_attempt *attempt, const struct kv_part *part);
 struct kv_sub_batch *kv_attempt_sub_of(struct kv_attempt *attempt, struct kv_arg key);
 /* kv_attempt_begin - give @batch its header unless it has one, and return it. */
@@ -140,10 +146,11 @@ struct wire_writer *kv_attempt_begin(const struct kv_attempt *attempt, struct wi
 /* kv_attempt_add - add an internal command with one byte as its first argument, and then @argv. */
 void kv_attempt_add(const struct kv_attempt *attempt, struct wire_writer *batch, uint8_t db,
                     uint8_t name, uint8_t op, const struct kv_arg *argv, uint32_t argc);
-/* kv_attempt_add_fetch - add a query for kv_attempt_fetch, which peeks if it must. */
+/* kv_attempt_add_fetch - add a query for kv_attempt_fetch, with KV_FETCH_PEEK if kv_attempt_peeks
+ * says so. */
 void kv_attempt_add_fetch(const struct kv_attempt *attempt, struct kv_sub_batch *sub, uint8_t db,
                           enum kv_fetch_op op, const struct kv_arg *argv, uint32_t argc);
-/* kv_attempt_writes - the sub-batch's batch for the commit. */
+/* kv_attempt_writes - the batch of writes that the commit applies in @sub's partition. */
 struct wire_writer *kv_attempt_writes(const struct kv_attempt *attempt, struct kv_sub_batch *sub);
 /* kv_attempt_want - request the locks of a command whose keys are all in @sub's partition. */
 void kv_attempt_want(struct kv_attempt *attempt, struct kv_sub_batch *sub,
@@ -152,12 +159,12 @@ void kv_attempt_want(struct kv_attempt *attempt, struct kv_sub_batch *sub,
  * it. */
 void kv_attempt_lock_whole(struct kv_attempt *attempt, struct kv_sub_batch *sub);
 /* kv_attempt_takes - consume the command if it only carries the client's watched keys (a guard) or
- * its id for tracking (an origin). False for any other command. */
+ * its id for tracking (an origin). Returns false for any other command. */
 bool kv_attempt_takes(struct kv_attempt *attempt, const struct kv_arg *argv, uint32_t argc);
 
 /* kv_attempt_read - send the queries, and set the replies. */
 int kv_attempt_read(struct kv_attempt *attempt) SKEIN_MUST_CHECK;
-/* kv_attempt_fetch - the same for queries that peek if kv_attempt_peeks says so. */
+/* kv_attempt_fetch - like kv_attempt_read, for the queries that kv_attempt_add_fetch has added. */
 int kv_attempt_fetch(struct kv_attempt *attempt) SKEIN_MUST_CHECK;
 /* kv_attempt_ask_at - make the sub-batch's further queries run at @time_ms. They must run under
  * locks. kv_attempt_take_at takes this command's reply, which precedes the replies to those
@@ -173,7 +180,7 @@ struct bytes kv_attempt_next_reply(struct kv_sub_batch *sub);
  */
 int kv_attempt_take_fetched(struct kv_attempt *attempt, struct kv_sub_batch *sub,
                             struct wire_reader *out_rest) SKEIN_MUST_CHECK;
-/* kv_attempt_take_unchecked - the same for a read that needs no validation. */
+/* kv_attempt_take_unchecked - like kv_attempt_take_fetched, for a read that needs no validation. */
 int kv_attempt_take_unchecked(struct kv_attempt *attempt, struct kv_sub_batch *sub,
                               struct wire_reader *out_rest) SKEIN_MUST_CHECK;
 /* kv_attempt_finish - check that all that was read still holds, and commit any writes, whose
@@ -188,14 +195,14 @@ kv_attempt_is_stopped(const struct kv_attempt *attempt)
 
 /* ---- forward.c ---- */
 
-/* kv_attempt_check_views - after txn_prepare with asks_order. **Returns** KV_TXN_RESTART if the
- * client of a forwarded request may have given up and written again, and else 0. */
+/* kv_attempt_check_views - call this after txn_prepare with asks_order. **Returns** KV_TXN_RESTART
+ * if the client of a forwarded request may have given up and written again, and else 0. */
 int kv_attempt_check_views(struct kv_attempt *attempt) SKEIN_MUST_CHECK;
 
 /* ---- large.c; an error ends the attempt ---- */
 
-/* kv_attempt_begin_work - call this before each attempt. It refuses if earlier attempts show
- * that another would fail too. */
+/* kv_attempt_begin_work - call this before each attempt. It fails if earlier attempts show that the
+ * next would fail too. */
 int kv_attempt_begin_work(struct kv_attempt *attempt) SKEIN_MUST_CHECK;
 /* kv_attempt_check_work - call this often while commands run, with the bytes fetched so far. */
 int kv_attempt_check_work(struct kv_attempt *attempt, uint64_t fetched_bytes) SKEIN_MUST_CHECK;
@@ -208,7 +215,7 @@ void kv_attempt_extend(struct kv_attempt *attempt);
 /* kv_attempt_limit_writes - fail if @sub's writes exceed the size limit for one partition. */
 int kv_attempt_limit_writes(const struct kv_attempt *attempt,
                             const struct kv_sub_batch *sub) SKEIN_MUST_CHECK;
-/* kv_attempt_piece_bytes - how much of @total_bytes of writes may travel at once. */
+/* kv_attempt_piece_bytes - how many of @total_bytes of writes may be sent in one piece. */
 size_t kv_attempt_piece_bytes(const struct kv_attempt *attempt, size_t total_bytes);
 /* kv_attempt_store_writes - send ahead the writes that do not fit in the final LOCK. Suspends. */
 int kv_attempt_store_writes(struct kv_attempt *attempt) SKEIN_MUST_CHECK;

@@ -12,7 +12,8 @@
 #include "kv/server/conn/scatter.h"
 #include "kv/server/txn/attempt.h"
 
-/* A longer MSET has several keys for each partition, which are better sent as one command. */
+/* Only an MSET up to this size is split into single pairs. A longer MSET has several keys for each
+ * partition, which are better sent as one command. */
 #define SHORT_MSET_ARGC_MAX 17u
 /* The memory that dividing needs, apart from copies of the command, per argument and per piece. */
 #define ARGUMENT_BYTES 48u
@@ -22,18 +23,19 @@
 struct source {
     struct kv_sub_batch *sub;          /* set if the command is for one partition */
     struct kv_scatter_gather *scatter; /* set if it is divided among several */
-    bool continues;                    /* it is a later pair of a short MSET */
+    bool continues;                    /* this is a later key-value pair of a short MSET */
 };
 
 struct division {
     struct kv_attempt *attempt;
     struct source *sources;
     size_t count, capacity;
-    struct kv_arg *argv; /* of a piece */
+    struct kv_arg *argv; /* the arguments of a piece */
     size_t argv_capacity;
 };
 
-/* Outside a commit, each partition would compute the remaining time from its own clock. */
+/* Whether @command replies with a remaining time. Outside a commit, each partition would compute
+ * that time from its own clock. */
 static bool
 replies_with_time_left(const struct kv_command *command)
 {
@@ -41,7 +43,7 @@ replies_with_time_left(const struct kv_command *command)
            command->exec == kv_exec_cmd_httl || command->exec == kv_exec_cmd_hpttl;
 }
 
-/* The batch is this node's own, so its commands are known and have valid arities. */
+/* This node has built the batch, so its commands are known and have valid arities. */
 bool
 kv_attempt_is_divisible(const struct kv_attempt *attempt)
 {
@@ -51,7 +53,8 @@ kv_attempt_is_divisible(const struct kv_attempt *attempt)
     uint32_t argc;
     const struct kv_txn_bulk *bulk = attempt->request->bulk;
     bool needs_one_clock = !attempt->writes && (!bulk || bulk->needs_one_clock);
-    /* A session must have the reply before the commit. */
+    /* A write in a session is not divided, because the session must have the reply before the
+     * commit. */
     bool is_divisible = attempt->request_count == 1 && !attempt->request->call->session &&
                         kv_batch_open(&reader, attempt->request->call->command) == 0;
     while (is_divisible && kv_batch_next(&reader, &argv, &capacity, &argc) == 0) {
@@ -79,7 +82,7 @@ add_check(struct kv_attempt *attempt, struct kv_sub_batch *sub, uint8_t db,
     kv_attempt_add(attempt, &sub->checks, db, KV_INTERNAL_FETCH,
                    kv_command_has_keys(command) ? KV_FETCH_VERSIONS : KV_FETCH_DB_VERSION, names,
                    count);
-    /* SORT may read keys that it does not name, which no version covers. */
+    /* SORT may read keys that it does not name. No version covers those, so it locks first. */
     attempt->txn->locks_first |= kv_command_reads_patterns(command, argv, argc);
     mem_free(names);
 }
@@ -164,7 +167,7 @@ add_source(struct division *division, struct kv_sub_batch *sub)
     return &division->sources[division->count++];
 }
 
-/* Each pair becomes an MSET of its own, which spares it the allocations of kv_scatter_divide. */
+/* Each pair becomes an MSET of its own, which avoids the allocations of kv_scatter_divide. */
 static void
 add_pairs(struct division *division, struct kv_context context, const struct kv_arg *argv,
           uint32_t argc)
@@ -244,7 +247,8 @@ weigh_long_sub_batches(struct kv_attempt *attempt)
             !kv_batch_may_take_long(NULL, txn_view(&sub->writes)))
             continue;
         sub->weighs_all = true;
-        /* A round gets half of this time, and must outlast the trial. */
+        /* Extend the deadline by two timeouts, because a round gets half of the time and must
+         * outlast the trial. */
         if (!attempt->has_time_to_weigh)
             txn_extend(attempt->txn, 2 * server->options.command_timeout_ns);
         attempt->has_time_to_weigh = true;
@@ -288,7 +292,7 @@ merge_pieces(struct kv_attempt *attempt, struct kv_scatter_gather *scatter, bool
     *out_is_lost |= is_lost;
 }
 
-/* Builds the client's reply. False if a partition's replies were lost with its leader. */
+/* Builds the client's reply. Returns false if a partition's replies were lost with its leader. */
 static bool
 merge(struct division *division)
 {
@@ -303,7 +307,7 @@ merge(struct division *division)
             continue;
         }
         struct bytes reply = take_reply(source->sub, &is_lost);
-        /* The first error of a pair is the reply of its MSET. */
+        /* If any pair has failed, the first error is the reply of the whole MSET. */
         if (source->continues && out->data[reply_at] == '-')
             continue;
         if (source->continues)
@@ -377,7 +381,7 @@ run_reads(struct division *division)
         return run_reads_at_one_time(division);
     for (uint32_t i = 0; i < attempt->used_count; i++) {
         struct kv_sub_batch *sub = attempt->used[i];
-        /* Each read has its check. */
+        /* Each read has exactly one query that validates it. */
         skein_assert(kv_batch_count(&sub->query) == kv_batch_count(&sub->checks));
         if (kv_attempt_spend(attempt, sub->checks.count) < 0)
             return KV_TXN_NO_ROOM;

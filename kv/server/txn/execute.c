@@ -15,18 +15,21 @@
 #include "kv/server/write_target.h"
 #include "skein/shard.h"
 
-/* A script pauses every 10 ms, and SCRIPT KILL is for those that have run for 0.1 s. */
+/* A script pauses every 10 ms. SCRIPT KILL affects only scripts that have paused more often than
+ * this, and so have run for 0.1 s. */
 #define SHORT_PAUSE_COUNT 9u
 /* Stands in for a script's position if the script's failure discards the whole batch. */
 #define WHOLE_BATCH UINT32_MAX
-/* A lone request waits for this many missing keys before it starts to guess their values,
- * because a guess costs another run. */
+/* A request that runs alone fetches this many missing keys one at a time. Only then does it start
+ * to guess that missing keys are absent, because a guess costs another run. */
 #define FIRST_MISSES 4u
-/* From this run on, keys evidently depend on each other, and each run may wait for more of them. */
+/* A request that reaches this run evidently has keys that depend on each other, so each further run
+ * may wait for more missing keys. */
 #define CHAINED_RUN 5u
 #define SMALL_KEY_COUNT 64u
 #define GUESSES_MIN 16384u
-/* A limit on reruns, because a script that chooses its keys by the time finds new ones each run. */
+/* A limit on reruns at a later time, because a script that derives its keys from the time finds new
+ * keys in each run. */
 #define TIME_RERUNS_MAX 3u
 /* The approximate bytes that a command without keys adds for each partition. */
 #define PIECE_BYTES 64u
@@ -46,9 +49,10 @@ struct execution {
     struct keyspace_listener server;
     struct replica_command long_work; /* carries the scripts' pause callback */
     uint32_t pause_count;
-    uint64_t kill_count;       /* the server's count when the scripts became long-running */
-    size_t paused_guess_count; /* at the last pause */
-    uint64_t waited_ns;        /* for partitions, since the first script of this batch began */
+    uint64_t kill_count;       /* the server's kill_count when the scripts became long-running */
+    size_t paused_guess_count; /* the number of guessed keys at the last pause */
+    /* The time spent waiting for partitions since the batch's first script began. */
+    uint64_t waited_ns;
     uint32_t time_rerun_count;
     struct kv_arg *argv;
     size_t argv_capacity;
@@ -69,7 +73,7 @@ change_databases(struct execution *run, struct kv_exec *exec, const struct kv_co
     struct keyspace *keys = exec->keys;
     size_t reply_at = kv_exec_mark(exec);
     kv_remote_emit(run->remote);
-    /* An empty keyspace checks the arguments of a flush. */
+    /* A flush runs on an empty keyspace here, only to check its arguments. */
     exec->keys = command->exec == kv_exec_cmd_swapdb ? keys : kv_keyspace_open_scratch();
     kv_exec_run(exec, command, argv, argc);
     if (exec->keys != keys)
@@ -162,7 +166,8 @@ take_piece(struct execution *run, struct kv_call *piece)
     if (rc < 0)
         return rc;
     kv_times_add(&remote->times, &rest);
-    /* Without locks the partition answers at its own time, at which more keys may exist. */
+    /* Retry if the partition still has a key that has expired by the transaction's time. Without
+     * locks it answers at its own time, at which more keys may exist. */
     return remote->times.next_expiry_ms <= remote->keys.time_ms ? -SKEIN_EAGAIN : 0;
 }
 
@@ -258,7 +263,8 @@ run_command(void *owner, struct kv_exec *exec, const struct kv_command *command,
         if (lack > run->found_lack)
             run->found_lack = lack;
     }
-    /* Several keys come in one round. A single one is fetched when the command touches it. */
+    /* Several keys are fetched together in one round. A single key is fetched when the command
+     * touches it. */
     if (kv_key_count(kv_command_keys(command, argv, argc)) > 1)
         kv_remote_want(run->remote, command, argv, argc);
     kv_remote_miss(run->remote);
@@ -269,7 +275,7 @@ run_command(void *owner, struct kv_exec *exec, const struct kv_command *command,
     bool has_keys = command->internal || command->script || kv_command_has_keys(command);
     if (!has_keys && !command->publishes &&
         (run->attempt->request_count > 1 || run->attempt->request->is_served)) {
-        run->attempt->request->may_group = false; /* it needs every partition */
+        run->attempt->request->may_group = false; /* the command needs every partition */
         kv_remote_fail(run->remote, KV_TXN_RESTART);
     }
     if (kv_remote_is_stopped(run->remote))
@@ -288,8 +294,8 @@ run_command(void *owner, struct kv_exec *exec, const struct kv_command *command,
         kv_remote_fail(run->remote, exec->keys->failure);
     if (!command->script)
         discount_waiting(run, run->attempt->read_ns - read_ns);
-    /* Charge the reply afterwards: a running write cannot be refused, and a group's replies add
-     * up. */
+    /* Account for the reply's memory afterwards, because a running write cannot be refused, and the
+     * replies of a transaction group add up. */
     if (kv_exec_mark(exec) > reply_at)
         kv_remote_fail(run->remote, kv_attempt_spend(run->attempt, kv_exec_mark(exec) - reply_at));
 }
@@ -309,17 +315,18 @@ pause_script(void *owner)
     if (run->pause_count++ == SHORT_PAUSE_COUNT) {
         own->paused_count++;
         run->kill_count = own->kill_count;
-        if (run->attempt->is_shared) /* SCRIPT KILL would stop all its scripts */
+        if (run->attempt->is_shared) /* SCRIPT KILL would stop all scripts of the shared batch */
             kv_remote_fail(run->remote, KV_TXN_TOO_LARGE);
-        /* Only a client's own node obeys its SCRIPT KILL. */
+        /* Send a forwarded request back, because only a client's own node obeys its SCRIPT KILL. */
         kv_remote_fail(run->remote, kv_attempt_return_served(run->attempt));
     }
     skein_yield();
-    /* A run that has guessed is useful only while it finds further keys. */
+    /* A run that has guessed keys to be absent is useful only while it discovers further keys. */
     if (kv_remote_has_guessed(run->remote) && run->remote->wanted_count == run->paused_guess_count)
         kv_remote_discard(run->remote);
     run->paused_guess_count = run->remote->wanted_count;
-    /* Report a cancellation as such, or another client's script would take it for SCRIPT KILL. */
+    /* Report a cancellation as such, because another client's script would otherwise mistake it for
+     * SCRIPT KILL. */
     if (skein_cancelled())
         kv_remote_fail(run->remote, -SKEIN_ECANCELED);
     return kv_remote_is_stopped(run->remote) || is_killed(run);
@@ -365,8 +372,8 @@ end_scripts(struct execution *run)
 }
 
 /* A script keeps its interpreter while it waits for a key or a page, and a new interpreter costs
- * more than another run. When they get scarce, scripts guess instead of waiting, and a burst on one
- * key forms a group before its first conflict. */
+ * more than another run. So when interpreters get scarce, scripts guess that keys are absent
+ * instead of waiting, and a burst on one key forms a group before its first conflict. */
 static bool
 are_interpreters_scarce(const struct execution *run)
 {
@@ -405,7 +412,7 @@ repeat_reply(const struct wire_writer *list, uint32_t place, struct wire_writer 
     return false;
 }
 
-/* If a script has reached a limit that discards the batch, that becomes the whole reply. */
+/* If a script has reached a limit that discards the batch, the error becomes the whole reply. */
 static bool
 repeat_discard(struct kv_txn_request *request)
 {
@@ -444,8 +451,8 @@ must_unshare(const struct execution *run, const struct kv_command *command, size
                                    limits));
 }
 
-/* The shortage to report to the script at @place: the one that an earlier run found, or else
- * @lack, which is that of its declared keys. */
+/* The shortage to report to the script at @place. It is the shortage that an earlier run found, or
+ * else @lack, the shortage of the script's declared keys. */
 static uint8_t
 known_lack(const struct execution *run, uint32_t place, uint8_t lack)
 {
@@ -516,7 +523,8 @@ run_batch(struct execution *run, struct kv_batch_reader reader)
             stop_waiting(run, waiter);
         if (!command->script || !run->scripting->undo || kv_remote_is_stopped(remote))
             continue;
-        if (kv_remote_has_guessed(remote) && !is_killed(run)) /* the guess may be to blame */
+        /* After a guess, the script's failure may be the guess's fault, so it is not recorded. */
+        if (kv_remote_has_guessed(remote) && !is_killed(run))
             return false;
         /* A script that was stopped is not run again by later attempts. */
         bool is_stopped = run->scripting->ran_out || run->pause_count > 0;
@@ -541,7 +549,7 @@ open_request(struct execution *run, uint32_t index)
     return reader;
 }
 
-/* One run of all requests, each with its own limits for scripts. Returns as run_batch. */
+/* Runs all requests once, each with its own limits for scripts. Returns as run_batch. */
 static bool
 run_requests(struct execution *run)
 {
@@ -624,7 +632,8 @@ run_until_valid(struct execution *run, bool has_script)
         txn_allow(attempt->txn, skein_now_ns() - attempt->read_ns - begun_ns);
         if (remote->state == KV_REMOTE_FAILED || (is_final && remote->state == KV_REMOTE_RUNNING))
             break;
-        /* A lone script that is undone has its reply, so its last run costs nothing. */
+        /* If a request is a single script that was undone, its reply is known already, so its last
+         * run costs nothing. */
         bool is_answered = !is_complete && !kv_remote_has_guessed(remote) &&
                            attempt->request_count == 1 &&
                            (kv_batch_count_of(attempt->request->call->command) == 1 ||
@@ -652,8 +661,9 @@ execute(struct execution *run)
         attempt->request->keys.count = attempt->request->named_bytes;
         attempt->request->undone.count = 0;
     }
-    /* This round precedes begin_scripts. A script with declared keys thus never suspends while it
-     * has an interpreter, and any number of them can use the same one. */
+    /* The first round comes before begin_scripts. So a script that has declared its keys never
+     * suspends while it holds an interpreter, and any number of such scripts can share one
+     * interpreter. */
     kv_remote_start(run->remote);
     attempt->work.begun_ns = skein_now_ns();
     int rc = run_until_valid(run, has_script);

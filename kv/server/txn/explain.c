@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Finds out why a command has waited in vain. A replica knows only the hashes of locks, so the
- * client's node asks afterwards which of the command's keys are locked. */
+/* Finds out why a command has timed out. A replica knows only the hashes of locks, so the client's
+ * node asks afterwards which of the command's keys are locked. */
 #include "base/mem.h"
 #include "kv/compat/features.h"
 #include "kv/server/submit.h"
@@ -10,7 +10,7 @@
 #include "skein/timer.h"
 
 #define ASKED_KEYS_MAX 64u
-/* Enough for the keys of the longest batch of a pipeline. */
+/* This many rounds cover the keys of the longest batch of a pipeline. */
 #define ROUNDS_MAX 256u
 
 enum finding {
@@ -73,7 +73,7 @@ ask_round(struct kv_conn *conn, const struct replica_call *call, struct wire_rea
     return FOUND_LOCK;
 }
 
-/* A locked key among @keys becomes the connection's locked_key. */
+/* If any of @keys is locked, it is recorded as the connection's locked_key. */
 static enum finding
 ask_about_keys(struct kv_conn *conn, const struct replica_call *call, struct bytes keys)
 {
@@ -87,8 +87,8 @@ ask_about_keys(struct kv_conn *conn, const struct replica_call *call, struct byt
     return finding;
 }
 
-/* A coordinator cannot tell a partition without a leader from one that had too little time to
- * answer. So its -SKEIN_ENOLEADER is trusted only if a partition fails a small query too. */
+/* A coordinator cannot tell a partition without a leader from a partition that had too little time
+ * to answer. So its -SKEIN_ENOLEADER is trusted only if a partition fails a small query too. */
 static int
 explain_deadline(struct kv_txn_request *request, int rc)
 {
@@ -134,7 +134,8 @@ kv_txn_explain(struct kv_conn *conn, struct replica_call *call, uint64_t begun_n
     struct wire_writer keys = {0};
     if (call->status != -SKEIN_EBUSY && call->status != -SKEIN_ENOLEADER)
         return;
-    /* A quick refusal comes from a full queue, which further reads would only lengthen. */
+    /* Do not investigate a quick refusal. It comes from a full queue, which further reads would
+     * only lengthen. */
     if (server->layout->count == 1 ||
         skein_now_ns() < begun_ns + server->options.command_timeout_ns / 2)
         return;

@@ -21,8 +21,9 @@
 
 #define LARGE_FETCHED_BYTES ((uint64_t)1 << 20)
 #define SHARED_FETCHED_BYTES_MAX ((uint64_t)8 << 20)
-#define LARGE_PAGE_ROUNDS 8u /* for each request */
-/* One attempt runs without locks, one locks the named keys, and one also the keys that it found. */
+#define LARGE_PAGE_ROUNDS 8u /* rounds for pages that are allowed for each request */
+/* The first attempt runs without locks, the second locks the named keys, and the third also locks
+ * the keys that were discovered. */
 #define LARGE_ATTEMPTS_MAX 3u
 #define PIECE_BYTES_MAX ((size_t)4 << 20)
 #define COMMITTED_BYTES_PER_MS 4096u
@@ -47,7 +48,7 @@ kv_attempt_begin_work(struct kv_attempt *attempt)
     struct kv_work *work = &attempt->work;
     if (work->large_count >= LARGE_ATTEMPTS_MAX && skein_now_ns() >= work->usual_deadline_ns)
         return KV_TXN_TOO_BUSY; /* invariant 3 */
-    /* The last attempt has shown how long this one would hold its locks. */
+    /* The previous attempt shows how long this attempt would hold its locks. */
     if (work->is_large && attempt->txn->locks_first && would_starve_others(attempt, work->took_ns))
         return KV_TXN_TOO_BUSY;
     *work = (struct kv_work){.large_count = work->large_count,
@@ -63,7 +64,8 @@ become_large(struct kv_attempt *attempt)
     if (attempt->work.large_count++ == 0)
         attempt->work.usual_deadline_ns = attempt->txn->deadline_ns;
     attempt->request->was_large = true;
-    /* Joining a group would waste what it has done, and a group locks only contended keys. */
+    /* A large request joins no group. Joining would waste its work so far, and a group locks only
+     * contended keys. */
     if (!attempt->is_group)
         attempt->request->may_group = false;
     return kv_attempt_return_served(attempt);
@@ -114,7 +116,8 @@ kv_attempt_extend(struct kv_attempt *attempt)
 
 /* ---- writing ---- */
 
-/* A partition applies all pieces with one entry, so together they have the limit of one command. */
+/* A partition applies all pieces in one log entry, so together they have the limit of one
+ * command. */
 int
 kv_attempt_limit_writes(const struct kv_attempt *attempt, const struct kv_sub_batch *sub)
 {

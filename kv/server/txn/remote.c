@@ -59,7 +59,7 @@ kv_remote_limit(struct kv_remote *remote, uint64_t bytes)
     const struct kv_server_options *options = &remote->attempt->conn->server->options;
     if (bytes <= KV_ROOM_SMALL_BYTES)
         return;
-    uint64_t peak_bytes = 4 * bytes; /* it is copied into a batch, a request and a message */
+    uint64_t peak_bytes = 4 * bytes; /* the data is copied into a batch, a request and a message */
     if (bytes > kv_budget_bytes(options->process_bytes_max, KV_BUDGET_TXN))
         kv_remote_fail(remote, KV_TXN_TOO_LARGE);
     else if (kv_room_is_limited(options->room) && peak_bytes > kv_room_own(options->room))
@@ -130,7 +130,7 @@ kv_remote_ask(struct kv_remote *remote, struct kv_sub_batch *sub, uint8_t db, en
     struct kv_attempt *attempt = remote->attempt;
     if (kv_remote_is_stopped(remote))
         return false;
-    skein_assert(sub->query.count == 0); /* the next reply is to be this query's */
+    skein_assert(sub->query.count == 0); /* the next reply must belong to this query */
     kv_attempt_add_fetch(attempt, sub, db, op, argv, argc);
     int rc = kv_attempt_fetch(attempt);
     if (rc == 0)
@@ -147,7 +147,8 @@ remote_of(struct table *table)
     return BASE_CONTAINER_OF(table, struct kv_remote, table);
 }
 
-/* Commands run in a fiber of the node, and must not hold its heartbeats up. */
+/* Yields from time to time, because commands run in one of the node's fibers and must not delay its
+ * heartbeats. */
 static void
 count_use(struct kv_remote *remote)
 {
@@ -160,8 +161,9 @@ count_use(struct kv_remote *remote)
         kv_remote_fail(remote, -SKEIN_ECANCELED);
 }
 
-/* No partition has a page of a collection that this transaction has created, and all of them are
- * emitted. They need not be tracked, which saves a large result two thirds of its lookups. */
+/* Whether @name is a page of a collection that this transaction has created. No partition has such
+ * pages, and all of them are emitted, so they need not be tracked. That saves two thirds of the
+ * lookups for a large result. */
 static bool
 is_own_page(const struct kv_remote *remote, struct bytes name)
 {
@@ -189,7 +191,7 @@ fetch_if_unknown(struct kv_remote *remote, struct bytes name)
     }
 }
 
-/* Notes that a row is about to change. False if the change is to be dropped. */
+/* Notes that a row is about to change. Returns false if the change is to be dropped. */
 static bool
 begin_change(struct kv_remote *remote, struct bytes name)
 {
@@ -230,8 +232,8 @@ remote_put(struct table *table, const void *key, size_t key_bytes, struct bytes 
     return 0;
 }
 
-/* Only the caller for a library asks whether the row has existed. A page may be removed without
- * having been read. */
+/* Only the code for function libraries uses the result of whether the row existed. A page may be
+ * removed without having been read. */
 static int
 remote_remove(struct table *table, const void *key, size_t key_bytes)
 {

@@ -6,11 +6,11 @@
 
 /*
  * A keyspace whose table fetches rows from their partitions when a command first touches them, so
- * that its calls suspend. remote.c has the table, its states and their invariants.
+ * calls to it may suspend. remote.c has the table, its states and their invariants.
  *
- * Space n below KV_DB_COUNT shows what was database n when the transaction began; a later space is
- * empty. Collections get numbers of their own here, because those of two partitions collide. The
- * indexes of expiries and the garbage are the partitions' business, and are not kept.
+ * Space n below KV_DB_COUNT shows what was database n when the transaction began. Any later space
+ * is empty. Collections are renumbered here, because the numbers of two partitions can collide. The
+ * indexes of expiries and the garbage are left to the partitions, and are not kept here.
  */
 
 enum kv_remote_state {
@@ -23,28 +23,31 @@ enum kv_remote_state {
 /* A row as its partition has it. */
 struct kv_remote_row {
     struct bytes name, value; /* an absent key has no value */
-    bool is_checked;          /* a key that was read without its lock */
+    bool is_checked;          /* the key was read without its lock, so it must be validated */
 };
 
 /* A collection with pages. It is zeroed if this transaction has created it. */
 struct kv_remote_object {
-    struct kv_sub_batch *sub; /* its partition */
+    struct kv_sub_batch *sub; /* the collection's partition */
     struct bytes key;
     uint64_t space, version;
     bool lacks_pages;
     uint64_t next_page; /* the sweep has fetched all pages with lower numbers */
     uint32_t miss_count;
     bool has_left; /* its key has been given another value, so the partition drops its pages */
-    /* Only if a forecast covers it: its entries, and those of the pages that have come. */
+    /* Used only for a forecast: the collection's entries, and the entries and bytes of the pages
+     * fetched so far. */
     uint64_t entry_count, sampled_count, sampled_bytes;
 };
 
 /* What the running command is certain to do (forecast.c). */
 struct kv_forecast {
-    uint64_t unread_count;                /* entries that it has yet to fetch */
-    uint64_t timed_since_ns, timed_count; /* and those that have come since then */
-    bool stores_sources;                  /* its result is as large as each of its sources */
-    bool is_alone; /* so no later command removes that result before it is emitted */
+    uint64_t unread_count; /* the entries that the command has yet to fetch */
+    /* When timing began, and the entries fetched since then. */
+    uint64_t timed_since_ns, timed_count;
+    /* The command's result is as large as each of its sources. */
+    bool stores_sources;
+    bool is_alone; /* no later command can remove that result before it is emitted */
 };
 
 struct kv_remote {
@@ -55,28 +58,28 @@ struct kv_remote {
     int failure;
     struct kv_attempt *attempt;
     struct kv_sub_batch *home; /* the partition that gets the requests which name no key */
-    uint8_t *name;             /* room for a row's key */
+    uint8_t *name;             /* a buffer for a row's key */
     size_t name_capacity;
     uint64_t change_count, use_count;
 
-    /* What the partitions have sent, which outlasts a run. */
+    /* The rows that the partitions have sent. They are kept from one run to the next. */
     struct kv_remote_row *fetched;
     size_t fetched_count, fetched_capacity;
     uint64_t fetched_bytes;
     struct kv_remote_object *objects; /* indexed by the coordinator's own collection numbers */
     size_t object_count, object_capacity;
-    struct kv_times times; /* of all answers, and of the keys that this run can see */
+    struct kv_times times; /* the times from all answers, and from the keys that this run can see */
     uint64_t written_ms;   /* no key that has been fetched was written after this */
-    uint64_t seed;         /* of every run's random numbers */
+    uint64_t seed;         /* the seed of the random numbers, which is the same in every run */
     bool has_all_meta;
 
-    /* The present run. */
+    /* The state of the current run. */
     struct table *rows;
     struct table *known;          /* keys of rows that are in `rows`, absent, or wanted */
     struct table *dirty;          /* keys of rows changed since the last kv_remote_emit */
-    struct kv_remote_row *wanted; /* the keys of the next round */
+    struct kv_remote_row *wanted; /* the keys to fetch in the next round */
     size_t wanted_count, wanted_capacity;
-    uint32_t misses_left; /* rounds for keys that it may still wait for */
+    uint32_t misses_left; /* how many more rounds this run may wait for missing keys */
     size_t guess_count_max;
     bool reads_whole; /* the running command will need all pages of its keys */
     struct kv_forecast forecast;
@@ -98,18 +101,21 @@ kv_remote_has_guessed(const struct kv_remote *remote)
 
 /* ---- remote.c ---- */
 
-/* kv_remote_open - **Ownership**: kv_remote_close. */
+/* kv_remote_open - open the remote keyspace of @attempt. **Ownership**: free it with
+ * kv_remote_close. */
 struct kv_remote *kv_remote_open(struct kv_attempt *attempt, struct kv_sub_batch *home);
 void kv_remote_close(struct kv_remote *remote);
 /* kv_remote_fail - end the attempt if @rc is an error. The first reason to stop a run counts. */
 void kv_remote_fail(struct kv_remote *remote, int rc);
 /* kv_remote_discard - give this run up, unless it has stopped. */
 void kv_remote_discard(struct kv_remote *remote);
-/* kv_remote_limit - fail if @bytes that were fetched or written exceed the budget or the room. */
+/* kv_remote_limit - fail if @bytes that were fetched or written exceed the budget or the available
+ * memory. */
 void kv_remote_limit(struct kv_remote *remote, uint64_t bytes);
-/* kv_remote_spend - kv_attempt_spend. False if the run has stopped, for this or any reason. */
+/* kv_remote_spend - call kv_attempt_spend. Returns false if the run has stopped, for this or any
+ * other reason. */
 bool kv_remote_spend(struct kv_remote *remote, size_t bytes) SKEIN_MUST_CHECK;
-/* kv_remote_limit_rows - the same for the rows of this run. */
+/* kv_remote_limit_rows - like kv_remote_limit, for the rows of this run. */
 void kv_remote_limit_rows(struct kv_remote *remote);
 /* kv_remote_check_work - fail if the attempt has become too large to go on (large.c). */
 void kv_remote_check_work(struct kv_remote *remote);
@@ -121,25 +127,28 @@ bool kv_remote_knows(const struct kv_remote *remote, struct bytes name);
 void kv_remote_show(struct kv_remote *remote, struct bytes name, struct bytes value);
 /* kv_remote_keep - keep a fetched row for later runs. **Ownership**: takes its references. */
 void kv_remote_keep(struct kv_remote *remote, struct kv_remote_row row);
-/* kv_remote_ask - run a round with one query. Suspends. False if the run has stopped. */
+/* kv_remote_ask - run a round with one query. Suspends. Returns false if the run has stopped. */
 bool kv_remote_ask(struct kv_remote *remote, struct kv_sub_batch *sub, uint8_t db,
                    enum kv_fetch_op op, const struct kv_arg *argv, uint32_t argc,
                    struct wire_reader *out_rest);
 
 /* ---- remote_keys.c ---- */
 
-/* kv_remote_name_key - the key of a key's row. It lasts until the next call. */
+/* kv_remote_name_key - the table key of the row that holds @key. It is valid until the next
+ * call. */
 struct bytes kv_remote_name_key(struct kv_remote *remote, uint64_t space, struct kv_arg key);
-/* kv_remote_split - the space and the user's key of a key's row. False for other rows. */
+/* kv_remote_split - split the table key of a key's row into the space and the user's key. Returns
+ * false for other rows. */
 bool kv_remote_split(struct bytes name, uint64_t *out_space, struct kv_arg *out_key);
 /* kv_remote_want_key - fetch @key with the next round, unless it is known. */
 void kv_remote_want_key(struct kv_remote *remote, uint64_t space, struct kv_arg key);
-/* kv_remote_want - the same for the keys of a command in the current database. */
+/* kv_remote_want - like kv_remote_want_key, for the keys of a command in the current database. */
 void kv_remote_want(struct kv_remote *remote, const struct kv_command *command,
                     const struct kv_arg *argv, uint32_t argc);
-/* kv_remote_start - the first round, after which commands may run. Suspends. */
+/* kv_remote_start - run the first round, after which commands may run. Suspends. */
 void kv_remote_start(struct kv_remote *remote);
-/* kv_remote_miss - a running command needs the wanted keys: fetch them, or guess. Suspends. */
+/* kv_remote_miss - a running command needs the wanted keys: fetch them, or guess that they are
+ * absent. Suspends. */
 void kv_remote_miss(struct kv_remote *remote);
 /* kv_remote_rewind - undo all commands and fetch the guessed keys, for another run at @time_ms.
  * Suspends. */
@@ -149,17 +158,19 @@ void kv_remote_rewind(struct kv_remote *remote, uint64_t time_ms);
 
 /* kv_remote_fetch_page - fetch the page whose row has the key @name, and perhaps further ones. */
 void kv_remote_fetch_page(struct kv_remote *remote, struct bytes name);
-/* kv_remote_sweep - fetch all pages of collection @id that are not here. */
+/* kv_remote_sweep - fetch all pages of collection @id that are not fetched yet. */
 void kv_remote_sweep(struct kv_remote *remote, uint64_t id);
-/* kv_remote_fetch_meta - fetch one row of the function libraries, or with NULL all. */
+/* kv_remote_fetch_meta - fetch one row of the function libraries, or all of them if @name is
+ * NULL. */
 void kv_remote_fetch_meta(struct kv_remote *remote, const struct kv_arg *name);
 
 /* ---- forecast.c ---- */
 
-/* kv_remote_begin_forecast - before each command, whose wanted keys have been fetched. */
+/* kv_remote_begin_forecast - call this before each command, once its wanted keys have been
+ * fetched. */
 void kv_remote_begin_forecast(struct kv_remote *remote, const struct kv_command *command,
                               const struct kv_arg *argv, uint32_t argc, bool is_alone);
-/* kv_remote_sample - @page of @object has arrived. */
+/* kv_remote_sample - add @page of @object, which has just arrived, to the forecast's sample. */
 void kv_remote_sample(struct kv_remote *remote, struct kv_remote_object *object, struct bytes page);
 /* kv_remote_check_forecast - after a round of such pages, fail if the command cannot succeed. */
 void kv_remote_check_forecast(struct kv_remote *remote, const struct kv_remote_object *object);
@@ -168,7 +179,7 @@ void kv_remote_check_forecast(struct kv_remote *remote, const struct kv_remote_o
 
 /* kv_remote_emit - add the changes and events since the last call to the writes. Suspends. */
 void kv_remote_emit(struct kv_remote *remote);
-/* The keyspace's listener.event. */
+/* Implements the keyspace's listener.event. */
 void kv_remote_on_event(void *remote, char kind, const char *name, uint8_t db, struct kv_arg key);
 
 #endif

@@ -1,11 +1,12 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* What commands have changed in a remote keyspace, as writes for the partitions
+/* Turns the changes that commands have made in a remote keyspace into writes for the partitions
  * (kv/server/txn/remote.h). */
 #include "kv/machine/types/page.h"
 #include "kv/server/txn/remote.h"
 #include "replica/locks/locks.h"
 
-/* A partition reports a new key itself, when it gets the key. */
+/* The event for a new key is not recorded here, because the partition reports it when it receives
+ * the key. */
 void
 kv_remote_on_event(void *owner, char kind, const char *name, uint8_t db, struct kv_arg key)
 {
@@ -23,7 +24,7 @@ kv_remote_on_event(void *owner, char kind, const char *name, uint8_t db, struct 
     kv_remote_limit(remote, sub->events.count);
 }
 
-/* The pages of collection @id whose names are in @names. */
+/* Appends the pages of collection @id whose names are in @names. */
 static void
 put_pages(struct kv_remote *remote, struct table *names, uint64_t id, struct wire_writer *out)
 {
@@ -66,8 +67,9 @@ measure_piece(struct kv_arg pages, size_t bytes_max)
     return bytes;
 }
 
-/* Many pages take several PUTs, of which each later one adds to the value of the first. Nobody sees
- * the incomplete value, because the key stays locked until all are applied. */
+/* A collection with many pages takes several PUTs, and each later PUT adds to the value that the
+ * first has stored. Nobody sees the incomplete value, because the key stays locked until all are
+ * applied. */
 static void
 add_puts(struct kv_remote *remote, struct wire_writer *writes, uint8_t db, struct kv_arg key,
          const struct keyspace_entry *entry, struct kv_arg pages, bool keeps_pages)
@@ -108,7 +110,8 @@ emit_value(struct kv_remote *remote, struct wire_writer *writes, uint8_t db, str
     wire_writer_deinit(&pages);
 }
 
-/* Each change is emitted before a database is flushed, so every space has its database. */
+/* All changes are emitted before a database is flushed, so every changed space still belongs to a
+ * database. */
 static void
 emit_key(struct kv_remote *remote, struct bytes name, uint64_t space, struct kv_arg key)
 {
@@ -132,7 +135,7 @@ emit_key(struct kv_remote *remote, struct bytes name, uint64_t space, struct kv_
     kv_remote_limit(remote, writes->count);
 }
 
-/* Every partition has all libraries. */
+/* A change to a function library goes to every partition, because each has all libraries. */
 static void
 emit_meta(struct kv_remote *remote, struct bytes name)
 {

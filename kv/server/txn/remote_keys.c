@@ -19,16 +19,19 @@
 #include "kv/server/txn/remote.h"
 #include "skein/shard.h"
 
-/* A peek at a locked key is repeated after pauses that double from the first to the last. */
+/* A read of a locked key that must not wait (a peek) is repeated after pauses that double from the
+ * minimum to the maximum. */
 #define PEEK_PAUSE_NS_MIN UINT64_C(200000)
 #define PEEK_PAUSE_NS_MAX UINT64_C(12800000)
-/* A round for so many keys is progress, like one for pages, and no link in a chain of keys. */
+/* A round that fetches this many keys counts as progress, like a round for pages, and not as a step
+ * in a chain of dependent keys. */
 #define MANY_KEYS 1024u
-/* What a key takes beside its copies, in the tables, or in the queries and the locks. */
+/* The memory that a key takes beside its copies, either in the tables or in the queries and the
+ * locks. */
 #define KEY_OVERHEAD_BYTES 128u
 /* Keys of one partition and database share a query, because each query has a fixed cost. */
 #define QUERY_KEYS_MAX 32u
-/* Begins the row of a key whose space is not 0 (kv_row_prefix). */
+/* The first byte of the row of a key whose space is not 0 (kv_row_prefix). */
 #define ROW_KEY_IN_SPACE (ROW_KEY + 1)
 
 /* Where a wanted key is. */
@@ -36,7 +39,7 @@ struct place {
     struct kv_sub_batch *sub;
     uint8_t db;
     struct kv_arg key;
-    uint64_t hash; /* of its lock */
+    uint64_t hash; /* the hash of the key's lock */
 };
 
 struct wanted {
@@ -91,7 +94,7 @@ place_of(struct kv_remote *remote, const struct kv_remote_row *row)
 void
 kv_remote_want_key(struct kv_remote *remote, uint64_t space, struct kv_arg key)
 {
-    if (space >= KV_DB_COUNT || key.count > KV_KEY_BYTES_MAX) /* no partition can have it */
+    if (space >= KV_DB_COUNT || key.count > KV_KEY_BYTES_MAX) /* no partition can have such a key */
         return;
     struct bytes name = kv_remote_name_key(remote, space, key);
     if (kv_remote_knows(remote, name) ||
@@ -120,7 +123,7 @@ kv_remote_want(struct kv_remote *remote, const struct kv_command *command,
 
 /* ---- a round ---- */
 
-/* A writer that locks before it reads takes exclusive locks. Under a shared one, another client
+/* A writer that locks before it reads takes exclusive locks. Under a shared lock, another client
  * could see the key expire, and the writer would then bring it back. */
 static void
 ask_for_keys(struct kv_remote *remote, struct wanted *query, uint32_t count)
@@ -142,7 +145,7 @@ ask_for_keys(struct kv_remote *remote, struct wanted *query, uint32_t count)
     kv_attempt_add_fetch(attempt, sub, query->at.db, KV_FETCH_KEYS, keys, count);
 }
 
-/* Copies a key's row, and gives a collection with pages a number of this keyspace. */
+/* Copies a key's row, and renumbers a collection with pages for this keyspace. */
 static struct bytes
 import_row(struct kv_remote *remote, const struct place *at, struct bytes row)
 {
@@ -158,7 +161,7 @@ import_row(struct kv_remote *remote, const struct place *at, struct bytes row)
     if (kv_tree_id(entry.type, (struct kv_arg){entry.value, entry.value_bytes}) == 0)
         return bytes_of(buf, row.count);
     uint64_t id = ++remote->keys.object_count;
-    while (remote->object_count <= id) { /* commands have created those in between */
+    while (remote->object_count <= id) { /* commands have created the collections in between */
         mem_grow(&remote->objects, &remote->object_capacity, remote->object_count,
                  sizeof(*remote->objects));
         remote->objects[remote->object_count++] = (struct kv_remote_object){0};
@@ -170,7 +173,8 @@ import_row(struct kv_remote *remote, const struct place *at, struct bytes row)
 }
 
 /* The transaction gets the latest time of its first round. Log time stands still between writes, so
- * a write takes the time that an entry would get. Returns the answer's log time. */
+ * a transaction that writes takes the time that a new log entry would get. Returns the answer's log
+ * time. */
 static uint64_t
 take_time(struct kv_remote *remote, struct wire_reader *in)
 {
@@ -201,7 +205,7 @@ take_keys(struct kv_remote *remote, const struct wanted *query, uint32_t count)
     if (!kv_remote_is_stopped(remote))
         kv_remote_fail(remote, kv_attempt_take_fetched(attempt, sub, &in));
     uint64_t log_ms = take_time(remote, &in);
-    /* Only the answer to a peek goes on after the rows, with the states of the keys' locks. */
+    /* Only the answer to a peek continues after the rows, with the states of the keys' locks. */
     struct wire_reader locks = in;
     for (uint32_t i = 0; i < count; i++)
         (void)txn_get_list(&locks);
@@ -286,8 +290,9 @@ run_round(struct kv_remote *remote)
     mem_free(sorted);
 }
 
-/* A peek often meets the previous group, whose COMMIT is on its way. But the holder may also be
- * waiting for this transaction's locks, so the wait is short and ends as a conflict. */
+/* A peek often finds a key locked by the previous transaction group, whose COMMIT is on its way.
+ * But the holder may also be waiting for this transaction's locks, so the wait is short and ends as
+ * a conflict. */
 static void
 fetch_wanted(struct kv_remote *remote)
 {
@@ -340,7 +345,8 @@ show_key(struct kv_remote *remote, const struct kv_remote_row *row, uint64_t spa
 static void
 show_rows(struct kv_remote *remote, size_t first)
 {
-    skein_assert(remote->state != KV_REMOTE_OPENED); /* expiry is judged by the time */
+    /* Expiry depends on the time that the first round sets. */
+    skein_assert(remote->state != KV_REMOTE_OPENED);
     for (size_t i = first; i < remote->fetched_count; i++) {
         const struct kv_remote_row *row = &remote->fetched[i];
         struct kv_arg key;

@@ -38,15 +38,16 @@
 #define STOP_LOOK_NS UINT64_C(100000000)
 
 struct kv_txn_group {
-    struct kv_txn_group *next; /* the next older one */
+    struct kv_txn_group *next; /* the next older group */
     struct bytes key;
     bool is_open;
     size_t bytes;
     uint64_t opened_ns;
-    /* For await_previous_clients; UINT32_MAX until the previous group ends. */
+    /* The number of clients that await_previous_clients waits for. It is UINT32_MAX until the
+     * previous group ends. */
     uint32_t awaited_count;
     struct kv_attempt attempt;
-    struct kv_txn_request *requests[GROUP_REQUESTS_MAX]; /* the first leads */
+    struct kv_txn_request *requests[GROUP_REQUESTS_MAX]; /* the first request leads the group */
 };
 
 /* ---- keys ---- */
@@ -66,7 +67,8 @@ kv_txn_list_keys(struct bytes batch, struct wire_writer *out_keys)
         if (command->exec == kv_exec_cmd_publish || command->exec == kv_exec_cmd_waiter ||
             kv_shared_is_limit(argv, argc))
             continue;
-        /* A guard, an origin or a command on a whole database would affect all of a group. */
+        /* A request with a WATCH guard, a tracking origin or a command on a whole database joins no
+         * group, because those would affect all requests of the group. */
         if (command->internal || !kv_command_has_keys(command)) {
             may_group = false;
             continue;
@@ -289,8 +291,8 @@ kv_txn_call_all(struct kv_server *server, struct txn_call *calls, uint32_t count
     skein_scope_cancel(&scope);
     skein_scope_join(&scope);
     skein_shield(false);
-    /* Report failures as unknown, because after a refusal the coordinator would start another
-     * round. */
+    /* Report failures as unknown outcomes when stopping, because after a refusal the coordinator
+     * would start another round. */
     for (uint32_t i = 0; i < count && server->stopping; i++)
         if (calls[i].call.status < 0)
             calls[i].call.status = -SKEIN_EUNKNOWN;
@@ -322,7 +324,8 @@ transact(struct kv_attempt *attempt, int (*body)(struct txn *txn, void *attempt)
     attempt->limits = limits_of(first);
     attempt->writes = first->call->kind == REPLICA_WRITE;
     int rc = txn_run(&txn, body, attempt);
-    uint64_t allowed_ns = txn.deadline_ns - first->deadline_ns; /* by txn_allow */
+    /* The time that txn_allow has added. */
+    uint64_t allowed_ns = txn.deadline_ns - first->deadline_ns;
     for (uint32_t i = 0; i < attempt->request_count; i++) {
         struct kv_txn_request *request = attempt->requests[i];
         request->deadline_ns += allowed_ns;
@@ -391,7 +394,8 @@ close_group(struct kv_txn_group *group)
         skein_assert(group->requests[i]->state == KV_TXN_WAITING);
         group->requests[i]->state = KV_TXN_RUNNING;
     }
-    /* Groups prevent conflicts, so a group's size is what keeps its key counted as contended. */
+    /* Count a group's size as contention on its key. Groups prevent conflicts, so the key would
+     * otherwise stop counting as contended. */
     if (count > 1)
         kv_contention_note(&own->contention, (struct kv_arg){group->key.data, group->key.count},
                            count, skein_coarse_now_ns());
@@ -412,8 +416,9 @@ lock_hot_keys(struct txn *txn, const struct kv_txn_request *request)
     return txn_lock(txn);
 }
 
-/* The lock arrives just before the previous group's clients get their replies. Without this wait,
- * they and this group's clients would alternate, and pay for two transactions instead of one. */
+/* Waits briefly for the previous group's clients to send their next requests. The lock arrives just
+ * before those clients get their replies. Without this wait, they and this group's clients would
+ * alternate, and pay for two transactions instead of one. */
 static void
 await_previous_clients(struct kv_txn_group *group)
 {
@@ -445,9 +450,9 @@ attempt_as_group(struct txn *txn, void *arg)
     note_conflict(&group->attempt);
     if (!txn_has_silent_part(txn))
         return rc;
-    /* Only the requests that need the silent partition should wait for it. Their keys usually
-     * show which those are, but not if they need it for a sharded message. So a request that
-     * stalls repeatedly runs alone. */
+    /* A request that stalls repeatedly runs alone, because only the requests that need the silent
+     * partition should wait for it. Their keys usually identify those requests, but not if they
+     * need the partition for a sharded message. */
     for (uint32_t i = 0; i < group->attempt.request_count; i++)
         if (++group->requests[i]->stalled_count >= STALLED_GROUPS_MAX)
             group->requests[i]->may_group = false;

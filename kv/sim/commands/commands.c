@@ -29,7 +29,7 @@ static const struct {
              {turn_shortage, 3},   {turn_long_read, 1},    {turn_model, 24},     {turn_export, 2},
              {turn_scatter, 10}};
 
-/* Each connection has a database, a protocol and a level of reads of its own. */
+/* Each connection has its own database, protocol and read level. */
 static void
 reconnect(struct command_client *client)
 {
@@ -54,8 +54,8 @@ reconnect(struct command_client *client)
     exchange_deinit(&exchange);
 }
 
-/* With one copy of each partition, a shortage spares some of them, and the planner always has a
- * node to which it can move the others. */
+/* Shortages are favoured where each partition has one copy. A shortage then spares some partitions,
+ * and the planner always has a node to which it can move the others. */
 static bool
 favours_shortage(struct command_client *client)
 {
@@ -85,8 +85,8 @@ take_turn(struct command_client *client)
         turn_api(client);
 }
 
-/* FLUSHALL and the eviction of any key come when all other keys have been read for the last time.
- * An operator's oracles look for theirs until the end. */
+/* FLUSHALL and the eviction of arbitrary keys run only after the other workloads have read their
+ * keys for the last time. An operator's oracles read their keys until the very end. */
 static void
 take_last_turns(struct command_client *client)
 {
@@ -106,7 +106,8 @@ client_main(void *arg)
 {
     struct command_client *client = arg;
     struct sim_cluster *cluster = client->cluster;
-    /* They rest once the faults have ended: a quiet cluster shows little, and costs as much. */
+    /* The clients slow down once the faults have ended, because a quiet cluster shows few bugs but
+     * costs as much to simulate. */
     while (!cluster->workload_stopping &&
            skein_sleep(skein_deadline_in(cluster->faults_on ? client_below(client, THINK_NS_MAX)
                                                             : 4 * THINK_NS_MAX)) == 0)
@@ -138,7 +139,8 @@ sim_commands_close(struct sim_cluster *cluster)
 
 #define SIM_MEMORY_BYTES (UINT64_C(8) << 30)
 
-/* It is plenty, because the oracles do not know which command would find no room. */
+/* Reports plenty of memory, because the oracles cannot predict which command would run out of
+ * it. */
 static uint64_t
 measure_headroom(void)
 {
@@ -153,7 +155,8 @@ sim_commands_on_start(struct sim_cluster *cluster, struct sim_host *host,
         return;
     options->tap = sim_reference_tap(cluster->commands->reference, host);
     options->resources.is_watched = true;
-    /* Under a memory limit the leader tries some batches first (kv/machine/trial.h). */
+    /* Some seeds get a memory limit, under which the leader runs trials of some batches
+     * (kv/machine/trial.h). */
     if (cluster->plan.seed % 4 == 3) {
         options->resources.process_bytes_max = SIM_MEMORY_BYTES;
         options->resources.maxmemory_bytes = 0;
@@ -170,7 +173,7 @@ sim_commands_serve_api(struct sim_node *node, struct kv_admin *api, struct kv_no
     struct skein_admin_options options = SKEIN_ADMIN_OPTIONS_INIT;
     char listen[32];
     snprintf(listen, sizeof(listen), "0.0.0.0:%u", SIM_API_PORT);
-    /* A crash frees only the node's arena. */
+    /* JSON must be allocated in the node's arena, because a crash frees only that. */
     json_set_alloc_funcs(mem_alloc, mem_free);
     options.http_listen = node->cluster->plan.api ? listen : NULL;
     options.trust_network = true;

@@ -12,12 +12,13 @@
 #include "kv/sim/cold.h"
 #include "kv/sim/transactions/transactions.h"
 
-/* More than there are Raft groups and partitions; the least recently used one is closed. */
+/* The most reference machines, which is more than there are Raft groups and partitions. Beyond
+ * that, the least recently used machine is closed. */
 #define MACHINES_MAX 48
-/* A checksum walks the whole state, so only one history in so many gets one. */
+/* A checksum walks the whole state, so only one in this many histories gets a checksum. */
 #define CHECKSUM_ONE_IN 16
 #define FIRST_SLOT_COUNT 1024
-#define ANY_REPLY 1 /* in place of a hash */
+#define ANY_REPLY 1 /* stands for a reply's hash, and matches any reply */
 
 /* An open-addressed hash table. The keys are hashes already, and never 0. */
 struct map {
@@ -28,7 +29,7 @@ struct map {
 };
 
 struct lone_machine {
-    void *machine; /* NULL: free */
+    void *machine; /* NULL if the slot is free */
     uint64_t history, used_ns;
 };
 
@@ -42,7 +43,7 @@ struct sim_reference {
     struct sim_cluster *cluster;
     struct lone_machine machines[MACHINES_MAX];
     struct map replies;   /* history -> the hash of the reply to its last batch */
-    struct map checksums; /* history -> its state's */
+    struct map checksums; /* history -> the checksum of its state */
     struct map saved;     /* a state that was saved -> its history */
     struct map answered;  /* a command and its reply -> when a machine last gave it */
     struct wire_writer reply;
@@ -77,7 +78,7 @@ slot_of(const struct map *map, uint64_t key)
     return &map->slots[at];
 }
 
-/* 0: absent. */
+/* Returns 0 if @key is absent. */
 static uint64_t
 map_get(const struct map *map, uint64_t key)
 {
@@ -109,7 +110,8 @@ sim_state_checksum(const struct keyspace *keys)
                              keys->dbs[0].key_count, keys->dbs[0].expiring_count};
     uint32_t sum = crc32c(0, head, sizeof(head));
     if (!keys->plain.is_on) {
-        /* Not by kv_keyspace_save, whose omissions are to be found. */
+        /* The counters are listed here instead of using kv_keyspace_save, so that a field which
+         * that function omits is noticed. */
         const uint64_t counts[] = {keys->evicted_total, keys->space_count, keys->object_count,
                                    keys->garbage_count};
         sum = crc32c(crc32c(sum, counts, sizeof(counts)), keys->deletions, sizeof(keys->deletions));
@@ -134,7 +136,8 @@ hash_of_state(const struct keyspace *keys)
     return fold(fold(sim_state_checksum(keys), keys->time_ms), keys->command_count);
 }
 
-/* Of the parsed reply, because the server turns RESP2's nulls into RESP3's. */
+/* Hashes the parsed reply and not its bytes, because the server turns RESP2's nulls into
+ * RESP3's. */
 static uint64_t
 fold_reply(uint64_t hash, const struct skein_redis_reply *reply) /* NOLINT(misc-no-recursion) */
 {
@@ -150,7 +153,7 @@ static uint64_t
 hash_of_command(uint8_t db, const struct kv_arg *argv, uint32_t argc)
 {
     const struct kv_command *command = kv_data_command_find(argv[0]);
-    if (!command || command->script) /* EVALSHA is no command of the machine */
+    if (!command || command->script) /* the machine does not know EVALSHA */
         return 1;
     if (command->publishes ||
         command == kv_data_command_find((struct kv_arg){&(const uint8_t){KV_INTERNAL_PUBLISH}, 1}))
@@ -181,7 +184,8 @@ return_to_node(const struct node_tap *tap, struct mem_arena *arena)
     mem_fail_at(tap->host->memory_error_per_mille > 0 ? tap->host->failing_in : 0);
 }
 
-/* A machine that has failed is wrong by design, and its node is about to stop. */
+/* A machine that has failed is not checked. Its state is wrong by design, and its node is about to
+ * stop. */
 static bool
 is_sound(const struct node_tap *tap, const struct keyspace *keys)
 {
@@ -203,7 +207,8 @@ find_machine(struct sim_reference *reference, uint64_t history)
     return NULL;
 }
 
-/* Row by row, so that no fault of the snapshots is copied too. */
+/* Copies the machine row by row, so that a bug in the snapshot code does not affect the reference
+ * too. */
 static void
 copy_machine(struct sim_reference *reference, const struct keyspace *from, uint64_t history)
 {
@@ -242,7 +247,8 @@ static uint64_t
 execute(struct sim_reference *reference, void *machine, struct replica_command command,
         void (*function)(void *, const struct replica_command *, struct wire_writer *))
 {
-    /* The machine may keep references to it, which must not point into a node's arena. */
+    /* The command is copied, because the machine may keep references to it, which must not point
+     * into a node's arena. */
     command.data = bytes_copy(command.data.data, command.data.count);
     command.pause = NULL;
     reference->reply.count = 0;
@@ -295,7 +301,7 @@ note_replies(struct sim_reference *reference, struct bytes batch, struct bytes r
             continue;
         if (redis_scan(&scan, (const char *)replies.data, replies.count, KV_REPLY_BYTES_MAX) != 1 ||
             redis_build(&scan, (const char *)replies.data, &reply) < 0)
-            return; /* such as KV_BLOCKED */
+            return; /* a reply such as KV_BLOCKED never reaches a client */
         /* The client gets a script's reply without its trace (kv/machine/script_report.h). */
         bool is_traced = reader.context.is_traced && reply.type == SKEIN_REDIS_PUSH;
         map_put(&reference->answered,
@@ -308,7 +314,7 @@ note_replies(struct sim_reference *reference, struct bytes batch, struct bytes r
     }
 }
 
-/* The first machine to reach a history takes its reference along. */
+/* The first replica to reach the history @to advances the reference machine to it. */
 static void
 advance(struct sim_reference *reference, const struct keyspace *keys, uint64_t from, uint64_t to,
         const struct replica_command *command)
@@ -361,7 +367,8 @@ on_applied(struct kv_machine_tap *base, struct keyspace *keys, uint64_t *history
     return_to_node(tap, arena);
 }
 
-/* Scripts and most internal commands depend on what is not replicated. */
+/* Whether the reference can repeat @batch. Scripts and most internal commands depend on state that
+ * is not replicated. */
 static bool
 is_repeatable(struct sim_reference *reference, struct bytes batch)
 {
@@ -394,7 +401,7 @@ on_query(struct kv_machine_tap *base, struct keyspace *keys, uint64_t history,
     return expected;
 }
 
-/* A read may fail by its own node's memory (docs/design/0036-shortage.md). */
+/* A read may fail because its own node lacks memory (docs/design/0036-shortage.md). */
 static bool
 is_refused_for_memory(const struct node_tap *tap, struct bytes reply)
 {
@@ -439,8 +446,8 @@ on_save(struct kv_machine_tap *base, struct keyspace *keys, uint64_t history)
     return_to_node(tap, arena);
 }
 
-/* A state that nobody saved, such as a restored backup's, begins a history. If a snapshot has lost
- * something, oracle_state finds the difference to the other replicas. */
+/* A state that nobody saved, such as a restored backup's, begins a new history. If a snapshot has
+ * lost data, oracle_state finds the difference from the other replicas. */
 static void
 on_load(struct kv_machine_tap *base, struct keyspace *keys, uint64_t *history)
 {

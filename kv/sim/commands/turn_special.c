@@ -1,12 +1,12 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Turns for what random commands hardly ever bring about. */
+/* Client turns that set up situations which random commands hardly ever produce. */
 #include <inttypes.h>
 #include <stdio.h>
 #include <string.h>
 
 #include "kv/sim/commands/client.h"
 
-/* Enough for kv_machine_is_long_read. */
+/* A collection of this size makes a read long (kv_machine_is_long_read). */
 #define HUGE_COUNT "21000"
 #define MESSAGE_COUNT 4
 #define MODEL_COMMAND_COUNT 150
@@ -19,7 +19,7 @@ add(struct command_client *client, struct exchange *exchange, const char *contex
     sim_generate_syntax(&client->generator, context, syntax, exchange_next(exchange));
 }
 
-/* Collections of many pages, and streams with pending entries. */
+/* Creates collections of many pages, and streams with pending entries. */
 void
 turn_fill(struct command_client *client)
 {
@@ -38,8 +38,8 @@ turn_fill(struct command_client *client)
     exchange_deinit(&exchange);
 }
 
-/* These run on a snapshot, in a fiber that yields. A huge collection makes every checkpoint slow,
- * so it expires soon. */
+/* Sends long reads, which run on a snapshot in a fiber that yields. The huge collection expires
+ * soon, because it makes every checkpoint slow. */
 void
 turn_long_read(struct command_client *client)
 {
@@ -104,8 +104,8 @@ turn_script(struct command_client *client)
 
 /* ---- shortage ---- */
 
-/* With @resources NULL it only measures. **Returns** the memory in use, or 0 if the node is down.
- */
+/* Sets the node's limits, or only measures if @resources is NULL. **Returns** the memory in use, or
+ * 0 if the node is down. */
 static uint64_t
 set_limits(struct sim_node *node, const struct kv_resources *resources)
 {
@@ -131,13 +131,14 @@ turn_shortage(struct command_client *client)
         .policy = (enum kv_evict_policy)client_below(client, KV_EVICT_POLICY_COUNT)};
     if (!client->cluster->faults_on && !client->may_destroy)
         return;
-    /* The odd policies take only keys with an expiry, which no other workload relies on. */
+    /* The policies with odd numbers evict only keys with an expiry, which no other workload relies
+     * on. */
     if (!client->may_destroy && resources.policy != KV_EVICT_NONE && resources.policy % 2 == 0)
         resources.policy--;
     if (client_below(client, 5) == 0)
         resources = (struct kv_resources){.disk_reserve_bytes = 2 * SIM_FREE_BYTES};
-    /* Some last until the other nodes and the planner have heard of them. The planner relieves
-     * only a node that refuses writes, and no cache that evicts. */
+    /* Some shortages last until the other nodes and the planner have heard of them. The planner
+     * relieves only a node that refuses writes, and not a cache that evicts. */
     bool lasts = client->cluster->faults_on && client->cluster->plan.partitions &&
                  client_below(client, 3) == 0;
     if (lasts && client_below(client, 4) != 0)

@@ -21,7 +21,8 @@ static bool
 fetch(const struct sim_plan *plan, struct kv_client *client, struct wire_writer *file)
 {
     bool in_pieces = false, complete = false, goes_on = true;
-    bool client_is_old = skein_random() % 4 == 0 && !plan->large; /* it needs room for a file */
+    /* The old form must hold a whole file. */
+    bool client_is_old = skein_random() % 4 == 0 && !plan->large;
     operator_send(client, client_is_old ? "SKEIN SNAPSHOT" : "SKEIN SNAPSHOT PIECES");
     while (goes_on) {
         struct kv_reply reply = {0};
@@ -104,7 +105,7 @@ read_restored(struct sim_operator *admin, uint32_t group_count, const struct sim
     txn_status(kv_node_replica(node), &status);
     if (status.lock_count > 0)
         sim_violation(admin->cluster, SIM_SAFETY, "a restored node has the lock of its backup");
-    /* The faults of the network also hit a host's connections to itself. */
+    /* Retry, because network faults also hit a host's connections to itself. */
     struct kv_client *client = NULL;
     for (uint32_t i = 0; i < 5 && !client; i++)
         client = operator_connect(admin, admin->host->number);
@@ -181,7 +182,7 @@ operator_backup_main(void *arg)
     if (cluster->plan.history && cluster->plan.seed % 2 == 1)
         shipping = operator_shipping_open(admin);
     while (cluster->plan.upkeep && !cluster->plan.large && cluster->faults_on) {
-        /* Mostly while partitions split or move. */
+        /* Backups are most frequent while partitions split or move. */
         operator_nap(200 * MS_NS);
         if (skein_random() % (is_changing(cluster) ? one_in : 4 * one_in) == 0)
             (void)operator_back_up(admin);

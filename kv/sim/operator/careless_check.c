@@ -8,9 +8,10 @@
 
 #define LOOK_NS (50 * MS_NS)
 #define FOLLOW_NS (2 * SECOND_NS)
-/* What the other oracles know of a group's members is a few looks old. */
+/* The other oracles' knowledge of a group's members may be this old, which is a few of their
+ * checks. */
 #define KNOWN_NS (300 * MS_NS)
-/* An election, a client's timeout and a change of members, one after another. */
+/* This allows for an election, a client's timeout and a change of members, one after another. */
 #define OUTAGE_NS_MAX (12 * SECOND_NS)
 /* The leader counts a node as down for some seconds after it has returned. */
 #define STEADY_NS (5 * SECOND_NS)
@@ -70,9 +71,9 @@ find_change(const struct sim_cluster *cluster, uint64_t id)
     return NULL;
 }
 
-/* A request that names a member's present key does not forbid its rotation, which the leader
- * records even while the change runs. The key that the named one has endorsed then stands for it.
- */
+/* A request that names a member's current key does not forbid rotating that key, and the leader
+ * records a rotation even while the change runs. The new key, which the named key has endorsed,
+ * then takes its place. */
 static void
 follow_rotation(const struct sim_cluster *cluster, const struct replica *replica,
                 const struct roster *before, struct replica_peer *named)
@@ -132,7 +133,8 @@ careless_stored_epoch(const struct sim_cluster *cluster)
     return newest_root(cluster) ? fence_map(newest_root(cluster), NULL) : 0;
 }
 
-/* The node that has answered has installed the map that it stored, unless it has crashed since. */
+/* Checks that an order has taken effect. The node that answered has installed the map that it
+ * stored, unless it has crashed since. */
 void
 careless_check_order(struct sim_operator *admin, uint32_t epoch, const char *order,
                      bool (*is_so)(struct partition_map *map, const uint32_t *numbers),
@@ -157,7 +159,8 @@ careless_check_order(struct sim_operator *admin, uint32_t epoch, const char *ord
 
 /* ---- the cluster serves ---- */
 
-/* The end of the faults starts every node, also one that an operator still means to keep down. */
+/* The end of the faults starts every node, even a node that an operator still means to keep
+ * down. */
 static bool
 is_stopped(const struct sim_operator *admin, uint32_t node)
 {
@@ -168,7 +171,8 @@ is_stopped(const struct sim_operator *admin, uint32_t node)
            admin->cluster->nodes[node - 1].held_down;
 }
 
-/* Faults may take any other node away as well, so this asks only what the stops leave. */
+/* Checks only that the operators' own stops leave enough voters, because faults may take any other
+ * node away as well. */
 static void
 check_voters(struct sim_operator *admin, uint32_t group, const struct raft_config *config,
              enum raft_member half)
@@ -193,8 +197,8 @@ check_voters(struct sim_operator *admin, uint32_t group, const struct raft_confi
                       stopped, group, left_count, voter_count, copy_count);
 }
 
-/* Keys are rotated without asking can-stop (kv/sim/keys.c), also where two voters or one are all.
- */
+/* Keys are rotated without asking can-stop (kv/sim/keys.c), even in a group that has only one or
+ * two voters. */
 static bool
 needs_rotating_node(const struct sim_cluster *cluster, const struct raft_config *config)
 {
@@ -205,7 +209,7 @@ needs_rotating_node(const struct sim_cluster *cluster, const struct raft_config 
     return false;
 }
 
-/* **Returns** whether the group stands still for a rotation. */
+/* **Returns** whether the group is stalled by a key rotation. */
 static bool
 check_group(struct sim_operator *admin, uint32_t group, const struct oracle_group *known)
 {
@@ -274,7 +278,8 @@ note_nodes(struct sim_operator *admin)
     }
 }
 
-/* No command takes a working node away that the number of replicas needs. */
+/* Checks that no command removes a working node which is needed for the configured number of
+ * replicas. */
 static void
 check_copies(struct sim_operator *admin)
 {
@@ -332,7 +337,8 @@ operator_careless_check_main(void *arg)
         note_nodes(admin);
         uint64_t looked_ns = admin->cluster->world.now_ns;
         bool is_excused = check_stops(admin);
-        /* A node that is cut off or paused counts as down, and may be removed. */
+        /* Check this only without faults, because a node that is cut off or paused counts as down,
+         * and may be removed. */
         if (admin->cluster->plan.faults_none)
             check_copies(admin);
         operator_nap(2 * LOOK_NS);

@@ -118,7 +118,8 @@ pipeline(struct sim_operator *admin, struct kv_client *client)
     return served;
 }
 
-/* A hand-over lasts milliseconds, and goes wrong only for the requests that meet it. */
+/* Whether a partition is being handed over. That lasts only milliseconds, and can go wrong only for
+ * the requests that arrive meanwhile. */
 static bool
 is_handing_over(const struct sim_operator *admin)
 {

@@ -10,10 +10,11 @@
 
 #define CONNECT_NS (400 * MS_NS)
 #define ANSWER_NS (3 * SECOND_NS)
-/* Longer than the command works, so that no recovery or reservation begins after it was given up.
- */
+/* This is longer than the command can run, so that no recovery or reservation begins after the
+ * operator has given up on it. */
 #define LONG_ANSWER_NS (12 * SECOND_NS)
-/* A report on one partition, and a recovery that first waits for it to answer. */
+/* The time for a report on one partition, and for a recovery that first waits for the partition to
+ * answer. */
 #define RECOVERY_NS (4 * SECOND_NS)
 #define WORDS_MAX 40u
 
@@ -70,7 +71,7 @@ operator_act(struct sim_operator *admin, void (*act)(void *arg), void *arg)
     struct mem_arena *previous = mem_arena_set_current(NULL);
     sim_event_at(world, &admin->event, world->now_ns);
     mem_arena_set_current(previous);
-    /* Virtual time moves on only after the event. */
+    /* The event has run when this sleep ends, because virtual time advances only after it. */
     (void)!skein_sleep(skein_deadline_in(MS_NS));
 }
 
@@ -82,7 +83,7 @@ should_serve(const struct sim_node *node)
                 : sim_node_map(node) != NULL;
 }
 
-/* One of the first @count machines; mostly one that serves. */
+/* Draws one of the first @count machines, usually a machine that serves. */
 static uint32_t
 draw_node(const struct sim_cluster *cluster, uint32_t count)
 {

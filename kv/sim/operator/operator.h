@@ -24,7 +24,7 @@
  * members.c, keys.c and upgrade.c, one folder up, change members, rotate keys and upgrade.
  */
 
-/* What was known at one time. */
+/* A page of the operator's journal, with what was known at one time. */
 struct operator_page {
     uint64_t time_ms;
     struct oracle_ledger ledger;
@@ -36,19 +36,21 @@ struct sim_operator {
     struct sim_host *host;
     struct oracle_ledger ledger;
     struct oracle_increments increments;
-    struct operator_page *journal; /* on its machine's heap */
+    struct operator_page *journal; /* on the heap of the operator's machine */
     size_t journal_count, journal_capacity;
     uint64_t counts[SIM_TASK_COUNT];
     bool stopping;
-    uint32_t fiber_count; /* that have not ended, without the ledger's */
-    bool has_read_ledger; /* for the last time */
-    const char *task;     /* of upkeep.c, as in "could not ..."; NULL: none */
+    uint32_t fiber_count; /* the running fibers, not counting the ledger's */
+    bool has_read_ledger; /* the final read of the ledger is done */
+    const char *task;     /* the current task of upkeep.c, worded to follow "could not"; or NULL */
     bool recovers;
-    uint32_t lost_count;       /* partitions that it is recovering, one after another */
-    bool holds_layout;         /* a disaster waits for the partitions to settle */
-    uint32_t detaching;        /* the data node that is on its way out, or 0 */
-    struct careless *careless; /* NULL unless the plan has such operators */
-    /* operator_act */
+    /* The partitions that the operator is recovering, one after another. */
+    uint32_t lost_count;
+    /* The operator waits for the partitions to settle before it stages a disaster. */
+    bool holds_layout;
+    uint32_t detaching;        /* the data node that is being detached, or 0 */
+    struct careless *careless; /* NULL unless the plan has careless operators */
+    /* The state of operator_act. */
     struct sim_event event;
     void (*act)(void *arg);
     void *act_arg;
@@ -62,17 +64,19 @@ void operator_nap(uint64_t ns_max);
 void operator_rest(const struct sim_operator *admin, uint64_t ns_max);
 /* operator_act - call @act outside every machine, where it may crash and start nodes. */
 void operator_act(struct sim_operator *admin, void (*act)(void *arg), void *arg);
-/* operator_connect - to @node, or with 0 to any node that should serve. NULL if that fails. */
+/* operator_connect - connect to @node, or to any node that should serve if @node is 0. Returns NULL
+ * on failure. */
 struct kv_client *operator_connect(struct sim_operator *admin, uint32_t node);
 /* operator_send - queue a command whose words are separated by spaces. */
 void operator_send(struct kv_client *client, const char *line);
-/* operator_ask - one command, at any member. @out: the reply's text, or "" if there is none. */
+/* operator_ask - send one command to any member. @out gets the reply's text, or "" if there is no
+ * reply. */
 #define OPERATOR_REPLY_BYTES 4096
 void operator_ask(struct sim_operator *admin, char out[OPERATOR_REPLY_BYTES], const char *format,
                   ...) __attribute__((format(printf, 3, 4)));
 /* operator_begins - whether a reply's text begins with @word. */
 bool operator_begins(struct bytes text, const char *word);
-/* operator_note - a line in the trace. */
+/* operator_note - write a line to the trace. */
 void operator_note(struct sim_operator *admin, const char *what);
 
 /* The fibers; @arg is the operator. */
@@ -85,7 +89,7 @@ void operator_careless_main(void *arg);
 void operator_careless_check_main(void *arg);
 void operator_careless_probe_main(void *arg);
 
-/* backup.c */
+/* Defined in backup.c. */
 /* operator_back_up - save, restore and judge one backup. **Returns** whether it was saved. */
 bool operator_back_up(struct sim_operator *admin);
 /* operator_try_backup - restore @file, which it frees, audit its banks, and read its ledger. */
@@ -93,38 +97,41 @@ void operator_try_backup(struct sim_operator *admin, struct wire_writer *file,
                          const struct sim_bank before[SIM_BANKS_MAX],
                          uint64_t out_values[ORACLE_LEDGER_KEYS]);
 
-/* undo.c */
-/* operator_journal_add - note the present, to compare a backup of it later. */
+/* Defined in undo.c. */
+/* operator_journal_add - record the current state, for a later comparison with a backup of this
+ * moment. */
 void operator_journal_add(struct sim_operator *admin);
 /* operator_undo - restore a random earlier moment, if the history has it. */
 void operator_undo(struct sim_operator *admin);
-/* operator_undo_after_faults - now the history must soon reach the present. */
+/* operator_undo_after_faults - check that, once the faults have ended, the history soon reaches the
+ * present. */
 void operator_undo_after_faults(struct sim_operator *admin);
-/* operator_undo_from - restore that time from a folder of pieces. */
+/* operator_undo_from - restore the state of @time_ms from a folder of pieces. */
 void operator_undo_from(struct sim_operator *admin, const char *pieces, uint64_t time_ms);
-/* operator_export_history - history_export, at any node. */
+/* operator_export_history - run history_export against any node. */
 struct history_export;
 int operator_export_history(struct sim_operator *admin, struct history_export *export);
 
-/* shipping.c */
+/* Defined in shipping.c. */
 struct shipping *operator_shipping_open(struct sim_operator *admin);
 /* operator_ship - run the shipper for a while, kill it, and judge the bucket. */
 void operator_ship(struct shipping *shipping);
 void operator_shipping_close(struct shipping *shipping);
 
-/* ledger.c */
-/* operator_read_ledger - all counters at once. False if there is no answer. */
+/* Defined in ledger.c. */
+/* operator_read_ledger - read all counters at once. Returns false if there is no answer. */
 bool operator_read_ledger(const struct sim_operator *admin, struct kv_client *client,
                           uint64_t out_values[ORACLE_LEDGER_KEYS]);
 /* operator_ledger_slot - the hash slot of counter @key. */
 uint32_t operator_ledger_slot(uint32_t key);
 
-/* upkeep.c */
+/* Defined in upkeep.c. */
 /* operator_root_is_steady - whether all Raft groups of the root have a leader and the same members,
  * which no change is about to alter. */
 bool operator_root_is_steady(struct sim_cluster *cluster);
 
-/* recover.c; each returns whether it has found the moment for its disaster */
+/* Defined in recover.c. Each returns whether it has found a suitable moment to stage its
+ * disaster. */
 bool operator_recover_root(struct sim_operator *admin);
 bool operator_recover_partitions(struct sim_operator *admin);
 

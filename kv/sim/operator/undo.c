@@ -18,7 +18,7 @@
 
 #define REPLY_NS (8 * SECOND_NS)
 #define HEALED_NS (20 * SECOND_NS)
-/* A replay then mostly moves to tables on disk. */
+/* With this little memory, a replay usually moves to tables on disk. */
 #define TIGHT_MEMORY_BYTES 8192u
 #define PIECE_PATH "/piece"
 #define PAST_PATH "/past"
@@ -88,7 +88,7 @@ operator_export_history(struct sim_operator *admin, struct history_export *expor
     return rc;
 }
 
-/* Shows the nodes as if they had no room for bases. */
+/* A history source that hides the nodes' bases, as if the nodes had no space for them. */
 struct baseless_source {
     struct history_source base, *inner;
 };
@@ -124,7 +124,8 @@ export_streamed(struct resp_source *source, char why[512])
     return rc;
 }
 
-/* During the faults, the present comes as a shipper gets it from full disks. */
+/* During the faults, the latest state is fetched in the way that a shipper fetches it from nodes
+ * with full disks. */
 static bool
 fetch(struct sim_operator *admin, const struct moment *moment, struct history_fetched *out_fetched,
       char why[512])
@@ -140,8 +141,8 @@ fetch(struct sim_operator *admin, const struct moment *moment, struct history_fe
     return rc == 0;
 }
 
-/* The faults may keep the history from reaching a moment. Once it is fetched, nothing else fails.
- */
+/* The faults may keep the history from reaching a moment. Once the history is fetched, nothing else
+ * may fail. */
 static bool
 save(struct sim_operator *admin, const char *pieces, struct moment *moment,
      struct wire_writer *file, char why[512])
@@ -172,7 +173,7 @@ save(struct sim_operator *admin, const char *pieces, struct moment *moment,
     return rc == 0;
 }
 
-/* The last page before @time_ms, or an empty one. */
+/* The journal's last page before @time_ms, or an empty one. */
 static struct operator_page
 page_before(const struct sim_operator *admin, uint64_t time_ms)
 {
@@ -197,7 +198,7 @@ has_right_clocks(const struct sim_cluster *cluster)
     return cluster->clock_ahead_ns == 0 && cluster->clock_behind_ns == 0;
 }
 
-/* From the nodes, unless there are @pieces. */
+/* Restores @moment from @pieces, or from the nodes if @pieces is NULL. */
 static bool
 undo(struct sim_operator *admin, const char *pieces, struct moment moment, char why[512])
 {
@@ -260,16 +261,19 @@ operator_undo_after_faults(struct sim_operator *admin)
     char why[512], reply[OPERATOR_REPLY_BYTES];
     bool is_held = false;
     while (!undo(admin, NULL, (struct moment){MOMENT_LATEST}, why)) {
-        /* A wrong clock leaves log times in the future, and a tight budget may hold no base. */
+        /* Skip the check if a wrong clock may have left log times in the future, or if a tight
+         * budget may hold no base. */
         if (!has_right_clocks(admin->cluster) || sim_plan_has_tight_history(&admin->cluster->plan))
             return;
-        /* On slow disks a fetch can outlast a short window, and the message then names a hold. */
+        /* Ask for a hold on the history if the error suggests it. On slow disks a fetch can outlast
+         * a short retention window. */
         if (!is_held && strstr(why, "history hold")) {
             operator_ask(admin, reply, "SKEIN API hold-history");
             is_held = true;
             deadline_ns = skein_deadline_in(sim_stretch_ns(&admin->cluster->plan, HEALED_NS));
         }
-        /* A partition that still awaits its recovery has no present. */
+        /* A partition that still awaits its recovery cannot supply its latest state, so extend the
+         * deadline. */
         if (admin->recovers)
             deadline_ns = skein_deadline_in(sim_stretch_ns(&admin->cluster->plan, HEALED_NS));
         if (skein_now_ns() > deadline_ns) {

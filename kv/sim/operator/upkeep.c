@@ -6,7 +6,8 @@
 #include "kv/sim/operator/operator.h"
 
 #define POLL_NS (100 * MS_NS)
-/* A reservation whose answer is lost keeps the map from settling for so long. */
+/* A reservation lasts this many seconds. If its answer is lost, it keeps the map from settling for
+ * that long. */
 #define RESERVE_S 20u
 #define DRAIN_NS (8 * SECOND_NS)
 
@@ -16,7 +17,7 @@ draw_node(struct sim_operator *admin)
     return &admin->cluster->nodes[skein_random() % admin->cluster->plan.node_count];
 }
 
-/* Whether it runs, and belongs to the cluster by its own account and by the leader's. */
+/* Whether the node runs, and belongs to the cluster by its own account and by the leader's. */
 static bool
 is_in_service(struct sim_node *node)
 {
@@ -36,7 +37,8 @@ wipe(void *arg)
     sim_node_lose_disk(arg);
 }
 
-/* An order that its sender has given up may arrive during a later task. */
+/* Whether the node was removed meanwhile. An order that its sender has given up on may still arrive
+ * during a later task. */
 static bool
 was_removed(struct sim_node *node)
 {
@@ -45,8 +47,8 @@ was_removed(struct sim_node *node)
            !roster_find(replica_roster(sim_node_group(leader, 0)), node->host->number);
 }
 
-/* Only the cluster's own answer protects the data here. A witness counts for that answer, but has
- * no copy. */
+/* Empties the node if the cluster grants RESERVE-STOP, which alone protects the data here. A
+ * witness counts towards that decision, although it has no copy. */
 static bool
 empty(struct sim_operator *admin, struct sim_node *node, void (*act)(void *node))
 {
@@ -91,7 +93,7 @@ start_alone(struct sim_operator *admin)
            !sim_node_is_witness(node) && empty(admin, node, wipe_and_isolate);
 }
 
-/* **Returns** the flag that is wrong now. */
+/* Makes one of the node's options wrong. **Returns** the name of that flag. */
 static const char *
 spoil(const struct sim_node *node, struct kv_node_options *options)
 {
@@ -122,7 +124,8 @@ spoil(const struct sim_node *node, struct kv_node_options *options)
     return "--cluster";
 }
 
-/* The node must refuse. That it has done no harm shows when it starts properly. */
+/* Starts the node with a wrong flag, which it must refuse. Its next proper start shows that this
+ * has done no harm. */
 static int
 start_wrongly(struct sim_node *node)
 {
@@ -169,7 +172,7 @@ is_listed(const struct sim_operator *admin, uint32_t number)
     return node && !(node->flags & PARTITION_NODE_GONE);
 }
 
-/* A careless operator may have attached it again, and then its disk is in use. */
+/* A careless operator may have attached the node again, and then its disk is in use. */
 static void
 retire(void *arg)
 {
@@ -198,7 +201,7 @@ detach(struct sim_operator *admin)
         operator_ask(admin, reply, "SKEIN DETACH %u", number);
         detached = strcmp(reply, "STARTED") == 0;
     }
-    /* Mostly it notices, and exits by itself. */
+    /* Usually the node notices that it was detached, and exits by itself. */
     if (detached)
         operator_nap(3 * SECOND_NS);
     if (detached && !node->spare)
@@ -224,7 +227,7 @@ operator_root_is_steady(struct sim_cluster *cluster)
     return true;
 }
 
-/* A change of members that was left alone may still go on. */
+/* A change of members that its operator has given up on may still be in progress. */
 static bool
 may_begin(struct sim_cluster *cluster)
 {
@@ -232,7 +235,8 @@ may_begin(struct sim_cluster *cluster)
            !sim_keys_rotating(cluster) && operator_root_is_steady(cluster);
 }
 
-/* Where the cluster replaces members by itself, no task could be the only one. */
+/* No task runs where the cluster replaces members by itself, because the task could not be sure to
+ * be the only change in progress. */
 static bool
 takes(struct sim_cluster *cluster, enum sim_task task)
 {

@@ -58,7 +58,7 @@ oracle_group_deinit(struct oracle_group *known)
     *known = (struct oracle_group){0};
 }
 
-/* A table on disk reads the clock, which is the shard's. */
+/* Enters the node's shard too, because a table on disk reads the shard's clock. */
 struct oracle_visit
 oracle_enter(const struct sim_node *node)
 {
@@ -74,11 +74,9 @@ oracle_leave(struct oracle_visit visit)
     sim_host_leave(visit.context);
 }
 
-/*
- * A new disk is taken in when every member knows it as one, in every group: before that there
- * may be majorities that are none without the old one (a configuration takes effect when it is
- * applied).
- */
+/* A new disk has joined when every member knows it as a member, in every Raft group. Before that,
+ * some majorities may still depend on the old disk, because a configuration takes effect only when
+ * it is applied. */
 static bool
 has_joined(struct sim_cluster *cluster, const struct sim_node *node, uint32_t group)
 {
@@ -140,12 +138,13 @@ loads(const struct replica *replica)
     return status.first_index > replica->applied_index + 1;
 }
 
-/* A log that was damaged is whole again. */
+/* Notes when a damaged log has been repaired. */
 static void
 note_repaired(struct sim_cluster *cluster, struct sim_node *node)
 {
     uint64_t repairs = 0, last_index = 0;
-    /* The damage may also be in a partition that is closed, so only a new disk ends it then. */
+    /* With partitions, only a new disk clears the flag, because the damage may also be in a
+     * partition that is closed. */
     if (!node->damaged || cluster->plan.partitions || sim_node_repairing(node))
         return;
     for (uint32_t group = 0; group < cluster->plan.group_count; group++) {
@@ -164,7 +163,7 @@ note_repaired(struct sim_cluster *cluster, struct sim_node *node)
                    last_index);
 }
 
-/* A new life: what was seen of the old one counts no more. */
+/* Forgets what was seen of the replica before it was opened again. */
 static void
 begin_life(const struct oracle_view *view)
 {
@@ -179,7 +178,7 @@ begin_life(const struct oracle_view *view)
     known->checked[i] = known->log_time_ms[i] = known->state_terms[i] = 0;
 }
 
-/* Two events that hide many bugs, and must therefore be common. */
+/* Counts two events that often reveal bugs, to make sure that runs produce them often. */
 static void
 count_events(const struct oracle_view *view)
 {
@@ -213,7 +212,8 @@ note_reign(const struct oracle_view *view)
                                 .term = view->status.hard_state.term};
 }
 
-/* For whoever reads the trace, and for the page that draws it. */
+/* Writes the replica's role and term to the trace, for its readers and for the page that draws
+ * it. */
 static void
 trace_state(const struct oracle_view *view)
 {
@@ -237,8 +237,8 @@ may_look(const struct sim_node *node)
     return sim_node_up(node) && node->kv && !node->exited && !node->host->dying;
 }
 
-/* Whether nothing that an oracle asks for has moved since the last look. At every LOOK_EVERY-th all
- * are asked all the same. */
+/* Whether nothing that an oracle examines has changed since the last check. At every LOOK_EVERY-th
+ * check, all oracles run anyway. */
 static bool
 is_as_seen(const struct sim_cluster *cluster, const struct sim_node *node,
            const struct sim_replica *one, struct oracle_group *known)
@@ -310,7 +310,7 @@ look_at_group(struct sim_cluster *cluster, struct sim_node *node, const struct s
     trace_state(&view);
 }
 
-/* What has not run since the last look is as it was. */
+/* Whether the node has not run since the last check, and so is unchanged. */
 static bool
 has_rested(struct sim_oracle *oracle, const struct sim_node *node)
 {
@@ -344,7 +344,7 @@ look_at(struct sim_cluster *cluster, struct sim_node *node)
     note_joined(cluster, node);
 }
 
-/* How the leaders' work is shared out, while faults may happen. */
+/* Measures how the leaders' load is spread over the nodes while faults may happen. */
 static void
 look_at_load(struct sim_cluster *cluster)
 {
@@ -423,7 +423,8 @@ leader_of(struct sim_cluster *cluster, uint32_t group)
     return node ? sim_node_group(node, group) : NULL;
 }
 
-/* Every group of a node comes to the members that the first one has. */
+/* Whether the Raft group of @leader has the same members as the first group, as every group
+ * eventually must. */
 static bool
 has_same_members(struct sim_cluster *cluster, const struct replica *leader)
 {
@@ -445,7 +446,7 @@ converged(struct sim_cluster *cluster, uint32_t group)
     const struct replica *leader = leader_of(cluster, group);
     if (!leader || !has_same_members(cluster, leader))
         return false;
-    const struct roster *roster = members_roster(leader); /* who is to come to the same state */
+    const struct roster *roster = members_roster(leader); /* the nodes that must converge */
     for (uint32_t i = 0; i < cluster->plan.node_count; i++) {
         struct sim_node *node = &cluster->nodes[i];
         if (!roster_find(roster, node->host->number))
@@ -473,7 +474,7 @@ part_replica_converged(struct sim_cluster *cluster, const struct partition *part
     return all;
 }
 
-/* The root's leader has the newest map, and nothing in it splits or moves any more. */
+/* Whether the root's leader has the newest map, and no partition in it is splitting or moving. */
 static bool
 partitions_converged(struct sim_cluster *cluster)
 {

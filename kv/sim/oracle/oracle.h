@@ -9,7 +9,7 @@
 #include "sim/world/judge.h"
 
 /*
- * What must hold at every instant, looked at often, from outside the nodes; one file for each:
+ * The oracles check invariants often, from outside the nodes. Each oracle has its own file:
  *
  *   oracle_state_machine.c what is applied at an index is the same everywhere (Raft section 5.4.3)
  *   oracle_state.c         the state at an index has the same checksum everywhere
@@ -32,35 +32,37 @@
  *   oracle_calm.c          without faults there is no error, election or delay
  *
  * A group is a Raft group of the root or a partition. oracle.c looks at each group of each node
- * every few simulated milliseconds and asks them in this order. What is known is known of a group:
- * no oracle compares two of them. Raft's own promises are judged in sim/world/raft_judge.h.
+ * every few simulated milliseconds and runs the oracles in this order. All knowledge is kept for
+ * each group, and no oracle compares two groups. Raft's own promises are judged in
+ * sim/world/raft_judge.h.
  */
 
 #define ORACLE_NUMBER_MAX (1u << 24)
 #define ORACLE_LINEAGES 8
 
 struct seen {
-    uint64_t term;   /* of the entry */
-    uint64_t digest; /* 0: none was taken */
+    uint64_t term;   /* the entry's term */
+    uint64_t digest; /* 0 if no digest was taken */
     uint32_t checksum;
-    uint32_t node; /* who was seen with it; 0: nobody */
+    uint32_t node; /* the node that was seen with the entry, or 0 */
     bool has_checksum;
 };
 
-/* A leader when it was last looked at. */
+/* The state of a leader at the last check. */
 struct reign {
     uint64_t boot, term;
-    uint64_t clocks_known_ns; /* when it began, or last knew the clocks of all its voters */
+    /* When its term began, or it last knew the clocks of all its voters. */
+    uint64_t clocks_known_ns;
 };
 
-/* What an oracle's answer hangs on, as it was at the last look; no padding, it is compared as a
- * whole. */
+/* The values on which the oracles' answers depend, as of the last check. The struct has no padding,
+ * because it is compared as a whole. */
 struct glance {
     uint64_t boot, role, term, commit, last_index, last_term, log_bytes;
     uint64_t applied, log_time_ms, repairing, applied_anywhere, led_anywhere;
 };
 
-/* The state that a node's checksum was last made of. */
+/* Identifies the state from which a node's last checksum was computed. */
 struct summed {
     uint64_t boot, applied, sample;
 };
@@ -68,37 +70,44 @@ struct summed {
 /* What is known of one group. */
 struct oracle_group {
     struct reign reigns[REPLICA_NODES_MAX];
-    uint64_t led_term;    /* the latest in which a leader was seen */
-    struct seen *applied; /* by index */
+    uint64_t led_term;    /* the latest term in which a leader was seen */
+    struct seen *applied; /* the entries seen applied, by index */
     size_t applied_count, applied_capacity;
-    uint64_t checked[REPLICA_NODES_MAX];     /* applied entries of the present life looked at */
-    uint64_t log_time_ms[REPLICA_NODES_MAX]; /* of the present life */
+    /* The applied entries checked in the replica's current life. */
+    uint64_t checked[REPLICA_NODES_MAX];
+    uint64_t log_time_ms[REPLICA_NODES_MAX]; /* the log time in the replica's current life */
     uint64_t state_terms[REPLICA_NODES_MAX]; /* role and term, as the trace has them */
     struct raft_config members;              /* as of the newest applied entry that was seen */
     uint64_t members_index;
     struct glance glances[REPLICA_NODES_MAX];
     struct summed summed[REPLICA_NODES_MAX];
-    uint64_t lives[REPLICA_NODES_MAX];       /* as in struct sim_replica */
-    uint64_t owed[REPLICA_NODES_MAX];        /* applied anywhere when the node's process began */
-    uint64_t stale_terms[REPLICA_NODES_MAX]; /* in which it last had a stale tail */
-    bool is_midway;                          /* its last leader was: sim_is_midway */
-    /* From the id of the Raft cluster that all this is about, and of those that it has replaced. */
+    uint64_t lives[REPLICA_NODES_MAX]; /* as in struct sim_replica */
+    /* The highest index applied anywhere when the node's process began. */
+    uint64_t owed[REPLICA_NODES_MAX];
+    /* The term in which the node last had a stale log tail. */
+    uint64_t stale_terms[REPLICA_NODES_MAX];
+    bool is_midway; /* sim_is_midway was true of the group's last leader */
+    /* Values derived from the id of the Raft cluster that this struct describes, and from the ids
+     * of the clusters that it has replaced. */
     uint64_t lineage, former_lineages[ORACLE_LINEAGES];
 };
 
 struct sim_oracle {
     struct sim_judge judge;
     struct oracle_group groups[SIM_GROUPS_MAX];
-    struct oracle_group **part_replicas; /* by partition; NULL: none of its replicas was seen */
+    struct oracle_group **part_replicas; /* by partition; NULL if none of its replicas was seen */
     size_t part_replica_count, part_replica_capacity;
-    uint64_t forged[REPLICA_NODES_MAX]; /* delivered to the present life, and for it */
-    uint64_t turns[REPLICA_NODES_MAX];  /* of the host, at the last look */
-    uint64_t slept[REPLICA_NODES_MAX];  /* its groups that slept then */
-    uint32_t nodes_that_may_vote;       /* bits by number (oracle_learner.c) */
+    /* Forged messages delivered to the node's current process. */
+    uint64_t forged[REPLICA_NODES_MAX];
+    uint64_t turns[REPLICA_NODES_MAX]; /* the host's turns, as of the last check */
+    uint64_t slept[REPLICA_NODES_MAX]; /* the node's groups that slept at that check */
+    uint32_t nodes_that_may_vote;      /* a bit for each node number (oracle_learner.c) */
     uint64_t sample_count;
-    uint64_t disturbed_until_ns; /* by a change of the partition map (oracle_calm.c) */
-    uint64_t leaders_digest;     /* of the preferred leaders in that map */
-    /* When all Raft groups last had leaders, and when one had long lacked it (oracle_excuses.c). */
+    /* Until when a change of the partition map may disturb the cluster (oracle_calm.c). */
+    uint64_t disturbed_until_ns;
+    uint64_t leaders_digest; /* a digest of the preferred leaders in that map */
+    /* When all Raft groups last had leaders, and when a group was last seen to have lacked a leader
+     * for long (oracle_excuses.c). */
     uint64_t led_ns, leaderless_ns;
 };
 
@@ -106,18 +115,19 @@ struct sim_oracle {
 struct oracle_view {
     struct sim_cluster *cluster;
     struct sim_oracle *oracle;
-    struct oracle_group *known; /* of the group */
+    struct oracle_group *known; /* what is known of the group */
     uint32_t group;
     struct sim_node *node;
     uint32_t number;
     struct replica *replica;
     uint64_t life; /* as in struct sim_replica */
     struct raft_status status;
-    struct reign reign; /* as it was before; zero unless it led in this life and term */
+    struct reign reign; /* as of the previous check; zero unless it led in this life and term */
     bool loading;       /* a snapshot is being loaded: the machine is between two states */
 };
 
-/* oracle_violation - sim_violation of safety, which names the group where there are several. */
+/* oracle_violation - report a safety violation with sim_violation, and name the group if there are
+ * several. */
 void oracle_violation(const struct oracle_view *view, const char *format, ...)
     __attribute__((format(printf, 2, 3)));
 
@@ -126,7 +136,8 @@ void oracle_state_machine(const struct oracle_view *view);
 void oracle_state(const struct oracle_view *view);
 void oracle_forgery(const struct oracle_view *view);
 void oracle_excuses_look(struct sim_cluster *cluster);
-/* oracle_excuse_unknown - as sim_oracle_reply. */
+/* oracle_excuse_unknown - check that an UNKNOWN reply has a cause. The arguments are those of
+ * sim_oracle_reply. */
 void oracle_excuse_unknown(struct sim_cluster *cluster, struct kv_arg command, uint64_t sent_ns,
                            struct bytes error);
 void oracle_calm_note_map(struct sim_cluster *cluster);
@@ -135,22 +146,24 @@ void oracle_calm(const struct oracle_view *view);
 bool oracle_lacks_clock(const struct oracle_view *view);
 void oracle_members(const struct oracle_view *view);
 void oracle_learner(const struct oracle_view *view);
-/* oracle_learners_have_no_votes - unless too few other nodes can take them. */
+/* oracle_learners_have_no_votes - whether the root's learners vote in no partition. They may vote
+ * if too few other nodes can. */
 bool oracle_learners_have_no_votes(const struct partition_map *map, const struct raft_config *root);
-/* oracle_one_cluster - @serves: the replica leads, and takes requests. **Returns** whether it is of
- * the cluster that view->known is about, so that the other oracles apply. */
+/* oracle_one_cluster - check that no second cluster serves. @serves says that the replica leads and
+ * takes requests. **Returns** whether the replica belongs to the cluster that view->known
+ * describes, so that the other oracles apply. */
 bool oracle_one_cluster(const struct oracle_view *view, bool serves);
-/* oracle_lineage - from the id of @replica's Raft cluster; never 0. */
+/* oracle_lineage - a nonzero value derived from the id of @replica's Raft cluster. */
 uint64_t oracle_lineage(const struct replica *replica);
 /* oracle_ready - the node is ready and should have view->group; view->replica may be NULL. */
 void oracle_ready(const struct oracle_view *view);
-/* oracle_ownership - the replica has only keys of @slots. */
+/* oracle_ownership - check that the replica has only keys of @slots. */
 void oracle_ownership(const struct oracle_view *view, struct kv_slots slots);
-/* oracle_known - of @group; NULL if none of its replicas was seen. */
+/* oracle_known - what is known of @group, or NULL if none of its replicas was seen. */
 struct oracle_group *oracle_known(const struct sim_cluster *cluster, uint32_t group);
 /* oracle_group_deinit - forget all that is known. */
 void oracle_group_deinit(struct oracle_group *known);
-/* oracle_enter, oracle_leave - around a look into a node's machine. */
+/* oracle_enter, oracle_leave - call these before and after inspecting a node's machine. */
 struct oracle_visit {
     struct sim_context context;
     struct skein_shard *shard;
@@ -159,16 +172,17 @@ struct oracle_visit oracle_enter(const struct sim_node *node);
 void oracle_leave(struct oracle_visit visit);
 
 #define ORACLE_WHY_BYTES 128
-/* A node must be idle at one of the looks in this time. Their period fits no timer's. */
+/* A node must be idle at one of the checks within this time. The period of the checks matches that
+ * of no timer. */
 #define ORACLE_IDLE_NS (30 * SECOND_NS)
 #define ORACLE_IDLE_LOOK_NS (7 * MS_NS + 1013)
-/* oracle_is_idle - whether all its running totals are zero. It allocates nothing. */
+/* oracle_is_idle - whether all the node's running totals are zero. It allocates nothing. */
 bool oracle_is_idle(struct kv_node *node, bool has_lacked_memory, char out_why[ORACLE_WHY_BYTES]);
 /* oracle_store_fault - what is wrong with the rows and counters of @keys, or NULL. */
 const char *oracle_store_fault(struct keyspace *keys);
 /* oracle_is_garbled - whether a log line or an error's text lacks its reason, or shows junk. */
 bool oracle_is_garbled(const char *text);
-/* oracle_is_calm - the run has no faults, its cluster has settled, and its clients work. */
+/* oracle_is_calm - whether the run has no faults, its cluster has settled, and its clients work. */
 bool oracle_is_calm(const struct sim_cluster *cluster);
 
 /* Counters that only grow, for oracle_ledger.c. */
@@ -180,8 +194,8 @@ struct oracle_ledger {
 /* oracle_ledger_reply - the cluster has answered with @value, which must be at least @least. */
 void oracle_ledger_reply(struct sim_cluster *cluster, struct oracle_ledger *ledger, uint32_t key,
                          uint64_t least, uint64_t value);
-/* oracle_ledger_backup - a backup that was asked for at @before and complete at @after has @values.
- */
+/* oracle_ledger_backup - check the @values of a backup against the ledger from when it was
+ * requested (@before) and from when it was complete (@after). */
 void oracle_ledger_backup(struct sim_cluster *cluster, const struct oracle_ledger *before,
                           const struct oracle_ledger *after,
                           const uint64_t values[ORACLE_LEDGER_KEYS]);
@@ -200,9 +214,10 @@ struct oracle_increments {
 void oracle_ledger_instant(struct sim_cluster *cluster, const struct oracle_increments *increments,
                            const uint64_t values[ORACLE_LEDGER_KEYS]);
 
-/* oracle_forgery_note - a forged message reaches node @to; fits sim_links.on_forged. */
+/* oracle_forgery_note - record that a forged message reaches node @to. It has the signature of
+ * sim_links.on_forged. */
 void oracle_forgery_note(void *owner, uint32_t to, struct bytes message);
-/* oracle_seen_at - what is known of an index, growing the table. */
+/* oracle_seen_at - what is known of @index. The table grows if necessary. */
 struct seen *oracle_seen_at(struct oracle_group *known, uint64_t index);
 
 #endif

@@ -14,14 +14,16 @@
 #include "cluster/partition/map/map.h"
 
 #define SETTLED_NS (2 * SECOND_NS)
-/* Shorter than any tick. */
+/* The longest time for a reply, which is shorter than any tick. */
 #define REPLY_NS (15 * MS_NS)
-/* Transactions across partitions may conflict, and then begin again. One that meets a lock waits
- * for up to 25 ms first (kv/server/txn/remote_keys.c), and this allows for three such waits. */
+/* Transactions across partitions may conflict, and then begin again. A transaction that meets a
+ * lock waits for up to 25 ms first (kv/server/txn/remote_keys.c), and this allows for three such
+ * waits. */
 #define PARTITIONED_REPLY_NS (100 * MS_NS)
 #define DISTURBED_REPLY_NS (400 * MS_NS)
 
-/* The planner may prefer other leaders in a map that stays settled, and handovers follow. */
+/* A digest of the preferred leaders. The planner may change them in a map that stays settled, and
+ * handovers then follow. */
 static uint64_t
 digest_preferred_leaders(const struct partition_map *map)
 {
@@ -65,16 +67,17 @@ oracle_is_calm(const struct sim_cluster *cluster)
            cluster->world.now_ns > cluster->oracle->disturbed_until_ns;
 }
 
-/* The traces of a retry, a probe or a timeout; NULL if there are none. */
+/* Describes any sign of a retry, a probe or a timeout, or returns NULL if there is none. */
 static const char *
 waste_of(const struct oracle_view *view)
 {
     const struct replica *replica = view->replica;
     const struct host *host = replica->host;
-    /* Only the next request clears the flag, which may date from before the first election. */
+    /* The detour flag counts only while requests are forwarded. Only the next request clears it, so
+     * it may date from before the first election. */
     if (replica->relay.active && !list_is_empty(&replica->forwarded))
         return "goes around its leader";
-    /* The remaining traces are counters, which keep what an outage has caused. */
+    /* The remaining signs are counters, which still show what an outage has caused. */
     if (sim_outage_has_begun(view->cluster))
         return NULL;
     if (host->counters.inbox_dropped || host->counters.chunks_dropped ||
@@ -103,7 +106,7 @@ oracle_lacks_clock(const struct oracle_view *view)
     return false;
 }
 
-/* Whether a node of lower priority, which has led the Raft group, may be handing it to this one. A
+/* Whether a node of lower priority, which has led the Raft group, may be handing it to this node. A
  * sleeping group does that only when it wakes, which can be long after the start or the outage. Any
  * other election begins with a pre-vote, and is still found. */
 static bool
@@ -138,7 +141,8 @@ oracle_calm(const struct oracle_view *view)
         oracle_violation(view, "without any fault, node %u %s", view->number, waste_of(view));
 }
 
-/* These block, or wait for an edition that is raised at its first use. */
+/* These commands may wait, because they block or need an edition that is raised at its first
+ * use. */
 static bool
 may_wait(struct kv_arg command)
 {

@@ -1,15 +1,16 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
  * A client gets UNKNOWN only for a cause that the manual lists (docs/store/clients.md), and only if
- * that cause has occurred. A failure of a node or a link explains most of them, so the judge has
- * its strength in gentle runs, in which things are only slow and leaders change only by plan.
+ * that cause has occurred. A failure of a node or a link excuses most UNKNOWN replies, so this
+ * check is strongest in gentle runs, in which things are only slow and leaders change only by plan.
  */
 #include <string.h>
 
 #include "cluster/partition/map/map.h"
 #include "kv/sim/oracle/oracle.h"
 
-/* A planned transfer between healthy nodes is shorter. */
+/* A group without a leader for this long counts as leaderless. A planned transfer between healthy
+ * nodes is shorter. */
 #define LEADERLESS_NS (300 * MS_NS)
 
 static bool
@@ -61,7 +62,8 @@ oracle_excuse_unknown(struct sim_cluster *cluster, struct kv_arg command, uint64
     if (error.count < 7 || memcmp(error.data, "UNKNOWN", 7) != 0 ||
         sim_oracle_has_failure(cluster) || cluster->oracle->leaderless_ns >= sent_ns)
         return;
-    /* A node that serves another's call gives up an eighth earlier. */
+    /* Allow a margin, because a node that serves another node's call gives up an eighth of the
+     * timeout earlier. */
     if (!is_blocking(command) && took_ns >= timeout_ns - timeout_ns / 4)
         return;
     sim_violation(cluster, SIM_SAFETY,

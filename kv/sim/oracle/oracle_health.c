@@ -9,7 +9,7 @@
 #include "replica/peer_table.h"
 
 #define PAUSE_NS_MAX (6 * SECOND_NS)
-/* The zones go round by the number of the node (kv/sim/node.c). */
+/* Nodes are assigned to the zones round-robin, by their numbers (kv/sim/node.c). */
 #define ZONE_COUNT 3u
 
 /* A Raft group that one more failure would stop. It has no padding, and is compared as a whole. */
@@ -28,7 +28,7 @@ runs(const struct sim_node *node, uint32_t group, uint64_t raft_id)
     return replica && replica->host->raft_id == raft_id;
 }
 
-/* All zeros unless @group is weak. */
+/* Returns all zeros unless one more failure would stop @group. */
 static struct weakness
 weakness_of(struct sim_cluster *cluster, uint32_t group)
 {
@@ -142,7 +142,7 @@ unaware_ns(const struct sim_node *node)
     return plan->round_trip_ns_max + lapse_ns;
 }
 
-/* Judging takes time, so only a weakness that lasts throughout counts. */
+/* A health report takes time, so only a weakness that lasts from its start to its end counts. */
 void
 sim_oracle_health(struct sim_node *node, struct skein_admin *admin)
 {

@@ -17,24 +17,25 @@ sim_oracle_history(struct sim_cluster *cluster, FILE *report)
     if (verdict == SKEIN_LINEAR_UNDECIDED)
         sim_violation(cluster, SIM_SAFETY, "the history is too wide to be decided");
     size_t checked = skein_linear_checked_count(cluster->history);
-    /* Without a majority, as faults may have it for long, there is nothing to check. */
+    /* Time without a majority yields nothing to check, and faults may cause much of such time, so
+     * it is subtracted below. */
     uint64_t whole_ns = cluster->plan.safety_ns + cluster->healed_ns;
-    /* The calm phase ends after a few operations, so an outage costs more than its time. Faults
-     * excuse no more than they lasted, or a run that hardly writes would excuse itself. */
+    /* An outage counts double, because the calm phase ends after a few operations. But faults
+     * excuse no more time than they lasted, or a run that hardly writes would excuse itself. */
     uint64_t faulty_ns = cluster->plan.safety_ns;
     uint64_t lost_ns = 2 * (cluster->outage_ns < faulty_ns ? cluster->outage_ns : faulty_ns);
     if (lost_ns < cluster->write_gap_ns_max)
         lost_ns = cluster->write_gap_ns_max;
     uint64_t seconds = (lost_ns < whole_ns ? whole_ns - lost_ns : 0) / SECOND_NS;
     uint64_t least = SIM_CHECKED_PER_SECOND * seconds;
-    /* Each partition has outages of its own, so only the calm phase counts then. */
+    /* With an operator only the calm phase counts, because each partition has its own outages. */
     if (sim_plan_has_operator(&cluster->plan))
         least = SIM_CALM_OPS * cluster->plan.client_count / 2;
     if (cluster->plan.copies) /* the clients begin after the copy */
         least = SIM_CALM_OPS * cluster->plan.client_count / 2;
-    /* Each operation of a distant client takes several round trips. */
+    /* Expect fewer operations from distant clients, because each takes several round trips. */
     least = least * SECOND_NS / (SECOND_NS + 100 * cluster->plan.round_trip_ns_max);
-    if (cluster->plan.transactions) /* they take turns from this history */
+    if (cluster->plan.transactions) /* transactions use up some of the clients' turns */
         least /= 2;
     if (checked < least)
         sim_violation(cluster, SIM_LIVENESS,

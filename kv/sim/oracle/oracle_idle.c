@@ -1,8 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/*
- * A node keeps many running totals, which decide what it admits and when it waits. One that drifts
- * does harm only after hours. But each must be back at zero once the clients have gone.
- */
+/* A node keeps many running totals, which decide what it admits and when it waits. A total that
+ * drifts would do harm only after hours, but each must be back at zero once the clients have
+ * gone. */
 #include "kv/server/feed/follower.h"
 #include "replica/inspect.h"
 #include "kv/sim/oracle/oracle.h"
@@ -93,7 +92,7 @@ look_at_raft(struct finding *finding, const struct raft *raft)
     EXPECT_ZERO(raft->transferee);
     for (uint32_t i = 0; raft->role == RAFT_LEADER && i < raft->config.count; i++) {
         if (raft->peers[i].match < raft->log.base_index + raft->log.count)
-            continue; /* it may be down */
+            continue; /* the node may be down */
         EXPECT_ZERO(raft->peers[i].inflights.count);
         EXPECT_ZERO(raft->peers[i].inflights.bytes);
     }
@@ -113,7 +112,8 @@ look_at_log(struct finding *finding, const struct wal *wal)
     }
 }
 
-/* A mark stands for an entry that is still in the log, and they are in order. */
+/* Checks that the checkpoint's `marks`, which are log positions, are in order and refer to entries
+ * that are still in the log. */
 static void
 look_at_marks(struct finding *finding, const struct replica *replica)
 {
@@ -130,7 +130,8 @@ look_at_requests(struct finding *finding, const struct replica *replica)
 {
     const struct host *host = replica->host;
     EXPECT_EMPTY(replica->queue);
-    /* A deposed leader that has missed its removal never learns the fate of its last entries. */
+    /* Proposals may remain without a known leader, because a deposed leader that has missed its
+     * removal never learns the fate of its last entries. */
     if (replica_leader(replica) != 0)
         EXPECT_EMPTY(replica->proposals);
     EXPECT_EMPTY(replica->forwarded);
@@ -155,7 +156,8 @@ look_at_transfers(struct finding *finding, const struct replica *replica)
     EXPECT_ZERO(replica->receive.busy);
     EXPECT_ZERO(replica->receive.transfer &&
                 replica->receive.snapshot.index <= replica->applied_index);
-    /* An abandoned transfer may keep chunks that came early. */
+    /* Some pending chunks are allowed, because an abandoned transfer may keep chunks that came
+     * early. */
     EXPECT_ZERO(replica->receive.pending_count > REPLICA_CHUNKS_PENDING / 2);
     for (uint32_t i = 0; i < host->peer_count; i++) {
         EXPECT_ZERO(host->peers[i].forwards.count);
@@ -173,7 +175,7 @@ look_at_replica(struct finding *finding, const struct replica *replica)
     EXPECT_ZERO(host->sends.active);
     EXPECT_ZERO(host->sends.silent);
     EXPECT_ZERO(host->checkpoints.backups_open);
-    if (!finding->has_lacked_memory) /* to decode a message */
+    if (!finding->has_lacked_memory) /* decoding a message may have lacked memory */
         EXPECT_ZERO(host->counters.undecodable_dropped);
     EXPECT_ZERO(replica->writes.ahead);
     EXPECT_ZERO(replica->checkpoint.busy);

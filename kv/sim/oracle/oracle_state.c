@@ -3,8 +3,8 @@
 
 #include "kv/sim/commands/reference.h"
 
-/* A checksum walks the whole state: at every so many looks only, and of what is the same index
- * still at every so many of those. */
+/* A checksum walks the whole state, so it is taken only at every CHECKSUM_EVERY-th check. A state
+ * whose index has not changed is summed again only at every AGAIN_EVERY-th check. */
 #define CHECKSUM_EVERY 20
 #define LARGE_EVERY 4000
 #define AGAIN_EVERY 200
@@ -25,14 +25,16 @@ is_due(const struct oracle_view *view, uint64_t applied)
     return true;
 }
 
-/* First in a visit. Its allocations neither fail nor count, so it leaves the run as it is. */
+/* This runs first in a visit. Its allocations neither fail nor count, so it does not change the
+ * run. */
 static const char *
 check_store(const struct oracle_view *view)
 {
     const struct sim_host *host = view->node->host;
     mem_fail_at(0);
     const char *fault = NULL;
-    /* Without a generation it serves nobody. */
+    /* An unfinished child of a split is skipped while it has no generation, because it serves
+     * nobody. */
     if (!fence_is_unfinished(view->replica) || fence_offline_generation(view->replica) > 0)
         fault = oracle_store_fault(kv_machine_keys(view->replica->machine));
     mem_fail_at(host->memory_error_per_mille > 0 ? host->failing_in : 0);

@@ -1,9 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/*
- * Replicas that leak a page or miscount their keys do so alike, so no comparison finds it. This
+/* Replicas that leak a page or miscount their keys do so alike, so no comparison finds it. This
  * checks one keyspace by itself, as fsck does a file system: a restart would accept its rows, its
- * counters add up, and every page is either in one collection's tree or marked as garbage.
- */
+ * counters add up, and every page is either in one collection's tree or listed as garbage. */
 #include "kv/sim/cold.h"
 #include "kv/sim/oracle/oracle.h"
 

@@ -5,10 +5,11 @@
  * design notes promise, and deliberately not the product's constants. */
 
 #define SKEW_MS 2000
-/* A leader extrapolates a voter's last report by its own clock, which drifts. */
+/* The allowance for drift, because a leader extrapolates a voter's last report by its own clock. */
 #define DRIFT_DIVISOR 1000u
 #define AWAITS_CLOCKS_NS SECOND_NS
-/* 100 ms at the default election timeout, less one for rounding. */
+/* A percentage of the election timeout. It is 100 ms at the default timeout, less one percent for
+ * rounding. */
 #define SILENCE_PERCENT_MIN 19u
 
 static bool
@@ -35,7 +36,7 @@ clocks_on_time(const struct rules_act *act)
                      act->replica->log_time_ms - act->number);
     if (ahead_ms <= rules->log_ahead_ms)
         return;
-    /* A new log has only its leader's clock. */
+    /* The first entry is exempt, because a new log has only its leader's clock. */
     if (act->replica->log_time_ms > 0 && ahead_ms > rules->log_ahead_ms + 1 &&
         !majority_has_reached(act, ahead_ms))
         rules_broken(act,

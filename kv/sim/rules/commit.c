@@ -9,8 +9,8 @@ hash_of(struct txn_id id)
     return rules_hash(id.timestamp, id.random);
 }
 
-/* Only the first replica to apply an entry is judged, and copies.c compares the others with it.
- * The whole copy of a split repeats its parent's requests, and is no participant. */
+/* Only the first replica to apply an entry is judged, and copies.c compares the others with it. The
+ * full copy that a split makes only repeats its parent's requests, and is not a participant. */
 static bool
 is_judged(const struct rules_act *act)
 {
@@ -28,7 +28,8 @@ record_of(const struct rules_act *act)
     return txn_record_find(&act->replica->sessions->locks, request->id);
 }
 
-/* The facts of such a participant are incomplete, so only the rules within one log are judged. */
+/* Whether a participant has been recovered. The facts about such a participant are incomplete, so
+ * only the rules within one log are checked. */
 static bool
 has_recovered_participant(const struct rules_act *act, const struct txn_record *record)
 {

@@ -4,9 +4,10 @@
 #include "kv/sim/rules/record.h"
 
 /*
- * Backups, feeds, marks of the history, the map and the reports of replicas all need a read barrier
- * that began after the question. Without one they would still be right nearly always, so this judge
- * asks for the barrier. sim/world/judge.c checks the barrier itself, like any other read.
+ * Backups, feeds, positions in the history, the map and the reports of replicas all need a read
+ * barrier that began after the question. Without the barrier they would still be right nearly
+ * always, so this judge asks for the barrier. sim/world/judge.c checks the barrier itself, like any
+ * other read.
  */
 
 static bool

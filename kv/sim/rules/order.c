@@ -5,8 +5,9 @@
 #include "kv/sim/rules/record.h"
 #include "sim/world/raft_judge.h"
 
-/* The four rules of replica/order.h, its barriers, and what replica/outcome.h builds on them.
- * Also the writes that may precede a script in its entry (replica/propose/resolve.h). */
+/* Checks the four rules of replica/order.h, its barriers, and what replica/outcome.h builds on
+ * them. It also checks which writes may precede a script in its entry
+ * (replica/propose/resolve.h). */
 
 static uint64_t
 stamp_hash(struct order_stamp stamp)
@@ -105,7 +106,8 @@ has_had_leader(const struct rules_act *act, uint64_t term)
     return false;
 }
 
-/* A retry waits for a reply or a tick. A busy loop harms no client here, but takes a real core. */
+/* Checks that a retry waits for a reply or a tick. A busy loop harms no client in the simulator,
+ * but would occupy a real core. */
 static void
 check_pace(const struct rules_act *act, const struct request *request)
 {
@@ -154,7 +156,8 @@ order_on_proposed(const struct rules_act *act)
         if (stamp.serial < rules_get(act, highest))
             rules_broken(act, "it appends an abandoned write after a later one of its origin");
     }
-    /* A write that has waited for a lock gets a new stamp, but is no later than those it passes. */
+    /* A write that has waited for a lock does not raise the highest serial. It gets a new stamp,
+     * but is not really later than the writes that it passes. */
     if (request->wait.order == 0)
         rules_raise(act, highest, stamp.serial);
     rules_raise(act, KEY(FACT_CARRIED_SERIAL, act->log->partition, stamp.origin), stamp.serial);

@@ -4,11 +4,9 @@
 #include "kv/sim/rules/record.h"
 #include "kv/sim/rules/rules.h"
 
-/*
- * A simulated state is so small that a checkpoint reads it at one instant. So this fiber plays the
- * slow reader, under which writes in place, flushes and the heap's compaction must change nothing.
- * It holds values without a snapshot too, because nothing moves while a snapshot is open.
- */
+/* A simulated state is so small that a checkpoint reads it in one instant. So this fiber plays a
+ * slow reader, whose data must not be changed by writes in place, flushes or the heap's compaction.
+ * It also holds values without a snapshot, because nothing moves while a snapshot is open. */
 
 #define PAUSE_NS_MAX SECOND_NS
 #define HOLD_NS_MAX (400 * MS_NS)
@@ -46,7 +44,8 @@ values_stay(struct table *table)
 {
     struct bytes key, value, held[VALUE_COUNT] = {0};
     uint64_t before = 0, after = 0;
-    /* A reader gets a copy of a short value, so each place keeps the longest that it meets. */
+    /* Each slot of `held` keeps the longest value that it meets, because for a short value a reader
+     * gets only a copy. */
     struct table_cursor *cursor = table->ops->cursor_open(table, NULL, "", 0);
     for (size_t i = 0; table->ops->cursor_next(cursor, &key, &value) == 0; i++) {
         struct bytes *place = &held[i % VALUE_COUNT];

@@ -95,7 +95,8 @@ follow_map(const struct rules_act *act)
     struct mem_arena *arena = mem_arena_set_current(NULL);
     struct partition_map *map = partition_map_decode(stored);
     skein_assert(map);
-    /* A log that a recovery has just begun may be several maps ahead. */
+    /* The first map of a log is not compared, because a log that a recovery has just begun may be
+     * several maps ahead. */
     if (rules->map && act->log->index > 0)
         check_map(act, map);
     partition_map_unref(rules->map);
@@ -106,7 +107,7 @@ follow_map(const struct rules_act *act)
 
 /* ---- the members ---- */
 
-/* How many have @role in @config, and lack @other_role in @other. */
+/* How many nodes have @role in @config, and lack @other_role in @other. */
 static uint32_t
 count_only_in(const struct raft_config *config, enum raft_member role,
               const struct raft_config *other, enum raft_member other_role)
@@ -139,7 +140,8 @@ placement_on_applied(const struct rules_act *act)
         follow_map(act);
 }
 
-/* A change may count on a reserved node whose vote it is about to take away. */
+/* Whether @node is reserved for a stop and is to remain a voter. A change may count on a reserved
+ * node whose vote it is about to take away. */
 static bool
 is_reserved(const struct replica *replica, uint32_t node)
 {

@@ -47,7 +47,7 @@ probe(const struct rules *rules, uint64_t key)
     return &rules->slots[at];
 }
 
-/* The record outlives the nodes' processes, so it is in none of their arenas. */
+/* The record of facts outlives the nodes' processes, so it is allocated outside their arenas. */
 static void
 grow(struct rules *rules)
 {
@@ -237,7 +237,7 @@ on_act(const struct audit_act *given)
     skein_assert(given->kind < BASE_COUNT_OF(judges));
     if (given->kind == AUDIT_ACT_NONE || host->dying)
         return act.now_ns;
-    /* The operator's machine runs tools, and the nodes that it has restored. */
+    /* Ignore the operator's machine, which runs tools and the nodes that it has restored. */
     bool is_node = act.node <= current.cluster->plan.node_count;
     if (is_node && act.replica && act.replica->raft)
         act.log = get_log(&current, act.replica);

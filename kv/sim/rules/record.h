@@ -15,9 +15,9 @@
 /* One Raft log. A recovery or a restore begins another. */
 struct rules_log {
     uint64_t key;
-    uint32_t partition; /* or the number of a Raft group of the root */
+    uint32_t partition; /* the partition's number, or that of a Raft group of the root */
     uint64_t cluster;   /* as in struct audit_replica */
-    bool is_successor;  /* of another log of its partition */
+    bool is_successor;  /* it has replaced another log of its partition */
     /* As of the last entry that any replica has applied. */
     uint64_t index;
     uint32_t generation;
@@ -25,7 +25,8 @@ struct rules_log {
     struct replica_edition edition;
 };
 
-/* A fact is a number under a key of up to three numbers. It is 0 until it is set. */
+/* A fact is a number that is stored under a key of up to three numbers, and is 0 until it is set.
+ * Each comment below lists the key's parts and, after a colon, the fact's meaning. */
 enum rules_fact {
     FACT_ENTRY,      /* log, index: a hash of the entry */
     FACT_EFFECT,     /* log, index: a hash of the counters after it */
@@ -34,22 +35,22 @@ enum rules_fact {
     FACT_LOADED,     /* log, Raft id, process: the index of the state that it has last loaded */
     FACT_RUN_END,    /* log, node, run of history files: the last index */
 
-    FACT_QUEUED_NS,  /* request */
+    FACT_QUEUED_NS,  /* request: when it was queued */
     FACT_BARRIER_NS, /* log, node: when the latest barrier that it has passed began */
 
     FACT_STAMP,          /* request: a hash of the stamp with which it has arrived */
-    FACT_SERIAL,         /* log, term, origin: the highest that was proposed */
-    FACT_CARRIED_SERIAL, /* partition, origin: the same in any term */
-    FACT_FORWARD_COUNT,  /* request, when it began, a second */
+    FACT_SERIAL,         /* log, term, origin: the highest serial that was proposed */
+    FACT_CARRIED_SERIAL, /* partition, origin: the highest serial proposed in any term */
+    FACT_FORWARD_COUNT,  /* request, its start time, second: how often it was forwarded */
     FACT_SENT_BEFORE,    /* log, origin, number: the next index to apply when it was first seen */
     FACT_FORESIGHT,      /* log, term, index: whether its leader can know its effect beforehand */
 
     FACT_RECORD_NUMBER, /* log, number: the transaction that has got it */
     FACT_FIRST_STEP,    /* log, number: the record was made by a transaction's first LOCK */
-    FACT_PREPARED,      /* transaction, partition, record number */
+    FACT_PREPARED,      /* transaction, partition, record number: it was prepared */
     FACT_FROZEN,        /* transaction, partition: the index of the first FREEZE */
-    FACT_COMMITTED,     /* transaction, partition or RULES_ANYWHERE */
-    FACT_RELEASED,      /* transaction, partition: by its coordinator */
+    FACT_COMMITTED,     /* transaction, partition or RULES_ANYWHERE: it was committed */
+    FACT_RELEASED,      /* transaction, partition: its coordinator has released it */
     FACT_DECIDED,       /* transaction: its coordinator has sent COMMIT */
     FACT_DOOMED,        /* transaction: one participant can never commit it */
 
@@ -57,7 +58,7 @@ enum rules_fact {
 
     FACT_PARENT,         /* child: one more than its parent's number */
     FACT_OWED,           /* child, aspect of splits.c: a hash, as of the parent's fence */
-    FACT_GOT,            /* child, aspect: the same of the child */
+    FACT_GOT,            /* child, aspect: the same hash, of what the child has */
     FACT_FENCED_SESSIONS /* first child, a hash of the parent's sessions since its fence */
 };
 #define RULES_ANYWHERE UINT64_MAX
@@ -68,16 +69,17 @@ struct rules {
     size_t used_count, slot_count;
     struct rules_log *logs;
     size_t log_count, log_capacity;
-    struct partition_map *map;                 /* the latest that the root has applied, or NULL */
-    int64_t clock_ahead_ms[REPLICA_NODES_MAX]; /* the most that each node's has ever been */
-    int64_t log_ahead_ms;                      /* the same of any log time */
+    /* The latest map that the root has applied, or NULL. */
+    struct partition_map *map;
+    int64_t clock_ahead_ms[REPLICA_NODES_MAX]; /* the most that each node's clock has been ahead */
+    int64_t log_ahead_ms;                      /* the most that any log time has been ahead */
 };
 
-/* An act, and what is known of its replica. */
+/* An audited action of a node, and what is known of its replica. */
 struct rules_act {
     struct rules *rules;
     const struct replica *replica;
-    struct rules_log *log; /* NULL without a replica, or if that belongs to a tool */
+    struct rules_log *log; /* NULL without a replica, or if the replica belongs to a tool */
     const void *subject;
     uint64_t number;
     uint32_t node;
@@ -89,12 +91,13 @@ struct rules_act {
 
 uint64_t rules_hash(uint64_t hash, uint64_t word);
 uint64_t rules_hash_bytes(uint64_t hash, struct bytes data);
-/* rules_log_key - also of a replica that has no rules_log. */
+/* rules_log_key - the key of @replica's log, even if that has no rules_log. */
 uint64_t rules_log_key(const struct replica *replica);
 /* rules_log_of - the newest log of @partition, or NULL. */
 const struct rules_log *rules_log_of(const struct rules *rules, uint32_t partition);
-/* rules_was_recovered - whether a log of @partition, or of one that it was split from, has had a
- * successor. A recovery applies entries that no judge sees, so some rules rest for such a log. */
+/* rules_was_recovered - whether a log of @partition, or of a partition that it was split from, has
+ * had a successor. A recovery applies entries that no judge sees, so some rules are not checked for
+ * such a log. */
 bool rules_was_recovered(const struct rules_act *act, uint32_t partition);
 
 struct rules_key {
@@ -106,7 +109,7 @@ struct rules_key {
 uint64_t rules_get(const struct rules_act *act, struct rules_key key);
 void rules_set(const struct rules_act *act, struct rules_key key, uint64_t value);
 void rules_raise(const struct rules_act *act, struct rules_key key, uint64_t value);
-/* rules_agree - set a fact that is new. **Returns** false if it has another value. */
+/* rules_agree - set a fact if it is new. **Returns** false if it already has another value. */
 bool rules_agree(const struct rules_act *act, struct rules_key key, uint64_t value);
 
 /* rules_broken - end the run. The message names the node and the Raft group. */
@@ -127,9 +130,10 @@ rules_judge commit_on_locked, commit_on_froze, commit_on_commit, commit_on_abort
     commit_on_decide, commit_on_released;
 rules_judge clocks_on_time, clocks_on_proposed, clocks_on_suspect, clocks_on_depose;
 rules_judge placement_on_reconfigure;
-/* These two see only the first replica to apply an entry, and act->log as it was before. */
+/* These two judges see only the first replica to apply an entry, and see act->log as it was before
+ * that entry. */
 rules_judge splits_on_applied, placement_on_applied;
-/* This one sees the map in which the split is still pending. */
+/* This judge sees the map in which the split is still pending. */
 rules_judge splits_on_commit;
 
 #endif

@@ -111,7 +111,8 @@ static void
 on_fenced_parent(const struct rules_act *act, bool is_fence)
 {
     const struct partition_map *map = act->rules->map;
-    /* Sessions still open and close, and the last delta may take them at any time. */
+    /* Record each later state of the sessions too. They still open and close, and the split's last
+     * delta may copy them at any time. */
     rules_set(
         act,
         KEY(FACT_FENCED_SESSIONS, map->split.child.id, sessions_checksum(act->replica->sessions)),

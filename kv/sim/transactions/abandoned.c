@@ -2,7 +2,7 @@
 /*
  * Clients that stay on their connections after UNKNOWN and go on writing, as the manual advises.
  * Each appends ascending numbers to its own keys, so a value shows the order in which its writes
- * were applied. No number may follow a higher one that was acknowledged. That also holds if an
+ * were applied. No number may follow a higher number that was acknowledged. That also holds if an
  * operator flushes or restores the store meanwhile.
  */
 #include <stdio.h>
@@ -11,7 +11,7 @@
 #include "kv/sim/transactions/transactions.h"
 
 #define KEY_COUNT 2u
-#define WRITE_COUNT 64u /* on one connection; each is one character from FIRST_MARK on */
+#define WRITE_COUNT 64u /* writes per connection, each a character from FIRST_MARK on */
 #define FIRST_MARK '0'
 #define GAP_NS_MAX (400 * MS_NS)
 #define PATIENCE_NS (5 * SECOND_NS)

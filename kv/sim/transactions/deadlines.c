@@ -1,9 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/*
- * A transaction happens at one time. A few keys are always set, renewed and read together, shortly
+/* A transaction happens at one time. A few keys are always set, renewed and read together, shortly
  * before or after they expire. Every transaction must therefore get the same reply for each of
- * them. A script also stores its time, and must never find a later one.
- */
+ * them. A script also stores its time, and must never find a later time stored. */
 #include <stdio.h>
 
 #include "kv/machine/exec.h"
@@ -56,7 +54,8 @@ sim_deadlines_on_applied(struct sim_cluster *cluster, struct bytes batch)
     mem_free(argv);
 }
 
-/* Evictions take the keys one by one. @eviction_count is from before they were last set. */
+/* Expects the same reply for each key, unless there was an eviction, which takes the keys one by
+ * one. @eviction_count is the count from before the keys were last set. */
 static void
 expect_alike(struct workload_call *call, uint64_t eviction_count, bool only_reads)
 {

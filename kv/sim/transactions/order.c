@@ -18,7 +18,7 @@
 #define KEY_BYTES 24
 #define BURST_COUNT_MAX 4u
 #define GAP_NS_MAX (1000 * MS_NS)
-#define TOTAL_ORDER_EVERY 8u /* seeds */
+#define TOTAL_ORDER_EVERY 8u /* one seed in this many uses --ordered-pipelines */
 
 enum kind { DATA, JOB, SCRIPT, MULTI, MSET, MESSAGE };
 
@@ -28,7 +28,7 @@ struct step {
     bool has_interlude; /* a read or a local command precedes it, which changes how it is batched */
     bool is_barrier;    /* it follows all earlier steps, and precedes all later ones */
     bool is_acknowledged, is_in_transaction;
-    uint32_t passed_by; /* bit: this later step was found or applied while this one was not */
+    uint32_t passed_by; /* a bit for each later step that was found or applied before this step */
 };
 
 struct order_pipeline {
@@ -179,7 +179,7 @@ send_step(struct kv_client *writer, const struct step *step)
     }
 }
 
-/* False if the connection has broken. */
+/* Returns false if the connection has broken. */
 static bool
 receive_step(struct kv_client *writer, struct step *step, uint64_t deadline_ns)
 {
@@ -207,8 +207,8 @@ write_all(struct order_pipeline *pipeline, struct kv_client *writer)
     pipeline->is_answered = true;
 }
 
-/* Why @b must not pass @a, or NULL. Partitions only split, so keys that share one now have always
- * shared it. */
+/* The reason why @b must not overtake @a, or NULL. Partitions only split, so keys that share a
+ * partition now have always shared one. */
 static const char *
 find_rule(const struct step *a, const struct step *b, const struct kv_layout *layout)
 {
@@ -264,19 +264,21 @@ run_pipeline(struct order_pipeline *pipeline, struct sim_cluster *cluster, uint3
     skein_scope_init(&scope);
     if (pipeline->reader)
         (void)!skein_spawn(&scope, "order", reader_main, pipeline, SKEIN_STACK_SMALL);
-    /* In the first edition, an applied batch does not show that it is a transaction's. */
+    /* The order of applying is checked only once transactions are available, because in the first
+     * edition an applied batch does not show that it belongs to a transaction. */
     cluster->transactions->order.pipeline = cluster->transactions->are_due ? pipeline : NULL;
     write_all(pipeline, writer);
     skein_scope_join(&scope);
     cluster->transactions->order.pipeline = NULL;
-    /* A node that has restarted may have an older map. */
+    /* Use the node's layout only if the connection has lasted, because a node that has restarted
+     * may have an older map. */
     bool has_lasted = pipeline->steps[pipeline->count - 1].is_acknowledged &&
                       TRANSACTIONS_ASK(writer, "CLIENT", "ID") >= 0;
     check(pipeline, cluster, has_lasted ? layout_of(&cluster->nodes[node - 1]) : NULL);
     kv_client_close(writer);
 }
 
-/* Most kinds end a turn, so half of the pipelines have only data and jobs. */
+/* Most kinds of steps end a server's turn, so half of the pipelines have only data and jobs. */
 static void
 draw_pipeline(struct order_pipeline *pipeline, uint32_t *number)
 {

@@ -1,9 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
  * Deep pipelines of commands, transactions, scripts, messages and local commands, which the client
- * writes whole before it reads. They count on keys of their own, so each reply shows whether it is
- * in its place, and whether every earlier increment was applied as often as its reply has said.
- * A subscriber checks the order of the messages.
+ * writes whole before it reads. They increment counters in keys of their own, so each reply shows
+ * whether it is in its place, and whether every earlier increment was applied as often as its reply
+ * has said. A subscriber checks the order of the messages.
  */
 #include <inttypes.h>
 #include <stdio.h>
@@ -26,12 +26,12 @@ enum kind {
     INCR,
     GET,
     MULTI,
-    WATCHED, /* a MULTI after a WATCH, whose key is changed in between at odd places */
+    WATCHED, /* a MULTI after a WATCH; at odd positions the key is changed in between */
     SCRIPT,
     ROAMING, /* a script with a key that it has not declared */
     FAILING, /* a script that fails after its write, which stays */
-    MSET,    /* and an MGET of the same keys */
-    PUSH,    /* which waits for earlier writes, so that those after it are late too */
+    MSET,    /* an MSET, and an MGET of the same keys */
+    PUSH,    /* a push, which waits for earlier writes, and so delays later ones too */
     PUBLISH,
     ECHO,
     SELECT,
@@ -44,7 +44,7 @@ enum message { MESSAGE_IN_DOUBT, MESSAGE_SENT, MESSAGE_REFUSED };
 struct unit {
     enum kind kind;
     uint32_t db, keys[2];
-    enum message message; /* of a PUBLISH */
+    enum message message; /* the outcome of a PUBLISH */
 };
 
 struct counter {
@@ -54,10 +54,10 @@ struct counter {
 
 struct pipeline {
     struct sim_cluster *cluster;
-    struct kv_client *client, *subscriber; /* the latter may be NULL */
+    struct kv_client *client, *subscriber; /* `subscriber` may be NULL */
     uint32_t number, count, padding_bytes;
-    uint32_t place;         /* of the unit whose replies are being read */
-    bool has_doubtful_mset; /* which may still overwrite a later one */
+    uint32_t place;         /* the position of the unit whose replies are being read */
+    bool has_doubtful_mset; /* an MSET with an unknown outcome may still overwrite a later MSET */
     char channel[KEY_BYTES];
     struct kv_reply reply;
     struct unit units[LENGTH_MAX];
@@ -169,7 +169,7 @@ number_in(const struct kv_reply *reply)
     return reply->type == KV_REPLY_INTEGER ? reply->integer : strtoll(text, NULL, 10);
 }
 
-/* @reply is that of an increment of the unit's key @n, or with @step 0 of a read. */
+/* @reply answers an increment of the unit's key @n, or a read of that key if @step is 0. */
 static void
 count(struct pipeline *pipeline, uint32_t n, const struct kv_reply *reply, int64_t step)
 {
@@ -187,7 +187,7 @@ count(struct pipeline *pipeline, uint32_t n, const struct kv_reply *reply, int64
     counter->seen = number_in(reply);
 }
 
-/* The last reply is that of two increments, or one error for both. */
+/* The last reply holds the results of two increments, or one error for both. */
 static bool
 count_both(struct pipeline *pipeline, size_t element_count)
 {
@@ -203,7 +203,7 @@ static bool
 check_multi(struct pipeline *pipeline)
 {
     const struct kv_reply *reply = &pipeline->reply;
-    if (reply->type != KV_REPLY_SIMPLE) /* its commands then ran singly */
+    if (reply->type != KV_REPLY_SIMPLE) /* MULTI failed, so its commands ran singly */
         return false;
     for (uint32_t i = 0; i < 4; i++)
         if (!receive(pipeline))
@@ -228,7 +228,7 @@ check_watched(struct pipeline *pipeline)
     if (!receive(pipeline) || reply->type != KV_REPLY_SIMPLE || !receive(pipeline) ||
         !receive(pipeline))
         return false;
-    if (reply->type == KV_REPLY_NULL) /* which a split may cause too */
+    if (reply->type == KV_REPLY_NULL) /* a split may abort the EXEC too */
         return true;
     bool has_run = reply->type == KV_REPLY_ARRAY && reply->element_count == 1;
     expect(pipeline, has_run || reply->type == KV_REPLY_ERROR, "got another's reply");
@@ -284,7 +284,7 @@ check_publish(struct pipeline *pipeline)
         unit->message = MESSAGE_REFUSED;
 }
 
-/* False if the later replies cannot be judged. */
+/* Returns false if the later replies cannot be checked. */
 static bool
 check_unit(struct pipeline *pipeline)
 {
@@ -335,7 +335,7 @@ subscribe(struct pipeline *pipeline)
     (void)TRANSACTIONS_ASK(pipeline->subscriber, "SUBSCRIBE", pipeline->channel);
 }
 
-/* Takes the messages that have arrived. That none is lost is for workload_pubsub.c to check. */
+/* Takes the messages that have arrived. workload_pubsub.c checks that none is lost. */
 static void
 check_messages(struct pipeline *pipeline)
 {
@@ -405,7 +405,8 @@ pipelines_main(void *arg)
                               cluster->faults_on;
          number++) {
         bool is_deep = transactions_below(DEEP_ONE_IN) == 0;
-        memset(pipeline, 0, sizeof(*pipeline)); /* it is too large for this fiber's stack */
+        /* A compound literal would be too large for this fiber's stack. */
+        memset(pipeline, 0, sizeof(*pipeline));
         pipeline->cluster = cluster;
         pipeline->number = number;
         pipeline->count = 2 + transactions_below((is_deep ? LENGTH_MAX : USUAL_LENGTH_MAX) - 1);

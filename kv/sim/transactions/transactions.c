@@ -223,7 +223,8 @@ bool
 transactions_await_flush(struct sim_client *client)
 {
     struct sim_cluster *cluster = client->cluster;
-    /* An empty store would hide a partition that keeps another's keys, so most seeds do without. */
+    /* Most seeds skip the final flush, because an empty store would hide a partition that keeps
+     * another partition's keys. */
     if (!sim_transactions_are_on(cluster) || !cluster->admin || cluster->plan.seed % 4 != 0)
         return false;
     cluster->transactions->flusher_count++;

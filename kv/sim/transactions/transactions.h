@@ -25,11 +25,11 @@
  * workload_bank.c and workload_queue.c spread their keys too.
  */
 
-/* wide.c has the databases from this one on. */
+/* wide.c uses the databases from this number on. */
 #define TRANSACTIONS_DB_MIN 12
 #define APPENDS_OPEN_COUNT 6
 
-/* The lists that are being appended to. A full one is replaced, so that reads stay short. */
+/* The lists that are being appended to. A full list is replaced, so that reads stay short. */
 struct appends {
     struct serial_history *history;
     uint32_t key_count, audited_count;
@@ -37,20 +37,20 @@ struct appends {
 };
 
 struct jobs {
-    int64_t answered_id; /* the highest that a client has received */
+    int64_t answered_id; /* the highest id that a client has received */
 };
 
 struct order {
     struct kv_machine_tap
-        tap; /* of all nodes, unless they have that of kv/sim/commands/reference.c */
+        tap; /* the tap of all nodes, unless they use that of kv/sim/commands/reference.c */
     struct sim_cluster *cluster;
-    struct order_pipeline *pipeline; /* the one in flight, or NULL */
+    struct order_pipeline *pipeline; /* the pipeline in flight, or NULL */
 };
 
 struct wide {
     struct skein_linear_history *history;
-    uint32_t generation;        /* of the keys in database 0 */
-    uint32_t unknown_counts[3]; /* of the writes to each register */
+    uint32_t generation;        /* the generation of the keys in database 0 */
+    uint32_t unknown_counts[3]; /* writes with an unknown outcome, for each register */
     uint32_t value_count;
     bool flushes_all; /* nobody needs the other keys any more */
 };
@@ -62,24 +62,28 @@ struct sim_transactions {
     struct wide wide;
     struct order order; /* only in the first key space */
     bool has_tokens;
-    bool are_due; /* every node has been seen with their edition; of the first key space, for all */
+    /* Every node has been seen with the edition of transactions. The first key space holds this for
+     * all. */
+    bool are_due;
     uint32_t flusher_count; /* clients between transactions_await_flush and its end */
     uint64_t answered_count;
-    uint64_t eviction_count; /* of the keys of deadlines.c, by any replica; only in the first */
+    /* Evictions of the keys of deadlines.c by any replica. Only the first key space counts them. */
+    uint64_t eviction_count;
 };
 
-/* sim_transactions_open, sim_transactions_close - outside every machine. */
+/* sim_transactions_open, sim_transactions_close - call these outside every machine. */
 void sim_transactions_open(struct sim_cluster *cluster);
 void sim_transactions_close(struct sim_cluster *cluster);
-/* sim_transactions_check - the histories, once the run has ended. */
+/* sim_transactions_check - check the histories, once the run has ended. */
 void sim_transactions_check(struct sim_cluster *cluster, FILE *report);
-/* sim_transactions_are_over - no replica has a lock, a record or a parked request. With @reports,
- * one that has is a violation. */
+/* sim_transactions_are_over - whether no replica has a lock, a record or a parked request. With
+ * @reports, a replica that has any is reported as a violation. */
 bool sim_transactions_are_over(struct sim_cluster *cluster, bool reports);
 uint64_t sim_transactions_answered_count(const struct sim_cluster *cluster);
-/* sim_edition_is_held_back - no running replica has the edition of transactions yet. */
+/* sim_edition_is_held_back - whether no running replica has the edition of transactions yet. */
 bool sim_edition_is_held_back(const struct sim_cluster *cluster);
-/* sim_transactions_are_on - whether the plan has them. It also brings are_due up to date. */
+/* sim_transactions_are_on - whether the plan has transactions. It also brings are_due up to
+ * date. */
 bool sim_transactions_are_on(const struct sim_cluster *cluster);
 
 /* sim_transactions_spawn - start the fibers below on the clients' machine. */
@@ -88,20 +92,23 @@ void sim_transactions_spawn(struct sim_cluster *cluster, struct skein_scope *sco
 void sim_deadlines_on_applied(struct sim_cluster *cluster, struct bytes batch);
 /* sim_order_on_applied - a replica has applied @command, which may hold steps of order.c. */
 void sim_order_on_applied(struct sim_cluster *cluster, const struct replica_command *command);
-/* sim_order_on_start - see that a node calls it, and give some seeds --ordered-pipelines. */
+/* sim_order_on_start - make a node call sim_order_on_applied, and give some seeds
+ * --ordered-pipelines. */
 void sim_order_on_start(struct sim_cluster *cluster, struct kv_node_options *options);
 /* sim_delivery_attach - give the coordinator of @server the fault points of delivery.c. */
 void sim_delivery_attach(struct kv_server *server);
 
 /* These run on a client that is connected. */
 
-/* transactions_turn - a few transactions without a pause. */
+/* transactions_turn - run a few transactions without a pause. */
 void transactions_turn(struct sim_client *client);
-/* transactions_audit - read every key of the client's key space. False if that must be repeated. */
+/* transactions_audit - read every key of the client's key space. Returns false if that must be
+ * repeated. */
 bool transactions_audit(struct sim_client *client);
 
-/* transactions_await_flush - without a connection, after the client's last read. If it returns
- * true, nobody needs any key, and transactions_flush must follow: a few turns with FLUSHALL. */
+/* transactions_await_flush - call this without a connection, after the client's last read. If it
+ * returns true, nobody needs any key, and the caller must then call transactions_flush, which runs
+ * a few turns with FLUSHALL. */
 bool transactions_await_flush(struct sim_client *client);
 void transactions_flush(struct sim_client *client);
 
@@ -115,9 +122,10 @@ transactions_below(uint32_t limit)
     return (uint32_t)(skein_random() % limit);
 }
 
-/* transactions_connect - to @node, or with 0 to any. NULL if that fails. */
+/* transactions_connect - connect to @node, or to any node if that is 0. Returns NULL on failure. */
 struct kv_client *transactions_connect(const struct sim_cluster *cluster, uint32_t node);
-/* transactions_ask - NULL ends @words. **Returns** the reply's integer, or -1 without one. */
+/* transactions_ask - send the command @words, which ends with NULL. **Returns** the reply's
+ * integer, or -1 if there is none. */
 int64_t transactions_ask(struct kv_client *client, const char *const *words);
 #define TRANSACTIONS_ASK(client, ...) \
     transactions_ask(client, (const char *const[]){__VA_ARGS__, NULL})
@@ -126,8 +134,8 @@ int64_t transactions_ask(struct kv_client *client, const char *const *words);
 void flicker_main(void *arg);
 void churn_main(void *arg);
 
-/* transactions_pause_ns - @ns, or more in a large run, whose log must grow slower than it copies.
- */
+/* transactions_pause_ns - @ns, or more in a large run, whose log must grow more slowly than its
+ * copies proceed. */
 static inline uint64_t
 transactions_pause_ns(const struct sim_cluster *cluster, uint64_t ns)
 {

@@ -48,8 +48,8 @@ struct transcript_verb {
 };
 
 struct transcript_connection {
-    struct skein_stream *stream; /* NULL: closed */
-    struct skein_tls *tls;       /* NULL: plaintext */
+    struct skein_stream *stream; /* NULL if the connection is closed */
+    struct skein_tls *tls;       /* NULL for plaintext */
     struct wire_writer in;       /* received, and not yet part of a reply */
 };
 
@@ -59,21 +59,22 @@ struct transcript_machine {
     uint64_t now_ns, turns, sent_bytes, datagram_bytes, writes, syncs; /* at the last "usage" */
 };
 
-/* Set the first group of fields, and zero the rest. */
+/* The caller sets the first group of fields, and zeroes the rest. */
 struct transcript {
     const char *name, *text;
     struct sim_world *world;
     const struct transcript_verb *own_verbs; /* may be NULL */
     void *owner;
-    FILE *output; /* gets each statement and reply, and failures do not end the run; or NULL */
+    /* If not NULL, this gets each statement and reply, and failures do not end the run. */
+    FILE *output;
 
-    uint32_t line; /* of the statement in progress */
+    uint32_t line; /* the line of the statement in progress */
     uint64_t within_ns;
-    struct wire_writer reply; /* as one line */
-    size_t body_at;           /* what precedes this offset is only for "~" and "!" */
+    struct wire_writer reply; /* the statement's reply, as one line */
+    size_t body_at;           /* only "~" and "!" match the part of the reply before this offset */
     bool is_error;            /* the reply fails a statement that has no "=>" */
     struct transcript_connection connections[TRANSCRIPT_LETTER_COUNT + TRANSCRIPT_WORKERS_MAX];
-    size_t worker_count; /* their connections follow those with letters */
+    size_t worker_count; /* the workers' connections follow those that are named by letters */
     struct transcript_machine machines[TRANSCRIPT_MACHINE_COUNT];
     struct {
         char name[TRANSCRIPT_NAME_BYTES];
@@ -84,15 +85,16 @@ struct transcript {
 
 /* ---- transcript.c ---- */
 
-/* transcript_run - **Runs on** a simulated machine, in a fiber with a large stack. It frees what it
- * has allocated. **Returns** false, with a line in `why`, if a statement has failed. */
+/* transcript_run - run the transcript, and free what it has allocated. **Runs on** a simulated
+ * machine, in a fiber with a large stack. **Returns** false, with a line in `why`, if a statement
+ * has failed. */
 bool transcript_run(struct transcript *transcript);
 /* transcript_execute - run one statement, and leave its reply. */
 void transcript_execute(struct transcript *transcript, const struct transcript_words *words);
 /* transcript_fail - note the first failure, with the present line. */
 void transcript_fail(struct transcript *transcript, const char *format, ...)
     __attribute__((format(printf, 2, 3)));
-/* transcript_set, transcript_get - a variable. One that was never set is NULL. */
+/* transcript_set, transcript_get - set or get a variable. A variable that was never set is NULL. */
 void transcript_set(struct transcript *transcript, const char *name, const char *value,
                     size_t bytes);
 const char *transcript_get(const struct transcript *transcript, const char *name);
@@ -116,15 +118,16 @@ bool transcript_match(struct transcript *transcript, const char *pattern, const 
 extern const struct transcript_verb transcript_talk_verbs[], transcript_manage_verbs[],
     transcript_trouble_verbs[];
 /* transcript_talk_together - run a statement that names several connections, such as "abc: PING".
- * False if it is none. */
+ * Returns false for any other statement. */
 bool transcript_talk_together(struct transcript *transcript, const struct transcript_words *words);
-/* transcript_connect - to a port of machine @node. False, with the reply set, if that fails. */
+/* transcript_connect - connect to a port of machine @node. On failure it sets the reply and returns
+ * false. */
 bool transcript_connect(struct transcript *transcript, struct transcript_connection *connection,
                         uint32_t node, uint16_t port);
-/* transcript_open_tls - trust the file $trust, and show the file $certificate if that is set. NULL
- * if $trust is not set. */
+/* transcript_open_tls - trust the file $trust, and show the file $certificate if that is set.
+ * Returns NULL if $trust is not set. */
 struct skein_tls *transcript_open_tls(struct transcript *transcript);
-/* transcript_receive - more bytes. **Returns** as skein_stream_read. */
+/* transcript_receive - receive more bytes. **Returns** as skein_stream_read. */
 ssize_t transcript_receive(struct transcript_connection *connection, uint64_t deadline_ns);
 void transcript_disconnect(struct transcript_connection *connection);
 

@@ -116,7 +116,8 @@ freeze(struct transcript *transcript, const struct transcript_words *words)
                    transcript_number(transcript, words, 2, 600000) * MS_NS);
 }
 
-/* Every message takes so long from now on, so that a reply's time counts its round trips. */
+/* Gives every message the same latency from now on, so that a reply's time shows how many round
+ * trips it took. */
 static void
 set_distance(struct transcript *transcript, const struct transcript_words *words)
 {
@@ -166,7 +167,8 @@ hang_disk(struct transcript *transcript, const struct transcript_words *words)
     sim_disk_faults(host_of(transcript, words, 1)->disk)->is_hung = true;
 }
 
-/* So many bytes remain free, and what is deleted later. */
+/* Fills the disk, so that only the given number of bytes stay free, plus whatever is deleted
+ * later. */
 static void
 fill_disk(struct transcript *transcript, const struct transcript_words *words)
 {
@@ -191,7 +193,7 @@ fail_at_path(void *owner, const struct backend_op *op)
     return op->path && strstr(op->path, machine->failing_path) ? -EIO : 0;
 }
 
-/* Operations on paths that contain the word fail, or without one all writes. */
+/* Makes operations fail on paths that contain the given word. Without a word, all writes fail. */
 static void
 break_disk(struct transcript *transcript, const struct transcript_words *words)
 {
@@ -215,7 +217,7 @@ fail_after_rename(void *owner, const struct backend_op *op)
     return 0;
 }
 
-/* All writes fail once a file has been renamed to a path with that extension. */
+/* All writes fail once a file has been renamed to a path with the given extension. */
 static void
 break_disk_later(struct transcript *transcript, const struct transcript_words *words)
 {
@@ -302,7 +304,8 @@ rot(struct transcript *transcript, const struct transcript_words *words)
     mem_arena_set_current(arena);
 }
 
-/* All but the memory counts from the last time that it was asked. */
+/* Shows what the machine has used. All figures except the memory count from the previous such
+ * statement. */
 static void
 show_usage(struct transcript *transcript, const struct transcript_words *words)
 {
