@@ -7,13 +7,13 @@
 #include <stdio.h>
 
 /*
- * A run as a page: nodes as lines, coloured by their terms, messages as arrows, faults as marks,
- * and a list of what happened; one can scroll, zoom, filter and point at things. One file that
- * needs no network.
+ * Draws a run as a web page. Nodes are lines, coloured by their terms, messages are arrows, and
+ * faults are markers. The page also lists the events, and can be scrolled, zoomed and filtered. It
+ * is one file that needs no network.
  *
  *   a run --trace--> sim_draw_trace --> draw_page.html with the run in it, as one line of JSON
  *
- * Of a run with very many messages the last DRAW_MESSAGES_MAX are drawn.
+ * If a run has very many messages, only the last DRAW_MESSAGES_MAX are drawn.
  */
 
 #define DRAW_MESSAGES_MAX 120000
@@ -29,8 +29,8 @@ struct sim_draw_options {
     const char *(*name_fault)(uint32_t kind); /* for faults that are given as a bit; may be NULL */
 };
 
-/* sim_draw_trace - @trace: a run's trace, read from its beginning. @page: where the page goes; the
- * caller looks at ferror. */
+/* sim_draw_trace - read a run's @trace from its beginning, and write the page to @page. The caller
+ * checks ferror. */
 void sim_draw_trace(FILE *trace, const struct sim_draw_options *options, FILE *page);
 
 #endif

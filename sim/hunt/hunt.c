@@ -13,8 +13,8 @@
 struct seed {
     struct sim_trial trial;
     uint64_t first_number;
-    uint32_t begun_count; /* of the seeds of a batch; a failure or a crash is the last one's */
-    uint32_t names_ends[SIM_BATCH_COUNT_MAX]; /* coverage.names_bytes after each of them */
+    uint32_t begun_count; /* the seeds of a batch that have begun; any failure is the last seed's */
+    uint32_t names_ends[SIM_BATCH_COUNT_MAX]; /* coverage.names_bytes after each seed */
     char flags[SIM_TRIAL_TEXT_BYTES];
     struct sim_coverage coverage;
     char why[SIM_HUNT_WHY_BYTES];
@@ -36,7 +36,8 @@ struct hunt {
     int status;
 };
 
-/* The seeds of a later hunt lie beyond those of an earlier one, for eleven days. */
+/* A seed from the clock, so that a later hunt uses higher seeds than an earlier hunt. The numbers
+ * wrap after eleven days. */
 static uint64_t
 fresh_seed(void)
 {
@@ -78,7 +79,7 @@ print_pins(const struct hunt *hunt, FILE *file)
     }
 }
 
-/* A batch counts as one run. */
+/* A batch of seeds counts as one run. */
 static void
 count_marks(struct hunt *hunt, const struct sim_job *job)
 {

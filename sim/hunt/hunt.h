@@ -15,23 +15,24 @@
  */
 
 #define SIM_HUNT_WHY_BYTES 768
-#define SIM_HUNT_WORDS_BYTES_MAX 256u /* of last_words */
+#define SIM_HUNT_WORDS_BYTES_MAX 256u /* the limit on last_words */
 
 struct sim_hunt_options {
     const char *command; /* what precedes the flags in a replay, such as "skein sim" */
     const struct sim_kind *kinds;
     uint32_t kind_count;
-    const char *last_words; /* for every trial (sim_guide_flags) */
-    /* No seed begins after either of these. 0 means no limit, but one must be set. */
+    const char *last_words; /* flags for every trial (sim_guide_flags) */
+    /* No seed begins after either time limit. 0 means no limit, but at least one limit must be
+     * set. */
     uint64_t seconds, cpu_seconds;
-    uint64_t first_seed; /* 0: by the clock */
+    uint64_t first_seed; /* 0 derives it from the clock */
     uint32_t job_count;  /* 0: one for each processor */
     bool stops_at_failure;
     /* Runs in the child. @argv lacks the program's name. **Returns** 0 if the seed has passed, else
      * an exit status from 1 to 125, and the reason in @out_why. */
     int (*run)(const void *owner, int argc, char **argv, char out_why[SIM_HUNT_WHY_BYTES]);
     const void *owner;
-    const struct sim_mark_table *marks; /* those to report even if no seed reaches them */
+    const struct sim_mark_table *marks; /* the marks to report even if no seed reaches them */
     /* May be NULL. It gets a line for each mark, with the flags of the cheapest seed that has
      * reached it and passed. */
     FILE *pins;

@@ -11,7 +11,8 @@
 
 #include "sim/program/process.h"
 
-/* A loop that waits for the clock must end, so this many readings of one instant take a while. */
+/* After this many readings of the same instant, the clock advances by SPIN_NS, so that a loop which
+ * waits for the clock ends. */
 #define SPIN_COUNT 10000
 #define SPIN_NS MS_NS
 
@@ -239,7 +240,8 @@ HOOK(int, pselect, int count, fd_set *reads, fd_set *writes, fd_set *errors,
 
 /* ---- waits for another thread ---- */
 
-/* Without real threads, nothing can end such a wait before its deadline, so it is a sleep. */
+/* Without real threads, nothing can end a wait on a condition or the like before its deadline, so
+ * the wait is a sleep. */
 static struct sim_process *
 lone_process(void)
 {
@@ -266,7 +268,8 @@ HOOK(int, pthread_cond_clockwait, pthread_cond_t *condition, pthread_mutex_t *mu
                    : real_pthread_cond_clockwait(condition, mutex, clock, deadline);
 }
 
-/* No function tells which clock a condition has, but the two clocks are decades apart. */
+/* No function tells which clock a condition variable uses, but the deadline shows it, because the
+ * two clocks are decades apart. */
 HOOK(int, pthread_cond_timedwait, pthread_cond_t *condition, pthread_mutex_t *mutex,
      const struct timespec *deadline)
 {

@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The C library's sources of entropy, and its generators, whose state each start gets afresh. */
+/* The C library's sources of entropy, and its generators, whose state is reset at each start of a
+ * program. */
 #include <errno.h>
 #include <stdlib.h>
 #include <string.h>
@@ -59,14 +60,15 @@ HOOK(uint32_t, arc4random_uniform, uint32_t limit)
     return (uint32_t)prng_range(&process->host->entropy, 0, limit - 1);
 }
 
-/* libstdc++ asks the processor and not the kernel. */
+/* This needs its own hook, because libstdc++ asks the processor and not the kernel. */
 HOOK(unsigned, random_device, void *device)
 {
     struct sim_process *process = DRAWING("std::random_device");
     return process ? (unsigned)prng_next(&process->host->entropy) : real_random_device(device);
 }
 
-/* GnuTLS is shared, and has a generator for the whole process. */
+/* GnuTLS needs its own hook, because all machines share it, and it has one generator for the whole
+ * process. */
 HOOK(int, gnutls_rnd, int level, void *data, size_t count)
 {
     struct sim_process *process = sim_process_current();

@@ -20,7 +20,8 @@
 #define STUCK "would block all shards", "use skein/sync.h", SKEIN_SIM_ALLOW_THREADS
 #define BLOCKING(instead) "waits for a real signal", "use " instead, 0
 
-/* Each takes at most six integers or pointers, which the calling conventions pass alike. */
+/* Each of these functions takes at most six integers or pointers, which the calling conventions
+ * pass alike. */
 typedef intptr_t word;
 #define WORDS word a, word b, word c, word d, word e, word f
 
@@ -47,7 +48,8 @@ streams_to_file(word path, word mode)
            !is_printing(path);
 }
 
-/* A handle of Skein's is no descriptor here, so this also catches write and fsync on those. */
+/* In the simulator a Skein handle is not a real descriptor, so this also catches write and fsync on
+ * handles. */
 static bool
 is_file(word fd)
 {
@@ -149,8 +151,8 @@ is_file(word fd)
     X(execve, true, PROGRAMS) \
     X(execvp, true, PROGRAMS)
 
-/* These are replaced only in a program, because the original depends on its caller, or is Skein's.
- */
+/* These are replaced only in a simulated program, because the original function either depends on
+ * who calls it, or is Skein's own. */
 #define PROGRAM_ESCAPES(X) \
     X(execl, true, PROGRAMS) \
     X(execlp, true, PROGRAMS) \
@@ -172,7 +174,8 @@ ESCAPES(DEFINE)
 PROGRAM_ESCAPES(DEFINE)
 DEFINE(pthread_create, true, THREADS)
 
-/* Whoever could end one of these waits runs on the same thread, so the run would hang. */
+/* Whoever could end one of these waits runs on the same thread, so a wait that blocks would hang
+ * the run. */
 #define DEFINE_WAIT(name, type, attempt)         \
     HOOK(int, name, type *object)                \
     {                                            \

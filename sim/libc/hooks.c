@@ -39,7 +39,7 @@ collect_hooks(void)
 }
 
 /* An executable at a fixed address offers its own stub for a function whose address it takes. That
- * stub would lead back to the replacement. */
+ * stub must be skipped, because it would lead back to the replacement. */
 static void *
 find_original(const char *name)
 {
@@ -118,7 +118,7 @@ sim_hooks_install(void)
         for (size_t i = 0; i < hook_count; i++)
             if (!*sorted[i]->original)
                 *sorted[i]->original = find_original(sorted[i]->name);
-        (void)dlerror(); /* a C program has no functions of C++ */
+        (void)dlerror(); /* a C program lacks the C++ functions */
         dl_iterate_phdr(watch_object, NULL);
     }
     pthread_mutex_unlock(&lock);

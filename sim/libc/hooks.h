@@ -24,7 +24,7 @@ enum sim_hook_reach {
     SIM_HOOK_USERS,   /* all code but Skein's and the system's */
     SIM_HOOK_COPIES,  /* only a machine's copy of a program and its libraries */
     SIM_HOOK_RUNTIME, /* only the C++ runtime */
-    SIM_HOOK_SKEIN    /* as SIM_HOOK_USERS, and Skein's libraries */
+    SIM_HOOK_SKEIN    /* like SIM_HOOK_USERS, plus Skein's libraries */
 };
 
 struct sim_hook {
@@ -55,7 +55,7 @@ uintptr_t sim_hooks_choose(enum sim_library_kind kind, const struct sim_referenc
 
 #define SIM_CALL_FRAME_COUNT 12
 
-/* A call that the simulator cannot see through. */
+/* A call whose effect the simulator cannot control. */
 struct sim_call {
     const char *name;
     const char *effect, *remedy; /* such as "writes a real file" and "use skein_file_open" */
@@ -70,12 +70,14 @@ struct sim_call {
 /* sim_call_simulate - **Returns** the process for which @call is to be simulated. NULL means that
  * the original is to be called, and a node_main then gets its warning. */
 struct sim_process *sim_call_simulate(const struct sim_call *call);
-/* sim_call_escape - @call reaches the real world. It fails the run of a program, and then normally
- * does not return. */
+/* sim_call_escape - report that @call reaches the real world. That fails the run of a program, and
+ * this function then normally does not return. */
 void sim_call_escape(const struct sim_call *call);
-/* sim_calls_report - after a machine's turn, where the stack is large enough to find symbols. */
+/* sim_calls_report - report the calls of a machine's turn. Call it after the turn, where the stack
+ * is large enough to find symbols. */
 void sim_calls_report(struct sim_process *process);
-/* sim_calls_share - the child processes from now on give each warning only once among them. */
+/* sim_calls_share - make all child processes from now on share their warnings, so that each is
+ * given only once. */
 void sim_calls_share(void);
 
 /* ---- /dev/urandom (entropy.c) ---- */
@@ -83,7 +85,7 @@ void sim_calls_share(void);
 bool sim_entropy_is_device(const char *path);
 /* sim_entropy_adopt - reads of the open device @fd follow the seed from now on. */
 void sim_entropy_adopt(struct sim_process *process, int fd);
-/* sim_entropy_stream - the same for stdio. It takes over @fd. */
+/* sim_entropy_stream - like sim_entropy_adopt, for stdio. It takes over @fd. */
 void *sim_entropy_stream(struct sim_process *process, int fd);
 
 #endif

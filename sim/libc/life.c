@@ -33,7 +33,7 @@ EXITING(_exit, SIM_END_QUICK_EXIT)
 EXITING(_Exit, SIM_END_QUICK_EXIT)
 EXITING(quick_exit, SIM_END_QUICK_EXIT)
 
-/* The originals call exit within the C library, where it is not replaced. */
+/* The original functions call exit from within the C library, where that call is not replaced. */
 __attribute__((format(printf, 2, 0))) static void
 complain(int error, const char *format, va_list arguments)
 {
@@ -92,7 +92,7 @@ HOOK(int, pthread_key_create, pthread_key_t *out_key, void (*destructor)(void *v
     return rc;
 }
 
-/* The end of the life deletes the key. */
+/* A program's key is deleted only when its process ends. */
 HOOK(int, pthread_key_delete, pthread_key_t key)
 {
     return current_program() ? 0 : real_pthread_key_delete(key);
@@ -133,7 +133,8 @@ HOOK(int, sigaction, int number, const struct sigaction *action, struct sigactio
 HANDLING(signal)
 HANDLING(__sysv_signal)
 
-/* A real mask would keep the runner from stopping the seed. */
+/* A program must not change the real signal mask, which would keep the runner from stopping the
+ * seed. */
 #define MASKING(name)                                                        \
     HOOK(int, name, int how, const sigset_t *set, sigset_t *out_before)      \
     {                                                                        \
@@ -147,7 +148,8 @@ HOOK(pid_t, getpid, void)
     const struct sim_process *process = current_program();
     if (!process)
         return real_getpid();
-    /* Linux gives out no id as large as these, so the program can harm no process with one. */
+    /* Linux never assigns process ids this large, so the program cannot harm a real process with
+     * this id. */
     return (pid_t)(5000000 + process->host->boot % 10000 * 100 + process->host->number);
 }
 
@@ -206,7 +208,7 @@ HOOK(int, putc, int byte, FILE *file)
 
 /* ---- the loader and the sanitizer ---- */
 
-/* Rust's crate getrandom looks its function up at run time. */
+/* dlsym is replaced too, because Rust's crate getrandom looks its function up at run time. */
 HOOK(void *, dlsym, void *library, const char *name)
 {
     void *address = real_dlsym(library, name);

@@ -107,7 +107,8 @@ classify(uint64_t info, enum sim_reference_kind *out_kind)
     return false;
 }
 
-/* The loader has made these pages read-only after it had filled them. */
+/* Changes the protection of the relocation pages, which the loader made read-only after it had
+ * filled them. */
 static bool
 protect_table(const struct sim_object *object, int protection)
 {
@@ -119,7 +120,7 @@ protect_table(const struct sim_object *object, int protection)
     return mprotect((void *)(begin & mask), (end & mask) - (begin & mask), protection) == 0;
 }
 
-/* A reference may lie in a variable that a sanitizer guards. */
+/* Sanitizers are off here, because a reference may lie in a variable that a sanitizer guards. */
 __attribute__((no_sanitize("address", "thread"))) void
 sim_object_rebind(const struct sim_object *object,
                   uintptr_t (*choose)(void *arg, const struct sim_reference *reference), void *arg)

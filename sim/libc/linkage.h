@@ -19,7 +19,7 @@ enum sim_reference_kind {
     SIM_REFERENCE_TABLE,      /* an entry of the global offset table */
     SIM_REFERENCE_DATA,       /* a variable's initial value, which the program may have changed */
     SIM_REFERENCE_TLS_MODULE, /* the module of a thread-local variable */
-    SIM_REFERENCE_TLS_OFFSET  /* and its offset there */
+    SIM_REFERENCE_TLS_OFFSET  /* the variable's offset in that module */
 };
 
 struct sim_reference {
@@ -33,13 +33,13 @@ void sim_object_rebind(const struct sim_object *object,
                        uintptr_t (*choose)(void *arg, const struct sim_reference *reference),
                        void *arg);
 
-/* sim_object_segment - the first of that type, or NULL. */
+/* sim_object_segment - the first segment of that type, or NULL. */
 const ElfW(Phdr) * sim_object_segment(const struct sim_object *object, uint32_t type);
 bool sim_object_contains(const struct sim_object *object, uintptr_t address);
 
 enum sim_library_kind {
     SIM_LIBRARY_OTHER,   /* each machine has a copy, and its calls are watched */
-    SIM_LIBRARY_HELPER,  /* the same, but Skein calls the original, which is not watched */
+    SIM_LIBRARY_HELPER,  /* like OTHER, but Skein calls the unwatched original */
     SIM_LIBRARY_RUNTIME, /* shared, and watched: the C++ runtime */
     SIM_LIBRARY_SKEIN,   /* shared, and only a few of its calls are watched */
     SIM_LIBRARY_SYSTEM,  /* shared, and not watched */

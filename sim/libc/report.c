@@ -50,7 +50,7 @@ is_first_warning(const char *name)
     return false;
 }
 
-/* The C and C++ runtimes have no frame pointers, so this takes the unwinder. */
+/* The C and C++ runtimes have no frame pointers, so this needs the unwinder. */
 static void
 note_call(struct sim_process *process, const struct sim_call *call)
 {
@@ -126,7 +126,8 @@ name_caller(const struct sim_process *process, const struct sim_call *call, char
         if (!is_own)
             continue;
         symbol_list(&address, 1, out, out_bytes);
-        /* These are C++'s templates and inline functions, in the namespace std. */
+        /* Names with these prefixes are C++'s templates and inline functions in the namespace
+         * std. */
         if (strncmp(out, "_ZNSt", 5) != 0 && strncmp(out, "_ZNKSt", 6) != 0 &&
             strncmp(out, "_ZSt", 4) != 0)
             return;

@@ -18,7 +18,7 @@ publish(struct watched *pub, uint32_t topic, uint64_t patience_ns)
 {
     uint8_t buffer[BODY_BYTES_MAX];
     char text[TOPIC_BYTES];
-    /* Without suspending, so that the model has the publications in their true order. */
+    /* Publish without suspending, so that the model has the publications in their true order. */
     for (uint64_t until_ns = skein_deadline_in(patience_ns); skein_now_ns() < until_ns;) {
         uint32_t id = feed.count + 1;
         struct skein_msg message = body_make(id, buffer);
@@ -76,13 +76,15 @@ publisher_main(struct actor *actor)
         nap(300 * MS_NS);
         endpoint = publisher_attach(&pub, actor);
     }
-    /* One more publication of each topic shows what each subscriber has missed without a flag. */
+    /* One more publication of each topic reveals any message that a subscriber has missed without
+     * getting a gap flag. */
     for (uint32_t topic = actor->number; await_phase(PHASE_FINAL) && topic < feed.topic_count;
          topic += feed.publisher_count) {
         publish(&pub, topic, 5 * SECOND_NS);
         skein_sleep(skein_deadline_in(20 * MS_NS));
     }
-    /* A flag needs a later message, so each letter gets one more, in a window of its own. */
+    /* A gap flag arrives only with a later message, so each letter's topics get one more
+     * publication, in a gathering window of its own. */
     for (uint32_t i = 0; feed.may_overflow_at_end && i < 3; i++)
         if (skein_sleep(skein_deadline_in(300 * MS_NS)) == 0)
             publish(&pub, actor->number + i * feed.publisher_count, 5 * SECOND_NS);
@@ -118,7 +120,7 @@ proxy_main(struct actor *actor)
         options.on_event = on_link_event;
         watched_open(&xsub, SKEIN_MSG_XSUB, actor, &options);
         watched_open(&xpub, SKEIN_MSG_XPUB, actor, &actor->options);
-        /* These feeds are dense only for a long window. */
+        /* Only a long gathering window collects several messages of these sparse feeds. */
         uint64_t gather_ns = below(2) * 90 * MS_NS;
         feed.may_overflow_at_end |= gather_ns > 0 && !feed.is_lossless;
         JUDGE(skein_msg_set(xpub.socket, SKEIN_MSG_GATHER_NS, gather_ns, NULL) == 0,
@@ -195,7 +197,8 @@ subscriber_open(struct watched *sub, struct reception *reception, const struct a
     return choice;
 }
 
-/* It adds a second filter, or it widens its filter and cancels the first without waiting. */
+/* The subscriber adds a second filter, or widens its filter and cancels the first without
+ * waiting. */
 static void
 change_filters(struct watched *sub, struct reception *reception, unsigned choice)
 {
@@ -231,7 +234,7 @@ subscriber_main(struct actor *actor)
     feed.unfinished_count -= !skein_cancelled();
 }
 
-/* It joins while nothing is published, before and after the final publications. */
+/* This subscriber joins while nothing is published, before and after the final publications. */
 static void
 latecomer_main(struct actor *actor)
 {

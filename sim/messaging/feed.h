@@ -17,40 +17,43 @@ extern struct feed {
     uint32_t topic_count, publisher_count, proxy_count;
     bool is_lossless;    /* every socket blocks, and has room for all last values */
     bool has_churn;      /* publishers and proxies come and go */
-    bool has_own_caches; /* of proxies */
+    bool has_own_caches; /* the proxies have their own caches of last values */
     bool may_drop_values;
-    /* A proxy gathers for so long that one window can overflow a small queue behind it. */
+    /* A proxy gathers for so long that one window can overflow a small queue downstream. */
     bool may_overflow_at_end;
     struct actor *publishers[PUBLISHER_COUNT_MAX], *proxies[PROXY_COUNT_MAX];
     bool caches_all[PUBLISHER_COUNT_MAX];
-    uint16_t socket_counts[PUBLISHER_COUNT_MAX]; /* of one that dials; only a crash adds one */
+    /* The sockets that each dialling publisher has had. Only a crash adds one. */
+    uint16_t socket_counts[PUBLISHER_COUNT_MAX];
 
-    uint32_t link_count; /* of the proxies to their publishers, each counted when it is made */
-    uint64_t linked_ns;  /* when the last was made */
+    uint32_t link_count; /* links from proxies to their publishers, counted when they are made */
+    uint64_t linked_ns;  /* when the last link was made */
     bool is_disturbed;   /* one of those links has ended */
-    uint32_t count;      /* of publications */
+    uint32_t count;      /* the number of publications */
     uint32_t latest[TOPIC_COUNT_MAX];
-    uint32_t cached_after[PUBLISHER_COUNT_MAX]; /* its earlier publications ended with its socket */
+    /* The publisher's earlier publications were lost with its socket. */
+    uint32_t cached_after[PUBLISHER_COUNT_MAX];
     struct {
         uint16_t topic, socket_count;
-        uint32_t previous; /* of that topic, or 0 */
+        uint32_t previous; /* the previous publication of that topic, or 0 */
     } log[PUBLICATION_COUNT_MAX];
     uint32_t unfinished_count; /* subscribers that have not passed their last check */
 } feed;
 
 /* What one subscriber socket has asked for and received. */
 struct reception {
-    bool has_flags; /* it speaks the msg dialect */
-    bool is_exact;  /* its path was whole when it subscribed */
+    bool has_flags; /* the socket speaks the msg dialect, which has gap flags */
+    bool is_exact;  /* its path to the publishers was complete when it subscribed */
     uint32_t filter_count;
-    uint32_t flag_count; /* messages with a gap or a reconnect */
-    uint32_t flagged_at; /* the count of publications when the last of those came */
+    uint32_t flag_count; /* messages that were flagged with a gap or a reconnect */
+    uint32_t flagged_at; /* the number of publications when the last flagged message came */
     struct {
         bool is_wanted, is_acknowledged;
-        uint32_t at_subscribing, at_acknowledgement; /* the topic's latest publication then */
-        uint32_t overlap_count, repeat_count;        /* further filters, and repeated values */
-        uint32_t last;                               /* received */
-        uint32_t flag_count;                         /* of the socket, at that time */
+        /* The topic's latest publication at each moment. */
+        uint32_t at_subscribing, at_acknowledgement;
+        uint32_t overlap_count, repeat_count; /* further filters, and repeated values */
+        uint32_t last;                        /* the last publication received */
+        uint32_t flag_count;                  /* the socket's flag_count at that time */
     } topics[TOPIC_COUNT_MAX];
     uint32_t last_by_publisher[PUBLISHER_COUNT_MAX];
 };
@@ -60,12 +63,12 @@ struct skein_bytes topic_name(uint32_t topic, char out_text[TOPIC_BYTES]);
 
 /* reception_subscribe - note a subscription to the topics whose letter is in @letters. */
 void reception_subscribe(struct reception *reception, const char *letters);
-/* reception_acknowledge - skein_msg_wait_subscribed has returned. */
+/* reception_acknowledge - note that skein_msg_wait_subscribed has returned. */
 void reception_acknowledge(struct reception *reception);
 void reception_judge(struct reception *reception, const struct skein_msg *message);
-/* reception_judge_end - it has the latest publication of every topic, or if it has joined @late,
- * at least of those that their publisher caches. With may_overflow_at_end, a flag that came after
- * a publication excuses its loss. */
+/* reception_judge_end - check that the subscriber has the latest publication of every topic. If it
+ * joined @late, it needs only those that their publisher caches. With may_overflow_at_end, a gap
+ * flag that came after a publication excuses the loss of that publication. */
 void reception_judge_end(const struct reception *reception, bool late);
 
 #endif

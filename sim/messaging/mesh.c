@@ -19,7 +19,7 @@ static struct mesh {
     bool is_lossless;
     uint32_t spoke_count, count, final_id;
     uint32_t answer_counts[MESSAGE_COUNT_MAX];
-    bool is_over[MESSAGE_COUNT_MAX]; /* of a survey */
+    bool is_over[MESSAGE_COUNT_MAX]; /* for each survey, whether it has ended */
 } mesh;
 
 struct peer_list {

@@ -9,7 +9,8 @@
 #include "sim/messaging/topology.h"
 
 #define LOOK_NS (250 * MS_NS)
-/* What a peer sent may arrive this late under a fault, and the two fibers look only so often. */
+/* A margin, because a peer's data may arrive late under a fault, and the two fibers check only
+ * periodically. */
 #define SLACK_NS (1500 * MS_NS)
 #define DEFAULT_HEARTBEAT_NS (5 * SECOND_NS)
 
@@ -65,7 +66,7 @@ is_stopped_by_full_queue(const struct watched *watched, const struct skein_msg_p
     return peer->paused && info->traffic.recv_queue_bytes > peer->recv_bytes_max / 2;
 }
 
-/* A silent Skein peer is given up after three heartbeats and at most one more. Behind a backlog
+/* A silent Skein peer must be given up after three heartbeats, or at most four. Behind a backlog,
  * that takes as long as with the default heartbeat, and only a vanished process counts. */
 static void
 judge_peer(void *arg, const struct skein_msg_peer_info *info)

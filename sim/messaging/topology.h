@@ -32,17 +32,17 @@ enum phase {
 
 struct actor {
     void (*main)(struct actor *actor);
-    uint32_t machine, number; /* the latter counts the actors of its kind */
-    uint16_t port;            /* it may listen here and at the next one */
+    uint32_t machine, number; /* `number` counts the actors of the same kind */
+    uint16_t port;            /* the actor may listen at this port and the next */
     struct skein_msg_options options;
     enum skein_msg_dialect dialect;
-    struct actor *partner; /* toward the sender */
-    bool listens;          /* for its partner, which otherwise listens for it */
+    struct actor *partner; /* the next actor toward the sender */
+    bool listens;          /* the actor listens for its partner; otherwise the partner listens */
 };
 
 struct scenario {
     void (*build)(void);
-    void (*judge)(void); /* at the end */
+    void (*judge)(void); /* called at the end of the run */
 };
 
 extern const struct scenario feed_scenario, pool_scenario, mesh_scenario;
@@ -61,14 +61,14 @@ extern struct run {
     uint64_t boot_ns[MACHINE_COUNT + 1], alive_ns[MACHINE_COUNT + 1];
 } run;
 
-/* A socket, and a fiber that judges when it gives its peers up. */
+/* A socket, and a fiber that judges when the socket gives up on its peers. */
 struct watched {
     struct skein_msg_socket *socket;
     struct skein_scope scope;
     uint32_t machine;
     uint16_t port; /* names its actor in the trace */
     void (*on_event)(void *arg, const struct skein_msg_event *event);
-    uint64_t running_since_ns; /* without a pause of its own machine */
+    uint64_t running_since_ns; /* since when its machine has run without a pause */
     uint64_t behind_ns;        /* when it last had unread messages */
     struct {
         uint64_t peer, seen_ns;
@@ -88,7 +88,7 @@ struct actor *actor_add(void (*main)(struct actor *actor), uint32_t number);
 
 void watched_open(struct watched *watched, enum skein_msg_pattern pattern,
                   const struct actor *actor, const struct skein_msg_options *options);
-/* watched_close - **Returns** as skein_msg_close. */
+/* watched_close - close the socket. **Returns** as skein_msg_close. */
 int watched_close(struct watched *watched);
 /* attach - listen at, or connect to, the port of @owner plus @offset. **Returns** the endpoint. */
 int attach(struct watched *watched, const struct actor *owner, unsigned offset, bool listens,
@@ -96,7 +96,7 @@ int attach(struct watched *watched, const struct actor *owner, unsigned offset, 
 
 /* body_make - a message whose size and bytes follow from @id, so that any mix-up shows. */
 struct skein_msg body_make(uint32_t id, uint8_t buffer[BODY_BYTES_MAX]);
-/* body_id - check such a body. **Returns** its id, which is below @limit. */
+/* body_id - check a body that body_make has made. **Returns** its id, which is below @limit. */
 uint32_t body_id(struct skein_bytes body, uint32_t limit);
 
 static inline uint64_t
@@ -105,7 +105,8 @@ below(uint64_t limit)
     return skein_random() % limit;
 }
 
-/* The machines' monotonic clocks differ, but no seed lets their wall clocks jump. */
+/* The wall clock is the true time. The machines' monotonic clocks differ, but no seed lets their
+ * wall clocks jump. */
 static inline uint64_t
 true_ns(void)
 {

@@ -126,7 +126,7 @@ sim_elf_string(const struct sim_elf *elf, int64_t tag, size_t nth)
                                                            : NULL;
 }
 
-/* The loader ignores DT_CHECKSUM. */
+/* Hides a dynamic entry by changing its tag to DT_CHECKSUM, which the loader ignores. */
 static uintptr_t
 take_entry(struct sim_elf *elf, int64_t tag)
 {
@@ -154,8 +154,9 @@ sim_elf_isolate(struct sim_elf *elf, struct sim_elf_functions *out_constructors,
     }
 }
 
-/* A symbol version may have the same text, as the first one of a library does. It changes in the
- * library and in its users alike, and the loader does not compute its hash again. */
+/* A symbol version may share its text with the library's name, as a library's first version does.
+ * That is harmless: the text changes in the library and in its users alike, and the loader does not
+ * compute its hash again. */
 void
 sim_elf_rename(struct sim_elf *elf, const char *name, uint32_t serial)
 {

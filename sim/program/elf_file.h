@@ -9,7 +9,7 @@
 
 /* A shared object's file in memory, which is edited before it is loaded. */
 struct sim_elf {
-    int fd; /* of the file in memory */
+    int fd; /* the descriptor of the file in memory */
     char *data;
     size_t bytes;
     ElfW(Dyn) * dynamic;
@@ -30,7 +30,7 @@ struct sim_elf_functions {
 
 /* sim_elf_init - copy the file. **Returns** NULL, or what is wrong with it. */
 const char *sim_elf_init(struct sim_elf *elf, const char *path);
-/* sim_elf_deinit - the descriptor stays open if @keeps_file. */
+/* sim_elf_deinit - free @elf. Its descriptor stays open if @keeps_file. */
 void sim_elf_deinit(struct sim_elf *elf, bool keeps_file);
 
 /* sim_elf_string - the text of the @nth dynamic entry with @tag, or NULL. */

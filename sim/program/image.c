@@ -22,18 +22,18 @@ void *__tls_get_addr(const struct sim_tls_index *index); /* NOLINT: the loader's
 
 /* Writable memory, as it was before any constructor ran. */
 struct region {
-    uintptr_t begin, saved_end, end; /* what follows saved_end is whole pages of zeros */
+    uintptr_t begin, saved_end, end; /* the memory after saved_end is whole pages of zeros */
     uintptr_t *saved;
 };
 
 struct copy {
-    char *name; /* by which others need it */
+    char *name; /* the name by which other objects depend on it */
     void *library;
     struct sim_object object;
     struct sim_elf_functions constructors, destructors;
     struct sim_array regions;
     const char *marks, *marks_end;
-    size_t tls_module; /* 0: it has no thread-local variables */
+    size_t tls_module; /* 0 if it has no thread-local variables */
     char *tls[SKEIN_SIM_SHARDS_MAX];
 };
 
@@ -41,11 +41,11 @@ struct sim_image {
     struct sim_image *next;
     struct stat file;
     uint32_t number, serial;
-    struct sim_array copies; /* each after those that it needs, so the program is the last */
+    struct sim_array copies; /* in dependency order, so the program comes last */
     int (*main_fn)(int argc, char **argv, char **variables);
     uint64_t start_count;
     bool is_constructing;
-    char *why; /* while it is being loaded */
+    char *why; /* gets the reason for a failure during loading */
 };
 
 static struct sim_image *images;
@@ -105,7 +105,8 @@ load_needed(struct sim_image *image, struct sim_elf *elf, const char *path, cons
         return true;
     if (kind == SIM_LIBRARY_SANITIZER)
         return refuse(image, path, "it needs %s; build the test with the same -fsanitize", name);
-    /* AddressSanitizer looks for the functions that throw exceptions only when it starts. */
+    /* The C++ runtime must be linked to the test, because AddressSanitizer looks for the functions
+     * that throw exceptions only when it starts. */
     if (kind == SIM_LIBRARY_RUNTIME && dlsym(RTLD_DEFAULT, "__asan_init"))
         return refuse(image, path,
                       "for AddressSanitizer, link the test with -Wl,--no-as-needed -l:%s", name);
@@ -117,7 +118,7 @@ load_needed(struct sim_image *image, struct sim_elf *elf, const char *path, cons
         if (strcmp(copy_at(image, i)->name, name) == 0)
             return true;
     if (!is_found) {
-        /* Only the loader knows its cache of libraries. */
+        /* Let the loader find the file, because only the loader knows its cache of libraries. */
         void *original = dlopen(name, RTLD_LAZY | RTLD_LOCAL);
         struct link_map *map;
         if (!original || dlinfo(original, RTLD_DI_LINKMAP, &map) < 0)
@@ -168,7 +169,8 @@ open_copy(struct sim_image *image, struct sim_elf *elf, const char *path, const 
     struct link_map *map;
     char file[48];
     sim_elf_isolate(elf, &copy.constructors, &copy.destructors);
-    /* With "self" in the path, a debugger would look among its own descriptors. */
+    /* The path uses the process id, because with "self" a debugger would look among its own
+     * descriptors. */
     char self[16] = "";
     if (readlink("/proc/self", self, sizeof(self) - 1) < 0)
         return refuse(image, path, "/proc is not mounted");
@@ -224,8 +226,9 @@ is_allocator(const char *name)
            strncmp(name, "_Zdl", 4) == 0 || strncmp(name, "_Zda", 4) == 0;
 }
 
-/* The loader has preferred the test's definitions and the C library's. An executable prefers its
- * own, and the test may well have a protobuf of its own. */
+/* Prefers the program's own definition of a symbol, as an executable would. The loader has
+ * preferred the test's definitions and the C library's, but the test may have its own copy of a
+ * library such as protobuf. */
 static uintptr_t
 choose_definition(void *arg, const struct sim_reference *reference)
 {
@@ -327,7 +330,7 @@ sim_image_get(const char *path, uint32_t number, char out_why[SKEIN_SIM_WHY_BYTE
         wanted.why = NULL;
         return images = memcpy(mem_alloc(sizeof(wanted)), &wanted, sizeof(wanted));
     }
-    /* What has been loaded stays, but none of its code has run. */
+    /* Objects that were loaded stay loaded, but none of their code has run. */
     for (size_t i = 0; i < wanted.copies.count; i++)
         mem_free(copy_at(&wanted, i)->name);
     sim_array_deinit(&wanted.copies);

@@ -31,7 +31,8 @@ write_stream(void *cookie, const char *text, size_t count)
     if (stream == &stream->output->error)
         remember(stream->output, text, count);
     if (!stream->output->is_quiet) {
-        /* A crash of the real process must not swallow what the program has printed. */
+        /* Flush at once, because a crash of the real process must not swallow what the program has
+         * printed. */
         fwrite(text, 1, count, stream->real);
         fflush(stream->real);
     }
@@ -54,7 +55,7 @@ replace(struct sim_output *output, struct sim_stream *stream, FILE **variable, i
         stream->own = fopencookie(stream, "w", functions);
         skein_assert(stream->own);
         setvbuf(stream->own, NULL, _IOLBF, 0);
-        stream->own->_fileno = fd; /* for fileno */
+        stream->own->_fileno = fd; /* so that fileno works */
     }
     stream->real = *variable;
     *variable = stream->own;

@@ -16,13 +16,13 @@ struct sim_stream {
 };
 
 struct sim_output {
-    bool is_quiet; /* nothing is passed on */
+    bool is_quiet; /* the output is dropped instead of passed on */
     struct sim_stream out, error;
     char last_error[160]; /* the last line, for the report of a program that keeps failing */
     bool has_line_ended;
 };
 
-/* sim_output_enter, sim_output_leave - around each turn of the machine. */
+/* sim_output_enter, sim_output_leave - call these before and after each turn of the machine. */
 void sim_output_enter(struct sim_output *output);
 void sim_output_leave(struct sim_output *output);
 void sim_output_flush(struct sim_output *output);

@@ -12,7 +12,8 @@ _Static_assert(STAND_IN_SHARDS_MAX == SIM_SHARD_MAX, "what a host can have");
 
 /* ---- main ---- */
 
-/* The library must take main for a plain thread, although it needs a fiber in order to wait. */
+/* Hides the shard, so that the library treats the program's main as a plain thread, although main
+ * runs on a fiber in order to wait. */
 static void
 hide_shard(struct sim_process *process)
 {
@@ -61,7 +62,8 @@ run_shards(unsigned shard_count, int (*main_fn)(void *arg), void *arg)
                   "a simulated program can start a runtime only from its main function");
     unsigned count = shard_count ? shard_count : process->shard_count;
     reveal_shard(process);
-    /* The program's own sink would end with this turn, so all lines go to the simulation's. */
+    /* All log lines go to the simulation's sink, because the program's own sink would end with this
+     * turn. */
     struct skein_log_sink *sink = skein_log_set_sink(&process->host->sink);
     int result = sim_host_run_shards(process->host, (unsigned)amount_min(count, SIM_SHARD_MAX),
                                      main_fn, arg);
@@ -74,7 +76,8 @@ uint64_t
 sim_process_sleep(struct sim_process *process, uint64_t ns)
 {
     struct sim_life *life = &process->life;
-    /* The workload is no program under test, and may well poll the run's state between sleeps. */
+    /* The workload really suspends here. It is not a program under test, and may poll the run's
+     * state between sleeps. */
     if (!process->is_node && shard_current && shard_current->running) {
         uint64_t until_ns = skein_deadline_in(ns + 1);
         (void)skein_sleep(until_ns);
@@ -120,7 +123,7 @@ sim_process_halt(struct sim_process *process)
         reveal_shard(process);
     if (!shard_current || !shard_current->running)
         return;
-    shard_current->suspend_forbidden = NULL; /* it may be in a state machine's apply */
+    shard_current->suspend_forbidden = NULL; /* the caller may be in a state machine's apply */
     skein_shield(true);
     for (;;)
         (void)skein_sleep(SKEIN_NEVER);
@@ -202,7 +205,8 @@ on_end(struct sim_host_process *base)
 
 /* ---- turns ---- */
 
-/* setenv moves the list into memory that the next machine's setenv would reuse. */
+/* Copies the environment, because setenv moves the list into memory that the next machine's setenv
+ * would reuse. */
 static void
 keep_variables(struct sim_life *life, char **variables)
 {

@@ -31,15 +31,16 @@ struct sim_exit_handler {
     void *arg;
 };
 
-/* What each start gets afresh. */
+/* The state that is reset at each start of the process. */
 struct sim_life {
     uint64_t started_ns;
     struct sim_command command; /* a program may change its arguments */
     struct sim_array variables; /* of char *, as `environ` */
     struct sim_array exit_handlers, keys, devices;
-    /* While main's own code runs, this is the shard that it must not see. Else it is NULL. */
+    /* While main's own code runs, this holds the shard that is hidden from it. Otherwise it is
+     * NULL. */
     struct skein_shard *hidden_shard;
-    jmp_buf *way_out; /* of code that runs on no fiber */
+    jmp_buf *way_out; /* where to jump to stop code that runs on no fiber */
     enum sim_end_kind end;
     int status;
 
@@ -55,13 +56,13 @@ struct sim_life {
 };
 
 struct sim_process {
-    struct sim_host_process base; /* first */
+    struct sim_host_process base; /* must be the first field */
     struct skein_sim *sim;
     struct sim_host *host;
     char name[SIM_NAME_BYTES];
-    bool is_node;        /* and not the workload */
+    bool is_node;        /* false for the workload */
     bool simulates_libc; /* the clocks and the entropy of the C library follow the machine */
-    uint32_t allowed;    /* of enum skein_sim_allowance */
+    uint32_t allowed;    /* bits of enum skein_sim_allowance */
     uint32_t shard_count;
     /* Called after a file operation that did not suspend. May be NULL. */
     void (*on_file_op)(struct sim_process *process, const struct backend_op *op);
@@ -73,13 +74,14 @@ struct sim_process {
     struct sim_output output;
     char **outer_variables;
     struct sim_event end_event, signal_event;
-    struct sim_call calls[16]; /* those of this turn that are to be reported */
+    struct sim_call calls[16]; /* the calls of this turn that must be reported */
     size_t call_count;
 };
 
-/* sim_process_init - for @host, which is down. The caller then sets the fields up to `crash`. */
+/* sim_process_init - initialize @process for @host, which must be down. The caller then sets the
+ * fields up to `crash`. */
 void sim_process_init(struct sim_process *process, struct sim_host *host);
-/* sim_process_deinit - after the world has been closed. */
+/* sim_process_deinit - call this after the world has been closed. */
 void sim_process_deinit(struct sim_process *process);
 
 /* sim_process_start_program - start the host with a program's command line.
@@ -93,7 +95,7 @@ sim_process_current(void)
     return (struct sim_process *)stand_in;
 }
 
-/* sim_process_doom - end the life after this turn. Only the first call counts. */
+/* sim_process_doom - end the process after this turn. Only the first call counts. */
 void sim_process_doom(struct sim_process *process, enum sim_end_kind end, int status);
 /* sim_process_halt - stop the calling code of a doomed process. It returns only in a callback of
  * the scheduler, such as a timer's. */
@@ -102,7 +104,8 @@ _Noreturn void sim_process_exit(struct sim_process *process, enum sim_end_kind e
 /* sim_process_call - call @fn on the machine, outside of its fibers. */
 void sim_process_call(struct sim_process *process, void (*fn)(void *arg), void *arg);
 
-/* sim_process_sleep - block the calling thread. **Returns** the time that a signal has left. */
+/* sim_process_sleep - block the calling thread. **Returns** the time that was left if a signal
+ * interrupted the sleep. */
 uint64_t sim_process_sleep(struct sim_process *process, uint64_t ns);
 
 /* ---- signals.c ---- */

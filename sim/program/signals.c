@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The signals of a simulated program. One that skein_signals_open has blocked stays pending until
- * it is read. Any other goes to the program's handler, or has its default effect. */
+/* The signals of a simulated program. A signal that skein_signals_open has blocked stays pending
+ * until it is read. Any other signal goes to the program's handler, or has its default effect. */
 #include "sim/program/process.h"
 #include "skein/process.h"
 

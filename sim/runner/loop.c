@@ -24,7 +24,7 @@ on_limit(int number, siginfo_t *info, void *machine)
     void *frames[BASE_COUNT_OF(loop->frames) + 4], *interrupted[STALL_FRAMES_MAX] = {0};
     int count = backtrace(frames, BASE_COUNT_OF(frames)), first = 0;
     (void)stall_frames(machine, NULL, NULL, interrupted);
-    while (first < count && frames[first] != interrupted[0]) /* the handler's own frames */
+    while (first < count && frames[first] != interrupted[0]) /* skip the handler's own frames */
         first++;
     loop->frames[0] = interrupted[0];
     for (loop->frame_count = 1;

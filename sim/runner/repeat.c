@@ -11,7 +11,7 @@
 
 #include "core/backend.h"
 
-#define SHIFT_COUNT 320 /* blocks of so many sizes use up the free space within the heap */
+#define SHIFT_COUNT 320 /* blocks of this many sizes use up the heap's free space */
 
 struct sim_recording *
 sim_repeat_open(void)
@@ -31,7 +31,8 @@ sim_repeat_close(struct sim_recording *recording)
         munmap(recording, sizeof(*recording));
 }
 
-/* A forked child has its parent's addresses, but a replay from the shell will have others. */
+/* Shifts the heap's addresses for a repetition. A forked child has its parent's addresses, but a
+ * replay from the shell will have different ones. */
 static void
 shift_addresses(void)
 {
@@ -58,7 +59,7 @@ sim_repeat_enter(struct sim_recording *recording)
     shift_addresses();
 }
 
-/* The trace gives an operation by its number. */
+/* Explains a line of the trace, which names an operation only by its number. */
 static const char *
 explain_event(const char *line)
 {

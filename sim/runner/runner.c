@@ -31,7 +31,7 @@ struct child {
     pid_t pid;
     /* Both are NULL unless the job may be repeated. */
     struct sim_recording *recording;
-    void *first_data; /* as it was before the run */
+    void *first_data; /* the job's data as it was before the run */
 };
 
 uint64_t
@@ -129,7 +129,7 @@ note_end(struct child *child, int wait_status, const struct rusage *usage)
         job->status = WEXITSTATUS(wait_status);
 }
 
-/* **Returns** the place of the child that has ended, or -errno. */
+/* **Returns** the index of the child that has ended, or -errno. */
 static int
 await_any(struct child *children, uint32_t count)
 {
@@ -185,10 +185,10 @@ struct pool {
     uint32_t count;
     bool is_stopped;
     uint64_t passed_count;
-    bool has_warned; /* of a job that passed, but not in the same way twice */
+    bool has_warned; /* it has warned of a job that passed, but was not deterministic */
 };
 
-/* A job that ran out of processor time would only do that again. */
+/* A job that ran out of processor time is not repeated, because it would only do that again. */
 static bool
 is_repeated(struct pool *pool, const struct child *child)
 {
@@ -243,7 +243,7 @@ end_one(struct pool *pool)
     return 0;
 }
 
-/* **Returns** 1; 0 if there are no more jobs; -errno. */
+/* **Returns** 1 if a job was started, 0 if there are no more jobs, or -errno. */
 static int
 start_next(struct pool *pool)
 {
@@ -256,7 +256,7 @@ start_next(struct pool *pool)
         if (runner->checks.repeat_every > 0 && (child.recording = sim_repeat_open()))
             child.first_data =
                 memcpy(mem_alloc(runner->data_bytes), child.job.data, runner->data_bytes);
-        /* At a limit on processes, the job waits for another one's end. */
+        /* At the limit on processes, the job waits until another job has ended. */
         do
             rc = child_start(runner, &child);
         while (rc < 0 && pool->count > 0 && (rc = end_one(pool)) == 0 && !pool->is_stopped);

@@ -17,28 +17,31 @@
 
 #define SIM_JOBS_MAX 64u
 #define SIM_JOB_CRASHED 3
-/* A seed that spins inside a node never gets to the world's own limit of events. */
+/* A limit on processor time, because a seed that spins inside a node never reaches the world's
+ * limit on events. */
 #define SIM_JOB_CPU_SECONDS 300u
 
 struct sim_job {
     void *data;               /* the parent sees what the child wrote here, even after a crash */
-    uint32_t cpu_seconds_max; /* 0: no limit, and a crash may dump core */
+    uint32_t cpu_seconds_max; /* 0 means no limit, and then a crash may dump core */
 
     int status;     /* what `run` has returned, or SIM_JOB_CRASHED */
     char crash[64]; /* such as "ended by signal 6 (Aborted)"; empty if `run` has returned */
     uint64_t cpu_ns;
-    char backtrace[1024]; /* of a child that was stopped for its processor time, or empty */
-    char difference[512]; /* how a repetition went otherwise, or empty */
+    char backtrace[1024]; /* set if the child was stopped for its processor time; else empty */
+    char difference[512]; /* how a repetition differed, or empty */
     bool is_difference_fatal;
 };
 
-/* What the runner checks in a simulation of skein/sim.h. All zero means nothing. */
+/* What the runner checks in a simulation of skein/sim.h. If all fields are zero, nothing is
+ * checked. */
 struct sim_checks {
     /* Each failure is repeated, and so is one passing job in this many. */
     uint32_t repeat_every;
-    uint64_t first_cpu_ns_max; /* the first passing job is repeated too, unless it took longer */
-    bool is_difference_fatal;  /* a job that has passed then gets the status 1 */
-    uint32_t turn_seconds_max; /* of processor time, for one turn of a machine */
+    /* The first passing job is repeated too, unless it took longer than this. */
+    uint64_t first_cpu_ns_max;
+    bool is_difference_fatal;  /* a passing job whose repetition differs gets the status 1 */
+    uint32_t turn_seconds_max; /* the processor time allowed for one turn of a machine */
 };
 
 struct sim_runner {
@@ -46,14 +49,16 @@ struct sim_runner {
     size_t data_bytes;
     /* Runs in the child. **Returns** 0 if the seed has passed, else a status from 1 to 125. */
     int (*run)(void *owner, void *data);
-    /* Coverage needs them. But a leak check would find what crashed nodes had from malloc. */
+    /* Whether the child runs its exit handlers. Coverage tools need them, but a leak check would
+     * report the memory that crashed nodes had from malloc. */
     bool calls_exit_handlers;
 
     /* The rest is only for sim_runner_many. */
-    uint32_t job_count; /* at a time; 0: one for each processor */
-    /* Fills the zeroed data. False if there are no more jobs; those that run then go on. */
+    uint32_t job_count; /* jobs at a time; 0 means one for each processor */
+    /* Fills in the zeroed data of the next job. Returns false if there are no more jobs; running
+     * jobs then continue. */
     bool (*next)(void *owner, struct sim_job *job);
-    /* Jobs end in any order. False kills those that still run. */
+    /* Called when a job has ended, in any order. Returning false kills the jobs that still run. */
     bool (*on_end)(void *owner, const struct sim_job *job);
     struct sim_checks checks; /* sim_runner_one heeds only turn_seconds_max */
 };
@@ -61,7 +66,8 @@ struct sim_runner {
 /* sim_job_print_notes - print the job's backtrace and difference, below its result. */
 void sim_job_print_notes(const struct sim_job *job);
 
-/* sim_runner_many - **Returns** 0, or -errno if no child could be started. */
+/* sim_runner_many - run jobs until there are no more. **Returns** 0, or -errno if no child could be
+ * started. */
 int sim_runner_many(const struct sim_runner *runner) SKEIN_MUST_CHECK;
 
 /* sim_runner_one - run @job, whose data is the caller's. **Returns** as sim_runner_many. */

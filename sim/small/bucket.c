@@ -133,7 +133,7 @@ read_truly(struct place *truth, const char *name, struct wire_writer *out, uint6
     return 0;
 }
 
-/* A listing that fails has given a part. */
+/* A listing that fails may have returned some of the files. */
 static int
 list_folder(struct place *place, const char *folder, struct place_files *out_files,
             uint64_t deadline_ns)
@@ -150,7 +150,7 @@ list_folder(struct place *place, const char *folder, struct place_files *out_fil
     return end_call(place, fate, deadline_ns);
 }
 
-/* As with rclone, a reply that is lost passes for an empty file. */
+/* As with rclone, a lost reply looks like an empty file. */
 static int
 read_file(struct place *place, const char *name, struct wire_writer *out, uint64_t deadline_ns)
 {

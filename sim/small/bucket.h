@@ -5,16 +5,16 @@
 #include "cluster/shipping/inventory.h"
 
 /*
- * An object store in memory. Each call takes some time. A faulty one fails, loses its reply, or
- * hangs until its deadline; and a write that has hung may take effect much later, after newer ones.
- * It may also answer "not found" for a while, like a gateway whose store is down, and list late.
- * A fiber that is cancelled stands for a killed process: it begins nothing more.
+ * An object store in memory. Each call takes some time. A faulty call fails, loses its reply, or
+ * hangs until its deadline. A write that has hung may take effect much later, after newer writes.
+ * The store may also answer "not found" for a while, like a gateway whose store is down, and list
+ * late. A fiber that is cancelled stands for a killed process: it begins nothing more.
  */
 
 struct sim_object {
     char name[PLACE_PATH_BYTES];
     struct bytes content;
-    uint64_t due_ns;     /* of a write that is still on its way; 0 once it is stored */
+    uint64_t due_ns;     /* when a write in flight takes effect; 0 once it is stored */
     uint64_t created_ns; /* when its name first appeared */
 };
 
@@ -24,16 +24,17 @@ struct sim_bucket {
     /* The content of a local file. **Ownership**: the caller's. */
     struct bytes (*load)(const char *path);
     uint32_t fault_per_mille;
-    uint32_t late_per_mille;  /* of the other calls, which arrive or list late as well */
+    /* The share of calls without a fault that still arrive or list late. */
+    uint32_t late_per_mille;
     bool lists_late;          /* a faulty listing may succeed without the newest files */
     uint32_t hidden_count;    /* files that such listings have left out; the owner may reset it */
-    uint32_t not_found_count; /* of the next calls, which the gateway answers by itself */
+    uint32_t not_found_count; /* the gateway answers this many further calls with "not found" */
     struct sim_object *objects;
     size_t count, capacity;
 };
 
 void sim_bucket_init(struct sim_bucket *bucket);
-/* sim_bucket_find - NULL if there is no such object. It is valid until the caller suspends. */
+/* sim_bucket_find - the object with this name, or NULL. It is valid until the caller suspends. */
 struct sim_object *sim_bucket_find(struct sim_bucket *bucket, const char *name);
 void sim_bucket_drop(struct sim_bucket *bucket, const char *name);
 void sim_bucket_deinit(struct sim_bucket *bucket);

@@ -21,13 +21,14 @@
 
 enum fate { IN_FLIGHT, EXECUTED, WITHOUT_EFFECT };
 
-/* An attempt's id is its place, from 1. It has at most one reply and one inquiry at a time. */
+/* An attempt's id is its position, counted from 1. An attempt has at most one reply and one inquiry
+ * at a time. */
 struct attempt {
     enum delivery_form form;
     enum fate fate;
     bool is_taken; /* a target has looked at it, and gives no second reply */
     bool is_asked_about;
-    struct delivery_event reply, answer; /* on their way, unless their attempt is 0 */
+    struct delivery_event reply, answer; /* both are in flight, unless their attempt is 0 */
 };
 
 struct model {
@@ -35,7 +36,7 @@ struct model {
     struct attempt attempts[ATTEMPT_COUNT_MAX + 1];
     uint32_t attempt_count;
     bool is_calm, is_done;
-    bool has_excuse; /* for an unknown outcome */
+    bool has_excuse; /* there is a valid reason for an unknown outcome */
 };
 
 static bool
@@ -110,7 +111,7 @@ take_attempt(struct model *model, uint32_t id)
     bool is_open = attempt->fate == IN_FLIGHT && attempt->form != DELIVERY_INERT;
     attempt->is_taken = true;
     if (is_open && fails(model, 5)) {
-        reply.status = -SKEIN_EUNKNOWN; /* it stays in some log */
+        reply.status = -SKEIN_EUNKNOWN; /* the attempt stays in some log */
     } else if (is_open && !fails(model, 2)) {
         /* A session keeps only short replies. */
         if (model->delivery.kind == DELIVERY_IN_SESSION && has_fate(model, EXECUTED) &&
@@ -127,7 +128,8 @@ take_attempt(struct model *model, uint32_t id)
     attempt->reply = reply;
 }
 
-/* An inquiry shuts out its write, whatever it answers. One that fails may not have got that far. */
+/* An inquiry keeps its write from being applied later, whatever it answers. An inquiry that fails
+ * may not have got that far. */
 static void
 take_inquiry(struct model *model, uint32_t id)
 {
@@ -203,7 +205,7 @@ give_answer(struct model *model, uint32_t id)
     (void)step(model, answer);
 }
 
-/* In calm times the evidence is true: a reply is missed only if it will never come. */
+/* Without faults the evidence is true: a reply is reported missing only if it will never come. */
 static void
 give_evidence(struct model *model)
 {
@@ -261,7 +263,7 @@ deliver(enum delivery_kind kind)
         else
             advance(&model);
     }
-    /* What is still on its way must not revive the request. */
+    /* Messages that are still in flight must not revive the request. */
     for (uint32_t count = 0; count < 10 && !small_has_failed(); count++)
         advance(&model);
 }

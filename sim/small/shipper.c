@@ -16,7 +16,7 @@
 #define WINDOW_MS (6 * MINUTE_MS)
 #define KEEP_MS (12 * MINUTE_MS)
 #define BASE_EVERY_MS (4 * MINUTE_MS)
-#define BASE_AGE_MS_MAX (3 * MINUTE_MS) /* of the nodes' newest base */
+#define BASE_AGE_MS_MAX (3 * MINUTE_MS) /* the greatest age of the nodes' newest base */
 #define LOOK_MS_MAX (5 * MINUTE_MS)     /* between two listings of a shipper without faults */
 #define LIFE_COUNT_MAX 40
 
@@ -32,16 +32,17 @@ struct content {
 static struct {
     struct sim_world *sim;
     struct sim_bucket bucket;
-    struct place unjudged; /* the functions that the bucket had at first */
+    struct place unjudged; /* the bucket's original functions, without the checks */
     struct ship_options options;
-    struct content files[2]; /* "0" is the chain's, and "1" the backup's */
+    struct content files[2]; /* file "0" belongs to the chain, and "1" to the backup */
     struct content reported[2048];
     size_t reported_count;
     uint8_t timeline;
-    uint8_t empty_timeline; /* the last one that was not restored from the one before it */
+    uint8_t empty_timeline; /* the last timeline that was not restored from its predecessor */
     uint64_t founded_ms, chain_from_ms, down_until_ms, absent_until_ms;
-    uint64_t ahead_ms;                 /* the clock of the node that has the bases */
-    uint8_t roots[LIFE_COUNT_MAX + 3]; /* by timeline: the empty one from which it descends */
+    uint64_t ahead_ms; /* how far ahead the clock of the node with the bases is */
+    /* For each timeline, the empty timeline from which it descends. */
+    uint8_t roots[LIFE_COUNT_MAX + 3];
     uint8_t maintained_timeline;
     bool may_begin, is_damaged, forbids_removal;
     struct ship_contents contents;
@@ -53,7 +54,7 @@ now_ms(void)
     return (SIM_WALL_START + world.sim->now_ns) / MS_NS;
 }
 
-/* Neither the cluster's clock nor the shipper's may expire anything alone. */
+/* A piece may expire only when both the cluster's clock and the shipper's clock say so. */
 static uint64_t
 oldest_kept_ms(void)
 {
@@ -61,7 +62,7 @@ oldest_kept_ms(void)
     return (own_ms < now_ms() ? own_ms : now_ms()) - KEEP_MS;
 }
 
-/* False if the fiber is cancelled. */
+/* Returns false if the fiber is cancelled. */
 static bool
 sleep_ms(uint64_t ms)
 {
@@ -78,7 +79,8 @@ id_of(uint8_t timeline)
 
 /* ---- judging by the pieces' contents ---- */
 
-/* NULL unless @object is a stored piece that is not empty. A cursor is longer. */
+/* Returns NULL unless @object is a stored piece that is not empty. A cursor is told apart by being
+ * longer. */
 static const struct content *
 content_of(const struct sim_object *object)
 {
@@ -87,7 +89,8 @@ content_of(const struct sim_object *object)
     return is_piece ? (const void *)object->content.data : NULL;
 }
 
-/* How far the pieces lead from the backups that are not later than @from_ms; 0 without any. */
+/* The latest time that the pieces reach, starting from the backups that are not later than
+ * @from_ms. It is 0 if there is no such backup. */
 static uint64_t
 reach_from(uint8_t timeline, uint64_t from_ms)
 {
@@ -409,7 +412,7 @@ check_oldest_pieces(void)
                   "old history stays because backups are too rare");
 }
 
-/* All that the faults have left behind goes in time. */
+/* Checks that everything which the faults have left behind is eventually removed. */
 static void
 check_expiry(void)
 {
@@ -421,7 +424,8 @@ check_expiry(void)
                                     inventory.timelines[i].id))
             EXPECT(strcmp(inventory.timelines[i].id, id_of(world.timeline).text) == 0);
     check_oldest_pieces();
-    /* But the end of a lost cluster stays, if an empty one has taken its place. */
+    /* The end of a lost cluster's history must stay, however, if an empty cluster has taken its
+     * place. */
     for (size_t i = world.reported_count; i-- > 0;) {
         const struct content *piece = &world.reported[i];
         if (piece->timeline + 1 != world.empty_timeline)

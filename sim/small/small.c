@@ -26,7 +26,7 @@ const struct small_world small_worlds[] = {
 static struct {
     struct sim_world world;
     struct small_result *result;
-    uint64_t armed_mask; /* of the fault points, by a hash of their names */
+    uint64_t armed_mask; /* the armed fault points, by a hash of their names */
 } run;
 
 uint64_t

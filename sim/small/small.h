@@ -16,7 +16,7 @@ struct small_world {
     void (*run)(struct sim_world *world);
 };
 
-/* A row without a name ends them. */
+/* All small worlds. A row without a name ends the array. */
 extern const struct small_world small_worlds[];
 
 enum small_verdict { SMALL_PASSED, SMALL_UNSAFE, SMALL_STUCK };
@@ -41,7 +41,8 @@ void small_raft(struct sim_world *world);
 void small_replay(struct sim_world *world);
 void small_shipper(struct sim_world *world);
 
-/* small_fail - the first failure is the seed's verdict, and no further event runs. */
+/* small_fail - record a failure. The first failure is the seed's verdict, and no further event
+ * runs. */
 void small_fail(enum small_verdict verdict, const char *format, ...)
     __attribute__((format(printf, 2, 3)));
 bool small_has_failed(void);
@@ -55,7 +56,7 @@ void small_run_for(uint64_t span_ns);
 void small_run_fiber(int (*main_fn)(void *arg), void *arg);
 /* small_end_faults - no fault point fires any more. */
 void small_end_faults(void);
-/* small_trace - @what is a literal. */
+/* small_trace - add an event to the trace. @what must be a string literal. */
 void small_trace(uint64_t node, const char *what, uint64_t a, uint64_t b, uint64_t c);
 
 /* small_draw - a number from @low to @high, both included. */

@@ -247,7 +247,8 @@ has_valid_weights(const struct skein_sim_options *options)
     return true;
 }
 
-/* Which option is out of its range, and what it may be; whether there is one. */
+/* Returns whether an option is out of its range. If so, @out_why names the option and its valid
+ * values. */
 static bool
 is_refused(const struct skein_sim_options *options, bool has_setup,
            char out_why[SKEIN_SIM_WHY_BYTES])
@@ -284,8 +285,9 @@ is_refused(const struct skein_sim_options *options, bool has_setup,
     return false;
 }
 
-/* A list of peers that works on one real machine never forms a cluster here, and all that the user
- * would see is a workload that fails or does not end. */
+/* Explains a failure that loopback addresses have caused. A list of peers that works on one real
+ * machine never forms a cluster here, and the user would otherwise see only a workload that fails
+ * or does not end. */
 static void
 explain_loopback(struct skein_sim *sim)
 {
@@ -314,7 +316,7 @@ explain_exits(struct skein_sim *sim)
              last->node, last->result, last->result < 0 ? skein_error_name(last->result) : "not 0");
 }
 
-/* The same goes for a program, which has usually printed what it dislikes. */
+/* Like explain_exits, for a program, which has usually printed the reason why it fails. */
 static void
 explain_programs(struct skein_sim *sim)
 {
@@ -322,7 +324,7 @@ explain_programs(struct skein_sim *sim)
     for (uint32_t i = 0; sim->result.verdict != SKEIN_SIM_PASSED && i < sim->options.node_count;
          i++) {
         const struct user_node *node = &sim->nodes[i];
-        /* One that has been up for a while has recovered. */
+        /* A program that has been up for a while has recovered. */
         bool is_failing = node->host->state != SIM_HOST_UP ||
                           sim->world.now_ns - node->process->life.started_ns < SECOND_NS;
         if (node->failure_count == 0 || !is_failing)
@@ -376,7 +378,8 @@ skein_sim_run_with(const struct skein_sim_options *options, const struct skein_s
     user_marks_start(&sim);
     struct sim_judge judge = {&sim, &sim.world.now_ns, on_violation, are_faults_on};
     sim_judge_start(&judge, sim.options.seed);
-    /* A program that scripts its own faults may forge messages, or put an old disk back. */
+    /* The Raft judge runs only with random faults, because a program that scripts its own faults
+     * may forge messages, or put an old disk back. */
     if (sim.options.faults)
         sim_raft_judge_start(&judge);
     open_world(&sim);

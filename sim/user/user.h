@@ -6,9 +6,10 @@
 #include "sim/world/world.h"
 #include "skein/sim.h"
 
-/* The inside of skein/sim.h: user.c has the machines and the phases, user_faults.c the trouble. */
+/* The internals of skein/sim.h. user.c has the machines and the phases, and user_faults.c the
+ * faults. */
 
-#define USER_FAULTS_NS (30 * SECOND_NS) /* unless the options say otherwise */
+#define USER_FAULTS_NS (30 * SECOND_NS) /* the default duration of the faults */
 
 struct user_node {
     struct skein_sim *sim;
@@ -18,10 +19,10 @@ struct user_node {
     bool is_disk_protected;
     uint64_t delayed_until_ns; /* a fault may hold its work up until then */
     struct sim_process *process;
-    char *command;          /* of its next start; NULL means node_main */
-    int status;             /* with which its last life ended, as a shell would show it */
-    uint32_t failure_count; /* of the last lives in a row, which all exited with an error */
-    char last_error[160];   /* the last line on stderr of the last of these */
+    char *command;          /* the command of the node's next start; NULL means node_main */
+    int status;             /* the exit status of its last process, as a shell would show it */
+    uint32_t failure_count; /* how many of its latest processes in a row exited with an error */
+    char last_error[160];   /* the last line that the latest failed process wrote to stderr */
     /* What the test has asked for (user_direct.c). Random faults do not undo it. */
     struct user_orders {
         bool stays_down, is_stopping, restarts_at_once, is_disk_full;
@@ -31,7 +32,7 @@ struct user_node {
 
 /* A node_main that returned an error. */
 struct user_exit {
-    uint32_t node; /* 0: none has */
+    uint32_t node; /* 0 if no node has failed */
     int result;
 };
 
@@ -43,19 +44,19 @@ struct skein_sim {
     struct user_node nodes[SKEIN_SIM_NODES_MAX];
     struct sim_host *workload;
     const struct skein_sim_setup *setup; /* may be NULL */
-    struct sim_process *processes;       /* of the nodes, and then the workload's */
+    struct sim_process *processes;       /* the nodes' processes, and then the workload's */
     char hosts[(SKEIN_SIM_NODES_MAX + 1) * (SIM_NAME_BYTES + 16)];
     struct sim_event fault_event, calm_event;
-    struct user_node *target; /* of the next fault; NULL: any */
+    struct user_node *target; /* the target of the next fault, or NULL for any node */
     bool calm, done, failed;
-    struct skein_log_sink *sink; /* the calling thread's; may be NULL */
+    struct skein_log_sink *sink; /* the calling thread's log sink; may be NULL */
     void *signal_stack;
     /* May change the machine, such as its disk, while it is down. NULL for users' programs. */
     void (*before_restart)(struct user_node *node);
 };
 
-/* user_node_crash - and it is started again later. @torn_per_mille: of the blocks that are in
- * flight, when the power goes. */
+/* user_node_crash - crash the node, which is restarted later. @torn_per_mille is the share of the
+ * blocks in flight that a power loss tears. */
 void user_node_crash(struct user_node *node, bool power_loss, uint32_t torn_per_mille);
 
 /* user_node_start - start a node that is down. */
@@ -73,7 +74,7 @@ extern struct user_session {
  * **Returns** false with the cause in @out_why. */
 bool user_setup_check(const struct skein_sim_setup *setup, struct skein_sim_options *options,
                       char out_why[SKEIN_SIM_WHY_BYTES]);
-/* user_setup_name - the name of a machine; the one after the last node is the workload's.
+/* user_setup_name - the name of a machine; the number after the last node's is the workload's.
  * **Returns** its command line, or NULL if it has none. */
 const char *user_setup_name(const struct skein_sim_setup *setup, uint32_t node_count,
                             uint32_t number, char out_name[SIM_NAME_BYTES]);
@@ -91,19 +92,21 @@ void user_draw(FILE *trace, const struct skein_sim_setup *setup,
 /* user_log - print the log lines of all machines from now on. */
 void user_log(struct skein_sim *sim);
 
-/* user_log.c: before the first machine is added, for each machine, and after the last turn. */
+/* Defined in user_log.c. Call these before the first machine is added, for each machine, and after
+ * the last turn. */
 void user_diagnostics_open(struct skein_sim *sim);
 void user_diagnostics_add(struct skein_sim *sim, struct sim_host *host);
 void user_diagnostics_close(struct skein_sim *sim);
 
-/* user_marks.c: around a run. */
+/* Defined in user_marks.c. Call these before and after a run. */
 void user_marks_start(struct skein_sim *sim);
 void user_marks_stop(void);
-/* user_marks_watch_library - for the rest of this process, which has one thread, Skein's own marks
- * count in a hunt. With @aims, faults are also aimed at marks, and Skein's fault points fire. */
+/* user_marks_watch_library - make Skein's own marks count in a hunt, for the rest of this process,
+ * which must have only one thread. With @aims, faults are also aimed at marks, and Skein's fault
+ * points fire. */
 void user_marks_watch_library(bool aims);
 
-/* user_fault_name - by the bit of enum skein_sim_fault. */
+/* user_fault_name - the name of the fault whose bit in enum skein_sim_fault is @kind. */
 const char *user_fault_name(uint32_t kind);
 
 /* The settings that can be turned off: the kinds of faults, and then the base rates. */
@@ -120,7 +123,7 @@ void user_faults_strike(struct user_node *node);
 void user_faults_on_file_op(struct sim_process *process, const struct backend_op *op);
 /* user_faults_keep_orders - put back what the test has asked for, after a fault has changed it. */
 void user_faults_keep_orders(struct user_node *node);
-/* user_faults_end - all is mended. */
+/* user_faults_end - heal all faults. */
 void user_faults_end(struct skein_sim *sim);
 
 #endif

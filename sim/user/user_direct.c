@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The faults that a test directs. Each function runs on a machine, whose arena the world's own
- * memory must not come from. */
+/* The faults that a test injects itself. Each function runs on a simulated machine, but must not
+ * allocate the world's memory from that machine's arena. */
 #include <inttypes.h>
 
 #include "core/sched/internal.h"
@@ -169,7 +169,8 @@ skein_sim_pause(struct skein_sim *sim, uint32_t node, uint64_t duration_ns)
     duration_ns = amount_min(duration_ns, SKEIN_SIM_TIME_NS_MAX);
     struct user_node *paused = begin_fault(sim, node, duration_ns ? "is paused" : "is resumed");
     struct mem_arena *arena = mem_arena_set_current(NULL);
-    /* What an earlier pause has held back must not wait for that pause's end. */
+    /* Resume first, so that work which an earlier pause has held back does not wait for the end of
+     * that pause. */
     sim_host_resume(paused->host);
     paused->orders.paused_until_ns = sim->world.now_ns + duration_ns;
     user_faults_keep_orders(paused);

@@ -9,7 +9,7 @@
 
 #define WEIGHT_USUAL 10
 #define LATE_NS_MAX (100 * MS_NS)
-/* No pause of a machine or a fiber, and no operation of a slow disk, takes longer. */
+/* No pause of a machine or a fiber, and no operation of a slow disk, takes longer than this. */
 #define DELAY_NS_MAX (5 * SECOND_NS)
 
 static struct user_node *
@@ -29,7 +29,8 @@ split(struct skein_sim *sim)
                 sim_net_block(sim->world.net, a, b, true);
 }
 
-/* Also from the workload, which has to look for another one. */
+/* Cuts the node off from all other nodes and from the workload, which must then find another
+ * node. */
 static void
 isolate(struct skein_sim *sim, uint32_t number)
 {
@@ -126,7 +127,7 @@ trouble_net(struct skein_sim *sim, enum skein_sim_fault fault)
     net->duplicate_per_mille = (uint32_t)sim_draw(world, 0, 100);
 }
 
-/* The machine goes off, and its disk is not as it was when it comes back. */
+/* The machine loses power, and its disk has changed when it comes back. */
 static void
 lose_power(struct skein_sim *sim, enum skein_sim_fault fault, struct user_node *node)
 {
@@ -218,7 +219,7 @@ draw_kind(struct skein_sim *sim)
     return kind;
 }
 
-/* Each step ends some of what is going on and begins one more. */
+/* Each step ends some of the faults in progress, and begins a new fault. */
 static void
 on_fault(struct sim_event *event)
 {
@@ -252,7 +253,8 @@ user_faults_start(struct skein_sim *sim)
                      sim->world.now_ns + sim_draw(&sim->world, 1, sim->options.fault_gap_ns_max));
 }
 
-/* Such operations run ahead of the world's time, where no scheduled fault could reach them. */
+/* File operations that do not suspend run ahead of the world's time, where no scheduled fault could
+ * reach them. */
 void
 user_faults_on_file_op(struct sim_process *process, const struct backend_op *op)
 {

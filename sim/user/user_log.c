@@ -6,7 +6,8 @@
 #include "core/sched/watch.h"
 #include "sim/user/user.h"
 
-/* Real time. It is longer than the runtime's threshold, because simulations run side by side. */
+/* The threshold for a stall, in real time. It is longer than the runtime's, because simulations run
+ * side by side. */
 #define STALL_NS (100 * MS_NS)
 
 static void

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The command line of a user's simulation. Each seed has a process of its own, so that a failed
- * assertion ends only that. */
+ * assertion ends only that seed. */
 #include <errno.h>
 #include <inttypes.h>
 #include <stdlib.h>
@@ -14,8 +14,8 @@
 #define SECONDS_MAX 10000000
 #define SHRINK_STEP_MS 100u
 #define SHRUNK_TEXT_BYTES 512u
-/* Released simulations repeat fewer of their seeds and may have longer turns, so that they keep
- * their speed and their verdicts. */
+/* Simulations that use only the released interface repeat fewer of their seeds and may have longer
+ * turns, so that they keep their speed and their verdicts. */
 #define REPEAT_EVERY 16u
 #define REPEAT_EVERY_RELEASED 64u
 #define TURN_SECONDS_MAX 10u
@@ -151,11 +151,11 @@ checks_of(const struct flags *flags)
 struct seed {
     uint64_t number;
     bool aims, traces;
-    /* What shrinking has changed, after --set. */
+    /* The changes that shrinking has made, which apply after --set. */
     uint64_t faults_ms;
-    uint32_t faults_off; /* bits by user_setting_name */
+    uint32_t faults_off; /* a bit for each setting, numbered as in user_setting_name */
 
-    struct skein_sim_options options; /* that it ran with */
+    struct skein_sim_options options; /* the options that the seed ran with */
     struct skein_sim_result result;
 };
 
@@ -164,7 +164,7 @@ struct command {
     const struct flags *flags;
     uint64_t begun_count, passed_count, failed_count;
     int status;
-    struct seed smallest; /* of the failures with that status, while shrinking */
+    struct seed smallest; /* while shrinking, the smallest failure with the same status */
     FILE *trace;          /* for --html */
 };
 
@@ -295,7 +295,7 @@ run_alone(struct command *command, struct sim_job *job)
     return sim_runner_one(&runner, job);
 }
 
-/* It ignores --trace, so that --html can be added to any command that replays a failure. */
+/* Drawing ignores --trace, so that --html can be added to any command that replays a failure. */
 static int
 draw(const struct skein_sim_program *program, const struct flags *flags)
 {
@@ -363,7 +363,8 @@ try_size(void *owner, uint32_t which, uint64_t value)
     return 1;
 }
 
-/* It ignores --trace, so that --shrink can be added to any command that replays a failure. */
+/* Shrinking ignores --trace, so that --shrink can be added to any command that replays a
+ * failure. */
 static int
 shrink(const struct skein_sim_program *program, const struct flags *flags)
 {

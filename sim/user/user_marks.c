@@ -17,10 +17,11 @@ struct user_marks {
     struct sim_points points, library_points;
 };
 
-static struct sim_mark_table table; /* of all runs of this process */
+static struct sim_mark_table table; /* the marks of all runs of this process */
 static struct sim_mark_table library_table;
 static bool aims;
-/* Other threads may run the same code for real meanwhile. */
+/* This is thread-local, because other threads may run the same code outside the simulation
+ * meanwhile. */
 static __thread struct user_marks *current;
 
 void

@@ -11,7 +11,7 @@
 #define HANDLE_FIRST 3
 #define HANDLE_COUNT_MAX 20000
 #define WAITS_ONE_IN 4
-/* Of BACKEND_WORK: the function has run, and only its time has yet to pass. */
+/* For BACKEND_WORK: the function has run, and only its simulated time has yet to pass. */
 #define HAS_WORKED(op) ((op)->scratch[1])
 
 static struct sim_backend *
@@ -39,7 +39,7 @@ entropy(struct backend *backend, void *data, size_t count)
     prng_fill(&backend_of(backend)->host->entropy, data, count);
 }
 
-/* As many as were ever in flight at a time stay, for the next ones. */
+/* Finished ops are kept for reuse, so there are as many as were ever in flight at a time. */
 static struct sim_op *
 op_new(struct sim_world *world)
 {
@@ -186,7 +186,8 @@ call_work(void *arg)
     op->result = op->work(op->work_arg);
 }
 
-/* A helper that blocks holds up only its own result, so its time is taken back from the host. */
+/* A helper thread that blocks delays only its own result, so the time is not charged to the
+ * host. */
 bool
 sim_work_run(struct sim_host *host, unsigned shard, struct backend_op *op)
 {
@@ -230,7 +231,8 @@ sim_backend_perform(struct sim_host *host, struct backend_op *op)
     return op->result;
 }
 
-/* What real backends and kernels mostly have done when the call returns. */
+/* Whether real backends and kernels have usually completed @op by the time that the call
+ * returns. */
 static bool
 is_quick(const struct backend_op *op)
 {
@@ -241,7 +243,8 @@ is_quick(const struct backend_op *op)
            op->kind == BACKEND_SPACE;
 }
 
-/* One in WAITS_ONE_IN suspends its fiber all the same: others may run in between. */
+/* One quick op in WAITS_ONE_IN suspends its fiber anyway, so that other fibers may run in
+ * between. */
 static bool
 try_now(struct backend *backend, struct backend_op *op)
 {

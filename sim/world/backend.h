@@ -11,9 +11,9 @@
  *   submit --> struct sim_op --> [disk: after a drawn latency]  --+--> event --> op->complete, turn
  *                            --> [socket: waits until it can]   --+
  *
- * An op's effect on the disk takes place at the instant of its completion; of those in flight at a
- * crash each is drawn: not done, done, or (writes) done in part. An op whose result is decided is
- * not cancelled any more.
+ * An op's effect on the disk takes place at the instant of its completion; at a crash, each op in
+ * flight is at random not done, done, or (for a write) done in part. An op whose result is decided
+ * can no longer be cancelled.
  */
 
 struct sim_inode;
@@ -33,7 +33,7 @@ enum sim_handle_kind {
 
 struct sim_handle {
     enum sim_handle_kind kind;
-    uint32_t flags; /* of open */
+    uint32_t flags; /* the flags with which it was opened */
     bool locked;
     struct sim_inode *inode;
     struct sim_listener *listener;
@@ -43,27 +43,27 @@ struct sim_handle {
 };
 
 struct sim_op {
-    struct skein_list link; /* the backend's ops */
+    struct skein_list link; /* in the backend's list of ops */
     struct backend_op *op;
     struct sim_host *host;
-    unsigned shard; /* whose fiber waits for it */
+    unsigned shard; /* the shard whose fiber waits for the op */
     struct sim_event event;
-    uint64_t stamp;    /* sync: what it covers */
-    uint64_t tries;    /* connect */
-    bool decided;      /* result stands */
-    bool waiting;      /* a socket op without an event: cancel may end it */
+    uint64_t stamp;    /* for a sync, the writes that it covers */
+    uint64_t tries;    /* for a connect, the attempts so far */
+    bool decided;      /* the result is final */
+    bool waiting;      /* a socket op that has no event yet, and so can be cancelled */
     bool is_held_back; /* its event waits for the end of a pause */
-    bool is_deferred;  /* its host was blocked, and its event begins it */
+    bool is_deferred;  /* its host was blocked, so the op begins only when its event fires */
     int64_t result;
-    struct sim_op **slot; /* while waiting on a socket: where it is noted there */
+    struct sim_op **slot; /* while the op waits on a socket, the socket's pointer to it */
     struct sim_op *next_free;
 };
 
-/* sim_backend_init - for shard @shard of the host. Ops and handles are the process's: those of the
- * first shard's backend serve all. */
+/* sim_backend_init - initialize the backend of shard @shard of the host. Ops and handles belong to
+ * the whole process, so all shards use those of the first shard's backend. */
 void sim_backend_init(struct sim_backend *backend, struct sim_host *host, unsigned shard);
-/* sim_backend_drop - the process died: draw what the ops in flight did, forget them and the
- * handles. */
+/* sim_backend_drop - call this when the process has died. It decides at random what the ops in
+ * flight have done, and forgets them and the handles. */
 void sim_backend_drop(struct sim_backend *backend, bool power_loss);
 
 /* sim_backend_add_user - @abandon(@user) is called if the process dies before file_release. */
@@ -74,32 +74,35 @@ int64_t sim_backend_perform(struct sim_host *host, struct backend_op *op);
  * because the function has blocked or has ended the process. */
 bool sim_work_run(struct sim_host *host, unsigned shard, struct backend_op *op);
 
-/* sim_ops_close - what the world keeps for ops to come. */
+/* sim_ops_close - free the ops that the world keeps for reuse. */
 void sim_ops_close(struct sim_world *world);
 
-/* sim_op_decide - @result stands; the caller has the op's event fire. */
+/* sim_op_decide - make @result final. The caller must make the op's event fire. */
 void sim_op_decide(struct sim_op *sop, int64_t result);
 /* sim_op_finish - decide @result; complete is called @delay_ns from now. */
 void sim_op_finish(struct sim_op *sop, int64_t result, uint64_t delay_ns);
 
-/* sim_shard_complete - @op has its result: complete it and run what is ready, as sim_shard_turn
- * does. NULL: no op. (world.c) */
+/* sim_shard_complete - complete @op, which has its result or is NULL, and run the ready fibers as
+ * sim_shard_turn does. It is defined in world.c. */
 void sim_shard_complete(struct sim_host *host, unsigned shard, struct backend_op *op);
 
-/* sim_handle_new - a free slot, zeroed. sim_handle_get - NULL: no such handle of that kind. */
+/* sim_handle_new returns a free, zeroed slot. sim_handle_get returns NULL if there is no such
+ * handle of that kind. */
 int sim_handle_new(struct sim_backend *backend, enum sim_handle_kind kind);
 struct sim_handle *sim_handle_get(struct sim_backend *backend, int handle,
                                   enum sim_handle_kind kind);
 void sim_handle_free(struct sim_backend *backend, int handle);
 
-/* File ops (backend_file.c): what the op does at its completion; its latency. */
+/* File ops (backend_file.c). sim_file_perform carries out an op at its completion, and
+ * sim_file_latency_ns gives its latency. */
 bool sim_is_file_op(enum backend_op_kind kind);
 int64_t sim_file_perform(struct sim_op *sop);
 uint64_t sim_file_latency_ns(struct sim_op *sop);
 void sim_file_close(struct sim_host *host, struct sim_handle *file);
-void sim_file_cut(struct sim_op *sop); /* in flight when the process died */
+void sim_file_cut(struct sim_op *sop); /* for an op that was in flight when the process died */
 
-/* sim_net_try_now - a RECV, SEND or CLOSE, as in struct backend_ops. (net.c) */
+/* sim_net_try_now - try a RECV, SEND or CLOSE without waiting, as in struct backend_ops. It is
+ * defined in net.c. */
 bool sim_net_try_now(struct sim_host *host, struct backend_op *op) SKEIN_MUST_CHECK;
 
 #endif

@@ -11,34 +11,34 @@
 #include "sim/world/raft_judge.h"
 
 #define FIRST_SLOT_COUNT 4096u
-/* The judge forgets nothing, so it ends its work in a run that is too long for its memory. */
+/* The judge forgets nothing, so it stops checking in a run that is too long for its memory. */
 #define USED_COUNT_MAX (1u << 21)
 #define LISTENERS_MAX 32u
 
 /* What is known of a request, a reply, a command or a transaction. */
 struct judge_slot {
-    uint64_t key; /* 0: free */
+    uint64_t key; /* 0 if the slot is free */
     union {
         struct {
             uint64_t at_ns, leading_term;
         } begun;
         struct {
-            uint64_t at_ns, index; /* the latest, and the highest */
+            uint64_t at_ns, index; /* the latest time, and the highest index */
             struct judge_group *group;
         } answered;
         struct {
             int64_t open_count; /* submissions that were not refused, less executions */
             uint64_t submitted_count;
-            bool is_executed; /* only of an offer */
+            bool is_executed; /* used only for an offer */
         } credit;
         struct {
-            uint64_t index, reply; /* 0: the reply is not known */
+            uint64_t index, reply; /* `reply` is 0 if the reply is not known */
             uint32_t ordinal;
         } executed;
         struct {
             uint64_t time_ms;
             bool is_committed, is_aborted;
-            uint32_t loss_count; /* the judge's, when the transaction was prepared */
+            uint32_t loss_count; /* the judge's loss_count when the transaction was prepared */
         } outcome;
     };
 };
@@ -54,24 +54,26 @@ enum judge_table {
     EXECUTED,
     COMMITTED,
     OUTCOME,
-    NUMBERED, /* by its number: whether it was executed (is_committed), or declared void */
-    PLACED,   /* and by its Raft group: where */
-    RECORDED  /* and by a reply that a replica has built */
+    NUMBERED, /* by a write's number: whether it was executed (is_committed), or declared void */
+    PLACED,   /* by its number and Raft group: where it was executed */
+    RECORDED  /* by a write's number and a reply: a replica has built that reply */
 };
 
 /* When an entry was first applied anywhere. */
 struct milestone {
     uint64_t at_ns, index, time_ms;
-    uint64_t index_term, term; /* of the entry, and of the replica that applied it */
+    uint64_t index_term, term; /* the entry's term, and that of the replica that applied it */
 };
 
 struct judge_group {
-    uint64_t cluster, key; /* the key changes if its log is lost */
+    uint64_t cluster, key; /* `key` changes if the group's log is lost */
     uint32_t number;
     struct milestone *milestones;
     size_t milestone_count, milestone_capacity;
-    uint32_t voter_count;                           /* by its leaders, since voters_since_ns */
-    uint32_t lone_nodes[LISTENERS_MAX], lone_count; /* knew one voter when last seen */
+    /* As its leaders have reported it since voters_since_ns. */
+    uint32_t voter_count;
+    /* The nodes that knew only one voter when last seen. */
+    uint32_t lone_nodes[LISTENERS_MAX], lone_count;
     uint64_t voters_since_ns, election_ns;
     struct {
         uint32_t node;
@@ -170,7 +172,8 @@ group_of(struct sim_judge *judge, const struct audit_replica *replica)
     return group;
 }
 
-/* Whether the node has just ceased to know only one voter. That voter's learners count one too. */
+/* Whether the node has just ceased to know only one voter. That voter's learners also know only one
+ * voter. */
 static bool
 note_lone(struct judge_group *group, const struct audit_replica *replica)
 {
@@ -228,7 +231,8 @@ on_apply(struct sim_judge *judge, const struct audit_event *event)
         last = group->milestones[group->milestone_count - 1];
     if (replica->index == 0)
         return;
-    /* A program's faults may destroy every copy of an entry, and all promises end with it. */
+    /* Forget the group's history if an entry was lost. A program's faults may destroy every copy of
+     * an entry, and all promises end with it. */
     if (replica->index <= last.index && replica->index_term > last.index_term) {
         group->milestone_count = 0;
         group->key = fold(group->key, 0);
@@ -269,20 +273,22 @@ milestone_before(const struct judge_group *group, uint64_t at_ns)
 static uint64_t
 earlier(uint64_t at_ns, uint64_t by_ns)
 {
-    /* The machine's clock, which measures the bound, may be a little slow. */
+    /* Allow a margin, because the machine's clock, which measures the bound, may be a little
+     * slow. */
     if (by_ns >= at_ns / 2)
         return 0;
     return at_ns - by_ns - by_ns / 64 - MS_NS;
 }
 
-/* The time up to which the read must see everything. */
+/* The time up to which the read must see every applied entry. */
 static uint64_t
 horizon_of(const struct audit_request *request, uint64_t begun_ns)
 {
     return request->promise == AUDIT_BOUNDED ? earlier(begun_ns, request->stale_ns) : begun_ns;
 }
 
-/* A read that has asked too few is current only by luck, which this check does not wait to end. */
+/* Checks that a majority has confirmed the read. A read that has asked too few replicas is current
+ * only by luck, and this check does not wait for the luck to run out. */
 static void
 check_majority(struct sim_judge *judge, const struct audit_event *event,
                const struct judge_group *group, uint64_t since_ns)
@@ -344,7 +350,8 @@ check_read(struct sim_judge *judge, const struct audit_event *event,
 
 /* ---- writes ---- */
 
-/* The leader may replace a command, so in a session only its numbers count. */
+/* The leader may replace a command, so a write in a session is identified only by its session and
+ * sequence numbers. */
 static uint64_t
 key_of_write(const struct audit_request *request)
 {
@@ -416,8 +423,8 @@ check_once(struct sim_judge *judge, const struct audit_event *event)
                  request->sequence, slot->executed.index, index);
 }
 
-/* Whichever partitions the attempts went to, a write that was executed has a caller left who was
- * not told the opposite. */
+/* Checks that a write which was executed still has a caller that was not told of a refusal,
+ * whichever partitions the attempts went to. */
 static void
 check_offer(struct sim_judge *judge, const struct audit_event *event)
 {
@@ -484,7 +491,7 @@ on_execute(struct sim_judge *judge, const struct audit_event *event)
                  request->generation, event->replica.generation);
     if (request->is_blocked)
         complain(judge, event, "a write was executed in spite of a transaction's lock");
-    if (request->number) /* the leader knows it, whether or not the log has it */
+    if (request->number) /* the leader knows the number, even if the log lacks it */
         check_void(judge, event);
     if (request->session) {
         check_once(judge, event);
@@ -494,7 +501,8 @@ on_execute(struct sim_judge *judge, const struct audit_event *event)
     uint64_t generation = fold(request->group, request->generation);
     if (request->address)
         (void)get(judge, SERVING, generation);
-    /* Every replica executes it, and again after a restart. */
+    /* Count each write only once, although every replica executes it, and does so again after a
+     * restart. */
     uint64_t key = fold(fold(key_of_write(request), event->replica.index), event->ordinal);
     if (find(judge, COUNTED, key))
         return;
@@ -536,7 +544,7 @@ on_answer(struct sim_judge *judge, const struct audit_event *event)
         slot->answered.index = event->replica.index;
 }
 
-/* The promise is the one that the caller got, whatever the replica was asked for. */
+/* The promise to check is the one that the caller got, whatever level the replica was asked for. */
 static void
 on_relay(struct sim_judge *judge, const struct audit_event *event)
 {
@@ -561,7 +569,8 @@ key_of_record(const struct audit_event *event)
     return fold(fold(event->txn.id, event->txn.partition), event->txn.record);
 }
 
-/* A recovery may lose a part of a transaction that was under way, but of no later one. */
+/* A recovery may lose a part of a transaction that was in progress, but not of any later
+ * transaction. */
 static void
 check_outcome(struct sim_judge *judge, const struct audit_event *event,
               const struct judge_slot *slot, const char *what)
@@ -578,7 +587,7 @@ on_commit(struct sim_judge *judge, const struct audit_event *event)
 {
     const struct audit_replica *replica = &event->replica;
     struct judge_slot *slot = find(judge, OUTCOME, event->txn.id);
-    if (!slot) /* a test of participants has made it up */
+    if (!slot) /* a test of participants has invented the transaction */
         return;
     if (replica->time_ms < event->txn.time_ms)
         complain(judge, event, "log time stays behind that of a committed transaction");
@@ -622,7 +631,7 @@ on_damage(struct sim_judge *judge, const struct audit_event *event)
     }
     for (uint32_t i = 0; i < LISTENERS_MAX; i++)
         count += group->heartbeats[i].at_ns >= found->begun.at_ns;
-    /* After a recovery, the barrier is that of another Raft cluster. */
+    /* After a recovery, the barrier belongs to another Raft cluster. */
     if (count < group->voter_count / 2 && group->voters_since_ns < found->begun.at_ns &&
         judge->loss_count == 0)
         complain(judge, event,

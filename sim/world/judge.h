@@ -48,7 +48,7 @@ struct sim_judge {
     uint32_t loss_count;
 };
 
-/* sim_judge_start - judge all that runs on this thread, until sim_judge_stop. */
+/* sim_judge_start - judge everything that runs on this thread, until sim_judge_stop. */
 void sim_judge_start(struct sim_judge *judge, uint64_t seed);
 void sim_judge_stop(struct sim_judge *judge);
 

@@ -27,7 +27,7 @@ struct router {
 
 struct sim_nat {
     uint32_t router_count;
-    struct router routers[SIM_MACHINE_MAX + 1]; /* by number */
+    struct router routers[SIM_MACHINE_MAX + 1]; /* indexed by router number */
     uint32_t router_of[SIM_MACHINE_MAX + 1];
 };
 
@@ -130,7 +130,8 @@ translate_incoming(const struct sim_net *net, uint32_t router, const struct skei
     return NULL;
 }
 
-/* Both routers act when a datagram is sent, so of two that cross on the way, one is dropped. */
+/* Both routers act when a datagram is sent, so if two datagrams cross on the way, one of them is
+ * dropped. */
 struct sim_host *
 nat_route(struct sim_net *net, struct sim_host *sender, struct skein_addr *from,
           struct skein_addr *to)

@@ -20,7 +20,8 @@ struct sim_router_options {
     uint16_t closed_tcp_port;
 };
 
-/* sim_nat_add_router - **Returns** its number, from 1. There can be one for each host. */
+/* sim_nat_add_router - add a router. **Returns** its number, from 1. There can be as many routers
+ * as hosts. */
 uint32_t sim_nat_add_router(struct sim_net *net, const struct sim_router_options *options);
 uint32_t sim_nat_router_count(const struct sim_net *net);
 /* sim_nat_place - put @host behind @router. With 0 it is public, as all hosts are at first. */

@@ -120,14 +120,15 @@ net_drops(const struct sim_net *net, uint32_t from, uint32_t to, bool is_tcp)
     return is_tcp ? net->rules[from][to].drops_tcp : net->rules[from][to].drops_udp;
 }
 
-/* Heads before the first tail: half of the time 0, a quarter 1 ... */
+/* Tosses a coin, and counts the heads before the first tail. The result is 0 half of the time, 1 a
+ * quarter of the time, and so on. */
 static uint64_t
 draw_heads(struct sim_net *net)
 {
     return (uint64_t)__builtin_ctzll(sim_draw(net->world, 0, UINT64_MAX) | (uint64_t)1 << 20);
 }
 
-/* In whole numbers: the same with every compiler. */
+/* This uses only integers, so that the result is the same with every compiler. */
 static uint64_t
 draw_shaped(struct sim_net *net)
 {
@@ -217,7 +218,7 @@ listener_of(struct sim_net *net, const struct sim_host *host, const struct backe
     return NULL;
 }
 
-/* Listeners with REUSEPORT share a port; which one a connection comes to is drawn. */
+/* Listeners with REUSEPORT share a port, and a new connection goes to a random one of them. */
 static struct sim_listener *
 listener_draw(struct sim_net *net, const struct sim_host *host, const struct backend_op *op)
 {
@@ -371,7 +372,7 @@ sim_net_mistaken_port(const struct sim_net *net)
     return net->mistaken_port;
 }
 
-/* The first packet of a connection arrives (or does not). */
+/* Handles the arrival, or the loss, of a connection's first packet. */
 static void
 try_connect(struct sim_net *net, struct sim_op *sop)
 {
@@ -415,7 +416,7 @@ try_connect(struct sim_net *net, struct sim_op *sop)
     conn->ends[1].unix_addr = listener->unix_addr;
     if (!listener->is_unix)
         conn->ends[0].addr = sim_host_addr(client->number, net_pick_port(net, client));
-    /* Behind a wildcard, the accepted end has the address that was dialed. */
+    /* If the listener has a wildcard address, the accepted end gets the address that was dialed. */
     bool is_wildcard = !listener->is_unix && memcmp(listener->addr.ip + 12, "\0\0\0", 4) == 0;
     conn->ends[1].addr = is_wildcard ? op->addr : listener->addr;
     int handle = end_handle(&conn->ends[0]);
@@ -511,7 +512,7 @@ do_peer(struct backend_op *op, struct sim_backend *backend)
     return sim_handle_get(backend, op->handle, SIM_HANDLE_LISTENER) ? -ENOTCONN : -EBADF;
 }
 
-/* A host's processes are one to the simulator: 1, of user 0. */
+/* The simulator treats a host as one process, with the process id 1 and the user id 0. */
 static int64_t
 do_credentials(struct backend_op *op, struct sim_backend *backend)
 {

@@ -24,25 +24,25 @@
 
 struct sim_op;
 
-/* How latencies lie between the least and the most. */
+/* How latencies are distributed between the minimum and the maximum. */
 enum sim_net_shape {
     SIM_NET_UNIFORM,
-    SIM_NET_FIXED,       /* in the middle, always */
-    SIM_NET_EXPONENTIAL, /* most are near the least, a few beyond the most */
-    SIM_NET_HEAVY,       /* as Pareto's: few are very late */
-    SIM_NET_TWO_PEAKS,   /* near the least; one in ten near the most */
+    SIM_NET_FIXED,       /* always halfway between them */
+    SIM_NET_EXPONENTIAL, /* most are near the minimum, and a few exceed the maximum */
+    SIM_NET_HEAVY,       /* a Pareto distribution: a few are very late */
+    SIM_NET_TWO_PEAKS,   /* near the minimum, but one in ten near the maximum */
     SIM_NET_SHAPE_COUNT
 };
 
 struct sim_net_options {
     enum sim_net_shape shape;
     uint64_t latency_ns_min, latency_ns_max;
-    uint32_t tail_per_mille; /* of segments and messages come up to tail_ns_max later */
+    uint32_t tail_per_mille; /* the share of segments and messages delayed by up to tail_ns_max */
     uint64_t tail_ns_max;
-    uint64_t heavy_ns_max;    /* what SIM_NET_HEAVY may add to the most; 0: no limit */
-    uint64_t piece_bytes_max; /* of one recv or send */
-    uint64_t window_bytes;    /* of a stream: sent, and not yet read */
-    uint32_t loss_per_mille, duplicate_per_mille; /* of datagrams between hosts */
+    uint64_t heavy_ns_max;    /* what SIM_NET_HEAVY may add to the maximum; 0 for no limit */
+    uint64_t piece_bytes_max; /* the most bytes of one recv or send */
+    uint64_t window_bytes;    /* the most bytes of a stream that are sent but not yet read */
+    uint32_t loss_per_mille, duplicate_per_mille; /* for datagrams between hosts */
 };
 
 struct sim_net *sim_net_open(struct sim_world *world);
@@ -57,7 +57,7 @@ struct sim_net_rule {
     bool drops_tcp, drops_udp; /* as a firewall does, without telling the sender */
     uint64_t delay_ns;
 };
-/* sim_net_rule - both hosts are below SIM_HOST_MAX. */
+/* sim_net_rule - the rule for the link from @from to @to. Both hosts must be below SIM_HOST_MAX. */
 struct sim_net_rule *sim_net_rule(struct sim_net *net, uint32_t from, uint32_t to);
 /* sim_net_clog - what is sent from @from to @to arrives after @until_ns. */
 void sim_net_clog(struct sim_net *net, uint32_t from, uint32_t to, uint64_t until_ns);
@@ -69,16 +69,16 @@ void sim_net_refuse(struct sim_net *net, uint32_t host, uint16_t port);
 void sim_net_heal(struct sim_net *net);
 bool sim_net_clogged(const struct sim_net *net, uint32_t from, uint32_t to);
 bool sim_net_blocked(const struct sim_net *net, uint32_t from, uint32_t to);
-/* sim_net_latency_ns - of one message, drawn. */
+/* sim_net_latency_ns - draw the latency of one message. */
 uint64_t sim_net_latency_ns(struct sim_net *net, uint32_t from, uint32_t to);
 
 struct skein_addr sim_host_addr(uint32_t number, uint16_t port);
 
-/* sim_net_submit - a socket op (also CLOSE, of files too). */
+/* sim_net_submit - submit a socket op, or a CLOSE of any handle, even a file's. */
 void sim_net_submit(struct sim_net *net, struct sim_op *sop);
-/* sim_net_connect - a CONNECT op's next attempt. */
+/* sim_net_connect - make a CONNECT op's next attempt. */
 void sim_net_connect(struct sim_net *net, struct sim_op *sop);
-/* sim_net_host_down - the host's sockets are gone. @silent: nobody is told. */
+/* sim_net_host_down - drop the host's sockets. With @silent, their peers are not told. */
 void sim_net_host_down(struct sim_net *net, struct sim_host *host, bool silent);
 
 /* sim_net_mistaken_port - a port that one host dialled on its own loopback address, in vain, while

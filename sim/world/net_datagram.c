@@ -8,19 +8,20 @@
 #include "skein/error.h"
 
 #define DATAGRAM_BYTES_MAX 65507
-/* A Unix socket that is full is looked at again. */
+/* A send to a full Unix socket is retried after this time. */
 #define FULL_RETRY_NS (1 * MS_NS)
 
 struct sim_packet {
-    struct skein_list link; /* net->packets; then a socket's rx */
+    struct skein_list link; /* in net->packets, and later in a socket's rx */
     struct sim_event event;
     struct sim_net *net;
     struct sim_host *from_host, *to_host;
     struct skein_endpoint from;
     struct skein_endpoint to;
     struct skein_addr source, destination; /* as the receiver sees them, after the routers */
-    bool answers;                          /* nobody there is told to the sender */
-    uint32_t rank; /* among the sockets that share the port; 0 unless it is for a group */
+    /* The sender is told if nobody listens at the destination. */
+    bool answers;
+    uint32_t rank; /* the rank among the sockets that share the port; 0 unless it is multicast */
     size_t bytes;
     uint8_t data[];
 };
@@ -80,7 +81,7 @@ socket_of(struct sim_op *sop)
     return found ? found->datagram : NULL;
 }
 
-/* Whoever waits for something to receive. */
+/* Wakes the fibers that wait for something to receive. */
 static void
 wake(struct sim_datagram *socket, int result)
 {
@@ -178,7 +179,7 @@ datagram_net_close(struct sim_net *net)
 
 /* ---- on the way ---- */
 
-/* An answer of the host: nobody listens. */
+/* The destination host answers that nobody listens on the port. */
 static void
 refuse(struct sim_packet *packet)
 {
@@ -267,7 +268,7 @@ post(struct sim_datagram *from, struct sim_host *to_host, const struct skein_end
     return packet;
 }
 
-/* Once to everybody it is for; between hosts now and then twice. */
+/* Sends a datagram once to each of its receivers. Between hosts it is sometimes duplicated. */
 static void
 post_to_all(struct sim_datagram *from, const struct skein_endpoint *to, const uint8_t *data,
             size_t bytes)

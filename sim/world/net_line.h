@@ -21,22 +21,22 @@ struct sim_line_options {
 
 struct sim_line_stats {
     uint64_t sent_bytes, received_bytes; /* with the headers of IP and of UDP or TCP */
-    uint64_t wait_ns_max;                /* in the uplink's queue */
+    uint64_t wait_ns_max;                /* the longest wait in the uplink's queue */
 };
 
 /* sim_line_set - give @host a line, or change it. What is in its queues stays there. */
 void sim_line_set(struct sim_net *net, uint32_t host, const struct sim_line_options *options);
 /* sim_line_bypass - @host stands for a client in each home, so its traffic crosses no line. */
 void sim_line_bypass(struct sim_net *net, uint32_t host);
-/* sim_line_stats - of a host that has a line. The caller may reset them. */
+/* sim_line_stats - the statistics of a host that has a line. The caller may reset them. */
 struct sim_line_stats *sim_line_stats(struct sim_net *net, uint32_t host);
 
 /* ---- for the network ---- */
 
 /* sim_line_is_full - whether a queue between the two hosts has no room. */
 bool sim_line_is_full(const struct sim_net *net, uint32_t from, uint32_t to);
-/* sim_line_segment_bytes_max - a stream's segment arrives whole, so a slow line needs short ones.
- */
+/* sim_line_segment_bytes_max - the size limit of a stream's segment. A segment arrives whole, so a
+ * slow line needs short segments. */
 size_t sim_line_segment_bytes_max(const struct sim_net *net, uint32_t from, uint32_t to);
 /* sim_line_carry - queue @bytes of payload. **Returns** the time that the lines add. */
 uint64_t sim_line_carry(struct sim_net *net, uint32_t from, uint32_t to, size_t bytes,

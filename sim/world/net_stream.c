@@ -83,7 +83,7 @@ on_keepalive(struct sim_event *event)
     probe(event->owner);
 }
 
-/* The peer of @end is gone without a word. */
+/* The peer of @end has vanished silently, which @end discovers only later. */
 static void
 discover_later(struct sim_end *end)
 {
@@ -119,7 +119,7 @@ is_readable(const struct sim_end *end)
     return end->rx_count > end->rx_at || end->rx_ended;
 }
 
-/* Some of what has come; 0 at the end. */
+/* Gives the reader some of the bytes that have arrived. Returns 0 at the end of the stream. */
 static int64_t
 give(struct sim_end *end, const struct backend_op *op)
 {
@@ -161,7 +161,7 @@ window_left(const struct sim_end *end)
                       sim_line_segment_bytes_max(net, from, to));
 }
 
-/* As much of it as the window and chance allow is on its way; @space > 0. */
+/* Sends as many of the op's bytes as the window and a random draw allow. @space must be above 0. */
 static int64_t
 take(struct sim_end *end, const struct backend_op *op, size_t space)
 {
@@ -197,7 +197,7 @@ finish_send(struct sim_end *end)
         sim_op_finish(end->send_op, take(end, end->send_op->op, space), CALL_NS);
 }
 
-/* The receiver hears of what has come at once, where it waits for it. */
+/* If the receiver is waiting, it is told at once of what has arrived. */
 static void
 wake_receiver(struct sim_end *end)
 {
@@ -231,8 +231,8 @@ deliver(struct sim_end *from, struct segment *segment)
     }
 }
 
-/* Whether the head of @from's queue cannot arrive now; then it is tried later, or the connection
- * breaks. */
+/* Whether the first segment of @from's queue cannot arrive now. If so, it is retried later, or the
+ * connection breaks. */
 static bool
 stalled(struct sim_end *from)
 {
@@ -277,7 +277,7 @@ on_arrival(struct sim_event *event)
     if (!list_is_empty(&from->out))
         sim_event_at(from->conn->net->world, event,
                      LIST_ENTRY(from->out.next, struct segment, link)->at_ns);
-    wake_receiver(from->peer); /* last: the connection may be gone afterwards */
+    wake_receiver(from->peer); /* this comes last, because it may free the connection */
 }
 
 void

@@ -19,7 +19,8 @@ mix(uint64_t hash, uint64_t value)
     return hash ^ (hash >> 29);
 }
 
-/* Eight bytes at a time, in the order of their addresses; the count with the last ones. */
+/* Hashes @text eight bytes at a time, in the order of their addresses. The length is mixed in with
+ * the last bytes. */
 static uint64_t
 mix_text(uint64_t hash, const char *text)
 {

@@ -7,8 +7,9 @@
 #include <stdio.h>
 
 /*
- * What happened, in order: every event feeds a running 64-bit hash and, when there is a file, one
- * line of text. The same seed twice gives the same bytes. No address and no real time may be in it.
+ * The trace lists what happened, in order. Every event updates a running 64-bit hash and, if there
+ * is a file, writes one line of text. The same seed always gives the same bytes, so a trace must
+ * contain no memory address and no real time.
  *
  *      12.034567890 2 disk.write 17 4096 0        seconds, node (0: the world), what, three figures
  *      12.034567890 0 fault "one-way 1->3"
@@ -22,8 +23,8 @@
 struct sim_recording {
     uint64_t count;
     bool is_repeating;
-    uint64_t repeated_count; /* of the events that were the same */
-    char difference[200];    /* the repetition's first event that was not */
+    uint64_t repeated_count; /* how many events of the repetition were the same */
+    char difference[200];    /* the first event of the repetition that differed */
     uint32_t hashes[SIM_RECORDING_COUNT_MAX];
 };
 
@@ -32,26 +33,27 @@ extern struct sim_recording *sim_recording;
 
 struct sim_trace {
     const uint64_t *now_ns; /* the world's clock */
-    /* What the @what of late events hash to, by where they lie; the hash is of their text. */
+    /* Caches the hash of the @what of recent events, by its address. The hash itself is of the
+     * text. */
     struct sim_trace_word {
         const char *text;
         uint64_t hash;
     } words[SIM_TRACE_WORDS];
     uint64_t hash;
     uint64_t event_count;
-    FILE *file; /* NULL: only the hash */
+    FILE *file; /* NULL if only the hash is kept */
 };
 
 void sim_trace_init(struct sim_trace *trace, const uint64_t *now_ns, FILE *file);
-/* sim_trace_event - @what: a constant of the program. */
+/* sim_trace_event - record an event. @what must be a string constant. */
 void sim_trace_event(struct sim_trace *trace, uint32_t node, const char *what, uint64_t a,
                      uint64_t b, uint64_t c);
-/* sim_trace_text - a line with text, for what is rare. */
+/* sim_trace_text - record an event with formatted text. Use it for rare events. */
 void sim_trace_text(struct sim_trace *trace, uint32_t node, const char *what, const char *format,
                     ...) __attribute__((format(printf, 4, 5)));
-/* sim_trace_line - the same with the text as it is, for what is not. */
+/* sim_trace_line - record an event with unformatted text. Use it for frequent events. */
 void sim_trace_line(struct sim_trace *trace, uint32_t node, const char *what, const char *text);
-/* sim_trace_flush - what the file did not take: 0 or -errno. */
+/* sim_trace_flush - flush the file. **Returns** 0, or -errno if a write has failed. */
 int sim_trace_flush(struct sim_trace *trace);
 
 #endif

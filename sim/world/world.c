@@ -16,7 +16,7 @@
 
 #define EVENT_COUNT_MAX 5000000ull
 #define BUSY_TURN_NS 50000
-/* Of an arena's memory, what the next life of the host finds mapped already. */
+/* This much of an arena's memory stays mapped for the host's next process. */
 #define ARENA_WARM_BYTES ((size_t)64 << 20)
 
 struct sim_event *
@@ -91,8 +91,8 @@ sink_write(void *owner, const char *line, uint64_t line_bytes)
     fprintf(stderr, "%u: %.*s", host->number, (int)line_bytes, line);
 }
 
-/* The fiber that found no memory ends here. Where the world itself allocates for the host there is
- * none: the host's arena is full, and that ends the run. */
+/* The fiber whose allocation has failed ends here. If the world itself was allocating for the host,
+ * there is no such fiber. The host's arena is then full, which ends the run. */
 static void
 die_exhausted(void *owner)
 {
@@ -100,7 +100,8 @@ die_exhausted(void *owner)
     if (!skein_shard_current())
         return;
     host->dying = true;
-    skein_shard_current()->suspend_forbidden = NULL; /* it may be in a state machine's apply */
+    /* The fiber may be in a state machine's apply. */
+    skein_shard_current()->suspend_forbidden = NULL;
     sim_event_at(host->world, &host->exhausted_event, host->world->now_ns);
     skein_shield(true);
     for (;;)
@@ -290,7 +291,8 @@ sim_host_run_shards(struct sim_host *host, unsigned count, int (*main_fn)(void *
         skein_shard_close(shard_of(host, i));
     }
     host->shard_count = 0;
-    skein_scope_init(skein_shard_scope()); /* it was cancelled, and another runtime may follow */
+    /* The scope was cancelled, and another runtime may follow. */
+    skein_scope_init(skein_shard_scope());
     return result;
 }
 
@@ -322,7 +324,8 @@ sim_host_start(struct sim_host *host)
     sim_host_wake(host);
 }
 
-/* The host's life is over: @finished: its main returned, so nothing of it is left to abandon. */
+/* Ends the host's process. @finished means that its main has returned, so nothing of it is left to
+ * abandon. */
 static void
 end_life(struct sim_host *host, bool finished, bool power_loss)
 {
@@ -428,7 +431,7 @@ sim_host_drift(struct sim_host *host, int64_t drift_ppm)
     host->drift_ppm = drift_ppm;
 }
 
-/* Whether every shard has; @out_result: the first one's. */
+/* Whether every shard has finished. @out_result gets the first shard's result. */
 static bool
 has_finished(struct sim_host *host, int *out_result)
 {
@@ -481,8 +484,8 @@ sim_shard_complete(struct sim_host *host, unsigned shard, struct backend_op *don
         sim_event_cancel(world, turn_event);
         return;
     }
-    /* Fibers that only yield make the turn return "now", after a thousand rounds: so much time a
-     * processor needs for them. */
+    /* If fibers only yield, the turn returns "now" after a thousand rounds. BUSY_TURN_NS is the
+     * time that a processor needs for those rounds. */
     uint64_t mono_ns = sim_host_mono_ns(host),
              left_ns = next_ns > mono_ns ? next_ns - mono_ns : BUSY_TURN_NS;
     if (host->drift_ppm != 0)
