@@ -25,7 +25,7 @@ struct kv_caller {
     uint64_t stale_ms;
     uint64_t connect_ns;    /* the timeout of the next attempt to connect */
     uint64_t round_trip_ns; /* the time that the last connection took to open */
-    uint32_t connect_count; /* the attempts to connect during this call */
+    uint32_t connect_count; /* the connections opened during this call */
     uint32_t refused_count; /* how many connections in a row were refused */
     int refusal; /* the last node's error, if all nodes refused before any command was sent */
     char why[256];

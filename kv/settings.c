@@ -407,8 +407,8 @@ fit_value_limit(struct kv_server_options *server, uint64_t room_bytes)
             room_bytes > rest_bytes + MIB ? room_bytes - rest_bytes : MIB;
 }
 
-/* Lowers the limits to fit the memory, because a node may briefly hold several copies of a
- * value. */
+/* Lowers the limit on a value's size to fit the memory, because a node may briefly hold several
+ * copies of a value. */
 static void
 fit_to_memory(struct kv_server_options *server)
 {

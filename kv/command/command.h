@@ -162,7 +162,7 @@ struct kv_command {
     struct kv_key_range (*find_keys)(const struct kv_arg *argv, uint32_t argc);
     uint8_t edition; /* The edition that the whole command needs, or 0 if kv_edition_of decides. */
     uint8_t blocks;  /* enum kv_blocks */
-    bool brief;      /* its reply is always short: see kv_command_replies_briefly */
+    bool brief;      /* short reply, except for some SETs (kv_command_replies_briefly) */
     uint8_t revised; /* the last edition that changed its behaviour (kv/compat/commands.h), or 0 */
     bool has_new_options;   /* a later edition has added syntax to the command */
     bool script;            /* it runs Lua, or replaces such a command (kv/machine/scripting.h) */

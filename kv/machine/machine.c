@@ -267,7 +267,8 @@ kv_machine_apply(void *opaque, const struct replica_command *command, struct wir
         machine->keys.hit_count = hit_count;
         machine->keys.miss_count = miss_count;
     }
-    /* Skipped on the fork: commands never see garbage, and a fork frees none. */
+    /* A fork that intercepts commands skips this, because no command sees garbage, and a fork frees
+     * none. */
     if (!machine->intercepts)
         kv_keyspace_collect(&machine->keys, COLLECT_COUNT + 2 * machine->keys.new_page_count);
     machine->keys.locks = NULL;

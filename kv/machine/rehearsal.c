@@ -13,8 +13,8 @@
 #include "table/cold.h"
 #include "table/overlay.h"
 
-/* A dry run skips work that is estimated to take longer than this. A leader refuses a batch that
- * takes longer than a script may, and the factor allows for overestimates. */
+/* A pass of a dry run ends once its commands' estimated times add up to more than this. A leader
+ * refuses a batch that takes longer than a script may, and the factor allows for overestimates. */
 #define EXPECTED_US_MAX (2 * KV_LUA_TIME_NS_MAX / 1000)
 /* A read that is estimated to take longer gets no dry run, because its view reads ahead by
  * itself. */

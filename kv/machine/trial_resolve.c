@@ -182,9 +182,9 @@ kv_trial_on_applied(struct machine *machine, uint64_t index)
     struct kv_room *room = machine->keys.room;
     if (machine->promise.bytes && index >= machine->promise.index)
         kv_trial_promise(machine, 0, 0);
-    /* Free deleted data now if memory is short. It is normally freed in the background, which the
-     * leader waited for before it admitted the next entry. A replica that catches up or replays its
-     * log reaches that entry sooner. */
+    /* Free deleted data now if memory is short. It is normally freed in the background, and the
+     * leader may have admitted the next entry only after that. A replica that catches up or replays
+     * its log reaches that entry sooner. */
     while (room->process_bytes_max && kv_room_is_limited(room) && kv_machine_reclaim(machine, 1) &&
            kv_room_own(room) < room->process_bytes_max / 2)
         (void)kv_machine_reclaim(machine, KV_RECLAIM_NODES);

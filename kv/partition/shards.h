@@ -130,8 +130,8 @@ struct kv_survey {
 /* kv_part_replicas_surplus - @surveyed plus the present surplus of the root's Raft groups. Runs
  * on shard 0. */
 struct kv_surplus kv_part_replicas_surplus(struct kv_shards *shards, struct kv_surplus surveyed);
-/* kv_part_replicas_survey - run @survey on every partition replica. Call it on shard 0.
- * Suspends. */
+/* kv_part_replicas_survey - run @survey on every partition replica, except for the root's Raft
+ * groups. Call it on shard 0. Suspends. */
 void kv_part_replicas_survey(struct kv_shards *shards, struct kv_survey *survey);
 /* kv_part_replicas_visit - call @visit for each partition replica, except for the root's Raft
  * groups. It is a callback for kv_server_options. */

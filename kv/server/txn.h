@@ -41,7 +41,7 @@ struct kv_server_txn {
     struct kv_scripting *spares[KV_TXN_SPARE_MAX];
     uint32_t spare_count;
     uint32_t lent_count; /* interpreters in use */
-    /* The last request to borrow an interpreter, while it still has it. */
+    /* The last request to borrow an interpreter, while it still has it. Otherwise NULL. */
     const struct kv_txn_request *last_borrower;
     uint8_t *scratch;      /* a spare for keyspace.scratch, or NULL */
     uint32_t paused_count; /* long-running scripts that have paused */

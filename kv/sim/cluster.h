@@ -234,7 +234,7 @@ struct sim_node {
     uint64_t exits, crashes, refusals;
     char data_dir[16];
     struct replica_peer peers[REPLICA_NODES_MAX];
-    /* The peers that discovery has assigned. */
+    /* The peers that discovery has assigned, which are then used instead of `peers`. */
     struct replica_peer assigned_peers[REPLICA_NODES_MAX];
     enum kv_store store;
     /* If this is set, the node's next process runs it instead of serving, until it returns 0. */
@@ -529,7 +529,8 @@ uint32_t sim_faults_lost_count(const struct sim_cluster *cluster);
 /* sim_faults_on_disk - begin @fault on the node's disk. Returns false if that is not possible
  * now. */
 bool sim_faults_on_disk(struct sim_node *node, enum sim_fault fault);
-/* sim_faults_disk_calm - end the injected faults of the node's disk and memory. */
+/* sim_faults_disk_calm - end the drawn faults of the node's disk and memory. The plan's base rates
+ * of errors, and a spell's slow syncs, remain. */
 void sim_faults_disk_calm(struct sim_node *node);
 /* sim_faults_aim_at_write - call this when a durable write begins. The write may be made to fail if
  * it repairs a log or installs a snapshot, because errors at a random rate hardly ever hit those

@@ -12,8 +12,8 @@ sim_faults_lost_count(const struct sim_cluster *cluster)
     return count;
 }
 
-/* How many nodes may lack data at a time. A witness does not count, because it acknowledges entries
- * without keeping a copy. */
+/* How many nodes may lack data at a time. A cluster with a witness allows one fewer, because the
+ * witness acknowledges entries without keeping a copy. */
 static uint32_t
 lost_count_max(const struct sim_plan *plan)
 {

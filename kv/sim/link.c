@@ -15,7 +15,7 @@ struct mail {
     struct sim_event event;
     struct sim_links *links;
     uint32_t from, to, claims; /* `from` is the sender that the link will report */
-    /* Not a message, but a notice that `from` may have missed something. */
+    /* Not a message, but a notice to `to` that `from` may have missed something. */
     bool notice;
     bool down;                 /* in a notice: `from` seems to have ended */
     bool refusal;              /* not a message, but a notice that `from` does not know `to` */

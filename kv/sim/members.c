@@ -21,7 +21,7 @@
 
 #define TURN_NS (100 * MS_NS)
 #define ANSWER_NS (500 * MS_NS)
-/* The operator gives up on a change that makes no progress for this long. */
+/* The operator gives up on a change that has not finished after this long. */
 #define PATIENCE_NS (20 * SECOND_NS)
 
 struct sim_members {

@@ -319,7 +319,7 @@ draw_plan(struct sim_plan *plan, const struct sim_run_options *options, struct p
 }
 
 /* Draws the Raft groups from a separate random stream, so that a run with one group is unaffected.
- * Changes of the members are tested only with one group (docs/design/0014). */
+ * The first group decides the members, and the others follow it (docs/design/0014). */
 static void
 draw_groups(struct sim_plan *plan, const struct sim_run_options *options)
 {

@@ -118,7 +118,8 @@ draw_on_register(struct sim_client *client, struct workload_op *op)
         op->kind = SKEIN_LINEAR_CAS;
         put_arg(op, "IFEQ");
         put_arg(op, client->seen);
-        client->seen_key[0] = '\0'; /* each value that was read is used only once */
+        /* Draw no further IFEQ until the next read. `seen` stays, because the command uses it. */
+        client->seen_key[0] = '\0';
         return;
     }
     op->kind = dice < 76   ? SKEIN_LINEAR_WRITE

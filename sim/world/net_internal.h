@@ -145,7 +145,8 @@ void options_submit(struct sim_op *sop);
 /* Defined in net_datagram.c. */
 bool datagram_is_op(enum backend_op_kind kind);
 void datagram_submit(struct sim_net *net, struct sim_op *sop);
-/* datagram_poll - wait for a datagram. Returns false if the handle is not a datagram socket. */
+/* datagram_poll - wait until the socket is readable or writable, as the op asks. Returns false if
+ * the handle is not a datagram socket. */
 bool datagram_poll(struct sim_op *sop);
 void datagram_close(struct sim_datagram *socket);
 void datagram_host_down(struct sim_net *net, const struct sim_host *host);

@@ -186,8 +186,9 @@ put_lock_states(const struct keyspace *keys, const struct kv_arg *names, uint32_
     }
 }
 
-/* Reads as of @time. Only a query may change the keyspace's time, which kv_machine_query then
- * restores. A log entry, which has no query_ms, must not change it. */
+/* Appends the keyspace's times to @out, and makes the batch's later commands run at @time. Only a
+ * query may change the keyspace's time, which kv_machine_query then restores. A log entry, which
+ * has no query_ms, must not change it. */
 static void
 read_at(struct keyspace *keys, struct kv_arg time, struct wire_writer *out)
 {

@@ -189,8 +189,8 @@ kv_keyspace_now_ms(const struct keyspace *keys)
 /* kv_type_name - the name of @type, as the TYPE command replies it. */
 const char *kv_type_name(enum kv_type type);
 
-/* kv_keyspace_init - start an empty keyspace on @table. **Ownership**: takes @table, which
- * kv_keyspace_deinit closes. */
+/* kv_keyspace_init - initialize @keys on @table, with all counters at zero. **Ownership**: takes
+ * @table, which kv_keyspace_deinit closes. */
 void kv_keyspace_init(struct keyspace *keys, struct table *table);
 void kv_keyspace_deinit(struct keyspace *keys);
 
@@ -300,9 +300,9 @@ void kv_keyspace_meta_each(struct keyspace *keys, struct kv_arg prefix, kv_meta_
 /* kv_keyspace_count - the number of unexpired keys. It takes amortised O(1), because each expiry is
  * counted only once. */
 uint64_t kv_keyspace_count(struct keyspace *keys);
-/* kv_keyspace_learn - take over the count of expired keys from a @copy of @keys, so that the next
- * copy need not walk them again. With @may_walk, this may repeat the copy's walk, and take as
- * long. */
+/* kv_keyspace_learn - keep what a @copy of @keys has found out about expired keys, so that the next
+ * copy need not walk them again. It takes the copy's hints for RANDOMKEY. With @may_walk, it also
+ * counts the expired keys wherever the copy had to walk them, which can take as long. */
 void kv_keyspace_learn(struct keyspace *keys, const struct keyspace *copy, bool may_walk);
 /* kv_keyspace_expired_bound - an upper bound on the keys that have expired but are not removed yet.
  * It takes constant time, and is exact if they are few. With @uncounted, it bounds only those that

@@ -15,8 +15,8 @@
 /* A change holds three copies of a branch: as its level's content, in its parent's content, and as
  * the root. */
 #define BRANCH_COPY_COUNT 3u
-/* A write that grows a branch must leave memory for more copies of it, because later small writes
- * copy the branches too, and have no trial. */
+/* A write that may add a separator longer than a page must leave memory for this many copies of the
+ * branch, because later small writes copy the branches too, and have no trial. */
 #define GROWING_BRANCH_COPY_COUNT 8u
 
 /* Where a leaf is cut. Lists and streams grow at one end, so their old pages are left full. */

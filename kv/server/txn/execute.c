@@ -20,8 +20,8 @@
 #define SHORT_PAUSE_COUNT 9u
 /* Stands in for a script's position if the script's failure discards the whole batch. */
 #define WHOLE_BATCH UINT32_MAX
-/* A request that runs alone fetches this many missing keys one at a time. Only then does it start
- * to guess that missing keys are absent, because a guess costs another run. */
+/* A request that runs alone waits this many times for missing keys. Only then does it start to
+ * guess that missing keys are absent, because a guess costs another run. */
 #define FIRST_MISSES 4u
 /* A request that reaches this run evidently has keys that depend on each other, so each further run
  * may wait for more missing keys. */

@@ -21,7 +21,8 @@
 
 #define LARGE_FETCHED_BYTES ((uint64_t)1 << 20)
 #define SHARED_FETCHED_BYTES_MAX ((uint64_t)8 << 20)
-#define LARGE_PAGE_ROUNDS 8u /* rounds for pages that are allowed for each request */
+/* With more rounds for pages than this for each request, a slow attempt counts as large. */
+#define LARGE_PAGE_ROUNDS 8u
 /* The first attempt runs without locks, the second locks the named keys, and the third also locks
  * the keys that were discovered. */
 #define LARGE_ATTEMPTS_MAX 3u

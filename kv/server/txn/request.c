@@ -43,8 +43,8 @@ struct kv_txn_group {
     bool is_open;
     size_t bytes;
     uint64_t opened_ns;
-    /* The number of clients that await_previous_clients waits for. It is UINT32_MAX until the
-     * previous group ends. */
+    /* await_previous_clients waits until the group has this many requests. It is UINT32_MAX until
+     * the previous group ends. */
     uint32_t awaited_count;
     struct kv_attempt attempt;
     struct kv_txn_request *requests[GROUP_REQUESTS_MAX]; /* the first request leads the group */

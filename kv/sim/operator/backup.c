@@ -21,7 +21,7 @@ static bool
 fetch(const struct sim_plan *plan, struct kv_client *client, struct wire_writer *file)
 {
     bool in_pieces = false, complete = false, goes_on = true;
-    /* The old form must hold a whole file. */
+    /* A large run never uses the old form, which needs disk space for a whole file. */
     bool client_is_old = skein_random() % 4 == 0 && !plan->large;
     operator_send(client, client_is_old ? "SKEIN SNAPSHOT" : "SKEIN SNAPSHOT PIECES");
     while (goes_on) {

@@ -118,8 +118,8 @@ pipeline(struct sim_operator *admin, struct kv_client *client)
     return served;
 }
 
-/* Whether a partition is being handed over. That lasts only milliseconds, and can go wrong only for
- * the requests that arrive meanwhile. */
+/* Whether a split is handing keys over to its child. That lasts only milliseconds, and can go wrong
+ * only for the requests that arrive meanwhile. */
 static bool
 is_handing_over(const struct sim_operator *admin)
 {

@@ -97,7 +97,7 @@ struct sim_oracle {
     struct oracle_group groups[SIM_GROUPS_MAX];
     struct oracle_group **part_replicas; /* by partition; NULL if none of its replicas was seen */
     size_t part_replica_count, part_replica_capacity;
-    /* Forged messages delivered to the node's current process. */
+    /* Forged Raft messages that were addressed and delivered to the node's current process. */
     uint64_t forged[REPLICA_NODES_MAX];
     uint64_t turns[REPLICA_NODES_MAX]; /* the host's turns, as of the last check */
     uint64_t slept[REPLICA_NODES_MAX]; /* the node's groups that slept at that check */

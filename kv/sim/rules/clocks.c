@@ -8,8 +8,8 @@
 /* The allowance for drift, because a leader extrapolates a voter's last report by its own clock. */
 #define DRIFT_DIVISOR 1000u
 #define AWAITS_CLOCKS_NS SECOND_NS
-/* A percentage of the election timeout. It is 100 ms at the default timeout, less one percent for
- * rounding. */
+/* A percentage of the election timeout. 20 % is 100 ms at the default timeout, and one point is
+ * deducted for rounding. */
 #define SILENCE_PERCENT_MIN 19u
 
 static bool

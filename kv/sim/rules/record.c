@@ -237,7 +237,8 @@ on_act(const struct audit_act *given)
     skein_assert(given->kind < BASE_COUNT_OF(judges));
     if (given->kind == AUDIT_ACT_NONE || host->dying)
         return act.now_ns;
-    /* Ignore the operator's machine, which runs tools and the nodes that it has restored. */
+    /* The operator's machine runs tools and the nodes that it has restored, so its replicas get no
+     * log here. Only the judges that need no log see their actions. */
     bool is_node = act.node <= current.cluster->plan.node_count;
     if (is_node && act.replica && act.replica->raft)
         act.log = get_log(&current, act.replica);
