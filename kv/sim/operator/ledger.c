@@ -118,7 +118,8 @@ pipeline(struct sim_operator *admin, struct kv_client *client)
     return served;
 }
 
-/* A hand-over lasts milliseconds, and goes wrong only for the requests that meet it. */
+/* Whether a split is handing keys over to its child. That lasts only milliseconds, and can go wrong
+ * only for the requests that arrive meanwhile. */
 static bool
 is_handing_over(const struct sim_operator *admin)
 {
