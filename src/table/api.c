@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* skein/table.h: checks the limits and the caller's mistakes, which table/table.h only asserts. */
+/* Implements skein/table.h. It checks the limits and the caller's mistakes, which table/table.h
+ * only asserts. */
 #include "table/api.h"
 
 #include <errno.h>
@@ -88,7 +89,7 @@ skein_table_open(struct skein_table **out_table, const struct skein_table_option
     return why_report(rc, why);
 }
 
-/* **Returns** @rc. */
+/* Records a storage error in the table's guard. **Returns** @rc. */
 static int
 note_failure(const struct skein_table *table, int rc)
 {
@@ -276,7 +277,7 @@ skein_table_cursor_seek(struct skein_table_cursor *cursor, const void *key, size
 {
     OBJECT_CHECK(cursor);
     OWNER_CHECK(cursor->table->shard);
-    /* The key may be a view that the old cursor gave. */
+    /* Close the old cursor last, because @key may point into it. */
     struct table_cursor *old = cursor->inner;
     place(cursor, key, key_bytes);
     cursor->table->inner->ops->cursor_close(old);

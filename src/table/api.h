@@ -7,42 +7,45 @@
 #include "skein/table.h"
 #include "table/table.h"
 
-/* What watches over a table while a state machine's apply or query has it. */
+/* Restricts changes to a table, and records its errors, while a state machine's apply or query uses
+ * the table. */
 struct table_guard {
-    /* refusal - why an entry may not be changed, or NULL. Without a @key it stands for all. */
+    /* refusal - return why the row with @key may not be changed, or NULL if it may. A NULL @key
+     * stands for all rows. */
     const char *(*refusal)(const void *arg, const void *key, size_t key_bytes);
     const void *arg;
     const char *refused; /* the latest refusal */
     int failure;         /* the first storage error, after which this replica would diverge */
 };
 
-/* The object of skein/table.h: a table of table/table.h, or a snapshot of one. */
+/* The struct behind the handles of skein/table.h. It wraps an internal table (table/table.h), or a
+ * snapshot of such a table. */
 struct skein_table {
     uint64_t magic;
     struct skein_shard *shard;
     struct table *inner;
-    uint64_t user_count; /* its cursors, its snapshots, and calls that are suspended */
-    uint64_t version;    /* rises with everything that invalidates a cursor */
+    uint64_t user_count; /* counts open cursors, snapshots and suspended calls */
+    uint64_t version;    /* incremented by every change that invalidates cursors */
     bool is_persisting;
     struct table_guard *guard; /* may be NULL */
-    struct skein_list link;    /* in a list of table_collect */
-    /* Only in a snapshot. */
+    struct skein_list link;    /* in the list that was passed to table_collect */
+    /* The remaining fields are set only in a snapshot. */
     struct skein_table *origin;
     struct table_snapshot *snapshot;
     struct skein_table_stats stats;
 };
 
-/* TABLE_CHECK_CURRENT - after OBJECT_CHECK, in a function that takes no snapshot. */
+/* TABLE_CHECK_CURRENT - check that @table is not a snapshot. Use it after OBJECT_CHECK. */
 #define TABLE_CHECK_CURRENT(table)   \
     (OWNER_CHECK((table)->shard),    \
      USAGE_REQUIRE(!(table)->origin, \
                    "the table is a snapshot; pass the table that it was taken of"))
 
-/* table_collect - add the tables that this fiber opens to @tables, or end that with NULL. A table
- * leaves the list when it is closed. */
+/* table_collect - add the tables that this fiber opens to @tables, or stop collecting if @tables is
+ * NULL. A table leaves the list when it is closed. */
 void table_collect(struct skein_list *tables);
 
-/* table_publish - the public object of @inner, which it takes over. */
+/* table_publish - wrap @inner in a public table object, which takes ownership of it. */
 struct skein_table *table_publish(struct table *inner);
 
 #endif

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* A program's own table (struct skein_table_ops) as an implementation of table/table.h. */
+/* Adapts a program's own table (struct skein_table_ops) to the interface of table/table.h. */
 #include "base/mem.h"
 #include "table/api.h"
 
@@ -10,7 +10,7 @@ struct wrapped {
     void *state;
 };
 
-/* In both, `state` is NULL if the program failed to create it. */
+/* In a snapshot and in a cursor, `state` is NULL if the program failed to create it. */
 struct table_snapshot {
     const struct skein_table_ops *ops;
     void *state;

@@ -6,11 +6,14 @@
 #include "table/overlay.h"
 #include "table/view.h"
 
-/* With fewer misses in a pass, the reads depend on each other, and waiting for each is as fast. */
+/* A dry run stops collecting misses once a pass has fewer than this many. The reads then depend on
+ * each other, so waiting for each read is just as fast. */
 #define PARALLEL_MISSES_MIN 3u
-/* Enough for the levels of a collection's tree, each of which may miss a branch and a leaf. */
+/* The limit on passes that do not come near TABLE_MISS_COUNT_MAX misses. It covers the levels of a
+ * collection's tree, each of which may miss a branch and a leaf. */
 #define DEPTH_MAX 10u
-/* Work that is larger than the page cache would go on missing for ever. */
+/* The limit on the passes of a dry run. Work that is larger than the page cache would otherwise
+ * keep missing forever. */
 #define PASS_COUNT_MAX 32u
 
 static const struct skein_local pulse_key;

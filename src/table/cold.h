@@ -10,31 +10,36 @@
  *
  * Such a table can tell before a read whether it needs a page that is not in memory: a *miss*. Work
  * that may suspend reads a snapshot whose misses wait for a helper thread. Work that must not
- * suspend is first *rehearsed* on such a snapshot, and then finds its pages in memory.
+ * suspend first gets a *dry run* on such a snapshot ("rehearse" in identifiers), and then finds its
+ * pages in memory.
  */
 
 enum table_miss {
     TABLE_MISS_BLOCKS, /* the thread waits for the disk; the default */
-    TABLE_MISS_WAITS,  /* only the fiber does */
-    TABLE_MISS_FAILS   /* the read gives -SKEIN_EAGAIN, and a snapshot notes the pages for fetch */
+    TABLE_MISS_WAITS,  /* only the fiber waits for the disk */
+    /* The read returns -SKEIN_EAGAIN, and a snapshot records the missing pages for `fetch`. */
+    TABLE_MISS_FAILS
 };
 
-/* The most misses that a snapshot notes. */
+/* The most misses that a snapshot records for one fetch. */
 #define TABLE_MISS_COUNT_MAX 4096u
 
-/* The disk operations of a table that has warm_from are the beginning of these. */
+/* The operations of a table that can foresee misses. If a table's disk operations have warm_from,
+ * they are the first member of this struct. */
 struct table_cold_ops {
     struct table_disk_ops disk;
-    /* on_miss - set what the misses of @snapshot do. NULL stands for the current version, which
-     * cannot wait. A snapshot whose misses have once been set to fail must be released soon,
-     * because the table's upkeep waits for it. */
+    /* on_miss - set how @snapshot handles a miss. A NULL @snapshot stands for the current version,
+     * which cannot wait. A snapshot whose misses have once been set to fail must be released soon,
+     * because the table's maintenance waits for it. */
     void (*on_miss)(struct table *table, struct table_snapshot *snapshot, enum table_miss miss);
-    /* fetch - read the pages of the noted misses, and return their number. Suspends if any. */
+    /* fetch - read the pages of the recorded misses, and return their number. It suspends if there
+     * are any. */
     size_t (*fetch)(struct table_snapshot *snapshot);
     void (*skip_values)(struct table_cursor *cursor, bool skips);
 };
 
-/* table_cold_ops_of - NULL if @table cannot foresee its misses. */
+/* table_cold_ops_of - return the cold operations of @table, or NULL if it cannot foresee its
+ * misses. */
 static inline const struct table_cold_ops *
 table_cold_ops_of(const struct table *table)
 {
@@ -49,7 +54,8 @@ table_is_cold(const struct table *table)
     return table_cold_ops_of(table) && table->ops->disk->is_cold(table);
 }
 
-/* table_snapshot_may_wait - from now on, reads of @snapshot may suspend. For any table. */
+/* table_snapshot_may_wait - allow reads of @snapshot to suspend from now on. This may be called for
+ * any kind of table. */
 static inline void
 table_snapshot_may_wait(struct table *table, struct table_snapshot *snapshot)
 {
@@ -59,38 +65,44 @@ table_snapshot_may_wait(struct table *table, struct table_snapshot *snapshot)
 }
 
 /* table_cursor_skip_values - while @skips, the cursor neither reads nor checks a value that has
- * pages of its own, and gives its count without data. **Returns** false if @table has no such
+ * pages of its own, and returns only that value's length. **Returns** false if @table has no such
  * values. */
 bool table_cursor_skip_values(struct table *table, struct table_cursor *cursor, bool skips);
 
 /*
- * table_rehearse - bring into memory what @pass reads of @table, which must be cold. Suspends.
+ * table_rehearse - make a dry run of @pass, to bring the pages that it reads into memory. @table
+ * must be cold. Suspends.
  *
- * @pass gets a view (table/view.h), and is called several times. At first its misses fail, and it
- * should then go on with its next independent step, so that many pages are fetched together. Once
- * that finds few, a last pass waits at each miss. Reads fail with -SKEIN_ECANCELED if a pass is to
- * end early. A caller that is about to read a view itself needs no last pass, and clears @finishes.
+ * @pass gets a view (table/view.h), and is called several times. At first, reads that miss fail,
+ * and @pass should then continue with its next independent step, so that many pages are fetched
+ * together. Once a pass finds few misses, a last pass waits at each miss. Reads fail with
+ * -SKEIN_ECANCELED if a pass is to end early. A caller that is about to read a view itself needs no
+ * last pass, and clears @finishes.
  */
 void table_rehearse(struct table *table, void (*pass)(void *arg, struct table *view), void *arg,
                     bool finishes);
 
-/* Lets a fiber on which others depend show that it is alive while it reads ahead. */
+/* A callback with which a fiber shows that it is alive during a long read-ahead, while others are
+ * waiting for it. */
 struct table_pulse {
-    /* beat - some work is done, and the next takes about @expected_ms. It may suspend. */
+    /* beat - report that some work is done, and that the next piece takes about @expected_ms. It
+     * may suspend. */
     void (*beat)(struct table_pulse *pulse, uint64_t expected_ms);
 };
 
-/* table_pulse_set, _get, _beat - the running fiber's pulse, which may be NULL. */
+/* table_pulse_set, _get, _beat - set, get or call the running fiber's pulse, which may be NULL. */
 void table_pulse_set(struct table_pulse *pulse);
 struct table_pulse *table_pulse_get(void);
 void table_pulse_beat(uint64_t expected_ms);
 
-/* The simulator's cold tables keep losing their pages. They report each read that blocks. */
+/* The simulator's cold tables keep evicting their pages, and report each read that blocks to this
+ * callback. */
 struct table_cold_judge {
     void (*on_blocking_read)(struct table_cold_judge *judge);
 };
 
-/* table_cold_judge_set, _get - for the simulated tables that this thread opens; may be NULL. */
+/* table_cold_judge_set, _get - set or get the callback for the simulated tables that this thread
+ * opens. It may be NULL. */
 void table_cold_judge_set(struct table_cold_judge *judge);
 struct table_cold_judge *table_cold_judge_get(void);
 

@@ -1,14 +1,15 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * When a table is compacted. A *pass* evacuates the sparsest segments, each at most once, until the
- * gaps are small. A table in use mostly fills its gaps again by itself, so a pass begins only if
+ * Decides when a table's heap is compacted. A *pass* evacuates the sparsest segments, each at most
+ * once, until the gaps (the free space between blocks) are small. A table in use mostly fills its
+ * gaps again by itself, so a pass begins only if
  *
  * - the heap has had to grow although its gaps are large, as when the values' sizes drift;
  * - its gaps have stayed large for some seconds; or
  * - its gaps are not small, and the table is quiet or somebody needs the memory.
  *
  * Steps run in a timer, and so between fibers, when nobody has a pointer from `peek` or `edit`. The
- * timer rests once a quiet table is compact, and the heap wakes it.
+ * timer stops once a quiet table is compact, and the next change to the heap restarts it.
  */
 #include "table/compactor.h"
 
@@ -24,7 +25,8 @@
 #include "skein/timer.h"
 #include "table/memtable.h"
 
-/* Gaps are large, or small, in relation to this part of the memory in use. */
+/* Gaps count as large above 1/LARGE_DIVISOR of the memory in use, and as small up to
+ * 1/SMALL_DIVISOR of it. */
 #define LARGE_DIVISOR 16u
 #define SMALL_DIVISOR HEAP_DENSE_DIVISOR
 #define LARGE_FOR_NS (5 * SECOND_NS)
@@ -32,17 +34,18 @@
 #define HURRY_FOR_NS SECOND_NS
 #define LOOK_NS (200 * MS_NS)
 #define LOOK_SOON_NS (10 * MS_NS)
-/* After a pass that has met a reader or a lack of memory. The wait doubles. */
+/* The wait before retrying a pass that a reader or a lack of memory has blocked. It doubles with
+ * each failure. */
 #define RETRY_NS_MIN (250 * MS_NS)
 #define RETRY_NS_MAX (256 * SECOND_NS)
-/* A step takes about as long as copying so many bytes, which is about 0.3 ms. */
+/* The work in one step, expressed as bytes copied. It takes about 0.3 ms. */
 #define STEP_BYTES ((size_t)1 << 20)
 #define STEP_PAUSE_NS MS_NS
 #define STEP_NODE_COUNT 32u
 #define PUBLISH_BYTES ((size_t)256 << 10)
 #define SEGMENT_BYTES_MIN ((size_t)64 << 10)
 #define TINY_SEGMENT_BYTES 1024u
-/* Huge pages make a table faster, but waste up to 2 MiB. So only so many small heaps get them. */
+/* Only this many small heaps get huge pages, which make a table faster but waste up to 2 MiB. */
 #define HUGE_HEAP_COUNT_MAX 4u
 
 struct compactor {
@@ -53,7 +56,8 @@ struct compactor {
     bool is_working;        /* its last step had something to do */
     bool has_outgrown_gaps; /* since the last step, the heap has grown while its gaps were large */
     struct table_memory published;
-    /* The gaps that no pass has tried to close yet. Others may be too small for any block. */
+    /* The size of the gaps that no pass has tried to close yet. The other gaps may be too small for
+     * any block. */
     uint64_t untried_bytes;
     struct {
         uint64_t version, released_total, segment_total, hurry_count;
@@ -63,8 +67,8 @@ struct compactor {
     struct compactor_pass {
         bool is_running;
         bool is_urgent;                         /* the heap is growing */
-        bool has_failed;                        /* to empty a segment */
-        uint64_t segment_total, released_total; /* at its beginning */
+        bool has_failed;                        /* the pass has failed to empty a segment */
+        uint64_t segment_total, released_total; /* the heap's totals when the pass began */
     } pass;
 };
 
@@ -89,7 +93,8 @@ table_compactor_hurry(void)
 
 /* ---- figures ---- */
 
-/* The room that the heap has just grown by is no gap. */
+/* Returns the size of the heap's gaps. The free space that the heap's last growth added does not
+ * count. */
 static uint64_t
 heap_gap_bytes(const struct compactor *compactor)
 {
@@ -98,7 +103,7 @@ heap_gap_bytes(const struct compactor *compactor)
                       compactor->untried_bytes);
 }
 
-/* By how much the gaps exceed a part of the memory in use. */
+/* Returns by how much the gaps exceed 1/@divisor of the memory in use. */
 static uint64_t
 excess_bytes(const struct compactor *compactor, unsigned divisor)
 {
@@ -113,7 +118,8 @@ is_held(const struct memtable *table)
     return table->snapshot_count > 0 || table->cursor_count > 0;
 }
 
-/* A full cache removes as much as it adds, so under a snapshot it grows by all that is written. */
+/* Returns how much the heap has grown because a snapshot keeps removed rows. A full cache removes
+ * as much as it adds, so during a snapshot it grows by all that is written. */
 static uint64_t
 turnover_bytes(const struct compactor *compactor)
 {
@@ -207,11 +213,12 @@ advance_pass(struct compactor *compactor, uint64_t now_ns)
 {
     struct heap *heap = compactor->heap;
     if (!heap->evacuation.segment) {
-        /* Slabs come first, because each one that is freed leaves a gap in the heap. */
+        /* Merge slabs first, because each freed slab leaves a gap in the heap. */
         if (slabs_excess_bytes(&compactor->table->slabs, SMALL_DIVISOR) > 0)
             return memtable_merge_slabs(compactor->table);
         count_released(compactor);
-        /* It goes beyond the mark, so that the next deletion does not begin another pass. */
+        /* Compact to three quarters of the threshold, so that the next deletion does not begin
+         * another pass. */
         bool is_compact = heap_gap_bytes(compactor) <= heap->used_bytes / SMALL_DIVISOR / 4 * 3;
         if (is_compact || !heap_evacuation_begin(heap, compactor->pass.segment_total))
             end_pass(compactor, !is_compact, now_ns);
@@ -224,7 +231,7 @@ advance_pass(struct compactor *compactor, uint64_t now_ns)
     return cost;
 }
 
-/* **Returns** whether there was something to do. */
+/* Does one step of freeing and compaction. **Returns** whether there was something to do. */
 static bool
 step(struct compactor *compactor, uint64_t now_ns)
 {
@@ -240,7 +247,7 @@ step(struct compactor *compactor, uint64_t now_ns)
 
 /* ---- the timer ---- */
 
-/* The tables of a shard wake together. */
+/* Rounds up to a multiple of the period, so that the tables of a shard wake together. */
 static uint64_t
 next_multiple(uint64_t now_ns, uint64_t period_ns)
 {
@@ -250,7 +257,8 @@ next_multiple(uint64_t now_ns, uint64_t period_ns)
 static uint64_t
 next_look_ns(const struct compactor *compactor, uint64_t now_ns)
 {
-    /* The pause grows with the number of tables at work, so that their sum stays a small share. */
+    /* Lengthen the pause with the number of tables being compacted, so that together they take only
+     * a small share of the shard's time. */
     if (compactor->is_working && now_ns >= compactor->hurry_until_ns && !compactor->pass.is_urgent)
         return now_ns + STEP_PAUSE_NS * amount_max(process.working_count / skein_shard_count(), 1);
     if (compactor->is_working)
@@ -294,7 +302,7 @@ on_timer(void *arg)
     note_changes(compactor, now_ns);
     consider_pass(compactor, now_ns);
     set_working(compactor, step(compactor, now_ns));
-    compactor->has_outgrown_gaps = false; /* what the step itself has added does not count */
+    compactor->has_outgrown_gaps = false; /* ignore growth that the step itself has caused */
     update_figures(compactor);
     uint64_t next_ns = next_look_ns(compactor, now_ns);
     compactor->table->wakes_keeper = next_ns == SKEIN_NEVER;
@@ -305,7 +313,8 @@ on_timer(void *arg)
     skein_timer_arm(&compactor->timer, next_ns);
 }
 
-/* The table may be in the middle of a change. */
+/* The heap's callback. It only updates the figures and arms the timer, because the table may be in
+ * the middle of a change. */
 static void
 on_change(void *arg)
 {
@@ -346,9 +355,11 @@ start(struct memtable *table)
     compactor->changed_ns = compactor->not_large_ns = skein_now_ns();
     compactor->seen.hurry_count = process.hurry_count;
     skein_timer_init(&compactor->timer, on_timer, compactor);
-    /* A simulated crash and a search for leaks know only the memory of base/mem.h. */
+    /* Map segments directly only outside simulations and leak checks, because those track only
+     * memory from base/mem.h. */
     bool maps = !compactor->is_simulated && !sanitizer_present && !arena_owner(compactor);
-    bool is_tiny = table->memory_bytes < MEMTABLE_HEAP_BYTES_MIN; /* by a fault point */
+    /* Only fault injection causes this. */
+    bool is_tiny = table->memory_bytes < MEMTABLE_HEAP_BYTES_MIN;
     compactor->heap = table->slabs.heap = heap_open(&(struct heap_options){
         .segment_bytes_min = is_tiny ? TINY_SEGMENT_BYTES : SEGMENT_BYTES_MIN,
         .maps = maps,

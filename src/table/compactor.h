@@ -16,16 +16,20 @@ struct table;
  * fiber suspends. Outside a shard it does nothing. */
 void table_compactor_attach(struct table *table);
 
-/* Sums over all such tables of the process. They are 0 in a simulation, whose nodes share one. */
+/* Memory totals of all compacted tables in the process. They are 0 in a simulation, where all nodes
+ * share one process. */
 struct table_memory {
-    uint64_t used_bytes;        /* as memory_bytes in struct table_stats */
-    uint64_t free_bytes;        /* gaps in the heaps, which only their own tables can fill */
-    uint64_t reclaimable_bytes; /* of those, what compaction can return now; a snapshot delays it */
-    uint64_t delayed_bytes; /* of those, the large gaps of growing heaps that wait for a snapshot */
-    uint64_t turnover_bytes; /* large growth because a snapshot keeps removed rows in their place */
+    uint64_t used_bytes; /* as memory_bytes in struct table_stats */
+    uint64_t free_bytes; /* gaps in the heaps, which only their own tables can fill */
+    /* The part of the gaps that compaction can return now. A snapshot delays compaction. */
+    uint64_t reclaimable_bytes;
+    /* The large gaps in growing heaps whose compaction waits for a snapshot to end. */
+    uint64_t delayed_bytes;
+    /* The growth, if large, that is caused by a snapshot that keeps removed rows. */
+    uint64_t turnover_bytes;
 };
 
-/* These two run on any thread, take constant time and do not suspend. */
+/* The next two functions run on any thread, take constant time and do not suspend. */
 struct table_memory table_memory(void);
 /* table_compactor_hurry - return the reclaimable memory at full speed, starting within 10 ms. */
 void table_compactor_hurry(void);

@@ -12,7 +12,8 @@
 #define PAGE_BYTES_MAX 32768u
 #define PAGE_HEAD_BYTES 16u
 #define PAGE_NUMBER_BYTES 8u
-/* A node's head and offset, and the number of the key's space. */
+/* The overhead of a row in an LMDB page: the node's header and offset, and the key's space
+ * number. */
 #define NODE_BYTES 18u
 #define CRC_BYTES 4u
 #define SEGMENT_BYTES 480u
@@ -24,7 +25,7 @@ table_disk_size_add_row(struct table_disk_size *size, uint64_t key_bytes, uint64
 {
     uint64_t page_bytes = amount_min((uint64_t)getpagesize(), PAGE_BYTES_MAX);
     for (; key_bytes > SEGMENT_BYTES; key_bytes -= SEGMENT_BYTES) {
-        size->bytes += LINK_BYTES * 3 / 2; /* with their branches, and less densely */
+        size->bytes += LINK_BYTES * 3 / 2; /* allow for branches and half-empty pages */
         size->has_long_key = true;
     }
     uint64_t bytes = NODE_BYTES + key_bytes + CRC_BYTES + value_bytes;
@@ -35,8 +36,10 @@ table_disk_size_add_row(struct table_disk_size *size, uint64_t key_bytes, uint64
     }
     bytes += bytes % 2;
     if (bytes > size->leaf_bytes) {
-        size->bytes += page_bytes + (NODE_BYTES + key_bytes) * 5 / 4; /* with its branch's node */
-        /* Rows are not appended before the space of a long key, so a split moves the last along. */
+        /* A new leaf, and its branch node. */
+        size->bytes += page_bytes + (NODE_BYTES + key_bytes) * 5 / 4;
+        /* Once a long key has created a later space, rows can no longer be appended. LMDB then
+         * splits the page, which moves the last row to the new leaf. */
         size->leaf_bytes =
             page_bytes - PAGE_HEAD_BYTES - (size->has_long_key ? size->last_bytes : 0);
     }
@@ -44,7 +47,8 @@ table_disk_size_add_row(struct table_disk_size *size, uint64_t key_bytes, uint64
     size->last_bytes = bytes;
 }
 
-/* **Returns** the length of the chunk at @data, or 0 unless its rows fill it exactly. */
+/* Adds the rows of the stream chunk at @data. **Returns** the chunk's length, or 0 unless its rows
+ * fill it exactly. */
 static uint64_t
 add_chunk(struct table_disk_size *size, const uint8_t *data, size_t count)
 {

@@ -6,16 +6,17 @@
 #include <stddef.h>
 #include <stdint.h>
 
-/* Predicts the file of an LMDB table that is filled in key order. The sum of the rows says little:
- * a value of 2,100 bytes takes a page of 4,096. It starts zeroed. */
+/* Predicts the file size of an LMDB table that is filled in key order. The sum of the rows' sizes
+ * is a poor estimate, because a value of 2,100 bytes takes a page of 4,096. Zero the struct to
+ * initialize it. */
 struct table_disk_size {
     uint64_t bytes;      /* the result so far */
-    uint64_t leaf_bytes; /* left in the last leaf */
-    uint64_t last_bytes; /* of the last row in it */
+    uint64_t leaf_bytes; /* the free space in the last leaf */
+    uint64_t last_bytes; /* the size of the last row in that leaf */
     bool has_long_key;
 };
 
-/* No stream of rows makes a file that is more than this many times as large. */
+/* A table's file is never more than this many times as large as the stream of its rows. */
 #define TABLE_DISK_SIZE_FACTOR_MAX 4u
 #define TABLE_DISK_SIZE_LOOKAHEAD_BYTES ((size_t)128 << 10)
 

@@ -3,7 +3,7 @@
 
 #include <string.h>
 
-/* A look-up and a jump cost about as much as so many steps. */
+/* Looking up a gap and jumping over it costs about as much as this many cursor steps. */
 #define STEP_COUNT 8u
 
 static struct bytes
@@ -63,7 +63,8 @@ table_gaps_find(struct table_gaps *gaps, struct table_gap_run *run, struct bytes
     return is_found;
 }
 
-/* Makes one gap that ends within @run a part of it. False if there is none. */
+/* Merges one recorded gap that ends within @run into @run. Returns false if there is no such
+ * gap. */
 static bool
 absorb_one(struct table *ranges, struct table_gap_run *run)
 {

@@ -18,10 +18,11 @@
  * blocks elsewhere, and the segment is unmapped.
  */
 
-/* Larger values come from malloc, so that they can be shared instead of copied. */
+/* The largest block. Larger values come from malloc, so that they can be shared instead of
+ * copied. */
 #define HEAP_BLOCK_BYTES_MAX ((size_t)2 << 20)
 #define HEAP_HUGE_PAGE_BYTES ((size_t)2 << 20)
-/* A segment is not worth evacuating if less than this part of it is free. */
+/* A segment is not worth evacuating if less than 1/HEAP_DENSE_DIVISOR of it is free. */
 #define HEAP_DENSE_DIVISOR 32u
 #define HEAP_BIN_COUNT 640u
 
@@ -34,17 +35,18 @@ enum heap_kind {
     HEAP_ORPHAN, /* a record that has left its table, and that a reader still holds */
 };
 
-/* What precedes each block. Sizes are in words of 8 bytes, and include this header. */
+/* The header of each block. Sizes are in words of 8 bytes, and include this header. */
 struct heap_block {
     uint32_t words : 23, slack_bytes : 9;
-    uint32_t offset_words : 23; /* from its segment; 0: the block is from malloc */
+    /* The block's offset in its segment; 0 if the block is from malloc. */
+    uint32_t offset_words : 23;
     uint32_t kind : 7, follows_free : 1, is_last : 1;
 };
 
 struct heap_options {
-    size_t segment_bytes_min; /* unless it is for a single block */
-    bool maps;                /* otherwise segments come from mem_try_alloc */
-    bool has_huge_pages;      /* even while it is small */
+    size_t segment_bytes_min; /* does not apply to a segment for a single block */
+    bool maps;                /* map segments from the system, not from mem_try_alloc */
+    bool has_huge_pages;      /* use huge pages even while the heap is small */
     /* Called after the heap has grown, and when released_total has reached notify_at. */
     void (*on_change)(void *arg);
     void *arg;
@@ -53,13 +55,16 @@ struct heap_options {
 struct heap {
     struct heap_options options;
     uint64_t used_bytes, free_bytes;
-    uint64_t released_total, notify_at; /* bytes; what an evacuation moves does not count */
-    uint64_t segment_total;             /* ever added; it numbers them */
+    /* The bytes released so far, not counting evacuated blocks, and the total at which on_change is
+     * called. */
+    uint64_t released_total, notify_at;
+    /* The number of segments ever added, which is also used to number them. */
+    uint64_t segment_total;
     /* The rest is private. */
     struct skein_list segments;
-    struct heap_segment *spare; /* it was kept when it became empty */
+    struct heap_segment *spare; /* an empty segment that is kept for reuse */
     struct heap_evacuation {
-        struct heap_segment *segment; /* NULL: there is none */
+        struct heap_segment *segment; /* NULL if no evacuation is in progress */
         struct heap_block *next, *offered;
         struct heap_block *vacated; /* the block before `next`, if it is HEAP_VACATED */
     } evacuation;
@@ -69,16 +74,18 @@ struct heap {
 };
 
 struct heap *heap_open(const struct heap_options *options);
-/* heap_close - only orphans may be left. The last of them frees the heap. @heap may be NULL. */
+/* heap_close - close @heap, which may be NULL. Only HEAP_ORPHAN blocks may remain, and the heap is
+ * freed with the last of them. */
 void heap_close(struct heap *heap);
 
-/* heap_acquire - a block that is aligned to 8. NULL: the heap cannot grow. */
+/* heap_acquire - allocate a block that is aligned to 8 bytes. Returns NULL if the heap cannot
+ * grow. */
 void *heap_acquire(struct heap *heap, enum heap_kind kind, size_t bytes) SKEIN_MUST_CHECK;
-/* heap_alloc, heap_try_alloc - as mem_alloc and mem_try_alloc. Those stand in if @heap is NULL or
- * cannot grow, and the block then never moves. */
+/* heap_alloc, heap_try_alloc - like mem_alloc and mem_try_alloc. They fall back to those functions
+ * if @heap is NULL or cannot grow, and the block then never moves. */
 void *heap_alloc(struct heap *heap, enum heap_kind kind, size_t bytes);
 void *heap_try_alloc(struct heap *heap, enum heap_kind kind, size_t bytes) SKEIN_MUST_CHECK;
-/* heap_release - of a block from any of the three. */
+/* heap_release - free a block from heap_acquire, heap_alloc or heap_try_alloc. */
 void heap_release(void *data);
 
 static inline struct heap_block *
@@ -87,7 +94,7 @@ heap_block_of(const void *data)
     return (struct heap_block *)((uintptr_t)data - sizeof(struct heap_block));
 }
 
-/* heap_block_bytes - what heap_acquire was asked for. */
+/* heap_block_bytes - return the size that was passed to heap_acquire for this block. */
 static inline size_t
 heap_block_bytes(const void *data)
 {
@@ -98,14 +105,14 @@ heap_block_bytes(const void *data)
 /* heap_step_bytes - by how much the heap would grow now. */
 size_t heap_step_bytes(const struct heap *heap);
 
-/* heap_evacuation_begin - choose the sparsest segment with a number up to @number_max. Nothing new
- * is placed there. False: all of them are dense. */
+/* heap_evacuation_begin - start evacuating the sparsest segment with a number up to @number_max. No
+ * new block is placed there. Returns false if all those segments are dense. */
 bool heap_evacuation_begin(struct heap *heap, uint64_t number_max);
-/* heap_evacuation_next - the next block of that segment, or NULL at its end. The caller moves its
- * contents and releases it, or leaves it there. */
+/* heap_evacuation_next - return the next block of the segment being evacuated, or NULL at its end.
+ * The caller moves its contents and releases it, or leaves it there. */
 void *heap_evacuation_next(struct heap *heap);
-/* heap_evacuation_end - unmap the segment, if any. False: blocks are left in it, so it is in use
- * again, under a new number. */
+/* heap_evacuation_end - unmap the segment being evacuated, if any. Returns false if blocks are left
+ * in it, in which case it returns to use under a new number. */
 bool heap_evacuation_end(struct heap *heap);
 
 #endif

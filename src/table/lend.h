@@ -11,8 +11,9 @@
  */
 
 bool table_can_lend(const struct table *from, const struct table *to);
-/* table_lend_row - a put into @to of the very key and value that @cursor has just given may share
- * them. Withdraw the offer with a NULL @cursor before that moves. */
+/* table_lend_row - offer @cursor's current row to @to, so that a put of exactly that key and value
+ * may share the record. Before @cursor moves, withdraw the offer by calling this with a NULL
+ * @cursor. */
 void table_lend_row(struct table_cursor *cursor, struct table *to);
 
 #endif

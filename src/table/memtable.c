@@ -4,7 +4,7 @@
 #include "base/mem.h"
 #include "skein/error.h"
 
-/* What the nodes take for each key, on average. */
+/* The average memory that the tree's nodes take for each key. */
 #define INDEX_BYTES_PER_KEY 15u
 
 static struct memtable *
@@ -58,7 +58,8 @@ memtable_reclaim(struct memtable *table, size_t node_count_max)
             __builtin_prefetch(node_records(node)[k], 1);
         for (size_t k = 0; k < node->count; k++) {
             memtable_record_drop(table, node_records(node)[k]);
-            if (!node->is_leaf && node_children(node)[k]) /* NULL behind a draining cursor */
+            /* A draining cursor leaves NULL children behind. */
+            if (!node->is_leaf && node_children(node)[k])
                 memtable_node_drop(table, node_children(node)[k]);
         }
         table->memory_bytes -= node_memory_bytes(node);
@@ -106,7 +107,8 @@ memtable_close(struct table *base)
     mem_free(table);
 }
 
-/* Most readers release one value before they get the next, so one buffer serves them all. */
+/* Returns a copy of a packed value in a reusable buffer. Most readers release one value before they
+ * get the next, so a single buffer serves them all. */
 static struct bytes
 lend_copy(struct memtable *table, const struct record *record)
 {

@@ -13,19 +13,20 @@
  *                    |
  *     snapshot ------+--> shared nodes (refs > 1): cloned on the way of a change
  *
- * A snapshot is a reference of the root: O(1). What nobody refers to any more goes on the *pending*
- * list, linked through next_free, and every later operation works off one node of it (at most
- * NODE_MAX records), so neither clear nor the release of a snapshot stalls the shard.
+ * A snapshot is a reference to the root, so it takes O(1). A node without references goes on the
+ * *pending* list, linked through next_free, and every later operation frees one node of that list
+ * (at most NODE_MAX records), so neither clear nor the release of a snapshot stalls the shard.
  *
  * Invariants: every node but the root has at least one entry, every branch but the root NODE_MIN
  * children; a pending node has refs 0; memory_bytes is the sum over all nodes and records, pending
  * ones included.
  */
 
-/* So many prefetched keys keep the memory busy and stay in the first cache. */
+/* The most keys to prefetch together. This many keep the memory bus busy, and still fit in the L1
+ * cache. */
 #define MEMTABLE_TOGETHER_MAX 16u
 #define HINT_DEPTH_MAX 6
-/* In place of a position in the leaf. */
+/* In a hint, this replaces the position in the leaf if the key was absent. */
 #define HINT_ABSENT UINT8_MAX
 
 /* The position that a key's lookup took on each level (table/memtable_find.c). */
@@ -34,24 +35,26 @@ struct memtable_hint {
     uint8_t at[HINT_DEPTH_MAX];
 };
 
-/* Records by their keys, for values that are peeked at (table/memtable_find.c). */
+/* A hash table that leads from a key straight to its record, for values that `peek` has returned
+ * (table/memtable_find.c). */
 struct memtable_shortcuts {
     struct record **slots; /* each is NULL or a large record that has not been freed */
     size_t slot_count, used_count;
-    /* Of the latest key that got one. */
+    /* The length and the first byte of the last key that got a shortcut. */
     size_t key_bytes;
     uint8_t first_byte;
 };
 
-/* A smaller table takes its memory from malloc. */
+/* A table below this size takes its memory from malloc instead of a heap of its own. */
 #define MEMTABLE_HEAP_BYTES_MIN (256u << 10)
 
 struct memtable;
 
-/* What table/compactor.c does for a table. A table without one needs no shard. */
+/* The callbacks with which table/compactor.c maintains a table. A table without them needs no
+ * shard. */
 struct memtable_keeper {
-    void (*start)(struct memtable *table); /* gives it a heap */
-    void (*stop)(struct memtable *table);  /* before that heap is closed */
+    void (*start)(struct memtable *table); /* gives the table a heap */
+    void (*stop)(struct memtable *table);  /* called before that heap is closed */
 };
 
 struct memtable {
@@ -64,19 +67,25 @@ struct memtable {
     uint64_t record_bytes; /* the memory of the records in the leaves of the current version */
     uint64_t snapshot_count;
     uint64_t cursor_count;
-    uint64_t version; /* of the current tree: a cursor on it notices that it has become invalid */
+    /* Incremented when the current tree changes, to invalidate the cursors on it. */
+    uint64_t version;
     struct memtable_hint *hints; /* NULL while the table is small */
     struct bytes_buf *loan;      /* the last copy of a packed value, reused once it is released */
-    struct memtable *lender;     /* these two are for table/lend.h, and usually NULL */
+    /* This field and the next are for table/lend.h, and are usually NULL. */
+    struct memtable *lender;
     struct record *offered;
     const struct memtable_keeper *keeper; /* may be NULL */
-    struct skein_shard *shard;            /* the keeper's */
-    bool wakes_keeper;                    /* it rests, and must hear when something is dropped */
+    struct skein_shard *shard;            /* the shard on which the keeper runs */
+    /* The keeper's timer is stopped, so it must be woken when something is dropped. */
+    bool wakes_keeper;
     struct {
-        uint64_t heap_bytes;    /* its size then */
-        uint64_t removed_bytes; /* since then; overwritten rows do not count */
+        uint64_t heap_bytes; /* the heap's size when the snapshot was taken */
+        /* The bytes removed since the snapshot. Overwritten rows do not count. */
+        uint64_t removed_bytes;
     } last_snapshot;
-    struct skein_list shared; /* of struct record_listing; valid once there is a heap */
+    /* A list of struct record_listing, for the records that share their values. It is valid once
+     * the table has a heap. */
+    struct skein_list shared;
     struct memtable_shortcuts shortcuts;
     struct slabs slabs;
 };
@@ -95,13 +104,14 @@ struct table_snapshot {
     uint64_t key_count;
 };
 
-/* memtable_node_drop - one reference less; the last one makes the node pending. */
+/* memtable_node_drop - drop one reference to @node. Dropping the last reference puts it on the
+ * pending list. */
 void memtable_node_drop(struct memtable *table, struct node *node);
 void memtable_record_drop(struct memtable *table, struct record *record);
 /* memtable_reclaim - free at most @node_count_max pending nodes. */
 void memtable_reclaim(struct memtable *table, size_t node_count_max);
 
-/* memtable_reclaim_step - an operation's share of the pending nodes. */
+/* memtable_reclaim_step - free one operation's share of the pending nodes. */
 static inline void
 memtable_reclaim_step(struct memtable *table)
 {
@@ -109,15 +119,16 @@ memtable_reclaim_step(struct memtable *table)
         memtable_reclaim(table, 1);
 }
 
-/* memtable_has_one_version - every record that is not freed belongs to the current version alone.
- * A cursor keeps the version of its snapshot alive. */
+/* memtable_has_one_version - whether every record that is not freed belongs to the current version
+ * alone. A cursor keeps the version of its snapshot alive. */
 static inline bool
 memtable_has_one_version(const struct memtable *table)
 {
     return table->snapshot_count == 0 && table->cursor_count == 0 && !table->pending;
 }
 
-/* memtable_is_page - a guess, for speed: @key looks like those that have shortcuts. */
+/* memtable_is_page - guess whether @key is a page of a collection, because it resembles the keys
+ * that have shortcuts. The result affects only speed. */
 static inline bool
 memtable_is_page(const struct memtable *table, const uint8_t *key, size_t key_bytes)
 {
@@ -126,11 +137,12 @@ memtable_is_page(const struct memtable *table, const uint8_t *key, size_t key_by
 }
 
 /* The tree's changes (table/memtable_change.c). */
-/* memtable_own - the node behind @slot, which is cloned if another version shares it. */
+/* memtable_own - return the node that @slot points to, after cloning it if another version shares
+ * it. */
 struct node *memtable_own(struct memtable *table, struct node **slot);
 int memtable_put(struct table *base, const void *key, size_t key_bytes, struct bytes value);
 /* memtable_put_shared - as memtable_put, but a table with a heap also shares a large value. Later
- * calls copy it into the heap once nobody else holds it. */
+ * calls copy that value into the heap once only its row holds it. */
 int memtable_put_shared(struct table *base, const void *key, size_t key_bytes, struct bytes value);
 int memtable_append(struct table *base, const void *key, size_t key_bytes, struct bytes value);
 int memtable_edit(struct table *base, const void *key, size_t key_bytes, size_t value_bytes,
@@ -138,32 +150,38 @@ int memtable_edit(struct table *base, const void *key, size_t key_bytes, size_t 
 int memtable_remove(struct table *base, const void *key, size_t key_bytes);
 
 /* table/memtable_find.c */
-/* memtable_find - NULL if @key is absent. @is_page: about 1 KiB of the value will be read. */
+/* memtable_find - return the record of @key, or NULL. Set @is_page if about 1 KiB of the value will
+ * be read, so that it is prefetched. */
 struct record *memtable_find(struct memtable *table, const void *key, size_t key_bytes,
                              bool is_page, struct memtable_place *out_place);
 uint8_t *memtable_peek(struct table *base, const void *key, size_t key_bytes,
                        size_t *out_value_bytes);
-/* memtable_find_page - as memtable_find, if memtable_is_page. */
+/* memtable_find_page - like memtable_find, but use the shortcuts. memtable_is_page must be true for
+ * @key. */
 struct record *memtable_find_page(struct memtable *table, const void *key, size_t key_bytes);
-/* memtable_prefetch_pages - if memtable_is_page. False: too few of the keys have shortcuts. */
+/* memtable_prefetch_pages - prefetch the records of keys for which memtable_is_page is true.
+ * Returns false if too few of the keys have shortcuts. */
 bool memtable_prefetch_pages(const struct memtable *table, const struct bytes *keys, size_t count);
-/* memtable_owned_page - if memtable_is_page, the owned record that a shortcut gives, or NULL. */
+/* memtable_owned_page - return the record that a shortcut gives for @key if no other version shares
+ * it, or else NULL. memtable_is_page must be true for @key. */
 struct record *memtable_owned_page(const struct memtable *table, const void *key, size_t key_bytes);
 /* memtable_remember - give a record of the current version a shortcut, if it is large. */
 void memtable_remember(struct memtable *table, struct record *record);
-/* memtable_forget - the large @record is about to be freed. */
+/* memtable_forget - drop the shortcut of the large @record, which is about to be freed. */
 void memtable_forget(struct memtable *table, const struct record *record);
-/* memtable_move_shortcut - the large record @to takes the place of @from. */
+/* memtable_move_shortcut - redirect the shortcut of the large record @from to its replacement
+ * @to. */
 void memtable_move_shortcut(struct memtable *table, const struct record *from, struct record *to);
-/* memtable_suggest - @key is probably at the positions in @path. */
+/* memtable_suggest - store a hint that @key is probably at the positions in @path. */
 void memtable_suggest(struct memtable *table, const void *key, size_t key_bytes,
                       struct memtable_hint path);
 
-/* table/memtable_move.c. Both need memtable_has_one_version, and return their cost as the number of
- * bytes that could be copied in the same time. */
-/* memtable_merge_slabs - as slabs_evacuate. */
+/* table/memtable_move.c. Both functions require memtable_has_one_version, and return their cost as
+ * the number of bytes that could be copied in the same time. */
+/* memtable_merge_slabs - free one sparse slab of the table, as slabs_evacuate does. */
 size_t memtable_merge_slabs(struct memtable *table);
-/* memtable_move - move a block of the table's heap, unless a reader holds it. 0: no memory. */
+/* memtable_move - move a block of the table's heap, unless a reader holds it. Returns 0 if memory
+ * is short. */
 size_t memtable_move(struct memtable *table, void *from);
 
 /* table/memtable_prefetch.c */

@@ -8,11 +8,12 @@
 #include "table/memtable.h"
 #include "table/runs.h"
 
-/* Room for a small value to grow, such as a page. A quarter of it would be idle for too long. */
+/* A small edited value, such as a collection's page, gets a fixed amount of spare space. The usual
+ * quarter of its size would stay unused for too long. */
 #define EDIT_SMALL_BYTES 1024u
 #define EDIT_SPARE_BYTES 96u
 
-/* The way from the root to a leaf, every node of it owned by the current version alone. */
+/* The path from the root to a leaf. Each of its nodes belongs to the current version alone. */
 struct way {
     struct node *nodes[NODE_DEPTH_MAX];
     size_t at[NODE_DEPTH_MAX]; /* which child of nodes[i] is nodes[i + 1] */
@@ -25,7 +26,8 @@ memtable_of(struct table *base)
     return BASE_CONTAINER_OF(base, struct memtable, base);
 }
 
-/* For a node that is cloned. The count is one byte, so a record in many versions is copied. */
+/* Shares @record with a cloned node. The reference count is one byte, so a record that is in too
+ * many versions is copied instead. */
 static struct record *
 share(struct memtable *table, struct record *record, bool is_in_leaf)
 {
@@ -80,7 +82,7 @@ free_empty(struct memtable *table, struct node *node)
     heap_release(node);
 }
 
-/* Replaces the owned node behind @slot by one of the right size for these entries. */
+/* Replaces the owned node at @slot by a node of the right size for these entries. */
 static void
 refill(struct memtable *table, struct node **slot, struct record *const *records,
        struct node *const *children, size_t count)
@@ -136,8 +138,8 @@ grow_root(struct memtable *table)
     table->root = root;
 }
 
-/* Descend to the leaf of @key, owning it; branches that are full are split on the way when
- * @make_room. */
+/* Descends to the leaf of @key, and clones the shared nodes on the path. With @make_room, it also
+ * splits full branches on the path. */
 static void
 descend(struct memtable *table, struct way *way, const uint8_t *key, size_t key_bytes,
         bool make_room)
@@ -153,7 +155,8 @@ descend(struct memtable *table, struct way *way, const uint8_t *key, size_t key_
         size_t at = node_child_index(node, key, key_bytes);
         struct node *child = memtable_own(table, &node_children(node)[at]);
         if (make_room && !child->is_leaf && child->count == NODE_MAX) {
-            /* Keys that come in order fill the left part: it will not be visited again. */
+            /* If keys come in ascending order, leave the left node nearly full, because it will get
+             * no more keys. */
             bool last = node_child_index(child, key, key_bytes) == NODE_MAX - 1;
             split_child(table, node, at, last ? NODE_MAX - NODE_MIN : NODE_MAX / 2);
             at = node_child_index(node, key, key_bytes);
@@ -167,7 +170,8 @@ descend(struct memtable *table, struct way *way, const uint8_t *key, size_t key_
     way->nodes[way->depth] = node;
 }
 
-/* The record is the last one if @at is NODE_MAX. Its leaf is full. */
+/* Splits a full leaf, and inserts @record. If @at is NODE_MAX, the record sorts after all others in
+ * the leaf. */
 static void
 split_and_insert(struct memtable *table, size_t at, struct record *record)
 {
@@ -193,7 +197,8 @@ split_and_insert(struct memtable *table, size_t at, struct record *record)
         return;
     }
     split_child(table, parent, child, NODE_MAX / 2);
-    /* Between the halves' keys the separator decides, not the position. */
+    /* Choose the half by the separator rather than by position, because the key may lie between the
+     * two halves' keys. */
     leaf = node_children(parent)[node_child_index(parent, key, key_bytes)];
     node_insert(leaf, node_search(leaf, 0, key, key_bytes, &found), record, NULL);
 }
@@ -214,7 +219,7 @@ insert(struct memtable *table, const struct memtable_place *place, struct record
     node_insert(*place->leaf, place->at, record, NULL);
 }
 
-/* Puts a new @record at @place, which is owned. */
+/* Puts a new @record at @place, whose leaf no snapshot may share. */
 static void
 install(struct memtable *table, const struct memtable_place *place, struct record *record)
 {
@@ -236,7 +241,7 @@ install(struct memtable *table, const struct memtable_place *place, struct recor
     *slot = record;
 }
 
-/* As memtable_find, after cloning what a snapshot shares of the way to the key. */
+/* Like memtable_find, but first clones the nodes on the path to the key that a snapshot shares. */
 static inline struct record *
 find_owned(struct memtable *table, const void *key, size_t key_bytes,
            struct memtable_place *out_place)
@@ -251,7 +256,7 @@ find_owned(struct memtable *table, const void *key, size_t key_bytes,
     return record;
 }
 
-/* The same without a place, if the key has a shortcut. */
+/* Like find_owned, but finds the record only through a shortcut, and gives no position. */
 static inline struct record *
 owned_page(const struct memtable *table, const void *key, size_t key_bytes)
 {
@@ -259,7 +264,7 @@ owned_page(const struct memtable *table, const void *key, size_t key_bytes)
                                                    : NULL;
 }
 
-/* Records can move only while the current version is the only one. */
+/* Compacts sparse slabs a little. Records can move only while the table has no other version. */
 static inline void
 compact_step(struct memtable *table)
 {
@@ -281,7 +286,8 @@ is_above_all(const struct memtable *table, const void *key, size_t key_bytes)
     return order > 0 || (order == 0 && key_bytes > common);
 }
 
-/* The offered record, if it is this row and can be shared; else NULL. */
+/* Returns the record that table_lend_row has offered, if it is this row and can be shared.
+ * Otherwise it returns NULL. */
 static struct record *
 borrow(struct memtable *table, const void *key, size_t key_bytes, struct bytes value)
 {
@@ -294,7 +300,7 @@ borrow(struct memtable *table, const void *key, size_t key_bytes, struct bytes v
         return NULL;
     record->node_refs++;
     record_large(record)->was_lent = true;
-    table->memory_bytes -= record_memory_bytes(record); /* which install adds */
+    table->memory_bytes -= record_memory_bytes(record); /* cancels what install adds */
     return record;
 }
 
@@ -362,13 +368,13 @@ memtable_put_shared(struct table *base, const void *key, size_t key_bytes, struc
     install(table, &place, record);
     table->key_count += !place.found;
     table->data_bytes += key_bytes + value.count - old_bytes;
-    /* Two for each new one, so that a backlog shrinks. */
+    /* Check two shared values for each value that is added, so that a backlog shrinks. */
     absorb_next_shared(table);
     absorb_next_shared(table);
     return 0;
 }
 
-/* The owned place behind the last key. */
+/* Returns the position after the last key, after cloning the shared nodes on the path to it. */
 static inline struct memtable_place
 find_end(struct memtable *table)
 {
@@ -379,7 +385,7 @@ find_end(struct memtable *table)
         node = memtable_own(table, place.leaf);
     }
     place.at = node->count;
-    /* The leaf will be filled, so it grows at once and not in steps. */
+    /* Grow the leaf to its full size at once, because further appends will fill it. */
     if (node->count == node->capacity && node->capacity < NODE_MAX) {
         *place.leaf = node_copy(table->slabs.heap, node, NODE_MAX);
         table->memory_bytes += node_memory_bytes(*place.leaf);
@@ -421,7 +427,7 @@ memtable_edit(struct table *base, const void *key, size_t key_bytes, size_t valu
     size_t old_bytes = record_value_bytes(old);
     *out_data = record_resize(old, value_bytes);
     if (!*out_data) {
-        /* A value that grows will probably grow again. */
+        /* Add spare space, because a value that grows will probably grow again. */
         size_t spare_bytes = value_bytes <= EDIT_SMALL_BYTES ? EDIT_SPARE_BYTES : value_bytes / 4;
         struct record *record = record_copy(
             &table->slabs, old, value_bytes > old_bytes ? value_bytes + spare_bytes : old_bytes);
@@ -499,7 +505,7 @@ memtable_remove(struct table *base, const void *key, size_t key_bytes)
     struct way way;
     struct memtable_place place;
     memtable_reclaim_step(table);
-    /* A key that is not there must not cost clones. */
+    /* Look the key up first, so that removing an absent key clones no nodes. */
     if (!memtable_find(table, key, key_bytes, false, &place))
         return -SKEIN_ENOTFOUND;
     bool is_plain = place.is_owned && (*place.leaf)->count > NODE_MIN;
@@ -560,7 +566,7 @@ list_run(const struct memtable *table, struct table_run run, const uint8_t *from
     return count;
 }
 
-/* Removes @count rows of one leaf, from that with the key of @first on. */
+/* Removes @count rows of one leaf, starting at the row with the key of @first. */
 static void
 remove_neighbours(struct memtable *table, const struct record *first, size_t count)
 {
@@ -605,7 +611,7 @@ table_remove_run(struct table *base, struct table_run run, uint64_t count_max)
     return total;
 }
 
-/* Whether @key, which is above the row before @place, belongs there. */
+/* Returns whether @key belongs at @place. @key must be above the row that precedes @place. */
 static bool
 belongs_at(const struct memtable_place *place, const uint8_t *key, size_t key_bytes)
 {
@@ -616,7 +622,7 @@ belongs_at(const struct memtable_place *place, const uint8_t *key, size_t key_by
 }
 
 /* Puts the value of @original under @key. It moves no record. @next is the place after the previous
- * copy, or zeroed. False: no memory. */
+ * copy, or zeroed. Returns false if memory is short. */
 static bool
 add_copy(struct memtable *table, const struct record *original, const uint8_t *key, bool is_last,
          struct memtable_place *next)
@@ -627,7 +633,8 @@ add_copy(struct memtable *table, const struct record *original, const uint8_t *k
     struct bytes value = record_is_packed(original)
                              ? bytes_borrow(unpacked, record_unpack(original, unpacked))
                              : record_large_value(original);
-    /* A shared value would take more memory after a restart than it was admitted with. */
+    /* Copy the value instead of sharing it. A restart would load two separate copies, which would
+     * take more memory than the write was admitted with. */
     value.buf = NULL;
     struct record *record = record_new(&table->slabs, key, key_bytes, value);
     if (!record)
@@ -670,7 +677,8 @@ table_copy_run(struct table *base, struct table_run run, const uint8_t *new_pref
                 return -SKEIN_ENOMEM;
         }
         memtable_reclaim(table, count);
-        /* The last key with a zero behind it is the lowest that can follow. */
+        /* Continue from the last key plus a zero byte, which is the lowest key that can follow
+         * it. */
         mem_copy(key, run.prefix, run.prefix_bytes);
         count = list_run(table, run, key, run.key_bytes + 1, records);
     }

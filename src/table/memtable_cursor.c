@@ -8,13 +8,15 @@
 
 struct table_cursor {
     struct memtable *table;
-    struct node *root; /* of a snapshot: referenced; NULL: the current version */
-    uint64_t version;  /* of the current version when it was opened */
+    struct node *root; /* a reference to the snapshot's root; NULL for the current version */
+    uint64_t version;  /* the table's version when the cursor was opened */
     size_t depth;      /* levels above the leaf */
-    bool is_draining;  /* it owns the branches on its path, and drops the children behind it */
+    /* The cursor owns the branches on its path, and drops the children that it has passed. */
+    bool is_draining;
     bool has_left_leaf;
     const struct node *nodes[NODE_DEPTH_MAX];
-    size_t at[NODE_DEPTH_MAX]; /* of the leaf: the next entry to give; of branches: where we are */
+    /* The cursor's position on each level. In the leaf, it is the next entry to return. */
+    size_t at[NODE_DEPTH_MAX];
     uint8_t unpacked[RECORD_UNPACKED_BYTES];
 };
 
@@ -76,8 +78,9 @@ memtable_cursor_drain(struct table_snapshot *snapshot)
     return cursor;
 }
 
-/* If the node was replaced meanwhile, it is freed now, while its records are in the processor's
- * cache. Otherwise it belongs to the current version alone again, and a write need not clone it. */
+/* Drops a node that a draining cursor has passed. If the current version has replaced the node, it
+ * is freed now, while its records are in the processor's cache. Otherwise it again belongs to the
+ * current version alone, so a write need not clone it. */
 static void
 drop_behind(struct memtable *table, struct node **slot)
 {
@@ -86,8 +89,8 @@ drop_behind(struct memtable *table, struct node **slot)
     memtable_reclaim(table, 1);
 }
 
-/* For a long walk. Nearly every record misses the TLB, and the processor overlaps the walks of its
- * page tables only for prefetches that come close together. */
+/* Prefetches all records of a leaf during a long scan. Nearly every record misses the TLB, and the
+ * processor overlaps page table walks only for prefetches that come close together. */
 static void
 prefetch_leaf(struct table_cursor *cursor)
 {
@@ -104,7 +107,7 @@ prefetch_leaf(struct table_cursor *cursor)
         mem_prefetch(node_records(leaf)[i], MEM_LINE_BYTES * 3 / 4);
 }
 
-/* Go on to the next leaf; false: that was the last. */
+/* Advances to the next leaf. Returns false if there is none. */
 static bool
 next_leaf(struct table_cursor *cursor)
 {
@@ -124,11 +127,13 @@ next_leaf(struct table_cursor *cursor)
     return false;
 }
 
-/* Records lie anywhere: a later one comes into the cache while the caller is at entry @at. */
+/* Prefetches a later record while the caller works on entry @at, because records are scattered in
+ * memory. */
 static inline __attribute__((always_inline)) void
 prefetch_ahead(const struct table_cursor *cursor, const struct node *leaf, size_t at)
 {
-    /* Each line costs memory bandwidth, and neighbours tend to have one size. */
+    /* Size the prefetch by the current record, because each cache line costs memory bandwidth, and
+     * neighbouring records tend to have the same size. */
     const struct record *own = node_records(leaf)[at];
     size_t ahead = at + AHEAD_COUNT, bytes = (size_t)2 * MEM_LINE_BYTES;
     if (record_is_packed(own))
@@ -161,7 +166,8 @@ memtable_cursor_next(struct table_cursor *cursor, struct bytes *out_key, struct 
     size_t at = cursor->at[cursor->depth]++;
     const struct record *record = node_records(leaf)[at];
     prefetch_ahead(cursor, leaf, at);
-    /* Field by field, because a struct that passes through the stack stalls on its own stores. */
+    /* Assign field by field, because copying a struct through the stack stalls the processor on its
+     * own recent stores. */
     out_key->buf = out_value->buf = NULL;
     out_key->data = record_key(record);
     out_key->count = record_key_bytes(record);
@@ -201,7 +207,9 @@ table_lend_row(struct table_cursor *cursor, struct table *to)
         return;
     if (!table->lender) {
         table->lender = cursor->table;
-        table->lender->cursor_count++; /* its old records may live on, as under a cursor */
+        /* Count the borrower as a cursor, because it keeps the lender's old records alive just as a
+         * cursor does. */
+        table->lender->cursor_count++;
     }
     skein_assert(table->lender == cursor->table && table != cursor->table &&
                  !cursor->table->lender);

@@ -2,19 +2,20 @@
 /*
  * Looking up a key. A large table remembers the positions that recent lookups took on each level,
  * because a write usually follows a read of its key, and the upper pages of a collection are used
- * all the time. A hint counts only if it leads to the key, or to a leaf with keys on both sides of
- * it, so no change has to invalidate it.
+ * all the time. Such a *hint* is used only if it leads to the key, or to a leaf with keys on both
+ * sides of the key, so changes never have to invalidate hints.
  */
 #include "base/wire.h"
 #include "table/memtable.h"
 
-#define PAGE_BYTES 896u /* most are shorter */
+#define PAGE_BYTES 896u /* the bytes to prefetch; most collection pages are shorter */
 #define SHORTCUT_COUNT_MIN 64u
 #define HINT_BITS 12
 #define HINTED_KEY_COUNT_MIN 1024
 #define HINTED_BYTES_MIN (256u << 10)
 
-/* With @back 1, of the key whose last bytes have the previous number. */
+/* Returns the hint slot for @key. If @back is 1, it returns the slot for the preceding page, whose
+ * key ends in the previous number. */
 static inline struct memtable_hint *
 hint_of(const struct memtable *table, const uint8_t *key, size_t key_bytes, unsigned back,
         uint16_t *out_tag)
@@ -44,7 +45,7 @@ has_key(const struct record *record, const uint8_t *key, size_t key_bytes)
     return wire_load(own + key_bytes - 8, 8) == wire_load(key + key_bytes - 8, 8);
 }
 
-/* The key is a cache miss, which the value need not wait for. */
+/* Prefetches a record's value, so that its cache misses overlap with the miss on the key. */
 static inline __attribute__((always_inline)) void
 prefetch_page(const struct record *record)
 {
@@ -101,7 +102,9 @@ memtable_suggest(struct memtable *table, const void *key, size_t key_bytes,
     *hint = path;
 }
 
-/* Pages are copied and removed in the order of their numbers, and new ones often end the table. */
+/* Looks for @key along the hint of the preceding page. That often works, because a collection's
+ * pages are copied and removed in the order of their numbers, and new pages are often the table's
+ * last rows. */
 static __attribute__((noinline)) bool
 follow_previous(struct memtable *table, const void *key, size_t key_bytes,
                 struct memtable_place *out_place)
@@ -139,7 +142,8 @@ search(struct memtable *table, const void *key, size_t key_bytes, bool is_page,
             taken.at[depth] = (uint8_t)at;
         slot = &node_children(node)[at];
         node = *slot;
-        /* A leaf's header, heads and records would be three misses in a row. */
+        /* Prefetch the whole node. A leaf's header, heads and records would otherwise be three
+         * consecutive cache misses. */
 #pragma GCC unroll 16
         for (size_t offset = MEM_LINE_BYTES; offset < NODE_LEAF_BYTES_MAX; offset += MEM_LINE_BYTES)
             __builtin_prefetch((const uint8_t *)node + offset);
@@ -177,12 +181,13 @@ memtable_find(struct memtable *table, const void *key, size_t key_bytes, bool is
 
 /*
  * A write to a collection peeks at one page on each level of its tree. A *shortcut* leads from such
- * a key straight to its record. It is dropped only when the record is freed, so it counts only
- * while there is no other version: every record is then the current one of its key, and nothing
- * shares it. Reads of pages use the shortcuts too.
+ * a key straight to its record. A shortcut is dropped only when its record is freed, so shortcuts
+ * are used only while the table has no other version. Every record is then current for its key, and
+ * nothing shares it. Reads of pages use the shortcuts too.
  */
 
-/* Pages are numbered in the last bytes of their keys, so those of one collection do not collide. */
+/* Returns the shortcut slot for @key. The last bytes of the key hold the page number, which is
+ * added to the hash so that the pages of one collection do not collide. */
 static inline size_t
 shortcut_of(const struct memtable_shortcuts *shortcuts, const uint8_t *key, size_t key_bytes)
 {
@@ -233,7 +238,7 @@ memtable_find_page(struct memtable *table, const void *key, size_t key_bytes)
             return record;
     }
     record = memtable_find(table, key, key_bytes, true, &place);
-    if (record && !is_crowded(shortcuts)) /* a read allocates nothing */
+    if (record && !is_crowded(shortcuts)) /* a read must not grow the array */
         memtable_remember(table, record);
     return record;
 }
@@ -251,7 +256,8 @@ memtable_prefetch_pages(const struct memtable *table, const struct bytes *keys, 
         if (record)
             records[found_count++] = record;
     }
-    /* Line by line, because misses of the TLB overlap only if they come close together. */
+    /* Prefetch one cache line of every record before the next line, because TLB misses overlap only
+     * if they come close together. */
     for (size_t at = 0; at <= PAGE_BYTES; at += MEM_LINE_BYTES)
         for (size_t i = 0; i < found_count; i++)
             __builtin_prefetch((const uint8_t *)record_buf(records[i]) + at);

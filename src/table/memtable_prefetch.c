@@ -1,14 +1,14 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * A look-up misses the caches at the leaf and at the record, one miss after the other. For many
- * keys the misses of one step do not depend on each other: each step is made for all keys before
- * the next, so that they overlap.
+ * Prefetches for several lookups at once. A lookup misses the processor's caches first at the leaf
+ * and then at the record. The misses of different keys are independent, so each step is made for
+ * all keys before the next step, and the misses overlap.
  */
 #include "base/amount.h"
 #include "table/memtable.h"
 
 #define AHEAD_COUNT 3u
-/* Of each value: a page of a collection. */
+/* The most bytes to prefetch of each value, which covers one page of a collection. */
 #define VALUE_BYTES_MAX 1024u
 
 static void
@@ -22,7 +22,7 @@ prefetch_some(struct memtable *table, const struct bytes *keys, size_t count)
     skein_assert(count > 0);
     for (size_t i = 0; i < count; i++)
         nodes[i] = table->root;
-    /* All leaves are equally deep. */
+    /* Testing the first node is enough, because all leaves are equally deep. */
     for (; !nodes[0]->is_leaf; depth++) {
         for (size_t i = 0; i < count; i++) {
             at[i] = node_child_index(nodes[i], keys[i].data, keys[i].count);
@@ -36,16 +36,17 @@ prefetch_some(struct memtable *table, const struct bytes *keys, size_t count)
         }
     }
     for (size_t i = 0; i < count; i++) {
-        if (i + AHEAD_COUNT < count) /* the processor has dropped part of the burst above */
+        if (i + AHEAD_COUNT < count) /* prefetch again; the processor drops part of a burst */
             node_prefetch(nodes[i + AHEAD_COUNT]);
         at[i] = node_search_heads(nodes[i], keys[i].data, keys[i].count, &equal[i]);
         if (equal[i])
             __builtin_prefetch(node_records(nodes[i]) + at[i]);
-        else /* an insertion moves all that follow */
+        else /* an insertion moves all later entries */
             mem_prefetch(node_records(nodes[i]) + at[i],
                          (nodes[i]->count - at[i] + 1) * sizeof(struct record *));
     }
-    /* The branches need not be searched again, nor the leaf for a key that is present. */
+    /* Store hints, so that the real lookup need not search the branches again, nor the leaf if the
+     * key is present. */
     for (size_t i = 0; i < count; i++) {
         if (equal[i])
             record_prefetch(node_records(nodes[i])[at[i]]);
@@ -67,7 +68,7 @@ void
 memtable_prefetch(struct table *base, const struct bytes *keys, size_t key_count)
 {
     struct memtable *table = BASE_CONTAINER_OF(base, struct memtable, base);
-    /* One alone has nothing to overlap with. */
+    /* Skip a last single key, whose misses would have nothing to overlap with. */
     for (size_t i = 0; i + 1 < key_count; i += MEMTABLE_TOGETHER_MAX) {
         size_t count = amount_min(key_count - i, MEMTABLE_TOGETHER_MAX);
         if (!memtable_is_page(table, keys[i].data, keys[i].count) ||

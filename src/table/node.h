@@ -35,14 +35,17 @@
 struct node {
     uint32_t refs;
     uint8_t count;
-    uint8_t capacity; /* NODE_MAX in a branch */
+    uint8_t capacity; /* always NODE_MAX in a branch */
     bool is_leaf;
     uint8_t prefix_bytes;
     union {
-        uint64_t prefix[NODE_PREFIX_MAX / 8]; /* as big-endian numbers; any bytes may follow it */
-        struct node *next_free;               /* on the table's pending list, refs 0 */
+        /* Stored as big-endian numbers. The bytes after the prefix are undefined. */
+        uint64_t prefix[NODE_PREFIX_MAX / 8];
+        struct node *next_free; /* links the table's pending list once refs is 0 */
     };
-    uint32_t heads[]; /* then the records, then a branch's children: `capacity` of each */
+    /* The heads are followed by the records and, in a branch, the children. Each array has
+     * `capacity` elements. */
+    uint32_t heads[];
 };
 
 #define NODE_LEAF_BYTES_MAX (sizeof(struct node) + NODE_MAX * (sizeof(uint32_t) + sizeof(void *)))
@@ -59,7 +62,7 @@ node_children(const struct node *branch)
     return (struct node **)((struct record **)(uintptr_t)(branch->heads + NODE_MAX) + NODE_MAX);
 }
 
-/* node_prefetch - what a search of the node reads. */
+/* node_prefetch - prefetch the memory that a search of the node reads. */
 static inline void
 node_prefetch(const struct node *node)
 {
@@ -69,22 +72,25 @@ node_prefetch(const struct node *node)
 /* node_new - an empty node with room for at least @count entries. Free it with heap_release. */
 struct node *node_new(struct heap *heap, bool is_leaf, size_t count);
 size_t node_memory_bytes(const struct node *node);
-/* node_copy - a copy with refs 1 and room for at least @count entries. The counts of the records
- * and the children stay as they are. */
+/* node_copy - a copy with refs 1 and room for at least @count entries. The reference counts of the
+ * records and the children are not changed. */
 struct node *node_copy(struct heap *heap, const struct node *node, size_t count);
-/* node_search - the first position >= @first whose key is not below @key; @out_found: it is equal.
- */
+/* node_search - return the first position >= @first whose key is not below @key. @out_found says
+ * whether that key equals @key. */
 size_t node_search(const struct node *node, size_t first, const uint8_t *key, size_t key_bytes,
                    bool *out_found);
-/* node_search_heads - the same in a leaf, by its own memory only: what has the key's head may be
- * below it. @out_equal: the position's head is the key's. */
+/* node_search_heads - like node_search in a leaf, but compare only the heads, without reading any
+ * record. @out_equal says whether the head at the result equals the key's head, in which case the
+ * full key there may still be below @key. */
 size_t node_search_heads(const struct node *leaf, const uint8_t *key, size_t key_bytes,
                          bool *out_equal);
 /* node_child_index - the child of a branch in which @key lies. */
 size_t node_child_index(const struct node *node, const uint8_t *key, size_t key_bytes);
-/* node_insert - @record (and @child, for branches) at @at; the node has room. Takes both over. */
+/* node_insert - insert @record, and in a branch @child, at position @at. The node must have space,
+ * and takes ownership of both. */
 void node_insert(struct node *node, size_t at, struct record *record, struct node *child);
-/* node_erase - close the gap at @at. The caller has taken the record and the child. */
+/* node_erase - remove the entry at @at. The caller has taken ownership of the record and the
+ * child. */
 void node_erase(struct node *node, size_t at);
 /* node_fill - set the node's content to @count entries (@children: NULL for leaves). */
 void node_fill(struct node *node, struct record *const *records, struct node *const *children,

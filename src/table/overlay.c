@@ -8,18 +8,21 @@
 #include "skein/error.h"
 #include "table/gaps.h"
 
-/* A row of `written` hides the base's, and so does one of `removed`. */
+/* The overlay's own changes. A row in `written` or in `removed` hides the base's row with the same
+ * key. */
 struct layer {
     struct table *written, *removed;
     bool cleared; /* the whole base is hidden */
 };
 
-/* Beyond this many undos, a row is recorded only once, so that they do not outgrow the data. */
+/* Beyond this many undo records, each row is recorded only once, so that the records do not outgrow
+ * the data. */
 #define REPEATED_UNDOS_MAX 256u
-/* Of a value that is copied from a read-only base for an edit. */
+/* The largest value that an edit may copy from a read-only base. */
 #define COPIED_BYTES_MAX ((size_t)64 << 10)
 
-/* How to take one change back. Its key and the bytes of a patch are in the journal's text. */
+/* A record of how to undo one change. Its key and the bytes of a patch are in the journal's
+ * `text`. */
 struct undo {
     enum { UNDO_REMOVE, UNDO_PUT, UNDO_PATCH, UNDO_CLEAR } kind;
     struct table *table;
@@ -43,26 +46,30 @@ struct overlay {
     struct table table;
     struct table *base;
     struct layer layer;
-    struct table_gaps gaps; /* in the base */
-    int failure;            /* of clear, which cannot return it */
+    struct table_gaps gaps; /* known runs of hidden rows in the base */
+    int failure;            /* an error of `clear`, which cannot return it */
 
-    uint64_t row_count; /* the keyspace learns from it whether a put has added a key */
+    /* The store's keyspace reads this count to learn whether a put has added a key. */
+    uint64_t row_count;
 
-    struct journal of_base;  /* since the overlay was opened */
-    struct journal of_layer; /* since the mark */
-    struct journal *edited;  /* its last undo is that of the last edit; NULL: that needs none */
-    struct table *kept;      /* keys of `written` that of_layer restores whole; may be NULL */
+    struct journal of_base;  /* undoes the edits of the base since the overlay was opened */
+    struct journal of_layer; /* undoes the layer's changes since table_overlay_mark */
+    /* The journal whose last record undoes the last edit; NULL if that edit needs no record. */
+    struct journal *edited;
+    /* The keys in `written` whose whole rows of_layer already restores; may be NULL. */
+    struct table *kept;
     bool marked;
-    bool was_empty; /* the layer, at the mark; emptying it then takes all its changes back */
+    /* The layer was empty at table_overlay_mark, so emptying it undoes all its changes. */
+    bool was_empty;
     uint64_t marked_row_count;
     size_t marked_base_count;
 
     uint64_t bytes_max; /* 0: no limit */
     bool is_full;
-    uint64_t undo_bytes;     /* of the values and layers that only of_layer holds */
+    uint64_t undo_bytes;     /* the size of the values and layers that only of_layer holds */
     uint64_t extended_bytes; /* what edits have added to values of the base */
-    uint64_t copied_bytes;   /* what the edits of the base would take as copies */
-    struct table *copied;    /* their keys, each with its u64 part of that; may be NULL */
+    uint64_t copied_bytes;   /* the memory that the edits of the base would take as copies */
+    struct table *copied; /* Maps each edited key to its u64 share of copied_bytes; may be NULL. */
 };
 
 struct side {
@@ -119,7 +126,7 @@ layer_bytes(const struct layer *layer)
     return table_bytes(layer->written) + table_bytes(layer->removed);
 }
 
-/* Its arrays double. */
+/* Returns the journal's memory, counted twice because its arrays grow by doubling. */
 static uint64_t
 journal_bytes(const struct journal *journal)
 {
@@ -157,15 +164,15 @@ has_room(struct overlay *overlay, uint64_t bytes)
     return !overlay->is_full;
 }
 
-/* A value that is edited gets a quarter more room when it is copied. */
+/* Returns the memory that the copy of an edited value takes, including a quarter of spare space. */
 static uint64_t
 copy_bytes(size_t value_bytes)
 {
     return value_bytes + value_bytes / 4;
 }
 
-/* An edit of the base is made in place here. A replica whose table is on disk, or is being saved,
- * copies the value instead, once for each key. */
+/* Charges an edit of the base as if it copied the value, once for each key. The overlay edits in
+ * place, but a replica whose table is on disk, or is being saved, will have to make that copy. */
 static int
 count_copy(struct overlay *overlay, const void *key, size_t key_bytes, size_t value_bytes)
 {
@@ -254,7 +261,8 @@ record(struct overlay *overlay, struct table *table, const void *key, size_t key
     struct undo *undo = add_undo(&overlay->of_layer, table, key, key_bytes);
     undo->kind = table->ops->get(table, key, key_bytes, &undo->value) == 0 ? UNDO_PUT : UNDO_REMOVE;
     overlay->undo_bytes += undo->value.count;
-    /* Without memory for this, the row is only recorded again. */
+    /* Remember that the row is recorded. A lack of memory is harmless here, because the row is then
+     * just recorded again. */
     if (overlay->of_layer.count > REPEATED_UNDOS_MAX && table == overlay->layer.written &&
         (overlay->kept || table_memtable_open(&overlay->kept) == 0))
         (void)overlay->kept->ops->put(overlay->kept, key, key_bytes, (struct bytes){0});
@@ -309,7 +317,7 @@ overlay_edit(struct table *table, const void *key, size_t key_bytes, size_t valu
     return rc;
 }
 
-/* Only a row of its own, whose changes need not be recorded. */
+/* Succeeds only for a row in the overlay's own layer whose changes need no undo record. */
 static uint8_t *
 overlay_peek(struct table *table, const void *key, size_t key_bytes, size_t *out_value_bytes)
 {
@@ -320,7 +328,8 @@ overlay_peek(struct table *table, const void *key, size_t key_bytes, size_t *out
     return written->ops->peek(written, key, key_bytes, out_value_bytes);
 }
 
-/* Each range is an undo of its own, which shares the key of the one before it. */
+/* Saves bytes that are about to change. Each range gets its own undo record, which shares the key
+ * of the preceding record. */
 static void
 overlay_preserve(struct table *table, const uint8_t *data, size_t offset, size_t count)
 {
@@ -428,7 +437,8 @@ overlay_cursor_open(struct table *table, struct table_snapshot *snapshot, const 
     return (struct table_cursor *)merge;
 }
 
-/* A side moves only at the call after its row was returned, because that row is a view. */
+/* Advances one side of the merge if its row was returned. That is delayed until the next call,
+ * because the returned row points into the side's cursor. */
 static int
 advance(struct side *side)
 {
@@ -447,7 +457,8 @@ compare(struct bytes a, struct bytes b)
     return order ? order : (a.count > b.count) - (a.count < b.count);
 }
 
-/* The base is at a hidden row. If more of them are known to follow, it goes on from the last. */
+/* Handles a hidden row of the base. If more hidden rows are known to follow, it moves the base's
+ * cursor to the last of them. */
 static void
 skip_hidden(struct merge *merge, struct table_gap_run *run)
 {
@@ -620,7 +631,8 @@ overlay_close(struct table *table)
     struct overlay *overlay = overlay_of(table);
     table_overlay_keep(table);
     close_layer(&overlay->layer);
-    /* The base would keep a change that is in no log entry. */
+    /* A failed rollback ends the process, because the base would keep a change that is in no log
+     * entry. */
     if (roll_back(overlay, &overlay->of_base, 0) < 0)
         mem_exhausted("no memory to roll back the trial run of a script");
     table_gaps_clear(&overlay->gaps);

@@ -5,7 +5,7 @@
 #include "table/slab.h"
 #include "table/table.h"
 
-/* Above this size a value is no page of a collection, and seldom grows again. */
+/* A value above this size is not a page of a collection, and seldom grows again. */
 #define PAGE_BYTES_MAX 2048u
 
 static bool
@@ -15,7 +15,9 @@ fits_heap(const struct slabs *slabs, size_t data_bytes)
                               HEAP_BLOCK_BYTES_MAX;
 }
 
-/* A referenced buffer can never move, and may be this much larger than the part that is wanted. */
+/* Returns whether a record may reference @value's buffer instead of copying it. The buffer may be
+ * at most about twice the value's size, because a referenced buffer can never be moved or
+ * trimmed. */
 static bool
 is_shareable(struct bytes value)
 {
@@ -48,8 +50,9 @@ capacity_bytes(const struct record *record)
     return is_in_heap(buf) ? heap_block_bytes(buf) - sizeof(*buf) : buf->capacity_bytes;
 }
 
-/* An unused expiry is eight zeros, or seven and a flag. Fewer are kept, so that other values can be
- * changed where they lie. */
+/* Returns how many leading zeros to omit from a packed value. An unused expiry is eight zeros, or
+ * seven zeros and a flag. Shorter runs of zeros are stored, so that other values can be changed in
+ * place. */
 static size_t
 zeros_to_omit(struct bytes value)
 {
@@ -67,7 +70,8 @@ set_packed_value(struct record *record, struct bytes value, size_t zero_bytes)
                  value.count - zero_bytes);
 }
 
-/* If the heap cannot grow, malloc may still have a free block. */
+/* Allocates a large record's buffer from the heap. It falls back to malloc, which may still have a
+ * free block when the heap cannot grow. */
 static struct bytes_buf *
 new_buffer(const struct slabs *slabs, size_t data_bytes)
 {
@@ -119,7 +123,7 @@ record_new(struct slabs *slabs, const void *key, size_t key_bytes, struct bytes 
         external ? record_external_offset(key_bytes) + sizeof(value) : key_bytes + value.count);
     if (!large)
         return NULL;
-    /* While a table grows, it gets neighbouring blocks. */
+    /* Prefetch the memory for a later record, because a growing table gets neighbouring blocks. */
     if (key_bytes + value.count <= 1024)
         mem_prefetch((const void *)((uintptr_t)large + 1024),
                      sizeof(*large) + key_bytes + value.count);
@@ -177,7 +181,8 @@ record_overwrite(const struct slabs *slabs, struct record *record, struct bytes 
     if (large->value_bytes == RECORD_EXTERNAL || record_buf(record)->refs > 1 ||
         is_worth_referencing(slabs, large->key_bytes, value))
         return false;
-    /* A page that was split would keep twice the room that it needs. */
+    /* Refuse a much shorter value. Otherwise a collection's page that was split would keep twice
+     * the space that it needs. */
     size_t room = inline_room_bytes(record);
     size_t idle_bytes_max = room <= PAGE_BYTES_MAX ? room / 4 : room / 16;
     if (value.count > room || value.count < room - idle_bytes_max)
@@ -252,7 +257,8 @@ drop_orphan(struct bytes_owned *owned)
     heap_release(owned);
 }
 
-/* Readers see only the value, so the record's head can make way for what bytes_unref needs. */
+/* Hands a freed record's buffer to its remaining readers. They see only the value, so the record's
+ * header can be overwritten with the data that bytes_unref needs. */
 static void
 leave_to_readers(struct bytes_buf *buf)
 {

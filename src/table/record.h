@@ -28,15 +28,15 @@
  */
 
 #define RECORD_PACKED_BYTES_MAX 256u
-/* Values up to this are always copied into the record. */
+/* Values up to this size are always copied into the record. */
 #define RECORD_INLINE_MAX 512
 #define RECORD_REFS_MAX UINT8_MAX
 
 struct record {
     uint8_t node_refs;
-    uint8_t key_bytes; /* RECORD_LARGE: this begins a struct large_record */
+    uint8_t key_bytes; /* RECORD_LARGE if this is the start of a struct large_record */
     uint8_t stored_bytes;
-    uint8_t zero_bytes; /* the value is so many zeros, and then the stored bytes */
+    uint8_t zero_bytes; /* the number of zeros that precede the stored bytes of the value */
     uint8_t slot;       /* its index in the slab */
 };
 #define RECORD_LARGE UINT8_MAX
@@ -46,16 +46,19 @@ struct record {
 
 struct large_record {
     struct record head;
-    bool has_shortcut; /* it may be in the table's shortcuts */
-    bool was_lent;     /* in a table that has a lender, it is the lender's (table/lend.h) */
-    bool is_listed;    /* it is from record_new_listed */
+    bool has_shortcut; /* the record may be in the table's shortcuts */
+    /* In a table that has a lender, this means that the record belongs to the lender
+     * (table/lend.h). */
+    bool was_lent;
+    bool is_listed; /* the record is from record_new_listed */
     uint32_t key_bytes;
-    uint32_t value_bytes; /* RECORD_EXTERNAL: the key is followed by an aligned struct bytes */
+    /* If this is RECORD_EXTERNAL, the key is followed by an aligned struct bytes. */
+    uint32_t value_bytes;
     _Alignas(struct bytes) uint8_t data[];
 };
 #define RECORD_EXTERNAL UINT32_MAX
 
-/* What follows the key of a listed record. */
+/* The data that follows the key in a record from record_new_listed. */
 struct record_listing {
     struct bytes value; /* as in any record with RECORD_EXTERNAL */
     struct skein_list link;
@@ -111,7 +114,8 @@ record_external(const struct record *record)
     return (struct bytes *)(void *)(large->data + record_external_offset(large->key_bytes));
 }
 
-/* record_large_value - a borrowed view. Its buf is set: bytes_ref keeps the value alive. */
+/* record_large_value - return a borrowed view of a large record's value. The view's buf is set, so
+ * bytes_ref keeps the value alive. */
 static inline struct bytes
 record_large_value(const struct record *record)
 {
@@ -140,40 +144,42 @@ record_unpack(const struct record *record, uint8_t to[RECORD_UNPACKED_BYTES])
     return (size_t)record->zero_bytes + record->stored_bytes;
 }
 
-/* record_prefetch - its head, the key, and a small value or its beginning. Unless it is inlined,
- * GCC takes it for a function without effect and drops the call. */
+/* record_prefetch - prefetch the record's header, its key and the start of its value. It must be
+ * inlined, or GCC takes it for a function without effect and drops the call. */
 static inline __attribute__((always_inline)) void
 record_prefetch(const struct record *record)
 {
     mem_prefetch(record_buf(record), (size_t)3 * MEM_LINE_BYTES);
 }
 
-/* record_new - a record with node_refs 1. The value is copied, or referenced when it is large,
- * does not go to a heap, and fills most of its buffer. NULL: no memory. */
+/* record_new - create a record with node_refs 1. The value is copied, or referenced when it is
+ * large, does not go to a heap, and fills most of its buffer. Returns NULL if memory is short. */
 struct record *record_new(struct slabs *slabs, const void *key, size_t key_bytes,
                           struct bytes value) SKEIN_MUST_CHECK;
 /* record_copies_for_heap - whether record_new would reference @value if there were no heap, but
- * copies it because there is one. */
+ * copies it because there is a heap. */
 bool record_copies_for_heap(const struct slabs *slabs, size_t key_bytes, struct bytes value);
-/* record_new_listed - a record that references @value, never moves, and is in @list until it is
- * freed. NULL: no memory. */
+/* record_new_listed - create a record that references @value, never moves, and is in @list until it
+ * is freed. Returns NULL if memory is short. */
 struct record *record_new_listed(struct skein_list *list, const void *key, size_t key_bytes,
                                  struct bytes value) SKEIN_MUST_CHECK;
-/* record_overwrite - put @value in place of the record's; false: it does not fit or somebody else
- * reads it. */
+/* record_overwrite - overwrite the record's value with @value. Returns false if @value does not
+ * fit, or a reader or a snapshot shares the record. */
 bool record_overwrite(const struct slabs *slabs, struct record *record, struct bytes value);
-/* record_writable - the value's bytes. NULL: somebody else reads them, or zeros were left out. */
+/* record_writable - return the value's bytes for writing. Returns NULL if a reader or a snapshot
+ * shares them, or if leading zeros were omitted. */
 uint8_t *record_writable(struct record *record);
-/* record_resize - the value's bytes, cut or extended to @value_bytes; NULL: the record is packed,
- * they do not fit or somebody else reads them. */
+/* record_resize - cut or extend the value to @value_bytes, and return its bytes. Returns NULL if
+ * the record is packed, the new size does not fit, or the value is shared. */
 uint8_t *record_resize(struct record *record, size_t value_bytes);
-/* record_copy - a large record with the same key and value, and room for a value of @room_bytes.
- * NULL: no memory. */
+/* record_copy - create a large record with the same key and value, and space for a value of
+ * @room_bytes. Returns NULL if memory is short. */
 struct record *record_copy(struct slabs *slabs, const struct record *record,
                            size_t room_bytes) SKEIN_MUST_CHECK;
-/* record_memory_bytes - what the record occupies, a referenced value included. */
+/* record_memory_bytes - return the record's memory, including a referenced value. */
 size_t record_memory_bytes(const struct record *record);
-/* record_free - node_refs is 0. A large record lives on while a reader holds its value. */
+/* record_free - free a record whose node_refs is 0. A large record lives on while a reader holds
+ * its value. */
 void record_free(struct slabs *slabs, struct record *record);
 
 #endif

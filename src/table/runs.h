@@ -20,8 +20,9 @@ struct table_run {
 bool table_has_runs(const struct table *table);
 /* table_remove_run - remove at most the first @count_max rows, and return how many. */
 uint64_t table_remove_run(struct table *table, struct table_run run, uint64_t count_max);
-/* table_copy_run - put each row again with @new_prefix, which is another of equal length.
- * Returns how many, or -SKEIN_ENOMEM after a part of them. */
+/* table_copy_run - copy each row of @run to a key with @new_prefix, which must differ from the
+ * run's prefix and have the same length. Returns the number of rows, or -SKEIN_ENOMEM after copying
+ * some of them. */
 int64_t table_copy_run(struct table *table, struct table_run run, const uint8_t *new_prefix);
 
 #endif

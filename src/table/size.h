@@ -5,15 +5,15 @@
 #include "base/amount.h"
 #include "table/table.h"
 
-/* What the tables of a state machine take, for its node's account of disk and memory. */
+/* The disk space and memory that a state machine's tables take, for its node's account of both. */
 struct table_size {
     uint64_t stream_bytes;     /* a little more than table_stream_save would write */
     uint64_t old_memory_bytes; /* memory that the current versions do not need */
     uint64_t change_count;
     bool has_all_data; /* the machine keeps no data outside these tables */
-    /* Of tables on disk. */
-    uint64_t changed_bytes; /* in memory, and not written yet */
-    uint64_t page_bytes;    /* of new pages, that writing those may take */
+    /* The remaining fields are for tables on disk. */
+    uint64_t changed_bytes; /* changes in memory that are not written yet */
+    uint64_t page_bytes;    /* the new pages that writing those changes may take */
     uint64_t file_bytes, tree_bytes;
     uint64_t unused_bytes; /* free pages, and those that only snapshots need */
     uint64_t flush_count;
@@ -31,7 +31,8 @@ table_standing_bytes(uint64_t tree_bytes)
     return amount_min(2 * tree_bytes, amount_max(tree_bytes / 8, TABLE_STANDING_BYTES_MIN));
 }
 
-/* table_pins_much - whether the old pages of snapshots are many beside @used_bytes of pages. */
+/* table_pins_much - whether the old pages that snapshots keep are many, relative to @used_bytes of
+ * pages in use. */
 static inline bool
 table_pins_much(uint64_t pinned_bytes, uint64_t used_bytes)
 {

@@ -10,16 +10,17 @@
 #include "base/bytes.h"
 
 /*
- * The seam of ordered tables: keys to values, ordered by the keys' bytes, with snapshots in O(1).
- * One shard, one writer. Implementations: table/memtable (in memory, copy on write), table/lmdb
- * (larger than memory). skein/table.h is its public form, with checks for a caller's mistakes.
+ * The internal interface of ordered tables, which map keys to values in the order of the keys'
+ * bytes, and take snapshots in O(1). A table belongs to one shard, and has one writer.
+ * Implementations: table/memtable (in memory, copy on write), table/lmdb (larger than memory).
+ * skein/table.h is its public form, with checks for a caller's mistakes.
  *
  *   put, remove ---> the current version
  *   snapshot_take -> an immutable version that lives until it is released, however the current one
  *                    goes on
  *   persist -------> the current version, durable (tables on disk)
  *
- * **Codes.** Beside the ones named at each call, get, put, remove and cursor_next may give
+ * **Codes.** In addition to the codes named at each call, get, put, remove and cursor_next may give
  * -SKEIN_ENOMEM, and on a table on disk -SKEIN_ECORRUPT (a checksum does not match) or -errno: then
  * nothing is known about the key and nothing was changed.
  */
@@ -30,108 +31,116 @@ struct table_cursor;
 
 struct table_stats {
     uint64_t key_count;
-    uint64_t data_bytes;   /* keys and values */
-    uint64_t memory_bytes; /* what of them is in memory, with the structure around them, old
-                              versions included */
+    uint64_t data_bytes; /* the total size of the keys and values */
+    /* The memory in use, including the table's own structure and old versions. */
+    uint64_t memory_bytes;
     uint64_t snapshot_count;
-    uint64_t current_bytes; /* of a table in memory: about what the current version alone takes */
-    uint64_t change_count;  /* rises with every put, edit, remove and clear */
+    /* For a table in memory, roughly the memory that the current version alone takes. */
+    uint64_t current_bytes;
+    uint64_t change_count; /* rises with every put, edit, remove and clear */
 };
 
 struct table_disk_stats {
-    uint64_t active_bytes; /* in memory, not yet being written */
-    uint64_t frozen_bytes; /* in memory, being written */
+    uint64_t active_bytes; /* changes in memory that are not being written yet */
+    uint64_t frozen_bytes; /* changes in memory that are being written */
     uint64_t file_bytes;
-    uint64_t used_bytes; /* of the file; the rest is free pages */
-    uint64_t tree_bytes; /* of those, without the pages of large values */
-    uint64_t page_bytes; /* of new pages, that writing the changes in memory may take */
+    uint64_t used_bytes; /* the file's pages in use; the rest are free pages */
+    uint64_t tree_bytes; /* used_bytes without the pages of large values */
+    uint64_t page_bytes; /* the new pages that writing the changes in memory may take */
     uint64_t flush_total;
     uint64_t warm_total;      /* keys that were read ahead */
-    uint64_t slow_read_total; /* reads that held the shard up */
+    uint64_t slow_read_total; /* reads that blocked the shard */
 };
 
-/* What becomes of the free pages in a table's file. */
+/* The status of the free pages in a table's file. */
 struct table_waste {
-    bool wants_persist;   /* which would give them back */
-    bool keeps_old_file;  /* the file has shrunk, but a snapshot still reads the larger one */
-    uint64_t stuck_bytes; /* they are most of the file, and the table cannot give them back */
+    bool wants_persist;  /* a persist would return the free pages to the file system */
+    bool keeps_old_file; /* the file has shrunk, but a snapshot still reads the old file */
+    /* The size of the free pages, if they are most of the file and the table cannot return them. */
+    uint64_t stuck_bytes;
 };
 
-/* What a table that keeps itself on disk can do in addition. Each suspends the fiber, unless it
- * says that it does not. */
+/* The additional operations of a table on disk. Each suspends the fiber, unless its comment says
+ * otherwise. */
 struct table_disk_ops {
     /*
-     * persist - make the version as it is at the call durable, and @note with it, in one step:
-     * after a crash the table holds exactly the version and the note of the last persist that
-     * returned 0, or of the one that was in progress. The table may be used and changed meanwhile.
-     * One at a time. A failure is permanent: the table takes no further persist.
+     * persist - atomically make the current version durable, together with @note. After a crash the
+     * table holds exactly the version and the note of the last persist that returned 0, or of the
+     * one that was in progress. The table may be used and changed meanwhile. Only one persist may
+     * run at a time. A failure is permanent: the table takes no further persist.
      */
-    int (*persist)(struct table *table, struct bytes note); /* borrowed */
+    int (*persist)(struct table *table, struct bytes note); /* @note is borrowed */
     /*
-     * relieve - to be called now and then between changes: keeps what is in memory within twice its
-     * limit. While a table is filled after a clear, moves a part of it to the disk, which counts
-     * for nothing before a persist; while a persist is in progress, takes the time that holds the
-     * changes back. **Returns** 1: a persist is wanted soon; 0; a persist's code.
+     * relieve - keep the changes in memory within twice their limit. Call it now and then between
+     * changes. While a table is being filled after a clear, it moves some rows to the disk, where
+     * they are not durable until a persist. While a persist is in progress, it sleeps to slow the
+     * changes down. **Returns** 1 if a persist is wanted soon; 0; the error of a persist.
      */
     int (*relieve)(struct table *table);
-    /* slow_down - in place of relieve, where others wait for who changes the table: when more than
-     * the limit is in memory and a persist is in progress, takes some milliseconds. Returns as
-     * relieve does. */
+    /* slow_down - use this instead of relieve if other work waits for the table's writer. It only
+     * sleeps for some milliseconds, if the changes in memory exceed the limit during a persist.
+     * Returns as relieve does. */
     int (*slow_down)(struct table *table);
-    /* is_full - changes are to wait for the running persist, whose progress raises the
-     * limit to twice itself. Does not suspend. */
+    /* is_full - whether changes must wait for the running persist. The memory limit rises to twice
+     * its value as that persist progresses. Does not suspend. */
     bool (*is_full)(const struct table *table);
-    /* is_cold - reads have waited for the disk lately: it is worth warming. Does not suspend. */
+    /* is_cold - whether reads have recently waited for the disk, so that `warm` is worth calling.
+     * Does not suspend. */
     bool (*is_cold)(const struct table *table);
     /* warm - read these keys' values, so that a get which follows soon does not wait for the disk.
-     * A help: nothing depends on it. */
+     * This is only an optimization. */
     void (*warm)(struct table *table, const struct bytes *keys, size_t key_count);
-    /* warm_from - the same for what a cursor gives next behind @key, about @count bytes. */
+    /* warm_from - like warm, for about @count bytes of the rows that a cursor would return after
+     * @key. */
     void (*warm_from)(struct table *table, struct bytes key, uint64_t count);
-    /* note - of the last persist, of an earlier process, too. **Ownership**: bytes_unref. Does not
-     * suspend. 0; -SKEIN_ENOTFOUND: there was none, and the table was empty. */
+    /* note - get the note of the last persist, even if an earlier process made it. Does not
+     * suspend. **Ownership**: bytes_unref. **Returns** 0; -SKEIN_ENOTFOUND if there was no persist,
+     * so that the table began empty. */
     int (*note)(struct table *table, struct bytes *out_note);
-    /* stats - does not suspend. */
+    /* stats - get the table's disk statistics. Does not suspend. */
     void (*stats)(struct table *table, struct table_disk_stats *out_stats);
-    /* waste - @stats are the present ones. Does not suspend. NULL: the file never shrinks. */
+    /* waste - report on the file's free pages. @stats must be current. Does not suspend. This is
+     * NULL if the file never shrinks. */
     struct table_waste (*waste)(struct table *table, const struct table_disk_stats *stats);
 };
 
 struct table_ops {
     const char *name;
-    const struct table_disk_ops *disk; /* NULL: in memory only */
+    const struct table_disk_ops *disk; /* NULL for a table that is only in memory */
     void (*close)(struct table *table);
-    /* get - a reference to the value; @out_value untouched when absent. 0 or -SKEIN_ENOTFOUND. */
+    /* get - get a reference to the value of @key. Returns 0, or -SKEIN_ENOTFOUND and leaves
+     * @out_value unchanged. */
     int (*get)(struct table *table, const void *key, size_t key_bytes, struct bytes *out_value);
-    /* put - insert or replace. Takes a reference of its own to @value; the key is copied. 0. */
+    /* put - insert or replace a row. It takes its own reference to @value, and copies the key.
+     * Returns 0. */
     int (*put)(struct table *table, const void *key, size_t key_bytes, struct bytes value);
     /*
-     * prefetch - these keys are looked up next: begin to bring what is on the way to them into the
-     * processor's caches, for all of them at once. A key may be cut short: how it begins is what
-     * counts. A help: nothing depends on it. NULL: there is nothing to gain.
+     * prefetch - start loading the paths to all these keys into the processor's caches, because
+     * they are looked up next. A key may be truncated, since only its beginning matters. This is
+     * only an optimization, and is NULL if the table has nothing to gain.
      */
     void (*prefetch)(struct table *table, const struct bytes *keys, size_t key_count);
     /*
-     * edit - make an existing value writable, and cut or extend it to @value_bytes; the
-     * new bytes are undefined. *@out_data is valid until the next call on the table. Amortised
-     * O(1), because the value is copied only if a reader or a snapshot shares it. 0 or
-     * -SKEIN_ENOTFOUND. NULL: use put.
+     * edit - make an existing value writable, and cut or extend it to @value_bytes; the new bytes
+     * are undefined. *@out_data is valid until the next call on the table. Amortised O(1), because
+     * the value is copied only if a reader or a snapshot shares it. Returns 0 or -SKEIN_ENOTFOUND.
+     * If this operation is NULL, use put.
      */
     int (*edit)(struct table *table, const void *key, size_t key_bytes, size_t value_bytes,
                 uint8_t **out_data);
     /*
-     * peek - the value where it lies, which the caller may change until the next put, remove, clear
-     * or snapshot, or edit of this key. Returns NULL if the key is absent, if a reader or a
-     * snapshot shares the value, or for reasons of the table's own; get and put work then. NULL:
-     * the table has to know of every change. If a table has peek, what edit returns stays valid
-     * until that key is written, the table is cleared, or a snapshot is taken.
+     * peek - return the value in place, which the caller may change until the next put, remove,
+     * clear or snapshot, or edit of this key. Returns NULL if the key is absent, if a reader or a
+     * snapshot shares the value, or for the table's own reasons. Use get and put in that case. The
+     * operation is NULL if the table must know of every change. If a table has peek, what edit
+     * returns stays valid until that key is written, the table is cleared, or a snapshot is taken.
      */
     uint8_t *(*peek)(struct table *table, const void *key, size_t key_bytes,
                      size_t *out_value_bytes);
-    /* preserve - these bytes of the value from the last edit are about to change. Only a table
-     * that can take changes back has it. */
+    /* preserve - announce that these bytes of the value from the last edit are about to change.
+     * Only a table that can undo changes has this operation. */
     void (*preserve)(struct table *table, const uint8_t *data, size_t offset, size_t count);
-    /* remove - 0 or -SKEIN_ENOTFOUND. */
+    /* remove - remove the row of @key. Returns 0 or -SKEIN_ENOTFOUND. */
     int (*remove)(struct table *table, const void *key, size_t key_bytes);
     /* clear - remove every key. O(1) for the caller; memory is given back in steps. */
     void (*clear)(struct table *table);
@@ -141,36 +150,40 @@ struct table_ops {
     uint64_t (*snapshot_key_count)(const struct table_snapshot *snapshot);
     int (*snapshot_get)(struct table_snapshot *snapshot, const void *key, size_t key_bytes,
                         struct bytes *out_value);
-    /* cursor_open - at the first key >= @key of @snapshot, or (NULL) of the current version; a
-     * cursor on the current version is valid only until the next put, remove or clear. */
+    /* cursor_open - open a cursor at the first key >= @key of @snapshot, or of the current version
+     * if @snapshot is NULL. A cursor on the current version is valid only until the next put,
+     * remove or clear. */
     struct table_cursor *(*cursor_open)(struct table *table, struct table_snapshot *snapshot,
                                         const void *key, size_t key_bytes);
-    /* cursor_next - 0 and borrowed views valid until the next call on the cursor, or
-     * -SKEIN_ENOTFOUND at the end. After another code the cursor is of no use any more. */
+    /* cursor_next - get the next row, as borrowed views that are valid until the next call on the
+     * cursor. Returns 0, or -SKEIN_ENOTFOUND at the end. After any other error the cursor is
+     * unusable. */
     int (*cursor_next)(struct table_cursor *cursor, struct bytes *out_key, struct bytes *out_value);
     void (*cursor_close)(struct table_cursor *cursor);
-    /* cursor_drain - at the first key of @snapshot, for its last reader. The table frees the old
-     * versions behind the cursor, so no other cursor may be opened on @snapshot afterwards. It is
-     * still to be released. NULL: use cursor_open. */
+    /* cursor_drain - open a cursor at the first key of @snapshot, for the snapshot's last reader.
+     * The table frees the old rows that the cursor has passed, so no other cursor may be opened on
+     * @snapshot afterwards. The snapshot must still be released. If this operation is NULL, use
+     * cursor_open. */
     struct table_cursor *(*cursor_drain)(struct table_snapshot *snapshot);
-    /* append - as put, for a key that is above all in the table. NULL: use put. */
+    /* append - like put, for a key that is above all keys in the table. If this operation is NULL,
+     * use put. */
     int (*append)(struct table *table, const void *key, size_t key_bytes, struct bytes value);
 };
 
-/* Every implementation begins with this. */
+/* Every implementation's struct begins with this struct. */
 struct table {
     const struct table_ops *ops;
 };
 
-/* Limits of the seam. */
-/* A user's 64 KiB and room for what the machine puts before it. */
+/* The limits of this interface. */
+/* A key has up to 64 KiB for the user, plus space for a state machine's prefix. */
 #define TABLE_KEY_BYTES_MAX ((64u << 10) + 64)
 #define TABLE_VALUE_BYTES_MAX ((512u << 20) + 8)
 
-/* table_memtable_open - the in-memory copy-on-write ordered table. */
+/* table_memtable_open - open an in-memory copy-on-write ordered table. */
 int table_memtable_open(struct table **out_table) SKEIN_MUST_CHECK;
-/* table_memtable_reclaim - of one in memory: free at most @node_count nodes that nobody refers to
- * any more, of 64 keys each. Returns whether there are more. */
+/* table_memtable_reclaim - free at most @node_count unreferenced nodes, of up to 64 keys each, of a
+ * table in memory. Returns whether more remain. */
 bool table_memtable_reclaim(struct table *table, size_t node_count);
 
 #endif

@@ -10,21 +10,21 @@
 #include "table/cold.h"
 
 #define ENTRY_HEAD_BYTES 8
-/* A chunk's length word: just begun. */
+/* The size of an empty chunk, which has only its length field. */
 #define EMPTY_CHUNK_BYTES 4
-/* Values from here on go to the sink by themselves instead of through the chunk's buffer. */
+/* Values of at least this size go straight to the sink, instead of through the chunk's buffer. */
 #define VALUE_DIRECT_BYTES (32u << 10)
 
-/* Room that a chunk has before it grows: enough for a small table. */
+/* The initial capacity of a chunk's buffer, which is enough for a small table. */
 #define CHUNK_BEGIN_BYTES 8192
 
 struct saver {
     table_stream_write_fn write;
     void *context;
-    struct wire_writer chunk; /* the chunk's length word first */
+    struct wire_writer chunk; /* begins with the chunk's length field */
 };
 
-/* Write the chunk, and behind it @tail, which belongs to it. */
+/* Writes the buffered chunk, followed by @tail, which is the end of that chunk. */
 static int
 flush(struct saver *saver, struct bytes tail)
 {
@@ -101,7 +101,8 @@ table_stream_save_mapped(struct table *table, struct table_snapshot *snapshot,
         row_bytes += ENTRY_HEAD_BYTES + key.count + value.count;
         rc = save_entry(&saver, key, value);
         saved_count++;
-        /* The caller may count on not being suspended before the first write. */
+        /* Allow reads to suspend only after the first write, because the caller may rely on not
+         * being suspended before it. */
         if (saver.chunk.count == EMPTY_CHUNK_BYTES)
             table_snapshot_may_wait(table, snapshot);
     }
@@ -126,7 +127,8 @@ struct loader {
     void *context;
     uint8_t *chunk;
     size_t chunk_capacity;
-    uint8_t *last_key; /* of the chunk before: keys must ascend across chunks too */
+    /* The last key of the previous chunk, because keys must also ascend across chunks. */
+    uint8_t *last_key;
     size_t last_key_bytes;
     uint64_t key_count;
     bool appends;
@@ -161,8 +163,9 @@ load_entry(struct loader *loader, struct wire_reader *in, struct bytes *last)
     return rc;
 }
 
-/* Whether the table has no key above those that were loaded. It is asked for each chunk, because a
- * stream may be merged into other rows, and reading it suspends. */
+/* Whether the table has no key above those that were loaded. This is checked for each chunk,
+ * because a stream may be merged into existing rows, and the table may change while reading the
+ * stream suspends. */
 static bool
 can_append(const struct loader *loader)
 {

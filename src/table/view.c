@@ -9,8 +9,9 @@
 /* Yield after reading this much, with ROW_BYTES added for each row: about a thousand small rows. */
 #define SLICE_BYTES (128u << 10)
 #define ROW_BYTES 96u
-/* About half a million small rows. Work that has read so many from memory is likely to find the
- * rest there too, and rehearsing it would only double its time. */
+/* A dry run ends after this many slices without a miss, which is about half a million small rows.
+ * Work that has read so many rows from memory is likely to find the rest there too, so its dry run
+ * would only double its time. */
 #define FRUITLESS_SLICES_MAX 512u
 
 struct view {
@@ -18,10 +19,10 @@ struct view {
     struct table *table;
     struct table_snapshot *snapshot;
     struct table_stats stats;
-    uint64_t read_bytes; /* since it last yielded */
+    uint64_t read_bytes; /* the bytes read since the view last yielded */
     bool is_limited;
-    uint64_t warm_total;      /* of the table, at the last slice */
-    uint32_t fruitless_count; /* of the slices since that has risen */
+    uint64_t warm_total;      /* the table's warm_total at the last slice */
+    uint32_t fruitless_count; /* the number of slices since warm_total last rose */
 };
 
 struct view_cursor {

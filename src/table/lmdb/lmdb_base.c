@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The environment: opened, read from, grown. */
+/* Opens the LMDB environment, manages its read transactions and grows its map. */
 #include <errno.h>
 #include <fcntl.h>
 #include <stdatomic.h>
@@ -22,16 +22,18 @@
 #include "table/lmdb/lmdb_int.h"
 
 #define RECORD_VERSION 1u
-/* Only while there is a journal, which releases before 0.4.0 would overlook. */
+/* The record has this version only while there is a journal. Releases before 0.4.0 would overlook
+ * the journal, and the version makes them refuse the file. */
 #define RECORD_VERSION_JOURNAL 2u
 #define READERS_MAX 1024u
 #define MAP_BYTES_MIN ((uint64_t)16 << 20)
-/* Address space, not memory: nothing of it is touched before there is data. */
+/* The default size of the map. It takes only address space, because no page is touched before it
+ * has data. */
 #define MAP_BYTES_DEFAULT ((uint64_t)1 << 40)
-/* A file that is opened may grow to this many times its size before the map has to. */
+/* The map is made this many times as large as the opened file, so that the file can grow. */
 #define MAP_ROOM 4u
 
-/* The tables of all threads that have taken a share of the address space. */
+/* The number of tables, on all threads, that have taken a share of the address space. */
 static atomic_uint share_count;
 
 static const struct bytes record_name = {.data = (const uint8_t *)"T", .count = 1};
@@ -111,7 +113,7 @@ lmdb_note_read(struct lmdb_table *table, struct bytes *out_note)
 struct opening {
     struct lmdb_table *table;
     struct lmdb_record record;
-    const char *what; /* that failed */
+    const char *what; /* describes the step that failed */
     bool is_foreign;
 };
 
@@ -138,7 +140,8 @@ lmdb_env_close(struct lmdb_table *table)
     table->has_share = false;
 }
 
-/* LMDB itself admits several writers, but each would overwrite the other's counts and note. */
+/* Locks the table's directory. LMDB itself allows several writing processes, but each would
+ * overwrite the other's counts and note. */
 static int
 lock(struct lmdb_table *table)
 {
@@ -183,8 +186,9 @@ open_env(struct lmdb_table *table, uint64_t map_bytes)
     return rc;
 }
 
-/* A map cannot grow while a snapshot is held, so it begins large. Nobody knows how many tables will
- * follow, so the shares shrink: the first is a quarter, and 4,000 together are less than all. */
+/* Returns the size of this table's map, which starts large because it cannot grow while a snapshot
+ * is held. The number of tables is unknown, so each share is smaller than the last. The first share
+ * is a quarter of the address space, and 4,000 shares still fit. */
 static uint64_t
 take_share(struct lmdb_table *table)
 {
@@ -199,7 +203,7 @@ take_share(struct lmdb_table *table)
     return bytes < MAP_BYTES_DEFAULT ? bytes : MAP_BYTES_DEFAULT;
 }
 
-/* As much address space as there may be. */
+/* Opens the environment, and halves the size of its map until the address space has room for it. */
 static int
 map(struct lmdb_table *table)
 {
@@ -298,7 +302,7 @@ lmdb_env_open(struct lmdb_table *table, char out_why[512])
         rc = lmdb_view_renew(table, record->root);
         if (rc == 0 && record->journal)
             rc = lmdb_journal_replay(table, record->journal);
-        /* These include the journal's changes. */
+        /* The record's counts already include the journal's changes. */
         table->key_count = record->key_count;
         table->data_bytes = record->data_bytes;
         if (rc < 0)
@@ -310,7 +314,8 @@ lmdb_env_open(struct lmdb_table *table, char out_why[512])
 
 /* ---- reopening, for a table that saves memory ---- */
 
-/* Switches between reading and writing. After a failure the table is as before. */
+/* Reopens the environment to switch between read-only and writable. After a failure the table is
+ * unchanged. */
 static int
 reopen(struct lmdb_table *table)
 {
@@ -319,10 +324,10 @@ reopen(struct lmdb_table *table)
     skein_assert(table->warming_count == 0 && !view->pin);
     table->read_only = !table->read_only;
     table->env = NULL;
-    /* LMDB enlarges a map that is smaller than the file. */
+    /* A read-only map can be requested small, because LMDB enlarges it to the file's size. */
     int rc = lmdb_code(open_env(table, table->read_only ? MAP_BYTES_MIN : table->map_bytes));
     if (rc == 0)
-        rc = read_record(&(struct opening){table}); /* which opens the tree */
+        rc = read_record(&(struct opening){table}); /* this also opens the tree */
     if (rc == 0 && !table->read_only)
         rc = lmdb_code(mdb_txn_begin(table->env, NULL, MDB_RDONLY, &view->pin));
     if (rc == 0)
@@ -345,7 +350,8 @@ lmdb_env_begin_writing(struct lmdb_table *table)
     return table->saves_memory && table->read_only ? reopen(table) : 0;
 }
 
-/* With readers, or after a failure, the memory stays until the next flush. */
+/* If the table has readers or reopening fails, the writable environment keeps its memory until the
+ * next flush. */
 void
 lmdb_env_end_writing(struct lmdb_table *table)
 {
@@ -359,7 +365,8 @@ table_lmdb_save_memory(struct table *base)
 {
     struct lmdb_table *table = lmdb_table_of(base);
     skein_assert(!table->writing);
-    /* The simulator lends its file to one environment. */
+    /* A simulated table cannot reopen its file, because the simulator lends the file to only one
+     * environment. */
     table->saves_memory = !table->simulator;
     lmdb_env_end_writing(table);
 }
@@ -381,7 +388,9 @@ lmdb_view_renew(struct lmdb_table *table, uint64_t root)
     if (table->view)
         lmdb_view_unref(table, table->view);
     table->view = view;
-    lmdb_model_forget(table); /* the pages of a flush are in memory, and it cannot tell which */
+    /* A flush leaves its pages in memory. The simulated page cache cannot tell which, so it treats
+     * all pages as present. */
+    lmdb_model_forget(table);
     return 0;
 }
 
@@ -411,7 +420,8 @@ lmdb_view_unref(struct lmdb_table *table, struct lmdb_view *view)
     mem_free(view);
 }
 
-/* LMDB gives up the old map before it has the new one, and without one it cannot go on. */
+/* Returns whether @bytes more could be mapped. This is checked before the map grows, because LMDB
+ * unmaps the old map first, and cannot continue if the new map then fails. */
 static bool
 has_address_space(uint64_t bytes)
 {
@@ -433,7 +443,7 @@ lmdb_map_grow(struct lmdb_table *table)
     if (table->view_count > 1 || view->refs > 1 || table->map_bytes > UINT64_MAX / 2 ||
         !has_address_space(table->map_bytes))
         return -ENOSPC;
-    /* No transaction may see the map move. */
+    /* End the read transaction, because none may be open while the map moves. */
     mdb_txn_abort(view->txn);
     view->txn = NULL;
     mem_free(view->checked);
@@ -443,7 +453,7 @@ lmdb_map_grow(struct lmdb_table *table)
     if (rc == 0)
         table->map_bytes *= 2;
     int again = mdb_txn_begin(table->env, NULL, MDB_RDONLY, &view->txn);
-    skein_assert(again == 0); /* the slot and the memory of the one before */
+    skein_assert(again == 0); /* it reuses the reader slot and memory just freed */
     view->pages = lmdb_pages_of(view->txn, table->dbi);
     return rc ? -ENOSPC : 0;
 }

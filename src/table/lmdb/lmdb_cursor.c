@@ -1,18 +1,19 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* A cursor over the levels and the base: the smallest key of any, as the topmost has it. */
+/* A cursor that merges the levels and the base. It returns the smallest key of any source, with the
+ * value from the topmost source that has the key. */
 #include <string.h>
 
 #include "base/mem.h"
 #include "skein/error.h"
 #include "table/lmdb/lmdb_int.h"
 
-/* A level's two tables and where their cursors are. */
+/* One of a level's two tables (puts or removals), and the position of its cursor. */
 struct source {
     struct table *table;
     struct table_snapshot *snapshot;
     struct table_cursor *cursor;
     struct bytes key, value;
-    int rc; /* as lmdb_walk's */
+    int rc; /* as in struct lmdb_walk */
 };
 
 enum { ACTIVE_PUTS, ACTIVE_REMOVED, FROZEN_PUTS, FROZEN_REMOVED, SOURCE_COUNT };
@@ -24,9 +25,12 @@ struct table_cursor {
     struct lmdb_access access;
     bool of_snapshot, skips_values;
     uint64_t version, change_count;
-    struct source sources[SOURCE_COUNT]; /* from the top down; table NULL: not looked at */
+    /* Ordered from the top down. A source whose table is NULL is ignored. */
+    struct source sources[SOURCE_COUNT];
     struct lmdb_walk walk;
-    int giver; /* whose entry was given last, and is still at it; -1: none */
+    /* The source whose entry was returned last, and which is still at that entry; -1 if there is
+     * none. */
+    int giver;
     struct bytes given;
 };
 
@@ -110,8 +114,8 @@ order(struct bytes a, struct bytes b)
     return rc ? rc : (a.count > b.count) - (a.count < b.count);
 }
 
-/* The source with the smallest key, the topmost of those that have it; SOURCE_COUNT: the base;
- * -1: none. */
+/* Returns the index of the topmost source that has the smallest key. It returns SOURCE_COUNT for
+ * the base, and -1 if all sources have ended. */
 static int
 smallest(const struct table_cursor *cursor, struct bytes *out_key)
 {
@@ -130,7 +134,7 @@ smallest(const struct table_cursor *cursor, struct bytes *out_key)
     return best;
 }
 
-/* All that are at @key go on; @giver last, since the key is its. */
+/* Advances all sources that are at @key. @giver advances last, because @key points into it. */
 static void
 pass(struct table_cursor *cursor, struct bytes key, int giver)
 {
@@ -145,7 +149,8 @@ pass(struct table_cursor *cursor, struct bytes key, int giver)
         source_next(&cursor->sources[giver]);
 }
 
-/* An error of any source: what it would have given is not known. */
+/* Returns an error of any source. It fails the whole cursor, because that source's next key is
+ * unknown. */
 static int
 failure(const struct table_cursor *cursor)
 {
@@ -172,8 +177,8 @@ seek_from(struct table_cursor *cursor, int top, struct bytes key)
     lmdb_walk_open_with(&cursor->walk, &cursor->access, cursor->view->root, key);
 }
 
-/* False if no gap is known at the removed @key. The gaps hold for a snapshot only until the
- * table changes. */
+/* Jumps over a known gap of removed rows at @key, or returns false if there is none. A snapshot's
+ * cursor can use the gaps only until the table changes. */
 static bool
 jump(struct table_cursor *cursor, struct table_gap_run *run, struct bytes key)
 {
@@ -189,7 +194,7 @@ jump(struct table_cursor *cursor, struct table_gap_run *run, struct bytes key)
     return true;
 }
 
-/* Goes on to the first key that is not removed, and sets `giver` and `given`. */
+/* Advances to the first key that is not removed, and sets `giver` and `given`. */
 static int
 settle(struct table_cursor *cursor, struct table_gap_run *run)
 {

@@ -1,16 +1,17 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* When the active level is frozen and written, and how writers are held back meanwhile. */
+/* Decides when the active level is frozen and written, and holds writers back meanwhile. */
 #include "base/amount.h"
 #include "skein/error.h"
 #include "skein/shard.h"
 #include "table/lmdb/lmdb_int.h"
 
-/* What is freed in one turn of the shard. */
+/* The most nodes to free before yielding the shard. */
 #define RECLAIM_NODES 64u
-/* How long each relieve takes when there is too much in memory and more is being written. */
+/* How long each call of `relieve` sleeps while the active level is over its limit and a flush is
+ * running. */
 #define HOLD_BACK_NS UINT64_C(5000000)
 
-/* What was frozen is in the base: read from there from now on. */
+/* Drops the frozen level once it has been written, and reads its rows from the base from now on. */
 static int
 swap(struct lmdb_table *table, uint64_t root)
 {
@@ -77,7 +78,7 @@ lmdb_persist(struct table *base, struct bytes note)
     while (table->writing)
         (void)!skein_wait(&table->written, SKEIN_NEVER);
     if (table->persist_waits)
-        skein_wake_all(&table->written); /* nobody runs before what is there now is frozen */
+        skein_wake_all(&table->written); /* the woken writers run only after the freeze below */
     table->persist_waits = false;
     int rc = write_active(table, &note);
     lmdb_shrink_release(table);
@@ -85,7 +86,8 @@ lmdb_persist(struct table *base, struct bytes note)
     return rc;
 }
 
-/* Whoever changes the table is held here, so that it is as it was when a persist was called. */
+/* Writes part of a load to the disk. If a persist is requested meanwhile, the writer waits here, so
+ * that the table stays as it was when the persist was called. */
 static int
 write_part(struct lmdb_table *table)
 {
@@ -95,7 +97,7 @@ write_part(struct lmdb_table *table)
     return rc;
 }
 
-/* Changes come faster than they are written: hold them back a little. */
+/* Delays the writer briefly if changes come faster than they can be written. */
 int
 lmdb_slow_down(struct table *base)
 {
@@ -113,7 +115,7 @@ bool
 lmdb_is_full(const struct table *base)
 {
     const struct lmdb_table *table = BASE_CONTAINER_OF(base, const struct lmdb_table, base);
-    /* Room is granted step by step, so that no change waits for a whole flush. */
+    /* Raise the limit as the flush progresses, so that no change waits for a whole flush. */
     double limit = (1 + table->progress) * (double)table->memory_bytes_max;
     return table->writing && (double)lmdb_level_memory_bytes(table->active) >= limit;
 }

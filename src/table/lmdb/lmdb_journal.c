@@ -77,7 +77,7 @@ int
 lmdb_journal_drop(MDB_cursor *cursor, uint64_t space, uint64_t first, uint64_t end)
 {
     int rc = 0;
-    /* LMDB reads a row's page in order to free it. */
+    /* Prefetch the rows, because LMDB reads a row's page in order to free it. */
     for (uint64_t row = first; row < end && rc == 0; row++) {
         uint64_t key = htobe64(row);
         MDB_val stored;
@@ -96,9 +96,10 @@ lmdb_journal_drop(MDB_cursor *cursor, uint64_t space, uint64_t first, uint64_t e
 struct reader {
     struct lmdb_table *table;
     uint64_t space, row_count;
-    struct bytes rest; /* of the last row */
+    struct bytes rest; /* the unread part of the last row */
     bool has_ended;
-    /* The changes that have been read but not made. Each key holds its value's buffer. */
+    /* The changes that have been read but not applied yet. Each key holds the reference to the
+     * buffer that also has its value. */
     size_t count;
     struct bytes keys[BATCH_COUNT], values[BATCH_COUNT];
     uint8_t kinds[BATCH_COUNT];
@@ -152,7 +153,7 @@ make_change(const struct reader *in, size_t at)
     struct bytes key = in->keys[at];
     if (in->kinds[at] == KIND_PUT)
         return table->ops->put(table, key.data, key.count, in->values[at]);
-    /* The interrupted flush may have removed it already. */
+    /* Ignore a missing row, because the interrupted flush may have removed it already. */
     int rc = table->ops->remove(table, key.data, key.count);
     return rc == -SKEIN_ENOTFOUND ? 0 : rc;
 }

@@ -1,8 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * A data file may be shorter than its last page says: LMDB does not write pages that a transaction
- * took at the end and gave back itself, it only notes them as free. Any other page that is missing
- * was cut off.
+ * Detects a truncated data file. An intact file may also be shorter than its last page number
+ * implies, because LMDB does not write pages that a transaction allocated at the end and freed
+ * again. It only lists them as free. Any other missing page means that the file was truncated.
  */
 #include <unistd.h>
 
@@ -10,7 +10,8 @@
 #include "skein/error.h"
 #include "table/lmdb/lmdb_int.h"
 
-/* LMDB's file is a real one in the simulator too, which is no fault of the simulated program. */
+/* Resizes LMDB's file. That file is real even in the simulator, so the call must not be reported as
+ * real I/O by the simulated program. */
 static int
 resize(int file, uint64_t bytes)
 {
@@ -20,10 +21,11 @@ resize(int file, uint64_t bytes)
     return rc;
 }
 
-/* LMDB's own tree of free pages: the number of a transaction to what it has set free. */
+/* LMDB's own tree of free pages, which maps a transaction's number to the pages that it freed. */
 #define FREE_TREE 0u
 
-/* How many of the free pages in @stored, a count and the numbers, are @first or behind. */
+/* Counts the page numbers in @stored that are at least @first. @stored holds a count, followed by
+ * the numbers. */
 static uint64_t
 count_from(MDB_val stored, size_t first)
 {
@@ -36,8 +38,8 @@ count_from(MDB_val stored, size_t first)
     return found;
 }
 
-/* Each transaction is looked up by itself: to walk on to a page that is damaged ends the process.
- */
+/* Counts the free pages from page @first on. It looks up each transaction separately, because
+ * stepping a cursor onto a damaged page would end the process. */
 static int
 count_free(MDB_env *env, size_t first, uint64_t *out_count)
 {
@@ -83,12 +85,13 @@ lmdb_length_check(MDB_env *env, uint64_t file_bytes)
     uint64_t first = file_bytes / stat_now.ms_psize;
     if (first >= page_count)
         return 0;
-    /* Not a byte behind the end of a file can be read in a mapping: zeros can. */
+    /* Extend the file with zeros first, because reading a mapping beyond the end of its file kills
+     * the process. */
     if (resize(file, page_count * stat_now.ms_psize) < 0)
         return -SKEIN_ECORRUPT;
     rc = count_free(env, first, &free_count);
     if (rc == 0 && free_count == page_count - first)
         return 0;
-    /* As it was found, so that the next one is told, too. */
+    /* Restore the file's original size, so that the next open detects the truncation too. */
     return resize(file, file_bytes) < 0 || rc == 0 ? -SKEIN_ECORRUPT : rc;
 }

@@ -17,18 +17,20 @@
 struct page {
     size_t number;
     uint16_t unused, flags, offsets_end, nodes_begin;
-    uint16_t offsets[]; /* of the nodes, in key order */
+    uint16_t offsets[]; /* the nodes' offsets, in key order */
 };
 
 struct page_node {
-    /* In a branch the child's number. In a leaf two words of the value's size, and flags. */
+    /* In a branch, these hold the child's page number. In a leaf, they hold the value's size (two
+     * words) and the flags. */
     uint16_t words[3];
     uint16_t key_bytes;
-    /* A branch's first key is ignored. In a leaf the value follows, or its first page's number. */
+    /* A branch's first key is ignored. In a leaf, the key is followed by the value, or by the
+     * number of the value's first page. */
     uint8_t key[];
 };
 
-/* 0 if the page is neither a sound branch nor a sound leaf. */
+/* Returns the number of nodes in @page, or 0 if it is neither a valid branch nor a valid leaf. */
 static inline size_t
 node_count_of(const struct lmdb_pages *pages, const struct page *page)
 {
@@ -38,7 +40,7 @@ node_count_of(const struct lmdb_pages *pages, const struct page *page)
     return (page->offsets_end - sizeof(*page)) / sizeof(page->offsets[0]);
 }
 
-/* NULL if there is none within the page. */
+/* Returns the node at @index, or NULL if there is none or it does not lie within the page. */
 static inline const struct page_node *
 node_at(const struct lmdb_pages *pages, const struct page *page, size_t index)
 {
@@ -57,7 +59,7 @@ page_at(const struct lmdb_pages *pages, uint64_t number)
     return number <= pages->last ? (const void *)(pages->map + number * pages->page_bytes) : NULL;
 }
 
-/* NULL if there is none. It does not touch the child. */
+/* Returns the child page at @index, or NULL if there is none. It does not touch the child. */
 static inline const struct page *
 child_at(const struct lmdb_pages *pages, const struct page *page, size_t index)
 {
@@ -83,7 +85,7 @@ compare_node(const struct page_node *node, MDB_val key)
     return order ? order : is_longer - (node->key_bytes < key.mv_size);
 }
 
-/* The last node that is not above @key, or else the first. */
+/* Returns the index of the last node that is not above @key, or else 0. */
 static inline size_t
 index_of(const struct lmdb_pages *pages, const struct page *page, MDB_val key)
 {

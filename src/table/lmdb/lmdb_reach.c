@@ -1,12 +1,12 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Foresees the pages that a call of LMDB will touch, by going its way through the tree and looking
- * at each page only once it is known to be in memory. On a damaged page it gives up, and leaves the
- * verdict to LMDB.
+ * Foresees the pages that a call of LMDB will touch, by following LMDB's path through the tree and
+ * looking at each page only once it is known to be in memory. On a damaged page it gives up, and
+ * lets LMDB report the damage.
  *
- * A reader that waits also reads ahead. A cursor doubles the amount at each miss. Lookups read more
- * of a page's children the more of those have missed, because the rows of one collection lie
- * together even if they are visited in no order.
+ * A reader that waits also reads ahead. A cursor doubles the amount at each miss. For lookups, the
+ * more of a page's children have missed, the more of them are read ahead, because the rows of one
+ * collection lie together even if they are visited in no order.
  */
 #include "base/amount.h"
 #include "base/crc32c.h"
@@ -16,32 +16,35 @@
 #include "table/lmdb/lmdb_page.h"
 
 #define AHEAD_PAGES_MAX 128u
-/* The shard itself starts the reads of a cursor that blocks. */
+/* A cursor that blocks reads less ahead, because the shard itself has to start those reads. */
 #define BLOCKING_AHEAD_PAGES_MAX 64u
-/* So many misses below one page are taken for chance. */
+/* Up to this many misses below one page count as chance, and cause no read-ahead. */
 #define CHANCE_MISSES 2u
 #define MISS_COUNTERS 4093u
-/* What is fetched for a rehearsal must still be in memory at its next pass. */
+/* The limit on the pages fetched for one pass of a dry run, because they must all still be in
+ * memory at the next pass. */
 #define WANTED_PAGES_MAX 8192u
 #define TREE_DEPTH_MAX 32u
 #define FOUND_COUNT 4096u
 
-/* The nodes of the small values that were found a moment ago, by a hash of their keys. Each pass of
- * a rehearsal looks up the same rows, and then the commands do. */
+/* A cache of the nodes of recently found small values, indexed by a hash of their keys. It pays
+ * because each pass of a dry run looks up the same rows, and then the real commands do so again. */
 struct lmdb_found {
     uint64_t until_ns;
     const struct page_node *nodes[FOUND_COUNT];
-    uint8_t tags[FOUND_COUNT]; /* more of the hash, so that another key's page is seldom touched */
+    /* More bits of the hash, so that another key's page is seldom touched. */
+    uint8_t tags[FOUND_COUNT];
 };
 
-/* The way from the root to a leaf. */
+/* The path from the root to a leaf. */
 struct path {
-    unsigned depth; /* of the pages that are known to be in memory */
+    unsigned depth; /* the number of pages so far, all known to be in memory */
     const struct page *pages[TREE_DEPTH_MAX];
     size_t indexes[TREE_DEPTH_MAX];
 };
 
-/* A lookup that blocks gains nothing from knowing so, but the simulator counts it. */
+/* Returns whether to check for misses before calling LMDB. A lookup that blocks gains nothing from
+ * that check, except that the simulator counts such misses. */
 static bool
 foresees(const struct lmdb_access *access)
 {
@@ -61,7 +64,8 @@ number_of(const struct lmdb_pages *pages, const void *address)
     return (uint64_t)((const uint8_t *)address - pages->map) / pages->page_bytes;
 }
 
-/* It is empty if the value would lie outside the file. */
+/* Returns the run of pages that holds a value. The run is empty if the value would lie outside the
+ * file. */
 static struct lmdb_run
 run_of_value(const struct lmdb_pages *pages, uint64_t first, uint64_t value_bytes)
 {
@@ -71,7 +75,8 @@ run_of_value(const struct lmdb_pages *pages, uint64_t first, uint64_t value_byte
     return (struct lmdb_run){first, count};
 }
 
-/* What a node refers to: a branch's child, or the pages of a value. It may be empty. */
+/* Returns the run of pages that a node refers to, which is a branch's child or the pages of a
+ * value. The run may be empty. */
 static struct lmdb_run
 run_below(const struct lmdb_pages *pages, const struct page *page, size_t index)
 {
@@ -107,7 +112,7 @@ want(struct lmdb_reader *reader, struct lmdb_run run)
 
 /* ---- reading ahead ---- */
 
-/* The number of pages to read beside one that is missing below @parent. */
+/* Returns how many pages to read ahead after a miss on a page below @parent. */
 static uint64_t
 count_ahead(struct lmdb_access *access, const struct page *parent, size_t index)
 {
@@ -127,8 +132,8 @@ count_ahead(struct lmdb_access *access, const struct page *parent, size_t index)
         *misses = none;
     if (reader->most_misses.collection != none.collection)
         reader->most_misses = none;
-    /* A walk in order enters each page at its first child, and keeps the pace that it has reached.
-     */
+    /* A miss on a page's first child suggests a walk in key order, so keep the amount of read-ahead
+     * that the previous pages reached. */
     if (misses->count == 0 && index == 0)
         *misses = reader->most_misses;
     misses->count += misses->count < AHEAD_PAGES_MAX / 4;
@@ -137,7 +142,8 @@ count_ahead(struct lmdb_access *access, const struct page *parent, size_t index)
     return amount_max(access->ahead_count, 4 * amount_less(misses->count, CHANCE_MISSES));
 }
 
-/* The first node of a branch has no key. */
+/* Returns whether the node belongs to another collection than the lookup's. That is unknown for the
+ * first node of a branch, which has no key. */
 static bool
 is_foreign(const struct lmdb_access *access, const struct page *page, size_t index)
 {
@@ -149,7 +155,8 @@ is_foreign(const struct lmdb_access *access, const struct page *page, size_t ind
            memcmp(node->key, prefix.mv_data, prefix.mv_size) != 0;
 }
 
-/* Wants what is absent below @page's nodes from @index up to @end, within *@left pages. */
+/* Requests the missing pages below the nodes of @page from @index up to @end. It requests at most
+ * *@left pages, and reduces *@left. */
 static void
 want_below(struct lmdb_access *access, const struct page *page, size_t index, size_t end,
            uint64_t *left)
@@ -177,7 +184,8 @@ want_ahead(struct lmdb_access *access, const struct path *path)
     }
     if (path->depth < pages->depth || path->depth < 2)
         return;
-    /* A leaf may have few large values, so go on with those of the leaves that have arrived. */
+    /* A leaf may have only a few large values, so continue with the values of the following leaves
+     * that are already in memory. */
     const struct page *branch = path->pages[path->depth - 2], *leaf;
     for (size_t i = path->indexes[path->depth - 2] + 1;
          left > 0 && (leaf = child_at(pages, branch, i)); i++) {
@@ -187,7 +195,8 @@ want_ahead(struct lmdb_access *access, const struct path *path)
     }
 }
 
-/* @run is what the last node of @path refers to, or the root. */
+/* Handles a miss if @run is not in memory. @run is the root, or the pages that the last node of
+ * @path refers to. */
 static int
 need(struct lmdb_access *access, const struct path *path, struct lmdb_run run)
 {
@@ -209,10 +218,10 @@ need(struct lmdb_access *access, const struct path *path, struct lmdb_run run)
     return 0;
 }
 
-/* ---- the ways through the tree ---- */
+/* ---- paths through the tree ---- */
 
-/* Extends @path toward @key, or without one to the first leaf. **Returns** 1 at a leaf; 0 if the
- * tree is damaged; -SKEIN_EAGAIN. */
+/* Extends @path toward @key, or to the first leaf if @key is NULL. **Returns** 1 at a leaf; 0 if
+ * the tree is damaged; -SKEIN_EAGAIN. */
 static int
 descend(struct lmdb_access *access, struct path *path, const MDB_val *key)
 {
@@ -278,7 +287,8 @@ lmdb_reach_next(struct lmdb_access *access, MDB_val current)
     return rc <= 0 ? rc : reach_next_leaf(access, &path);
 }
 
-/* Nothing in a leaf follows the page's header directly, because the offsets lie there. */
+/* A value that starts directly after a page header has pages of its own, because in a leaf the node
+ * offsets lie there. */
 bool
 lmdb_has_own_pages(const struct lmdb_view *view, MDB_val stored)
 {

@@ -1,8 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * LMDB never gives pages back. So a persist may merge the base and the frozen level into a new file
- * in the folder `data.mdb.smaller`, and rename that over the old one. Like any flush, it takes
- * steps of one transaction on a helper thread, and writes go on meanwhile.
+ * Shrinks a table's file. LMDB never returns pages to the file system. So a persist may merge the
+ * base and the frozen level into a new file in the folder `data.mdb.smaller`, and rename that over
+ * the old one. Like any flush, it takes steps of one transaction on a helper thread, and writes go
+ * on meanwhile.
  *
  * Invariants:
  * - The old file is not changed, and keeps the state and the note of the previous persist.
@@ -23,7 +24,8 @@
 #include "skein/shard.h"
 #include "table/lmdb/lmdb_int.h"
 
-/* The old file stays for as long as a snapshot reads it, and its free pages are then of no use. */
+/* Extra disk space that a copy requires while snapshots exist. The old file stays for as long as a
+ * snapshot reads it, and its free pages cannot be used meanwhile. */
 #define SNAPSHOT_MARGIN_BYTES (UINT64_C(1) << 30)
 
 /* The next put or removal of the frozen level. */
@@ -68,7 +70,7 @@ advance(const struct copy *copy, struct change_source *source)
                                              source->cursor, &source->key, &source->value) == 0;
 }
 
-/* Compares the source's key with the base's. What has ended comes last. */
+/* Compares the source's key with the base's. A side that has ended sorts last. */
 static int
 compare(const struct change_source *source, const struct lmdb_walk *walk)
 {
@@ -145,7 +147,7 @@ step_work(void *arg)
     return rc == 0 && copy->is_done ? lmdb_code(mdb_env_sync(copy->to->env, 0)) : rc;
 }
 
-/* Freeing a large file takes long. */
+/* Closes the old environment on a helper thread, because freeing a large file takes long. */
 static int64_t
 close_work(void *env)
 {
@@ -162,7 +164,8 @@ has_room(const struct lmdb_table *table, uint64_t bytes)
     return file_space(table->dir, &space) == 0 && space.free_bytes >= bytes + LMDB_GAIN_BYTES_MIN;
 }
 
-/* Other tables may be copied at the same time, so each step leaves @spare_bytes of the disk. */
+/* Runs the steps of the copy. Each step must leave @spare_bytes of the disk free, because other
+ * tables may be copied at the same time. */
 static int
 take_steps(struct lmdb_table *table, struct copy *copy, uint64_t spare_bytes)
 {
@@ -174,7 +177,7 @@ take_steps(struct lmdb_table *table, struct copy *copy, uint64_t spare_bytes)
         rc = has_room(table, spare_bytes) ? (int)work_own(step_work, copy) : -ENOSPC;
         table->progress = (double)copy->record.data_bytes / (double)(rows->data_bytes + 1);
     }
-    /* A damaged branch hides rows without an error. */
+    /* Check the counts, because a damaged branch hides rows without causing an error. */
     if (rc == 0 &&
         (copy->record.key_count != rows->key_count || copy->record.data_bytes != rows->data_bytes))
         return -SKEIN_ECORRUPT;
@@ -185,7 +188,7 @@ static int
 fill(struct lmdb_table *table, struct lmdb_table *to, struct bytes note, uint64_t spare_bytes)
 {
     const struct lmdb_level *level = table->frozen;
-    MDB_txn *txn; /* the view's belongs to the shard */
+    MDB_txn *txn; /* a separate transaction, because the view's belongs to the shard */
     int rc = lmdb_code(mdb_txn_begin(table->env, NULL, MDB_RDONLY, &txn));
     if (rc < 0)
         return rc;
@@ -210,7 +213,8 @@ fill(struct lmdb_table *table, struct lmdb_table *to, struct bytes note, uint64_
     return rc;
 }
 
-/* The table goes on reading the old file until its view is renewed. */
+/* Renames the copy over the table's file. The table keeps reading the old file until its view is
+ * renewed. */
 static int
 replace_file(struct lmdb_table *table, struct lmdb_table *copy)
 {
@@ -241,7 +245,8 @@ lmdb_shrink(struct lmdb_table *table, struct bytes note, uint64_t *out_root)
     int rc = 0;
     skein_assert(table->writing);
     table->waste.note_bytes = note.count;
-    /* The views of a table that saves memory may have two environments. */
+    /* Do not shrink a table that saves memory while it has readers, because its views may already
+     * use two environments. */
     if ((table->saves_memory && lmdb_has_readers(table)) || !lmdb_waste_is_due(table, &bytes))
         return 0;
     table->progress = 0;
@@ -257,7 +262,8 @@ lmdb_shrink(struct lmdb_table *table, struct bytes note, uint64_t *out_root)
     lmdb_shrink_clean(table);
     const struct table_lmdb_options options = {.dir = folder, .map_bytes = table->map_bytes};
     if (table_lmdb_open(&copy, &options, why) == 0) {
-        /* It is not empty if what a crash has left could not be deleted. */
+        /* Check that the new table is empty. It is not if an earlier crash left a copy that could
+         * not be deleted. */
         struct table_disk_stats stats;
         copy->ops->disk->stats(copy, &stats);
         if (stats.used_bytes == 0 && fill(table, lmdb_table_of(copy), note, bytes) == 0)

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The real LMDB on a simulated disk. A transaction happens at one instant, like all work of helper
- * threads there. */
+/* Runs the real LMDB on a simulated disk. A transaction takes no simulated time, like all work of
+ * helper threads in the simulator. */
 #include <errno.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -10,10 +10,12 @@
 #include "core/stand_in.h"
 #include "table/lmdb/lmdb_int.h"
 
-/* All the nodes' tables share this process's address space. */
+/* The map is small, because the tables of all simulated nodes share this process's address
+ * space. */
 #define MAP_BYTES ((size_t)1 << 30)
 
-/* LMDB wants a real directory, but only while it opens its files. */
+/* Opens @env on the simulator's @file through a temporary directory. LMDB needs a real directory,
+ * but only while it opens its files. */
 static int
 open_on(MDB_env *env, int file, unsigned flags)
 {
@@ -34,7 +36,7 @@ open_on(MDB_env *env, int file, unsigned flags)
     return rc;
 }
 
-/* A simulated crash frees the node's own memory, but not LMDB's. */
+/* Frees LMDB's resources after a simulated crash, which frees only the node's own memory. */
 static void
 abandon(void *arg)
 {
@@ -55,7 +57,8 @@ lmdb_open_simulated(struct lmdb_table *table, unsigned flags)
     struct stand_in *left = stand_in_leave();
     int rc = open_on(table->env, file, flags);
     stand_in_return(left);
-    /* As a node's failure, this would look like a bug of the simulated program. */
+    /* Abort the simulator instead of failing the node, which would look like a bug in the simulated
+     * program. */
     if (rc != 0) {
         fprintf(stderr, "cannot open LMDB in $TMPDIR or /tmp: %s\n", mdb_strerror(rc));
         base_die(__FILE__, __LINE__, "the simulator cannot open an LMDB environment");

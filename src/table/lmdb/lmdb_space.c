@@ -7,7 +7,8 @@
 #include "skein/error.h"
 #include "table/lmdb/lmdb_int.h"
 
-/* For a shorter value, the system call would cost too much when its pages are in memory. */
+/* Only values of at least this size are prefetched. For a shorter value, the system call would cost
+ * too much when its pages are already in memory. */
 #define PREFETCHED_BYTES_MIN ((size_t)64 << 10)
 
 int
@@ -89,7 +90,8 @@ lmdb_entry_check(struct bytes key, MDB_val stored, struct bytes *out_value)
         return -SKEIN_ECORRUPT;
     const uint8_t *value = (const uint8_t *)stored.mv_data + ENTRY_CRC_BYTES;
     size_t value_bytes = stored.mv_size - ENTRY_CRC_BYTES;
-    /* The map has no read-ahead, so each page would be a read of its own. */
+    /* Prefetch a long value. The map has no read-ahead, so each page would otherwise be a separate
+     * read. */
     if (value_bytes >= PREFETCHED_BYTES_MIN)
         lmdb_prefetch_range(value, value_bytes);
     if (wire_load(stored.mv_data, ENTRY_CRC_BYTES) != sum(key, value, value_bytes))
@@ -111,8 +113,8 @@ lmdb_link_check(MDB_val key, MDB_val stored, uint64_t *out_space)
     return *out_space < SPACE_FIRST ? -SKEIN_ECORRUPT : 0;
 }
 
-/* Appending leaves full pages behind. An ordinary split moves the last row along, which with two
- * rows to a page doubles the file. */
+/* Writes an entry, by appending if it is the last. Appending leaves pages full, whereas an ordinary
+ * split moves the last row to the new page, which doubles the file if a page holds two rows. */
 static int
 write_entry(MDB_cursor *cursor, MDB_val at, struct bytes key, struct bytes value, bool may_be_last)
 {
@@ -136,7 +138,7 @@ lmdb_entry_write(MDB_cursor *cursor, MDB_val at, struct bytes key, struct bytes 
     return write_entry(cursor, at, key, value, false);
 }
 
-/* The first @count bytes of @key are behind: the rest. */
+/* Returns @key without its first @count bytes. */
 static struct bytes
 rest_of(struct bytes key, size_t count)
 {
@@ -213,7 +215,7 @@ lmdb_put(MDB_cursor *cursor, uint64_t root, struct bytes key, struct bytes value
                        value, next_space && space + 1 == *next_space);
 }
 
-/* Whether @space has no entry. 1: yes. */
+/* Returns 1 if @space has no entry, 0 if it has any, or an error. */
 static int
 is_empty(MDB_cursor *cursor, uint64_t space)
 {
@@ -272,8 +274,8 @@ lmdb_discard(MDB_cursor *cursor, uint64_t space)
     return lmdb_code(mdb_cursor_put(cursor, &at, &none, 0));
 }
 
-/* One entry of a discarded space less, or the space itself when it has none. -SKEIN_ENOTFOUND:
- * there is none. */
+/* Removes one entry of a discarded space, or the space itself once it is empty. Returns
+ * -SKEIN_ENOTFOUND if no discarded space is left. */
 static int
 sweep_one(MDB_cursor *cursor)
 {

@@ -12,7 +12,8 @@
 #define MEMORY_BYTES_DEFAULT ((uint64_t)64 << 20)
 #define MODEL_EVICTS_ONE_IN 4u
 
-/* What @level says about @key: 1: nothing, look below; 0: @out_value; -SKEIN_ENOTFOUND: gone. */
+/* Looks @key up in @level. Returns 0 with @out_value; -SKEIN_ENOTFOUND if the level hides the key;
+ * 1 if the caller must look in the level below. */
 static int
 level_get(const struct lmdb_level *level, struct bytes key, struct bytes *out_value)
 {
@@ -29,7 +30,7 @@ level_get(const struct lmdb_level *level, struct bytes key, struct bytes *out_va
     return -SKEIN_ENOTFOUND;
 }
 
-/* A view into the map, valid until the table's view goes. */
+/* Looks @key up in the base. The value points into the map, and is valid for as long as @view. */
 static int
 base_get(struct lmdb_table *table, struct lmdb_view *view, struct lmdb_reader *reader,
          struct bytes key, struct bytes *out_value)
@@ -52,7 +53,7 @@ base_get(struct lmdb_table *table, struct lmdb_view *view, struct lmdb_reader *r
     return rc;
 }
 
-/* As level_get, below the active level; a value of the base is a view into the map. */
+/* Looks @key up below the active level. A value from the base points into the map. */
 static int
 below_get(struct lmdb_table *table, struct bytes key, struct bytes *out_value)
 {
@@ -69,7 +70,8 @@ find(struct lmdb_table *table, struct bytes key, struct bytes *out_value)
     return rc == 1 ? below_get(table, key, out_value) : rc;
 }
 
-/* A view into the map is copied or lent, because the caller may keep it. */
+/* Passes a found value to the caller. A value that points into the map is copied or lent, because
+ * the caller may keep it. */
 static int
 hand_out(struct lmdb_table *table, struct lmdb_view *view, struct bytes found,
          struct bytes *out_value)
@@ -143,7 +145,7 @@ lmdb_table_put(struct table *base, const void *key, size_t key_bytes, struct byt
     return 0;
 }
 
-/* A value from below is first copied into the active level. */
+/* A value from a lower level or the base is first copied into the active level. */
 static int
 lmdb_table_edit(struct table *base, const void *key, size_t key_bytes, size_t value_bytes,
                 uint8_t **out_data)
@@ -168,8 +170,8 @@ lmdb_table_edit(struct table *base, const void *key, size_t key_bytes, size_t va
     return rc;
 }
 
-/* As below_get, for a key of the active level. No reader fetches the row beneath such a key, so
- * this gives -SKEIN_EAGAIN if it is not in memory. */
+/* Like below_get, for a key that the active level has. It returns -SKEIN_EAGAIN if the hidden row
+ * is not in memory, because no read-ahead fetches the row beneath such a key. */
 static int
 find_beneath(struct lmdb_table *table, struct bytes key, struct bytes *out_value)
 {
@@ -318,8 +320,8 @@ lmdb_note(struct table *base, struct bytes *out_note)
     return lmdb_note_read(lmdb_table_of(base), out_note);
 }
 
-/* A put may split its page. A removal only copies one, and the second step after it reuses the
- * original, unless a snapshot still reads that. */
+/* Estimates the new pages that writing @level takes. A put may split its page. A removal only
+ * copies a page, and the original is reused two steps later, unless a snapshot still reads it. */
 static uint64_t
 page_bytes_of(const struct lmdb_table *table, const struct lmdb_level *level, uint64_t page_bytes)
 {
@@ -355,7 +357,8 @@ lmdb_disk_stats(struct table *base, struct table_disk_stats *out_stats)
 }
 
 /* A simulated cold table loses its pages here, just before its machine reads ahead. A real cache
- * would not drop pages between a rehearsal and its commands either. */
+ * would not drop pages between a dry run and the real commands, so the simulation does not
+ * either. */
 static int
 slow_down(struct table *base)
 {

@@ -20,37 +20,44 @@
  *                       takes its place after each write transaction
  *
  * A snapshot is a reference to the base's read transaction, to the frozen level, and a snapshot of
- * the active one. A read transaction keeps pages of its time from being used again: the file grows
- * while a snapshot is held and much is written.
+ * the active one. A read transaction keeps the pages that it can see from being reused, so the file
+ * grows while a snapshot is held and much is written.
  *
- * **Bytes under checksum.** Each entry has a CRC over its key and its value, checked by whatever
- * reads it; links of long keys and the table's record, too. LMDB's own pages have none: damage to
- * its tree may hide an entry from get (a cursor over everything counts and notices) or end in
- * an error, and with ill luck in a crash of the process.
+ * **Checksums.** Each entry has a CRC over its key and its value, which every read verifies. So do
+ * the links of long keys and the table's record. LMDB's own pages have none: damage to its tree may
+ * hide an entry from get (a full scan notices that by counting), cause an error or, with bad luck,
+ * crash the process.
  *
- * **Faults.** get and cursors read through a mapping: what is not in memory holds the shard up
- * until the disk answers, unless it was warmed before. A base read that took long is noticed, and
- * for a while warm reads ahead on a helper thread; when everything is in memory it does nothing.
+ * **Faults.** get and cursors read through a mapping: a page that is not in memory blocks the shard
+ * until the disk answers. After a slow read of the base, `warm` reads ahead on a helper thread for
+ * a while. While everything is in memory, `warm` does nothing.
  */
 
 struct table_lmdb_options {
     const char *dir; /* created if absent */
-    bool locks;      /* fail with -SKEIN_EBUSY if it is open; otherwise the caller rules that out */
-    /* get does not copy a large value. The caller must not write into it, and must release it soon,
-     * since it holds a read transaction; at the latest before the table is closed. */
+    /* Fail with -SKEIN_EBUSY if the table is already open. Without this option, the caller must
+     * rule that out. */
+    bool locks;
+    /* If this is set, `get` does not copy a large value. The caller must not write into such a
+     * value. It must release the value soon, and before the table is closed, because the value
+     * holds a read transaction. */
     bool lends;
-    uint64_t map_bytes;        /* of address space at first; 0: a share. Grows by itself. */
-    uint64_t memory_bytes_max; /* what relieve keeps the active level below; 0: 64 MiB */
-    /* Of the rows whose keys begin with `kind`, only those with the same first `bytes` belong to
-     * one collection. A lookup in one collection reads no other ahead. */
+    /* The initial size of the map, which grows as needed; 0 chooses a share of the address
+     * space. */
+    uint64_t map_bytes;
+    /* The size below which `relieve` keeps the active level; 0 means 64 MiB. */
+    uint64_t memory_bytes_max;
+    /* Describes the keys of collections. Rows whose keys begin with the byte `kind` belong to the
+     * same collection if their first `bytes` bytes are equal. A lookup in one collection does not
+     * read ahead into another. */
     struct table_lmdb_collections {
         uint8_t kind, bytes;
     } collections;
 };
 
 /*
- * table_lmdb_open - the table in @options->dir, an empty one when there is none. @out_why: one line
- * on failure. **Runs on** a fiber; suspends.
+ * table_lmdb_open - open the table in @options->dir, or create an empty table. After a failure,
+ * @out_why has one line. **Runs on** a fiber; suspends.
  * **Returns** 0; -SKEIN_ECORRUPT; -SKEIN_EFORMAT; -errno.
  */
 int table_lmdb_open(struct table **out_table, const struct table_lmdb_options *options,

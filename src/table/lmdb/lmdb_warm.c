@@ -10,12 +10,14 @@
 #include "skein/timer.h"
 #include "table/lmdb/lmdb_int.h"
 
-/* A read that takes longer has waited, for the disk or for a processor. */
+/* A read that takes longer than this has waited, either for the disk or for a processor. */
 #define SLOW_NS UINT64_C(20000)
-/* One job of a helper thread. At 3,000 reads a second, it ends well within an election timeout. */
+/* The limits on one job of a helper thread. At 3,000 reads a second, a job ends well within an
+ * election timeout. */
 #define JOB_RUNS_MAX 256u
 #define JOB_PAGES_MAX 1024u
-/* A key may miss at each level of the tree, and then its value. */
+/* The limit on rounds of fetching. A key may miss at each level of the tree, and then once more for
+ * its value. */
 #define WARM_ROUNDS_MAX 8u
 
 uint64_t
@@ -43,7 +45,8 @@ lmdb_is_cold(const struct table *base)
 {
     struct lmdb_table *table = lmdb_table_of((struct table *)base);
     uint64_t now_ns = skein_coarse_now_ns();
-    /* New rehearsals would keep the map from growing. */
+    /* Report the table as warm while the map waits to grow, because new dry runs would keep it
+     * waiting. */
     if (table->growing || table->view->root == 0)
         return false;
     if (now_ns >= table->slow_until_ns && lmdb_sample_is_cold(table))
@@ -59,7 +62,7 @@ struct job {
     size_t count;
 };
 
-/* Adjacent runs become one read. */
+/* Starts reading the job's runs of pages, and merges adjacent runs into one read. */
 static void
 start_reads(const struct job *job)
 {
@@ -125,7 +128,7 @@ lmdb_fetch(struct lmdb_access *access)
     size_t count = take_wanted(access->reader, &runs), begin = 0;
     uint64_t page_count = 0;
     for (size_t i = 0; i < count; i++) {
-        /* A large value takes several jobs, from its end on. */
+        /* Split a large value into several jobs, starting from its end. */
         while (runs[i].count > JOB_PAGES_MAX) {
             runs[i].count -= JOB_PAGES_MAX;
             run_job(access, &(struct lmdb_run){runs[i].first + runs[i].count, JOB_PAGES_MAX}, 1);
@@ -198,7 +201,7 @@ lmdb_warming_end(struct lmdb_table *table)
     skein_wake_all(&table->warmed);
 }
 
-/* ---- given keys ---- */
+/* ---- reading ahead for given keys ---- */
 
 static bool
 is_above(const struct lmdb_level *level, struct bytes key)
@@ -222,7 +225,8 @@ struct warming {
     size_t count;
 };
 
-/* In a file of an unknown format, only LMDB itself finds the pages, one at a time. */
+/* Reads ahead by looking the keys up one at a time. This is the fallback for a file of an unknown
+ * format, in which only LMDB itself can find the pages. */
 static int64_t
 look_up_work(void *arg)
 {
@@ -270,7 +274,7 @@ lmdb_warm(struct table *base, const struct bytes *keys, size_t key_count)
     mem_free(warming.keys);
 }
 
-/* Only the base, including the rows that the levels hide. */
+/* Reads ahead only in the base, including the rows that the levels hide. */
 void
 lmdb_warm_from(struct table *base, struct bytes key, uint64_t count)
 {

@@ -1,13 +1,13 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Decides when the file is to shrink (lmdb_shrink.c). It consists of three parts:
+ * Decides when the file should shrink (lmdb_shrink.c). The file consists of three parts:
  *
  *   |------- live -------|-- working --|------------- waste -------------|
  *     what a copy takes    free pages that the next flushes would only take again
  *
  * It shrinks if the waste is as large as the live part. A quarter of that is enough if snapshots
- * have caused it, since writes alone will not bring it back. A workload may still fill and empty a
- * table in cycles, so the pause between two copies grows.
+ * have caused it, since ordinary writes will not cause that waste again. A workload may still fill
+ * and empty a table in cycles, so the pause between two copies grows.
  */
 #include "base/amount.h"
 #include "base/units.h"
@@ -40,8 +40,9 @@ flushed_bytes(const struct lmdb_table *table)
     return bytes_of_rows(table->flushed.key_count, table->flushed.data_bytes);
 }
 
-/* The used pages, in proportion to what the changes in memory leave of their rows. They may include
- * discarded spaces, but a copy never takes more than twice its rows. */
+/* Estimates the size of a compact copy, by scaling the used pages to the table's current rows. The
+ * used pages may include discarded spaces, so the estimate is capped at twice the size of the
+ * rows. */
 static uint64_t
 live_bytes(const struct lmdb_table *table, const struct table_disk_stats *stats)
 {
@@ -57,7 +58,8 @@ is_paused(const struct lmdb_table *table, uint64_t now_ns)
     const struct lmdb_waste *waste = &table->waste;
     if (waste->outcome == LMDB_COPY_AFTER_SNAPSHOTS && table->snapshot_count > 0)
         return true;
-    /* Data that halves each time is no cycle, and all its copies together are cheap. */
+    /* Skip the pause if the data has halved since the last copy. Such a table is not cycling
+     * between full and empty, and all its copies together are cheap. */
     if (current_bytes(table) < waste->copied_bytes / 2)
         return false;
     return now_ns < waste->retry_ns || now_ns < waste->copied_ns + waste->pause_ns;
@@ -68,12 +70,14 @@ is_worth_a_copy(const struct lmdb_table *table, uint64_t file_bytes, uint64_t li
 {
     const struct lmdb_waste *waste = &table->waste;
     uint64_t bytes = amount_less(file_bytes, live);
-    /* The simulator lends its file to one table, and cannot hand it to another. */
+    /* A simulated table never shrinks, because the simulator cannot hand its file from one table to
+     * another. */
     if (bytes < LMDB_GAIN_BYTES_MIN || table->data_bytes > LMDB_COPY_BYTES_MAX ||
         table->simulator || table->replaced_env)
         return false;
     uint64_t now_ns = skein_now_ns();
-    /* A flush replaces at most all rows. */
+    /* Subtract the free pages that flushes keep reusing. Each flush needs at most enough to replace
+     * all rows. */
     if (now_ns < waste->working_until_ns)
         bytes = amount_less(bytes, amount_min(waste->working_bytes, LMDB_REUSE_STEPS * live));
     if (bytes < LMDB_GAIN_BYTES_MIN || is_paused(table, now_ns))
@@ -104,8 +108,8 @@ lmdb_waste_is_due(struct lmdb_table *table, uint64_t *out_bytes)
     struct table_disk_stats stats;
     table->base.ops->disk->stats(&table->base, &stats);
     *out_bytes = live_bytes(table, &stats);
-    /* A copy reads the rows that it leaves out. If those are many, this flush removes them first.
-     */
+    /* Postpone the copy if many rows were removed, because a copy has to read the rows that it
+     * omits. This flush removes them first. */
     if (table->frozen && !table->frozen->hides &&
         table->waste.base_bytes > current_bytes(table) + LMDB_COPY_BYTES_MAX)
         return false;
@@ -120,7 +124,7 @@ lmdb_waste_init(struct lmdb_table *table)
         (struct lmdb_waste){.base_bytes = flushed_bytes(table), .working_ns = skein_now_ns()};
 }
 
-/* The pages count until the next such flush is long overdue. */
+/* These pages do not count as waste until the next such flush is long overdue. */
 void
 lmdb_waste_note_plan(struct lmdb_table *table, uint64_t bytes)
 {
@@ -135,7 +139,8 @@ lmdb_waste_note_plan(struct lmdb_table *table, uint64_t bytes)
     waste->working_until_ns = now_ns + amount_max(2 * gap_ns, WORKING_NS_MIN);
 }
 
-/* A brief reader may lag by one transaction, which costs few pages. */
+/* Detects a snapshot that keeps pages from being reused. A reader that lags by only one transaction
+ * is ignored, because it costs few pages. */
 void
 lmdb_waste_note_step(struct lmdb_table *table)
 {

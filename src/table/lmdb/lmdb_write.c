@@ -1,8 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
  * Writes a frozen level to LMDB, in *steps* of one transaction on a helper thread. A transaction
- * holds a copy of every page that it changes in memory, and its sync holds up the log's, so a step
- * is small. Exactly one step *publishes* the flush, by storing the root, the counts and the note.
+ * holds a copy of every page that it changes in memory, and its sync delays the log's syncs, so a
+ * step is small. Exactly one step *publishes* the flush, by storing the root, the counts and the
+ * note.
  *
  *     a small flush     APPLY, which publishes
  *     into a new root   APPLY ... APPLY, of which the last publishes
@@ -30,28 +31,29 @@
 #include "table/lmdb/lmdb_int.h"
 
 #define PREFETCH_COUNT 256u
-/* After a step that read more pages than this from the disk, the next one reads ahead. */
+/* If a step reads more pages than this from the disk, the next step reads ahead. */
 #define COLD_READS 16u
-/* Entries of discarded spaces that one flush removes, beside twice as many as it writes: else a
- * table that is cleared and filled again and again grows for ever. */
+/* One flush removes this many entries of discarded spaces, plus twice as many as it writes.
+ * Otherwise a table that is repeatedly cleared and refilled would grow forever. */
 #define SWEEP_MIN 200000u
-/* With less room than this a failed write was a full disk. */
+/* A failed write is blamed on a full disk if less space than this is available. */
 #define ROOM_BYTES_MIN ((uint64_t)1 << 20)
-/* LMDB has a limited number of readers, and each snapshot may keep one. */
+/* Views are not renewed between steps once this many are open, because LMDB limits the number of
+ * readers, and each snapshot may keep one. */
 #define STEP_VIEWS_MAX 16u
 
 enum phase { PHASE_JOURNAL, PHASE_APPLY, PHASE_DROP, PHASE_DONE };
 
-/* What the committed steps have done. */
+/* The progress that a flush's committed steps have made. */
 struct position {
     enum phase phase;
-    uint64_t done_count; /* of this phase: changes, or dropped rows */
-    uint64_t root;       /* 0: a new one is needed */
+    uint64_t done_count; /* the changes written, or rows dropped, in this phase */
+    uint64_t root;       /* 0 if a new root space must be allocated */
     uint64_t journal, row_count;
 };
 
-/* The helper thread reads the frozen level, which nobody changes, and touches no reference count.
- */
+/* The state of one flush. The helper thread reads the frozen level, which does not change, and
+ * touches no reference count. */
 struct flush {
     MDB_env *env;
     MDB_dbi dbi;
@@ -59,15 +61,15 @@ struct flush {
     uint64_t key_count, data_bytes;
     uint64_t change_count;
     uint64_t step_bytes;
-    uint64_t copy_bytes; /* of pages, that applying a change is expected to copy */
+    uint64_t copy_bytes; /* the expected size of the pages that one change copies */
     struct position at;
     struct lmdb_changes changes;
-    struct lmdb_changes scout; /* goes over a step's changes first */
+    struct lmdb_changes scout; /* runs ahead of `changes`, to size and prefetch each step */
     struct lmdb_pages pages;
     bool is_cold;
 };
 
-/* The number of changes in the next step. Their pages are read ahead. */
+/* Returns the number of changes in the next step, and prefetches their pages. */
 static uint64_t
 scout(struct flush *flush)
 {
@@ -87,7 +89,7 @@ scout(struct flush *flush)
     return count;
 }
 
-/* Makes a field of the record name @space, and discards the space that it named. */
+/* Sets a field of the record to @space, and discards the space that the field held before. */
 static int
 replace(MDB_cursor *cursor, uint64_t *field, uint64_t space)
 {
@@ -150,7 +152,7 @@ step_apply(struct flush *flush, MDB_cursor *cursor, struct lmdb_record *record)
             rc = 0;
     }
     if (rc == -SKEIN_ENOTFOUND)
-        return -SKEIN_ECORRUPT; /* the key was there when it was removed */
+        return -SKEIN_ECORRUPT; /* the key existed when it was removed in memory */
     at->done_count += count;
     if (rc < 0 || at->done_count < flush->change_count)
         return rc;
@@ -163,7 +165,8 @@ step_apply(struct flush *flush, MDB_cursor *cursor, struct lmdb_record *record)
     return flush->note ? publish(flush, cursor, record) : 0;
 }
 
-/* The journal is garbage by now, so after a crash the sweep removes the rest. */
+/* Removes some of the journal's rows. The journal is already discarded, so after a crash lmdb_sweep
+ * removes the rest. */
 static int
 step_drop(struct flush *flush, MDB_cursor *cursor)
 {
@@ -209,7 +212,8 @@ is_at_size_limit(int file)
            (rlim_t)stat_now.st_size >= limit.rlim_cur;
 }
 
-/* A write that was cut short, LMDB calls an I/O error; most often the disk was full. */
+/* Finds the cause of -EIO. LMDB reports a short write as an I/O error, but most often the disk was
+ * full. */
 static int
 explain_short_write(const struct flush *flush, int rc)
 {
@@ -239,14 +243,14 @@ step_work(void *arg)
         rc = lmdb_code(mdb_txn_commit(txn));
     else
         mdb_txn_abort(txn);
-    /* LMDB makes its meta page durable only through O_DSYNC, which a FUSE file system may ignore.
-     */
+    /* Sync explicitly, because LMDB makes its meta page durable only through O_DSYNC, which a FUSE
+     * file system may ignore. */
     if (rc == 0 && mdb_env_sync(flush->env, 0) != 0)
         return -EIO;
     return explain_short_write(flush, rc);
 }
 
-/* Chooses one of the three ways at the top of this file. */
+/* Chooses one of the three kinds of flush that the top of this file describes. */
 static void
 plan(struct flush *flush, struct lmdb_table *table, uint64_t added_bytes)
 {
@@ -274,7 +278,8 @@ plan(struct flush *flush, struct lmdb_table *table, uint64_t added_bytes)
         flush->step_bytes = copied / 4;
     if (flush->at.root != table->persisted_root)
         return;
-    /* Large values cause few copies, and are not worth writing twice. */
+    /* Use a journal only if the flush copies many pages relative to its data. Large values cause
+     * few copies, and are not worth writing twice. */
     skein_assert(flush->note);
     if (copied > flush->step_bytes && copied > puts.data_bytes / 4) {
         flush->at.phase = PHASE_JOURNAL;
@@ -317,7 +322,8 @@ run_step(struct flush *flush, struct lmdb_table *table)
     }
 }
 
-/* The weights are the phases' usual shares of the time. */
+/* Returns the flush's progress from 0 to 1. Each phase is weighted by its usual share of the
+ * time. */
 static double
 progress_of(const struct flush *flush)
 {
@@ -346,7 +352,8 @@ lmdb_write(struct lmdb_table *table, const struct bytes *note, uint64_t added_by
     int rc;
     while ((rc = run_step(&flush, table)) == 0 && flush.at.phase != PHASE_DONE) {
         table->progress = progress_of(&flush);
-        /* The old view would keep the next steps from reusing pages; a failure costs only that. */
+        /* Renew the view, because the old view would keep the next steps from reusing pages. A
+         * failure is ignored, because it only costs that reuse. */
         if (table->view_count < STEP_VIEWS_MAX)
             (void)!lmdb_view_renew(table, table->view->root);
     }
