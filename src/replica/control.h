@@ -7,19 +7,20 @@
 #include "skein/proposal.h"
 
 /*
- * What the management layer needs of a replica (docs/design/0038-management.md). Everything runs on
- * the replica's shard, and the functions that take a deadline suspend.
+ * The replica functions for the management layer (docs/design/0038-management.md). Everything runs
+ * on the replica's shard, and the functions that take a deadline suspend.
  *
- * A control command is a command in session 0, which no client can open. Its sequence number is its
- * kind. Below log edition 4 every build rejects it alike, and from that edition on every member
- * executes it. Unlike a write in a real session, it is resent only when it is known to be void.
+ * A control command is a command in session 0, which no client can open. Its sequence number holds
+ * its enum control_kind. Below log edition 4 every build rejects it alike, and from that edition on
+ * every member executes it. Unlike a write in a real session, it is resent only when it is known
+ * never to be applied.
  */
 
 enum control_kind {
     CONTROL_PROBE,  /* asks the leader to raise the log edition */
-    CONTROL_UPDATE, /* a struct registry_update */
+    CONTROL_UPDATE, /* its body is a struct registry_update */
     CONTROL_TAGGED, /* proposal metadata, then a command of the state machine */
-    CONTROL_FENCE,  /* these two: replica/fence.h */
+    CONTROL_FENCE,  /* see replica/fence.h for this kind and the next */
     CONTROL_MAP,
     CONTROL_DIGEST, /* replica/digest.h */
     CONTROL_DELTA,  /* replica/divide.h */
@@ -51,7 +52,8 @@ uint32_t control_each_metadata(const struct raft_entry *entry,
 
 /* ---- submitting and applying (control/control.c) ---- */
 
-/* control_want_edition - whenever this node leads, raise the log edition once all members can. */
+/* control_want_edition - make this node, whenever it leads, raise the log edition once all members
+ * support the new edition. */
 void control_want_edition(struct replica *replica);
 
 /* control_update - change the registry. **Returns** as registry_apply and replica_submit;
@@ -59,26 +61,29 @@ void control_want_edition(struct replica *replica);
 int control_update(struct replica *replica, const struct registry_update *update,
                    uint64_t deadline_ns) SKEIN_MUST_CHECK;
 
-/* control_change - submit a command that answers as control_update does. Frees @body. */
+/* control_change - submit a control command of @kind, and free @body. **Returns** as
+ * control_update. */
 int control_change(struct replica *replica, enum control_kind kind, struct wire_writer *body,
                    uint64_t deadline_ns) SKEIN_MUST_CHECK;
 
-/* control_write - like replica_submit of a write. **Returns** also as skein_replica_propose. */
+/* control_write - submit a write with proposal metadata. **Returns** as replica_submit and
+ * skein_replica_propose. */
 int control_write(struct replica *replica, const struct skein_proposal_metadata *metadata,
                   struct bytes command, uint64_t deadline_ns,
                   struct bytes *out_reply) SKEIN_MUST_CHECK;
 
-/* control_tag - append @command with its metadata. A replica_call of session 0 and the sequence
- * CONTROL_TAGGED submits the result, with a generation. False, and @out is freed: as EINVALID. */
+/* control_tag - append @command with its metadata to @out. To submit the result with a generation,
+ * use a replica_call with session 0 and the sequence CONTROL_TAGGED. **Returns** false, and frees
+ * @out, for input that control_write rejects with -SKEIN_EINVALID. */
 bool control_tag(struct wire_writer *out, const struct skein_proposal_metadata *metadata,
                  struct bytes command) SKEIN_MUST_CHECK;
 
-/* control_registry - this node's copy; NULL on a witness, and while a snapshot is replacing it. Do
- * not keep it across a suspension. */
+/* control_registry - return this node's copy of the registry, or NULL on a witness and while a
+ * snapshot is replacing it. Do not keep the pointer across a suspension. */
 struct table *control_registry(const struct replica *replica);
 
-/* These two are in request/request.c. */
-/* control_submit - **Returns** as replica_submit. */
+/* The next two functions are defined in request/request.c. */
+/* control_submit - submit a control command of @kind. **Returns** as replica_submit. */
 int control_submit(struct replica *replica, enum control_kind kind, struct bytes body,
                    uint64_t deadline_ns, struct bytes *out_reply) SKEIN_MUST_CHECK;
 /* control_catch_up - wait until this node has applied every write that was acknowledged before the
@@ -89,13 +94,13 @@ int control_catch_up(struct replica *replica, uint64_t deadline_ns) SKEIN_MUST_C
 
 struct control_figures {
     uint64_t checkpoint_index, checkpoint_count, checkpoint_failure_count;
-    int checkpoint_failure;       /* of the last attempt, or 0 */
-    uint64_t file_index;          /* of the newest checkpoint file; 0: there is none */
+    int checkpoint_failure;       /* the error of the last checkpoint attempt, or 0 */
+    uint64_t file_index;          /* the index of the newest checkpoint file, or 0 */
     uint64_t term, request_count; /* requests submitted on this node */
     uint64_t commit_index, applied_index;
     uint32_t leader;
 };
-/* control_figures - a cheap part of replica_status. */
+/* control_figures - return some of the figures of replica_status, at a lower cost. */
 struct control_figures control_figures(const struct replica *replica);
 
 /* control_entry - the log entry, borrowed until the caller suspends; NULL if it is not kept. */
@@ -108,7 +113,7 @@ const char *control_data_dir(const struct replica *replica);
 const char *control_cluster_name(const struct replica *replica);
 /* control_quic - the endpoint of the node's peer port; NULL if it has none. */
 struct skein_quic *control_quic(const struct replica *replica);
-/* control_own_key - NULL if the node has none. */
+/* control_own_key - return the node's public key, or NULL if it has none. */
 const struct skein_public_key *control_own_key(const struct replica *replica);
 /* control_silence_ns - the time since the last message from @node, or since this node started. */
 uint64_t control_silence_ns(const struct replica *replica, uint32_t node);
@@ -117,18 +122,21 @@ uint64_t control_silence_ns(const struct replica *replica, uint32_t node);
 
 #define CONTROL_SIDE_BYTES_MAX (64u << 10)
 
-/* It runs on the driver's fiber, must not suspend, and borrows @message. */
+/* Handles a message from another node. It runs on the driver's fiber, must not suspend, and borrows
+ * @message. */
 typedef void control_side_handler(void *owner, uint32_t from, struct bytes message);
 
-/* control_side_listen - **Returns** false if there is a handler already. NULL removes it. */
+/* control_side_listen - set the handler for these messages, or remove it with NULL. **Returns**
+ * false if there is a handler already. */
 bool control_side_listen(struct replica *replica, control_side_handler *handler, void *owner);
-/* control_side_listen_for_service - a second handler, which takes the messages that begin with the
- * byte CONTROL_SIDE_SERVICE. Those of the management layer are JSON, and never do. */
+/* control_side_listen_for_service - set a second handler, for the messages that begin with the byte
+ * CONTROL_SIDE_SERVICE. The management layer's messages are JSON, so they never begin with that
+ * byte. */
 #define CONTROL_SIDE_SERVICE 0xff
 void control_side_listen_for_service(struct replica *replica, control_side_handler *handler,
                                      void *owner);
-/* control_side_send - send at most once. **Returns** false if @node cannot be reached now, runs a
- * version without these messages, or the message is too long. */
+/* control_side_send - send a message to @node, without retries. **Returns** false if @node cannot
+ * be reached now, runs a version without these messages, or the message is too long. */
 bool control_side_send(struct replica *replica, uint32_t node, const void *data, size_t count);
 
 #endif

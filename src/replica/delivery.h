@@ -6,8 +6,9 @@
 
 /*
  * The pure state machine that takes one request to its leader (docs/design/0095-writes.md). Its
- * owner, the link or the mesh, reports events and carries out the action that each step returns.
- * Each message that carries the request is an *attempt*, with an id of its own.
+ * owner, which is the link or the partitions' mesh of connections, reports events and carries out
+ * the action that each step returns. Each message that carries the request is an *attempt*, with an
+ * id of its own.
  *
  * 1. A plain write is sent again only if its last attempt is known to have no effect.
  * 2. A refusal counts only for its own attempt.
@@ -23,10 +24,10 @@ enum delivery_kind {
 
 /* How the outcome of an attempt can be found out without its reply. */
 enum delivery_form {
-    DELIVERY_INERT,    /* the attempt cannot change any data */
+    DELIVERY_INERT,    /* no need, as the attempt cannot change any data */
     DELIVERY_BLIND,    /* the outcome cannot be looked up */
-    DELIVERY_NUMBERED, /* this process can inquire */
-    DELIVERY_RELAYED   /* the process that originated the request can inquire */
+    DELIVERY_NUMBERED, /* this process can send an inquiry */
+    DELIVERY_RELAYED   /* only the process that originated the request can send an inquiry */
 };
 
 enum delivery_state {
@@ -37,12 +38,12 @@ enum delivery_state {
     DELIVERY_DONE
 };
 
-/* Initialize only `kind` and `status`, which leaves it idle. After that, only delivery_step may
- * change it. */
+/* The state of one request. Initialize only `kind` and `status`, which leaves it idle. After that,
+ * only delivery_step may change it. */
 struct delivery {
     enum delivery_kind kind;
     enum delivery_state state;
-    enum delivery_form form; /* of the last attempt */
+    enum delivery_form form; /* the form of the last attempt */
     int status;              /* the last refusal, and in the end the status for the caller */
     uint64_t attempt;        /* the id of the last attempt */
     /* How often the request has given up on a target (replica/peer_path.h). */
@@ -60,7 +61,7 @@ enum delivery_event_type {
     /* The connection broke. The next TICK, SUSPECTED or GONE event acts on that. */
     DELIVERY_ON_BROKEN,
     DELIVERY_ON_TICK,      /* time has passed, and the target is not suspected */
-    DELIVERY_ON_SUSPECTED, /* the target is deposed or mute, but may still reply */
+    DELIVERY_ON_SUSPECTED, /* the target is deposed or silent, but may still reply */
     DELIVERY_ON_GONE,      /* the target has been suspected for too long */
     DELIVERY_ON_ANSWER,    /* the inquiry has ended; a negative status means that it failed */
     DELIVERY_ON_END /* the request ends with this status, as at its deadline; valid in any state */
@@ -70,8 +71,8 @@ struct delivery_event {
     enum delivery_event_type type;
     uint64_t attempt;
     int status;
-    enum delivery_form form;    /* of DELIVERY_ON_SENT */
-    enum write_outcome outcome; /* of DELIVERY_ON_ANSWER */
+    enum delivery_form form;    /* set for DELIVERY_ON_SENT */
+    enum write_outcome outcome; /* set for DELIVERY_ON_ANSWER */
 };
 
 enum delivery_action {
@@ -82,7 +83,8 @@ enum delivery_action {
     DELIVERY_FINISH
 };
 
-/* delivery_step - take one event. After DELIVERY_SEND, the machine is idle. */
+/* delivery_step - process one event, and return the action to take. After DELIVERY_SEND, the state
+ * is idle. */
 enum delivery_action delivery_step(struct delivery *delivery, struct delivery_event event);
 
 /* delivery_takes_reply - whether a reply with @status to @attempt would count now. */

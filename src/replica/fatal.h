@@ -6,21 +6,23 @@
 #include "replica/replica.h"
 
 /*
- * Entries whose applying ends the process (docs/design/0080-fatal-entries.md). A replica that has a
- * crash log halts before such an entry. These functions run on its shard, and do not suspend.
+ * Handles log entries that crash the process when they are applied
+ * (docs/design/0080-fatal-entries.md). A replica that has a crash log halts before such an entry.
+ * These functions run on its shard, and do not suspend.
  */
 
 #define FATAL_CAUSE_BYTES 256
 
 struct fatal_halt {
-    uint32_t group; /* the Raft group of the root, or the partition */
+    uint32_t group; /* the number of the Raft group or partition that has halted */
     uint64_t index;
     uint32_t death_count;
-    uint32_t retry_in_s;           /* 0: it waits until it is told */
-    char cause[FATAL_CAUSE_BYTES]; /* of the last death */
+    uint32_t retry_in_s;           /* 0: the replica waits for fatal_retry */
+    char cause[FATAL_CAUSE_BYTES]; /* the cause of the last crash */
 };
 
-/* fatal_is_halted - @out_halt is set only if it is. */
+/* fatal_is_halted - whether the replica has halted before a fatal entry. @out_halt is set only in
+ * that case. */
 bool fatal_is_halted(const struct replica *replica, struct fatal_halt *out_halt);
 /* fatal_retry - let a halted replica apply its entry once more, which may end the process. */
 void fatal_retry(struct replica *replica);
@@ -37,7 +39,8 @@ struct left_out {
 
 struct table;
 /* left_out_find - whether the state with @registry descends from a recovery that left out entry
- * @index of @group in the Raft cluster @cluster. A replay of that log must do the same. */
+ * @index of @group in the Raft cluster @cluster. A replay of that log must leave out the same
+ * writes. */
 bool left_out_find(struct table *registry, const uint8_t cluster[16], uint32_t group,
                    uint64_t index, struct left_out *out_left_out);
 

@@ -74,7 +74,7 @@ uint16_t link_versions_choose(struct link_versions ours, struct link_versions th
 struct link_claim {
     uint8_t cluster[16]; /* all zero if the node has no cluster yet, or does not report it */
     bool serves;         /* the cluster has a leader */
-    bool yields;         /* the cluster has met an older one, and all its nodes are to stop */
+    bool yields;         /* The cluster has met an older cluster, so all its nodes must stop. */
 };
 struct wire_reader;
 struct wire_writer;
@@ -99,8 +99,8 @@ void link_hello_encode(struct wire_writer *out, const struct link_hello *hello);
 int link_hello_decode(struct bytes payload, struct link_hello *out_hello) SKEIN_MUST_CHECK;
 
 /*
- * The connections of a pair of nodes. Plaintext has one for everything. With keys, each kind of
- * traffic has a stream of its own, so that no kind waits behind another.
+ * The channels between two nodes. Plaintext has a single connection for all traffic. With keys,
+ * each kind of traffic has a stream of its own, so that no kind waits behind another.
  */
 enum link_channel {
     LINK_PLAIN,
@@ -114,10 +114,11 @@ enum link_channel {
 /* The first frame on an authenticated stream.
  * u8 channel | u8 bytes | the hello above | a credential, possibly empty, up to the end */
 #define LINK_KEYED_HELLO_BYTES_MAX 4096u
-/* link_keyed_hello_encode - everything but the credential, which the caller appends. */
+/* link_keyed_hello_encode - encode everything except the credential, which the caller appends. */
 void link_keyed_hello_encode(struct wire_writer *out, const struct link_hello *hello,
                              enum link_channel channel);
-/* link_keyed_hello_decode - @out_credential is borrowed from @payload. As link_hello_decode. */
+/* link_keyed_hello_decode - like link_hello_decode, for an authenticated stream. @out_credential is
+ * borrowed from @payload. */
 int link_keyed_hello_decode(struct bytes payload, struct link_hello *out_hello,
                             enum link_channel *out_channel,
                             struct bytes *out_credential) SKEIN_MUST_CHECK;

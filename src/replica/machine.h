@@ -44,17 +44,19 @@ struct txn_locks;
 #define REPLICA_USE_MARKS_BYTES_MAX ((size_t)256 << 10)
 
 struct replica_command {
-    uint64_t index;    /* of the log entry; several commands may share one */
+    uint64_t index;    /* the log entry's index, which several commands may share */
     uint64_t time_ms;  /* log time */
     struct bytes data; /* borrowed for the call; take a reference to keep parts of it */
     /* The next fields are set only for query and resolve, because their values differ between
      * members. */
     uint64_t now_ms;  /* the log time that an entry would get now */
     uint16_t edition; /* the edition in force for the state machine's commands */
-    /* This is the rerun of an abandoned query, and the peers wait for up to long_ms. */
+    /* Set when a query runs again after it was abandoned as too slow. The peers then wait for up to
+     * the resolver's long_ms. */
     bool is_long;
-    /* Only for apply: the reply is a spare copy (replica/outcome.h), which may be left unfinished
-     * once it is longer than OUTCOME_REPLY_BYTES_MAX. */
+    /* Only for apply: no caller waits here, and the reply is kept only in case the original is lost
+     * (replica/outcome.h). It may be left unfinished once it is longer than
+     * OUTCOME_REPLY_BYTES_MAX. */
     bool is_spare;
     /*
      * If this is not NULL, call it every few milliseconds during long work. It lets other fibers
@@ -94,7 +96,8 @@ struct replica_source {
  * deterministic command with the same effect in its place. None of these suspends.
  */
 enum {
-    /* The command needs resolving. Without this flag, it only precedes a command that does. */
+    /* The command needs resolving. Without this flag, it runs on the scratch copy only because a
+     * later command needs resolving. */
     REPLICA_RESOLVE_NEEDED = 1,
     REPLICA_RESOLVE_IN_SESSION = 2,
     REPLICA_RESOLVE_LONG = 4, /* the peers wait for up to long_ms (replica/send/busy.h) */
@@ -108,10 +111,11 @@ enum replica_resolved {
     /* The command is not logged, and the bytes that `resolve` appended are its reply. */
     REPLICA_RESOLVED_REFUSED
 };
-/* The writes that lie between the applied state and a command that is about to be logged. */
+/* Says which writes lie between the applied state and a command that is about to be logged. */
 enum replica_preceding {
-    REPLICA_AFTER_APPLIED,    /* none */
-    REPLICA_AFTER_CLASSIFIED, /* at most the last classified command, and those before that one */
+    REPLICA_AFTER_APPLIED, /* no writes */
+    /* Only the last classified command and the writes before it, at most. */
+    REPLICA_AFTER_CLASSIFIED,
     REPLICA_AFTER_UNKNOWN
 };
 struct replica_resolver_ops {
@@ -138,7 +142,7 @@ struct replica_resolver_ops {
      * classify - return REPLICA_RESOLVE_NEEDED if @command must be resolved; REPLICA_RESOLVE_TRIAL
      * if @command is to run on the scratch copy only so that it can be refused; else 0. A leader
      * asks in the order of its log, and may ask again. @command may be any bytes, and is empty for
-     * a write of the replica's own. If this is NULL, is_needed alone decides.
+     * a write that the replica makes itself. If this is NULL, is_needed alone decides.
      */
     unsigned (*classify)(void *machine, struct bytes command, uint16_t edition,
                          enum replica_preceding preceding);
@@ -150,7 +154,8 @@ struct replica_resolver_ops {
     bool (*replay)(void *machine, const struct replica_command *command);
 };
 
-/* One of the operations in a command, as far as an operator may see it. It has no values. */
+/* One of the operations in a command, as far as an operator may see it. It contains no stored
+ * values. */
 struct command_summary {
     const char *name;
     char script[48];  /* the script's digest or a function's name; otherwise empty */
@@ -163,16 +168,16 @@ typedef void command_summary_fn(void *arg, const struct command_summary *summary
 /* The callbacks that support upgrades of a user's state machine
  * (docs/design/0093-service-upgrades.md). */
 struct replica_upgrade_ops {
-    /* edition_allowed - the highest edition that a leader may set, as far as the nodes outside its
-     * Raft group are concerned. */
+    /* edition_allowed - the highest edition that a leader may set, given what the nodes outside its
+     * Raft group support. */
     uint16_t (*edition_allowed)(void *machine);
     /* migrate - one step toward step->edition, from the cursor in step->data. Append the next
      * cursor to @next, or nothing after the last step. */
     void (*migrate)(void *machine, const struct replica_command *step, struct wire_writer *next);
-    /* capture_ms - how long snapshot_save has lately held the thread, and at least 1; 0 if it
+    /* capture_ms - how long snapshot_save has lately blocked the thread, and at least 1; 0 if it
      * captures the state in constant time. */
     uint64_t (*capture_ms)(void *machine);
-    /* on_applied - the commands of an entry took @ns. */
+    /* on_applied - report that the commands of an entry took @ns. */
     void (*on_applied)(void *machine, uint64_t ns);
     /* saves_at_stop - whether replica_stop is to write a checkpoint. */
     bool (*saves_at_stop)(void *machine);
@@ -241,9 +246,11 @@ struct replica_machine_ops {
     void (*visit_texts)(struct bytes command, void (*visit)(void *arg, struct bytes text),
                         void *arg);
 
-    /* From this edition on, it takes part in transactions (replica/txn/participant.h); 0: never. */
+    /* The edition from which the machine supports transactions (replica/txn/participant.h); 0 if it
+     * never does. */
     uint16_t txn_edition;
-    /* From this edition on, it honours replica_command.txn_time_ms; 0: never. */
+    /* The edition from which the machine honours replica_command.txn_time_ms; 0 if it never
+     * does. */
     uint16_t txn_time_edition;
     /*
      * blocker - call txn_locks_blocker for each key of @command, and return the first result that
@@ -290,11 +297,12 @@ struct replica_machine_ops {
     /* expected_ms - a generous estimate of how long these commands take, after prepare; 0 if
      * they are quick. Peers are asked to wait that long (replica/send/busy.h). */
     uint64_t (*expected_ms)(void *machine, const struct bytes *commands, size_t count);
-    /* is_full - whether nothing more can be applied before a persist that is in progress has ended.
-     * Does not suspend. */
+    /* is_full - whether applying must wait until the persist in progress has ended. Does not
+     * suspend. */
     bool (*is_full)(void *machine);
-    /* persist - make the state as it is at the call durable with @note, in one step. Suspends;
-     * commands are applied and queried meanwhile, snapshots are saved. A failure is permanent. */
+    /* persist - atomically make the current state durable, together with @note. It suspends, and
+     * meanwhile commands may be applied and queried, and snapshots saved. A failure is
+     * permanent. */
     int (*persist)(void *machine, struct bytes note);
     /*
      * note - get the note that was persisted with the state that open found.

@@ -32,7 +32,7 @@ struct order_origin {
 };
 
 struct order_stamp {
-    uint64_t origin; /* 0: there is no stamp, and a write that has left its process is refused */
+    uint64_t origin; /* 0 means no stamp. A write from another process is then refused. */
     uint64_t serial;
     uint64_t term; /* 0 if the origin knows no term; it then learns the term from the refusal */
     /* The number of this attempt (replica/outcome.h), or 0. It is not encoded in
@@ -97,7 +97,7 @@ void order_learn_term(struct replica *replica, uint64_t term);
  * already admitted a higher serial from the same origin. */
 bool order_take_serial(struct replica *replica, struct order_stamp stamp);
 /* order_version - a number, never 0, that changes with the applied term and with each new serial
- * that this replica takes. */
+ * that this replica admits. */
 uint64_t order_version(const struct replica *replica);
 
 #endif

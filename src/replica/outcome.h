@@ -6,14 +6,15 @@
 #include "replica/order.h"
 
 /*
- * A node finds out what became of a write whose reply does not come
+ * How a node finds out the outcome of a write whose reply does not arrive
  * (docs/design/0095-writes.md).
  *
  * 1. A write that leaves its process has a number, which the leader logs with it.
  * 2. Every replica records the number and the reply when it executes the write.
  * 3. An inquiry goes through the log with a higher serial (replica/order.h). So the write precedes
  *    it, or is never applied.
- * 4. The answer is "void" only if the replica can have neither missed nor dropped the record.
+ * 4. The answer is "void" (never applied) only if the replica has no record of the write, and
+ * cannot have missed or dropped that record.
  * 5. Only a void write is sent again, and then with a new number.
  */
 
@@ -36,8 +37,8 @@ struct asked_write {
     uint32_t unanswered_count; /* the number of unanswered probes to the target */
 };
 
-/* outcome_index - an index that every write which is sent from now on will follow. It is 0 while
- * the log edition allows no numbers. */
+/* outcome_index - return a log index that precedes every write sent from now on. It is 0 while the
+ * log edition does not support numbered writes. */
 uint64_t outcome_index(const struct replica *replica);
 
 /* outcome_inquire - raise the serial of @origin, and make the body of a CONTROL_INQUIRY for the
@@ -45,8 +46,9 @@ uint64_t outcome_index(const struct replica *replica);
 void outcome_inquire(struct order_origin *origin, struct order_stamp stamp, uint64_t index,
                      uint8_t out_body[OUTCOME_INQUIRY_BYTES]);
 
-/* outcome_read - what @answer says of @write. A void write that may have crashed or hung its leader
- * is OUTCOME_POISON, because it would do the same to the next one. */
+/* outcome_read - return the outcome of @write according to @answer. A write that was never applied,
+ * but may have crashed or hung its leader, is OUTCOME_POISON, because it would do the same to the
+ * next leader. */
 enum write_outcome outcome_read(const struct asked_write *write, struct bytes answer,
                                 const struct peer_table *table,
                                 const struct replica_options *options);

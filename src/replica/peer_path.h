@@ -6,11 +6,11 @@
 #include <stdint.h>
 
 /*
- * Whether a peer answers on one of the paths that requests take (docs/design/0098-silence.md). This
- * is the part of the table of peers that belongs to a single shard. While a request is overdue, or
- * before one is sent to a quiet peer, the path's owner sends a probe once a tick. A path that
- * leaves several probes unanswered is *mute*. Probes are counted instead of timed, so a stall of
- * the sender does not make a peer look mute.
+ * Tracks whether a peer answers on one of the paths that requests take
+ * (docs/design/0098-silence.md). This is the part of the table of peers that belongs to a single
+ * shard. While a request is overdue, or before one is sent to a quiet peer, the path's owner sends
+ * a probe once a tick. A path that leaves several probes unanswered is *mute*. Probes are counted
+ * instead of timed, so a stall of the sender does not make a peer look mute.
  *
  * The owner only encodes probes and recognizes answers. Nothing here suspends.
  */
@@ -29,7 +29,7 @@ struct path_evidence {
     uint64_t slow_until_ns; /* until then the peer counts as busy, and gets more time */
     uint64_t checked_ns;    /* the time of peer_path_check's last probe, which is not counted */
     uint32_t unanswered_count;
-    bool is_timed; /* the next answer to a probe belongs to the one at `checked_ns` */
+    bool is_timed; /* The next answer to a probe belongs to the probe sent at `checked_ns`. */
 };
 
 /* A view of a path, which the owner makes for each use. */
@@ -38,31 +38,34 @@ struct peer_path {
     struct peer_table *table; /* may be NULL */
     const struct replica_options *options;
     uint32_t node;
-    uint64_t heard_ns; /* when any message last arrived on this path; 0 if none has */
+    uint64_t heard_ns; /* when a message last arrived on this path; 0: never */
     void (*send_probe)(void *owner, uint32_t node);
     void *owner;
 };
 
 enum peer_reach {
-    PEER_ANSWERS, /* as far as this node knows */
-    PEER_ASKED,   /* it has been quiet, and a probe is on its way */
-    PEER_SILENT,  /* its process, or this path, does not answer */
+    PEER_ANSWERS, /* the peer answers, as far as this node knows */
+    PEER_ASKED,   /* the peer has been quiet, and a probe is in flight */
+    PEER_SILENT,  /* the peer's process, or this path, does not answer */
 };
 
-/* replica_peer_path - the path on which @replica forwards. False: @node is not its peer. */
+/* replica_peer_path - get the path on which @replica forwards requests to @node. Returns false if
+ * @node is not its peer. */
 bool replica_peer_path(struct replica *replica, uint32_t node, struct peer_path *out_path);
 
 /* ---- evidence ---- */
 
-/* peer_path_on_answer - the peer has replied to a request, or with @is_probe to a probe. */
+/* peer_path_on_answer - record that the peer has replied to a request, or with @is_probe to a
+ * probe. */
 void peer_path_on_answer(const struct peer_path *path, bool is_probe, uint64_t now_ns);
-/* peer_path_forget - the connection has ended or is new, and perhaps the peer's process too. */
+/* peer_path_forget - discard the evidence when a connection ends or opens, because the peer's
+ * process may have changed. */
 void peer_path_forget(struct path_evidence *evidence);
 
-/* peer_path_probe - a reply is overdue, so send a probe unless one has been sent in this tick. */
+/* peer_path_probe - send a probe because a reply is overdue, but at most once per tick. */
 void peer_path_probe(const struct peer_path *path, uint64_t now_ns);
-/* peer_path_check - send a probe if the table wants one, either to test a verdict of the pings or
- * to measure the round trip. */
+/* peer_path_check - send a probe if the peer table needs it, either to check a peer that the pings
+ * find silent or to measure the round trip. */
 void peer_path_check(const struct peer_path *path, uint64_t now_ns);
 /* peer_path_check_ns - when peer_path_check must next run to prevent a false verdict, or
  * SKEIN_NEVER. */

@@ -16,9 +16,9 @@
  *     while (!has_reply && !peer_table_is_silent(table, node))
  *         rc = skein_wait(&replied, peer_table_await(table, node, sent_ns));
  *
- * Whether one particular path answers is a second fact (replica/peer_path.h), because a shard can
- * hang alone. The evidence may be false, so it decides when something happens, but never whether it
- * is safe.
+ * Whether one particular path answers is tracked separately (replica/peer_path.h), because a shard
+ * can hang alone. The evidence may be false, so it affects only timing, and safety never depends on
+ * it.
  *
  * These functions run on any shard, do not suspend, and accept a NULL @table and any @node.
  */
@@ -40,16 +40,18 @@ void replica_driver_use_peer_table(struct driver *driver, struct peer_table *tab
 
 /* ---- evidence ---- */
 
-/* peer_table_on_connected - @node has accepted a connection, which is a completed round trip.
- * @addr is where it can be pinged, or NULL. @key is the key that it has proved, or NULL. */
+/* peer_table_on_connected - record that @node has accepted a connection, which is a completed round
+ * trip. @addr is where it can be pinged, or NULL. @key is the key that it has proved, or NULL. */
 void peer_table_on_connected(struct peer_table *table, uint32_t node, const struct skein_addr *addr,
                              const struct skein_public_key *key);
-/* peer_table_on_heard - a message of @node has arrived. This does not end its silence, because
- * @node may be unable to hear this node. */
+/* peer_table_on_heard - record that a message from @node has arrived. This does not end its
+ * silence, because @node may be unable to hear this node. */
 void peer_table_on_heard(struct peer_table *table, uint32_t node, uint64_t now_ns);
-/* peer_table_on_answer - @node has answered a message of this node, which ends its silence. */
+/* peer_table_on_answer - record that @node has answered a message of this node, which ends its
+ * silence. */
 void peer_table_on_answer(struct peer_table *table, uint32_t node, uint64_t now_ns);
-/* peer_table_on_round_trip - an answer that needed no work has taken @round_trip_ns. */
+/* peer_table_on_round_trip - record a round trip sample, from an answer that needed no work by the
+ * peer. */
 void peer_table_on_round_trip(struct peer_table *table, uint32_t node, uint64_t round_trip_ns);
 
 /* peer_table_heard_ns - roughly when the last message of @node arrived, or 0. */
@@ -78,8 +80,8 @@ uint64_t peer_table_await(struct peer_table *table, uint32_t node, uint64_t sinc
 /* peer_table_watch - as peer_table_await, for a wait that is meant to be long. All such waits for
  * one node together cause at most two pings in each election timeout. */
 uint64_t peer_table_watch(struct peer_table *table, uint32_t node, uint64_t since_ns);
-/* peer_table_doubt_ns - from when the other paths to @node should be probed, because a ping is
- * overdue and only its own connection may be at fault; SKEIN_NEVER if no verdict is pending. */
+/* peer_table_doubt_ns - return when to start probing the other paths to @node, or SKEIN_NEVER if no
+ * ping is pending. An overdue ping may mean that only the ping connection has failed. */
 uint64_t peer_table_doubt_ns(const struct peer_table *table, uint32_t node);
 /* peer_table_needs_round_trip - whether a probe should measure the round trip to @node, because no
  * pings are measuring it. */
@@ -90,8 +92,8 @@ bool peer_table_needs_round_trip(const struct peer_table *table, uint32_t node, 
 bool peer_table_is_silent(const struct peer_table *table, uint32_t node);
 /* peer_table_silent_since_ns - when the pings of a silent @node began; otherwise SKEIN_NEVER. */
 uint64_t peer_table_silent_since_ns(const struct peer_table *table, uint32_t node);
-/* peer_table_is_unreliable - whether @node, or the way to it, keeps failing, even if it answers
- * now. A detour is then faster. */
+/* peer_table_is_unreliable - whether @node, or the network path to it, keeps failing, even if it
+ * answers now. A detour through a third node is then faster. */
 bool peer_table_is_unreliable(const struct peer_table *table, uint32_t node);
 
 /* ---- deciding whether a node should lead ---- */
@@ -109,7 +111,8 @@ bool peer_table_has_just_declined(const struct peer_table *table);
 /* replica_keep_alive_ns - the interval at which an unchanged status is repeated to @node. For this
  * node's own number, it is the interval that this node prefers. */
 uint64_t replica_keep_alive_ns(const struct replica *replica, uint32_t node);
-/* replica_lapse_ns - for how long a message or a report of @node shows that it is up. */
+/* replica_lapse_ns - for how long a message from @node, or a report about it, counts as evidence
+ * that it is up. */
 uint64_t replica_lapse_ns(const struct replica *replica, uint32_t node);
 
 /* ---- deciding whether a write has crashed a peer (replica/outcome.h) ---- */

@@ -22,7 +22,7 @@
 #define REGISTRY_NAME_BYTES_MAX 79u
 #define REGISTRY_KEY_BYTES_MAX (REGISTRY_NAME_BYTES_MAX + 1)
 #define REGISTRY_VALUE_BYTES_MAX 1024u
-#define REGISTRY_SWAP_BYTES_MAX 8192u /* of a value that REGISTRY_SWAP writes */
+#define REGISTRY_SWAP_BYTES_MAX 8192u /* the limit on a value that REGISTRY_SWAP writes */
 #define REGISTRY_RECORD_COUNT_MAX 1024u
 #define REGISTRY_NOTE_BYTES_MAX 8192u
 #define REGISTRY_NOTE_COUNT_MAX 1024u /* in each journal */
@@ -31,8 +31,8 @@
 struct table;
 
 /* REGISTRY_SWAP replaces a record only if it still has the expected value, where an empty value
- * stands for no record. It uses up a number even without a note. Version 0.2.0 refuses it, so the
- * caller must know from an edition that no member runs that version. */
+ * stands for no record. It uses up a note number even if it adds no note. Version 0.2.0 refuses it,
+ * so the caller must know from an edition that no member runs that version. */
 enum registry_action { REGISTRY_KEEP, REGISTRY_PUT, REGISTRY_DELETE, REGISTRY_SWAP };
 
 /* One atomic change: a record, a note, or both. */
@@ -41,21 +41,24 @@ struct registry_update {
     struct bytes name, value;
     uint64_t expiry_ms;
     uint8_t journal;
-    struct bytes note;     /* empty: none */
-    struct bytes expected; /* with REGISTRY_SWAP */
+    struct bytes note;     /* empty if there is no note */
+    struct bytes expected; /* for REGISTRY_SWAP, the value that the record must have */
 };
 
-/* registry_encode - **Returns** false if @update exceeds a limit. */
+/* registry_encode - append @update to @out. **Returns** false if @update exceeds a limit. */
 bool registry_encode(struct wire_writer *out, const struct registry_update *update);
-/* registry_decode - the update has views into @encoded. False if it is malformed. */
+/* registry_decode - decode an update, whose fields then point into @encoded. Returns false if it is
+ * malformed. */
 bool registry_decode(struct bytes encoded, struct registry_update *out_update);
 
 /* registry_apply - remove the expired records, then apply the encoded update or none of it.
  * **Returns** 0; -SKEIN_EINVALID if it is malformed; -SKEIN_ENOTFOUND if the record to delete does
- * not exist, or that to swap has another value; -SKEIN_EAGAIN if there are too many records. */
+ * not exist, or the record to swap has another value; -SKEIN_EAGAIN if there are too many
+ * records. */
 int registry_apply(struct table *table, struct bytes encoded, uint64_t time_ms) SKEIN_MUST_CHECK;
 
-/* registry_get - a record, which may have expired. **Ownership**: bytes_unref @out_value. */
+/* registry_get - get the record @name, even if it has expired. Returns false if it does not exist.
+ * **Ownership**: bytes_unref @out_value. */
 bool registry_get(struct table *table, const char *name, struct bytes *out_value);
 /* registry_each - visit the records whose names begin with @prefix. @visit borrows the value. */
 void registry_each(struct table *table, const char *prefix,
@@ -63,9 +66,10 @@ void registry_each(struct table *table, const char *prefix,
 
 /* registry_export - append all records, each as u16 bytes | key | u16 bytes | value. */
 void registry_export(struct table *table, struct wire_writer *out);
-/* registry_export_all - the same with the journals. */
+/* registry_export_all - like registry_export, but include the journals. */
 void registry_export_all(struct table *table, struct wire_writer *out);
-/* registry_import - put either into @table. **Returns** 0, or -SKEIN_ECORRUPT. */
+/* registry_import - put the output of registry_export or registry_export_all into @table.
+ * **Returns** 0, or -SKEIN_ECORRUPT. */
 int registry_import(struct table *table, struct bytes records) SKEIN_MUST_CHECK;
 
 struct registry_positions {

@@ -21,7 +21,7 @@
  *                   u8 2 | SHA-1                      a text that the receiver is presumed to have
  */
 
-/* A shorter text costs less to send than to look up. */
+/* A shorter text is always sent in full, because that costs less than looking it up. */
 #define TEXT_BYTES_MIN 256u
 #define TEXTS_COUNT_MAX 256u
 #define TEXTS_BYTES_MAX ((size_t)4 << 20)
@@ -42,7 +42,7 @@ enum texts_form {
 };
 
 void texts_deinit(struct texts *texts);
-/* texts_keep - copy @text, which replaces any other of that @digest. */
+/* texts_keep - cache a copy of @text, replacing any text with the same @digest. */
 void texts_keep(struct texts *texts, const uint8_t digest[SHA1_BYTES], struct bytes text);
 /* texts_find - the text with @digest, which is valid until the cache changes; empty if it is
  * missing. */
@@ -56,8 +56,8 @@ size_t texts_measure(const struct replica_machine_ops *ops, struct bytes command
 bool texts_pack(struct texts *texts, const struct replica_machine_ops *ops, struct bytes command,
                 size_t body_at, enum texts_form form, struct wire_writer *out) SKEIN_MUST_CHECK;
 
-/* texts_unpack - restore a command from any bytes. **Returns** false if a text is missing, memory
- * is short or the bytes are malformed. **Ownership**: bytes_unref. */
+/* texts_unpack - restore a command from untrusted bytes. **Returns** false if a text is missing,
+ * memory is short or the bytes are malformed. **Ownership**: bytes_unref. */
 bool texts_unpack(struct texts *texts, struct bytes packed,
                   struct bytes *out_command) SKEIN_MUST_CHECK;
 

@@ -39,8 +39,9 @@ unit_ns(uint64_t election_ns, uint64_t round_trip_ns)
     /* Without a measurement, assume the longest round trip that the election timeout suits. */
     if (round_trip_ns == 0)
         round_trip_ns = election_ns / ROUND_TRIPS_PER_ELECTION;
-    /* The peer may in turn wait for a node that is farther from it than any is from here. On a LAN,
-     * however, a long election timeout only allows for pauses, and should slow nothing else. */
+    /* Allow extra time, because the peer may in turn wait for a more distant node. Cap that time by
+     * the round trip, because on a LAN a long election timeout only tolerates pauses, and should
+     * slow nothing else. */
     uint64_t beyond_ns = amount_min(election_ns, 4 * ROUND_TRIPS_PER_UNIT * round_trip_ns);
     return amount_max(amount_max(UNIT_NS_MIN, beyond_ns), ROUND_TRIPS_PER_UNIT * round_trip_ns);
 }

@@ -15,21 +15,22 @@
  * earlier one. The election timeout counts because the peer may in turn wait for a more distant
  * node, but only up to 32 round trips, so that a long election timeout slows nothing else on a LAN.
  *
- * A timeout decides when something happens, and never whether it is safe. Raft's own timer and the
+ * These timeouts affect only timing, and safety never depends on them. Raft's own timer and the
  * leases are not derived here, because all nodes must agree on those.
  */
 
 struct replica;
 
 enum timeout {
-    /* The failure detector's kinds, which take the round trip to the one peer in question. */
+    /* The first three kinds are the failure detector's, and use the round trip to the peer in
+     * question. The later kinds' comments begin with their length in units. */
     TIMEOUT_PING,    /* the pause between pings to a peer that is overdue */
     TIMEOUT_SILENCE, /* a peer that leaves pings unanswered for this long is silent */
     TIMEOUT_OUTAGE,  /* a longer delay is an outage, even on a busy machine */
 
     TIMEOUT_EXCHANGE, /* 1/4: a request and its reply, on a connection that is open */
     TIMEOUT_BARRIER,  /* 1/2: an exchange plus the peer's quorum round, as for a read barrier */
-    TIMEOUT_ROUND,    /* 3/4: such a round at several leaders, some of which may have moved */
+    TIMEOUT_ROUND,    /* 3/4: quorum rounds at several leaders, some of which may have moved */
     TIMEOUT_ANSWER,   /* 1: any one question, for which a connection may have to be opened */
     TIMEOUT_COMMIT,   /* 2: finding the leader, connecting to it, and committing an entry */
     /* 3: a commit plus an election. After this long, a report that is sent each second has
@@ -52,7 +53,7 @@ uint64_t timeout_for(enum timeout kind, uint64_t election_ns, uint64_t round_tri
 /* The current inputs of a node's timeouts. All zeros give the timeouts of a LAN. */
 struct timeouts {
     uint64_t election_ns;
-    uint64_t round_trip_ns; /* the longest to any peer, or 0 */
+    uint64_t round_trip_ns; /* the longest round trip to any peer, or 0 */
 };
 
 /* replica_timeouts - the current inputs for the replica's node. It runs on any shard. */

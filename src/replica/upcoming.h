@@ -5,9 +5,9 @@
 #include "base/bytes.h"
 
 /*
- * What a machine on disk may ask during its `prepare`, in order to rehearse the commands
- * (table/cold.h). That may take long: for as long as pages keep arriving, the replica tells its
- * peers that it is busy.
+ * Information that a state machine on disk may get during its `prepare`, for a dry run of the
+ * commands (table/cold.h). A dry run may take long, so the replica tells its peers that it is busy
+ * for as long as pages keep arriving.
  */
 
 struct replica;
@@ -27,10 +27,12 @@ struct upcoming {
     uint16_t edition;
 };
 
-/* upcoming_get - NULL unless a replica has called `prepare` for commands on this fiber. */
+/* upcoming_get - return the commands being prepared, or NULL unless a replica is calling `prepare`
+ * for commands on this fiber. */
 const struct upcoming *upcoming_get(void);
 
-/* upcoming_rehearse - table_rehearse, for the driver's own work on a machine's cold table. */
+/* upcoming_rehearse - like table_rehearse, but for a dry run of the driver's own work on a state
+ * machine's cold table. */
 void upcoming_rehearse(struct replica *replica, struct table *table,
                        void (*pass)(void *arg, struct table *view), void *arg);
 

@@ -144,7 +144,7 @@ skein_machine_fail(int code, const char *format, ...)
 }
 
 /* The command that a user's `apply` is running. A thread-local is safe because `apply` cannot
- * suspend, and is needed because struct skein_command has no field for the buffer. */
+ * suspend, and is needed because struct skein_command has no field for the command's buffer. */
 static _Thread_local const struct bytes *applying;
 
 /* The machine whose `apply`, `query`, `migrate` or `next_timer_ms` runs. */
@@ -516,7 +516,7 @@ adapter_note(void *machine, struct bytes *out_note)
     if (rc < 0)
         return rc;
     *out_note = bytes_of_public(position);
-    note_change(adapted); /* this changes the state, as loading a checkpoint does */
+    note_change(adapted); /* this call changes the state, as loading a checkpoint does */
     return 0;
 }
 

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* What a user's machine needs for its later versions, and the problems that its code can have. */
+/* Supports upgrades of a user's state machine, and reports problems in its code. */
 #include <inttypes.h>
 #include <stdio.h>
 
@@ -13,9 +13,9 @@
 #include "table/api.h"
 #include "table/table_stream.h"
 
-/* The default election timeout. */
+/* Work that takes longer than this, the default election timeout, is reported as slow. */
 #define SLOW_NS UINT64_C(500000000)
-/* A problem stays listed for longer than the day between two digests. */
+/* How long a problem stays listed. It is longer than the one-day interval between digests. */
 #define LISTED_NS (25 * UINT64_C(3600000000000))
 
 static const char edition_fix[] = "if a rule has changed, choose it in apply by "
@@ -43,7 +43,8 @@ adapter_reconsider_edition(struct replica *replica)
     edition_heard(replica->host);
 }
 
-/* Without partitions the members are all the nodes, and the leader asks those itself. */
+/* Returns the highest edition that may come into force. Without partitions this function sets no
+ * limit, because every node is a member and the leader asks the members itself. */
 static uint16_t
 edition_allowed(void *machine)
 {

@@ -14,7 +14,7 @@ struct skein_replica {
     uint64_t magic; /* for the handle checks of base/usage.h */
     struct replica *replica;
     struct skein_replica *node; /* the handle of group 0 */
-    /* The rest is set in the node's handle only. */
+    /* The remaining fields are set only in the node's handle. */
     struct adapter adapter;
     struct skein_replica *groups; /* the handles of groups 1 and up */
     uint32_t group_count;
@@ -85,7 +85,7 @@ enum api_function {
     API_STOP,
 };
 
-/* The arguments of one such call; each function uses the fields that it has. */
+/* The arguments of a call from another shard. Each function uses only the fields that it needs. */
 struct api_call {
     enum api_function function;
     struct skein_replica *replica;
@@ -100,7 +100,7 @@ struct api_call {
     int kind; /* the read level, or the kind of membership change */
     bool force;
     uint64_t deadline_ns;
-    const struct skein_trace_context *trace; /* of the caller's span, or NULL */
+    const struct skein_trace_context *trace; /* the context of the caller's span, or NULL */
     bool started;                            /* the call has begun to run on the replica's shard */
 };
 
@@ -108,8 +108,9 @@ struct api_call {
  * another shard, suspends. */
 int64_t api_remote(struct api_call *call);
 
-/* api_note_outage - if @rc says that the cluster cannot serve, record that for the caller's request
- * (core/failure.h). These codes give the same status with and without a record. Returns @rc. */
+/* api_note_outage - if @rc says that the cluster is unavailable, record that as the cause of the
+ * failure of the caller's request (core/failure.h). The record does not change the status that
+ * these codes map to. Returns @rc. */
 int api_note_outage(int rc);
 
 #endif

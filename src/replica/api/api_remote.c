@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Calls of skein/replica.h and skein/members.h from other shards. Each call is made again by a
- * fiber on the replica's shard, which borrows the caller's arguments while the caller waits. */
+/* Handles calls of skein/replica.h and skein/members.h from other shards. Each call is made again
+ * by a fiber on the replica's shard, which borrows the caller's arguments while the caller
+ * waits. */
 #include <errno.h>
 #include <stdio.h>
 

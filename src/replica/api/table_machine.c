@@ -99,7 +99,8 @@ skein_table_migrate(struct skein_table *table, const struct skein_command *step,
         CALLBACK(visit(arg, key, value));
         rc = skein_table_cursor_next(cursor, &key, &value);
     }
-    /* An empty cursor would end the migration, but only a table's first key can be empty. */
+    /* Save the next key as the migration's cursor. An empty cursor would end the migration, but
+     * this key is not empty, because only a table's first key can be. */
     if (rc == 0)
         skein_reply_put(next, key.data, key.count);
     skein_table_cursor_close(cursor);

@@ -32,8 +32,9 @@
 
 #include <inttypes.h>
 
-/* Keeps a reply that the session itself did not keep. This is done only with a sequencer: only the
- * store has blocked clients, and it needs their replies at any length. */
+/* Stores a reply that was too long for its session to keep. This is done only if there is a
+ * sequencer, which means that the state machine is the store. Only the store has blocked clients,
+ * which need their replies at any length. */
 static void
 hold_long_reply(struct replica *replica, struct bytes reply)
 {
@@ -56,7 +57,7 @@ finish_proposal(struct replica *replica, struct proposal *proposal, int status)
         if (delivery_is_repeatable(&request->delivery) && request->origin == 0)
             request_repeat(replica, request);
         else if (status == -SKEIN_ENOLEADER && !request->keeps_stamp)
-            request_requeue(replica, request); /* another entry has taken its place */
+            request_requeue(replica, request); /* another entry was committed in its place */
         else
             request_finish(replica, request, status, NULL, 0);
     }
@@ -314,7 +315,8 @@ apply_entries(struct replica *replica, const struct raft_entry *entries, size_t 
             fatal_leave(replica);
             return;
         }
-        /* A quarantine has begun while the entry was prepared. None of it is applied yet. */
+        /* Stop if the replica was quarantined while the entry was being prepared. No part of the
+         * entry has been applied yet. */
         if (replica_is_halted(replica) && backlog_takes(replica, entry, count - i, turn_end_ns)) {
             fatal_leave(replica);
             break;

@@ -2,8 +2,9 @@
 /*
  * Leaves a fatal entry's writes out of a recovery, and lists them.
  *
- * Invariant: whatever is not a command of the state machine is applied. So members, editions,
- * fences, the registry, sessions and the outcomes of transactions are as the log says.
+ * Invariant: only the state machine's commands are left out, and everything else is applied. So
+ * members, editions, fences, the registry, sessions and the outcomes of transactions are as the log
+ * says.
  */
 #include <inttypes.h>
 #include <stdarg.h>
@@ -84,7 +85,8 @@ list_transaction(const struct replica *replica, const struct txn_request *commit
         list_command(replica, txn_get_list(&in), out);
 }
 
-/* The record whose writes @command would apply, if it is a commit that is to lose them. */
+/* If @command commits a transaction whose writes are to be left out, returns that transaction's
+ * record. Otherwise returns NULL. */
 static struct txn_record *
 find_torn(const struct replica *replica, const struct left_out *left_out, uint32_t ordinal,
           struct bytes command, struct txn_request *out_commit)
@@ -98,8 +100,9 @@ find_torn(const struct replica *replica, const struct left_out *left_out, uint32
     return is_refused ? NULL : record;
 }
 
-/* Lists the writes of one command. **Returns** whether the whole command is left out. If it is a
- * commit instead, *@out_torn is its record. */
+/* Lists the writes of one command. **Returns** whether the whole command is left out. If the
+ * command instead commits a transaction whose writes are left out, *@out_torn is that transaction's
+ * record. */
 static bool
 judge(const struct replica *replica, const struct left_out *left_out, uint32_t ordinal,
       struct bytes command, bool in_session, struct wire_writer *out, struct txn_record **out_torn)
@@ -197,7 +200,9 @@ left_out_begin(struct replica *replica, const struct raft_entry *entry)
     const struct suspect *suspect = fatal->count ? fatal_find(replica, entry) : NULL;
     if (!suspect || entry->type != RAFT_ENTRY_NORMAL || entry_is_word(entry->data))
         return false;
-    /* Clients repeat a command that got no reply, so one fatal entry is often followed by more. */
+    /* Leave out an entry that is proven fatal. Once an entry has been left out, a single crash is
+     * enough evidence, because clients repeat a command that got no reply, so more fatal entries
+     * often follow. */
     if (!fatal_is_proven(suspect) && !(fatal->has_left_out && suspect->crash_count > 0))
         return false;
     fatal->leaving = &suspect->entry;
@@ -215,8 +220,8 @@ left_out_takes(struct replica *replica, uint32_t ordinal, struct bytes command, 
     struct txn_record *torn;
     bool is_taken = judge(replica, replica->fatal.leaving, ordinal, command, in_session,
                           replica->fatal.lost_writes, &torn);
-    /* The commit goes ahead, because the other participants have it or will get it. The client's
-     * session must not keep a reply that says that the writes were made. */
+    /* Apply the commit without its writes, because the other participants have committed or will
+     * commit. The client's session must not keep a reply that claims that the writes were made. */
     if (torn) {
         replica->sessions->locks.stored_bytes -= torn->commands.count;
         wire_writer_deinit(&torn->commands);

@@ -36,7 +36,8 @@ running_machine_command(struct bytes command, bool in_session)
     if (control_is(command))
         return control_untag(command, NULL, &tagged) ? tagged : (struct bytes){0};
     uint64_t sequence = wire_load(command.data + 8, 8);
-    /* Transaction requests use these sequences too. */
+    /* Skip the opening and closing of sessions, and transaction requests, which use the same
+     * sequence numbers. */
     if (sequence == SESSIONS_OPEN || sequence == SESSIONS_CLOSE)
         return (struct bytes){0};
     return bytes_borrow(command.data + SESSIONS_HEAD_BYTES, command.count - SESSIONS_HEAD_BYTES);
@@ -91,7 +92,8 @@ describe(const void *subject, struct crash_record *record)
     const struct host *host = subject;
     const struct host_running *running = &host->running;
     const struct request *request = running->request;
-    /* Other callers only want to know which command is running. */
+    /* Announce only a real crash. This function is also called just to find out which command is
+     * running. */
     bool is_crash = record->wall_ms != 0;
     if (is_crash && !running->entry && (!request || request->kind == REPLICA_WRITE))
         peer_table_announce_crash(host->driver->peer_table);

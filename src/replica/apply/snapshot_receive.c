@@ -36,7 +36,8 @@
 /* How often an idle transfer checks whether the log has made it unnecessary. */
 #define LOOK_NS UINT64_C(250000000)
 #define MAKE_ROOM_NS UINT64_C(3000000000)
-/* Longer than the sender's longest pause between two attempts. */
+/* How long a lack of space for a snapshot is remembered. It exceeds the sender's longest pause
+ * between two attempts. */
 #define SHORTFALL_NS UINT64_C(45000000000)
 
 static void
@@ -139,7 +140,7 @@ replica_snapshot_shortfall(const struct replica *replica)
     return account_shortfall(replica->host->options.account);
 }
 
-/* The history and held logs make way for the sender's next attempt. */
+/* Frees disk space for the sender's next attempt, by giving up history files and retained logs. */
 static void
 make_room(struct replica *replica, uint64_t bytes)
 {
@@ -156,8 +157,8 @@ make_room(struct replica *replica, uint64_t bytes)
     (void)room_expect_snapshot(replica, 0);
 }
 
-/* By how much a table's files grow at least when @bytes more are loaded. A load reuses the free
- * pages, and those that an interrupted load has filled. */
+/* Returns the least by which a table's files grow when @bytes more are loaded. A load reuses free
+ * pages, and the pages that an interrupted load has filled. */
 static uint64_t
 table_growth(const struct replica *replica, uint64_t bytes)
 {
@@ -166,8 +167,9 @@ table_growth(const struct replica *replica, uint64_t bytes)
     return amount_less(bytes, amount_less(size.file_bytes, size.stream_bytes));
 }
 
-/* The old rows stay until the new ones are complete. A load that runs out of room stops the node,
- * and does so again at every start. */
+/* Returns whether there is space to load a snapshot of @bytes beside the old rows, which stay until
+ * the load is complete. A load that runs out of space would stop the node, and would do so again at
+ * every start. */
 static bool
 can_load_file(const struct replica *replica, uint64_t bytes)
 {
@@ -177,12 +179,14 @@ can_load_file(const struct replica *replica, uint64_t bytes)
     struct backend_space space;
     if (file_space(replica->dir, &space) < 0 || space.total_bytes == 0)
         return true;
-    /* The account does not know yet of what the file has reserved. */
+    /* Use the file system's free space, because the account does not yet include the space that the
+     * received file has reserved. */
     const struct account_disk disk = account_disk(account);
     return table_growth(replica, bytes) <= space.free_bytes + disk.freeable_bytes - disk.free_bytes;
 }
 
-/* With -ENOSPC, @out_needed_bytes is the room that it takes. */
+/* Opens the file that receives the snapshot. After -ENOSPC, @out_needed_bytes is the disk space
+ * that is needed. */
 static int
 open_receiver(struct replica *replica, const struct envelope_chunk *chunk,
               uint64_t *out_needed_bytes)
@@ -286,7 +290,7 @@ take_chunk(struct replica *replica, const struct envelope_chunk *chunk, bool beg
     }
     answer->offset = checkpoint_receive_offset(receive->receiver);
     progress_reach(&receive->task, answer->offset);
-    if (persist_is_machines(replica)) { /* nothing has reserved the table's room */
+    if (persist_is_machines(replica)) { /* no disk space has been reserved for the table */
         uint64_t left_bytes = amount_less(checkpoint_expected_bytes(&receive->file),
                                           receive->early ? answer->offset : 0);
         (void)room_expect_snapshot(replica, table_growth(replica, left_bytes));
@@ -320,7 +324,8 @@ process(struct replica *replica, uint32_t from, struct bytes data)
     if (rc < 0) {
         replica_log(replica, OBS_WARN, "snapshot failed", "from=%u error=%s", from,
                     skein_error_name(rc));
-        end_transfer(replica, rc == -SKEIN_ECANCELED); /* a node that stops will resume */
+        /* Keep the partial file if the node is stopping. */
+        end_transfer(replica, rc == -SKEIN_ECANCELED);
         sometimes("snapshot.receive_failed");
         answer.state = ENVELOPE_ACK_FAILED;
     }
@@ -337,8 +342,9 @@ is_early(const struct snapshot_receive *receive, struct bytes data)
            chunk.offset > checkpoint_receive_offset(receive->receiver);
 }
 
-/* The position of the next chunk to process, or pending_count if all are early. Early chunks may
- * fill only half of the queue, so that the missing chunk still fits. */
+/* Returns the position of the next chunk to process, or pending_count if all queued chunks came
+ * ahead of a missing chunk. Such chunks may fill only half of the queue, so that the missing chunk
+ * still fits. */
 static uint32_t
 find_due(const struct snapshot_receive *receive)
 {
@@ -359,8 +365,9 @@ take_pending(struct snapshot_receive *receive, uint32_t place)
     return taken;
 }
 
-/* The log may bring the replica as far as the file would, and then no more chunks come. An open
- * transfer would keep the node from being ready, and its old checkpoints from being deleted.
+/* Waits for the next chunk, and ends the transfer if the log has meanwhile brought the replica as
+ * far as the snapshot would. No more chunks come then, and an open transfer would keep the node
+ * from being ready and its old checkpoints from being deleted.
  * **Returns** false if the fiber has nothing left to do. */
 static bool
 await_chunk(struct replica *replica)

@@ -27,7 +27,8 @@
 
 #define POLL_NS UINT64_C(10000000)
 #define LOOK_NS UINT64_C(1000000000)
-/* Long enough for two status messages of every member that is up. */
+/* How long to wait for the members to report their editions. It covers two status messages from
+ * every member that is up. */
 #define AWAIT_NS UINT64_C(2500000000)
 #define DRAIN_REST_NS UINT64_C(5000000000)
 
@@ -98,9 +99,8 @@ read_by(const struct replica *replica, const struct replica_peer *member)
     if (peer && peer->edition.log)
         return peer->edition;
     /*
-     * Every member of the first Raft group must be able to read that group's edition. Assume the
-     * same here, so that a member that is down does not keep other Raft groups from the splits and
-     * transactions that the first already allows.
+     * Assume that a member reads the first Raft group's edition, as all members of that group must.
+     * A member that is down then does not block splits and transactions in the other Raft groups.
      */
     const struct replica *first = replica->group ? replica->host->groups[0] : NULL;
     if (first && first->edition.log >= REPLICA_EDITION_CONTROL &&
@@ -144,7 +144,8 @@ edition_bars_names(const struct replica *replica)
            common(replica).log < REPLICA_EDITION_KEYS;
 }
 
-/* Release 0.6.0 cannot dial a node without an address, and neither can a node without --relay. */
+/* Returns whether @node would need a relay to reach some member, but cannot use one. Neither
+ * release 0.6.0 nor a node without --relay can dial a node that has no address. */
 static bool
 lacks_needed_relay(const struct replica *replica, uint32_t node)
 {
@@ -330,7 +331,8 @@ edition_await_control(struct replica *replica, uint64_t deadline_ns)
         return -SKEIN_EFORMAT;
     int rc = control_submit(replica, CONTROL_PROBE, (struct bytes){0}, deadline_ns, &reply);
     bytes_unref(&reply);
-    /* The probe is meant to be rejected, and its outcome says nothing about the caller's write. */
+    /* The probe is always rejected with -SKEIN_EINVALID. Report an unknown outcome of the probe as
+     * a definite error, because the caller's write has not been sent. */
     if (rc < 0 && rc != -SKEIN_EINVALID)
         return rc == -SKEIN_EUNKNOWN ? -SKEIN_ENOLEADER : rc;
     host->requests.local_count++; /* replica_stop waits for this fiber */

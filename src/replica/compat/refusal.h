@@ -19,12 +19,12 @@
 struct host;
 struct peer;
 
-/* refusal_applies - whether a peer that reads up to @edition is too old. 0.0 is not, because it
- * stands for a peer that has not reported yet. */
+/* refusal_applies - whether a peer that reads up to @edition is too old. Edition 0.0 is not too
+ * old, because it stands for a peer that has not reported yet. */
 bool refusal_applies(const struct host *host, struct replica_edition edition);
 
-/* refusal_note - @peer has reported @edition, which is too old. If the remaining voters do not form
- * a majority, the host fails with -SKEIN_EFORMAT, because it could never serve. */
+/* refusal_note - record that @peer has reported @edition, which is too old. If the remaining voters
+ * do not form a majority, the host fails with -SKEIN_EFORMAT, because it could never serve. */
 void refusal_note(struct host *host, struct peer *peer, struct replica_edition edition);
 
 #endif

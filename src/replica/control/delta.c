@@ -74,8 +74,9 @@ piece_key(uint8_t key[FENCE_PIECE_KEY_BYTES], uint64_t number)
     return key;
 }
 
-/* A row can be larger than any entry. Its pieces wait in the table of the sessions, because a
- * checkpoint may fall between them. Nothing else changes that table meanwhile. */
+/* Stores one piece of a row that is too large for a single entry. The pieces wait in the session
+ * table, because a checkpoint may be taken between them. Nothing else changes that table
+ * meanwhile. */
 static void
 keep_piece(struct table *table, struct bytes piece)
 {
@@ -163,7 +164,7 @@ remove_prefix(struct replica *replica, struct bytes prefix)
 {
     const struct replica_divide_ops *ops = replica->host->options.machine_ops->divide;
     struct table *table = ops->table(replica->machine);
-    /* A snapshot's cursor survives the removals. */
+    /* Iterate over a snapshot, whose cursor stays valid while rows are removed. */
     struct table_snapshot *snapshot = table->ops->snapshot_take(table);
     struct table_cursor *cursor =
         table->ops->cursor_open(table, snapshot, prefix.data, prefix.count);
@@ -208,7 +209,7 @@ apply_delta(struct replica *replica, struct bytes delta)
         rc = fence_record_child(replica->sessions->table, flags & DELTA_CONSISTENT
                                                               ? FENCE_CHILD_CONSISTENT
                                                               : FENCE_CHILD_UNFINISHED);
-    /* The records of transactions may need a recovery. */
+    /* Wake transaction recovery, because the copied state may hold transaction records. */
     if (is_last)
         skein_wake_all(&replica->parking.begun);
     return rc;
@@ -217,7 +218,8 @@ apply_delta(struct replica *replica, struct bytes delta)
 int
 delta_take(struct replica *replica, struct bytes body)
 {
-    /* The last delta brings the generation, so a partition that has served takes none. */
+    /* Refuse a delta once the partition has a generation. The last delta of a split sets the
+     * generation, so the partition may have served requests since. */
     if (body.count == 0 || fence_offline_generation(replica) > 0)
         return -SKEIN_EINVALID;
     struct bytes piece = bytes_borrow(body.data + 1, body.count - 1);

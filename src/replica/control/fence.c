@@ -39,7 +39,8 @@ meets_locks(const struct replica *replica)
     return !replica->load && replica->sessions->locks.held_count > 0;
 }
 
-/* Only members that have transactions can read the longer form, and only they can have locks. */
+/* This uses a longer form of the fence command. Only members that support transactions can read
+ * that form, but only such members can hold locks. */
 int
 fence_raise_past_locks(struct replica *replica, uint32_t generation, uint64_t deadline_ns)
 {
@@ -67,7 +68,7 @@ fence_take(struct replica *replica, uint64_t kind, struct bytes body)
     struct table *table = replica->sessions->table;
     const char *key = kind == CONTROL_MAP ? FENCE_MAP_KEY : FENCE_GENERATION_KEY;
     if (kind == CONTROL_FENCE && body.count == FENCE_NUMBER_BYTES + 1)
-        body.count--; /* of fence_raise_past_locks */
+        body.count--; /* drop the extra byte of fence_raise_past_locks */
     if (!fence_owns(bytes_borrow(key, FENCE_KEY_BYTES), body))
         return -SKEIN_EINVALID;
     uint32_t stored = fence_record_get(table, key, NULL),
@@ -147,7 +148,8 @@ fence_replay(struct replica *replica, uint64_t term, struct bytes entry, uint64_
     return raft_propose(replica->raft, entry, out_index, &term);
 }
 
-/* A command in a session begins with the session and the sequence, which is a control's kind. */
+/* Returns the request's sequence number, which for a control command is its kind. A command in a
+ * session begins with the session's id and that number. */
 static uint64_t
 sequence_of(const struct request *request)
 {

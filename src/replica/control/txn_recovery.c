@@ -54,7 +54,7 @@ enum job_state {
 struct job {
     struct recovery *recovery;
     struct txn_id id;
-    struct wire_writer participants; /* with record numbers once a commit is known */
+    struct wire_writer participants; /* includes record numbers once a commit is known */
     uint64_t time_ms;                /* the commit's log time, or 0 */
 };
 
@@ -84,8 +84,8 @@ call_of(const struct job *job, enum txn_op op, uint64_t record_number)
                                  .command = txn_request_encode(&request)};
 }
 
-/* Counts the answer and frees the call. The answer to a FREEZE lists the participants, and that of
- * a committed record adds the record numbers that a COMMIT needs. */
+/* Counts the answer and frees the call. The answer to a FREEZE lists the participants, and a
+ * participant that has committed adds the record numbers that a COMMIT needs. */
 static void
 count_answer(struct job *job, enum txn_op op, struct replica_call *call, struct tally *tally)
 {
@@ -177,8 +177,9 @@ freeze_self(struct job *job)
     return decide(job, JOB_ABORTING);
 }
 
-/* A crash here leaves some participants frozen. The coordinator may still commit at another, and
- * the next job then finds that commit. */
+/* Freezes all participants, and decides the outcome from their answers. A crash here leaves only
+ * some of them frozen. The coordinator may still commit at an unfrozen participant, and the next
+ * job then finds that commit. */
 static enum job_state
 freeze_all(struct job *job)
 {

@@ -1,12 +1,13 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * The parent's side of replica/divide.h.
+ * The parent's side of replica/divide.h. A table watch lists the rows that have changed.
  *
- * Invariants, on the source and from the marker on:
- * - A row that the watch does not list has the same value in its child as here, once the child has
- *   all deltas so far. The child of an owned row is the one that `owners` has for its prefix.
- * - `owners` is right for each prefix whose owning row the watch does not list.
- * From the fence on, "here" is a snapshot. So once the watch is empty, the children have its rows.
+ * These invariants hold on the replica that sends deltas, from the split's marker entry on:
+ * - A row that the watch does not list has the same value in its child as in the parent, once the
+ *   child has all deltas so far. An owned row goes to the child that `owners` has for its prefix.
+ * - `owners` is correct for each prefix whose owning row the watch does not list.
+ * From the fence on, the parent's rows are read from a snapshot. So once the watch is empty, the
+ * children have all rows of that snapshot.
  */
 #include "replica/divide.h"
 
@@ -43,18 +44,18 @@
 #define SCAN_BYTES ((uint64_t)128 << 10)
 #define COLLECT_BYTES ((uint64_t)1 << 20)
 #define PIECE_BYTES ((size_t)2 << 20)
-/* What a row costs beside its bytes, so that a step over tiny rows is short too. */
+/* Each row is charged these extra bytes, so that a step over tiny rows is short too. */
 #define ROW_COST_BYTES 64u
-/* In one delta. A child on disk reads each old row, however small the change is. */
+/* The most rows in a delta for a child on disk, which reads each old row to change it. */
 #define DISK_ROWS_MAX 2048u
 #define CAUGHT_UP_BYTES ((uint64_t)256 << 10)
 #define FRUITLESS_SWEEPS_MAX 7u
-/* No write is slowed down to avoid a shorter pause at the fence. */
+/* Writes are not slowed down if requests would wait at the fence for less than this. */
 #define SHORT_PAUSE_SECONDS 0.02
 #define WRITE_RATE_MIN 256u
 #define RECLAIM_NODES 64u
-/* The files of tables on disk may take this part of the room, because they cannot give way before
- * the history has them. */
+/* A child's table on disk is saved as a file only if that takes at most 1/HISTORY_ROOM_PARTS of the
+ * available space, because the file cannot be deleted until the history has it. */
 #define HISTORY_ROOM_PARTS 5u
 
 struct divide {
@@ -64,9 +65,9 @@ struct divide {
     struct table *table;
     struct divide_options options;
     uint64_t tapped_index;
-    uint64_t opened_index; /* what was applied at divide_open */
+    uint64_t opened_index; /* the applied index at divide_open */
     const char *obstacle;
-    struct table *owners; /* a prefix -> u8 the place of its child */
+    struct table *owners; /* maps an owned prefix to its child's index (u8) */
     struct wire_writer fields;
 
     /* The state at the marker. */
@@ -76,23 +77,24 @@ struct divide {
     struct replica_pin pin;
     uint64_t unscanned_count, scanned_bytes;
 
-    /* Only on the source. A sweep is one pass over the rows that had changed when it began. If it
-     * took later ones too, it could follow a growing list for ever. */
+    /* The following fields are used only on the replica that sends deltas. A sweep is one pass over
+     * the rows that had changed when it began. It ignores later changes, because it could otherwise
+     * follow a growing list forever. */
     struct table_watch watch;
     struct table_snapshot *sweep_keys; /* NULL between sweeps */
-    struct bytes swept_key;            /* the last so far; borrowed from the cursor */
+    struct bytes swept_key;            /* the sweep's latest key; borrowed from the cursor */
     struct table_cursor *sweep_cursor;
     uint64_t sweep_bytes, least_sweep_bytes;
     uint64_t sweep_begun_ns, sweep_begun_log_bytes;
     uint32_t fruitless_sweep_count;
     bool was_sweep_short;
-    uint32_t generation;           /* at the marker */
+    uint32_t generation;           /* the parent's generation at the marker */
     struct table_snapshot *fenced; /* the rows at the fence, or NULL */
     bool has_ended;
     struct {
         struct wire_writer bytes;
         size_t taken_bytes;
-        bool is_unfinished; /* the child will be, after this delta */
+        bool is_unfinished; /* the child will be inconsistent after this delta */
     } deltas[DIVIDE_PARTS_MAX];
 };
 
@@ -110,7 +112,7 @@ read_fields(struct divide *divide)
         divide->ops->put_fields(divide->replica->machine, &divide->fields);
 }
 
-/* ---- the marker: a probe, which has no effect, with the tag as its body ---- */
+/* ---- the marker: a CONTROL_PROBE, which has no effect, with the split's tag as its body ---- */
 
 static bool
 has_marker(const struct divide *divide, struct bytes entry)
@@ -156,7 +158,7 @@ release_snapshot(struct divide *divide)
     pin_end(&divide->pin);
 }
 
-/* In bytes of the log a second; 0 lifts the limit. */
+/* Limits the parent's writes to @rate bytes of log a second. A rate of 0 lifts the limit. */
 static void
 limit_writes(struct divide *divide, uint64_t rate)
 {
@@ -167,8 +169,9 @@ limit_writes(struct divide *divide, uint64_t rate)
     write_limit_tick(host, skein_now_ns());
 }
 
-/* The parent's timers go on, but nobody hears what they do to the children's keys. So the children
- * must do that themselves. */
+/* Captures the parent's state at the fence, and ignores later changes. The parent's timers still
+ * fire, but no client hears of their effects on the children's keys, so the children must fire
+ * those timers themselves. */
 static void
 stop_at_fence(struct divide *divide)
 {
@@ -182,10 +185,11 @@ static void
 on_entry(struct fence_tap *tap, const struct raft_entry *entry)
 {
     struct divide *divide = BASE_CONTAINER_OF(tap, struct divide, tap);
-    /* After a snapshot the two differ permanently, which divide_obstacle reports. */
+    /* Once a snapshot has skipped entries, the two indexes differ permanently, which
+     * divide_obstacle reports. */
     if (entry->index != ++divide->tapped_index || entry->type != RAFT_ENTRY_NORMAL)
         return;
-    /* The children keep the edition of their seeds. */
+    /* A new edition ends the split, because the children keep the edition of their seeds. */
     if (divide_index(divide) && entry_is_word(entry->data))
         divide->obstacle = "the parent has raised its edition";
     else if (!divide_index(divide) && has_marker(divide, entry->data))
@@ -305,9 +309,9 @@ divide_obstacle(const struct divide *divide)
 /* ---- where a row goes ---- */
 
 struct place {
-    uint32_t part; /* or DIVIDE_STAYS, or ALL_PARTS */
+    uint32_t part; /* a child's index, DIVIDE_STAYS or ALL_PARTS */
     size_t prefix_bytes;
-    uint8_t prefix[DIVIDE_PREFIX_BYTES_MAX]; /* that the row owns */
+    uint8_t prefix[DIVIDE_PREFIX_BYTES_MAX]; /* the key prefix that the row owns */
 };
 
 static uint32_t
@@ -351,7 +355,7 @@ place_of(const struct divide *divide, uint32_t part, struct bytes key, const str
 
 /* ---- seeds ---- */
 
-/* Stops while the log still has room, as the receiver of a snapshot does. */
+/* Fails while the disk still has space for the log, as the receiver of a snapshot does. */
 static int
 check_disk(const struct divide *divide)
 {
@@ -359,7 +363,7 @@ check_disk(const struct divide *divide)
     return disk.freeable_bytes < disk.reserve_bytes / 2 ? -ENOSPC : 0;
 }
 
-/* A seed in memory lives only until it is saved, so it borrows the row. */
+/* A seed in memory borrows the row, because that seed lives only until it is saved. */
 static void
 add_row(const struct divide *divide, struct replica *seed, struct bytes key, struct bytes value)
 {
@@ -372,7 +376,7 @@ add_row(const struct divide *divide, struct replica *seed, struct bytes key, str
         table_lend_row(NULL, table);
 }
 
-/* **Returns** -SKEIN_ENOTFOUND after the last row. */
+/* Copies the next rows to the seeds. **Returns** -SKEIN_ENOTFOUND after the last row. */
 static int
 scan_rows(struct divide *divide, struct replica *const *seeds)
 {
@@ -380,7 +384,7 @@ scan_rows(struct divide *divide, struct replica *const *seeds)
     struct bytes key = {0}, value;
     for (uint64_t cost = 0; cost < SCAN_BYTES; cost += ROW_COST_BYTES + key.count + value.count) {
         int rc = table->ops->cursor_next(divide->cursor, &key, &value);
-        /* A damaged page can hide rows. */
+        /* If the scan ends before all rows were seen, a damaged page has hidden some of them. */
         if (rc < 0)
             return rc == -SKEIN_ENOTFOUND && divide->unscanned_count ? -SKEIN_ECORRUPT : rc;
         divide->unscanned_count--;
@@ -391,7 +395,8 @@ scan_rows(struct divide *divide, struct replica *const *seeds)
         const struct place place = place_of(divide, part, key, &value);
         if (place.prefix_bytes && (rc = set_owner(divide, &place)) < 0)
             return rc;
-        /* Tables in memory share large values. One that a file lends would pin its pages. */
+        /* Copy the value of a table on disk, because sharing it would pin the file's pages. Tables
+         * in memory share large values. */
         if (table->ops->disk)
             value.buf = NULL;
         if (!value.buf && !spare_allows(value.count))
@@ -464,8 +469,9 @@ write_piece(struct replica_sink *base, const void *data, size_t count)
     return rc < 0 ? rc : checkpoint_write(sink->writer, data, count);
 }
 
-/* A table on disk needs no file. But a later base would leave the first moments of the child out
- * of the history, and a large table gets no later one. */
+/* Returns whether to save the seed as a checkpoint file. A table on disk needs the file only as the
+ * base of the child's history. A base taken later would miss the child's first entries, and a large
+ * table gets no later base. */
 static bool
 is_file_wanted(const struct divide *divide, const struct replica *seed)
 {
@@ -486,7 +492,7 @@ divide_save(struct divide *divide, struct replica *seed, const struct identity *
     struct table_stats stats;
     skein_assert(divide_index(divide) && !divide->snapshot);
     info.snapshot.config = raft_config_of(identity->map.ids, identity->map.count);
-    info.note_bytes = 0; /* the roster is the parent's */
+    info.note_bytes = 0; /* omit the roster, which belongs to the parent */
     memcpy(info.cluster, identity->map.cluster, sizeof info.cluster);
     seed->applied_index = info.snapshot.index;
     seed->edition = edition_unpack(info.edition);
@@ -536,7 +542,8 @@ add_step(struct divide *divide, uint32_t part, enum delta_step kind, struct byte
     return 0;
 }
 
-/* The owned rows are new, or have a new owner without having changed, as after a RENAME. */
+/* Handles the rows under a changed row's prefix. They are either new, or have a new owner although
+ * they have not changed themselves, as after a RENAME. */
 static int
 follow_owner(struct divide *divide, const struct place *place)
 {
@@ -554,7 +561,7 @@ follow_owner(struct divide *divide, const struct place *place)
     while ((rc = table->ops->cursor_next(cursor, &key, &value)) == 0 && key.count >= prefix.count &&
            memcmp(key.data, prefix.data, prefix.count) == 0) {
         table_watch_mark(&divide->watch, key);
-        /* They may be left to the next sweep, so this one must not pass for short. */
+        /* Count these rows, which the next sweep may send, so that this sweep is not short. */
         divide->sweep_bytes += value.count;
     }
     table->ops->cursor_close(cursor);
@@ -580,8 +587,9 @@ collect_row(struct divide *divide, struct bytes key)
     return rc == 0 && place.prefix_bytes ? follow_owner(divide, &place) : rc;
 }
 
-/* Requests would wait at the fence for as long as this sweep took. So writes get half of the rate
- * that they had during it, or half of the sweep's own if that is less. */
+/* Limits the write rate, because requests would otherwise wait at the fence for as long as this
+ * sweep took. The limit is half of the write rate during the sweep, or half of the sweep's own rate
+ * if that is lower. */
 static void
 slow_writes_down(struct divide *divide)
 {
@@ -592,7 +600,7 @@ slow_writes_down(struct divide *divide)
         return;
     double bytes = (double)amount_min(logged_bytes, divide->sweep_bytes);
     uint64_t rate = (uint64_t)(bytes / seconds / 2);
-    /* If half was not enough, short commands change large rows. */
+    /* Quarter an existing limit. If halving failed, short commands are changing large rows. */
     if (replica->host->room.split_rate)
         rate = amount_min(rate, replica->host->room.split_rate / 4);
     rate = amount_max(rate, WRITE_RATE_MIN);
@@ -611,7 +619,8 @@ judge_sweep(struct divide *divide)
         divide->least_sweep_bytes = divide->sweep_bytes;
         return;
     }
-    /* The sweep after a new limit still has the rows that were written before it. */
+    /* Tighten the limit only every second sweep, because the sweep after a new limit still carries
+     * rows that were written before that limit. */
     if (divide->fruitless_sweep_count++ % 2 == 0)
         slow_writes_down(divide);
 }
@@ -622,7 +631,7 @@ sweep(struct divide *divide)
     struct table *changed = divide->watch.changed;
     uint64_t until_bytes =
         divide->sweep_bytes + (buggify("split.small_deltas") ? 300 : COLLECT_BYTES);
-    /* Each read of a table on disk may hold up the shard. */
+    /* Limit the time of this step, because each read of a table on disk may block the shard. */
     uint64_t until_ns = skein_deadline_in(divide->replica->host->options.tick_ns / 4);
     uint32_t row_count = 0;
     struct bytes key, unused;
@@ -648,7 +657,7 @@ sweep(struct divide *divide)
     return rc == -SKEIN_ENOTFOUND ? 0 : rc;
 }
 
-/* As follow_owner reads them. */
+/* Reads ahead the same owned rows that follow_owner will read. */
 static void
 read_owned_rows(const struct divide *divide, struct table *view, const struct place *place)
 {
@@ -742,7 +751,7 @@ divide_collect(struct divide *divide, uint32_t generation)
         read_fields(divide);
     if (watch->was_cleared) {
         watch->was_cleared = false;
-        /* Frequent clearing must not put off the fence. */
+        /* Count the sweep as fruitless, so that frequent clearing cannot postpone the fence. */
         divide->fruitless_sweep_count += divide->sweep_keys != NULL;
         end_sweep(divide);
         divide->owners->ops->clear(divide->owners);
@@ -750,7 +759,8 @@ divide_collect(struct divide *divide, uint32_t generation)
             delta_begin(&divide->deltas[i].bytes, true, view_of(&divide->fields));
     }
     bool is_fenced = fence_offline_generation(divide->replica) == generation;
-    /* Otherwise the first fence after the marker is not this split's. */
+    /* @generation must directly follow the generation at the marker. Otherwise the first fence
+     * after the marker belongs to another split. */
     if (divide->generation + 1 != generation)
         return -SKEIN_EMOVED;
     if (is_fenced && mutation_on(MUTATION_LOST_TAIL)) {

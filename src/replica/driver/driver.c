@@ -52,7 +52,8 @@ serve(struct driver *driver, struct host *host)
     struct host_schedule *schedule = &host->schedule;
     skein_assert(schedule->is_attached && schedule->is_signalled && !schedule->is_in_round);
     schedule->is_in_round = true;
-    /* A host that always has more to do lets the log and the links run between its rounds. */
+    /* Yield between the rounds of a host that always has more work, so that the log and the links
+     * can run. */
     if (schedule->yield_count > driver->yield_count) {
         driver->yield_count++;
         skein_yield();
@@ -68,7 +69,7 @@ serve(struct driver *driver, struct host *host)
         skein_timer_cancel(&schedule->timer);
     else if (due_ns != skein_timer_deadline_ns(&schedule->timer))
         skein_timer_arm(&schedule->timer, due_ns);
-    /* A group that is ready again has signalled its host during the round. */
+    /* If a Raft group has work again, it has already signalled its host during the round. */
     if (host->failure == 0 && !list_is_empty(&schedule->ready)) {
         skein_assert(schedule->is_signalled || host->ending);
         schedule->yield_count = driver->yield_count + 1;

@@ -448,7 +448,8 @@ start_link(struct host *host, char out_why[512])
     return rc;
 }
 
-/* Drops all that @host has read. The new host keeps the link and the directory's lock. */
+/* Replaces @host with a new host that has loaded nothing. The new host keeps the link and the
+ * directory's lock. */
 static struct host *
 recreate(struct host *host, const struct replica_options *options)
 {
@@ -463,7 +464,8 @@ recreate(struct host *host, const struct replica_options *options)
     return host;
 }
 
-/* Quarantines the state of @damaged once the others can do without it, and opens an empty one. */
+/* Quarantines the state of @damaged once the other members can do without it, and opens an empty
+ * state instead. */
 static int
 replace_damaged(struct host *host, const struct identity *damaged, const uint32_t *nodes,
                 char why[512])

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Messages from the link. */
+/* Queues and handles the messages that arrive from the link. */
 #include "base/mem.h"
 #include "base/mutation.h"
 #include "raft/catch_up.h"
@@ -75,7 +75,7 @@ inbox_on_message(void *owner, uint32_t from, struct bytes message)
         return;
     if (peer)
         peer->is_down = false;
-    if (peer && !host->options.driver) /* the mesh reports the messages of partitions */
+    if (peer && !host->options.driver) /* for partitions, the mesh reports that a peer was heard */
         peer_table_on_heard(host->driver->peer_table, from, skein_coarse_now_ns());
     if (message.data[0] == ENVELOPE_BEAT) {
         busy_on_beat(host, from, message);
@@ -212,8 +212,9 @@ note_leader(struct replica *replica, uint32_t from, const struct raft_message *m
     replica->removal.replaced_ns = 0;
 }
 
-/* The response's index echoes the leader's clock, and thereby extends its lease. A peer with other
- * timing may have promised less than the lease assumes, so its echo does not count. */
+/* Handles a heartbeat response, whose index echoes the leader's clock and so extends the leader's
+ * lease. The echo of a peer with different timing options is ignored, because that peer may have
+ * promised less than the lease assumes. */
 static void
 note_heartbeat_response(struct replica *replica, uint32_t from, struct raft_message *response)
 {
@@ -253,7 +254,8 @@ step_raft(struct replica *replica, uint32_t from, struct bytes frame, struct byt
         host->groups[0]->removal.addressed_ns = skein_now_ns();
     if (genuine && message.type == RAFT_HEARTBEAT_RESPONSE)
         note_heartbeat_response(replica, from, &message);
-    /* A follower that answers reads needs each entry on its disk by the time of the commit. */
+    /* Stop deferring appends to a follower that serves reads, because it needs each entry on its
+     * disk by the time of the commit. */
     if (genuine && message.type == RAFT_READ_INDEX)
         deferred_append_hurry(replica, from);
     if (genuine && message.type == RAFT_APPEND_RESPONSE)

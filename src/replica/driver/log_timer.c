@@ -16,8 +16,8 @@
 /* The limit on timer commands in one round, for all Raft groups together. */
 #define ROUND_COMMANDS_MAX 256u
 #define DORMANT_CHECK_MS 5000u
-/* The limit on a round's work, because clients wait behind it. On a cold table the work takes far
- * longer than the commit. */
+/* The time limit on a round's work, because clients wait until that work is done. On a cold table
+ * the work takes far longer than the commit. */
 #define ROUND_WORK_NS (25 * MS_NS)
 
 static void
@@ -110,7 +110,7 @@ was_slow(const struct log_timer *timer, uint64_t *least_ns)
 static uint64_t
 fire_due(struct log_timer *timer, uint64_t *least_ns)
 {
-    struct replica *groups[ROUND_COMMANDS_MAX]; /* the first @due are set */
+    struct replica *groups[ROUND_COMMANDS_MAX]; /* the first `due` elements are set */
     uint64_t wait_ns = LOG_TIMER_CHECK_NS;
     uint32_t due = 0;
     for (uint32_t i = 0; i < timer->group_count && due < ROUND_COMMANDS_MAX; i++) {
@@ -139,7 +139,8 @@ fire_due(struct log_timer *timer, uint64_t *least_ns)
     if (rc < 0) {
         obs_log(OBS_DEBUG, "replica", "cannot advance the log time", "error=%s",
                 skein_error_name(rc));
-        /* Waiting reads ask again at once, so a command that fails at once must not spin. */
+        /* Pause after a failure. Waiting reads ask again at once, so a command that fails at once
+         * would otherwise cause a busy loop. */
         (void)!skein_sleep(skein_deadline_in(LOG_TIMER_GAP_NS));
         return LOG_TIMER_CHECK_NS;
     }

@@ -26,7 +26,7 @@ offline_open(struct replica **out_replica, const struct replica_machine_ops *ops
     const struct replica_options options = {
         .data_dir = dir, .node = 1, .machine_ops = ops, .machine_config = config};
     struct host *host = host_create(&options);
-    /* A state machine may look at the id, to notice that it was restored. */
+    /* Set the cluster id, because a state machine may use it to notice that it was restored. */
     memcpy(host->identity.map.cluster, chain->lineage, sizeof chain->lineage);
     int rc = replica_open_machine(host->groups[0], out_why);
     if (rc < 0)
@@ -95,7 +95,7 @@ offline_memory_bytes(const struct replica *replica)
     return persist_is_machines(replica) ? size.changed_bytes : size.stream_bytes;
 }
 
-/* Nobody opens this state again, so the note says nothing. */
+/* The note that is persisted here has no meaning, because this state is never opened again. */
 int
 offline_flush(struct replica *replica)
 {
@@ -184,7 +184,7 @@ append_output(void *arg, const void *data, size_t count)
     return skein_file_pwrite(output->handle, data, count, output->bytes - count, 0);
 }
 
-/* The only member of a replayed backup. A real incarnation is random. */
+/* The incarnation of the only member in a replayed backup. A real incarnation is random. */
 #define REPLAYED_INCARNATION 2
 
 static void
@@ -212,7 +212,8 @@ write_checkpoint(struct replica *replica, const uint8_t cluster[16], struct outp
     struct checkpoint_info info;
     txn_locks_clear(&replica->sessions->locks);
     checkpoint_describe(replica, &info);
-    /* A new cluster has no state at index 0, and history has no terms. */
+    /* Use at least 1 for the index and the term. A new cluster has no state at index 0, and the
+     * history records no terms. */
     info.snapshot.index += info.snapshot.index == 0;
     info.snapshot.term += info.snapshot.term == 0;
     info.snapshot.config = raft_config_of(&id, 1);
@@ -242,7 +243,8 @@ offline_save(struct replica *const *replicas, uint32_t count, const char *path, 
         return disk_explain(target, "cannot create", path, out_why);
     struct output output = {target, count > 1 ? sizeof head : 0};
     int rc = 0;
-    /* It may end within an entry, so it must not pass for a checkpoint of the old cluster. */
+    /* Give the backup a different cluster id. The replay may have ended within an entry, so the
+     * backup must not be mistaken for a checkpoint of the old cluster. */
     invert_id(replicas[0]->host->identity.map.cluster, cluster);
     for (uint32_t i = 0; i < count && rc == 0; i++) {
         uint64_t begin = output.bytes;

@@ -5,17 +5,17 @@
 #include "replica/state/replica.h"
 
 /*
- * The leaders of a transaction's partitions propose at the same moment. If each also follows the
- * other's partition, they are partners: when each takes the other for its quorum, and writes both
- * entries with one sync, the two commits cost two syncs instead of four
+ * The leaders of a transaction's partitions propose at the same moment. Two such leaders are
+ * partners if each is a follower in the other's partition. When each uses the other for its quorum
+ * and writes both entries with one sync, the two commits cost two syncs instead of four
  * (docs/design/0095-writes.md). This only affects timing. Nothing here suspends.
  */
 
 /* How long a leader's own write waits for its partner's entry. */
 #define PARTNER_LINGER_NS 200000u
 
-/* partner_on_entry - @entry is about to be logged. **Returns** the partner's node if @replica leads
- * and expects a partner's entry now; otherwise 0. */
+/* partner_on_entry - call this just before @entry is logged. **Returns** the partner's node if
+ * @replica leads and expects a partner's entry now; otherwise 0. */
 uint32_t partner_on_entry(struct replica *replica, const struct raft_entry *entry);
 
 #endif

@@ -230,7 +230,7 @@ turn(struct replica *replica)
     backlog_turn(replica);
     if (replica->quarantine.cause != QUARANTINE_NONE)
         state_copy_turn(replica);
-    /* One step of a migration follows another without waiting for a tick. */
+    /* Propose a migration's next step at once, without waiting for a tick. */
     if (replica->next_edition_ns == 0 && replica_is_leader(replica) &&
         migration_is_pending(replica))
         edition_tick(replica, skein_now_ns());
@@ -325,7 +325,7 @@ note_dormancy(struct host *host)
     } else {
         host->driver->dormant_count++;
         host->driver->dormant_ns = skein_now_ns();
-        checkpoint_signal(host->groups[0]); /* its share of the log has shrunk */
+        checkpoint_signal(host->groups[0]); /* a dormant host has a smaller log budget */
     }
 }
 

@@ -31,13 +31,13 @@ struct ticket {
     uint8_t cluster[16];
     char name[BOOTSTRAP_NAME_BYTES_MAX + 1];
     uint32_t group_count;
-    uint64_t id; /* not 0, and higher than that of any ticket that its issuer knew of */
+    uint64_t id; /* Never 0, and higher than the id of every ticket that the issuer knew of. */
     uint64_t expiry_s;
     uint64_t tick_ns; /* this and the next are 0 if the ticket has no timing */
     uint32_t election_ticks;
     bool learner;
     bool over_tcp;
-    uint32_t issuer;             /* one of the members */
+    uint32_t issuer;             /* the node number of the member that issued the ticket */
     struct replica_peer invited; /* the new node's number, and its address unless the port is 0 */
     struct roster members;
     struct replica_relays relays;
@@ -47,7 +47,7 @@ struct ticket {
  * leave no space for the members' host names, those members are listed by their keys alone. */
 void ticket_encode(struct wire_writer *out, const struct ticket *ticket,
                    const struct replica_keys *keys);
-/* ticket_decode - takes any bytes and does not check the signature.
+/* ticket_decode - decode a ticket from untrusted bytes, without checking its signature.
  * **Returns** 0; -SKEIN_EFORMAT if it is of a later version; -SKEIN_EPROTO if it is malformed. */
 int ticket_decode(struct bytes data, struct ticket *out_ticket) SKEIN_MUST_CHECK;
 /* ticket_is_signed_by - whether @data bears the signature of @key. ticket_decode must have accepted

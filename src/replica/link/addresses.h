@@ -27,14 +27,15 @@ struct link_addresses {
 bool link_addresses_decode(const void *data, size_t count, uint16_t *out_port,
                            struct wire_reader *out_entries);
 
-/* link_addresses_init - @dir may be NULL. */
+/* link_addresses_init - keep the file in @dir. If @dir is NULL, nothing is stored. */
 void link_addresses_init(struct link_addresses *addresses, const char *dir);
 void link_addresses_deinit(struct link_addresses *addresses);
 /* link_addresses_load - read the file. Suspends. **Returns** the node's last port, or 0. */
 uint16_t link_addresses_load(struct link_addresses *addresses);
 /* link_addresses_restore - give the addresses that were loaded to @quic. */
 void link_addresses_restore(const struct link_addresses *addresses, struct skein_quic *quic);
-/* link_addresses_keep - store what @quic learns, until the fiber is cancelled. */
+/* link_addresses_keep - keep saving the addresses that @quic learns, until the fiber is
+ * cancelled. */
 void link_addresses_keep(struct link_addresses *addresses, struct skein_quic *quic);
 
 #endif

@@ -8,9 +8,10 @@
 #include "skein/stream.h"
 
 /*
- * Congestion control for bulk data whose receiver acknowledges no pieces: a backup on a client's
- * connection, or one large log entry. The acknowledgements of TCP or QUIC drive the flow instead. A
- * stream that cannot report those is written at its own speed.
+ * Congestion control for bulk data whose receiver sends no acknowledgements of its own, such as a
+ * backup on a client's connection, or one large log entry. The acknowledgements of TCP or QUIC
+ * drive the congestion control instead. A stream that cannot report those is written at its own
+ * speed.
  */
 
 struct raft_message;

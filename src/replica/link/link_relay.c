@@ -56,8 +56,8 @@ member_with(const struct link_tcp *tcp, const struct skein_public_key *key)
     return 0;
 }
 
-/* Sends the credential only to a relay that is a member, because any holder of a ticket can join
- * with it. */
+/* Sends the credential only to a relay that is a member, because the credential contains the
+ * ticket, which would let any other relay join the cluster. */
 static void
 put_credential(void *owner, const struct skein_public_key *relay, struct wire_writer *out)
 {
@@ -159,7 +159,7 @@ link_relay_finds_twin(const struct replica_link *link, const struct skein_key *k
     struct skein_task task;
     if (!search.relays || !key)
         return false;
-    skein_assert(!link_tcp_of(link)->listens); /* a listening link would find itself */
+    skein_assert(!link_tcp_of(link)->listens); /* a link that already listens would find itself */
     skein_scope_init(&scope);
     int rc = skein_task_spawn(&task, &scope, "link-twin", dial_twin, &search, SKEIN_STACK_LARGE);
     skein_scope_join(&scope);
@@ -267,7 +267,8 @@ link_relay_admit_keys(struct replica_link *link,
 
 /* ---- the link ---- */
 
-/* The peer port takes the relay's TCP clients too, so only another port needs a listener. */
+/* Listens for the relay's TCP clients, unless they use the peer port, which already accepts
+ * them. */
 static int
 listen_for_tcp(struct link_tcp *tcp, struct skein_quic *quic, uint16_t port,
                const struct skein_addr *local)

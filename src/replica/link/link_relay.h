@@ -56,7 +56,8 @@ struct link_guest_refusals {
     void (*on_refused)(struct link_guest *guest, const struct skein_public_key *relay,
                        const uint8_t details[LINK_REFUSAL_DETAILS_BYTES]);
 };
-/* link_relay_share_refusals - @refusals is borrowed, and is called while the link has a guest. */
+/* link_relay_share_refusals - set the callbacks for the guest's refusals. @refusals is borrowed,
+ * and is used while the link has a guest. */
 void link_relay_share_refusals(struct replica_link *link,
                                const struct link_guest_refusals *refusals);
 
@@ -87,7 +88,7 @@ int link_relay_dial(struct replica_link *link, const struct replica_peer *peer,
  * through a relay. Call it before the link starts. It suspends for up to a few seconds. */
 bool link_relay_finds_twin(const struct replica_link *link, const struct skein_key *key);
 /* link_relay_watch_twin - call @on_twin, and give up the registration, if another process with the
- * link's key turns out to have been at a relay first. @arg must outlive the link. */
+ * link's key turns out to have registered with a relay first. @arg must outlive the link. */
 void link_relay_watch_twin(struct replica_link *link, void (*on_twin)(void *arg), void *arg);
 
 /* link_relay_use_for_tool - let a tool's new endpoint, which belongs to no node, dial through

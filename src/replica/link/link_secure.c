@@ -180,7 +180,8 @@ open_endpoint(struct link_secure *secure, const struct skein_addr *local,
         const struct skein_addr ipv4 = {.ip = {[10] = 0xff, 0xff}, .port = local->port};
         rc = skein_quic_open(&secure->quic, &ipv4, options);
     }
-    if (rc == 0 && secure->has_relays) /* the node may restart at another address */
+    /* Keep stateless resets valid if the node restarts at another address. */
+    if (rc == 0 && secure->has_relays)
         quic_reset_by_key(secure->quic, &secure->key);
     skein_group_switch(own);
     return rc;
@@ -231,7 +232,8 @@ link_secure_start(struct link_secure *secure, const struct skein_addr *local, ui
         return rc;
     quic_heed_refusals(secure->quic);
     quic_relay_set_keep_alive(secure->quic, secure->keep_alive_ns);
-    /* A ping draws a stateless reset from a peer that has restarted, which is then dialled anew. */
+    /* Ping idle connections. A peer that has restarted answers with a stateless reset, and is then
+     * dialled again. */
     const struct skein_quic_pool_options pool = {.health_interval_ns = idle_ns / 3};
     secure->pool = skein_quic_pool_open(secure->quic, &pool);
     return skein_spawn_at(SKEIN_PRIORITY_CRITICAL, &secure->scope, "link-accept-quic",
@@ -378,7 +380,8 @@ link_secure_accept(struct link_secure *secure, struct skein_stream **stream, uin
     int rc = skein_stream_read_all(peeked->inner, peeked->head, sizeof peeked->head, deadline_ns);
     if (rc == 0 && memcmp(peeked->head, QUIC_TUNNEL_MAGIC, sizeof peeked->head) == 0)
         return LINK_SECURE_TUNNEL;
-    /* A TLS record begins 22, 3. A plaintext hello begins with its length, which is below 256. */
+    /* A TLS record begins with the bytes 22 and 3. A plaintext hello begins with its length, which
+     * is below 256, so its second byte is 0. */
     if (rc < 0 || peeked->head[0] != 22 || peeked->head[1] != 3)
         return rc;
     return link_secure_accept_tls(secure, stream, deadline_ns);

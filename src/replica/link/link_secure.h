@@ -26,7 +26,8 @@ struct link_secure_handler {
     bool (*knows_key)(void *owner, const struct skein_public_key *key);
 };
 
-/* link_secure_open - copies the keys of @options. Does not fail. */
+/* link_secure_open - create the state for authenticated streams, with a copy of the keys in
+ * @options. It cannot fail. */
 struct link_secure *link_secure_open(const struct link_tcp_options *options);
 const struct replica_keys *link_secure_keys(struct link_secure *secure);
 /* link_secure_start - accept QUIC at @local. If its port is 0, @last_port is tried first.
@@ -34,7 +35,8 @@ const struct replica_keys *link_secure_keys(struct link_secure *secure);
 int link_secure_start(struct link_secure *secure, const struct skein_addr *local,
                       uint16_t last_port,
                       const struct link_secure_handler *handler) SKEIN_MUST_CHECK;
-/* link_secure_stop_accepting - the handler is not called afterwards. @secure may be NULL. */
+/* link_secure_stop_accepting - stop accepting streams. The handler is not called afterwards.
+ * @secure may be NULL. */
 void link_secure_stop_accepting(struct link_secure *secure);
 /* link_secure_close - free @secure, which may be NULL. All its streams must be closed already. */
 void link_secure_close(struct link_secure *secure);
@@ -50,7 +52,7 @@ void link_secure_prioritize(struct skein_stream *stream, enum link_channel chann
 /* link_secure_connect - as skein_tls_connect, to @key. */
 int link_secure_connect(struct link_secure *secure, const struct skein_public_key *key,
                         struct skein_stream **stream, uint64_t deadline_ns) SKEIN_MUST_CHECK;
-/* link_secure_accept_tls - as skein_tls_accept. The caller judges the peer's key. */
+/* link_secure_accept_tls - as skein_tls_accept. The caller must authorize the peer's key. */
 int link_secure_accept_tls(struct link_secure *secure, struct skein_stream **stream,
                            uint64_t deadline_ns) SKEIN_MUST_CHECK;
 /* link_secure_accept - replace *@stream by a TLS stream if the peer begins a handshake, and

@@ -153,8 +153,8 @@ channel_of(struct bytes message)
     }
 }
 
-/* Returns the first connected outbound among @channel, the control channel and plaintext. If none
- * is connected, it returns any that exists. */
+/* Returns the first outbound to @node that is connected, trying @channel, the control channel and
+ * plaintext in that order. If none is connected, it returns any that exists. */
 static struct link_tcp_outbound *
 choose(struct link_tcp *tcp, uint32_t node, enum link_channel channel)
 {
@@ -497,8 +497,9 @@ take_relays(struct link_tcp *tcp, const struct link_tcp_options *options)
         tcp->self = (struct replica_peer){.addr.port = own ? own->addr.port : 0};
 }
 
-/* Returns whether @key belongs to a node of the cluster. It asks the guest too, because data nodes
- * are not peers of the link, and only the partitions know their keys. */
+/* Returns whether @key belongs to a node of the cluster. It also asks the guest protocol that
+ * shares the port, because data nodes are not peers of the link, and only the partitions know their
+ * keys. */
 static bool
 is_key_listed(void *owner, const struct skein_public_key *key)
 {

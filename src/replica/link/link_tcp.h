@@ -39,15 +39,17 @@ struct link_tcp_options {
     uint32_t node;
     const struct replica_peer *peers; /* includes this node, whose entry says where to listen */
     uint32_t peer_count;
-    uint64_t queue_bytes_max; /* 64 MiB */
+    uint64_t queue_bytes_max; /* default 64 MiB */
     /* The protocol versions to offer (link_frame.h); {0, 0} means all that this build speaks. */
     struct link_versions versions;
-    const struct skein_addr *listen; /* NULL: at this node's address or host name among the peers */
-    const char *listen_host;         /* with listen: a name that replaces its address; or NULL */
-    bool loopback_only;          /* refuse to dial in plaintext a host name that is not loopback */
+    /* Where to listen. If it is NULL, the link uses this node's entry in `peers`. */
+    const struct skein_addr *listen;
+    const char *listen_host;     /* A host name that replaces the address in `listen`, or NULL. */
+    bool loopback_only;          /* refuse plaintext dials of host names that are not loopback */
     const struct skein_key *key; /* NULL: plaintext only */
     const struct skein_key *previous_key; /* during a rotation, or NULL */
-    /* Called before each connection attempt; it may replace *@addr with where @key is now. */
+    /* Called before each connection attempt. It may replace *@addr with the current address of the
+     * node that has @key. */
     void (*locate)(void *arg, const struct skein_public_key *key, struct skein_addr *addr);
     void *locate_arg;
     bool awaits_members;      /* see replica_link.await_members_ns */
@@ -103,7 +105,7 @@ struct skein_quic *link_secure_quic(const struct replica_link *link);
 void link_watch(int handle);
 
 /* link_is_hang_up - whether a connection failed with @error because the other side has closed or
- * refused it, which is the evidence for on_down. */
+ * refused it, which suggests that its process has ended (see on_down). */
 bool link_is_hang_up(int error);
 
 /* link_resolve - the addresses to try for @peer, IPv4 first. There is at least one, unless @peer

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* What dialled and accepted connections have in common. */
+/* The code that dialled and accepted connections share. */
 #include <errno.h>
 
 #include "base/mem.h"
@@ -59,7 +59,7 @@ link_tcp_conn_up(struct link_tcp_conn *conn, struct link_tcp_outbound *out, bool
         list_for_each (link, &out->tcp->outbounds)
             skein_wake_all(&LIST_ENTRY(link, struct link_tcp_outbound, link)->control_up);
     int handle = skein_stream_socket(conn->stream);
-    link_watch(handle); /* may suspend: @out may be gone afterwards */
+    link_watch(handle); /* this may suspend, so @out may be gone afterwards */
     /* Enlarge the send buffer. With unsent bytes limited, it holds little but data in flight, so
      * its size limits the throughput of a long link. */
     if (handle >= 0 && skein_net_set(handle, SKEIN_SOCKET_UNSENT_BYTES, LINK_TCP_UNSENT_BYTES) == 0)

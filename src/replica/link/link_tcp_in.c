@@ -45,8 +45,8 @@ authorize(const struct link_tcp_conn *conn, uint32_t node, struct bytes credenti
 {
     const struct replica_link_handler *handler = conn->tcp->handler;
     const struct link_tcp_outbound *out = link_tcp_find(conn->tcp, node, conn->channel);
-    /* The members are not known yet, and a refusal would wrongly tell a member that it was
-     * removed. */
+    /* Answer "not yet" while the members are unknown, because a refusal would wrongly tell a member
+     * that it was removed. */
     if (!handler)
         return LINK_NOT_YET;
     if (conn->channel == LINK_PLAIN && out)
@@ -152,8 +152,8 @@ put_loading(uint8_t *frame, const struct link_loading *loading)
     return LINK_FRAME_HEADER_BYTES + LINK_LOADING_BYTES;
 }
 
-/* The text is padded with zeros, so that the frame's length distinguishes it from a struct
- * link_loading. */
+/* Writes the reason why @node must wait. The text is padded with zeros, so that the frame's length
+ * distinguishes it from a struct link_loading. */
 static size_t
 put_reason(uint8_t *frame, const struct replica_link_handler *handler, uint32_t node)
 {
@@ -167,7 +167,7 @@ put_reason(uint8_t *frame, const struct replica_link_handler *handler, uint32_t 
 }
 _Static_assert(LINK_REASON_BYTES > LINK_LOADING_BYTES, "a buffer for a reason holds the figures");
 
-/* The verdict goes back as one frame; a malformed hello gets no answer. */
+/* Answers a hello with a verdict in one frame. A malformed hello gets no answer. */
 static int
 answer_hello(struct link_tcp_conn *conn, struct bytes payload)
 {

@@ -25,8 +25,8 @@
 #define LINK_TCP_UNSENT_BYTES (128u << 10)
 #define LINK_TCP_BACKOFF_MIN_NS (50 * MS_NS)
 #define LINK_TCP_BACKOFF_MAX_NS (1000 * MS_NS)
-/* The longest pause between two packets of a peer that dials a node which is down. A QUIC handshake
- * is repeated after 1 s and 3 s, and begins anew after 5 s and a backoff. */
+/* The longest pause between two packets of a peer that keeps dialling a node that is down. A QUIC
+ * handshake is repeated after 1 s and 3 s, and begins anew after 5 s and a backoff. */
 #define LINK_TCP_REDIAL_NS (LINK_TCP_BACKOFF_MAX_NS + 200 * MS_NS)
 #define LINK_TCP_REDIAL_KEYED_NS (LINK_TCP_REDIAL_NS + 2000 * MS_NS)
 
@@ -63,12 +63,12 @@ struct link_tcp_lane {
     struct skein_waitq wake;
 };
 
-/* One channel to one peer: a fiber that dials it, and a lane. Plaintext and the control channel
- * have a second lane. */
+/* One channel to one peer. It has a fiber that dials the peer, and a queue of messages (a lane).
+ * Plaintext and the control channel have a second lane. */
 struct link_tcp_outbound {
     struct skein_list link;
     struct link_tcp *tcp;
-    struct skein_scope scope; /* of its fibers */
+    struct skein_scope scope; /* the scope of its fibers */
     bool gone;                /* the peer was dropped, and the fibers are ending */
     uint32_t live_count;      /* the number of running fibers */
     struct replica_peer peer;
@@ -78,9 +78,9 @@ struct link_tcp_outbound {
     struct link_tcp_lane main;                /* sends on the carrier connection */
     struct link_tcp_lane ahead;               /* bypasses `main` on the standby connection */
     struct skein_waitq idle;                  /* signalled when a writer finishes a write */
-    struct skein_addr dialled_addr;           /* of the last attempt */
-    int last_error;                           /* logged when it changes */
-    int lookup_error; /* of resolving the peer's host name; logged when it changes */
+    struct skein_addr dialled_addr;           /* the address of the last attempt */
+    int last_error;   /* the last connection error; logged when it changes */
+    int lookup_error; /* the last error in resolving the host name; logged when it changes */
     bool dials_given; /* the last attempt went to the address in the options */
 };
 
@@ -89,7 +89,7 @@ struct link_tcp_inbound {
     struct skein_list link;
     struct skein_scope scope;
     struct link_tcp_conn conn;
-    bool is_socket;                 /* from the TCP port, and not a QUIC stream */
+    bool is_socket;                 /* it came from the TCP port, and is not a QUIC stream */
     struct skein_stream *innermost; /* the original stream, which conn.stream may wrap */
     bool done;
 };
@@ -97,10 +97,10 @@ struct link_tcp_inbound {
 struct link_relaying {
     struct replica_relays relays;
     uint64_t election_ns;
-    struct skein_quic_relay *server; /* if this node is one of the relays */
+    struct skein_quic_relay *server; /* set if this node is one of the relays */
     bool (*has_role)(void *arg, const struct skein_public_key *key);
     void *role_arg;
-    struct skein_public_key stored_keys[REPLICA_NODES_MAX]; /* link_relay_admit_stored */
+    struct skein_public_key stored_keys[REPLICA_NODES_MAX]; /* set by link_relay_admit_stored */
     uint32_t stored_count;
     void (*on_twin)(void *arg);
     void *twin_arg;
@@ -126,7 +126,8 @@ struct link_tcp {
     struct link_relaying relaying;
     bool lacks_tcp_port; /* the node has no address, so only QUIC reaches it */
     struct skein_scope scope;
-    /* It has no limit of its own. The link closes excess connections, and their peers try again. */
+    /* The acceptor has no connection limit of its own. The link closes excess connections, and
+     * their peers try again. */
     struct skein_acceptor acceptor;
     bool listens, started, stopping, loopback_only;
     int listen_failure;          /* the result of the setup that follows opening the TCP port */
@@ -139,7 +140,8 @@ struct link_tcp {
     struct replica_link_stats stats;
 };
 
-/* link_tcp_of - NULL if @link is NULL or of another kind. */
+/* link_tcp_of - return the struct link_tcp of @link, or NULL if @link is NULL or of another
+ * kind. */
 struct link_tcp *link_tcp_of(const struct replica_link *link);
 /* link_relay_start - once the endpoint is open at @local, register with the relays or serve as one.
  */
@@ -182,12 +184,12 @@ void link_tcp_on_hang_up(struct link_tcp *tcp, uint32_t node);
 void link_tcp_refuse(struct link_tcp_conn *conn, const char *why);
 
 /* ---- link_tcp_write.c ---- */
-/* link_tcp_write - the writer fiber of one lane (arg). */
+/* link_tcp_write - the writer fiber of the struct link_tcp_lane in @arg. */
 void link_tcp_write(void *arg);
 
-/* link_tcp_dial - the fiber of one outbound (arg). */
+/* link_tcp_dial - the dialling fiber of the struct link_tcp_outbound in @arg. */
 void link_tcp_dial(void *arg);
-/* link_tcp_accept - the fiber that accepts; arg: the struct link_tcp. */
+/* link_tcp_accept - the fiber that accepts connections for the struct link_tcp in @arg. */
 void link_tcp_accept(void *arg);
 /* link_tcp_end_inbounds - cancel, join and free every accepted connection. */
 void link_tcp_end_inbounds(struct link_tcp *tcp);
@@ -197,7 +199,7 @@ struct link_tcp_outbound *link_tcp_find(struct link_tcp *tcp, uint32_t node,
                                         enum link_channel channel);
 /* link_tcp_stack - the stack class for the link's fibers. Cryptography needs a large stack. */
 enum skein_stack_class link_tcp_stack(const struct link_tcp *tcp);
-/* link_tcp_on_stream, link_tcp_knows_key - for struct link_secure_handler. */
+/* link_tcp_on_stream, link_tcp_knows_key - the callbacks for struct link_secure_handler. */
 void link_tcp_on_stream(void *owner, struct skein_stream *stream);
 bool link_tcp_knows_key(void *owner, const struct skein_public_key *key);
 /* link_tcp_reap_outbounds - free the dropped outbounds whose fibers have ended. */

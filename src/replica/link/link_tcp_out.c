@@ -102,8 +102,8 @@ receive_details(struct skein_stream *stream, uint8_t out_payload[LINK_REASON_BYT
     return memcmp(header, wanted, sizeof header) == 0 ? count : 0;
 }
 
-/* After LINK_NOT_YET, a node that is loading sends its progress, and a leader its reason. Any other
- * node closes the connection. */
+/* Reads the details that may follow LINK_NOT_YET. A node that is loading sends its progress, and a
+ * leader sends the reason for the wait. Any other node closes the connection. */
 static void
 read_details(struct link_tcp_outbound *out, struct skein_stream *stream, uint64_t deadline_ns)
 {
@@ -116,7 +116,7 @@ read_details(struct link_tcp_outbound *out, struct skein_stream *stream, uint64_
         const struct link_loading figures = link_loading_decode(payload);
         handler->on_loading(handler->owner, out->peer.node, &figures);
     }
-    /* The reason becomes a line of INFO, so it ends at the first byte that is not printable. */
+    /* Cut the reason at the first unprintable byte, because it is shown as a line of INFO. */
     size_t length = 0;
     while (length < sizeof payload - 1 && payload[length] >= ' ' && payload[length] <= '~')
         length++;
@@ -268,7 +268,8 @@ link_resolve(struct skein_dns **dns, const struct replica_peer *peer,
         rc = skein_dns_lookup(*dns, peer->host, SKEIN_DNS_ANY, &found, deadline_ns);
     if (rc < 0)
         return net_addr_is_unspecified(&peer->addr) ? rc : 0;
-    /* The resolver puts IPv6 first, but more networks carry IPv4 between all nodes. */
+    /* Try IPv4 first. The resolver puts IPv6 first, but more networks carry IPv4 between all
+     * nodes. */
     static const uint8_t mapped[12] = {[10] = 0xff, [11] = 0xff};
     uint32_t first = 0;
     while (first < found.count && memcmp(found.list[first].ip, mapped, sizeof mapped) != 0)

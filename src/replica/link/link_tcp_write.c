@@ -44,8 +44,9 @@ add_message(struct sending *sending, const struct link_tcp_message *message, siz
     return count == left;
 }
 
-/* Raft's flow takes the time that a large entry needs for the length of the path. So the appends of
- * small entries that follow may be far larger than the line's real window, and are paced too. */
+/* Returns whether @message is sent under congestion control. That applies to a large entry, and
+ * also to the appends that follow it. Raft's own congestion control mistakes the large entry's
+ * transmission time for latency, so those appends may be far larger than the link's real window. */
 static bool
 is_paced(const struct link_tcp_conn *conn, const struct link_tcp_message *message)
 {
@@ -75,7 +76,7 @@ static int
 send_batch(struct link_tcp_conn *conn, struct link_tcp_message *batch, size_t count)
 {
     struct link_tcp *tcp = conn->tcp;
-    size_t sent = 0; /* of the payload of the message at @at */
+    size_t sent = 0; /* the payload bytes already sent of the message at `at` */
     for (size_t at = 0; at < count;) {
         if (sent == 0 && is_paced(conn, &batch[at])) {
             int rc = send_bulk(conn, &batch[at++]);

@@ -16,19 +16,21 @@
 
 #define PEER_TABLE_BUCKETS 64u
 
-/* These follow LINK_GUEST_MAGIC, where the partitions' hello has its version. */
+/* This byte follows LINK_GUEST_MAGIC in a ping connection's hello. The partitions' hello has its
+ * version in the same position. */
 enum ping_protocol { PING_PLAINTEXT = 128, PING_KEYED = 129 };
 
 /* Other shards use only the constant and the atomic fields of these two structs. */
 struct peer_entry {
-    struct peer_entry *next; /* in its bucket; an entry stays until the table is closed */
+    /* The next entry in the hash bucket. Entries stay until the table is closed. */
+    struct peer_entry *next;
     struct peer_table *table;
     uint32_t node;
 
     /* When the peer was last heard from, and when it last answered, on any path. */
     _Atomic uint64_t heard_ns, answered_ns;
-    _Atomic uint64_t round_trip_ns[2], measured_ns; /* the last two samples, and when */
-    _Atomic uint64_t silent_since_ns;               /* 0: it is not silent */
+    _Atomic uint64_t round_trip_ns[2], measured_ns; /* the last two samples, and when measured */
+    _Atomic uint64_t silent_since_ns;               /* 0: the peer is not silent */
 
     /* The state of the pings. */
     atomic_bool is_asked; /* a ping is wanted, or is unanswered */
@@ -39,13 +41,14 @@ struct peer_entry {
     _Atomic uint64_t outage_ns, unreliable_until_ns;
 
     /* The state for crash notices, which are also called alarms. */
-    atomic_bool has_key;           /* never cleared, so a removed peer cannot use plaintext */
-    atomic_bool has_proved_key;    /* on a connection for pings that the peer has dialled */
+    atomic_bool has_key; /* never cleared, so a removed peer cannot use plaintext */
+    /* The peer has proved its key on a ping connection that it dialled. */
+    atomic_bool has_proved_key;
     atomic_bool lacks_keyed_pings; /* the peer accepted only PING_PLAINTEXT at the last attempt */
     atomic_int handle; /* the ping socket; -1 if there is none, or while an alarm is being sent */
-    struct echo_record alarm; /* constant while `handle` is not -1 */
+    struct echo_record alarm; /* the crash notice to send; constant while `handle` is not -1 */
 
-    struct skein_addr addr; /* port 0: it cannot be pinged */
+    struct skein_addr addr; /* port 0: the peer cannot be pinged */
     struct skein_public_key key;
     struct skein_waitq wake;
     bool has_fiber;
@@ -64,7 +67,8 @@ struct peer_table {
     struct peer_entry *_Atomic buckets[PEER_TABLE_BUCKETS];
     _Atomic uint64_t round_trip_max_ns;
     _Atomic uint64_t declined_ns, declines_until_ns;
-    atomic_uint reference_count; /* one for the link, and one for each post in flight */
+    /* The link and each cross-shard message in flight hold one reference. */
+    atomic_uint reference_count;
 
     bool is_closed;
     struct link_secure *secure; /* NULL without a key */
@@ -77,10 +81,10 @@ struct peer_table {
 };
 
 /* ---- peer_table.c, on the link's shard ---- */
-/* peer_table_open - it borrows @cluster_name and @secure, which may be NULL. */
+/* peer_table_open - create the table. It borrows @cluster_name and @secure. @secure may be NULL. */
 struct peer_table *peer_table_open(uint32_t node, const char *cluster_name, uint64_t election_ns,
                                    struct link_secure *secure, bool has_pings);
-/* peer_table_close - @table may be NULL. Suspends. */
+/* peer_table_close - stop the pings and free @table, which may be NULL. Suspends. */
 void peer_table_close(struct peer_table *table);
 /* peer_table_find - look up @node, on any shard. **Returns** NULL if @table is NULL or @node was
  * never connected. */

@@ -7,13 +7,14 @@
 #include "replica/peer_table.h"
 #include "skein/fiber.h"
 
-/* After a peer has answered only slightly too late, it is allowed a whole election timeout to
- * answer for this long. */
+/* How long a peer counts as slow after it has answered slightly too late. A slow peer is allowed a
+ * whole election timeout to answer. */
 #define SLOW_NS (60 * SECOND_NS)
-/* A probe or its answer may first need a connection, with its handshakes. */
+/* The round trips allowed for a probe, because the probe or its answer may first need a connection
+ * with its handshakes. */
 #define DIAL_ROUND_TRIPS 6u
 #define GRACE_DOUBLINGS_MAX 10u
-/* After a pause in the probing, this many probes must confirm that the path is still mute. */
+/* After a pause in the probing, this many probes must confirm that the path is still silent. */
 #define CONFIRMING_COUNT 3u
 #define SAMPLE_KEEP_ALIVES 3u
 
@@ -124,7 +125,8 @@ can_time_probe(const struct peer_path *path, uint64_t now_ns)
     return evidence->unanswered_count == 0 && now_ns >= evidence->checked_ns + pause_ns;
 }
 
-/* In a quiet cluster, an old sample of the round trip is used for longer. */
+/* Returns whether the round trip needs a new sample. A quiet cluster uses an old sample for
+ * longer. */
 static bool
 needs_round_trip(const struct peer_path *path, uint64_t now_ns)
 {

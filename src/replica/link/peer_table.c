@@ -4,7 +4,7 @@
  *
  * - Only the link's shard adds entries, and it frees none while the table is in use.
  * - Other shards touch only an entry's atomic fields, and post all other work to the link's shard.
- * - Only a peer's ping fiber starts a verdict of silence. Any shard may end one.
+ * - Only a peer's ping fiber declares it silent. Any shard may clear that state.
  */
 #include "replica/link/peer_entry.h"
 
@@ -91,7 +91,7 @@ struct errand {
     uint32_t node;
     bool is_connected;           /* false if the request is only for a ping */
     struct skein_addr addr;      /* port 0: unknown */
-    struct skein_public_key key; /* all zero: none was proved */
+    struct skein_public_key key; /* all zero if the peer has proved no key */
 };
 
 static struct peer_entry *
@@ -168,7 +168,8 @@ note_connection(struct peer_entry *peer, const struct errand *errand)
             peer->addr.port != addr->port || memcmp(peer->addr.ip, addr->ip, sizeof addr->ip) != 0;
         peer->addr = *addr;
     }
-    /* Request a ping. If the peer has restarted, it reveals that the old connection is closed. */
+    /* Request a ping. If the peer has restarted, the ping reveals that the old connection is
+     * closed. */
     atomic_store(&peer->is_asked, true);
 }
 
@@ -346,8 +347,8 @@ find_pinged(const struct peer_table *table, uint32_t node)
     return peer;
 }
 
-/* Whether the ping has not been sent yet, or the table's shard is too busy to judge it. In both
- * cases the wait for an answer starts again, so the published times are out of date. */
+/* Whether the ping has not been sent yet, or the table's shard is too busy to check for its answer.
+ * In both cases the wait for an answer starts again, so the published times are out of date. */
 static bool
 is_held_up(const struct peer_entry *peer, uint64_t now_ns)
 {

@@ -1,8 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * The fiber that pings one peer. Only an unanswered ping on an established connection makes a peer
- * silent, and only while no other path completes a round trip. A failure to connect merely prolongs
- * that verdict, and for a limited time.
+ * The fiber that pings one peer. A peer is declared silent only if a ping on an established
+ * connection goes unanswered while no other path completes a round trip. A failure to connect only
+ * keeps a peer silent that already is, and only for a limited time.
  *
  * On one connection the answers come in the order of the pings, and never outnumber them. If the
  * peer has a key, only answers that are sealed with a secret agreed under that key count.
@@ -37,11 +37,11 @@ struct line {
     struct echo_seal seal;
     uint32_t loss_count;
     uint64_t sent_count, echoed_count;
-    struct echo_record arriving; /* a part of the next answer */
+    struct echo_record arriving; /* the bytes of the next answer received so far */
 
-    /* The current wait. */
+    /* The next fields describe the current wait for an answer. */
     uint64_t begun_ns, threshold_ns;
-    uint64_t waited_ns; /* it counts only the time in which this shard was running */
+    uint64_t waited_ns; /* counts only the time in which this shard was running */
     bool has_stalled;   /* this shard stalled during the wait, so the wait is not a valid sample */
 };
 
@@ -206,7 +206,8 @@ ping_until_answered(struct line *line)
     line->has_stalled = false;
     while ((rc = ping_once(line, first)) == -SKEIN_ETIMEDOUT && !peer->must_redial) {
         judge(line);
-        /* Dial again, because after a cut TCP's back-off would double the length of the outage. */
+        /* Dial again after a long outage. Once the network recovers, TCP's retransmission backoff
+         * on the old connection could double the length of the outage. */
         if (outage_ns(line) >=
             amount_max(PING_TIMEOUTS_MAX * table->timeout_ns, line->threshold_ns))
             return rc;
@@ -350,8 +351,9 @@ connect_once(struct peer_entry *peer, bool *out_was_accepted)
     if (peer_entry_is_revoked(peer)) {
         peer->must_redial = true;
     } else if (is_trusted && skein_public_key_equal(&key, &peer->key)) {
-        /* The time to connect fills both samples of the round trip. It may include this shard's
-         * own work, but the lower sample counts, so the first answer to a ping corrects it. */
+        /* Use the time to connect as both samples of the round trip. That time may include this
+         * shard's own work, but the first answer to a ping corrects it, because the lower sample
+         * counts. */
         note_answer(peer, 0, round_trip_ns);
         note_answer(peer, 0, round_trip_ns);
         if (memcmp(addr.ip, peer->addr.ip, sizeof addr.ip) == 0 && addr.port == peer->addr.port)
@@ -381,7 +383,8 @@ ping_main(void *arg)
         if (peer->must_redial)
             since_ns = skein_now_ns();
         peer->must_redial = false;
-        atomic_store(&peer->is_asked, true); /* so only a new connection ends the pause below */
+        /* So that only a new connection ends the pause below. */
+        atomic_store(&peer->is_asked, true);
         int rc = connect_once(peer, &was_accepted);
         if (was_accepted)
             since_ns = skein_now_ns();
@@ -391,8 +394,9 @@ ping_main(void *arg)
             continue;
         if (rc == -ECONNREFUSED)
             break;
-        /* A peer refuses pings until it has connected to this node too, and release 0.6.0 always
-         * refuses them. So the pause grows, unless a verdict of silence is waiting to be ended. */
+        /* Lengthen the pause between attempts, because a peer refuses pings until it has connected
+         * to this node too, and release 0.6.0 always refuses them. Keep the pause short for a
+         * silent peer, so that its return is noticed quickly. */
         uint64_t pause_ns = peer->table->period_ns;
         if (!is_silent(peer))
             pause_ns += skein_now_ns() - since_ns;

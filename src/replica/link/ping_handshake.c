@@ -36,7 +36,7 @@ static const char label[16] = "skein-ping/1";
 /* A stream on a socket that outlives it. */
 struct lent_socket {
     struct skein_stream base;
-    int handle; /* -1 once TLS may write no more */
+    int handle; /* -1 once TLS must not write any more */
 };
 
 static ssize_t
@@ -214,7 +214,7 @@ void
 ping_accept(struct peer_table *table, int handle, struct bytes hello)
 {
     struct echo_seal seal = {0};
-    link_watch(handle); /* it may suspend, so it must precede the checks of the key */
+    link_watch(handle); /* this may suspend, so it must precede the checks of the key */
     struct peer_entry *peer = read_hello(table, hello);
     if (!peer || (atomic_load(&peer->has_key) && receive_secret(peer, handle, &seal) < 0)) {
         skein_close(handle);
@@ -225,7 +225,8 @@ ping_accept(struct peer_table *table, int handle, struct bytes hello)
         atomic_store(&peer->has_proved_key, true);
     const struct skein_public_key key = peer->key;
     echo_adopt(table->echo, peer->node, handle, &seal);
-    /* The handover suspends, so a change of the key during it would have missed this socket. */
+    /* Check the key again. The handover suspends, and a key change during it would not have closed
+     * this socket. */
     if (!skein_public_key_equal(&key, &peer->key) || peer_entry_is_revoked(peer))
         echo_drop(table->echo, peer->node);
 }

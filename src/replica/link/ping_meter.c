@@ -13,8 +13,8 @@
 #define LONE_TIMEOUTS 10u
 /* A peer may be in outage for 1/LEAK_DIVISOR of the time without ever counting as unreliable. */
 #define LEAK_DIVISOR 50u
-/* These are in election timeouts. The leaky bucket holds three long outages, and two outages stay
- * below the limit at which the peer is unreliable. */
+/* These are in election timeouts. Outage time collects in a leaky bucket, which holds three long
+ * outages. Two outages stay below the limit at which the peer counts as unreliable. */
 #define BUCKET_TIMEOUTS 6u
 #define LIMIT_TIMEOUTS 5u
 #define UNRELIABLE_TIMEOUTS 10u
@@ -69,8 +69,8 @@ add_outage(struct ping_meter *meter, uint64_t added_ns, uint64_t now_ns)
     meter->outage_ns = now_ns;
 }
 
-/* Outages are measured against the fixed minimum threshold. With the adaptive threshold, a starved
- * peer would soon look normal. */
+/* Adds the current wait to the outages. Outages are measured against the fixed minimum threshold,
+ * because with the adaptive threshold an overloaded peer would soon look normal. */
 void
 ping_meter_on_wait(struct ping_meter *meter, uint64_t waited_ns, uint64_t now_ns)
 {

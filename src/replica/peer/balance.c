@@ -13,8 +13,9 @@
 
 /* The load decays by 1/FADE each second. */
 #define FADE 8u
-/* The decayed time span of three measurements. A Raft group that has been led for less time has no
- * known load yet, and its node neither gives up nor takes on leadership for balance. */
+/* How long a Raft group must be measured, in decayed time, which amounts to three measurements. A
+ * Raft group that has been led for less time has no known load yet, and its node neither gives up
+ * nor takes on leadership for balance. */
 #define KNOWN_MS 2500u
 /* A candidate transfer of leadership, and the improvement in balance that it would bring. */
 

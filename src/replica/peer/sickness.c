@@ -11,8 +11,8 @@
 #include "skein/error.h"
 #include "skein/shard.h"
 
-/* The minimum time between turns. It is below a second, because a status message can be due
- * early. */
+/* The minimum time between health checks (turns). It is below a second, because a status message
+ * can be due early. */
 #define TURN_NS UINT64_C(900000000)
 #define AFTER_WORK_NS UINT64_C(3000000000)
 /* A slow disk must be seen for this many turns, because when all disks recover together, one node
@@ -88,7 +88,8 @@ confirms_slow_disk(struct host *host, uint64_t now_ns)
     return ++host->sickness.turn_count % CONFIRM_TURNS == 0;
 }
 
-/* A node with a bad cable complains about all its peers, so only a majority is believed. */
+/* Returns whether a majority finds this node unreliable. A single complaint is not enough, because
+ * a node with a bad cable complains about all its peers. */
 static bool
 is_found_unreliable(const struct host *host, uint64_t now_ns)
 {

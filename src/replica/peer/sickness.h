@@ -22,7 +22,8 @@ bool replica_peer_declines(const struct replica *replica, uint32_t node);
 
 /* sickness_declines - whether this host declines to lead, for any reason. */
 bool sickness_declines(const struct host *host);
-/* sickness_on_complaint - a status message has said that this node is unreliable. */
+/* sickness_on_complaint - record that a peer's status message has said that this node is
+ * unreliable. */
 void sickness_on_complaint(struct host *host, uint64_t now_ns);
 /* sickness_turn - check this node's health, and transfer its leaderships if it is sick. Call it
  * once a second. */

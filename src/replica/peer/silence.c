@@ -86,8 +86,9 @@ misses_leader(const struct host *host, struct peer *peer, uint64_t now_ns)
     return now_ns >= due_ns;
 }
 
-/* Checks the leader when another member campaigns. A leader that can send but not receive wins its
- * followers back with each heartbeat, so they must abandon it at the same time to elect another. */
+/* Checks whether the leader is silent when another member campaigns. A leader that can send but not
+ * receive wins its followers back with each heartbeat, so they must abandon it at the same time to
+ * elect another. */
 void
 silence_on_pre_vote(struct replica *replica)
 {
@@ -124,8 +125,8 @@ silence_tick_group(struct replica *replica, uint64_t now_ns)
         depose(replica, leader);
 }
 
-/* Deposes a silent peer wherever it leads. This includes sleeping Raft groups, so that their next
- * request finds a leader. */
+/* Deposes a silent peer in every Raft group that it leads. This includes sleeping Raft groups, so
+ * that their next request finds a leader. */
 static void
 on_silent(struct host *host, const struct peer *peer)
 {

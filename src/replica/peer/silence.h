@@ -5,11 +5,12 @@
 #include "replica/state/replica.h"
 
 /*
- * A host's use of the node's table of peers (replica/peer_table.h). It has a peer pinged when a
- * message is overdue, tries the link if a ping is overdue too, and starts elections.
+ * How a host uses the node's table of peers (replica/peer_table.h). The host pings a peer when a
+ * message is overdue, probes the link if a ping is overdue too, and starts elections.
  */
 
-/* silence_on_leader - @peer has sent an append or a heartbeat as the leader of @replica. */
+/* silence_on_leader - record that @peer has sent an append or a heartbeat as the leader of
+ * @replica. */
 void silence_on_leader(struct replica *replica, struct peer *peer);
 /* silence_on_pre_vote - handle a pre-vote request. Call it before passing the request to Raft. */
 void silence_on_pre_vote(struct replica *replica);

@@ -26,12 +26,12 @@
 #include "skein/shard.h"
 
 #define TIMING_WARNING_GAP_NS (3600 * SECOND_NS)
-/* In election timeouts: how long a node leads before it yields to a higher priority, and the time
- * between two attempts to transfer. */
+/* Both values are in election timeouts: how long a node leads before it yields to a node of higher
+ * priority, and the time between two transfer attempts. */
 #define SETTLED_TIMEOUTS 2u
 #define YIELD_TIMEOUTS 10u
-/* How many entries a successor may lag by. In a busy Raft group, a follower never has all of them
- * (deferred_append.h). */
+/* How many entries a successor may lag by. Some lag must be allowed, because in a busy Raft group a
+ * follower never has all entries (deferred_append.h). */
 #define BEHIND_MAX 64u
 
 /* If the wall clock jumps by this much relative to the steady clock, the status counts as
@@ -39,7 +39,7 @@
 #define CLOCK_JUMP_MS 250u
 
 /* Returns whether this host repeats an unchanged status only rarely. The hosts of partitions never
- * do, because they become dormant instead. */
+ * use that mode, because they become dormant instead. */
 static bool
 is_quiet(const struct host *host)
 {
@@ -69,8 +69,8 @@ knows(const struct host *host, const struct peer *peer, const struct peer_told *
            now->wall_ms < expected_ms + CLOCK_JUMP_MS && expected_ms < now->wall_ms + CLOCK_JUMP_MS;
 }
 
-/* Sends this node's status to @peer. With @only_news, it does not send a quiet peer a status that
- * the peer already has. */
+/* Sends this node's status to @peer. With @only_news, it skips an unchanged status if the peer has
+ * agreed to rare repeats. */
 static void
 tell(struct host *host, struct peer *peer, bool only_news)
 {
@@ -143,7 +143,8 @@ status_msg_tick(struct host *host, uint64_t now_ns)
     }
 }
 
-/* Releases up to 0.6.0 do not report their timing, and rely on the operator. */
+/* Returns whether the peer has the same tick and election timeout. Releases up to 0.6.0 do not
+ * report their timing, so the operator is trusted to have set it alike. */
 static bool
 shares_timing(const struct replica_options *options, const struct envelope_status_msg *status_msg)
 {
@@ -151,8 +152,8 @@ shares_timing(const struct replica_options *options, const struct envelope_statu
                                         status_msg->election_ticks == options->election_ticks);
 }
 
-/* A follower with a much shorter timeout deposes a healthy leader, and one with a much longer
- * timeout delays a failover. */
+/* Warns if this node's election timeout differs much from the leader's. A follower with a much
+ * shorter timeout deposes a healthy leader, and a much longer timeout delays a failover. */
 static void
 compare_timing(struct host *host, uint32_t from, const struct envelope_status_msg *status_msg)
 {
@@ -191,8 +192,8 @@ status_msg_on_message(struct host *host, uint32_t from, struct bytes message)
     bool is_asked = twin_heard(host, peer, &status_msg) || !peer->has_status_msg;
     if (is_asked && host->bootstrap.state != BOOTSTRAP_UNINITIALIZED)
         tell(host, peer, false);
-    /* A node that has restarted would otherwise learn of its leader only by standing for election.
-     */
+    /* Wake a dormant leader when a peer has restarted. The peer would otherwise learn of the leader
+     * only by starting an election. */
     if (is_asked && host->schedule.is_dormant && replica_is_leader(host->groups[0]))
         replica_wake(host->groups[0]);
     peer->has_status_msg = true;

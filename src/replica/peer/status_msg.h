@@ -48,13 +48,14 @@ bool status_msg_may_yield(const struct replica *replica);
  * so may take over as leader; else RAFT_NONE. */
 uint64_t status_msg_heir(const struct replica *replica, uint32_t node);
 
-/* status_msg_has_yielded - record a transfer attempt. The next waits for ten election timeouts. */
+/* status_msg_has_yielded - record a transfer attempt. The next attempt waits for ten election
+ * timeouts. */
 void status_msg_has_yielded(struct replica *replica, uint64_t now_ns);
 
 /*
  * status_msg_yield - on a leader, transfer leadership to a responsive voter that has a lower rank
  * and has caught up. It looks for such a voter once per election timeout, and attempts a transfer
- * at most once in ten.
+ * at most once in ten election timeouts.
  */
 void status_msg_yield(struct replica *replica, uint64_t now_ns);
 

@@ -130,7 +130,8 @@ place(struct replica *replica, const struct sequenced_write *write)
         return;
     }
     sometimes("commit.attempt_held");
-    wave_leave(&replica->host->driver->wave, request); /* the next wave must not wait for it */
+    /* The next wave of writes must not wait for this request. */
+    wave_leave(&replica->host->driver->wave, request);
     move_to_end(&replica->sequence.held, request);
 }
 
@@ -160,8 +161,8 @@ sequence_writes(struct replica *replica, uint64_t now_ns)
     if (!is_in_force)
         return;
     if (has_undecided) {
-        /* First refuse stale attempts, which could not be moved to the end of the queue, so that no
-         * attempt is released after one that will be refused. */
+        /* Refuse stale attempts first, because they cannot be moved to the end of the queue. This
+         * ensures that no attempt is released after an attempt that will be refused. */
         request_admit_writes(replica);
         gather(replica, &round);
     }
@@ -178,8 +179,8 @@ sequence_writes(struct replica *replica, uint64_t now_ns)
     request_admit_writes(replica);
 }
 
-/* Returns whether a released attempt may let a script go first. It may do so only until one entry
- * has passed it, so that scripts cannot starve it. */
+/* Returns whether a blocked client's released attempt may let a script go first. It may do so only
+ * until one entry has overtaken it, so that scripts cannot starve it. */
 static bool
 may_yield(const struct request *request, uint64_t last_index)
 {

@@ -99,8 +99,8 @@ check_ticket(const struct host *host, uint32_t node, struct bytes data, struct t
 }
 
 /*
- * Only the leader judges a ticket. It has applied every earlier change and runs one change at a
- * time, so it cannot redeem a ticket twice.
+ * Redeems a ticket. Only the leader does that. It has applied every earlier change and runs one
+ * change at a time, so it cannot redeem a ticket twice.
  */
 static enum link_verdict
 redeem(struct host *host, uint32_t node, const struct skein_public_key *key, struct wire_reader in)
@@ -250,7 +250,7 @@ next_number(const struct host *host, const struct roster *roster, const struct o
 }
 
 /* Ticket ids come from the wall clock, so that different leaders issue different ids. An id always
- * exceeds all known ones, even if the clock is slow. */
+ * exceeds all known ids, even if the clock is slow. */
 static uint64_t
 next_id(const struct host *host, const struct roster *roster, const struct open_tickets *open)
 {
@@ -373,8 +373,8 @@ replica_invite_durably(struct replica *replica, const struct replica_invitation 
     struct open_ticket open;
     size_t begin = out_ticket->count;
     int rc;
-    /* The first use of the registry waits for every member. Use only half of the time for that, and
-     * keep the rest for issuing the ticket without a record. */
+    /* The first use of the registry waits until every member has reported its edition. Allow only
+     * half of the time for that, and keep the rest for issuing the ticket without a record. */
     uint64_t now_ns = skein_now_ns();
     if (replica->host->groups[0]->edition.log < REPLICA_EDITION_CONTROL && deadline_ns > now_ns)
         deadline_ns = now_ns + (deadline_ns - now_ns) / 2;
@@ -391,8 +391,8 @@ replica_invite_durably(struct replica *replica, const struct replica_invitation 
         return refuse_to_choose(out_why);
     }
     /*
-     * Issue the ticket without a record in two cases: the edition cannot rise, because a member
-     * that is down must remain replaceable; or the registry is full, because a number that the
+     * Issue the ticket without a record in two cases. If the edition cannot rise because a member
+     * is down, that member must remain replaceable. If the registry is full, a node number that the
      * operator chose needs no record.
      */
     bool is_unrecorded = rc == -SKEIN_EFORMAT || rc == -SKEIN_EAGAIN;

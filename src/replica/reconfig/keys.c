@@ -15,7 +15,8 @@
 #include "skein/error.h"
 #include "skein/shard.h"
 
-/* The pause before an automatic change, so that an operator can poll the previous one's result. */
+/* The pause before an automatic change, so that an operator can poll the previous change's
+ * result. */
 #define AFTER_CHANGE_NS UINT64_C(500000000)
 /* How long a change may make no progress before a ticket or a promotion takes its place. An
  * operator who has added a node needs some time to start it. */
@@ -42,12 +43,13 @@ keys_init(struct host *host)
                             *listed = &host->configured.peers[i];
         if (given->node == host->options.node) {
             given->key = keys->own->key;
-            /* During a rotation the others know the previous key, until the log says otherwise. */
+            /* During a key rotation, list the previous key, because the other nodes know only that
+             * key until the log records the new key. */
             bool rotating = replica_key_is_set(&keys->own->previous);
             listed->key = rotating ? keys->own->previous : keys->own->key;
         }
-        /* Some members may still run without their key. A membership change, which copies this
-         * list into the log, must not lock them out. */
+        /* List no key during a migration to keys, because some members may still run without their
+         * key. A membership change copies this list into the log, and must not lock them out. */
         if (keys->own->migrating)
             listed->key = (struct skein_public_key){{0}};
     }
@@ -61,7 +63,8 @@ keys_deinit(struct host *host)
     host->keys.waits = NULL;
 }
 
-/* Copies the key from the options, and the host name too if its address is the roster's. */
+/* Copies the key from the options. It copies the host name too if the options and the roster have
+ * the same address. */
 static void
 fill_in(struct replica_peer *peer, const struct replica_peer *given)
 {

@@ -84,7 +84,7 @@ members_without_disk(const struct replica *replica, const struct roster *roster)
 static int
 want_added(struct wanted *wanted, const struct replica_peer *given, uint8_t role)
 {
-    /* A member that moves keeps its key, and its ticket stays used. */
+    /* A member whose address changes keeps its key, and its ticket stays marked as used. */
     struct replica_peer merged = *given;
     const struct replica_peer *peer = &merged;
     const struct replica_peer *known = roster_find(members_roster(wanted->replica), peer->node);
@@ -188,15 +188,15 @@ want_set(struct wanted *wanted, const struct replica_change *change)
 static bool
 is_as_named(const struct replica_peer *listed, const struct replica_peer *named)
 {
-    /* A host name matches any address, because a cluster with older members records it as its
-     * address. */
+    /* A host name matches any address, because a cluster with older members records the resolved
+     * address instead of the name. */
     bool has_place = named->addr.port == 0 || named->host[0] || roster_same_place(listed, named);
     return has_place &&
            (!replica_key_is_set(&named->key) || skein_public_key_equal(&listed->key, &named->key));
 }
 
-/* The successor inherits the old node's role. An earlier leader may have finished the replacement,
- * or have already promoted the successor and demoted the old node. */
+/* Replaces @old by @successor, which inherits the old node's role. An earlier leader may have
+ * finished the replacement, or have already promoted the successor and demoted the old node. */
 static int
 want_replaced(struct wanted *wanted, const struct replica_peer *old,
               const struct replica_peer *successor)
@@ -215,8 +215,9 @@ want_replaced(struct wanted *wanted, const struct replica_peer *old,
         sometimes("members.replacement_already_done");
         return 0;
     }
-    /* Refuse a successor that is already a voter, unless it is a witness. A witness becomes a voter
-     * at once, even before a leader that it replaces has handed over. */
+    /* Refuse a successor that is already a voter, unless it is a witness. A witness is exempt
+     * because it becomes a voter at once, even before the leader that it replaces has handed
+     * over. */
     if (at >= 0 && (config->roles[at] & RAFT_VOTER) && successor_at >= 0 &&
         (config->roles[successor_at] & RAFT_VOTER) && !witness_is(config->ids[successor_at]))
         return complain(

@@ -65,7 +65,8 @@ is_idle(const struct host *host, uint32_t slot)
     return true;
 }
 
-/* A slot for @node: its own, an empty one, or one of a node that is gone. */
+/* Returns a peer slot for @node: the slot that it already has, an empty slot, or the slot of a node
+ * that is gone. */
 static struct peer *
 slot_for(struct host *host, uint32_t node)
 {
@@ -88,7 +89,7 @@ take_peer(struct host *host, const struct replica_peer *wanted)
 {
     struct peer *peer = slot_for(host, wanted->node);
     if (!peer)
-        return; /* a change of members keeps old and new ones within the limit */
+        return; /* a change of members never needs more slots than there are */
     if (peer->gone && peer->node != wanted->node) {
         host_peer_deinit(peer);
         *peer = (struct peer){.node = wanted->node};
@@ -103,7 +104,8 @@ take_peer(struct host *host, const struct replica_peer *wanted)
                  wanted->node, skein_error_name(rc));
 }
 
-/* Frees a peer slot by dropping a node of the cluster from which this one was recovered. */
+/* Frees a peer slot by dropping a node of the former cluster, from which this cluster was
+ * recovered. */
 static void
 drop_left_behind(struct host *host)
 {
@@ -211,8 +213,8 @@ members_apply_roster(struct replica *replica, const struct raft_entry *entry,
     roster_succeed(&replica->roster, &roster);
 }
 
-/* A removal from any Raft group counts. The first group always removes a node first
- * (member_change_groups.h), but this node may have missed that entry. */
+/* Records this node's removal. A removal from any Raft group counts. The first group always removes
+ * a node first (member_change_groups.h), but this node may have missed that entry. */
 void
 members_note_removed(struct replica *replica)
 {
@@ -304,8 +306,8 @@ is_dropped_learner(const struct replica *replica, uint64_t since_ns)
 }
 
 /* Whether this node is a learner that a voter has addressed since @since_ns. The voters that refuse
- * it may then only lag: a leader can apply an admission and fail before they learn of its commit.
- */
+ * it may then just be lagging, because a leader can apply an admission and fail before they learn
+ * that it is committed. */
 static bool
 is_accepted_learner(const struct replica *replica, uint64_t since_ns)
 {
@@ -355,8 +357,8 @@ is_forgotten(const struct replica *replica, uint64_t now_ns)
         return false;
     for (uint32_t i = 0; i < replica->host->peer_count; i++) {
         const struct peer *peer = peer_at(replica->host, i);
-        /* A joining node's configuration may be far out of date, so it counts the peers that have
-         * responded instead. */
+        /* A joining node's configuration may be far out of date, so such a node counts the peers
+         * that have responded instead. */
         if (peer->gone ||
             (joins ? !peer->heard_ns && !peer->refused_ns : members_find(replica, peer->node) < 0))
             continue;

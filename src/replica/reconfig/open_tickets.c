@@ -80,7 +80,7 @@ open_tickets_add(struct open_tickets *tickets, const struct open_ticket *ticket)
     nearest->expiry_s = MAX(nearest->expiry_s, ticket->expiry_s);
 }
 
-/* **Ownership**: bytes_unref. */
+/* Returns the registry's record of open tickets. **Ownership**: bytes_unref the result. */
 static struct bytes
 read_record(const struct replica *replica)
 {

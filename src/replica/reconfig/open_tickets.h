@@ -6,14 +6,14 @@
 #include "base/wire.h"
 
 /*
- * The node numbers that unexpired tickets have, so that a later leader chooses others. They are one
- * record of the first Raft group's registry. The record never decides whether a ticket is valid.
+ * Tracks the node numbers of unexpired tickets, so that a later leader chooses other numbers. They
+ * are stored in one record of the first Raft group's registry. The record never decides whether a
+ * ticket is valid.
  *
  *   "tickets" -> u8 version 1 | u64 highest id | u8 count x (u16 first | u16 last | u64 expiry)
  *
- * A range normally holds one number. Once the record has all its ranges, a new number extends the
- * nearest range instead.
- * Everything runs on the replica's shard.
+ * A range normally holds one number. Once the record has the maximum number of ranges, a new number
+ * extends the nearest range instead. Everything runs on the replica's shard.
  */
 
 #define OPEN_TICKETS_RANGE_COUNT_MAX 64u
@@ -44,7 +44,8 @@ void open_tickets_add(struct open_tickets *tickets, const struct open_ticket *ti
 
 /* open_tickets_read - the open tickets as of the last applied entry. A witness knows none. */
 struct open_tickets open_tickets_read(const struct replica *replica);
-/* open_tickets_have_space - false if the registry became full before it had this record. */
+/* open_tickets_have_space - whether the record can be written. That is false if the registry became
+ * full before the record was created. */
 bool open_tickets_have_space(const struct replica *replica);
 /* open_tickets_record - add @ticket to the record. Suspends.
  * **Returns** -SKEIN_EEXIST if another ticket has its number; else as control_update. */

@@ -12,9 +12,9 @@
 _Static_assert(INDEX_AT + 8 == LINK_REFUSAL_DETAILS_BYTES, "the details are filled");
 
 /*
- * Fills in the proof for a refusal, but only if the applied roster confirms it. The verdict itself
- * comes from the host's list of peers, which a joining or lagging node also fills from its options
- * and from other nodes.
+ * Fills in the proof that a relay sends with a refusal, but only if the applied roster confirms the
+ * refusal. The refusal alone proves nothing, because it is based on the host's list of peers, which
+ * a joining or lagging node also fills from its options and from other nodes.
  */
 static void
 explain(void *owner, uint32_t node, const struct skein_public_key *key,
@@ -46,8 +46,8 @@ is_proof(const struct host *host, const uint8_t details[LINK_REFUSAL_DETAILS_BYT
     uint64_t term = wire_load(details + TERM_AT, 8), index = wire_load(details + INDEX_AT, 8);
     uint64_t last_index = raft_figures(first->raft).last_index;
     uint64_t last_term = raft_entry_term(first->raft, last_index);
-    /* The refusing member must have applied this node's admission. This node's last entry does not
-     * ensure that if its log lost its end or is still being filled. */
+    /* Require that the refusing member has applied this node's admission. Comparing with this
+     * node's last entry is not enough if its log was truncated or is still being filled. */
     bool has_admission = first->phase == REPLICA_RUNNING ||
                          (host->identity.let_in_index && index >= host->identity.let_in_index);
     if (index == 0 || !has_admission || memcmp(details, host->identity.map.cluster, TERM_AT) != 0)

@@ -26,7 +26,7 @@ reservations_decode(struct bytes record)
     return wire_done(&in) && found.count == count ? found : (struct reservations){0};
 }
 
-/* No reservations are no record. */
+/* An empty list is encoded as an empty value, which stands for no record. */
 static void
 encode(struct wire_writer *out, const struct reservations *reservations)
 {

@@ -6,9 +6,10 @@
 
 /*
  * The nodes that operators are about to stop, or have stopped
- * (docs/design/0008-members-at-run-time.md). Every guard counts them as lost. They are one record
- * of the first Raft group's registry, so that a compare-and-swap serializes concurrent operators.
- * cluster/partition/reserve.c makes and ends them.
+ * (docs/design/0008-members-at-run-time.md). Every quorum safety check counts them as down. They
+ * are stored in one record of the first Raft group's registry, so that a compare-and-swap
+ * serializes concurrent operators. cluster/partition/reserve.c creates and releases the
+ * reservations.
  *
  *   "stops" -> u8 version 1 | u8 count x (u16 node | u64 id | u64 process | u32 seconds)
  *

@@ -80,14 +80,15 @@ bool
 roles_was_learner(const struct replica *replica, const struct roster *roster, uint32_t node)
 {
     struct roles_record record;
-    /* A split copies the record, but nobody updates it there. The map has a partition's roles. */
+    /* Ignore the record in a partition, whose roles are in the partition map. A split copies the
+     * record to the partition, but it is never updated there. */
     if (replica->host->options.is_partition)
         return false;
     return read_record(replica, &record) && is_inherited(replica, &record) &&
            lists_learner(&record, node) && has_all_voters(roster, &record);
 }
 
-/* The members as they will be after the change that is running. */
+/* Returns the roles and the roster as they will be after the running change of members. */
 static struct roles_record
 intended_roles(const struct replica *replica, struct roster *out_roster)
 {
@@ -118,7 +119,8 @@ describes(const struct roles_record *record, const struct roles_record *intended
     return has_all_voters(roster, record);
 }
 
-/* Whether a former learner has got a vote by itself, as with a ticket. The founder always has. */
+/* Returns whether a node that the record lists as a learner has since become a voter by other
+ * means, such as a ticket. The founder does not count, because it is always a voter. */
 static bool
 is_overtaken(const struct replica *replica, const struct roles_record *record)
 {

@@ -6,7 +6,7 @@
 #include "replica/membership/roster.h"
 
 /*
- * For an owner that decides by itself who the members of a Raft group are, as the partition map
+ * Membership control for code that chooses the members of a Raft group itself, as the partition map
  * does. An operator's changes go through member_change.h, which checks them.
  *
  * Everything runs on the replica's shard and does not suspend. Results are as of the last applied
@@ -23,8 +23,8 @@ const struct roster *replica_roster(const struct replica *replica);
 const struct roster *replica_known_nodes(const struct replica *replica);
 
 struct replica_assignment {
-    uint8_t roles; /* of enum raft_member; 0 if no replica of the node is a member */
-    uint8_t rank;  /* its election rank, as it has last said */
+    uint8_t roles; /* Bits of enum raft_member; 0 if no replica of the node is a member. */
+    uint8_t rank;  /* the election rank that the node last reported */
     bool is_witness;
     bool is_leaving; /* the change in flight removes it */
     bool answers;    /* it was heard within an election timeout, or is this node */
@@ -48,16 +48,18 @@ struct replica_goal {
 };
 
 enum replica_goal_state {
-    REPLICA_GOAL_OPEN,    /* not reached, and no change toward it is running */
-    REPLICA_GOAL_PENDING, /* a change to it runs, or a joint configuration must be left first */
+    REPLICA_GOAL_OPEN, /* not reached, and no change toward it is running */
+    /* A change toward the goal is running, or a joint configuration must be left first. */
+    REPLICA_GOAL_PENDING,
     REPLICA_GOAL_REACHED
 };
 enum replica_goal_state replica_goal_state(const struct replica *replica,
                                            const struct replica_goal *goal);
-/* replica_goal_begin - on the leader, begin the change to an open goal. It replaces any other. */
+/* replica_goal_begin - on the leader, begin a change of members toward @goal, whose state must be
+ * REPLICA_GOAL_OPEN. It replaces any running change. */
 void replica_goal_begin(struct replica *replica, const struct replica_goal *goal);
 
-/* replica_introduce - if the replica has long been without a leader, talk to @nodes too. */
+/* replica_introduce - if the replica has long been without a leader, also connect to @nodes. */
 void replica_introduce(struct replica *replica, const struct roster *nodes);
 
 /* replica_watch_leader - if the Raft group sleeps, wake it, so that a leader that is gone is

@@ -34,8 +34,8 @@
 #include <stdio.h>
 #include <string.h>
 
-/* A state machine cannot tell damage from another version's state, so the checksums decide why the
- * checkpoint at @path has failed to load with @code. */
+/* Finds out why the checkpoint at @path failed to load with @code. The file's checksums decide
+ * that, because a state machine cannot tell damaged data from another version's format. */
 static int
 judge_failed_load(const struct replica *replica, const char *path, int code, char why[512])
 {
@@ -60,8 +60,8 @@ judge_failed_load(const struct replica *replica, const char *path, int code, cha
     return -SKEIN_EFORMAT;
 }
 
-/* By how much the tables grow when the restored files are loaded. Without @reads it is only an
- * upper bound. */
+/* Returns by how much the tables grow when the restored files are loaded. Without @reads, it does
+ * not read the files, and returns only an upper bound. */
 static uint64_t
 table_growth(const struct host *host, bool reads)
 {
@@ -83,8 +83,9 @@ table_growth(const struct host *host, bool reads)
     return all_bytes;
 }
 
-/* The first start after a restore fills tables on disk from files, which stay until the log has
- * begun. That may take an hour, so a load that cannot fit does not begin. */
+/* Checks that the tables on disk will fit before the first start after a restore loads them. The
+ * restored files take space too, until the log has begun. The check comes first because the load
+ * may take an hour. */
 static int
 check_room_for_tables(const struct host *host, char out_why[512])
 {
@@ -124,7 +125,8 @@ recover_checkpoint(struct replica *replica, struct raft_snapshot *out_snapshot, 
     int rc = checkpoint_find(replica->dir, path, sizeof path, &index);
     /* Use the machine's own state, unless a crash interrupted the loading of a newer snapshot. */
     if (own == 0 && (rc == -SKEIN_ENOTFOUND || (rc == 0 && index <= info.snapshot.index))) {
-        replica->checkpoint.file_index = rc == 0 ? index : 0; /* deleted by the next persist */
+        /* The next persist deletes this file. */
+        replica->checkpoint.file_index = rc == 0 ? index : 0;
         *out_snapshot = info.snapshot;
         return 0;
     }
@@ -145,7 +147,8 @@ recover_checkpoint(struct replica *replica, struct raft_snapshot *out_snapshot, 
     return 0;
 }
 
-/* A node that has lost its log has forgotten its votes, and must not continue under its Raft id. */
+/* Fails if the log is missing. A node that has lost its log has forgotten its votes, and must not
+ * continue under its Raft id. */
 static int
 check_log_exists(struct host *host, char out_why[512])
 {
@@ -218,8 +221,9 @@ open_log(struct host *host, struct wal_recovery *out_recovery, char out_why[512]
     return rc < 0 || host->identity.log_begun ? rc : record_log(host, out_why);
 }
 
-/* After a crash between storing a snapshot and restarting the log, the log may end before the
- * snapshot or have another term at its index. The caller then discards the log's entries. */
+/* Returns whether the log continues from @snapshot. After a crash between storing a snapshot and
+ * restarting the log, the log may end before the snapshot or have another term at its index. The
+ * caller then discards the log's entries. */
 bool
 recover_continues(const struct wal_group_recovery *log, const struct raft_snapshot *snapshot)
 {
@@ -247,7 +251,8 @@ raise_hard_state(struct raft_hard_state *hard_state, const struct raft_snapshot 
         hard_state->commit = snapshot->index;
 }
 
-/* The least time that an election timeout can take (raft.h). */
+/* Returns the length of a lease, which is the least time that an election timeout can take
+ * (raft.h), or 0 if leases are off. */
 static uint64_t
 lease_ns(const struct replica_options *options)
 {
@@ -261,7 +266,8 @@ uncommitted_bytes_max(const struct host *host)
     return share > 1u << 20 ? share : 1u << 20;
 }
 
-/* Another version of the program has kept the state on disk, and this one keeps it in memory. */
+/* Returns whether another version of the program has left its state in a table on disk, which this
+ * version ignores because it keeps its state in memory. */
 static bool
 has_unread_table(const struct replica *replica)
 {
@@ -272,7 +278,7 @@ has_unread_table(const struct replica *replica)
            skein_file_stat(path, &stat) == 0;
 }
 
-/* The log begins where the checkpoint ends, or before. */
+/* Checks that the log begins at or before the end of the checkpoint. */
 static int
 check_start(const struct replica *replica, const struct wal_group_recovery *log,
             const struct raft_snapshot *snapshot, char out_why[512])
@@ -376,7 +382,8 @@ start_replica(struct replica *replica, struct wal_group_recovery *recovery,
               const struct raft_snapshot *snapshot, char out_why[512])
 {
     size_t count = recovery->entry_count;
-    /* Before the core exists, because the driver may take a turn of a replica that has one. */
+    /* Load the fatal-entry records before the Raft core is created, because the driver may run the
+     * replica as soon as it has a core. */
     fatal_load(replica, count > 0 ? recovery->entries[count - 1].index : 0);
     int rc = open_raft(replica, recovery, snapshot, out_why);
     if (rc < 0)
@@ -470,8 +477,8 @@ static void
 leave_log(struct host *host)
 {
     struct replica *replica = host->groups[0];
-    /* An empty synced write flushes the pending unsynced ones. A failed log refuses it, but also
-     * completes the pending writes with its error. */
+    /* Flush the pending unsynced writes with an empty synced write. A failed log refuses that
+     * write, but then completes the pending writes with its error anyway. */
     if (replica->writes.pending_count > 0)
         (void)!wal_write_now(host->wal, (struct wal_write){.group = replica->log_group});
     skein_shield(true);

@@ -2,9 +2,9 @@
 /*
  * Replaces the state of a quarantined replica with a peer's copy, and keeps an unfit replica from
  * leading. A replica is *unfit* if it is quarantined or *odd*, which means that a digest has shown
- * its state to differ. It repeats one message, which reports its condition and the node that it
- * asks for a copy. Neither side waits for an answer, so a lost message or a restart needs no
- * special handling.
+ * its state to differ. An unfit replica repeatedly sends one message, which reports its condition
+ * and names the node from which it wants a copy. Neither side waits for an answer, so a lost
+ * message or a restart needs no special handling.
  */
 #include "replica/recovery/state_copy.h"
 
@@ -71,8 +71,9 @@ is_heir(const struct replica *replica, uint32_t place)
 /*
  * Delays an unfit replica's campaigns, and transfers its leadership to a fit voter, the *heir*. The
  * replica must still be able to win an election, because it may be the only survivor with the last
- * entries, which it then sends to its heir. Without an heir, an odd replica serves as well as it
- * can, while a quarantined replica leaves the Raft group leaderless, so that requests fail cleanly.
+ * entries, which it then sends to its heir. Without an heir, a replica whose digest differs serves
+ * as well as it can, while a quarantined replica leaves the Raft group leaderless, so that requests
+ * fail cleanly.
  */
 static void
 avoid_leading(struct replica *replica, uint64_t now_ns)
@@ -150,7 +151,8 @@ choose_source(struct replica *replica, uint64_t now_ns)
     if (quarantine->source && (now_ns < quarantine->source_until_ns || receive->busy))
         return quarantine->source;
     int place = next_member(replica, quarantine->source, is_source);
-    /* The leader comes first, because it then keeps the entries that follow its checkpoint. */
+    /* Ask the leader first, because a leader that sends a copy also keeps the entries that follow
+     * that copy. */
     int leader = members_find(replica, replica_raft_node(raft_leader(replica->raft)));
     if (quarantine->source == 0 && leader >= 0 && is_source(replica, (uint32_t)leader))
         place = leader;

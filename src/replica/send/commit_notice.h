@@ -11,7 +11,7 @@
  * (docs/design/0095-writes.md).
  */
 
-/* commit_notice_on_entries - the leader has appended entries. */
+/* commit_notice_on_entries - record that the leader has appended entries. */
 void commit_notice_on_entries(struct replica *replica);
 
 /* commit_notice_due_ns - when to call commit_notice_send; SKEIN_NEVER if there is nothing to tell.

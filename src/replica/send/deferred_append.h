@@ -26,13 +26,15 @@
  */
 
 #define DEFERRED_APPEND_NS_MAX UINT64_C(5000000)
-/* Where a driver has several groups, their appends are due at the multiples of this instead. A
- * longer period saves a little more, but subscribers on the deferred node wait for it too. */
+/* If a driver has several Raft groups, their deferred appends are due at multiples of this period
+ * instead. A longer period would save a little more work, but would also delay subscribers on the
+ * node whose appends are deferred. */
 #define DEFERRED_APPEND_PERIOD_NS (2 * DEFERRED_APPEND_NS_MAX)
 /* Deferred appends are sent at once when they reach this size. */
 #define DEFERRED_APPEND_BYTES_MAX ((size_t)128 << 10)
 
-/* deferred_append_on_accepted - @node says that its disk has this leader's log up to @index. */
+/* deferred_append_on_accepted - record that @node has confirmed that its disk has this leader's log
+ * up to @index. */
 void deferred_append_on_accepted(struct replica *replica, uint32_t node, uint64_t index);
 
 /* deferred_append_prefer - count @node as the quickest for the next append, provided that it has

@@ -72,15 +72,17 @@ outbox_due_ns(const struct host *host)
     return due_ns;
 }
 
-/* No client waits for entries that are committed already. */
+/* Returns whether @message carries entries that are already committed. No client waits for such
+ * entries. */
 static bool
 is_catch_up(const struct raft_message *message)
 {
     return message->entry_count > 0 && message->entries[0].index <= message->commit;
 }
 
-/* A heartbeat that waited behind a large value for an election timeout would depose its leader. So
- * appends have messages of their own, which Raft's other messages may overtake. */
+/* Queues a Raft message for its peer. Appends travel in separate link messages, which Raft's other
+ * messages may overtake. Otherwise a heartbeat could wait behind a large value for an election
+ * timeout, and the leader would be deposed. */
 void
 outbox_send_raft(struct replica *replica, const struct raft_message *message)
 {

@@ -4,13 +4,16 @@
 
 #include "base/bytes.h"
 
-/* The generation and the partition map in the table of the sessions (replica/fence.h). */
+/* The records in the session table that hold the generation and the partition map
+ * (replica/fence.h). */
 
 #define FENCE_GENERATION_KEY "pg"
 #define FENCE_MAP_KEY "pm"
 #define FENCE_MIGRATION_KEY "pe" /* replica/compat/migration.h */
-#define FENCE_CHILD_KEY "pc"     /* an enum fence_child, until a child has the fence */
-#define FENCE_PIECE_KEY "pd"     /* and a u32: a piece of a delta (control/delta.c) */
+/* Holds an enum fence_child, until the child of a split has applied the fence. */
+#define FENCE_CHILD_KEY "pc"
+/* Followed by a u32, this is the key of one piece of a delta (control/delta.c). */
+#define FENCE_PIECE_KEY "pd"
 #define FENCE_PIECE_KEY_BYTES 6u
 #define FENCE_KEY_BYTES 2u
 #define FENCE_NUMBER_BYTES 4u
@@ -20,13 +23,14 @@ struct table;
 enum fence_child { FENCE_CHILD_CONSISTENT = 1, FENCE_CHILD_UNFINISHED };
 int fence_record_child(struct table *table, enum fence_child state) SKEIN_MUST_CHECK;
 
-/* fence_record_get - the number at the start of a record, and in @out_rest, if given, what follows
- * it. */
+/* fence_record_get - return the number at the start of the record with @key. @out_rest, if given,
+ * receives the rest of the record. */
 uint32_t fence_record_get(struct table *table, const char *key, struct bytes *out_rest);
 
-/* fence_is_in - whether a table of sessions has a map or a generation, or is a child's. */
+/* fence_is_in - whether a session table holds a partition map or a generation, or belongs to the
+ * child of a split. */
 bool fence_is_in(struct table *table);
-/* fence_owns - whether a pair from a checkpoint is one of those above. */
+/* fence_owns - whether a key and value from a checkpoint form one of the records defined above. */
 bool fence_owns(struct bytes key, struct bytes value);
 
 #endif

@@ -9,13 +9,14 @@
 #include "skein/shard.h"
 #include "skein/timer.h"
 
-/* Sessions have random ids, so the low bits spread them well. */
+/* The number of hash chains. The low bits of a session's id select the chain, because ids are
+ * random. */
 #define CHAIN_COUNT 256u
 
 struct last_reply {
     struct skein_list link;
     struct last_replies *owner;
-    struct last_reply *next; /* in its chain */
+    struct last_reply *next; /* the next reply in the hash chain */
     uint64_t session, sequence, until_ns;
     struct bytes reply;
 };
@@ -32,7 +33,8 @@ struct last_replies {
     struct last_reply *chains[CHAIN_COUNT];
 };
 
-/* The link that points to the session's reply, or to NULL. */
+/* Returns the link in the hash chain that points to the session's reply, or the chain's final NULL
+ * link. */
 static struct last_reply **
 find(struct last_replies *replies, uint64_t session)
 {

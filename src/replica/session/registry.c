@@ -115,7 +115,7 @@ without_time(struct bytes value)
     return value;
 }
 
-/* Returns the number of records that remain. */
+/* Removes the expired records, and returns the number of records that remain. */
 static uint32_t
 expire(struct table *table, uint64_t time_ms)
 {

@@ -7,8 +7,8 @@
 #include "replica/locks/locks.h"
 #include "table/table.h"
 
-/* What the files of the sessions share: sessions.c takes commands, sessions_record.c reads and
- * writes one session's record, sessions_stream.c saves and loads all. */
+/* The internals of sessions: sessions.c takes commands, sessions_record.c reads and writes one
+ * session's record, sessions_stream.c and sessions_stream.c saves and loads all sessions. */
 
 #define SESSIONS_KEY_BYTES_MAX 17u
 
@@ -42,7 +42,8 @@ struct sessions {
     uint32_t head_bytes;
     struct sessions_record record;
     struct wire_writer scratch;
-    struct txn_locks locks; /* here, because they are saved and loaded with the sessions */
+    /* Transaction locks are kept here, because they are saved and loaded with the sessions. */
+    struct txn_locks locks;
 };
 
 /* sessions_save_alone, sessions_load_alone - sessions_save and sessions_load, in memory and without

@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Sessions in checkpoints: in front of the machine's bytes, of the same moment. */
+/* Saves and loads the sessions in a checkpoint. They precede the state machine's bytes, and are
+ * captured at the same moment. */
 #include <endian.h>
 #include <string.h>
 
@@ -14,7 +15,8 @@
 
 #define MAGIC "SKEINSE1"
 #define MAGIC_BYTES 8u
-/* More than a record of SESSIONS_WINDOW sequences with all the bytes they may have. */
+/* The limit on a stored value. It exceeds the largest session record, with SESSIONS_WINDOW
+ * sequences and all their replies. */
 #define VALUE_BYTES_MAX (FENCE_MAP_BYTES_MAX + 1024)
 _Static_assert(SESSIONS_REPLY_BYTES_MAX <= FENCE_MAP_BYTES_MAX, "a session's record fits too");
 #define LOCKS_KEY_BYTES 5u
@@ -36,7 +38,8 @@ remove_lock_rows(struct table *table)
         i++;
 }
 
-/* The records of transactions are rows only for this instant, which keeps each change cheap. */
+/* Takes a snapshot of the session table. Transaction records are written to the table only for this
+ * snapshot, which keeps their frequent changes cheap. */
 static struct table_snapshot *
 capture(struct sessions *sessions)
 {
@@ -56,8 +59,9 @@ capture(struct sessions *sessions)
     return snapshot;
 }
 
-/* The machine captures its state before its first byte, and writing may suspend: so the sessions,
- * captured before, are written when that byte comes. */
+/* A sink that writes the sessions just before the state machine's first byte. They cannot be
+ * written earlier, because writing may suspend, and the state machine must capture its state at the
+ * same moment as the sessions. */
 struct save {
     struct replica_sink base;
     struct replica_sink *inner;
@@ -76,7 +80,7 @@ write_inner(void *context, const void *data, size_t count)
 static int
 write_sessions(struct save *save)
 {
-    /* No chunk, no key. */
+    /* These zeros encode an empty table, with no chunks and no keys. */
     static const uint8_t nothing[12];
     save->written = true;
     int rc = write_inner(save, MAGIC, MAGIC_BYTES);
@@ -121,8 +125,8 @@ read_source(void *context, void *data, size_t count)
     return loading->source->read(loading->source, data, count);
 }
 
-/* The sessions come before the index: each entry of the index belongs to one, and there are as many
- * of these as of those. */
+/* Checks one loaded row. The sessions come before the expiry index, which must have exactly one
+ * entry for each session. */
 static int
 check_entry(void *context, struct bytes key, struct bytes value)
 {

@@ -8,7 +8,7 @@
 #include "replica/snapshot/backup_sink.h"
 
 /*
- * Backups are checkpoint files, or one file of those of several groups
+ * A backup is a checkpoint file, or one file with the checkpoints of several Raft groups
  * (docs/design/0010-backups.md).
  *
  *   replica_backup    a running node's state, now, as an open file
@@ -21,52 +21,53 @@ struct replica;
 struct table;
 
 struct replica_backup_file {
-    /* It stays readable after a newer checkpoint replaces it. Close it with replica_backup_close.
-     */
+    /* The open file, which stays readable after a newer checkpoint replaces it. Close it with
+     * replica_backup_close. */
     int handle;
     uint64_t bytes;
-    uint64_t index; /* of the last entry in it */
+    uint64_t index; /* the index of the last entry that the file covers */
 };
 
 /*
- * replica_backup - a checkpoint that holds everything this node had applied at the call.
+ * replica_backup - open a checkpoint that holds everything this node had applied at the call.
  * **Returns** 0; -SKEIN_ENOTFOUND: nothing was ever applied; -SKEIN_ETIMEDOUT, -SKEIN_ECANCELED;
  * -SKEIN_ECLOSED: stopping; -errno: the disk's. **Runs on** the replica's shard, suspends.
  */
 int replica_backup(struct replica *replica, uint64_t deadline_ns,
                    struct replica_backup_file *out_file) SKEIN_MUST_CHECK;
 
-/* replica_backup_since - the same, but any checkpoint will do that has the entry @wanted, which is
- * applied. */
+/* replica_backup_since - like replica_backup, but accept any checkpoint that covers the entry
+ * @wanted, which must already be applied. */
 int replica_backup_since(struct replica *replica, uint64_t wanted, uint64_t deadline_ns,
                          struct replica_backup_file *out_file) SKEIN_MUST_CHECK;
-/* replica_backup_abandon - the caller has timed out, and will not ask again. */
+/* replica_backup_abandon - report that the caller has timed out, and will not ask again. */
 void replica_backup_abandon(struct replica *replica);
 
-/* replica_backup in steps, for a consistent snapshot of several Raft groups. The first three
- * suspend. They return as replica_backup, or -SKEIN_EBUSY if a snapshot from the leader
- * interferes. */
+/* The next four functions split replica_backup into steps, for a consistent snapshot of several
+ * Raft groups. The first three suspend. They return as replica_backup, or -SKEIN_EBUSY if a
+ * snapshot from the leader interferes. */
 
 /* replica_backup_claim - wait until no checkpoint is being written, and let no other begin. */
 int replica_backup_claim(struct replica *replica, uint64_t deadline_ns) SKEIN_MUST_CHECK;
 /* replica_backup_begin - quickly capture the state, which is then written in the background. */
 int replica_backup_begin(struct replica *replica) SKEIN_MUST_CHECK;
-/* replica_backup_finish - wait for that file. */
+/* replica_backup_finish - wait for the file that replica_backup_begin has started. */
 int replica_backup_finish(struct replica *replica, uint64_t deadline_ns,
                           struct replica_backup_file *out_file) SKEIN_MUST_CHECK;
 /* replica_backup_unclaim - release the claim, at any step. */
 void replica_backup_unclaim(struct replica *replica);
 
 /*
- * replica_backup_groups - a file for one Raft group, or for all of a node in their order, with
- * every write that was acknowledged before the call. They are mutually consistent if the machine
- * has transactions.
+ * replica_backup_groups - open a checkpoint file for each of @replicas, which are one Raft group or
+ * all groups of a node in order. The files hold every write that was acknowledged before the call.
+ * They are mutually consistent if the machine has transactions.
  * **Returns** as replica_check_unpartitioned, replica_read and replica_backup. No file is open
  * after a failure. **Runs on** the replica's shard, suspends.
  */
 int replica_backup_groups(struct replica *const *replicas, uint32_t count, uint64_t deadline_ns,
                           struct replica_backup_file *out_files) SKEIN_MUST_CHECK;
-/* replica_backup_stale - the same with what each group has applied here, which needs no leader. */
+/* replica_backup_stale - like replica_backup_groups, but with whatever each Raft group has applied
+ * on this node. It needs no leader. */
 int replica_backup_stale(struct replica *const *replicas, uint32_t count, uint64_t deadline_ns,
                          struct replica_backup_file *out_files) SKEIN_MUST_CHECK;
 
@@ -89,7 +90,8 @@ int replica_check_unpartitioned(const struct replica *replica) SKEIN_MUST_CHECK;
  */
 int replica_backup_send(struct replica *any, struct backup_sink *sink, uint64_t deadline_ns,
                         char out_why[512]) SKEIN_MUST_CHECK;
-/* replica_backup_save - the same into the file @path, atomically. */
+/* replica_backup_save - like replica_backup_send, but write the backup atomically to the file
+ * @path. */
 int replica_backup_save(struct replica *any, const char *path, uint64_t deadline_ns,
                         char out_why[512]) SKEIN_MUST_CHECK;
 
@@ -99,7 +101,8 @@ struct backup_progress {
     void *owner;
 };
 
-/* backup_verify - read all of @path. @progress may be NULL. @out_info: of the first group.
+/* backup_verify - read and check all of @path. @progress may be NULL. @out_info describes the first
+ * Raft group.
  * **Returns** as checkpoint_open; @out_why: 512 bytes. */
 int backup_verify(const char *path, const struct backup_progress *progress,
                   struct checkpoint_info *out_info, uint32_t *out_group_count,
@@ -116,35 +119,38 @@ typedef int backup_state_fn(void *arg, const struct checkpoint_info *info,
 int backup_read_state(const char *path, backup_state_fn *read, void *arg,
                       char out_why[512]) SKEIN_MUST_CHECK;
 
-/* backup_read_registry - the same with the registry, which @read borrows. */
+/* backup_read_registry - like backup_read_state, but for the registry, which @read borrows. */
 typedef void backup_registry_fn(void *arg, const struct checkpoint_info *info,
                                 struct table *registry);
 int backup_read_registry(const char *path, backup_registry_fn *read, void *arg,
                          char out_why[512]) SKEIN_MUST_CHECK;
 
-/* replica_backup_read_state - the same for @file, which is open. */
+/* replica_backup_read_state - like backup_read_state, but for the open @file. */
 int replica_backup_read_state(const struct replica *replica, const struct replica_backup_file *file,
                               backup_state_fn *read, void *arg, char out_why[512]) SKEIN_MUST_CHECK;
 
 struct backup_restore {
     const char *path;     /* the backup */
-    const char *data_dir; /* absent, or without a node's state */
+    const char *data_dir; /* must not exist, or must hold no node's state */
     const char *cluster_name;
     uint32_t node; /* the first node of the new cluster; the others join it */
     const struct backup_progress *progress; /* may be NULL */
-    bool resets_clock; /* log time that is ahead of this machine's clock is set back to it */
-    /* Does the same to the first BACKUP_HEAD_BYTES of the state machine's snapshot; may be NULL. */
+    /* If log time is ahead of this machine's clock, set it back to that clock. */
+    bool resets_clock;
+    /* With resets_clock, this sets back the time in the first BACKUP_HEAD_BYTES of the state
+     * machine's snapshot. It may be NULL. */
     void (*set_time)(uint8_t *head, uint64_t time_ms);
-    /* A machine that keeps its state on disk and needs no config; may be NULL. It gets the state in
-     * place of a checkpoint, beside which the first start would need room for a table. */
+    /* A state machine that keeps its state on disk and needs no config; may be NULL. The state is
+     * loaded directly into it. Restoring to a checkpoint instead would need space for both the
+     * checkpoint and the table at the first start. */
     const struct replica_machine_ops *table_ops;
 };
 #define BACKUP_HEAD_BYTES 9
 
 /*
- * backup_restore - a data directory of a new cluster: a new cluster id, a new disk, one member
- * (@node), and the backup's state. The other nodes are started with empty directories and join
- * it.
+ * backup_restore - create the data directory of a new cluster, with a new cluster id, a new disk,
+ * one member (@node), and the backup's state. The other nodes are started with empty directories
+ * and join it.
  * **Returns** 0; -SKEIN_EEXIST: the directory is not empty; as backup_verify; -errno of the target.
  */
 int backup_restore(const struct backup_restore *restore, struct checkpoint_info *out_info,
@@ -164,9 +170,9 @@ struct backup_state {
     uint32_t group_count;
     uint16_t edition; /* the machine edition that this state requires */
     uint64_t time_ms;
-    struct table *registry; /* the registry's rows in it are copied; may be NULL */
-    /* For backup_create with table_ops: it has each machine's folder, by its number. Their tables
-     * are moved from there. */
+    struct table *registry; /* a table whose registry rows are copied; may be NULL */
+    /* For backup_create with table_ops: the directory that has one subdirectory for each state
+     * machine, named by its number. The tables are moved from there. */
     const char *tables_dir;
 };
 /* backup_create - as backup_restore, from @state in place of restore->path. */

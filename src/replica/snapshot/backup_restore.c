@@ -33,7 +33,7 @@
 
 #define PIECE_BYTES ((size_t)256 << 10)
 
-/* One pass over all that is in a backup. */
+/* The state of one pass over a whole backup. */
 struct walk {
     const char *path, *what;
     const struct backup_progress *progress;
@@ -120,7 +120,8 @@ backup_make_target(const char *dir, char out_why[512])
 {
     struct skein_names names = {0};
     int rc = skein_file_mkdir(dir, 0700);
-    /* Otherwise a power loss could take the whole directory, and the node would start empty. */
+    /* Sync the parent directory. Otherwise a power loss could remove the new directory, and the
+     * node would start empty. */
     if (rc == 0) {
         char parent[4100];
         snprintf(parent, sizeof parent, "%.4000s/..", dir);
@@ -212,7 +213,7 @@ save_nothing(void *machine, struct replica_sink *sink)
 }
 
 /* Copies the sessions without the records of transactions. The backup itself held a lock on each
- * group, so no other transaction had anything left to write. */
+ * group, so no other transaction had writes left to apply, and its record is not needed. */
 static int
 drop_transactions(struct rewind *copy)
 {
@@ -296,7 +297,7 @@ fill_table(struct filling *filling, bool drops_locks, const struct checkpoint_in
         rc = persist_write(ops, filling->machine, sessions, info);
     sessions_close(sessions);
     ops->close(filling->machine);
-    if (rc < 0) { /* so that the restore can be repeated, as on a larger disk */
+    if (rc < 0) { /* clean up, so that the restore can be repeated */
         char path[4200];
         snprintf(path, sizeof path, "%.4000s/%s", dir, ops->directory);
         (void)!skein_file_remove_tree(path);
@@ -312,7 +313,7 @@ write_group(const struct backup_restore *restore, struct walk *walk, bool is_one
     uint64_t id = bootstrap_raft_id(identity->node, identity->incarnation);
     struct checkpoint_writer *writer;
     info.snapshot.config = raft_config_of(&id, 1);
-    info.note_bytes = 0; /* the roster was the old cluster's */
+    info.note_bytes = 0; /* omit the old cluster's roster */
     memcpy(info.cluster, identity->map.cluster, 16);
     uint64_t now_ms = skein_wall_ns() / 1000000;
     bool rewinds = restore->resets_clock && info.time_ms > now_ms;
@@ -475,7 +476,7 @@ describe_group(const struct backup_state *state, uint32_t group, const struct id
     memcpy(out_info->cluster, identity->map.cluster, sizeof out_info->cluster);
 }
 
-/* It frees @writer. */
+/* Writes one Raft group's state to @writer, and frees @writer. */
 static int
 write_state(const struct backup_state *state, uint32_t group, struct checkpoint_writer *writer)
 {

@@ -11,7 +11,7 @@
 #include "table/disk_size.h"
 
 #define WINDOW_BYTES (8 * TABLE_DISK_SIZE_LOOKAHEAD_BYTES)
-/* The pages that the load's own transactions free, and LMDB's list of them. */
+/* Extra space for the pages that the load's own transactions free, and for LMDB's free list. */
 #define SLACK_BYTES (UINT64_C(256) << 10)
 
 struct measuring {
@@ -26,7 +26,8 @@ struct measuring {
 static int
 add_part(struct measuring *job, struct checkpoint_reader *reader)
 {
-    uint64_t at = 0; /* in the window, or after it while a long value passes */
+    /* The position in the window. It lies beyond the window while a long value is skipped. */
+    uint64_t at = 0;
     size_t have = 0, count;
     int rc = 0;
     checkpoint_read_ahead(reader);

@@ -20,16 +20,19 @@
 #define PAUSE_NS_MIN (1 * MS_NS)
 #define PAUSE_NS_MAX (8 * MS_NS)
 
-/* A state above this size waits until the log has grown by a quarter of the state. That limits
- * write amplification to four. */
+/* A state above this size is not checkpointed until the log has grown by a quarter of the state.
+ * That limits write amplification to four. */
 #define LARGE_BYTES (UINT64_C(256) << 20)
 
-/* A lower checkpoint_log_bytes asks for a short log, at least while the state is not large. */
+/* A checkpoint_log_bytes below this default asks for a short log, so checkpoints are not postponed
+ * unless the state is large. */
 #define DEFAULT_LOG_BYTES (UINT64_C(64) << 20)
-/* A start replays at most so many times checkpoint_log_bytes, or as much as it loads. */
+/* The log that a restart replays is limited to this many times checkpoint_log_bytes, or to the
+ * checkpoint's size if that is larger. */
 #define REPLAY_FACTOR 32u
 
-/* Of the entries that every member has, memory keeps this part of keep_log_bytes. */
+/* Entries that every member already has may take only 1/REPLICATED_DIVISOR of keep_log_bytes in
+ * memory. */
 #define REPLICATED_DIVISOR 16u
 #define REPLICATED_BYTES_MIN (UINT64_C(1) << 20)
 
@@ -61,12 +64,13 @@ growth_wanted(const struct replica *replica)
     if (replica->host->driver->host_count > 1)
         least = least / 2 +
                 least / 256 * ((replica->host->raft_id + replica->checkpoint.index) * GOLDEN >> 56);
-    /* A partition always counts as large, because a node writes the checkpoints of many. */
+    /* A partition always counts as large, because a node writes the checkpoints of many
+     * partitions. */
     bool is_large = file > LARGE_BYTES || replica->host->options.is_partition;
     return is_large && file / 4 > least ? file / 4 : least;
 }
 
-/* What a checkpoint would free on the disk. */
+/* Returns the disk space that a checkpoint would free. */
 static uint64_t
 obsolete_bytes(const struct replica *replica)
 {
@@ -76,8 +80,9 @@ obsolete_bytes(const struct replica *replica)
     return amount_less(replica->checkpoint.file_bytes + log_bytes, replica->room.state_bytes);
 }
 
-/* One checkpoint after the last of several splits will do, if a start has room to load the dropped
- * keys and the next children do not need their disk space. */
+/* Returns whether to postpone the checkpoint until the last of several splits. That is allowed if a
+ * restart would have space to load the dropped keys, and the next children do not need the disk
+ * space that those keys take. */
 static bool
 awaits_last_split(const struct replica *replica)
 {
@@ -87,7 +92,8 @@ awaits_last_split(const struct replica *replica)
            replica->room.state_bytes < account_disk(account).slack_bytes / 4;
 }
 
-/* A checkpoint of a log that is mostly live data would only move that data. */
+/* Returns whether the checkpoint can be postponed. If the log is mostly live data, a checkpoint
+ * would only move that data. */
 static bool
 can_wait(const struct replica *replica, uint64_t log_bytes)
 {
@@ -97,13 +103,15 @@ can_wait(const struct replica *replica, uint64_t log_bytes)
     if (persist_is_machines(replica) || !replica->room.is_measured || !options->account ||
         (least < DEFAULT_LOG_BYTES / options->group_count && file_bytes <= LARGE_BYTES))
         return false;
-    /* Only a checkpoint frees the entries that stay in memory (drop_replicated). */
+    /* Do not wait if the entries in memory have grown too large, because only a checkpoint frees
+     * them (drop_replicated). */
     raft_status(replica->raft, &status);
     if (status.log_bytes >=
             share_of(replica->host, options->keep_log_bytes) + growth_wanted(replica) ||
         options->log)
         return false;
-    /* A start has the whole log in memory, beside the state. */
+    /* Do not wait if the log is too long for a restart, which holds the whole log in memory in
+     * addition to the state. */
     if (log_bytes >= amount_max(REPLAY_FACTOR * least, file_bytes) ||
         log_bytes >= room_share_of(replica, account_memory_room(options->account)) / 2)
         return false;
@@ -117,12 +125,14 @@ uncovered_entry_count(const struct replica *replica)
            amount_max(replica->checkpoint.index, replica->checkpoint.persisted_index);
 }
 
-/* Each sync takes whole blocks, so lone writes fill the log with padding. That is worth a
- * checkpoint which frees a segment, and writes at most twice as much as it frees. */
+/* Returns whether the log's padding justifies a checkpoint. Each sync writes whole blocks, so
+ * isolated writes fill the log with padding. The checkpoint must free a segment, and write at most
+ * twice as much as it frees. */
 static bool
 is_log_padded(const struct replica *replica, uint64_t log_bytes)
 {
-    /* A shared log also charges this replica for the entries of others. */
+    /* Count at most one block of padding per entry, because a shared log also charges this replica
+     * for other replicas' entries. */
     uint64_t bytes = amount_min(room_log_bytes(replica) - log_bytes,
                                 uncovered_entry_count(replica) * WAL_BLOCK_BYTES);
     return bytes >= share_of(replica->host, replica->host->options.segment_bytes) /
@@ -131,8 +141,9 @@ is_log_padded(const struct replica *replica, uint64_t log_bytes)
            (persist_is_machines(replica) || bytes >= replica->room.state_bytes / 2);
 }
 
-/* It is due early once the obsolete bytes have taken half of the room that there was for them. Less
- * than a segment of the log frees nothing. */
+/* Returns whether the log is long enough for a checkpoint. A checkpoint is due early once obsolete
+ * data has taken half of the space that was available for it. Less than one segment of log does not
+ * count, because only whole segments are freed. */
 static bool
 is_log_long(const struct replica *replica)
 {
@@ -153,8 +164,9 @@ is_log_long(const struct replica *replica)
            disk.freeable_bytes >= replica->room.needed.bytes;
 }
 
-/* Until then a start would load the dropped keys beside their new partitions. It waits until half
- * is obsolete, so that any series of splits writes the state at most once more. */
+/* Schedules a checkpoint after a split's keys were dropped, because until then a restart would load
+ * those keys in addition to their new partitions. The checkpoint waits until half of the state is
+ * obsolete, so that any series of splits writes the state at most once more. */
 void
 fence_note_pruned(struct replica *replica)
 {
@@ -249,7 +261,8 @@ is_behind(const struct checkpoint_pace *pace, uint64_t written_bytes)
         written_bytes > checkpoint->file_bytes ? written_bytes : checkpoint->file_bytes;
     uint64_t allowed = growth_allowed(pace->replica, file_bytes);
     uint64_t grown = checkpoint->log_bytes - pace->begun_log_bytes;
-    /* The very first file has no size to plan with, so it is hurried unless it was asked for. */
+    /* Write the very first checkpoint at full speed unless it was explicitly requested, because
+     * there is no earlier size to plan with. */
     if (grown >= allowed || (checkpoint->file_bytes == 0 && !pace->is_wanted))
         return true;
     return (double)written_bytes * (double)allowed < (double)file_bytes * (double)grown;
@@ -269,8 +282,9 @@ checkpoint_pace_write_ns(struct checkpoint_pace *pace, uint64_t written_bytes, u
     return pause_ns > least_ns ? pause_ns : least_ns;
 }
 
-/* The next checkpoint cannot begin before the old file is gone. Once that is due, the removal takes
- * half of the disk's time. */
+/* Returns the pause between the steps of removing the old file. Once the next checkpoint is due,
+ * the removal may take half of the disk's time, because that checkpoint cannot begin until the old
+ * file is gone. */
 uint64_t
 checkpoint_pace_remove_ns(struct checkpoint_pace *pace, uint64_t now_ns)
 {
@@ -281,8 +295,8 @@ checkpoint_pace_remove_ns(struct checkpoint_pace *pace, uint64_t now_ns)
     return checkpoint_is_time(replica) ? pause_ns / DISK_PACE_FACTOR : pause_ns;
 }
 
-/* The first index of the entries that stay: for followers that are a little late, and for those
- * that a snapshot is being sent to. */
+/* Returns the first index to keep in memory. Entries are kept for followers that lag slightly, and
+ * for followers that are receiving a snapshot. */
 static uint64_t
 first_kept(const struct replica *replica, uint64_t index, uint64_t bytes_at_index, uint64_t keep)
 {
@@ -314,8 +328,9 @@ checkpoint_forget_marks(struct replica *replica, uint64_t before)
             replica->checkpoint.mark_count * sizeof(replica->checkpoint.marks[0]));
 }
 
-/* Entries that every member has are needed only by a restart, which reads the disk. A shared log is
- * the exception: a replica that leaves it hands over its entries from memory (wal_shared_leave). */
+/* Drops the entries that every member has from memory. Only a restart needs them, and it reads them
+ * from the disk. A shared log is the exception: a replica that leaves it hands over its entries
+ * from memory (wal_shared_leave). */
 static void
 drop_replicated(struct replica *replica, uint64_t index)
 {
@@ -323,14 +338,16 @@ drop_replicated(struct replica *replica, uint64_t index)
         return;
     uint64_t from = checkpoint_keep_from(replica, index, replica->checkpoint.log_bytes);
     const struct replica_options *options = &replica->host->options;
-    /* A member that lacks more than this is served from the disk. */
+    /* Drop applied entries once memory holds too many. A member that lags further is served from
+     * the disk. */
     if (options->catchup_log_bytes > 0 && raft_figures(replica->raft).log_bytes >
                                               options->keep_log_bytes + options->catchup_log_bytes)
         raft_drop_applied(replica->raft, from);
     uint64_t keep = amount_max(options->keep_log_bytes / REPLICATED_DIVISOR, REPLICATED_BYTES_MIN);
     from = amount_max(from, first_kept(replica, index, replica->checkpoint.log_bytes, keep));
     from = raft_drop_replicated(replica->raft, from);
-    /* The mark at or before the first entry stays, so that a checkpoint can keep that entry. */
+    /* Keep the last recorded log position at or before the first entry, so that a checkpoint can
+     * still keep that entry. */
     while (replica->checkpoint.mark_count > 1 && replica->checkpoint.marks[1].index <= from)
         checkpoint_forget_marks(replica, replica->checkpoint.marks[0].index + 1);
 }

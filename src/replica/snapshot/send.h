@@ -19,14 +19,14 @@ enum snapshot_origin { SNAPSHOT_OF_FILE, SNAPSHOT_OF_STREAM, SNAPSHOT_FOR_WITNES
 
 struct snapshot_source {
     struct checkpoint_identity identity;
-    uint64_t end; /* its length; UINT64_MAX until a stream has ended */
+    uint64_t end; /* the snapshot's length; UINT64_MAX until a stream has ended */
     size_t chunk_bytes;
     /* These fields are for a file. */
     int handle;
     struct read_ahead *ahead; /* continues at buffer_end */
     uint8_t *buffer;
     uint64_t buffer_begin, buffer_end; /* offsets in the file */
-    /* These fields are for a stream. `chunks` keeps those that may have to be sent again. */
+    /* These fields are for a stream. `chunks` keeps the chunks that may have to be sent again. */
     struct state_stream *stream;
     struct skein_list chunks;
     uint64_t read_bytes;
@@ -78,7 +78,7 @@ int snapshot_chunks_send(struct snapshot_send *send) SKEIN_MUST_CHECK;
 
 /* ---- snapshot_tail.c ---- */
 
-/* What the follower has answered to appends since the transfer began. */
+/* What the follower's responses to appends have shown since the transfer began. */
 struct follower_log {
     uint64_t index;        /* the follower has the leader's log up to this index */
     uint64_t confirmed_ns; /* when the follower last confirmed its position */
@@ -87,7 +87,7 @@ struct follower_log {
     /* The last entry that was sent, while the follower is being asked whether it has it; or 0. */
     uint64_t asked_index;
     bool lacks_asked;
-    bool takes_no_log; /* it needs a snapshot first */
+    bool takes_no_log; /* the follower needs a snapshot first */
 };
 
 /* snapshot_tail_ask - find out how much of the log the follower has.
@@ -107,7 +107,8 @@ struct snapshot_send {
     struct skein_waitq wake;
     struct raft_message message;   /* points to `snapshot` */
     struct raft_snapshot snapshot; /* its index is 0 unless a snapshot is sent */
-    bool is_copy; /* for a quarantined peer, which has asked for it; Raft is not involved */
+    /* A quarantined peer has asked for this copy of the state. Raft is not involved. */
+    bool is_copy;
     bool done;
     uint64_t log_index;      /* without a snapshot, the entries above this are sent */
     uint64_t log_bytes;      /* the bytes that this group had logged up to the snapshot */
@@ -124,7 +125,7 @@ struct snapshot_send {
 bool snapshot_send_is_wanted(const struct snapshot_send *send);
 /* snapshot_send_timeout_ns - how long a wait of this @kind for the peer lasts. */
 uint64_t snapshot_send_timeout_ns(const struct snapshot_send *send, enum timeout kind);
-/* snapshot_send_silence_ns - a transfer fails if the peer is silent for this long. */
+/* snapshot_send_silence_ns - return how long the peer may be silent before the transfer fails. */
 uint64_t snapshot_send_silence_ns(const struct snapshot_send *send);
 /* snapshot_send_position - the index above which the follower will need the entries. */
 uint64_t snapshot_send_position(const struct snapshot_send *send);

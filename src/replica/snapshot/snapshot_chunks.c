@@ -108,8 +108,8 @@ send_chunk(struct snapshot_send *send, uint64_t bytes_max, uint64_t begun_ns)
     return (ssize_t)count;
 }
 
-/* A silent transfer does not count toward snapshot_sends_max, so a dead follower blocks no
- * other. */
+/* Records whether the follower is silent. A transfer to a silent follower does not count toward
+ * snapshot_sends_max, so that a dead follower does not block other transfers. */
 static void
 set_silent(struct snapshot_send *send, bool silent)
 {
@@ -236,7 +236,8 @@ take_ack(struct snapshot_send *send, const struct envelope_ack *ack)
         if (chunks->phase == SEND_PROBING || ack->offset <= chunks->acked)
             return;
         advance(chunks, ack->offset);
-        /* Nothing more is sent until the fate of all chunks before the probe is known. */
+        /* Send nothing more until the follower has reported on all chunks that preceded the
+         * probe. */
         if (chunks->phase == SEND_STALLED && chunks->acked < chunks->sent)
             return;
         chunks->phase = SEND_STREAMING;

@@ -59,7 +59,8 @@ snapshot_send_timeout_ns(const struct snapshot_send *send, enum timeout kind)
                        peer_table_round_trip_ns(replica_peer_table(send->replica), send->node));
 }
 
-/* This outlasts the link's own timeout for a stuck connection, plus the time to dial a new one. */
+/* The result exceeds the link's own timeout for a stuck connection, plus the time to dial a new
+ * one. */
 uint64_t
 snapshot_send_silence_ns(const struct snapshot_send *send)
 {
@@ -88,7 +89,7 @@ is_in_memory(const struct replica *replica, uint64_t index)
     return base_index <= index;
 }
 
-/* Keeps the log after @index on disk for this transfer. The held log may grow by at least the
+/* Keeps the log after @index on disk for this transfer. The limit on that log is at least the
  * state's size, so that a follower that receives faster than clients write always catches up. */
 static void
 hold_log(struct snapshot_send *send, uint64_t index)
@@ -140,8 +141,9 @@ is_file_recent(struct replica *replica)
            log_hold_bytes_after(replica, replica->checkpoint.index) <= margin;
 }
 
-/* Whether to send the log, and after which index. The follower has reported its commit index, and
- * may have the later entry at which the hold begins. */
+/* Returns whether to send the log rather than a snapshot, and after which index. The follower has
+ * reported its commit index. If the log held on disk begins later, the follower may still have the
+ * entry at which it begins. */
 static bool
 choose_log(const struct snapshot_send *send, uint64_t *out_index)
 {
@@ -175,7 +177,8 @@ want_file(struct replica *replica)
     checkpoint_signal(replica);
 }
 
-/* **Returns** false if the follower has to wait. */
+/* Chooses whether the snapshot comes from a file or a stream. **Returns** false if the follower has
+ * to wait. */
 static bool
 choose_origin(const struct snapshot_send *send, enum snapshot_origin *out_origin)
 {
@@ -337,7 +340,7 @@ run(void *arg)
     if (!send->is_copy)
         raft_report_snapshot(replica->raft, send->message.to, rc == 0);
     /* Forget earlier acknowledgements, which may be from a data directory that the node has lost.
-     * snapshot_send_keeps would otherwise drop entries that it needs. */
+     * snapshot_send_keeps would otherwise drop entries that the follower needs. */
     struct peer_view *view = replica_view(replica, send->node);
     if (view)
         view->accepted_index = send->follower.index;
@@ -356,7 +359,8 @@ free_send(struct peer_view *view)
     view->send = NULL;
 }
 
-/* **Returns** the transfer, whose fiber has yet to run, or NULL if the peer has to wait. */
+/* Creates a transfer to the peer @to. **Returns** the transfer, whose fiber has yet to run, or NULL
+ * if the peer has to wait. */
 static struct snapshot_send *
 begin(struct replica *replica, uint64_t to, uint64_t term)
 {

@@ -29,13 +29,13 @@
 struct tail {
     struct snapshot_send *send;
     struct replica *replica;
-    uint64_t index, term; /* of the entry that precedes `run` */
+    uint64_t index, term; /* the index and term of the entry that precedes `run` */
     struct wal_group_recovery run;
     size_t accepted, sent;    /* how many entries of `run` were accepted, and sent */
     uint64_t match, moved_ns; /* the match index, and when it last advanced */
     uint64_t asked_ns;        /* when the follower was last asked what it has; 0: never */
     bool is_resending;        /* send one message at a time until one is accepted */
-    uint64_t count, bytes;    /* of the entries that were sent */
+    uint64_t count, bytes;    /* the number and size of the entries sent */
     struct link_flow flow;
 };
 
@@ -83,8 +83,9 @@ send_append(const struct snapshot_send *send, struct raft_message message)
     driver_signal(send->replica->host);
 }
 
-/* A follower answers an append below its commit index with that index. Raft's own match index
- * cannot be used instead: a new leader has none, and a repaired log may have become shorter. */
+/* Sends an append below the follower's commit index, which the follower answers with that index.
+ * Raft's match index cannot be used instead: a new leader has none, and a repaired log may have
+ * become shorter. */
 int
 snapshot_tail_ask(struct snapshot_send *send)
 {

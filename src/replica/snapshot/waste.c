@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* A table's file shrinks only in a persist. Deleting data takes little log, and the end of a backup
- * takes none, so an idle replica would never persist by itself. */
+/* Decides when to persist only to shrink a table's file. The file shrinks only during a persist,
+ * and an idle replica would never persist by itself, because deleting data adds little log and
+ * ending a backup adds none. */
 #include "replica/snapshot/waste.h"
 
 #include "base/units.h"

@@ -34,7 +34,7 @@ struct driver {
     struct skein_list due;  /* signalled hosts */
     struct skein_list held; /* groups with a write that did not fit into the log's queue */
     struct wave wave;
-    struct peer_table *peer_table; /* of the node; may be NULL */
+    struct peer_table *peer_table; /* the node's table of peers; may be NULL */
     uint64_t timing_warning_ns;    /* the earliest time for the next warning (peer/status_msg.c) */
     struct outcomes outcomes;
     struct last_replies_pool *last_replies; /* session/last_replies.h; may be NULL */
@@ -42,7 +42,7 @@ struct driver {
     struct partner partners[PARTNER_COUNT]; /* indexed by members_hash */
 };
 
-/* One host's place in its driver. */
+/* One host's scheduling state in its driver. */
 struct host_schedule {
     struct skein_list due_link;
     struct skein_timer timer;
@@ -52,11 +52,13 @@ struct host_schedule {
     struct skein_waitq awakened; /* signalled when the host stops being dormant, or fails */
     struct skein_waitq left;     /* signalled when the round of a detached host has ended */
 
-    struct skein_list ready; /* groups with work, in turn */
+    struct skein_list ready; /* Raft groups with work, in the order of their turns */
     struct skein_list awake; /* groups that are ticked */
     uint64_t next_tick_ns;
-    uint64_t batch_end_ns;     /* when a group that batches writes proposes them; 0: none does */
-    uint64_t all_committed_ns; /* when a group that is led here last had its log committed */
+    /* When the next batch of writes must be proposed; 0 if no Raft group is batching. */
+    uint64_t batch_end_ns;
+    /* When a Raft group that this node leads last had its whole log committed. */
+    uint64_t all_committed_ns;
 };
 
 /* ---- send/commit_notice.h ---- */

@@ -43,7 +43,7 @@ struct session {
     struct window *window;
 };
 
-/* The Raft ids of the members that a peer has ever reported to hear, and its own. */
+/* The Raft ids of the members that a peer has ever reported hearing, and the peer's own id. */
 struct reach_met {
     uint64_t ids[RAFT_MEMBERS_MAX];
     uint32_t count;
@@ -73,7 +73,7 @@ struct peer {
     uint64_t process_since_ns; /* when `process` was first heard */
     bool before_spoke;         /* process_before sent the most recent status of the two */
     bool has_twin;             /* both processes are alive */
-    /* The Raft id of its disk that asked to be admitted, and when it asked (lost_quorum.h). */
+    /* The Raft id with which the peer asked to be admitted, and when it asked (lost_quorum.h). */
     uint64_t applicant, applied_ns;
     /* The newest edition that it reads; 0.0 if it has not reported one since it connected. */
     struct replica_edition edition;
@@ -88,8 +88,8 @@ struct peer {
     /* Its load as a leader (balance.h), and when its last status came. */
     uint64_t load, status_msg_ns;
     uint64_t token;   /* the token that its process gave us for forwarding; 0 if none */
-    bool takes_texts; /* the process of that token accepts packed texts (replica/texts.h) */
-    struct path_evidence path;  /* whether it answers what is forwarded to it */
+    bool takes_texts; /* The process that gave this token accepts packed texts (replica/texts.h). */
+    struct path_evidence path;  /* whether the peer answers forwarded requests */
     struct wire_writer appends; /* the pending message with the Raft cores' appends to it */
     /* The pending message with all other, short and urgent, Raft messages. */
     struct wire_writer signs;
@@ -140,14 +140,14 @@ struct host {
     struct identity identity;
     struct bootstrap bootstrap;
     uint64_t next_gossip_ns;
-    uint64_t raft_id; /* of this disk, in every group */
+    uint64_t raft_id; /* this data directory's Raft id, the same in every Raft group */
 
     struct wal *wal;
     struct skein_scope wal_scope;
 
     struct peer peers[REPLICA_NODES_MAX];
     uint32_t peer_count;      /* the number of slots, including those of peers that are gone */
-    struct roster configured; /* the nodes that this one was started with */
+    struct roster configured; /* the peers that this node was started with */
     struct roster known;      /* the nodes that this process talks to, and their addresses */
     struct host_former former;
     struct host_hint hint;
@@ -164,7 +164,7 @@ struct host {
     struct replica **groups; /* by number */
     uint32_t group_count;
 
-    struct driver *driver; /* options.driver, or its own */
+    struct driver *driver; /* options.driver, or else the host's own driver */
     struct host_schedule schedule;
     struct host_inbox inbox;
     struct host_running running;
@@ -197,8 +197,8 @@ void host_fail(struct host *host, int code, const char *format, ...)
     __attribute__((format(printf, 3, 4)));
 /*
  * host_refusal - the error for requests after @host has failed. It is -SKEIN_ELATCHED, or
- * -SKEIN_ECLOSED if its disk is not at fault, as when the node was removed, runs twice or is too
- * old.
+ * -SKEIN_ECLOSED if its disk is not at fault, as when the node was removed, has a duplicate process
+ * or is too old.
  */
 int host_refusal(const struct host *host);
 struct peer *host_peer(struct host *host, uint32_t node);
@@ -207,8 +207,8 @@ struct replica *host_group(struct host *host, uint32_t group);
 /* host_peer_deinit - free what a slot holds. */
 void host_peer_deinit(struct peer *peer);
 
-/* host_retire - end a partition's replica that was removed, with -SKEIN_EREMOVED. That is no error
- * of the node, which deletes or reopens the replica as the partition map says. */
+/* host_retire - end a partition's replica that was removed, with -SKEIN_EREMOVED. The node itself
+ * has not failed. It deletes or reopens the replica as the partition map says. */
 void host_retire(struct host *host);
 /* edition_known - the newest edition that this process can read and is allowed to report. */
 struct replica_edition edition_known(const struct host *host);

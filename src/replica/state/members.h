@@ -14,15 +14,18 @@ struct host_keys {
     const struct replica_keys *own; /* the link's; NULL: this node has no key */
     struct roster given;            /* the peers in the options, with their keys */
     /* Another member's roster as of an index that this node may not have applied yet. A node that
-     * missed a change of keys needs it to reach the leader that can send it that change. */
+     * missed a change of keys needs this roster to reach the leader, which can then send the
+     * change. */
     struct roster newer;
     uint64_t newer_index;
     bool catching_up;      /* this node was still joining when its peers were last computed */
     uint64_t next_look_ns; /* when the leader may next begin an automatic change */
     struct bytes ticket;   /* the ticket that this node joins with */
-    uint64_t last_ticket;  /* the id and the node number that this process last issued */
+    /* last_ticket and the next field are the id and the node number of the last ticket that this
+     * process issued. */
+    uint64_t last_ticket;
     uint32_t last_invited;
-    struct ticket_recording *recordings; /* of tickets that the log does not have yet */
+    struct ticket_recording *recordings; /* tickets that are still being recorded in the log */
 
     /* reconfig/join_wait.h */
     struct join_wait *waits; /* an array of REPLICA_NODES_MAX, or NULL until first needed */
@@ -39,16 +42,17 @@ struct host_hint {
 
 /* ---- reconfig/member_change_groups.h ---- */
 
-/* How far a Raft group has followed the members of the first one. */
+/* How far a Raft group has adopted the membership of the first Raft group. */
 struct replica_follow {
     uint32_t configured_count; /* incremented whenever its configuration may have changed */
-    uint32_t same_count;       /* the sum of both groups' counts when their members last matched */
-    uint64_t led_term, led_boot_ns; /* the last term led, and since when */
+    /* The sum of both Raft groups' configured_count when their members last matched. */
+    uint32_t same_count;
+    uint64_t led_term, led_boot_ns; /* the last term in which this node led, and since when */
 };
 
 /* ---- reconfig/removal.h ---- */
 
-/* What shows that this replica was removed or replaced (member_change_peers.c). */
+/* The evidence that this replica was removed or replaced (member_change_peers.c). */
 struct replica_removal {
     bool was_member;       /* this Raft id has been in a configuration */
     bool removed;          /* it has since left both the configuration and the roster */

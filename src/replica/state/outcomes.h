@@ -18,7 +18,8 @@ struct outcome_queue {
 struct outcomes {
     struct outcome_queue records;      /* one for each write, with its reply if that is short */
     struct outcome_queue long_replies; /* a second record for each write with a long reply */
-    struct outcome_dropped *dropped;   /* each origin's highest number that has left `records` */
+    /* For each origin, the highest write number that was dropped from `records`. */
+    struct outcome_dropped *dropped;
     size_t dropped_count, dropped_capacity;
     uint64_t epoch; /* rises when `dropped` overflows and is emptied */
 };
@@ -34,11 +35,12 @@ void outcomes_deinit(struct outcomes *outcomes);
 /* outcomes_expire - drop the records that no origin is likely to ask for any more. */
 void outcomes_expire(struct host *host, uint64_t now_ns);
 
-/* outcomes_record - @replica has executed the write of @stamp, in the entry that it is applying.
- * @reply is NULL if it has none to give. */
+/* outcomes_record - record that @replica has executed the write of @stamp, in the entry that it is
+ * applying. @reply is NULL if no reply is available. */
 void outcomes_record(struct replica *replica, struct order_stamp stamp, uint32_t ordinal,
                      const struct bytes *reply);
-/* outcomes_skip - @replica has reached its applied index without recording the entries. */
+/* outcomes_skip - note that @replica has reached its applied index without recording outcomes, as
+ * after loading a snapshot. */
 void outcomes_skip(struct replica *replica);
 
 /* outcomes_answer - append the answer to the inquiry @body, which @replica is applying. */

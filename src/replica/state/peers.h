@@ -20,8 +20,8 @@ struct inbox_message {
     struct bytes data;
 };
 
-/* Messages from other nodes that wait for the driver. It swaps the two arrays before it reads one,
- * so that more can arrive meanwhile. */
+/* Messages from other nodes that wait for the driver. The driver swaps the two arrays before
+ * reading, so that more messages can arrive meanwhile. */
 struct host_inbox {
     struct inbox_message *messages, *spare;
     size_t count, capacity, spare_capacity;
@@ -35,7 +35,7 @@ struct busy {
     uint64_t until_ns;  /* the end of the announced work; 0 if none is announced */
     uint64_t worked_ns; /* when the last round with such work ended */
     struct skein_list
-        ring; /* links the hosts on this shard, which all have the same two times above */
+        ring; /* Links the hosts on this shard, which all have the same until_ns and worked_ns. */
 };
 
 /* ---- send/pause.h ---- */
@@ -50,7 +50,7 @@ struct pause {
 
 /* What this node reports of itself. */
 struct host_status_msg {
-    struct skein_addr client_addr;        /* where this node's clients connect; port 0: not told */
+    struct skein_addr client_addr;        /* where clients connect; port 0 if it is not set */
     char client_host[REPLICA_HOST_BYTES]; /* clients use this instead of the address; or empty */
     uint8_t shortage;
     uint32_t reach_digest; /* reach_digest as of the last status message */
@@ -68,7 +68,7 @@ struct peer_told {
 /* ---- peer/balance.h ---- */
 
 struct host_balance {
-    uint64_t load; /* of all groups led here, or BALANCE_UNKNOWN */
+    uint64_t load; /* the load of all Raft groups led here, or BALANCE_UNKNOWN */
     uint64_t next_ns, leaders_moved;
 };
 
@@ -86,7 +86,7 @@ struct peer_loading {
 
 struct replica_replay {
     struct progress_task task;
-    uint64_t first_index, last_index, entry_bytes; /* last_index is 0 if there is no task */
+    uint64_t first_index, last_index, entry_bytes; /* last_index is 0 if no replay is in progress */
 };
 
 /* ---- peer/sickness.h ---- */
@@ -100,10 +100,12 @@ struct host_sickness {
 /* ---- peer/silence.h ---- */
 
 struct peer_silence {
-    uint64_t led_ns, gap_ns; /* when it last sent as a leader, and the longest recent gap */
-    uint64_t overdue_ns;     /* when to ping it if no message arrives; 0 if none is expected */
-    uint64_t missed_ns;      /* when its status message was last found overdue */
-    bool is_noticed;         /* it is silent, and this host has acted on that */
+    /* When the peer last sent a message as a leader, and the longest recent gap between such
+     * messages. */
+    uint64_t led_ns, gap_ns;
+    uint64_t overdue_ns; /* when to ping it if no message arrives; 0 if none is expected */
+    uint64_t missed_ns;  /* when its status message was last found overdue */
+    bool is_noticed;     /* it is silent, and this host has acted on that */
 };
 
 /* ---- peer/former.h ---- */
@@ -112,7 +114,7 @@ struct host_former {
     struct roster left_behind;
     uint64_t next_warning_ns;
     bool had_leader;        /* a Raft group of this process has known a leader */
-    bool two_clusters_said; /* logged once */
+    bool two_clusters_said; /* the warning about two clusters has been logged */
 };
 
 /* ---- peer/foreign_cluster.h ---- */
@@ -120,13 +122,13 @@ struct host_former {
 struct foreign_cluster_watch {
     /* A bit for each slot of host->peers whose node is new or belongs to this cluster. */
     uint32_t harmless_mask;
-    uint64_t heard_since_ns; /* when a foreign cluster was first heard without interruption */
+    uint64_t heard_since_ns; /* Since when a foreign cluster has been heard without interruption. */
     uint64_t heard_ns;
     bool is_first_start; /* the directory had no log */
 
     uint32_t met_node;          /* the node of another cluster that was met */
-    uint64_t met_ns, logged_ns; /* when that was last heard and logged; 0: never */
-    uint64_t yield_ns;          /* when this node fails; 0: it does not yield */
+    uint64_t met_ns, logged_ns; /* when that node was last heard and logged; 0: never */
+    uint64_t yield_ns; /* When this node stops in favour of the other cluster; 0 if it does not. */
     bool yield_is_stored;
     uint32_t successor_node; /* a peer that serves a younger cluster than the one being joined */
 };

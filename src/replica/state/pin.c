@@ -1,13 +1,15 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Bounds what a captured state keeps of memory and of the disk. It is allowed three quarters of
- * the room that there would be without it.
+ * Limits the memory and disk space that a captured state keeps from being freed (pins). It may pin
+ * three quarters of the space that would be available without it. The work that reads the state
+ * reacts to the share of that allowance in use:
  *
  *   pinned, of that:  0 ---------- 1/4 ----------- 1/3 ---------------------- 1
  *                      work pauses     it hurries      writes are slowed down   it fails
  *
- * It also hurries, however much room there is, once it makes a table's file a quarter larger.
- * Tables say what they keep. Any other machine is charged with all room that is lost meanwhile.
+ * The work also hurries, however much space is available, once it has made a table's file a quarter
+ * larger. Tables report what they pin. Any other state machine is charged with all space that is
+ * lost meanwhile.
  */
 #include <errno.h>
 #include <inttypes.h>
@@ -21,7 +23,8 @@
 #include "table/size.h"
 
 #define MIB (UINT64_C(1) << 20)
-/* A node without any room takes hardly any writes, and can still be backed up. */
+/* The minimum allowance, so that a node without available space can still be backed up. Such a node
+ * accepts hardly any writes. */
 #define ALLOWED_BYTES_MIN (UINT64_C(256) << 10)
 #define WRITE_RATE_MIN (UINT64_C(1) << 10)
 
@@ -81,8 +84,10 @@ memory_usage(const struct replica_pin *pin, const struct table_size *size)
     return usage_of(amount_less(size->old_memory_bytes, pin->begun.old_memory_bytes), room_bytes);
 }
 
-/* No page that is freed after the capture can be reused. A flush that finds no room would stop the
- * node, so the next one counts in advance. The first has its room in the account, if it fits. */
+/* Returns the disk space that the pin takes in a table on disk, where no page that is freed after
+ * the capture can be reused. The next flush is counted in advance, because a flush that finds no
+ * space would stop the node. The account has already reserved space for the first flush, if it
+ * fits. */
 static struct usage
 table_usage(struct replica_pin *pin, const struct table_size *size, const struct account_disk *disk)
 {
@@ -91,7 +96,8 @@ table_usage(struct replica_pin *pin, const struct table_size *size, const struct
         return usage_of(amount_less(pin->begun.freeable_bytes, disk->freeable_bytes), room_bytes);
     pin->reusable_bytes =
         amount_less(pin->reusable_bytes, (size->flush_count - pin->flush_count) * pin->flush_bytes);
-    pin->reusable_bytes = amount_min(pin->reusable_bytes, size->unused_bytes); /* it may shrink */
+    /* The file may have shrunk. */
+    pin->reusable_bytes = amount_min(pin->reusable_bytes, size->unused_bytes);
     pin->flush_count = size->flush_count;
     pin->flush_bytes = amount_max(
         pin->flush_bytes, size->changed_bytes + amount_min(size->tree_bytes, size->page_bytes));
@@ -112,7 +118,7 @@ disk_usage(struct replica_pin *pin, const struct table_size *size)
         return table_usage(pin, size, &disk);
     if (!pin->is_checkpoint)
         return usage_of(0, 0);
-    /* The log takes a whole segment at once. */
+    /* Leave out one segment, because the log allocates a whole segment at once. */
     uint64_t room_bytes = amount_less(disk.slack_bytes, replica->host->options.segment_bytes);
     return usage_of(replica->room.padded_bytes - pin->begun.padded_bytes +
                         amount_less(replica->room.state_bytes, pin->begun.state_bytes),
@@ -124,7 +130,7 @@ pin_look(struct replica_pin *pin, uint64_t done_bytes)
 {
     struct table_size size;
     pin->done_bytes = done_bytes;
-    /* Whatever else has taken room, an unchanged state keeps nothing. */
+    /* An unchanged state pins nothing, even if something else has used up space. */
     if (pin->replica->checkpoint.log_bytes == pin->begun.log_bytes &&
         pin->replica->room.page_bytes == 0)
         return;
@@ -145,7 +151,8 @@ pin_is_urgent(const struct replica_pin *pin)
     return pin->pinned_bytes > pin->allowed_bytes / 4 || pin->inflates_file;
 }
 
-/* How many times as much work is left as is done. One that has hardly begun tells little. */
+/* Returns the ratio of remaining work to finished work. The ratio is capped, because work that has
+ * hardly begun gives a poor estimate. */
 static double
 work_left(const struct replica_pin *pin)
 {
@@ -159,7 +166,8 @@ pin_write_rate(const struct replica_pin *pin, uint64_t now_ns)
 {
     if (pin->is_optional || pin->pinned_bytes <= pin->allowed_bytes / 3)
         return 0;
-    /* The extra second, and the half, leave a margin for a wrong estimate. */
+    /* Add a second, and use only half of the remaining allowance, as a margin for a wrong
+     * estimate. */
     double seconds_left = 1 + (double)(now_ns - pin->begun.ns) / 1e9 * work_left(pin);
     double logged_bytes = (double)(pin->replica->checkpoint.log_bytes - pin->begun.log_bytes);
     double left_bytes = (double)amount_less(pin->allowed_bytes, pin->pinned_bytes) / 2;

@@ -116,7 +116,8 @@ misses(struct host *host, uint32_t listener, uint32_t node)
     return !reports_hearing(peer, node);
 }
 
-/* The links of this node are left out, because its own observations of them are newer. */
+/* This node's own links never count as cut here, because its own observations of them are newer
+ * than any report. */
 bool
 reach_is_cut(struct host *host, uint32_t a, uint32_t b)
 {
@@ -134,16 +135,17 @@ reach_own_place(struct host *host, uint32_t node, struct replica_peer *out_peer)
         memcpy(out_peer->host, peer->reach.host, sizeof out_peer->host);
         return out_peer->addr.port != 0 || link_relays(host->link);
     }
-    /* A node of release 0.4.0 does not report its address, so use this node's options. After a
-     * move, all nodes have the new list. */
+    /* A node of release 0.4.0 does not report its address, so use this node's options. When
+     * addresses change, all nodes are given the new list. */
     const struct replica_peer *given = roster_find(&host->configured, node);
     if (given)
         *out_peer = *given;
     return given != NULL;
 }
 
-/* An emptied disk asks to be admitted until it is. From then on it sends status messages, in which
- * the upper half of the process id is the lower half of its Raft id (peer/twin.c). */
+/* A node with an emptied directory keeps asking to be admitted. Once admitted, it sends status
+ * messages, in which the upper half of the process id is the lower half of its Raft id
+ * (peer/twin.c). */
 bool
 reach_has_other_disk(struct host *host, uint64_t id)
 {
@@ -193,7 +195,7 @@ reach_has_met(struct host *host, uint64_t id, uint64_t other_id)
     const struct peer *peer = host_peer(host, replica_raft_node(id));
     if (peer && has_id(peer->met.ids, peer->met.count, id))
         return has_id(peer->met.ids, peer->met.count, other_id);
-    /* A founder that is still a member was in every configuration that anybody has seen. */
+    /* A founder that is still a member was in every configuration, so every member knows it. */
     return has_id(host->identity.map.ids, host->identity.map.count, other_id);
 }
 

@@ -7,7 +7,8 @@
 /*
  * What a node knows about the links between its peers. Raft needs only the leader's links until the
  * leader is gone, so each status message says which peers its sender hears, and at which address
- * the sender believes itself to be. The guards of a change of members use that (reconfig/guard.h).
+ * the sender believes itself to be. The safety checks for a change of members use this information
+ * (reconfig/guard.h).
  */
 
 struct host;
@@ -38,10 +39,11 @@ bool reach_own_place(struct host *host, uint32_t node, struct replica_peer *out_
 /* reach_has_other_disk - whether the node of the Raft id @id runs with another directory now. */
 bool reach_has_other_disk(struct host *host, uint64_t id);
 
-/* reach_note_met - call it after each status message of @peer has been stored. */
+/* reach_note_met - record which members @peer hears. Call it after each status message of @peer has
+ * been stored. */
 void reach_note_met(struct host *host, struct peer *peer);
-/* reach_has_met - whether the member @id is known to accept the member @other_id as a peer. If it
- * has been silent since this node started, that is known only of the cluster's founders. */
+/* reach_has_met - whether the member @id is known to accept the member @other_id as a peer. If @id
+ * has been silent since this node started, it is known to accept only the cluster's founders. */
 bool reach_has_met(struct host *host, uint64_t id, uint64_t other_id);
 
 enum reach_dialling { REACH_UNKNOWN, REACH_DIALLED, REACH_UNDIALLED };

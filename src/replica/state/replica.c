@@ -119,7 +119,7 @@ control_is_witness(const struct replica *replica)
 struct table *
 control_registry(const struct replica *replica)
 {
-    /* Before the core exists, the checkpoint may still be loading. */
+    /* Return NULL until the Raft core exists, because the checkpoint may still be loading. */
     return replica->raft && !replica->load && !control_is_witness(replica)
                ? replica->sessions->table
                : NULL;

@@ -1,14 +1,15 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* What a replica posts in its node's account. */
+/* Reports a replica's needs for disk space and memory to its node's account (disk/account.h). */
 #include "replica/state/room.h"
 
 #include "base/amount.h"
 #include "replica/state/replica.h"
 #include "table/size.h"
 
-/* Posts are rounded up to this, so that shards seldom write to the account. */
+/* Reported sizes are rounded up to this step, so that shards seldom write to the shared account. */
 #define STEP_BYTES UINT64_C(4096)
-/* A small change in the log may cost a table on disk a whole page. */
+/* The disk space to allow for each logged byte, because a small change may cost a table on disk a
+ * whole page. */
 #define PAGE_BYTES_PER_LOGGED 64u
 
 bool
@@ -19,8 +20,9 @@ room_measure(const struct replica *replica, struct table_size *out_size)
     return ops->measure && replica->machine && ops->measure(replica->machine, out_size);
 }
 
-/* LMDB copies each page that it changes, and reuses it two transactions later. Room for all
- * pages twice would leave the data a third of the disk, so the need follows the changes. */
+/* Returns the disk space that a table's flushes need. LMDB copies each page that it changes, and
+ * reuses the old page two transactions later. The estimate follows the amount of change, because
+ * reserving two copies of every page would leave the data only a third of the disk. */
 static uint64_t
 needed_for_flushes(struct replica *replica, const struct table_size *size)
 {
@@ -36,8 +38,9 @@ needed_for_flushes(struct replica *replica, const struct table_size *size)
     return standing_bytes + replica->room.page_bytes + 2 * size->changed_bytes;
 }
 
-/* The log is cut only when a checkpoint is complete, beside the last one. While one is written,
- * the next must fit as well, into what this one frees. */
+/* Returns the disk space that checkpoint files need. The log is truncated only once a new
+ * checkpoint is complete, while the previous checkpoint still exists. While a checkpoint is being
+ * written, the next checkpoint must also fit into the space that it will free. */
 static uint64_t
 needed_for_files(const struct replica *replica)
 {
@@ -85,7 +88,8 @@ room_withdraw(struct replica *replica)
     account_post(account, ACCOUNT_HELD_LOG, &replica->room.held, 0);
 }
 
-/* The padding of what an earlier process wrote is unknown. */
+/* Uses the larger of the padded and unpadded sizes, because the padding in log that an earlier
+ * process wrote is unknown. */
 uint64_t
 room_log_bytes(const struct replica *replica)
 {
@@ -99,12 +103,14 @@ room_share_of(const struct replica *replica, uint64_t bytes)
     const struct replica_room *room = &replica->room;
     uint64_t all_bytes = account_disk(replica->host->options.account).items[ACCOUNT_NEEDED];
     uint64_t others_bytes = amount_less(all_bytes, room->needed.bytes);
-    /* A small state can have a busy log. */
+    /* Add the log's allowance to the replica's weight, because a small state can have a busy
+     * log. */
     double own = (double)(room->state_bytes + replica->host->options.checkpoint_log_bytes + 1);
     return (uint64_t)((double)bytes * (own / (own + (double)others_bytes)));
 }
 
-/* The history goes before a held log does, because a snapshot would need more room still. */
+/* The history is deleted before a log that is held for a lagging member, because without that log
+ * the member would need a snapshot, which takes even more space. */
 bool
 room_may_hold_log(struct replica *replica, uint64_t bytes)
 {
@@ -118,7 +124,7 @@ uint64_t
 room_expect_snapshot(struct replica *replica, uint64_t bytes)
 {
     struct account *account = replica->host->options.account;
-    /* The size is a peer's word, and the account's sums must not overflow. */
+    /* Cap the size, because it comes from a peer, and the account's sums must not overflow. */
     account_post(account, ACCOUNT_INCOMING, &replica->room.incoming,
                  amount_min(bytes, ACCOUNT_PLENTY >> 12));
     const struct account_disk disk = account_disk(account);

@@ -76,7 +76,7 @@ struct round {
     bool is_read;               /* the queries go as plain reads */
 };
 
-/* How long a round may take at first while locks are held. Participants wait twice as long. */
+/* Returns a round's initial time limit while locks are held. Participants wait twice as long. */
 static uint32_t
 first_round_ms(const struct txn *txn)
 {
@@ -99,8 +99,8 @@ round_ms(const struct txn *txn)
     return ms;
 }
 
-/* How long participants wait for the next request. Renewals make a longer wait unnecessary, unless
- * they have already failed this transaction. */
+/* Returns how long participants should wait for the next request. While locks are renewed, the
+ * initial wait is enough, unless this transaction has already lost its locks once. */
 static uint32_t
 asked_patience_ms(const struct txn *txn)
 {
@@ -246,7 +246,7 @@ judge_failure(struct txn *txn, struct txn_part *part)
         return -SKEIN_EFORMAT;
     if (part->status != -SKEIN_ENOLEADER && part->status != -SKEIN_EUNKNOWN)
         return part->status;
-    /* The attempt has used its time up in many rounds, so this partition is not to blame. */
+    /* Report a timeout if many rounds have used up the time: this partition is not at fault. */
     if (txn->round_count > MANY_ROUNDS &&
         txn->round_begun_ns + first_round_ms(txn) * MS_NS > txn->deadline_ns)
         return -SKEIN_ETIMEDOUT;
@@ -308,7 +308,7 @@ judge_lock(struct txn *txn, struct txn_part *part)
             txn->blocked_hash = part->reply.blocked_hash;
         note_hot(txn, part);
         return -SKEIN_EAGAIN;
-    default: /* recovery has ended this transaction, or raised the floor for another */
+    default: /* recovery has ended this transaction, or raised the floor above its id */
         if (part->reply.floor > txn->coordinator->timestamp)
             txn->coordinator->timestamp = part->reply.floor;
         if (part->step > 1)
@@ -317,7 +317,7 @@ judge_lock(struct txn *txn, struct txn_part *part)
     }
 }
 
-/* What the result of a call asks for, from the mildest to the gravest. */
+/* The action that a call's result requires, from the mildest to the most severe. */
 enum remedy { REMEDY_NONE, REMEDY_RETRY, REMEDY_NEW_MAP, REMEDY_GIVE_UP };
 
 static enum remedy
@@ -341,8 +341,8 @@ worse(int a, int b)
     return remedy_of(b) > remedy_of(a) ? b : a;
 }
 
-/* A transaction that needs a silent partition is unlikely to commit. Its attempt fails before it
- * takes or keeps a lock, and await_silent waits without any. */
+/* Returns whether the transaction needs a partition that is not answering, and so is unlikely to
+ * commit. The attempt then fails before it takes or keeps a lock, and await_silent waits. */
 static bool
 needs_silent_partition(struct txn *txn)
 {
@@ -379,8 +379,8 @@ lock_in_parallel(struct txn *txn, struct bytes participants)
     return rc;
 }
 
-/* Waits at each chosen part in turn (invariant 4). The first wait blocks nobody and may last until
- * the deadline. The others hold locks, and so share the time of one round. */
+/* Locks the chosen parts in turn (invariant 4). The first wait blocks nobody and may last until the
+ * deadline. Later waits happen while locks are held, so they share the time of one round. */
 static int
 lock_in_order(struct txn *txn, struct bytes participants)
 {
@@ -406,7 +406,7 @@ lock_in_order(struct txn *txn, struct bytes participants)
     return rc;
 }
 
-/* @participants is empty except in the final LOCK. */
+/* Sends LOCK to the chosen parts. @participants is empty except in the final LOCK. */
 static int
 lock_chosen(struct txn *txn, struct bytes participants)
 {
@@ -597,7 +597,7 @@ txn_release(struct txn *txn)
 }
 
 /* Runs one round of COMMIT, and returns whether a part needs another. Once any participant has
- * committed, a frozen one is forced to follow, as recovery would force it. */
+ * committed, a frozen participant is forced to follow, as recovery would force it. */
 static bool
 commit_chosen(struct txn *txn, struct round *round, uint64_t deadline_ns)
 {
@@ -654,7 +654,7 @@ txn_commit(struct txn *txn)
     }
     for_each_part (part, txn) {
         struct wire_writer *finished = finished_of(txn->coordinator, part->partition);
-        part->may_hold = false; /* it may have been committed, so only recovery may abort it */
+        part->may_hold = false; /* the part may have committed, so only recovery may abort it */
         if (are_committed && finished->count < FINISHED_BYTES_MAX) {
             skein_assert(part->is_committed); /* invariant 3 */
             txn_put_id(finished, txn->id);

@@ -52,11 +52,13 @@ struct txn_coordinator {
     uint64_t timestamp;
     struct prng prng; /* for ids, because entropy costs a system call */
     bool is_seeded;
-    struct txn_finished *finished; /* for each partition, the commits that it may forget */
+    /* For each partition, the commits that the partition may now forget. */
+    struct txn_finished *finished;
     size_t finished_count, finished_capacity;
     uint32_t *silent; /* the partitions that have not answered their last call */
     size_t silent_count, silent_capacity;
-    uint64_t hot_until_ns[TXN_HOT_COUNT]; /* by the hash of a lock that has met a conflict */
+    /* Until when a lock counts as contended, indexed by the lock's hash. */
+    uint64_t hot_until_ns[TXN_HOT_COUNT];
 };
 
 /* txn_timeout_ms - the length of a wait of this @kind. */
@@ -65,8 +67,8 @@ void txn_coordinator_deinit(struct txn_coordinator *coordinator);
 
 /* txn_is_silent - whether @partition has not answered this coordinator's last call. */
 bool txn_is_silent(const struct txn_coordinator *coordinator, uint32_t partition);
-/* txn_note_answer - @partition has committed a write outside any transaction, so it is not silent.
- */
+/* txn_note_answer - record that @partition has committed a write outside any transaction, so it is
+ * not silent. */
 void txn_note_answer(struct txn_coordinator *coordinator, uint32_t partition);
 /* txn_await_partition - wait until @partition answers. **Returns** 0, -SKEIN_ENOLEADER or
  * -SKEIN_ECANCELED. */
@@ -85,10 +87,10 @@ enum txn_phase {
 /* The coordinator's view of one participant. */
 struct txn_part {
     uint32_t partition, generation;
-    /* Whether txn_take_reply has the last round's replies. Those of txn_commit may be lost with a
-     * leader. */
+    /* Whether txn_take_reply has the last round's replies. The replies of txn_commit may be lost if
+     * a leader fails. */
     bool has_replies;
-    uint64_t order_version; /* after txn_prepare with asks_order (replica/order.h) */
+    uint64_t order_version; /* set by txn_prepare with asks_order (replica/order.h) */
 
     /* The rest is private. */
     /* The locks wanted by all attempts. The first held_count were granted in this attempt. */
@@ -98,12 +100,12 @@ struct txn_part {
     struct txn_once once;
     uint64_t record_number;
     uint32_t step;
-    bool may_hold;  /* it may have a record, so an abort must go there */
+    bool may_hold;  /* the participant may have a record, so it must get any ABORT */
     bool is_chosen; /* the next round calls it */
     bool is_silent; /* it did not answer, so the next attempt first waits for it */
     bool holds_exclusive, is_committed;
-    struct bytes stored; /* during txn_store, the list that the next LOCK hands over */
-    struct bytes answer; /* of the last round; the next two fields point into it */
+    struct bytes stored; /* during txn_store, the commands that the next LOCK carries */
+    struct bytes answer; /* the last round's answer; the next two fields point into it */
     struct txn_reply reply;
     struct wire_reader replies;
     int status;
@@ -113,16 +115,20 @@ struct txn {
     /* The caller sets these, and zeroes the rest. */
     struct txn_coordinator *coordinator;
     uint64_t deadline_ns;
-    enum replica_level level; /* of txn_read; not REPLICA_STALE */
+    enum replica_level level; /* the read level of txn_read; not REPLICA_STALE */
     bool locks_first;         /* txn_read takes locks; this is set after a conflict */
     bool skips_confirmation;  /* the next txn_read has replica_call.is_unconfirmed */
     uint32_t patience_ms;     /* how long participants wait for the next request; 0: the default */
-    bool is_timed;     /* all participants commit at one time; they must have txn_time_edition */
-    bool renews_locks; /* long work renews its locks instead of asking for more patience */
+    /* All participants commit with the same log time. They must all have reached
+     * txn_time_edition. */
+    bool is_timed;
+    /* Long work renews its locks instead of asking participants for a longer timeout. */
+    bool renews_locks;
     /* The first attempt never waits for a lock, even after a recent conflict. */
     bool never_waits_first;
-    bool asks_order;   /* the final LOCKs have TXN_ASKS_ORDER */
-    bool is_uncounted; /* the caller counts its start and its outcome in txn_stats */
+    bool asks_order; /* the final LOCKs have TXN_ASKS_ORDER */
+    /* The caller, not txn_run, counts the transaction's start and outcome in txn_stats. */
+    bool is_uncounted;
 
     /* The state of the current attempt. */
     uint64_t locked_ms;    /* with is_timed, the latest log time at which a lock was granted */
@@ -142,7 +148,7 @@ struct txn {
     uint32_t round_count; /* of this attempt */
     uint64_t round_begun_ns, command_bytes;
     bool has_met_lock;
-    bool has_lost_locks; /* recovery has ended an attempt */
+    bool has_lost_locks; /* recovery has aborted an earlier attempt */
     bool is_renewing;
     struct skein_scope renewal;
 };
@@ -162,15 +168,15 @@ int txn_run(struct txn *txn, int (*body)(struct txn *txn, void *arg), void *arg)
  */
 void txn_allow(struct txn *txn, uint64_t took_ns);
 
-/* txn_extend - the body is about to move much data, and limits its own time. The deadline is at
- * least @ns away afterwards, and a round may take half as long. */
+/* txn_extend - extend the deadline to at least @ns from now, and let a round take half as long.
+ * This is for a body that is about to move much data, and that limits its own time. */
 void txn_extend(struct txn *txn, uint64_t ns);
 
 /* txn_part - find or add a participant. It is valid until the body returns. */
 struct txn_part *txn_part(struct txn *txn, uint32_t partition, uint32_t generation);
 /* txn_part_is_late - whether @part may have received the last LOCK but has not answered in time. */
 bool txn_part_is_late(const struct txn_part *part);
-/* txn_part_is_older - whether its last round failed because its edition has no transactions. */
+/* txn_part_is_older - whether @part's last round failed because its edition has no transactions. */
 bool txn_part_is_older(const struct txn_part *part);
 /* txn_want - add a lock on txn_key_hash of a key, or on TXN_ALL, to the next round that locks. */
 void txn_want(struct txn_part *part, uint64_t hash, bool is_exclusive);
@@ -178,9 +184,10 @@ void txn_want(struct txn_part *part, uint64_t hash, bool is_exclusive);
 bool txn_holds(const struct txn_part *part, uint64_t hash, bool is_exclusive);
 /* txn_has_silent_part - whether the attempt has failed because a participant did not answer. */
 bool txn_has_silent_part(const struct txn *txn);
-/* txn_ask - add a query to the next round; for txn_read at most one. It is copied. */
+/* txn_ask - add a copy of @query to the next round. txn_read allows at most one query for each
+ * part. */
 void txn_ask(struct txn_part *part, struct bytes query);
-/* txn_write - add a command that the commit applies. It is copied. */
+/* txn_write - add a copy of @command, which the commit will apply. */
 void txn_write(struct txn_part *part, struct bytes command);
 /* txn_take_reply - the next reply of the last round, as a view that lasts until the next round. */
 struct bytes txn_take_reply(struct txn_part *part);
@@ -193,19 +200,20 @@ int txn_read(struct txn *txn) SKEIN_MUST_CHECK;
 int txn_peek(struct txn *txn) SKEIN_MUST_CHECK;
 /* txn_lock - take the wanted locks, and answer the queries under them. */
 int txn_lock(struct txn *txn) SKEIN_MUST_CHECK;
-/* txn_store - as txn_lock, and hand @command to @part at once. The commit applies it before those
- * of txn_write, so together they may exceed a log entry. */
+/* txn_store - as txn_lock, and hand @command to @part at once. The commit applies it before the
+ * commands of txn_write, so together they may exceed a log entry. */
 int txn_store(struct txn *txn, struct txn_part *part, struct bytes command) SKEIN_MUST_CHECK;
 /* txn_release - end a transaction that has only read. It succeeds if all locks were still held. */
 int txn_release(struct txn *txn) SKEIN_MUST_CHECK;
 
 /*
- * txn_once - make the transaction a write in a session of @part. @once->reply is borrowed until
- * txn_prepare, which can then also return as replica_submit_once, or -SKEIN_EEXIST with
- * txn->repeated.
+ * txn_once - make the transaction a write in a session of @part, so that a retry is not applied
+ * twice. @once->reply is borrowed until txn_prepare. txn_prepare can then also return the errors of
+ * replica_submit_once, or -SKEIN_EEXIST with the earlier reply in txn->repeated.
  */
 void txn_once(struct txn_part *part, const struct txn_once *once);
-/* txn_prepare - as txn_lock, at all participants and with the commands. No lock may follow. */
+/* txn_prepare - send the final LOCK, with the commands, to all participants. It otherwise acts like
+ * txn_lock. No further lock may be taken. */
 int txn_prepare(struct txn *txn) SKEIN_MUST_CHECK;
 /* txn_commit - apply the commands, whose replies can then be taken. */
 int txn_commit(struct txn *txn) SKEIN_MUST_CHECK;
@@ -219,7 +227,7 @@ int txn_commit(struct txn *txn) SKEIN_MUST_CHECK;
  */
 int txn_recovery_start(struct txn_coordinator *coordinator, struct replica *replica,
                        struct skein_scope *scope) SKEIN_MUST_CHECK;
-/* txn_recovery_start_all - the same for every Raft group of @any's host. */
+/* txn_recovery_start_all - call txn_recovery_start for every Raft group of @any's host. */
 int txn_recovery_start_all(struct txn_coordinator *coordinator, struct replica *any,
                            struct skein_scope *scope) SKEIN_MUST_CHECK;
 

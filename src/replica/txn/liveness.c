@@ -1,9 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
  * Keeps an outage from spreading through locks. A coordinator remembers the partitions that are
- * silent, and takes no lock for a transaction that needs one. It also tells its participants that
- * it is alive, so that they can recover soon after its death, however long its work takes.
- * Safety depends on neither.
+ * silent, and takes no lock for a transaction that needs such a partition. It also tells its
+ * participants that it is alive, so that they can recover soon after its death, however long its
+ * work takes. Safety depends on neither mechanism.
  */
 #include "base/mem.h"
 #include "base/sometimes.h"
@@ -70,7 +70,8 @@ txn_timeout_ms(struct txn_coordinator *coordinator, enum timeout kind)
     return (uint32_t)(timeouts_ns(timeouts, kind) / MS_NS);
 }
 
-/* The pause between renewals, and the time that each may take. Participants wait for two rounds. */
+/* Returns the end of the pause between two lock renewals, or of one renewal. Both fit into the
+ * participants' timeout of two rounds. */
 static uint64_t
 renewal_deadline(const struct txn *txn)
 {

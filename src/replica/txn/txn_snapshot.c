@@ -9,8 +9,9 @@
 #include "skein/error.h"
 
 #define DOUBLINGS_MAX 4u
-/* If this node crashes, all writes wait until its locks time out. So their timeout stops doubling
- * before the time for the capture does, and later attempts renew the locks instead. */
+/* Limits how often the locks' timeout doubles, because if this node crashes, all writes wait for
+ * that timeout. The time allowed for the capture keeps doubling, and those later attempts renew
+ * their locks instead. */
 #define LOCK_DOUBLINGS_MAX 2u
 
 static uint32_t
@@ -22,7 +23,8 @@ capture_ms(struct txn_coordinator *coordinator, uint32_t attempt, uint32_t doubl
 
 struct hold {
     const struct txn_snapshot *snapshot;
-    bool *is_older; /* for each target: its edition has no transactions, so it gets no lock */
+    /* For each target, whether its edition lacks transactions, in which case it is not locked. */
+    bool *is_older;
     uint32_t older_count;
 };
 
@@ -61,7 +63,8 @@ lock_and_capture(struct txn *txn, void *arg)
     buggify_pause("txn.backup_before_capture");
     rc = snapshot->capture(snapshot->arg,
                            capture_ms(txn->coordinator, snapshot->attempt, DOUBLINGS_MAX) * MS_NS);
-    /* Recovery may have taken a lock away meanwhile, and let writes in before the capture. */
+    /* Check that the locks were still held. Recovery may have released a lock meanwhile, and let
+     * writes in before the capture. */
     if (rc == 0 && txn_release(txn) < 0 && !mutation_on(MUTATION_BACKUP_WITHOUT_LOCKS)) {
         sometimes("txn.backup_lost_locks");
         return -SKEIN_ESTALE;
@@ -70,8 +73,8 @@ lock_and_capture(struct txn *txn, void *arg)
     return rc == -SKEIN_EAGAIN || rc == -SKEIN_EMOVED ? -SKEIN_ESTALE : rc;
 }
 
-/* Succeeds if the partition still refuses a LOCK. Editions only rise, so it then had no
- * transactions during the capture either. */
+/* Confirms that the partition still lacks transactions, by checking that it refuses a LOCK.
+ * Editions only rise, so it then had no transactions during the capture either. */
 static int
 confirm_older(struct txn *txn, void *target)
 {

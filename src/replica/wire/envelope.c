@@ -10,7 +10,7 @@
 #include "skein/error.h"
 
 #define FORWARD_HAS_NUMBER 0x08u
-#define FORWARD_PACKED 7u /* an extra byte before the kind, which has no free bit left */
+#define FORWARD_PACKED 7u /* sent as an extra byte before the kind, which has no free bit */
 #define FORWARD_HAS_STAMP 0x10u
 #define FORWARD_HAS_GENERATION 0x20u
 #define FORWARD_WANTS_STAGES 0x40u
@@ -411,7 +411,7 @@ envelope_put_status_msg(struct wire_writer *out, const struct envelope_status_ms
     wire_put_u8(out, status_msg->is_quiet);
 }
 
-/* The fields after the edition. **Returns** false if a name or a list is invalid. */
+/* Reads the fields after the edition. **Returns** false if a name or a list is invalid. */
 static bool
 get_status_details(struct wire_reader *in, uint8_t version, struct envelope_status_msg *status_msg)
 {

@@ -27,7 +27,8 @@ enum envelope_kind {
     ENVELOPE_SNAP_CHUNK,
     ENVELOPE_SNAP_ACK,
     ENVELOPE_BOOTSTRAP,
-    ENVELOPE_BEAT,           /* when all groups sleep, and before long work (replica/send/busy.h) */
+    /* Sent when all Raft groups sleep, and before long work (replica/send/busy.h). */
+    ENVELOPE_BEAT,
     ENVELOPE_RECOVERED,      /* to nodes that a recovery left behind (replica/peer/former.h) */
     ENVELOPE_STATUS_MSG,     /* replica/peer/status_msg.h */
     ENVELOPE_PENDING_CHANGE, /* replica/reconfig/pending_change.h */
@@ -86,17 +87,18 @@ struct envelope_forward {
     uint32_t group;
     uint64_t id;
     enum envelope_request kind;
-    uint32_t generation; /* unless it is 0, it follows the kind, which then has bit 5 set */
+    /* If it is not 0, it is encoded after the kind, which then has bit 5 set. */
+    uint32_t generation;
     uint64_t left_ns;
     struct bytes command;
-    /* Each of these two sets a high bit of the kind. */
+    /* Each of the next two fields, if set, sets a high bit of the kind. */
     bool wants_stages;
     const struct skein_trace_context *trace; /* 25 bytes after the command; a view, or NULL */
-    /* Unless its origin is 0, it precedes left_ns, and the kind has bit 4 set. Its u64 number
-     * follows if bit 3 is set. */
+    /* The stamp is encoded only if its origin is not 0. It then precedes left_ns, and the kind has
+     * bit 4 set. The stamp's u64 number follows if bit 3 is set. */
     struct order_stamp stamp;
-    /* The command is packed (replica/texts.h), and a u8 7 precedes the kind. Only for a peer that
-     * has named its token with ENVELOPE_TAKES_TEXTS. */
+    /* The command is packed (replica/texts.h), and a byte with the value 7 precedes the kind. This
+     * is allowed only if the peer has sent its token with ENVELOPE_TAKES_TEXTS. */
     bool is_packed;
 };
 
@@ -133,7 +135,8 @@ struct envelope_reply {
     uint64_t id;
     enum envelope_outcome outcome;
     struct bytes reply;
-    /* The outcome's top bit: the leader's queue, sync, replicate and apply times follow. */
+    /* Encoded as the outcome's top bit. If it is set, the leader's queue, sync, replicate and apply
+     * times follow. */
     bool has_stages;
     uint32_t stage_us[ENVELOPE_STAGE_COUNT];
 };
@@ -168,7 +171,7 @@ struct envelope_chunk {
     uint8_t cluster[16];
     uint32_t group;
     uint64_t transfer; /* random, not 0 */
-    uint64_t term;     /* of the leader that sends it */
+    uint64_t term;     /* the term of the leader that sends the chunk */
     struct raft_snapshot snapshot;
     struct checkpoint_identity file; /* its index is the snapshot's index */
     uint64_t offset;
@@ -213,8 +216,8 @@ struct envelope_reach {
     char host[REPLICA_HOST_BYTES];
 };
 
-/* docs/design/0024-leaders.md has the layout. For a release before 0.6.0, only the rank, the client
- * address, the load and the edition are decoded. */
+/* A node's status message, whose layout is in docs/design/0024-leaders.md. For a release before
+ * 0.6.0, only the rank, the client address, the load and the edition are decoded. */
 struct envelope_status_msg {
     uint8_t rank; /* up to RAFT_RANK_MAX */
     struct skein_addr client;
@@ -236,7 +239,7 @@ struct envelope_status_msg {
     uint32_t sync_us;
     bool declines;
     bool complains; /* from version 12 on: the sender finds the addressee unreliable */
-    /* From version 12 on, and else 0: the sender's options, on which leases depend. */
+    /* The sender's timing options, on which leases depend. They are 0 before version 12. */
     uint64_t tick_ns;
     uint32_t election_ticks;
     bool is_quiet; /* from version 13 on: an unchanged status may be repeated rarely */
