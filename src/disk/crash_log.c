@@ -35,7 +35,7 @@
 struct crash_page {
     char magic[8];
     uint64_t version;
-    /* Both values are from the start of the process that last mapped the file. */
+    /* The build and the machine's OOM kill count when the last process to map the file started. */
     uint64_t build, oom_kill_count;
     struct crash_report last;
     struct crash_record record;
@@ -49,7 +49,8 @@ struct crash_log {
     int handle;
     bool was_attached, has_crashed, was_oom_killed;
     uint64_t build, death_id;
-    struct crash_page found; /* as the last process left it, with `last` brought up to date */
+    /* The page as the previous process left it, with `last` brought up to date. */
+    struct crash_page found;
     atomic_uint halted_count;
 };
 
@@ -223,7 +224,8 @@ take_record(struct crash_log *log)
     log->has_crashed = true;
     *last = (struct crash_report){log->found.record, last->count + 1};
     clean_record(&last->record);
-    /* If resolving the stack crashes, the next start skips that step. */
+    /* Clear the frame count in the file first, so that if resolving the stack crashes, the next
+     * start does not try again. */
     log->page->record.frame_count = 0;
     if (last->record.frame_count > 0)
         (void)!work_own(resolve_stack, log);

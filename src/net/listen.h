@@ -17,8 +17,8 @@ int net_listen(const struct skein_addr *addr, int backlog) SKEIN_MUST_CHECK;
 #define NET_LISTEN_PATIENCE_NS UINT64_C(1000000000)
 
 /*
- * net_accept - wait for a connection, for a caller that has its own limit and reports a shortage
- * itself, which a struct skein_acceptor would only log.
+ * net_accept - wait for a connection, for a caller that limits its connections and reports a lack
+ * of descriptors itself. A struct skein_acceptor would only log that lack.
  * **Returns** a handle; -EMFILE or the like, only if a connection is waiting; -SKEIN_ECANCELED.
  */
 int net_accept(int listener) SKEIN_MUST_CHECK;

@@ -71,7 +71,7 @@ is_default(const struct skein_option *row)
     return is_known;
 }
 
-/* Leaves only the user's own options in user->options. */
+/* Builds the configuration schema. Afterwards user->options holds only the user's own options. */
 static struct skein_config_schema
 make_schema(struct skein_node *user, unsigned sets)
 {
@@ -350,7 +350,8 @@ recover_directory(const struct skein_node_options *options,
         return rc;
     node_machine_init(&machine, options, extras);
     machine.adapter->wants_disk = has_table_on_disk(data_dir);
-    if (machine.adapter->wants_disk) /* A table found on disk overrides the flag's default. */
+    /* A table that already exists on disk overrides the flag's default. */
+    if (machine.adapter->wants_disk)
         machine.adapter->extras.is_durable = NULL;
     adapter_choose_storage(machine.adapter);
     const struct rescue_options rescue = {.data_dir = data_dir,

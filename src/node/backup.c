@@ -51,7 +51,8 @@ offer_state(void *source, const struct checkpoint_info *info, struct checkpoint_
     return rc == -SKEIN_EEOF ? checkpoint_finish(reader) : rc;
 }
 
-/* If the machine expects one snapshot_save at a time, the state comes from a checkpoint. */
+/* The source of one partition's state. If the state machine allows only one snapshot_save at a
+ * time, the state is read from a checkpoint. */
 struct source {
     struct transfer_source base;
     struct state_stream *stream;
@@ -80,7 +81,7 @@ unclaim(struct transfer_source *base)
 static int
 capture(struct transfer_source *source)
 {
-    /* The backup has no place for the cursor of a migration. */
+    /* Check for a migration in progress, because a backup cannot store the migration's cursor. */
     bool was_migrating = adapter_is_migrating(replica_machine(source->replica));
     struct source *own = BASE_CONTAINER_OF(source, struct source, base);
     int rc = own->has_claim
@@ -88,13 +89,15 @@ capture(struct transfer_source *source)
                  : state_stream_open(&own->stream, source->replica, STATE_STREAM_MACHINE, "backup");
     if (rc == 0 && (was_migrating || adapter_is_migrating(replica_machine(source->replica))))
         return -SKEIN_EBUSY;
-    /* A checkpoint after the fence of a split may lack keys that the asking node expects here. */
+    /* Report a changed generation, because a checkpoint taken after a split's fence may lack keys
+     * that the requesting node expects in this partition. */
     return rc == 0 && fence_generation(source->replica) != source->request.generation
                ? -SKEIN_EMOVED
                : rc;
 }
 
-/* The reader has the file open, so newer checkpoints may now replace it. */
+/* Releases the claim on the checkpoint, and offers the checkpoint for transfer. Newer checkpoints
+ * may now replace the file, because the reader has it open. */
 static int
 unclaim_and_offer(void *source, const struct checkpoint_info *info,
                   struct checkpoint_reader *reader)
@@ -132,7 +135,8 @@ const struct transfer_source_ops node_source_ops = {sizeof(struct source), claim
 
 /* ---- the node that was asked ---- */
 
-/* All partitions lie in the temporary file, because the checkpoint's header depends on them all. */
+/* A backup in progress. All partitions are first collected in a temporary file, because the
+ * checkpoint's header depends on all of them. */
 struct backup {
     struct transfer_fetch fetch;
     struct backup_sink *sink;
@@ -169,14 +173,16 @@ fetch_all(struct backup *backup)
             rc = -SKEIN_EPROTO;
         if (rc < 0 || (rc = transfer_fetch_read(fetch, head, sizeof head, fetch->begin)) < 0)
             return rc;
-        /* With one edition for all, a restore would skip the migration of some partitions. */
+        /* All partitions must have the same edition. The backup records only one edition, so a
+         * restore would otherwise skip the migration of some partitions. */
         if (backup->count > 0 && wire_load(head + 8, 2) != backup->edition) {
             snprintf(fetch->why, 512,
                      "the partitions differ in their editions; finish the upgrade on all nodes, "
                      "and try again");
             return -SKEIN_EBUSY;
         }
-        /* Log time must not go back for any key. */
+        /* Keep the latest log time of all partitions, so that time does not go back for any key
+         * after a restore. */
         if (wire_load(head, 8) > backup->time_ms)
             backup->time_ms = wire_load(head, 8);
         if (wire_load(head + 8, 2) > backup->edition)

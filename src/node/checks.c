@@ -23,7 +23,8 @@ object_to_discovery(const struct node_settings *settings)
                        cluster->learner
                    ? "--expect, --secret-file, --gossip and --spare-learner need --discover"
                    : NULL;
-    /* The node number and the peers came from the node assignment, not from flags. */
+    /* With discovery, the node number and the peers are assigned rather than given by flags, so
+     * there is nothing to check. */
     if (cluster->reconciler)
         return NULL;
     if (replica->node || settings->peers.count || node_keys_has_ticket(&settings->keys))

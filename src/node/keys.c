@@ -90,7 +90,7 @@ check_cluster(const char *dir, const struct ticket *ticket, char out_why[512])
     return -SKEIN_EIDENTITY;
 }
 
-/* A flag overrides the address that the ticket has for the same relay. */
+/* Adds the ticket's relays. If a flag names the same relay, the flag's address wins. */
 static void
 add_relays(struct replica_relays *relays, const struct replica_relays *more)
 {

@@ -21,8 +21,8 @@
 #define ASSIGNMENT_NS UINT64_C(100000000)
 /* How long to wait for the network. This is below systemd's start timeout of 90 s. */
 #define NETWORK_NS UINT64_C(60000000000)
-/* This outlasts duplicate address detection, during which an IPv6 address is unusable (RFC
- * 4862). */
+/* How long to wait for a new IPv6 address, which is unusable during duplicate address detection
+ * (RFC 4862). */
 #define TENTATIVE_NS UINT64_C(5000000000)
 
 void
@@ -203,7 +203,8 @@ open_link(struct node_settings *settings, char out_why[512])
                                     .peer_count = replica->peer_count,
                                     .queue_bytes_max = replica->pending_bytes_max};
     link.listen = settings->peer_listen.port ? &settings->peer_listen : NULL;
-    /* Discovery has already looked for existing members by gossip. */
+    /* With discovery, the link need not wait for existing members, because gossip has already
+     * looked for them. */
     link.awaits_members = !settings->discovery.discover;
     link.loopback_only = !settings->allow_plaintext;
     link.tick_ns = replica->tick_ns;

@@ -54,7 +54,7 @@ on_map(void *owner, struct partition_shard *shard)
     if (!here->partitions)
         transfer_sources_init(&here->sources, &node_source_ops);
     here->partitions = shard;
-    if (skein_shard_index() == 0) /* a data node knows the members only from the map */
+    if (skein_shard_index() == 0) /* a data node learns the members only from the partition map */
         skein_wake_all(&user->cluster.view.changed);
 }
 
@@ -99,7 +99,8 @@ open_replicas(struct skein_node *user, char out_why[512])
         node_replicas_open(&user->replicas, &settings->replica, &settings->partitions, out_why);
     if (rc < 0)
         return rc;
-    /* A data node has no root replica, which would otherwise record the name. */
+    /* Record the state machine's name here on a data node. On other nodes the root replica records
+     * it. */
     if (settings->partitions.is_data_node)
         machine_name_write(settings->replica.data_dir, user->machine.name);
     if (user->options.start)

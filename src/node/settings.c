@@ -396,13 +396,14 @@ _Static_assert(BASE_COUNT_OF(common_rows) + BASE_COUNT_OF(partition_rows) +
                    NODE_ROW_COUNT_MAX,
                "callers reserve this many");
 
-/* A single node that runs without any further flags. */
+/* This preset runs a single node without any further flags. */
 static const struct skein_setting development[] = {
     {"node", "1"},           {"peers", "1=127.0.0.1:7101"}, {"data", "skein-node-1"},
     {"segment-bytes", "8M"}, {"log-level", "debug"},
 };
 
-/* Quick elections, and small files, so that a short test reaches checkpoints and snapshots. */
+/* This preset has quick elections and small files, so that a short test reaches checkpoints and
+ * snapshots. */
 static const struct skein_setting testing[] = {
     {"tick-ms", "20"},          {"segment-bytes", "1M"}, {"checkpoint-log-bytes", "1M"},
     {"keep-log-bytes", "256K"}, {"scrub-hours", "0"},    {"shutdown-timeout-ms", "1000"},
@@ -416,7 +417,7 @@ static const struct skein_setting production[] = {
 };
 
 /* This preset reduces traffic for nodes on home connections and laptops. It sets only options that
- * a ticket carries. */
+ * a joining node takes from its ticket. */
 static const struct skein_setting distant[] = {{"tick-ms", "1000"}, {"election-ticks", "3"}};
 
 static const struct skein_preset presets[] = {

@@ -21,7 +21,8 @@
 #define FORMER_COUNT_MAX 4
 #define CALL_NS UINT64_C(500000000)
 #define ROUND_NS UINT64_C(500000000)
-/* The interval between rounds until the versions are known. Writes wait during that time. */
+/* The interval between rounds of the version exchange until all versions are known. Writes wait
+ * during that time. */
 #define FIRST_ROUND_NS UINT64_C(20000000)
 
 enum call_kind { CALL_HELLO, CALL_TRY };
@@ -73,7 +74,8 @@ highest_in_force(const struct skein_node *node)
 bool
 node_version_matters(const struct skein_node *node, const struct node_version *version)
 {
-    /* A program below the edition in force cannot run any more. */
+    /* Ignore a version whose edition is below the edition in force, because such a program can no
+     * longer run. */
     return version->node != 0 && version->description.count > 0 &&
            version->edition <= own_edition(node) && version->edition >= highest_in_force(node) &&
            !is_same(version->description, node->versions.description);
@@ -235,8 +237,8 @@ take_hello(struct skein_node *node, struct bytes hello)
         return 0;
     versions->highest = larger(versions->highest, highest);
     versions->lowest = larger(versions->lowest, lowest);
-    /* Record the sender only if this node has a description. Otherwise no fiber would prune the
-     * list. */
+    /* Record the sender's version only if this node has a version description of its own. Otherwise
+     * no fiber would prune the list. */
     if (versions->description.count > 0)
         note(node, number, edition, bytes_borrow(wire_get_raw(&in, count), count));
     if (have_changed)

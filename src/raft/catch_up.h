@@ -5,8 +5,8 @@
 #include "raft/raft.h"
 
 /*
- * raft_time_answer - report that the follower's response that is passed to raft_step next arrived
- * at @now_ns.
+ * raft_time_answer - give the arrival time, @now_ns, of the follower's response that will be passed
+ * to raft_step next.
  *
  * A leader that gets these times sends already committed entries under the congestion control of
  * base/link_window.h, because no client waits for them. Other entries are not delayed.

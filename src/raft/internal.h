@@ -38,7 +38,7 @@
  * number of empty entries. */
 #define RAFT_ENTRY_OVERHEAD_BYTES 32
 
-/* log.c */
+/* ---- log.c ---- */
 
 struct raft_log {
     /* Slots [head, head + count) hold the entries from base_index + 1 on. */
@@ -46,12 +46,12 @@ struct raft_log {
     size_t head;
     size_t count;
     size_t capacity;
-    uint64_t base_index; /* the last compacted index, just before the first entry; or 0 */
+    uint64_t base_index; /* the last compacted index, or 0; the first entry follows it */
     uint64_t base_term;
-    uint64_t stable;   /* durable up to here */
-    uint64_t taken;    /* handed to the driver up to here */
-    uint64_t commit;   /* known committed */
-    uint64_t applying; /* handed out for apply */
+    uint64_t stable;   /* the log is durable up to this index */
+    uint64_t taken;    /* the last index handed to the driver for writing */
+    uint64_t commit;   /* the last index known to be committed */
+    uint64_t applying; /* the last index handed out to be applied */
     uint64_t applied;
     uint64_t bytes;     /* total payload of all entries */
     uint64_t witnessed; /* the number of RAFT_ENTRY_WITNESSED entries */
@@ -139,12 +139,12 @@ struct raft_progress {
     uint64_t read_seq;         /* the highest read round it has confirmed */
     uint64_t beat_ns; /* the send time of the latest heartbeat that the peer has answered */
     enum raft_progress_state state;
-    enum raft_send send; /* what raft_flush is to do */
+    enum raft_send send; /* what the next raft_flush should send */
     bool recent_active;
     bool learner;
     bool witness;
-    /* With witnesses_trail, round_index is the leader's last index as of round_ticks ago. It stays
-     * fixed until the peer has matched it, which shows whether the peer lags. */
+    /* With witnesses_trail, round_index is the leader's last index as of round_ticks ticks ago. It
+     * stays fixed until the peer reaches it, so round_ticks shows whether the peer lags. */
     uint64_t round_index;
     uint32_t round_ticks;
     bool lags;
@@ -154,7 +154,8 @@ struct raft_progress {
     /* For raft_pace_learners: the bytes that may be sent now, and the bytes paced so far. */
     int64_t credit_bytes;
     uint64_t paced_bytes;
-    uint64_t stalled_beats; /* heartbeats answered with a backlog, since match grew */
+    /* The heartbeats that the peer has answered while it had a backlog, since match last rose. */
+    uint64_t stalled_beats;
     /* Congestion control (raft/catch_up.h). It is NULL until the peer needs committed entries. */
     struct link_flow *catch_up;
 };
@@ -176,7 +177,8 @@ void raft_progress_sent(struct raft_progress *p, size_t count, uint64_t bytes,
 /* raft_progress_can_bump_commit - whether sending @commit could advance the peer's commit index. */
 bool raft_progress_can_bump_commit(const struct raft_progress *p, uint64_t commit);
 bool raft_progress_is_paused(const struct raft_progress *p);
-/* raft_progress_has_backlog - whether a new append may wait long behind those of a catch-up. */
+/* raft_progress_has_backlog - whether so much catch-up data is in flight that a new append may wait
+ * long behind it. */
 bool raft_progress_has_backlog(const struct raft_progress *p);
 bool raft_inflights_full(const struct raft_inflights *f, const struct raft_options *options);
 void raft_inflights_free_to(struct raft_inflights *f, uint64_t index);
@@ -234,7 +236,7 @@ struct raft {
      * data. */
     bool was_witness;
 
-    /* Output that waits for the next Ready. */
+    /* The following fields are output that waits for the next Ready. */
     bool read_round_wanted;
     bool reads_forwarded; /* Reads were forwarded to the current leader and may be unanswered. */
     bool reads_dropped;
@@ -267,7 +269,7 @@ struct raft {
     size_t read_head, read_count, read_capacity;
     uint64_t read_seq_last; /* the last read round of this leadership */
 
-    struct raft_options options;   /* its entries and snapshot are not kept here */
+    struct raft_options options;   /* the entries and the snapshot are not kept in this copy */
     struct raft_config config;     /* the configuration in force, as of config_index */
     struct raft_snapshot restored; /* to be written with the next append; index 0: none */
     uint32_t pace_tick_bytes;      /* this field and the next are set by raft_pace_learners */
@@ -277,10 +279,12 @@ struct raft {
 
     enum raft_ballot ballots[RAFT_MEMBERS_MAX]; /* parallel to config.ids */
     struct raft_snapshot snapshot; /* the newest complete snapshot, for sending to peers */
-    bool requires_snapshot;        /* raft_require_snapshot */
-    /* Members known to be below this index do not count for replicated_index. */
+    bool requires_snapshot;        /* set by raft_require_snapshot */
+    /* Members whose logs are known to end below this index are ignored when replicated_index is
+     * computed. */
     uint64_t abandoned_index;
-    uint64_t replicated_index; /* every member had the log up to here (raft_drop_replicated) */
+    /* Every member has had the log up to this index (see raft_drop_replicated). */
+    uint64_t replicated_index;
     struct prng prng;
 };
 
@@ -297,7 +301,8 @@ raft_peer_at(struct raft *raft, uint32_t place)
 /* config.c */
 /* raft_config_set - put @next into force as of @index. Remaining peers keep their progress. */
 void raft_config_set(struct raft *raft, const struct raft_next *next, uint64_t index);
-/* raft_config_maybe_leave - the leader proposes to leave a joint configuration when it is time. */
+/* raft_config_maybe_leave - on the leader, propose to leave a joint configuration if that is
+ * due. */
 void raft_config_maybe_leave(struct raft *raft);
 /*
  * raft_config_foresee - if witnesses vote, set leaving_index to the unapplied entry that removes
@@ -307,7 +312,7 @@ void raft_config_maybe_leave(struct raft *raft);
  */
 void raft_config_foresee(struct raft *raft);
 struct raft_progress *raft_peer(struct raft *raft, uint64_t id);
-/* raft_unapplied_config - is a committed change not applied yet? */
+/* raft_unapplied_config - whether a committed configuration change has not been applied yet. */
 bool raft_unapplied_config(const struct raft *raft);
 
 /* role.c */
@@ -347,7 +352,8 @@ void raft_failover_tick(struct raft *raft);
 void raft_failover_note_ignored(struct raft *raft, const struct raft_message *m);
 /* raft_failover_goes_first - whether this node wins a tie with the sender of the pre-vote @m. */
 bool raft_failover_goes_first(const struct raft *raft, const struct raft_message *m);
-/* raft_failover_yield - this node has granted a pre-vote, and must not split the vote. */
+/* raft_failover_yield - hold back this node's own campaign after it has granted a pre-vote, so that
+ * it does not split the vote. */
 void raft_failover_yield(struct raft *raft);
 void raft_failover_on_elected(struct raft *raft);
 
@@ -367,12 +373,13 @@ void raft_send_append(struct raft *raft, struct raft_progress *p);
 void raft_send_appends(struct raft *raft);
 void raft_send_one(struct raft *raft, struct raft_progress *p);
 void raft_send_rest(struct raft *raft, struct raft_progress *p);
-/* raft_pace_tick, raft_pace_append - give the learners their credit for a tick, or an entry. */
+/* raft_pace_tick, raft_pace_append - give each paced learner its sending credit for one tick, or
+ * for a newly appended entry. */
 void raft_pace_tick(struct raft *raft);
 void raft_pace_append(struct raft *raft, uint64_t bytes);
 void raft_send_heartbeats(struct raft *raft);
-/* raft_has_usable_snapshot - whether a snapshot exists that the log in memory continues. This is
- * always true with caller_catches_up. */
+/* raft_has_usable_snapshot - whether there is a snapshot from which the log in memory continues
+ * without a gap. This is always true with caller_catches_up. */
 bool raft_has_usable_snapshot(const struct raft *raft);
 /* raft_flush - create the appends for all peers that were flagged since the last flush. */
 void raft_flush(struct raft *raft);
@@ -418,7 +425,8 @@ uint64_t raft_reads_seq(const struct raft *raft);
 int raft_on_read_index(struct raft *raft, const struct raft_message *m);
 int raft_on_read_index_response(struct raft *raft, const struct raft_message *m);
 
-/* recv_*.c: each takes a validated message of the current term. 0 or -SKEIN_EPROTO. */
+/* recv_*.c: each function handles a validated message of the current term, and returns 0 or
+ * -SKEIN_EPROTO. */
 int raft_on_vote(struct raft *raft, const struct raft_message *m);
 int raft_on_vote_response(struct raft *raft, const struct raft_message *m);
 int raft_on_append(struct raft *raft, struct raft_message *m);

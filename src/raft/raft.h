@@ -69,7 +69,7 @@ struct raft_entry {
 };
 
 /* The state that must be durable before any message that depends on it is sent ("persistent state"
- * in section 5.2). */
+ * in Raft section 5.2). */
 struct raft_hard_state {
     uint64_t term;
     uint64_t vote;
@@ -102,7 +102,7 @@ enum raft_member {
 struct raft_config {
     uint64_t ids[RAFT_MEMBERS_MAX];  /* ascending, without repetition */
     uint8_t roles[RAFT_MEMBERS_MAX]; /* parallel to ids; bits of enum raft_member, never 0 */
-    uint32_t count;                  /* 0: this disk knows no configuration yet */
+    uint32_t count;                  /* 0 if this node knows no configuration yet */
     bool auto_leave;                 /* the leader leaves this joint configuration automatically */
 };
 
@@ -133,20 +133,21 @@ struct raft_snapshot {
 
 enum raft_message_type {
     RAFT_APPEND = 1, /* leader -> follower: entries after (prev) index, log_term */
-    /* `index` is the last matched index. With reject, reject_hint and log_term say where the logs
-     * may match. */
+    /* `index` is the last matched index. If `reject` is set, reject_hint and log_term say where the
+     * logs may match. */
     RAFT_APPEND_RESPONSE,
     /* From a candidate. `index` and log_term describe its last entry, and `commit` and reject_hint
      * hold its commit index and that entry's term. `context` may be RAFT_CONTEXT_TRANSFER. */
     RAFT_VOTE,
-    RAFT_VOTE_RESPONSE, /* with reject: index, log_term of the last committed entry */
-    RAFT_PRE_VOTE,      /* term is the one the sender would start (thesis section 9.6) */
+    /* A rejection carries the voter's last committed entry in `index` and log_term. */
+    RAFT_VOTE_RESPONSE,
+    RAFT_PRE_VOTE, /* Its term is the term that the sender would start (thesis section 9.6). */
     RAFT_PRE_VOTE_RESPONSE,
     RAFT_SNAPSHOT, /* leader -> follower: snapshot */
     /* Carries `commit`, a read round in `context`, and the index for raft_drop_replicated in
      * reject_hint. */
     RAFT_HEARTBEAT,
-    RAFT_HEARTBEAT_RESPONSE, /* context: echoed */
+    RAFT_HEARTBEAT_RESPONSE, /* echoes the heartbeat's context */
     RAFT_TIMEOUT_NOW, /* leader -> its chosen successor: campaign at once (thesis section 3.10) */
     /* A local message: the entries up to (index, log_term) are durable, unless index is 0. If
      * `snapshot` is set, it is durable too. */
@@ -193,7 +194,8 @@ struct raft_message {
     /* Owned by the message. RAFT_SNAPSHOT always has a snapshot, and RAFT_STORAGE_APPENDED has the
      * snapshot that was written, or NULL. */
     struct raft_snapshot *snapshot;
-    struct raft_entry *entries; /* RAFT_APPEND, RAFT_PROPOSE; each with a reference */
+    /* For RAFT_APPEND and RAFT_PROPOSE. The message holds a reference to each entry's data. */
+    struct raft_entry *entries;
     size_t entry_count;
 };
 
@@ -219,10 +221,11 @@ struct raft_options {
      * transfers. It is at most RAFT_RANK_MAX.
      */
     uint32_t election_rank;
-    uint64_t append_bytes_max;      /* 1 MiB: entries in one message; one entry always fits */
+    /* 1 MiB: the most entry data in one message. A single entry is always allowed. */
+    uint64_t append_bytes_max;
     uint32_t inflight_count_max;    /* 256: unacknowledged appends to a follower */
     uint64_t inflight_bytes_max;    /* default 16 MiB */
-    uint64_t uncommitted_bytes_max; /* 64 MiB: proposals beyond get -SKEIN_EAGAIN */
+    uint64_t uncommitted_bytes_max; /* 64 MiB: further proposals get -SKEIN_EAGAIN */
     uint64_t apply_bytes_max;       /* 4 MiB: entries handed out for apply and not applied yet */
     uint32_t read_count_max;        /* 65536: pending ReadIndex contexts */
     bool pre_vote;                  /* true in Skein */
@@ -237,7 +240,9 @@ struct raft_options {
      * disables leases, and the members' clocks then do not matter. Needs check_quorum.
      */
     uint64_t lease_ns;
-    uint32_t drift_ppm; /* by how much two members' clocks may differ in speed; at most 500,000 */
+    /* The most by which two members' clock rates may differ, in parts per million; at most
+     * 500,000. */
+    uint32_t drift_ppm;
     /* After this many idle ticks, a leader whose members all have its whole log and commit index
      * tells them to sleep, and sleeps itself (raft_asleep). 0 disables this. */
     uint32_t quiesce_ticks;
@@ -258,13 +263,14 @@ struct raft_options {
      */
     bool eager_sends;
     /*
-     * A witness gets an entry only after a full voter besides the leader has it, unless all of
-     * those are an election timeout behind. The witness then never blocks the election of such a
-     * voter.
+     * A witness is sent an entry only after a full voter other than the leader has it, so that the
+     * witness never blocks that voter's election. The rule is suspended while all those voters lag
+     * by an election timeout.
      */
     bool witnesses_trail;
-    /* A RAFT_SNAPSHOT from this leader only asks its caller to bring the peer up to the log in
-     * memory, by entries from the disk or by any snapshot. So it needs no checkpoint. */
+    /* If this is set, the leader needs no checkpoint. Its RAFT_SNAPSHOT message only asks the
+     * caller to bring the peer up to the start of the log in memory, with entries from the disk or
+     * with any snapshot. */
     bool caller_catches_up;
     /*
      * Follow etcd's rules exactly. Without this option, the core adds these rules:
@@ -292,12 +298,13 @@ struct raft_options {
     bool etcd_rules;
 
     /* The state that was recovered from the disk. */
-    struct raft_hard_state hard_state; /* zero: a new disk */
+    struct raft_hard_state hard_state; /* all zeros on a new disk */
     struct raft_snapshot
-        snapshot;     /* the newest complete checkpoint; index 0: only its config counts */
-    uint64_t applied; /* >= snapshot.index: what the state machine holds already */
-    struct raft_entry *entries; /* from snapshot.index + 1 (or lower, overlapping) on, contiguous */
-    size_t entry_count;         /* **Ownership**: the core takes its own references */
+        snapshot;     /* the newest complete checkpoint; with index 0, only its config is used */
+    uint64_t applied; /* the last index that the state machine has applied; >= snapshot.index */
+    /* Contiguous entries that begin at snapshot.index + 1 or earlier. */
+    struct raft_entry *entries;
+    size_t entry_count; /* **Ownership**: the core takes its own references */
 
     /* The log's last index and term before the disk was damaged, or 0 if it was not damaged. See
      * raft_repairing. */
@@ -383,11 +390,11 @@ int raft_propose(struct raft *raft, struct bytes data, uint64_t *out_index,
 /*
  * raft_propose_config - propose a configuration change, like raft_propose. At most one change is
  * uncommitted at a time, and none is accepted before the leader has committed an entry of its own
- * term (scenario 2). It takes effect when applied. **Returns** in addition -SKEIN_EBUSY: another
- * change is not applied yet, or no entry of this term is committed yet; -SKEIN_EINVALID: the
- * configuration in force does not allow it (raft_next gives the reason), or it would change
- * nothing. With etcd_rules an empty normal entry takes the place of a change that comes while
- * another is pending, or enters or leaves a joint configuration out of turn, and 0 is returned.
+ * term . It takes effect when applied. **Returns** in addition -SKEIN_EBUSY: another change is not
+ * applied yet, or no entry of this term is committed yet; -SKEIN_EINVALID: the configuration in
+ * force does not allow it (raft_next gives the reason), or it would change nothing. With etcd_rules
+ * an empty normal entry takes the place of a change that comes while another is pending, or enters
+ * or leaves a joint configuration out of turn, and 0 is returned.
  */
 int raft_propose_config(struct raft *raft, const struct raft_conf_change *change,
                         uint64_t *out_index, uint64_t *out_term) SKEIN_MUST_CHECK;
@@ -413,8 +420,8 @@ int raft_read_index(struct raft *raft, uint64_t context) SKEIN_MUST_CHECK;
 int raft_transfer(struct raft *raft, uint64_t target) SKEIN_MUST_CHECK;
 
 /* raft_pace_learners - let each learner catch up by at most @tick_bytes a tick, on top of what is
- * newly proposed. After @bytes_max the rest goes at full speed, so that compaction cannot outrun it
- * for ever. A @tick_bytes of 0, the default, ends the pacing. */
+ * newly proposed. After @bytes_max bytes, the rest is sent at full speed, so that log compaction
+ * cannot outrun the learner forever. A @tick_bytes of 0, the default, ends the pacing. */
 void raft_pace_learners(struct raft *raft, uint32_t tick_bytes, uint64_t bytes_max);
 
 /* raft_campaign - start an election now (pre-vote first, when it is on). */
@@ -429,17 +436,18 @@ void raft_forget_leader(struct raft *raft);
 
 /*
  * raft_set_election_timeout - override the random election timeout until the next change of term or
- * role chooses a new timeout. Tests use it for predictable timing, and an unfit replica to delay
- * its campaigns.
+ * role chooses a new timeout. Tests use it for predictable timing, and a replica that is unfit to
+ * lead uses it to delay its campaigns.
  */
 void raft_set_election_timeout(struct raft *raft, uint32_t ticks);
 
-/* raft_report_busy - @peer is alive but cannot answer now: it counts for the next quorum check. */
+/* raft_report_busy - report that @peer is alive but cannot answer now. The next quorum check counts
+ * the peer as active. */
 void raft_report_busy(struct raft *raft, uint64_t peer);
 /* raft_report_unreachable - report that the link lost a message to @peer. The leader goes back to
  * probing that peer. */
 void raft_report_unreachable(struct raft *raft, uint64_t peer);
-/* raft_report_down - there is evidence that @peer's process has ended. If it was the leader, the
+/* raft_report_down - report evidence that @peer's process has ended. If it was the leader, the
  * election begins as soon as leases allow. False evidence is safe, and deposes a leader only if a
  * majority has it. Needs pre_vote and check_quorum, and excludes lease_reads. */
 void raft_report_down(struct raft *raft, uint64_t peer);
@@ -449,7 +457,7 @@ void raft_send_commit(struct raft *raft);
 /*
  * raft_report_snapshot - report that sending a snapshot to @peer has ended. @ok says whether it was
  * received in full (the peer's own RAFT_APPEND_RESPONSE says when it is installed). Without this
- * the peer would wait for ever (scenario 39).
+ * call, the peer would wait forever.
  */
 void raft_report_snapshot(struct raft *raft, uint64_t peer, bool ok);
 
@@ -479,7 +487,7 @@ struct raft_ready {
     struct raft_hard_state hard_state;
     /* If its index is not 0, the log restarts after the snapshot and drops all older entries. */
     struct raft_snapshot snapshot;
-    struct raft_entry *entries; /* each with a reference */
+    struct raft_entry *entries; /* the Ready holds a reference to each entry's data */
     size_t entry_count;
     /* Once the write is durable, pass the responses for this node to raft_step, and send the
      * rest. */
@@ -489,12 +497,14 @@ struct raft_ready {
     /* Committed entries to apply, in order, each with a reference. */
     struct raft_entry *apply;
     size_t apply_count;
-    bool apply_deferred; /* write_before_apply: begin the write, then take the next Ready */
+    /* Set with write_before_apply if committed entries were held back. Begin the write, and then
+     * take the next Ready. */
+    bool apply_deferred;
 
     struct raft_read_state *read_states;
     size_t read_state_count;
-    bool reads_dropped; /* every read begun before this Ready and not in a read state will never be
-                           answered */
+    /* All earlier reads that have not appeared in read_states will never be answered. */
+    bool reads_dropped;
 };
 
 bool raft_has_ready(const struct raft *raft);
@@ -509,18 +519,19 @@ void raft_ready_deinit(struct raft_ready *ready);
  */
 size_t raft_take_messages(struct raft *raft, const struct raft_message **out_messages);
 
-/* raft_applied - entries up to @index are applied. Configuration entries among them take effect
- * through raft_apply_config, called first. */
+/* raft_applied - report that the entries up to @index are applied. Call raft_apply_config first for
+ * each configuration entry among them. */
 void raft_applied(struct raft *raft, uint64_t index);
-/* raft_apply_config - the change of a committed configuration entry takes effect. @entry: as it
- * came out of apply. **Returns** 0; -SKEIN_EPROTO: undecodable or refused; it is then skipped, the
- * same on every member. */
+/* raft_apply_config - put a committed configuration change into force. @entry comes from a Ready's
+ * `apply` array. **Returns** 0; -SKEIN_EPROTO: the change is malformed or invalid, and every member
+ * skips it. */
 int raft_apply_config(struct raft *raft, const struct raft_entry *entry);
 
 /*
- * raft_compact - a complete checkpoint at @snapshot.index exists: entries up to @keep_from - 1 may
- * be dropped (@keep_from <= snapshot.index + 1: a few are kept for followers that are slightly
- * behind). The next RAFT_SNAPSHOT message names @snapshot, unless a newer one is known.
+ * raft_compact - report a complete checkpoint at @snapshot.index, and allow the entries below
+ * @keep_from to be dropped. @keep_from is at most snapshot.index + 1; a lower value keeps entries
+ * for followers that lag slightly. The next RAFT_SNAPSHOT message names @snapshot, unless a newer
+ * snapshot is known.
  */
 void raft_compact(struct raft *raft, const struct raft_snapshot *snapshot, uint64_t keep_from);
 
@@ -553,7 +564,7 @@ struct raft_status {
     uint64_t dropped;      /* messages dropped because they made no sense */
     bool wants_checkpoint; /* raft_wants_checkpoint */
     struct raft_config config;
-    struct raft_peer_status peers[RAFT_MEMBERS_MAX]; /* on the leader */
+    struct raft_peer_status peers[RAFT_MEMBERS_MAX]; /* filled in only on the leader */
     uint32_t peer_count;
 };
 
@@ -564,7 +575,8 @@ const struct raft_peer_status *raft_status_peer(const struct raft_status *status
 /* raft_wants_checkpoint - whether a peer of this leader needs a snapshot, and none exists that the
  * log continues. The driver should then write a checkpoint and call raft_compact. */
 bool raft_wants_checkpoint(const struct raft *raft);
-/* raft_snapshot_pending - a received snapshot is not durable yet: nothing is applied meanwhile. */
+/* raft_snapshot_pending - whether a received snapshot is not durable yet. Nothing is applied until
+ * it is. */
 bool raft_snapshot_pending(const struct raft *raft);
 /*
  * raft_repairing - whether damage has left the log shorter than promised_index and promised_term.

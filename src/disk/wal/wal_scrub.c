@@ -143,8 +143,9 @@ segment_scrub(struct pass *pass)
     return rc;
 }
 
-/* The file is open only for one read, because a pause can last for hours, and an open file keeps
- * its disk space after it is deleted. **Returns** the error of opening it. */
+/* Reads one chunk. The file is opened for each read, because the pause between reads can last for
+ * hours, and an open file keeps its disk space after it is deleted. **Returns** 0, or the error of
+ * opening the file. */
 static int
 chunk_read(struct pass *pass, uint64_t offset, ssize_t *out_got)
 {

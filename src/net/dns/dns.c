@@ -19,7 +19,8 @@ dns_options_complete(const struct skein_dns_options *options)
 {
     static const struct skein_dns_options usual = SKEIN_DNS_OPTIONS_INIT;
     struct skein_dns_options own = options ? *options : usual;
-    if (!own.cache_count_max) { /* the options did not start from their _INIT value */
+    /* The caller did not initialize the options with their _INIT macro. */
+    if (!own.cache_count_max) {
         OPTION_DEFAULT(resolv_conf_path);
         OPTION_DEFAULT(hosts_path);
         OPTION_DEFAULT(ttl_ns_max);
@@ -264,7 +265,7 @@ candidate(const struct skein_dns *dns, const char *name, bool absolute, uint32_t
         return false;
     int count = snprintf(out, SKEIN_DNS_NAME_BYTES, "%s.%s", name, config->search[which]);
     if (count > 253)
-        memcpy(out, name, strlen(name) + 1); /* too long to exist, so try the plain name again */
+        memcpy(out, name, strlen(name) + 1); /* the full name is too long, so try the plain name */
     return true;
 }
 
@@ -412,7 +413,7 @@ place_for(struct skein_dns_services *services, uint32_t *count, uint16_t priorit
     return priority < last->priority ? last : NULL;
 }
 
-/* Goes through the search list as a lookup of addresses does. */
+/* Looks up services, and tries the domains of the search list as an address lookup does. */
 static int
 search_services(struct skein_dns *dns, const char *name, bool absolute,
                 struct dns_answer *out_answer, uint64_t deadline_ns)

@@ -74,8 +74,8 @@ read_stamps(const struct skein_dns *dns, struct dns_stamp out_stamps[2])
     }
 }
 
-/* Only a resolv.conf that exists brings in the environment and the host's name, so a simulated node
- * without one stays deterministic. */
+/* The environment and the host's name are consulted only if resolv.conf exists, so that a simulated
+ * node without that file stays deterministic. */
 static void
 read_resolv_conf(const struct skein_dns *dns, struct dns_config *config, const char *text,
                  size_t count)
@@ -116,7 +116,8 @@ dns_files_read(struct skein_dns *dns)
     struct dns_stamp stamps[2];
     dns->followed_ns = skein_now_ns();
     memcpy(stamps, dns->stamps, sizeof(stamps));
-    /* Take the stamps before reading the files, so that the next check sees any later change. */
+    /* Record the files' stamps before reading them, so that the next check notices any later
+     * change. */
     read_stamps(dns, stamps);
     for (size_t i = 0; i < dns->entry_count; i++)
         dns_config_add_host(&config, dns->config.hosts[i].name, &dns->config.hosts[i].addr);

@@ -4,7 +4,8 @@
 
 #include "skein/breaker.h"
 
-/* breaker_close - close a breaker without a trial. Calls that are in flight are not counted. */
+/* breaker_close - close a circuit breaker without a trial call. Calls that are in flight are not
+ * counted. */
 void breaker_close(struct skein_breaker *breaker, uint64_t now_ns);
 
 #endif

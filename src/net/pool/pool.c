@@ -131,8 +131,8 @@ pool_probe_open_targets(struct skein_pool *pool)
     }
 }
 
-/* Closes every target's breaker, and sets every target up. Returns whether that changed any
- * target. */
+/* Closes every target's circuit breaker, and clears its `down` flag. Returns whether any target
+ * changed. */
 static bool
 readmit_targets(struct skein_pool *pool)
 {
@@ -279,8 +279,8 @@ search_once(struct search *search, struct pool_conn **out_conn)
     }
 }
 
-/* With never_refuses, a failed search readmits all targets and tries again. That is skipped for a
- * caller that avoids some targets, because it has other connections and can do without this one. */
+/* With never_refuses, a failed search readmits all targets and tries again. A caller that avoids
+ * some targets gets no second search, because it already has other connections. */
 static int
 search_with_last_resort(struct search *search, struct pool_conn **out_conn)
 {

@@ -85,8 +85,9 @@ pool_conn_close(struct skein_pool *pool, struct pool_conn *conn)
     skein_stream_close(stream);
 }
 
-/* An idle connection that is readable has ended, or has bytes that nobody asked for. A stream that
- * wraps the socket may consume those itself, as TLS does with session tickets. */
+/* Returns whether an idle connection is still open and has received nothing. A readable socket
+ * means that the peer has closed it or sent unrequested bytes. A stream that wraps the socket may
+ * consume such bytes itself, as TLS does with session tickets. */
 static bool
 is_silent(const struct skein_pool *pool, struct pool_conn *conn)
 {

@@ -29,7 +29,7 @@ struct pool_target {
     bool down;              /* the keeper found it down, and keeps probing it */
     bool suspect;           /* an acquire timed out on it, so the keeper will check it */
     uint64_t checked_ns;    /* while it is down, the time of the last probe */
-    uint64_t answered_ns;   /* of the last skein_pool_answered */
+    uint64_t answered_ns;   /* when skein_pool_answered was last called */
 };
 
 struct pool_conn {
@@ -38,25 +38,26 @@ struct pool_conn {
     int handle; /* owned by the stream */
     struct skein_stream *stream;
     uint64_t opened_ns, idle_since_ns, checked_ns;
-    uint64_t expires_ns;    /* pool_set_expiry; 0: never */
+    uint64_t expires_ns;    /* set by pool_set_expiry; 0: never */
     struct skein_pick pick; /* while in use */
     struct skein_breaker_pass pass;
-    bool is_reported; /* the breaker has the outcome of `pass` already */
+    bool is_reported; /* the breaker has been told the outcome of `pass` */
 };
 
 /*
- * For connections that a library dials and reads itself, such as libpq. The pool only ever closes
- * their streams. Both functions get the `arg` of the options. Such a pool has one target, which is
- * never set down, because an acquire has nowhere else to go.
+ * Callbacks for connections that a library dials and reads itself, such as libpq. The pool only
+ * ever closes their streams. Both functions get the `arg` of the options. Such a pool has one
+ * target, which is never considered down, because an acquire has nowhere else to go.
  */
 struct pool_connector {
     int (*open)(void *arg, struct skein_stream **out_stream, uint64_t deadline_ns);
-    /* Whether an idle connection is usable; with @check, after a round trip. */
+    /* Returns whether an idle connection is usable. With @check, it tests that with a round
+     * trip. */
     bool (*lives)(void *arg, struct skein_stream *stream, bool check, uint64_t deadline_ns);
 };
 
 struct skein_pool {
-    uint64_t magic; /* base/usage.h */
+    uint64_t magic; /* detects misuse of the handle (base/usage.h) */
     struct skein_shard *shard;
     struct owner_hold hold;
     struct skein_pool_options options;
@@ -78,7 +79,8 @@ struct skein_pool {
 
 /* pool_target_let_go - drop one reference. A removed target is freed with its last reference. */
 void pool_target_let_go(struct pool_target *target);
-/* pool_conn_open - connect and greet. **Returns** 0; else the target's error. */
+/* pool_conn_open - connect to @target and run the pool's greeting. **Returns** 0, or the error of
+ * either step. */
 int pool_conn_open(struct skein_pool *pool, struct pool_target *target, struct pool_conn **out_conn,
                    uint64_t deadline_ns) SKEIN_MUST_CHECK;
 /* pool_conn_close - close @conn, which must not be in an idle list. This may free a removed
@@ -96,8 +98,8 @@ void pool_make_room(struct skein_pool *pool);
 /* pool_keeper - the keeper's fiber. @arg: the pool. */
 void pool_keeper(void *arg);
 
-/* pool_was_idle - whether an acquired connection was reused, so that its peer may have closed it.
- */
+/* pool_was_idle - whether an acquired connection came from the idle list. If so, its peer may have
+ * closed it meanwhile. */
 static inline bool
 pool_was_idle(const struct skein_pool_conn *handed)
 {

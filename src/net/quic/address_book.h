@@ -13,8 +13,8 @@
 /* The kinds of addresses, in the order in which a dial tries them. */
 enum quic_address_kind {
     QUIC_ADDRESS_DIALED, /* the last direct path of an outgoing connection */
-    /* The last direct path of an incoming connection, which may be from a tool with the peer's
-     * key. */
+    /* The last direct path of an incoming connection. It may lead to a tool that uses the peer's
+     * key, rather than to the peer. */
     QUIC_ADDRESS_ACCEPTED,
     QUIC_ADDRESS_INSIDE_V4, /* these two are the local addresses that the peer reports */
     QUIC_ADDRESS_INSIDE_V6,
@@ -37,7 +37,7 @@ void quic_book_note(struct skein_quic *quic, const struct skein_public_key *key,
                     enum quic_address_kind kind, const struct skein_addr *addr);
 /* Notes the path of an established connection, if it is direct. */
 void quic_book_note_path(const struct skein_quic_conn *conn);
-/* The port is 0 if there is no such address. */
+/* Returns the remembered address of this kind for @key. Its port is 0 if there is none. */
 struct skein_addr quic_book_get(const struct skein_quic *quic, const struct skein_public_key *key,
                                 enum quic_address_kind kind);
 void quic_book_close(struct skein_quic *quic);

@@ -4,13 +4,13 @@
 
 #include "skein/quic.h"
 
-/* Admission control for a server that promises its users a number of peers, and reports every
- * refusal to them. */
+/* Admission control for a server that guarantees capacity for a certain number of peers, and
+ * reports every refused connection to its users. */
 
 /*
- * quic_budget_for_all - extend the budget by the smallest window of each connection that
- * connection_count_max allows, so that only that limit refuses a connection. Larger windows still
- * come out of budget_bytes alone.
+ * quic_budget_for_all - enlarge the memory budget so that connection_count_max connections each fit
+ * with the smallest window. Only that count limit can then refuse a connection. Larger windows
+ * still come out of budget_bytes alone.
  */
 void quic_budget_for_all(struct skein_quic *quic);
 

@@ -1,8 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
  * The memory budget. A connection's window bounds what its peer may send beyond what the program
- * has read. The endpoint promises every connection its window, and matching room for writes and
- * datagrams, out of one budget. Credit cannot be taken back, so a window only grows.
+ * has read. The endpoint reserves each connection's window, and matching space for writes and
+ * datagrams, from one shared budget. Flow control credit cannot be taken back, so a window only
+ * grows.
  */
 #include "net/quic/internal.h"
 
@@ -140,8 +141,9 @@ library_free(void *memory, void *arg)
     mem_free(allocation);
 }
 
-/* ngtcp2 0.12 fails its own assertions in several places if it gets no memory. Its requests are
- * small, and quic_budget_is_exceeded bounds their sum, so they are treated like our own records. */
+/* ngtcp2 0.12 fails its own assertions in several places if an allocation fails. Its requests are
+ * small, and quic_budget_is_exceeded bounds their sum, so they use mem_alloc, which never returns
+ * NULL. */
 static void *
 library_malloc(size_t bytes, void *arg)
 {

@@ -58,7 +58,8 @@ quic_conn_unref(struct skein_quic_conn *conn)
         return;
     skein_assert(conn->error < 0 && list_is_empty(&conn->streams) && conn->library_bytes == 0);
     quic_queue_clear(&conn->datagrams_in);
-    /* Unread data outlives the connection, so the promise is kept until now. */
+    /* The memory budget is released only now, because unread data can be read after the connection
+     * has ended. */
     quic_budget_release(conn);
     quic->accepted_count -= conn->established && !conn->dialed;
     quic->stats.memory_bytes -= sizeof(*conn);
@@ -259,7 +260,8 @@ quic_conn_is_drained(const struct skein_quic_conn *conn)
 {
     if (conn->datagrams_out.count > 0)
         return false;
-    /* The close must not overtake the last packets of relayed connections. */
+    /* A connection to a relay must not close before it has delivered the last packets of the
+     * connections that it carries. */
     if (quic_relay_owns(conn->quic, conn)) {
         ngtcp2_conn_info info;
         ngtcp2_conn_get_conn_info(conn->ng, &info);

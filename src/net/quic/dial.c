@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Dialing: a handshake with each address in turn, and the first to succeed wins (RFC 8305). */
+/* Dials a peer by starting a handshake with each of its addresses in turn. The first handshake to
+ * succeed wins (RFC 8305). */
 #include <stdio.h>
 
 #include "base/usage.h"
@@ -31,7 +32,8 @@ explain(struct skein_tls_error *error, enum skein_tls_failure failure, int rc, c
 static bool
 may_relay(const struct skein_quic *quic, const struct quic_dial *dial)
 {
-    /* Only the connection to a relay itself sets packet_bytes_min, and it must not be relayed. */
+    /* A connection to a relay must not itself be relayed. Only such a connection sets
+     * packet_bytes_min. */
     return quic->relay_count > 0 && dial->peer->key && !dial->packet_bytes_min;
 }
 

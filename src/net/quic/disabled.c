@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* A build without the `quic` feature. No endpoint can be opened, so nothing else is reachable. */
+/* Stubs for a build without the `quic` feature. Opening an endpoint fails, so the other functions
+ * are never called. */
 #include <errno.h>
 
 #include "base/assert.h"

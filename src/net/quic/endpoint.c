@@ -26,7 +26,8 @@ complete_options(struct skein_quic_options *options)
     DEFAULT(options->stream_count_max, 1024);
     DEFAULT(options->connection_count_max, 4096);
     DEFAULT(options->handshake_count_max, 256);
-    /* The peer is told whole milliseconds, and ngtcp2 adds these times to its clock. */
+    /* Clamp the timeouts, because the peer is told whole milliseconds, and ngtcp2 adds them to its
+     * clock, which must not overflow. */
     options->idle_timeout_ns = MAX(MIN(options->idle_timeout_ns, TIMEOUT_NS_MAX), MS_NS);
     if (options->keep_alive_ns > TIMEOUT_NS_MAX)
         options->keep_alive_ns = SKEIN_NEVER;
@@ -57,7 +58,7 @@ open_socket(const struct skein_addr *local, bool shared, struct skein_addr *out_
     int socket = skein_datagram_open(&endpoint, NULL, &options);
     if (socket < 0)
         return socket;
-    /* These only make it faster, and older kernels refuse the first. */
+    /* Ignore failures, because these options only improve speed. Older kernels refuse GRO. */
     (void)!skein_net_set(socket, SKEIN_SOCKET_GRO, 1);
     (void)!skein_net_set(socket, SKEIN_SOCKET_RECV_BUFFER_BYTES, SOCKET_BUFFER_BYTES);
     (void)!skein_net_set(socket, SKEIN_SOCKET_SEND_BUFFER_BYTES, SOCKET_BUFFER_BYTES);
@@ -99,8 +100,8 @@ stop_io(struct skein_quic *quic)
     quic_queue_clear(&quic->first_packets);
 }
 
-/* Endpoints that share a key must not reset each other's connections, so the secret also depends on
- * the address. */
+/* Derives the secret for stateless resets. It depends on the address as well as the key, because
+ * endpoints that share a key must not reset each other's connections. */
 static void
 derive_secret(struct skein_quic *quic, const struct skein_key *key)
 {
@@ -207,7 +208,8 @@ quic_unref(struct skein_quic *quic)
     mem_free(quic);
 }
 
-/* Skips the connections to relays, which are closed last because they carry the others. */
+/* Returns the first connection that does not lead to a relay. Connections to relays are closed
+ * last, because they carry the others. */
 static struct skein_quic_conn *
 first_own_conn(struct skein_quic *quic)
 {

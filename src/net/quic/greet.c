@@ -1,12 +1,13 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Packets that belong to no connection: new handshakes, and the answers that keep no state. */
+/* Handles packets that belong to no connection, by starting a handshake or sending a stateless
+ * answer. */
 #include <stdio.h>
 
 #include "net/quic/internal.h"
 
 #define RETRY_TOKEN_LIFE_NS (10 * SECOND_NS)
 #define FIRST_PACKETS_BYTES_MAX ((size_t)1 << 20)
-/* Resets and version negotiation: 10,000 a second, in bursts of 1,000. */
+/* Stateless resets and version negotiations are limited to 10,000 a second, in bursts of 1,000. */
 #define STATELESS_INTERVAL_NS UINT64_C(100000)
 #define STATELESS_BURST_NS (100 * MS_NS)
 #define RESET_BYTES_MAX 43 /* RFC 9000, section 10.3 */

@@ -249,11 +249,12 @@ prepare(struct skein_quic_conn *conn, uint32_t packet_bytes_min, struct setup *s
     ngtcp2_settings_default(settings);
     settings->initial_ts = conn->quic->now_ns;
     settings->initial_rtt = INITIAL_RTT_NS;
-    /* Our own timeout also covers the wait for admission. */
+    /* Disable ngtcp2's handshake timeout. Skein has its own, which also covers the wait for
+     * admission. */
     settings->handshake_timeout = UINT64_MAX;
     settings->ack_thresh = 1; /* every packet carries the pending ACKs; receive.c delays them */
-    /* no_pmtud stays off even for a fixed size: with it, a peer that migrates and returns trips an
-     * assertion in 0.12.1. */
+    /* Do not set no_pmtud, even for a fixed packet size. With that setting, a peer that migrates
+     * and returns trips an assertion in ngtcp2 0.12.1. */
     settings->no_tx_udp_payload_size_shaping = conn->fixed_packet_bytes != 0;
     settings->max_tx_udp_payload_size =
         conn->fixed_packet_bytes ? conn->fixed_packet_bytes : QUIC_PACKET_BYTES_DISCOVERED;

@@ -36,12 +36,15 @@
 #define QUIC_PACKET_BYTES_MIN 1200
 #define QUIC_PACKET_BYTES_DISCOVERED 1452
 #define QUIC_PACKET_BYTES_MAX 32000
-/* Between a relay and its clients: room for a whole packet of the minimum size and its envelope. */
+/* The packet size between a relay and its clients. It fits a whole QUIC packet of the minimum size
+ * plus the relay's headers. */
 #define QUIC_PACKET_BYTES_RELAY 1280
 #define QUIC_WINDOW_BYTES_MIN ((size_t)64 << 10)
-/* The credit announced in the handshake. ngtcp2 sends an update only for half of this or more. */
+/* The flow control credit that the handshake announces. ngtcp2 announces more credit only in steps
+ * of at least half this size. */
 #define QUIC_CREDIT_BYTES_FIRST ((size_t)16 << 10)
-/* Relayed paths and tunnels share an address prefix, and differ in the port. */
+/* The port in a tunnel's address. It distinguishes tunnels from relayed paths, which have the same
+ * address prefix. */
 #define QUIC_TUNNEL_PORT 2
 #define QUIC_PROTOCOL_BYTES (SKEIN_TLS_PROTOCOL_BYTES_MAX + 1)
 
@@ -64,7 +67,7 @@ struct quic_packet {
 struct quic_queue {
     struct skein_list packets;
     size_t count;
-    size_t bytes; /* including the records */
+    size_t bytes; /* including each struct quic_packet */
 };
 
 struct quic_listener {
@@ -73,7 +76,7 @@ struct quic_listener {
     struct skein_waitq arrived;
 };
 
-/* Connection IDs and stateless reset tokens, by their bytes. */
+/* A table that finds connections by connection ID or stateless reset token. */
 struct quic_ids {
     struct quic_id **buckets;
     size_t bucket_count, count;
@@ -81,15 +84,16 @@ struct quic_ids {
 };
 
 struct skein_quic {
-    uint64_t magic; /* base/usage.h */
+    uint64_t magic; /* detects misuse of the handle (base/usage.h) */
     struct skein_shard *shard;
-    unsigned ref_count; /* the handle, connections, pools, relays and calls that wait */
+    /* The handle and each connection, pool, relay and waiting call hold one reference. */
+    unsigned ref_count;
     struct skein_quic_options options;
     struct skein_quic_stats stats;
     uint8_t secret[DIGEST_BYTES]; /* for reset tokens; may outlive a restart */
     /* This secret is new at each start, because retry tokens hold monotonic time. */
     uint8_t retry_secret[DIGEST_BYTES];
-    /* ngtcp2 needs time that never goes back, so whoever is about to call it refreshes this. */
+    /* The time passed to ngtcp2, which must never go back. Refresh it before calling ngtcp2. */
     uint64_t now_ns;
     bool closing;
     struct skein_waitq conn_ended;
@@ -103,18 +107,18 @@ struct skein_quic {
 
     struct quic_ids ids;
     struct quic_chunks chunks;
-    struct skein_list conns;      /* that have not ended */
+    struct skein_list conns;      /* connections that have not ended */
     struct skein_list handshakes; /* incoming and unfinished, oldest first */
-    struct skein_list farewells;  /* ended, and ready to repeat CONNECTION_CLOSE */
+    struct skein_list farewells;  /* Ended connections that still repeat their CONNECTION_CLOSE. */
     size_t farewell_count, accepted_count;
-    size_t extra_budget_bytes; /* quic_budget_for_all, or 0 */
+    size_t extra_budget_bytes; /* set by quic_budget_for_all, or 0 */
     struct quic_rejection_handler rejections;
 
     struct quic_listener listeners[SKEIN_TLS_PROTOCOL_COUNT_MAX];
     size_t listener_count;
     struct quic_queue first_packets;
     struct skein_waitq first_packet_arrived;
-    uint64_t stateless_at_ns; /* the rate limit of answers to strangers */
+    uint64_t stateless_at_ns; /* rate-limits the answers to packets without a connection */
 
     struct skein_list due;       /* connections that the sender must visit */
     struct quic_queue loose;     /* finished packets that wait for the sender */
@@ -124,15 +128,16 @@ struct skein_quic {
     struct quic_relay_client *relays[QUIC_RELAY_COUNT_MAX];
     size_t relay_count;
     struct skein_waitq relay_tried;
-    uint64_t silence_ns; /* quic_relay_set_silence, or 0 */
-    uint64_t quiet_ns;   /* quic_relay_set_keep_alive, or 0 if that is at most a second */
-    uint32_t id_tag;     /* quic_relay_only_dial, or 0 */
+    uint64_t silence_ns; /* set by quic_relay_set_silence, or 0 */
+    /* Set by quic_relay_set_keep_alive; 0 if that interval is at most a second. */
+    uint64_t quiet_ns;
+    uint32_t id_tag; /* set by quic_relay_only_dial, or 0 */
     bool serves_relay;
-    struct quic_tunnels *tunnels; /* tunnel.h; NULL before the first */
-    struct quic_book *book;       /* address_book.h; likewise */
+    struct quic_tunnels *tunnels; /* see tunnel.h; NULL until the first tunnel */
+    struct quic_book *book;       /* see address_book.h; NULL until the first entry */
 };
 
-/* What a dialing connection needs to leave the relay and to return to it. */
+/* The state with which an outgoing connection moves from a relay to a direct path, and back. */
 struct quic_punch {
     struct skein_addr hints[SKEIN_QUIC_ADDR_COUNT_MAX];
     size_t hint_count;
@@ -153,16 +158,18 @@ struct quic_channel {
     struct {
         uint8_t id[QUIC_ID_BYTES], mask[SKEIN_PUBLIC_KEY_BYTES];
     } secret; /* the relay's answer to the hello */
-    /* Takes a RELAY_PACKET of relay_wire.h, on the receiver's fiber. */
+    /* Handles a RELAY_PACKET message (relay_wire.h). It runs on the receiver's fiber. */
     void (*on_message)(struct quic_channel *channel, uint8_t *message, size_t count);
 };
 
 struct skein_quic_conn {
-    uint64_t magic; /* base/usage.h */
+    uint64_t magic; /* detects misuse of the handle (base/usage.h) */
     struct skein_quic *quic;
-    unsigned ref_count; /* one each for being alive, the farewell, the handle and every stream */
-    ngtcp2_conn *ng;    /* NULL once the connection has ended */
-    int error;          /* why it ended */
+    /* The handle and each stream hold one reference. The connection holds one itself while it is
+     * alive, and one while it repeats its CONNECTION_CLOSE. */
+    unsigned ref_count;
+    ngtcp2_conn *ng; /* NULL once the connection has ended */
+    int error;       /* why it ended */
     bool dialed, established, address_proved;
     bool released;  /* the program has closed its handle */
     bool finishing; /* ends as soon as everything is acknowledged */
@@ -172,15 +179,16 @@ struct skein_quic_conn {
     struct skein_list link;      /* in conns, and then in farewells */
     struct skein_list wait_link; /* in handshakes, and then in a listener's conns */
     struct skein_list ids;
-    /* Whether the packet being written has a PATH_CHALLENGE, and whether a challenge of this path
-     * validation was sent in a packet below the minimum size. */
+    /* writes_challenge: the packet being written has a PATH_CHALLENGE. has_short_challenge: the
+     * current path validation has sent a challenge in a packet below the minimum size. */
     bool writes_challenge, has_short_challenge;
 
     struct skein_list due_link;
     struct skein_timer timer;
-    uint64_t stuck_end_ns; /* when it ends unless it can send again; 0: it is not stuck */
-    uint64_t expiry_ns;    /* ngtcp2's next timer, as of the last visit */
-    uint64_t deadline_ns;  /* of the handshake, or of finishing */
+    /* When the connection is ended if it still cannot send; 0 if it is not stuck. */
+    uint64_t stuck_end_ns;
+    uint64_t expiry_ns;   /* ngtcp2's next timer, as of the sender's last visit */
+    uint64_t deadline_ns; /* of the handshake, or of finishing */
     uint64_t idle_timeout_ns, keep_alive_ns;
     /* The data received since the sender's last visit, whose acknowledgement is delayed
      * (receive.c). */
@@ -200,9 +208,10 @@ struct skein_quic_conn {
     struct skein_list starved;  /* streams that wait for the connection's credit */
     struct skein_list incoming; /* streams that were not accepted yet */
     size_t stream_count, stream_count_peak, held_stream_count, urgent_stream_count;
-    uint64_t asked_ns;          /* when the first unanswered message to this relay was sent, or 0 */
-    uint64_t last_used_ns;      /* when a stream was last closed */
-    struct skein_waitq changed; /* incoming streams, the stream limit, the end */
+    uint64_t asked_ns;     /* when the first unanswered message to this relay was sent, or 0 */
+    uint64_t last_used_ns; /* when a stream was last closed */
+    /* Woken when a stream arrives, the stream limit rises or the connection ends. */
+    struct skein_waitq changed;
     struct skein_waitq roomier; /* writers that wait for the connection's buffer space */
     struct skein_waitq *dialer;
 
@@ -214,7 +223,7 @@ struct skein_quic_conn {
     size_t handshake_bytes;
     int handshake_error; /* set by a callback that refuses the peer */
     struct skein_identity identity;
-    struct skein_tls_error *out_error; /* the dialer's */
+    struct skein_tls_error *out_error; /* where the dialer wants the handshake's error */
     char protocol[QUIC_PROTOCOL_BYTES];
     char algorithms[128];
     uint64_t close_code;
@@ -246,7 +255,7 @@ struct quic_stream {
     size_t direct_capacity, direct_bytes;
 
     struct quic_buffer out;
-    bool unannounced; /* the peer has not been sent any frame of it */
+    bool unannounced; /* no frame of this stream has been sent yet */
     bool fin_wanted, fin_sent, fin_acked;
     int out_error;
     struct skein_waitq writable;
@@ -271,7 +280,7 @@ bool quic_addr_equal(const struct skein_addr *a, const struct skein_addr *b);
 /* Routes are compared by their addresses alone. */
 bool quic_route_equal(const struct quic_route *a, const struct quic_route *b);
 void quic_route_to_path(const struct quic_route *route, ngtcp2_path_storage *out_path);
-/* Leaves the route's key as it is. */
+/* Sets the addresses of @route from @path, and leaves the route's key unchanged. */
 void quic_route_from_path(struct quic_route *route, const ngtcp2_path *path);
 
 /* ---- ids.c ---- */
@@ -292,7 +301,7 @@ void quic_reset_token(const struct skein_quic *quic, const uint8_t *id, size_t c
                       uint8_t *out_token);
 
 /* ---- shards.c ---- */
-/* Also sets the endpoint's secrets to the shared ones. */
+/* Joins the endpoints that share a port across shards, and adopts their shared secrets. */
 int quic_shards_join(struct skein_quic *quic);
 void quic_shards_leave(struct skein_quic *quic);
 void quic_shards_forward(struct skein_quic *quic, unsigned shard, const struct quic_route *route,
@@ -329,7 +338,7 @@ void quic_note_rejection(struct skein_quic *quic, const struct quic_route *route
 /* How long an acknowledgement is delayed so that it can share a packet with a reply. */
 #define QUIC_ACK_HOLD_NS (5 * MS_NS)
 int quic_sender_main(void *quic);
-/* Schedules a visit of the sender to the connection, after the fibers that are ready now. */
+/* Makes the sender fiber process the connection, after the fibers that are runnable now. */
 void quic_conn_schedule(struct skein_quic_conn *conn);
 void quic_send_loose(struct skein_quic *quic, const struct quic_route *route, const void *data,
                      size_t count);
@@ -353,7 +362,7 @@ struct quic_dial {
     const struct skein_addr *tunnel;         /* tried after the peer's addresses; may be NULL */
 };
 int quic_conn_start_client(struct skein_quic_conn *conn, const struct quic_dial *dial);
-/* @original_id is set after a Retry. */
+/* Starts the server's side of a handshake. @original_id is set only after a Retry. */
 int quic_conn_start_server(struct skein_quic_conn *conn, const ngtcp2_pkt_hd *header,
                            const ngtcp2_cid *original_id);
 /* Records why a handshake failed, unless a reason is known already. */
@@ -371,7 +380,7 @@ void quic_conn_fail(struct skein_quic_conn *conn, int library_error);
 void quic_conn_abort_with(struct skein_quic_conn *conn, uint64_t code, const uint8_t *details);
 void quic_conn_end_farewell(struct skein_quic_conn *conn);
 void quic_conn_finish(struct skein_quic_conn *conn, uint64_t deadline_ns);
-/* Starts finishing if the program has closed the handle and every stream. */
+/* Starts a graceful close if the program has closed the connection's handle and every stream. */
 void quic_conn_check_released(struct skein_quic_conn *conn);
 bool quic_conn_is_drained(const struct skein_quic_conn *conn);
 bool quic_conn_has_peer_key(const struct skein_quic_conn *conn, const struct skein_public_key *key);
@@ -383,7 +392,8 @@ int quic_dial(struct skein_quic *quic, const struct quic_dial *dial,
 
 /* ---- budget.c ---- */
 bool quic_budget_has_room(const struct skein_quic *quic);
-/* Gives the connection the largest window that the budget allows. Returns false if it has none. */
+/* Gives the connection the largest window that the budget allows. Returns false if the budget is
+ * exhausted. */
 bool quic_budget_grant(struct skein_quic_conn *conn);
 void quic_budget_release(struct skein_quic_conn *conn);
 /* Accounts for @count bytes that the program has read or discarded, which may be 0. */
@@ -402,7 +412,8 @@ void quic_stream_check_unused(struct quic_stream *stream);
 /* Queues the stream for the sender if it has anything to send. */
 void quic_stream_schedule(struct quic_stream *stream);
 void quic_stream_fail_output(struct quic_stream *stream, int error);
-/* ngtcp2 has dropped the stream; unfinished directions fail with these errors. */
+/* Records that ngtcp2 has dropped the stream. Reading and writing, unless finished, fail with
+ * @in_error and @out_error. */
 void quic_stream_forget(struct quic_stream *stream, int in_error, int out_error);
 void quic_stream_set_callbacks(ngtcp2_callbacks *callbacks);
 
@@ -424,8 +435,8 @@ bool quic_channel_receive(struct skein_quic *quic, const struct quic_route *rout
                           size_t count);
 
 /* ---- relay_client.c ---- */
-/* The connection whose channel takes the packets for @route; NULL leaves them to quic_relay_send.
- */
+/* Returns the relay connection whose channel carries the packets for @route, or NULL if they must
+ * be sent with quic_relay_send. */
 struct skein_quic_conn *quic_relay_carrier(struct skein_quic *quic, const struct quic_route *route);
 /* Sends to the key of @route, through its relay if the endpoint is registered there. */
 void quic_relay_send(struct skein_quic *quic, const struct quic_route *route, enum relay_kind kind,
@@ -450,11 +461,13 @@ void quic_relay_forward_own(struct skein_quic_relay *relay, enum relay_kind kind
 /* Starts watching the path of a connection that has a `punch`. Returns its keep-alive interval, at
  * most @keep_alive_ns. */
 uint64_t quic_punch_watch(struct skein_quic_conn *conn, uint64_t keep_alive_ns);
-/* Called on each visit of a connection that has a `punch`. Returns when to call again. */
+/* Maintains the path of a connection that has a `punch`, each time the sender processes that
+ * connection. Returns when to call it again. */
 uint64_t quic_punch_tend(struct skein_quic_conn *conn, bool has_sent);
 /* Makes every relayed connection look for a direct path again soon. */
 void quic_punch_again(struct skein_quic *quic);
-/* @observed is where the relay sees the sender, and @inside are this endpoint's own addresses. */
+/* Handles a RELAY_CALL. @observed is the sender's address as the relay sees it, and @inside holds
+ * this endpoint's own addresses. */
 void quic_punch_on_call(struct skein_quic *quic, const struct quic_route *from,
                         const struct skein_addr *observed, const struct skein_addr inside[2]);
 void quic_punch_on_answer(struct skein_quic *quic, const struct quic_route *from,

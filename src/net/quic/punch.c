@@ -1,7 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Leaving the relay, and returning to it. To ngtcp2 the relay is just another path, so the move to
- * a direct path is an ordinary QUIC migration: validated by the peer, and without loss.
+ * Moves a connection from a relay to a direct path by NAT hole punching, and back. To ngtcp2 the
+ * relay is just another path, so the move to a direct path is an ordinary QUIC migration: validated
+ * by the peer, and without loss.
  *
  *     dialer                      relay                     acceptor
  *       CALL ------------------> + dialer's address ------> sends a byte there, opening its NAT
@@ -12,7 +13,8 @@
  */
 #include "net/quic/address_book.h"
 
-/* This is longer than ngtcp2 takes to give up on a path. */
+/* The interval between attempts at a direct path. It is longer than ngtcp2 takes to give up on a
+ * path. */
 #define PUNCH_INTERVAL_NS (1500 * MS_NS)
 #define PUNCH_SLOW_INTERVAL_NS (30 * SECOND_NS)
 #define PUNCH_FAST_ROUND_COUNT 4
@@ -42,8 +44,8 @@ survey_interval_ns(const struct skein_quic *quic)
     return MAX(SURVEY_INTERVAL_NS, quic->quiet_ns);
 }
 
-/* How long a path may be silent. A long path needs time for a ping, its repetition and the
- * answer. */
+/* Returns how long a path may be silent before it counts as failed. A path with high latency needs
+ * time for a ping, a retransmission and the answer. */
 static uint64_t
 silence_ns(const struct skein_quic_conn *conn)
 {
@@ -68,7 +70,8 @@ quic_punch_watch(struct skein_quic_conn *conn, uint64_t keep_alive_ns)
 static bool
 note_unanswered_send(struct quic_punch *punch, uint64_t limit_ns, uint64_t now_ns)
 {
-    /* A lone acknowledgement gets no answer either, so only sends in quick succession count. */
+    /* Count only sends in quick succession, because an isolated send may be a bare acknowledgement,
+     * which is never answered. */
     if (punch->unanswered_count == 0 || now_ns - punch->last_unanswered_ns > 2 * limit_ns) {
         punch->unanswered_count = 0;
         punch->first_unanswered_ns = now_ns;
@@ -138,8 +141,9 @@ is_with(const struct skein_quic_conn *conn, const struct skein_public_key *key)
     return conn->established && quic_conn_has_peer_key(conn, key);
 }
 
-/* A new path begins with a whole congestion window. Sent through every relay, that would stall a
- * slow line for longer than an election timeout, so it takes only the @relay that has answered. */
+/* Moves the connection back to @relay, the relay that has answered. The other relays are not used,
+ * because a new path starts with a full congestion window, and a copy of that through every relay
+ * would stall a slow link for longer than an election timeout. */
 static void
 return_to_relay(struct skein_quic_conn *conn, uint8_t relay)
 {
@@ -186,9 +190,9 @@ add_candidate(struct candidates *candidates, const struct skein_addr *addr)
         candidates->list[candidates->count++] = *addr;
 }
 
-/* Attempts take turns among the addresses that the peer may have. If the peer's NAT maps a port for
- * each destination, only the address of a connection that the peer has dialed itself reaches the
- * peer. */
+/* Tries the next of the addresses that the peer may have. If the peer's NAT maps a different port
+ * for each destination, the only address that works is that of a connection that the peer has
+ * dialed itself. */
 static void
 try_direct_path(struct skein_quic_conn *conn, const struct skein_addr *observed)
 {
@@ -226,9 +230,9 @@ open_for(struct skein_quic *quic, const struct skein_addr *addr)
         quic_send_loose(quic, &(struct quic_route){.local = quic->local, .remote = *addr}, "", 1);
 }
 
-/* Only a peer that was admitted may learn our addresses. A connection that we have dialed counts
- * too: after our restart, the answer makes the peer use its dead connection, which then gets a
- * stateless reset. */
+/* Answers only a peer that was admitted, because the answer reveals our addresses. A connection
+ * that we have dialed also counts as admission. After our restart, the answer then makes the peer
+ * use its dead connection, which gets a stateless reset. */
 void
 quic_punch_on_call(struct skein_quic *quic, const struct quic_route *from,
                    const struct skein_addr *observed, const struct skein_addr inside[2])
@@ -238,8 +242,8 @@ quic_punch_on_call(struct skein_quic *quic, const struct quic_route *from,
         is_known |= is_with(LIST_ENTRY(link, struct skein_quic_conn, link), &from->key);
     if (!is_known)
         return;
-    /* IPv6 has firewalls instead of NATs, so the caller's own address is the address that a
-     * firewall sees. */
+    /* Also open the firewall for the caller's own IPv6 address. IPv6 has no NATs, so that is the
+     * address that a firewall sees. */
     const struct skein_addr v6 = quic_book_get(quic, &from->key, QUIC_ADDRESS_INSIDE_V6);
     open_for(quic, observed);
     if (!quic_addr_equal(&v6, observed))

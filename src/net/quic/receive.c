@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* From the socket to a connection, and the decision when to acknowledge. */
+/* Passes packets from the socket to their connections, and decides when to acknowledge them. */
 #include "net/quic/tunnel.h"
 #include "net/socket.h"
 #include "skein/call.h"
@@ -7,7 +7,8 @@
 #define BATCH_COUNT 8
 #define SLOT_BYTES ((size_t)64 << 10) /* GRO joins packets up to this size */
 
-/* More than this is acknowledged at once. It is half of the smallest initial congestion window. */
+/* Received data beyond this size is acknowledged at once. The size is half of the smallest initial
+ * congestion window. */
 #define HOLD_BYTES_MAX 6000
 #define HOLD_COUNT_MAX 16
 /* Above this many bytes the acknowledgement is delayed only briefly, because a sender that filled
@@ -17,9 +18,8 @@
 #define FAREWELL_REPEAT_COUNT_MAX 4
 
 /*
- * A packet that only acknowledges costs both sides a system call, and the peer a wake-up. So after
- * a little data the sender is not scheduled. The program's reply schedules it, or else the timer
- * does.
+ * Delays the acknowledgement of a small amount of data until the program replies or a timer fires.
+ * A packet that only acknowledges would cost both sides a system call, and the peer a wake-up.
  */
 static void
 schedule_answer(struct skein_quic_conn *conn, bool same_route, size_t count)
@@ -64,7 +64,8 @@ quic_conn_receive(struct skein_quic_conn *conn, const struct quic_route *from, c
         quic->stats.stray_packet_count++;
         return;
     }
-    /* A dialing side lets the kernel choose its source address, so it does not track that. */
+    /* Ignore the local address of an outgoing connection's packets, because the kernel chooses that
+     * connection's source address. */
     if (conn->dialed && !route.relayed)
         route.local = quic_route_to(quic, &route.remote).local;
     ngtcp2_path_storage path;
@@ -149,7 +150,7 @@ static void
 receive_message(struct skein_quic *quic, const struct skein_datagram *message)
 {
     struct quic_route route = {.local = quic->local, .remote = message->addr};
-    if (quic_is_tunnel(&route.remote)) { /* the sender is forged */
+    if (quic_is_tunnel(&route.remote)) { /* the source address is forged */
         quic->stats.stray_packet_count++;
         return;
     }
@@ -174,7 +175,8 @@ quic_receiver_main(void *arg)
         messages[i] = (struct skein_datagram){.iov = &iov[i], .iov_count = 1};
     }
     for (int count = 0; !skein_cancelled();) {
-        /* A short batch has emptied the socket, so asking again at once would be wasted. */
+        /* A batch that is not full has emptied the socket, so wait for more data before reading
+         * again. */
         if (count == BATCH_COUNT)
             skein_yield();
         else if (skein_net_wait(quic->socket, SKEIN_READABLE, SKEIN_NEVER) < 0)

@@ -6,14 +6,15 @@
 #include "base/wire.h"
 #include "skein/quic.h"
 
-/* What nodes and their tools need of relays beyond skein/quic.h (docs/design/0096-relays.md). An
- * endpoint numbers its relays from 0, in the order of quic_relay_add and quic_relay_serve. */
+/* The relay functions that nodes and their tools need in addition to skein/quic.h
+ * (docs/design/0096-relays.md). An endpoint numbers its relays from 0, in the order of
+ * quic_relay_add and quic_relay_serve. */
 
 #define QUIC_RELAY_COUNT_MAX 8
 #define QUIC_RELAY_CREDENTIAL_BYTES_MAX 4096
 /* The size of the details that a relay's owner can add to a refusal. All zeros mean none. */
 #define QUIC_RELAY_DETAILS_BYTES 32
-/* What a client sends first on a TCP connection to a relay (tunnel.h). */
+/* The first bytes that a client sends on a TCP connection to a relay (tunnel.h). */
 #define QUIC_TUNNEL_MAGIC "SR"
 #define QUIC_TUNNEL_MAGIC_BYTES 2
 
@@ -34,7 +35,8 @@ struct quic_relay_use {
      * whether to leave the registration to that endpoint permanently. May be NULL, and must not
      * suspend. */
     bool (*on_twin)(void *owner);
-    uint16_t tcp_port; /* tried if UDP does not reach the relay; 0: the same number as for UDP */
+    /* The port to try if UDP does not reach the relay; 0 means the same number as for UDP. */
+    uint16_t tcp_port;
 };
 
 /* quic_relay_add - register in the background, and stay registered until the endpoint closes.
@@ -57,7 +59,8 @@ void quic_relay_set_keep_alive(struct skein_quic *quic, uint64_t keep_alive_ns);
 /* quic_relay_only_dial - register beside other endpoints of this key instead of replacing them.
  * Nobody can then dial this endpoint through a relay. */
 void quic_relay_only_dial(struct skein_quic *quic);
-/* quic_reset_by_key - as the option `reset_key`, but also across a change of address. */
+/* quic_reset_by_key - derive stateless reset tokens from @key, as the option `reset_key` does, but
+ * so that they stay valid when the endpoint's address changes. */
 void quic_reset_by_key(struct skein_quic *quic, const struct skein_key *key);
 
 /* The established connections with one key for one protocol, in both directions. */
@@ -86,13 +89,14 @@ void quic_book_import(struct skein_quic *quic, struct wire_reader in);
 struct quic_relay_grant {
     uint64_t bytes_per_second; /* 0 refuses the key */
     bool is_guest;             /* only a limited number of guests is admitted */
-    uint8_t reason;            /* of a refusal, for the client's on_refused */
-    bool is_undecided;         /* the refusal only means that the judge cannot tell yet */
-    uint16_t party;            /* unless it is 0, only a few guests may share this number */
+    uint8_t reason;            /* the reason for a refusal, passed to the client's on_refused */
+    bool is_undecided; /* the key is refused only because the judge callback cannot decide yet */
+    uint16_t party; /* Groups related guests. Only a few guests may share a number other than 0. */
     uint8_t details[QUIC_RELAY_DETAILS_BYTES]; /* sent with `reason` */
 };
 
-/* Called when a key registers, and then each second. Must not suspend. */
+/* Decides whether the relay admits @key. It is called when the key registers, and then each second.
+ * It must not suspend. */
 typedef struct quic_relay_grant quic_relay_judge_fn(void *owner, const struct skein_public_key *key,
                                                     struct bytes credential);
 
@@ -102,8 +106,8 @@ int quic_relay_serve(struct skein_quic_relay **out_relay, struct skein_quic *qui
                      const struct skein_public_key *own_key, quic_relay_judge_fn *judge,
                      void *owner) SKEIN_MUST_CHECK;
 
-/* quic_relay_take_hellos - let a relay of skein_quic_relay_open also serve version 2, in which
- * several endpoints can share a key. **Returns** as skein_quic_listen. */
+/* quic_relay_take_hellos - let a relay of skein_quic_relay_open also serve protocol version 2, in
+ * which several endpoints can share a key. **Returns** as skein_quic_listen. */
 int quic_relay_take_hellos(struct skein_quic_relay *relay) SKEIN_MUST_CHECK;
 
 /* quic_relay_listen_tcp - also take clients over TCP at @addr, until the relay closes. Call it at

@@ -6,12 +6,12 @@
 #include "skein/log.h"
 
 #define BURST_BYTES_MIN 16384
-/* A relay with a judge limits its clients, because it takes handshakes from any key, and shares its
- * endpoint with other protocols. */
+/* A relay with an admission callback (`judge`) limits its clients, because it takes handshakes from
+ * any key, and shares its endpoint with other protocols. */
 #define APPLICANT_COUNT_MAX 32
 #define GUEST_COUNT_MAX 64
 #define PARTY_GUEST_COUNT_MAX 2
-#define TAGGED_COUNT_MAX 16 /* tagged connections of one key */
+#define TAGGED_COUNT_MAX 16 /* connections of one key with a tag other than 0 */
 #define JUDGE_INTERVAL_NS SECOND_NS
 /* A client is dropped only after this many refusals in a row, so that a removed node's peers have
  * time to tell it of its removal. */
@@ -96,7 +96,7 @@ replace_older(struct relay_account *account, uint32_t tag)
     }
 }
 
-/* A connection that @client would replace does not count. */
+/* Counts the guests of @party, except for a connection that @client would replace. */
 static size_t
 count_party(const struct relay_client *client, uint16_t party)
 {

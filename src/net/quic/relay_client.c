@@ -24,8 +24,9 @@
 #define UDP_PROBE_NS_MAX (16 * SECOND_NS)
 #define TUNNEL_LOOK_NS SECOND_NS
 #define FLUSH_NS (100 * MS_NS)
-/* A twin is assumed only after this many replacements, because a single one may come from a delayed
- * hello of this endpoint or of its predecessor. */
+/* A second endpoint with this key (a twin) is assumed only after it has replaced this endpoint's
+ * registration this many times, because a single replacement may come from a delayed hello of this
+ * endpoint or of its predecessor. */
 #define REPLACED_COUNT_MAX 2u
 
 /* The state of the fallback to TCP for one relay, and of the return to UDP. */
@@ -123,8 +124,8 @@ quic_relay_receive(struct skein_quic *quic, size_t index, const uint8_t *message
     if ((!is_packet && body_bytes != RELAY_ADDR_BYTES) || !quic_stateless_allowed(quic))
         return;
     struct skein_addr addr = relay_addr_load(body + is_packet);
-    /* A relay sends no address for its own endpoint, because it does not know where it is reached.
-     * Use the address of the connection to it. */
+    /* A relay sends no address for its own endpoint, because it does not know its public address.
+     * Use the address at which this client reaches the relay. */
     if (addr.port == 0 && relay->conn)
         addr = relay->conn->route.remote;
     /* Ignore a peer's local address that equals one of ours. It is in another network, and would
@@ -150,7 +151,8 @@ on_channel_message(struct quic_channel *channel, uint8_t *message, size_t count)
 
 /* ---- falling back to TCP ---- */
 
-/* The tunnel is the last route of the dial, so it connects only if UDP is slow to answer. */
+/* Creates the TCP tunnel to the relay, and returns its address. The dial tries the tunnel last, so
+ * the tunnel connects only if UDP is slow to answer. */
 static const struct skein_addr *
 open_fallback(struct quic_relay_client *relay)
 {
@@ -190,7 +192,8 @@ probe_udp(struct quic_relay_client *relay)
         quic_conn_schedule(relay->conn);
 }
 
-/* **Returns** when to call it again. */
+/* Checks whether the connection can leave its TCP tunnel for UDP. **Returns** when to call it
+ * again. */
 static uint64_t
 tend_fallback(struct quic_relay_client *relay)
 {
@@ -220,7 +223,8 @@ tend_fallback(struct quic_relay_client *relay)
 
 /* ---- registering ---- */
 
-/* The kernel is only asked for a route to @target, and sends nothing. */
+/* Returns the local address that would be used to reach @target. It only asks the kernel for a
+ * route, and sends nothing. */
 static struct skein_addr
 own_addr_toward(const struct skein_quic *quic, struct skein_addr target)
 {
@@ -237,7 +241,7 @@ own_addr_toward(const struct skein_quic *quic, struct skein_addr target)
 static void
 find_inside_addrs(struct quic_relay_client *relay)
 {
-    /* These are reserved for documentation, so they take the default route. */
+    /* These addresses are reserved for documentation, so they match only the default route. */
     static const struct skein_addr far_v4 = {.ip = {[10] = 0xff, 0xff, 192, 0, 2, 1}, .port = 9};
     static const struct skein_addr far_v6 = {.ip = {0x20, 0x01, 0x0d, 0xb8, [15] = 1}, .port = 9};
     struct skein_addr target = relay->conn->route.remote;
@@ -256,8 +260,8 @@ serve(struct quic_relay_client *relay)
     for (;;) {
         if (skein_now_ns() >= look_ns)
             look_ns = tend_fallback(relay);
-        /* With a long keep-alive interval the connection times out late, so it also ends when the
-         * relay ignores a message. */
+        /* Also end the connection when the relay leaves a message unanswered, because with a long
+         * keep-alive interval the idle timeout would come late. */
         uint64_t wake_ns = look_ns, asked_ns = relay->conn->asked_ns;
         if (relay->quic->quiet_ns) {
             if (asked_ns && skein_now_ns() >= asked_ns + IDLE_NS_MIN)
@@ -354,8 +358,8 @@ dial_relay(struct quic_relay_client *relay, uint64_t interval_ns, struct skein_q
     return rc;
 }
 
-/* Logs only for a relay with an owner, because the caller of skein_quic_use_relay gets the outcome,
- * and a tool reports the outcome itself. */
+/* Logs an attempt to register, but only for a relay with an owner. The caller of
+ * skein_quic_use_relay gets the outcome as a result, and a tool reports the outcome itself. */
 static void
 log_attempt(const struct quic_relay_client *relay, int rc, bool is_over_tcp,
             const struct skein_tls_error *error)
@@ -373,10 +377,11 @@ log_attempt(const struct quic_relay_client *relay, int rc, bool is_over_tcp,
 }
 
 /*
- * Two endpoints with one key replace each other in turns, and the one that came later reaches the
- * limit first. After a restart of the relay either may come first, so an endpoint that has had a
- * lasting registration gets one more turn. Replacements in protocol version 1 do not count, because
- * there a tool replaces a node too.
+ * Returns whether to give up the registration to another endpoint with the same key. Two such
+ * endpoints replace each other in turns, and the endpoint that started later reaches the limit
+ * first. After a restart of the relay either may come first, so an endpoint that has had a lasting
+ * registration gets one more turn. Replacements in protocol version 1 do not count, because there a
+ * tool replaces a node too.
  */
 static bool
 yields_to_twin(struct quic_relay_client *relay, const struct skein_quic_conn *conn, bool lasted)

@@ -9,8 +9,8 @@
 #include "skein/metrics.h"
 
 #define BYTES_PER_SECOND_DEFAULT (UINT64_C(8) << 20)
-/* The least charge for a message, because a tiny message costs the relay nearly as much as a full
- * one. */
+/* The minimum size for which the rate limit charges a message, because a tiny message costs the
+ * relay nearly as much as a full message. */
 #define CHARGE_BYTES_MIN 128
 /* Where the destination connection ID begins (RFC 8999, section 5). */
 #define ID_AT_SHORT 1
@@ -94,7 +94,8 @@ charge(struct relay_account *account, size_t count)
 
 /* ---- forwarding ---- */
 
-/* The replies to a call name no connection, so every endpoint of the key gets them. */
+/* Returns whether every endpoint of the key gets the message. That holds for the replies to a
+ * RELAY_CALL, because they name no connection. */
 static bool
 is_for_all(enum relay_kind kind, size_t body_bytes)
 {

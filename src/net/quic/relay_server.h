@@ -29,13 +29,15 @@ struct relay_client {
     struct quic_channel channel;
     struct bytes credential;
     uint32_t tag;
-    struct skein_addr tunnel; /* the tunnel that it registered through and holds, or zero */
+    /* The tunnel through which the client registered, and which it keeps open; zero if there is
+     * none. */
+    struct skein_addr tunnel;
     bool is_guest;
-    uint16_t party; /* of its grant */
+    uint16_t party; /* from its quic_relay_grant */
 };
 
 struct skein_quic_relay {
-    uint64_t magic; /* base/usage.h */
+    uint64_t magic; /* detects misuse of the handle (base/usage.h) */
     struct owner_hold hold;
     struct skein_quic *quic;
     struct skein_quic_relay_options options;
@@ -50,7 +52,7 @@ struct skein_quic_relay {
     struct skein_list applicants; /* clients that have not sent their hello, oldest first */
     size_t guest_count;
     uint64_t tcp_client_count;
-    struct skein_acceptor acceptor; /* of quic_relay_listen_tcp */
+    struct skein_acceptor acceptor; /* used by quic_relay_listen_tcp */
     uint64_t seed;
     struct skein_scope scope;
     struct skein_list buckets[RELAY_BUCKET_COUNT];
@@ -62,7 +64,8 @@ struct relay_account *relay_account_acquire(struct skein_quic_relay *relay,
 void relay_account_release(struct relay_account *account);
 /* Gives a registered client a channel, whose secret it must then be told. */
 void relay_open_channel(struct relay_client *client);
-/* Forwards the client's messages. Returns -SKEIN_ETIMEDOUT at @deadline_ns, or why it has ended. */
+/* Forwards the client's messages. Returns -SKEIN_ETIMEDOUT at @deadline_ns, or the error that ended
+ * the connection. */
 int relay_forward_until(struct relay_client *client, uint64_t deadline_ns);
 
 /* ---- relay_admission.c ---- */

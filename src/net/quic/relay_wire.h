@@ -42,9 +42,9 @@ enum relay_kind {
     RELAY_ANSWER, /* "it is open" */
 };
 
-/* A zero and the sender's address in its own network. It is too short for a QUIC packet, and
- * travels as the body of a RELAY_PACKET so that a relay of any version forwards it. A sender with
- * both address families sends two. */
+/* The size of a message that holds a zero byte and the sender's local address. The message is too
+ * short for a QUIC packet, and travels as the body of a RELAY_PACKET so that a relay of any version
+ * forwards it. A sender with both address families sends two. */
 #define RELAY_INSIDE_BYTES (1 + RELAY_ADDR_BYTES)
 
 static inline void

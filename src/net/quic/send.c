@@ -9,7 +9,8 @@
 #define BATCH_COUNT 16
 #define GSO_BYTES_MAX 65000
 #define GSO_COUNT_MAX 64
-/* What one connection may send before the others have a turn and pacing is applied. */
+/* The most bytes that one connection may send before other connections have a turn and pacing is
+ * applied. */
 #define VISIT_BYTES_MAX 64000
 /* This many relayed packets, with their headers, still fit into one GSO message. */
 #define VISIT_RELAYED_COUNT_MAX (GSO_BYTES_MAX / (QUIC_CHANNEL_HEADER_BYTES + RELAY_BODY_BYTES_MAX))
@@ -35,7 +36,8 @@ batch_has_room(const struct batch *batch, size_t bytes)
     return batch->count < BATCH_COUNT && batch->bytes + bytes <= BATCH_BYTES;
 }
 
-/* GSO takes packets of one size, of which the last may be shorter. */
+/* Appends a packet to the last message if possible. With GSO, all packets of a message have one
+ * size, except that the last may be shorter. */
 static bool
 batch_extend(struct batch *batch, const struct quic_route *route, size_t bytes)
 {
@@ -97,7 +99,8 @@ send_messages(struct skein_quic *quic, struct skein_datagram *messages, int coun
     quic->stats.send_call_count++;
     uint64_t deadline_ns = quic->now_ns + SOCKET_FULL_WAIT_NS;
     int rc = skein_datagram_send(quic->socket, messages, count, deadline_ns);
-    /* These errors are about an earlier packet, maybe to another peer (refusal.c). */
+    /* Retry once, because these errors concern an earlier packet, possibly to another peer
+     * (refusal.c). */
     if (rc == -ECONNREFUSED || rc == -EHOSTUNREACH || rc == -ENETUNREACH)
         rc = skein_datagram_send(quic->socket, messages, count, deadline_ns);
     return rc;
@@ -116,8 +119,9 @@ send_segments_singly(struct skein_quic *quic, const struct skein_datagram *joine
     }
 }
 
-/* The kernel fragments a lone packet that exceeds the route's MTU, so a probe can succeed wrongly.
- * It refuses to do that for GSO, which reveals the mistake. */
+/* Reduces the packet size of the connections to @remote. An MTU probe can succeed wrongly, because
+ * the kernel fragments a single packet that exceeds the route's MTU. The kernel refuses to fragment
+ * GSO messages, and that refusal reveals the mistake. */
 static void
 shrink_packets(struct skein_quic *quic, const struct skein_addr *remote)
 {
@@ -242,9 +246,10 @@ arm_timer(struct skein_quic_conn *conn, bool has_sent)
     skein_timer_arm(&conn->timer, MIN(MIN(at_ns, expiry_ns), conn->deadline_ns));
 }
 
-/* The peer's pings would keep a stuck connection open forever, so it is ended, and its owner dials
- * again. The time runs from our first acknowledgement, which shows that the peer is running and
- * could have acknowledged our packets too. */
+/* Returns whether the connection has been unable to send for too long. It is then ended, and its
+ * owner dials again, because the peer's pings would otherwise keep it open forever. The time counts
+ * from our first acknowledgement, since by then the peer is known to be running and could have
+ * acknowledged our packets too. */
 static bool
 stays_stuck(struct skein_quic_conn *conn, bool is_stuck, bool has_sent)
 {

@@ -1,15 +1,15 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Several shards on one port. The kernel picks a socket by the sender's address, so after a
+/* Lets several shards share one port. The kernel picks a socket by the sender's address, so after a
  * migration, and for dialed connections, packets may arrive at another shard than their owner. */
 #include "base/usage.h"
 #include "core/stand_in.h"
 #include "net/quic/internal.h"
 #include "skein/call.h"
 
-#define SHARD_COUNT_MAX 256 /* a connection ID has one byte for it */
+#define SHARD_COUNT_MAX 256 /* a connection ID has one byte for the shard */
 
 struct skein_quic_shards {
-    uint64_t magic; /* base/usage.h */
+    uint64_t magic; /* detects misuse of the handle (base/usage.h) */
     uint8_t secret[DIGEST_BYTES], retry_secret[DIGEST_BYTES];
     /* Distinguishes the endpoints of this object from those of an earlier object at the same
      * address. */

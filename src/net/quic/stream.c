@@ -38,8 +38,8 @@ quic_stream_check_unused(struct quic_stream *stream)
     struct skein_quic_conn *conn = stream->conn;
     if (stream->held || stream->known)
         return;
-    /* Only now may the peer open another stream, so that its limit also covers the streams that the
-     * program has not finished with. */
+    /* Let the peer open another stream only now, so that its stream limit also covers the streams
+     * that the program is still using. */
     if (stream->remote && conn->ng) {
         ngtcp2_conn_extend_max_streams_bidi(conn->ng, 1);
         quic_conn_schedule(conn);
@@ -223,7 +223,8 @@ skein_quic_stream_open(struct skein_quic_conn *conn, struct skein_stream **out_s
     struct quic_stream *stream = quic_stream_new(conn);
     stream->id = id;
     ngtcp2_conn_set_stream_user_data(conn->ng, id, stream);
-    /* If nothing is written in this turn, an empty frame lets the peer speak first. */
+    /* If the program writes nothing before the sender runs, an empty frame announces the stream, so
+     * that the peer can write first. */
     stream->unannounced = true;
     quic_stream_schedule(stream);
     *out_stream = &stream->base;

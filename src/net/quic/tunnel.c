@@ -10,9 +10,9 @@
 #define LENGTH_BYTES 2
 #define DATAGRAM_BYTES_MAX QUIC_PACKET_BYTES_DISCOVERED
 #define READ_BYTES ((size_t)16 << 10)
-/* TCP loses nothing, so the connections inside would fill any queue. To slow them, their full
- * packets are dropped once the queue's delay is too long, while acknowledgements and heartbeats
- * still pass. */
+/* Limits on a tunnel's queue. TCP loses nothing, so the QUIC connections inside would fill any
+ * queue. To slow them down, their large packets are dropped once the queue's delay is too long,
+ * while acknowledgements and heartbeats still pass. */
 #define QUEUE_BYTES_MAX ((size_t)256 << 10)
 #define QUEUE_NS_MAX (200 * MS_NS)
 #define SHORT_DATAGRAM_BYTES 512
@@ -33,14 +33,15 @@ struct tunnel {
     struct skein_scope scope;
     struct skein_waitq changed, queued;
     struct wire_writer queue;
-    uint64_t queued_ns; /* when the oldest datagram in it came */
+    uint64_t queued_ns; /* when the oldest queued datagram arrived */
 };
 
 struct quic_tunnels {
     struct tunnel **slots;
     size_t slot_count, slot_capacity;
     uint32_t serial;
-    struct skein_list strangers; /* accepted and never held, oldest first */
+    /* Accepted tunnels that no registered client has claimed yet, oldest first. */
+    struct skein_list strangers;
     struct skein_scope scope;
 };
 
@@ -155,7 +156,7 @@ read_frames(struct tunnel *tunnel)
             break;
         count -= (size_t)used;
         memmove(buffer, buffer + used, count);
-        skein_yield(); /* the socket may always have more */
+        skein_yield(); /* let other fibers run, because the socket may never be empty */
     }
     mem_free(buffer);
 }
@@ -276,8 +277,8 @@ quic_tunnel_dial(struct skein_quic *quic, const struct skein_addr *addrs, size_t
     return addr;
 }
 
-/* At the limit, the oldest tunnel that is not held is closed, so that silent connections keep no
- * client out. A host that floods the relay displaces its own connections first. */
+/* At the limit, the oldest tunnel without a registered client is closed, so that silent connections
+ * keep no client out. A host that floods the relay displaces its own connections first. */
 static void
 limit_strangers(struct skein_quic *quic, const struct skein_addr *newcomer)
 {

@@ -23,8 +23,8 @@ quic_is_tunnel(const struct skein_addr *addr)
     return wire_load(addr->ip, 8) == 1;
 }
 
-/* The route to @remote, which may be a tunnel. ngtcp2 migrates only between local addresses that
- * differ, so a tunnel has its own. */
+/* Returns the route to @remote, which may be a tunnel. A tunnel gets a local address of its own,
+ * because ngtcp2 migrates only between different local addresses. */
 static inline struct quic_route
 quic_route_to(const struct skein_quic *quic, const struct skein_addr *remote)
 {
@@ -36,8 +36,8 @@ quic_route_to(const struct skein_quic *quic, const struct skein_addr *remote)
  * fails or is closed. Returns its address. */
 struct skein_addr quic_tunnel_dial(struct skein_quic *quic, const struct skein_addr *addrs,
                                    size_t count);
-/* Takes the accepted socket @handle. The tunnel ends after the handshake timeout unless it is held.
- */
+/* Makes a tunnel of the accepted socket @handle. The tunnel ends after the handshake timeout unless
+ * a registered client holds it by then. */
 void quic_tunnel_adopt(struct skein_quic *quic, int handle, bool owes_magic);
 
 /* These do nothing unless @addr is that of a live tunnel. */

@@ -1,8 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * A write is a call to the stream's home shard. A read cannot be one, because it may wait forever
- * and the calls between two shards are limited. So a fiber at home reads, and offers each result in
- * a call to the borrower, which returns once the bytes are taken.
+ * Lets a shard (the borrower) use a stream that belongs to another shard (its home). A write is a
+ * call to the home shard. A read cannot be such a call, because it may wait forever and the number
+ * of calls between two shards is limited. So a fiber on the home shard reads, and passes each
+ * result to the borrower in a call that returns once the bytes are consumed.
  */
 #include "net/stream/borrowed.h"
 
@@ -47,7 +48,7 @@ struct write {
 };
 
 /* Retries the call until @fn has run or the fiber is cancelled. @fn must return 0, so that any
- * other result means a cancellation or a lack of fibers. */
+ * other result means that the call was cancelled or no fiber was available. */
 static void
 call_until_run(unsigned shard, int64_t (*fn)(void *arg), void *arg)
 {

@@ -30,8 +30,8 @@ skein_stream_read(struct skein_stream *stream, void *data, size_t count, uint64_
     STREAM_CHECK(stream);
     USAGE_REQUIRE(count > 0, "`count` is 0; pass at least 1");
     ssize_t n = CALLBACK(stream->ops->read(stream, data, count, deadline_ns));
-    /* Record only these codes as an upstream failure. The others already count as the server's
-     * failure, and invite no retry. */
+    /* Record only these codes as an upstream failure. The other codes already count as this
+     * server's own failure, which a client should not retry. */
     if (n < 0 && (n == -SKEIN_EEOF || n == -SKEIN_EPROTO || n == -SKEIN_ECLOSED))
         return fail_to_read((int)n);
     return n;

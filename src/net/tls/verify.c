@@ -91,8 +91,9 @@ has_expired(gnutls_x509_crt_t certificate)
            (time_t)(skein_wall_ns() / 1000000000);
 }
 
-/* GnuTLS knows only the real clock, so the simulator checks dates here. Start dates are left out:
- * every simulation begins on one fixed day, and most certificates were issued after it. */
+/* GnuTLS knows only the real clock, so the simulator checks dates here. It does not check the start
+ * of validity, because every simulation begins on one fixed day, and most certificates were issued
+ * after it. */
 static unsigned
 simulated_date_status(gnutls_x509_trust_list_t authorities, gnutls_x509_crt_t *chain,
                       unsigned count)
@@ -168,8 +169,9 @@ append_common_name(struct skein_identity *identity, gnutls_datum_t subject)
     }
 }
 
-/* A subject that does not fit is replaced by the key's hash, because a part of it could pass for
- * another subject. The common name follows, by which a server finds the user. */
+/* Fills in the identity from a certificate. A subject that is too long is replaced by the key's
+ * hash, because a truncated subject could pass for another subject. The common name is appended to
+ * the hash, because servers look up the user by that name. */
 static bool
 identify(gnutls_x509_crt_t leaf, struct skein_identity *out_identity)
 {

@@ -20,7 +20,8 @@ _Static_assert(SKEIN_BINDING_STACK_BYTES == DEEP_STACK_BYTES, "as the public hea
 
 enum frame_kind { FRAME_PLAIN, FRAME_KEYED, FRAME_TIMER };
 
-/* A state machine whose state is one object of the binding's language, instead of a table. */
+/* A state machine whose state (a "value state") is one object in the binding's language, instead of
+ * a table. */
 struct value {
     struct binding *binding;
     void *state;
@@ -307,7 +308,8 @@ static void
 apply_and_compare(struct binding *binding, skein_binding_run_fn *fn, void *state,
                   const struct skein_command *command, struct skein_reply *reply)
 {
-    /* Always collect the reply, although most replicas are not asked for it. */
+    /* Always collect the reply for comparison, even on replicas that have no client waiting for
+     * it. */
     struct wire_writer own = {0};
     if (run(binding, fn, state, command, &(struct skein_reply){&own}, true))
         compare_results(binding, state, command, &own);
@@ -551,9 +553,10 @@ value_load(void *machine, struct skein_source *source)
 }
 
 /*
- * Converts a snapshot of a value state into a table, and returns 1, or 0 if the snapshot is already
- * a table's. A table's snapshot begins with the lengths of its first chunk and first key, or with
- * zeros. Read as a value's length, those bytes give 0 or at least 4 GiB.
+ * Converts a snapshot of a value state into a table, and returns 1. Returns 0 if the snapshot
+ * already holds a table. The first bytes tell the two apart: a table's snapshot begins with the
+ * lengths of its first chunk and first key, or with zeros. Read as a value's length, those bytes
+ * give 0 or at least 4 GiB.
  */
 static int
 convert(void *table, struct skein_source *source)

@@ -72,7 +72,8 @@ sets_same_option(const char *flag, const char *other)
     return count == strcspn(other, "=") && strncmp(flag, other, count) == 0;
 }
 
-/* Checkpoints are frequent and little log is kept, so that a short run saves and loads states.
+/* Builds a node's flags. They make checkpoints frequent and keep little log, so that a short run
+ * saves and loads states.
  * **Returns** the number of flags. The caller frees @out_argv. */
 static int
 make_flags(const struct fleet *fleet, char *node, char *peers, char ***out_argv)

@@ -3,7 +3,8 @@
 #include "base/mem.h"
 #include "raft/internal.h"
 
-/* This takes a quarter of a second at 500 kbit/s. */
+/* Data in flight beyond this size counts as a backlog. It takes a quarter of a second to send at
+ * 500 kbit/s. */
 #define BACKLOG_BYTES (16u << 10)
 
 static void

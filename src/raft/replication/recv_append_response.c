@@ -81,7 +81,7 @@ raft_on_append_response(struct raft *raft, const struct raft_message *m)
         return 0;
     struct raft_progress *p = raft_peer(raft, m->from);
     if (!p)
-        return 0; /* not, or no longer, a member */
+        return 0; /* the sender is not a member */
     if (!m->reject && m->index > raft_log_last(&raft->log))
         return -SKEIN_EPROTO;
     p->recent_active = true;

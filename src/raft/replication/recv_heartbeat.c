@@ -19,7 +19,8 @@ raft_follow_commit(struct raft *raft, const struct raft_message *m)
         raft_commit_to(raft, last);
         return 0;
     }
-    /* The leader believes in more than we hold: our disk lost it. */
+    /* The leader believes that this node has more entries than it does, so the disk has lost
+     * them. */
     if (raft->options.etcd_rules)
         return -SKEIN_EPROTO;
     sometimes("raft.follower_lost_entries");
@@ -34,7 +35,8 @@ raft_on_heartbeat(struct raft *raft, const struct raft_message *m)
         return 0;
     raft->replicated_index = m->reject_hint;
     bool sleep = m->context == RAFT_CONTEXT_SLEEP;
-    /* The leader's clock goes back only with the promise that it stands for (lease.c). */
+    /* Echo the leader's timestamp only if this node makes the lease promise, because the leader
+     * takes the echo as that promise (lease.c). */
     bool promised = raft->options.lease_ns && !sleep;
     raft_send(raft, (struct raft_message){.type = RAFT_HEARTBEAT_RESPONSE,
                                           .to = m->from,
@@ -43,8 +45,9 @@ raft_on_heartbeat(struct raft *raft, const struct raft_message *m)
     return raft_follow_commit(raft, m);
 }
 
-/* Empty appends wait behind a large entry that crosses a slow line, and then enter the line's queue
- * all at once. So the pauses between them double until the follower advances. */
+/* Returns whether to skip the empty append after this heartbeat. On a slow link, empty appends pile
+ * up behind a large entry and then enter the link's queue all at once. The pauses between them
+ * therefore double until the follower advances. */
 static bool
 skips_empty_append(struct raft_progress *p)
 {
@@ -67,14 +70,15 @@ raft_on_heartbeat_response(struct raft *raft, const struct raft_message *m)
     p->recent_active = true;
     p->paused = false;
     raft_lease_on_answer(raft, p, m->index);
-    /* With a full window this is an empty append: if everything in it was lost, the answer says so.
-     */
+    /* If the window is full, the append sent here is empty. The answer to it reveals whether all
+     * appends in the window were lost. */
     if (skips_empty_append(p))
         raft_send_one(raft, p);
     else if (p->match < raft_log_last(&raft->log) || p->state == RAFT_PROBE)
         raft_send_append(raft, p);
-    /* The successor may have missed the request to campaign, or have been unable to follow it while
-     * it loaded a snapshot. Writes are held meanwhile, so the request is repeated. */
+    /* Repeat the request to campaign during a leadership transfer, because writes are held until
+     * the transfer ends. The successor may have missed the request, or may have been loading a
+     * snapshot. */
     if (!raft->options.etcd_rules)
         raft_transfer_maybe_finish(raft, p);
     sometimes_if(m->context > 0 && m->context < raft_reads_seq(raft),

@@ -7,7 +7,8 @@
 #include "raft/catch_up.h"
 #include "raft/internal.h"
 
-/* A probe is repeated at each heartbeat until it is answered, so it carries little. */
+/* The size limit of a probe. It is small because a probe is repeated at each heartbeat until it is
+ * answered. */
 #define PROBE_BYTES_MAX 1024u
 
 static void
@@ -70,7 +71,8 @@ raft_send_heartbeats(struct raft *raft)
             continue;
         bool unbounded = mutation_on(MUTATION_COMMIT_BEYOND_APPEND) || raft->log.commit < p->match;
         uint64_t commit = unbounded ? raft->log.commit : p->match;
-        /* Lowering it makes an append repeat the index, which would only lengthen a backlog. */
+        /* Do not lower sent_commit while the peer has a backlog. That would cause another append
+         * with the commit index, which would only lengthen the backlog. */
         if (commit > p->sent_commit || !raft_progress_has_backlog(p))
             p->sent_commit = commit;
         raft_send(raft, (struct raft_message){.type = RAFT_HEARTBEAT,
@@ -247,7 +249,7 @@ send_append(struct raft *raft, struct raft_progress *p, bool even_empty)
     size_t count = 0;
     struct raft_entry *entries = NULL;
     uint64_t room = room_for(raft, p);
-    /* A probe need not carry entries. Without them it leaves a follower's stale tail in place. */
+    /* A probe need not carry entries. An empty probe leaves a follower's stale entries in place. */
     bool has_room = room && !raft_inflights_full(&p->inflights, &raft->options);
     if (p->state == RAFT_PROBE)
         has_room = (room || !raft->options.caller_catches_up) &&
