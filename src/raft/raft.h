@@ -390,7 +390,7 @@ int raft_propose(struct raft *raft, struct bytes data, uint64_t *out_index,
 /*
  * raft_propose_config - propose a configuration change, like raft_propose. At most one change is
  * uncommitted at a time, and none is accepted before the leader has committed an entry of its own
- * term . It takes effect when applied. **Returns** in addition -SKEIN_EBUSY: another change is not
+ * term. It takes effect when applied. **Returns** in addition -SKEIN_EBUSY: another change is not
  * applied yet, or no entry of this term is committed yet; -SKEIN_EINVALID: the configuration in
  * force does not allow it (raft_next gives the reason), or it would change nothing. With etcd_rules
  * an empty normal entry takes the place of a change that comes while another is pending, or enters

@@ -61,7 +61,7 @@ enum delivery_event_type {
     /* The connection broke. The next TICK, SUSPECTED or GONE event acts on that. */
     DELIVERY_ON_BROKEN,
     DELIVERY_ON_TICK,      /* time has passed, and the target is not suspected */
-    DELIVERY_ON_SUSPECTED, /* the target is deposed or silent, but may still reply */
+    DELIVERY_ON_SUSPECTED, /* the target is deposed or its path is mute, but it may still reply */
     DELIVERY_ON_GONE,      /* the target has been suspected for too long */
     DELIVERY_ON_ANSWER,    /* the inquiry has ended; a negative status means that it failed */
     DELIVERY_ON_END /* the request ends with this status, as at its deadline; valid in any state */

@@ -23,7 +23,7 @@ struct replica;
 
 enum timeout {
     /* The first three kinds are the failure detector's, and use the round trip to the peer in
-     * question. The later kinds' comments begin with their length in units. */
+     * question. A number at the start of a later kind's comment is its length in units. */
     TIMEOUT_PING,    /* the pause between pings to a peer that is overdue */
     TIMEOUT_SILENCE, /* a peer that leaves pings unanswered for this long is silent */
     TIMEOUT_OUTAGE,  /* a longer delay is an outage, even on a busy machine */

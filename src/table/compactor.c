@@ -9,7 +9,7 @@
  * - its gaps are not small, and the table is quiet or somebody needs the memory.
  *
  * Steps run in a timer, and so between fibers, when nobody has a pointer from `peek` or `edit`. The
- * timer stops once a quiet table is compact, and the next change to the heap restarts it.
+ * timer stops once a quiet table is compact, and the heap's on_change callback restarts it.
  */
 #include "table/compactor.h"
 

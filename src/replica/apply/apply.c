@@ -32,8 +32,8 @@
 
 #include <inttypes.h>
 
-/* Stores a reply that was too long for its session to keep. This is done only if there is a
- * sequencer, which means that the state machine is the store. Only the store has blocked clients,
+/* Stores a reply that its session has not kept, such as a long reply. This is done only if there is
+ * a sequencer, which means that the state machine is the store. Only the store has blocked clients,
  * which need their replies at any length. */
 static void
 hold_long_reply(struct replica *replica, struct bytes reply)

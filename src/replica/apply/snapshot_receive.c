@@ -324,7 +324,7 @@ process(struct replica *replica, uint32_t from, struct bytes data)
     if (rc < 0) {
         replica_log(replica, OBS_WARN, "snapshot failed", "from=%u error=%s", from,
                     skein_error_name(rc));
-        /* Keep the partial file if the node is stopping. */
+        /* Keep the partial file if the node is stopping, so that it can resume the transfer. */
         end_transfer(replica, rc == -SKEIN_ECANCELED);
         sometimes("snapshot.receive_failed");
         answer.state = ENVELOPE_ACK_FAILED;

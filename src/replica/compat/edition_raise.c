@@ -100,7 +100,8 @@ read_by(const struct replica *replica, const struct replica_peer *member)
         return peer->edition;
     /*
      * Assume that a member reads the first Raft group's edition, as all members of that group must.
-     * A member that is down then does not block splits and transactions in the other Raft groups.
+     * A member that is down then does not keep the other Raft groups from the splits and
+     * transactions that the first group already allows.
      */
     const struct replica *first = replica->group ? replica->host->groups[0] : NULL;
     if (first && first->edition.log >= REPLICA_EDITION_CONTROL &&
@@ -331,8 +332,8 @@ edition_await_control(struct replica *replica, uint64_t deadline_ns)
         return -SKEIN_EFORMAT;
     int rc = control_submit(replica, CONTROL_PROBE, (struct bytes){0}, deadline_ns, &reply);
     bytes_unref(&reply);
-    /* The probe is always rejected with -SKEIN_EINVALID. Report an unknown outcome of the probe as
-     * a definite error, because the caller's write has not been sent. */
+    /* The probe is meant to be rejected with -SKEIN_EINVALID. Report an unknown outcome of the
+     * probe as a definite error, because the caller's write has not been sent. */
     if (rc < 0 && rc != -SKEIN_EINVALID)
         return rc == -SKEIN_EUNKNOWN ? -SKEIN_ENOLEADER : rc;
     host->requests.local_count++; /* replica_stop waits for this fiber */

@@ -760,7 +760,7 @@ divide_collect(struct divide *divide, uint32_t generation)
     }
     bool is_fenced = fence_offline_generation(divide->replica) == generation;
     /* @generation must directly follow the generation at the marker. Otherwise the first fence
-     * after the marker belongs to another split. */
+     * after the marker does not belong to this split. */
     if (divide->generation + 1 != generation)
         return -SKEIN_EMOVED;
     if (is_fenced && mutation_on(MUTATION_LOST_TAIL)) {

@@ -14,7 +14,8 @@
  * with its handshakes. */
 #define DIAL_ROUND_TRIPS 6u
 #define GRACE_DOUBLINGS_MAX 10u
-/* After a pause in the probing, this many probes must confirm that the path is still silent. */
+/* After a pause in the probing, this many probes must confirm that the path is still mute
+ * (replica/peer_path.h). */
 #define CONFIRMING_COUNT 3u
 #define SAMPLE_KEEP_ALIVES 3u
 

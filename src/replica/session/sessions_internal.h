@@ -8,7 +8,7 @@
 #include "table/table.h"
 
 /* The internals of sessions: sessions.c takes commands, sessions_record.c reads and writes one
- * session's record, sessions_stream.c and sessions_stream.c saves and loads all sessions. */
+ * session's record, and sessions_stream.c saves and loads all sessions. */
 
 #define SESSIONS_KEY_BYTES_MAX 17u
 

@@ -297,7 +297,7 @@ fill_table(struct filling *filling, bool drops_locks, const struct checkpoint_in
         rc = persist_write(ops, filling->machine, sessions, info);
     sessions_close(sessions);
     ops->close(filling->machine);
-    if (rc < 0) { /* clean up, so that the restore can be repeated */
+    if (rc < 0) { /* clean up, so that the restore can be repeated, as on a larger disk */
         char path[4200];
         snprintf(path, sizeof path, "%.4000s/%s", dir, ops->directory);
         (void)!skein_file_remove_tree(path);

@@ -40,7 +40,8 @@ needed_for_flushes(struct replica *replica, const struct table_size *size)
 
 /* Returns the disk space that checkpoint files need. The log is truncated only once a new
  * checkpoint is complete, while the previous checkpoint still exists. While a checkpoint is being
- * written, the next checkpoint must also fit into the space that it will free. */
+ * written, the next checkpoint must fit too, and may use the space that the current checkpoint will
+ * free. */
 static uint64_t
 needed_for_files(const struct replica *replica)
 {

@@ -308,7 +308,7 @@ judge_lock(struct txn *txn, struct txn_part *part)
             txn->blocked_hash = part->reply.blocked_hash;
         note_hot(txn, part);
         return -SKEIN_EAGAIN;
-    default: /* recovery has ended this transaction, or raised the floor above its id */
+    default: /* recovery has ended this transaction, or raised the floor to end another one */
         if (part->reply.floor > txn->coordinator->timestamp)
             txn->coordinator->timestamp = part->reply.floor;
         if (part->step > 1)
@@ -342,7 +342,8 @@ worse(int a, int b)
 }
 
 /* Returns whether the transaction needs a partition that is not answering, and so is unlikely to
- * commit. The attempt then fails before it takes or keeps a lock, and await_silent waits. */
+ * commit. The attempt then fails before it takes or keeps a lock, and await_silent waits without
+ * holding any lock. */
 static bool
 needs_silent_partition(struct txn *txn)
 {

@@ -30,7 +30,8 @@
 /* The default size of the map. It takes only address space, because no page is touched before it
  * has data. */
 #define MAP_BYTES_DEFAULT ((uint64_t)1 << 40)
-/* The map is made this many times as large as the opened file, so that the file can grow. */
+/* The map starts at least this many times as large as the opened file, if the address space allows,
+ * so that the file can grow before the map has to. */
 #define MAP_ROOM 4u
 
 /* The number of tables, on all threads, that have taken a share of the address space. */

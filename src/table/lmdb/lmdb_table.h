@@ -29,8 +29,8 @@
  * crash the process.
  *
  * **Faults.** get and cursors read through a mapping: a page that is not in memory blocks the shard
- * until the disk answers. After a slow read of the base, `warm` reads ahead on a helper thread for
- * a while. While everything is in memory, `warm` does nothing.
+ * until the disk answers, unless it was read ahead. After a slow read of the base, `warm` reads
+ * ahead on a helper thread for a while. While everything is in memory, `warm` does nothing.
  */
 
 struct table_lmdb_options {
