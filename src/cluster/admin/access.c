@@ -58,7 +58,9 @@ access_view_of(const struct replica *replica)
     return (struct access_view){control_registry(replica), replica_log_time_ms(replica)};
 }
 
-/* The role of the user @prefix @name if it has all of @flags, and @otherwise if there is no user.
+/*
+ * Looks up the user whose name is @prefix followed by @name. Returns the user's role if the user
+ * has all of @flags, and @otherwise if no such user exists.
  */
 static enum skein_role
 user_role(struct table *registry, const char *prefix, const char *name, unsigned flags,
@@ -92,7 +94,7 @@ find(struct table *registry, const char *prefix, const char *text, struct access
     return 0;
 }
 
-/* The signed part of a token. Returns its length. */
+/* Writes the signed part of a token to @out, and returns its length. */
 static size_t
 format_claims(const struct access_record *record, char out[ACCESS_TOKEN_TEXT_BYTES])
 {
@@ -121,7 +123,10 @@ access_token_make(struct access_record *record, char out_token[ACCESS_TOKEN_TEXT
     return 0;
 }
 
-/* Log time keeps a node whose clock is behind from extending a token's life. */
+/*
+ * Expiry is also checked against log time, so that a node whose clock is behind does not extend a
+ * token's life.
+ */
 static int
 find_token(struct access_view view, const char *id, struct access_record *out_record)
 {
@@ -253,7 +258,7 @@ has_user(struct table *registry, const char *prefix, const char *name)
     struct bytes value = {0};
     if (snprintf(record_name, sizeof(record_name), ACCESS_USERS "%s%s", prefix, name) >=
         (int)sizeof(record_name))
-        return false; /* no user has so long a name */
+        return false; /* the name is too long to be a user's */
     bool exists = registry_get(registry, record_name, &value);
     bytes_unref(&value);
     return exists;

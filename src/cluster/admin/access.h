@@ -6,8 +6,8 @@
 #include "skein/admin.h"
 
 /*
- * Who has which role, according to this node's copy of the registry. Nothing here suspends or needs
- * JSON, so the RESP port enforces roles in every build.
+ * Looks up the roles of clients, according to this node's copy of the registry. Nothing here
+ * suspends or needs JSON, so the RESP port enforces roles in every build.
  *
  *   "anonymous"      the highest role of a client without credentials
  *   "key/" KEY       a grant to a public key
@@ -45,27 +45,29 @@
 struct access_record {
     enum skein_role role;
     uint64_t id, created_s, expiry_s;
-    struct skein_public_key key; /* that holds the grant, or that verifies the token */
+    struct skein_public_key key; /* the key that has the grant, or that verifies the token */
     char name[ACCESS_NAME_BYTES];
 };
 
 void access_record_encode(struct wire_writer *out, const struct access_record *record);
 bool access_record_decode(struct bytes value, struct access_record *out_record);
-/* access_record_name - @prefix and then @text in lower case. Returns @out. */
+/* access_record_name - write @prefix and then @text in lower case to @out. Returns @out. */
 const char *access_record_name(const char *prefix, const char *text,
                                char out[ACCESS_RECORD_NAME_BYTES]);
 
 /* access_role_find - **Returns** the role with that name, or -1. */
 int access_role_find(const char *name);
 
-/* access_token_make - draw the id and key of @record, and write its token.
- * **Returns** as skein_key_generate. */
+/*
+ * access_token_make - generate a random id and key for @record, and write its token to @out_token.
+ * **Returns** as skein_key_generate.
+ */
 int access_token_make(struct access_record *record,
                       char out_token[ACCESS_TOKEN_TEXT_BYTES]) SKEIN_MUST_CHECK;
 
-/* The records that a node goes by: a member's registry, or a copy of it (root.h). */
+/* The records that a node checks access against: a member's registry, or a copy (root.h). */
 struct access_view {
-    struct table *registry; /* NULL: there is none, and tokens and keys have no role */
+    struct table *registry; /* if NULL, tokens and keys have no role */
     uint64_t log_time_ms;
 };
 struct access_view access_view_of(const struct replica *replica);
@@ -76,34 +78,49 @@ struct access_view access_view_of(const struct replica *replica);
 int access_token_check(struct access_view view, const char *token, size_t count,
                        struct access_record *out_record) SKEIN_MUST_CHECK;
 
-/* The present role of a token that was checked before, and of a key, which has @ungranted without a
- * grant. */
+/*
+ * These return the current role of a token that was checked before, or of a key. A key without a
+ * grant has the role @ungranted.
+ */
 enum skein_role access_token_role(struct access_view view, uint64_t id);
 enum skein_role access_key_role(struct access_view view, const struct skein_public_key *key,
                                 enum skein_role ungranted);
 /* access_token_has_user - whether the rules of a user replace the role of that token. */
 bool access_token_has_user(struct access_view view, uint64_t id);
-/* access_user_of - name the user who would hold the rules of a token, or else of @key. */
+/*
+ * access_user_of - write the name of the user whose rules would apply to the token, or to @key if
+ * there is no token. That user need not exist.
+ */
 void access_user_of(struct access_view view, uint64_t token_id, const struct skein_public_key *key,
                     char out_user[2 * ACCESS_NAME_BYTES]);
-/* access_role_without_user - the highest role of the valid tokens and grants whose rules are those
- * of @user, such as "token:ci"; none if there are none. The view must have a registry. */
+/*
+ * access_role_without_user - return the highest role among the valid tokens and grants that belong
+ * to @user, such as "token:ci", or no role if there are none. The view must have a registry.
+ */
 enum skein_role access_role_without_user(struct access_view view, struct bytes user);
-/* access_key_is_limited - whether @key has a grant that leaves it less than an admin may do. */
+/* access_key_is_limited - whether @key has a grant that allows less than an admin may do. */
 bool access_key_is_limited(struct access_view view, const struct skein_public_key *key);
-/* access_limits_anybody - whether a client that does not log in can have rules: those of the user
- * "default", or of its certificate's. */
+/*
+ * access_limits_anybody - whether any rules can apply to a client that does not log in. These are
+ * the rules of the user "default", or of the user that the client's certificate names.
+ */
 bool access_limits_anybody(struct access_view view);
 /* access_anonymous_role - **Returns** false while the node has no registry. */
 bool access_anonymous_role(struct access_view view, enum skein_role *out_role);
-/* access_view_anonymous_role - as set-anonymous has set it, whatever the user "default" may do. */
+/*
+ * access_view_anonymous_role - return the role that set-anonymous has set, without the limits of
+ * the user "default".
+ */
 enum skein_role access_view_anonymous_role(struct access_view view);
 
 /* Failed logins after which a connection is closed, on any port. */
 #define ACCESS_FAILED_LOGINS_MAX 32
 
-/* The lines of the log's module `audit`, which are the same for every port and kind of node.
- * @path: "resp", "http" or "quic". @result: "done", or why the request failed. */
+/*
+ * These write the audit lines of the log (module `audit`), which have the same format for every
+ * port and kind of node. @path is "resp", "http" or "quic". @result is "done", or the reason why
+ * the request failed.
+ */
 struct skein_addr;
 void access_log_failed_login(const char *path, const struct skein_addr *client);
 void access_log_change(const char *path, const char *result, const char *message);

@@ -21,7 +21,10 @@ admin_subject_of(const struct skein_admin *admin)
                                   admin->group_count, admin->options.loopback_peers_only};
 }
 
-/* A port may serve a single Raft group of several, which need not be the first. */
+/*
+ * A subject with a single Raft group uses its own replica, which need not be the node's first
+ * group, because a port may serve just one of several groups.
+ */
 struct replica *
 admin_subject_group(const struct admin_subject *subject, uint32_t group)
 {
@@ -190,7 +193,10 @@ identify(struct skein_admin *admin, struct admin_caller *caller)
             caller->role = SKEIN_ROLE_ADMIN;
         else if (options->check_password)
             caller->role = options->check_password(options->arg, caller->user, caller->secret);
-        /* A refused name is not recorded, because people type passwords in its place. */
+        /*
+         * The name of a refused user is not recorded, because people sometimes type a password as
+         * the name.
+         */
         snprintf(caller->name, sizeof(caller->name), "user:%s", caller->role ? caller->user : "?");
         return caller->role ? 0 : -SKEIN_EINVALID;
     case ADMIN_BY_LOGIN:
@@ -281,8 +287,10 @@ role_needed(const struct admin_call *call)
     return is_client ? SKEIN_ROLE_OBSERVER : call->operation->role;
 }
 
-/* Whether a stale call finds no leader, and so skips catching up. A tool makes a call for each
- * megabyte of history, and each call would wait in vain. */
+/*
+ * Whether the call accepts stale data and no leader is known, in which case the node does not try
+ * to catch up. A tool makes one call per megabyte of history, and each call would wait in vain.
+ */
 static bool
 has_nobody_to_ask(const struct admin_call *call)
 {
@@ -315,8 +323,9 @@ admin_authorize(struct admin_call *call)
     bool may_be_new = rc == -SKEIN_ENOTFOUND || (!allowed && caller->kind == ADMIN_BY_KEY) ||
                       (rc < 0 && caller->kind == ADMIN_BY_PASSWORD);
     bool privileged = allowed && call->operation->role > SKEIN_ROLE_MONITOR;
-    /* A witness sends the caller's tool on to another node, whatever role the caller seems to have
-     * here. */
+    /*
+     * A witness redirects the client to another node, whatever role the caller seems to have here.
+     */
     if (admin_is_witness(admin) && call->operation->role > SKEIN_ROLE_MONITOR &&
         rc != -SKEIN_EINVALID) {
         rc = -SKEIN_EAGAIN;

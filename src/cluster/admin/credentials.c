@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Failed logins, and credentials that are about to run out: tokens and the HTTP certificate. */
+/* Reports failed logins, and tokens and HTTP certificates that are about to expire. */
 #include <inttypes.h>
 #include <stdio.h>
 
@@ -48,7 +48,10 @@ struct survey {
     bool has_admin, has_lasting_admin;
 };
 
-/* A short-lived token is meant to expire, so the notice is at most a quarter of its life. */
+/*
+ * Warns of a token that expires soon. The warning period is at most a quarter of the token's life,
+ * because a short-lived token is meant to expire.
+ */
 static void
 look_at_token(void *arg, struct bytes value)
 {
@@ -64,7 +67,7 @@ look_at_token(void *arg, struct bytes value)
         *first_s = token.expiry_s;
     survey->has_admin |= token.role == SKEIN_ROLE_ADMIN;
     survey->has_lasting_admin |= token.role == SKEIN_ROLE_ADMIN && survey->now_s < notice_from_s;
-    /* When the notice begins or the node starts, and then each day. */
+    /* Warn when the warning period begins or the node starts, and then once a day. */
     if (survey->now_s < notice_from_s ||
         (survey->before_s >= notice_from_s && survey->before_s / DAY_S == survey->now_s / DAY_S))
         return;
@@ -100,7 +103,7 @@ admin_judge_credentials(struct skein_admin *admin, json_t *troubles)
     registry_each(registry, ACCESS_TOKENS, look_at_token, &survey);
     if (credentials->token_expiry_s)
         credentials->looked_s = survey.now_s;
-    /* Every member has the same tokens, so only the leader speaks for them. */
+    /* Only the leader reports this problem, because every member has the same tokens. */
     if (survey.has_admin && !survey.has_lasting_admin && admin->replica &&
         replica_leads(admin->replica) && admin_anonymous_role(admin) < SKEIN_ROLE_ADMIN)
         json_array_append_new(troubles,

@@ -19,7 +19,7 @@
 struct reader {
     struct admin_call *call;
     const char *types;
-    uint32_t node; /* 0: any */
+    uint32_t node; /* 0 selects all nodes */
     uint64_t local, note, time_ms;
     uint64_t reported_dropped[REGISTRY_JOURNAL_COUNT];
     bool reports_loss, changed_process;
@@ -78,7 +78,10 @@ resume(struct reader *reader, const char *cursor)
     reader->reports_loss = true;
     if (process == events->process && reader->local <= events->last)
         return;
-    /* Another process has its own ring, in which the time is the best guess at the position. */
+    /*
+     * The cursor is from another process, so its position is not valid in this process's ring.
+     * Estimate the position from the cursor's time.
+     */
     reader->changed_process = true;
     reader->local = last_dropped_local(events);
     for (const json_t *next; (next = local_after(events, reader->local)); reader->local++)
@@ -174,7 +177,7 @@ step(struct reader *reader, struct table *registry)
     return event;
 }
 
-/* The next wanted event, or NULL. It may yield. */
+/* Returns the next event that the reader wants, or NULL. It may yield. */
 static json_t *
 next(struct reader *reader)
 {
@@ -204,7 +207,7 @@ next(struct reader *reader)
     return event;
 }
 
-/* Positions the reader, and returns the past events that come first. */
+/* Sets the reader's start position, and returns the past events to send before new ones. */
 static json_t *
 begin(struct reader *reader, struct admin_call *call, const char *types, int64_t last_default)
 {
@@ -242,8 +245,10 @@ list(struct admin_call *call, const char *types)
     admin_reply(call, json_pack("{s:o,s:o}", "events", events, "cursor", cursor_of(&reader)));
 }
 
-/* The application's events and the audit log are replicated state, which a witness lacks. It would
- * confirm a stream of them and deliver nothing. */
+/*
+ * Refuses a request for the application's events or the audit log on a witness, which lacks that
+ * replicated state. The witness would otherwise accept the stream and never deliver an event.
+ */
 static bool
 has_wanted_types(struct admin_call *call)
 {
@@ -298,7 +303,7 @@ follow_here(struct admin_call *call, admin_send_fn *send, void *arg)
     struct skein_admin *admin = call->admin;
     struct reader reader;
     json_t *past = begin(&reader, call, admin_text(call->args, "types"), 0);
-    /* The first sign of life tells the client that it will miss nothing from here on. */
+    /* The first keep-alive tells the client that it will miss no event from here on. */
     int rc = send(arg, NULL);
     for (size_t i = 0; i < json_array_size(past) && rc == 0; i++)
         rc = send(arg, json_array_get(past, i));

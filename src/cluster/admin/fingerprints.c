@@ -6,7 +6,7 @@
 #include "base/crc32c.h"
 #include "cluster/admin/places.h"
 
-#define EXPIRY_BYTES 8u /* with which an exported value begins */
+#define EXPIRY_BYTES 8u /* the size of the expiry time at the start of an exported value */
 
 /* **Returns** the rest of @name, or NULL if it does not begin with @prefix. */
 static const char *
@@ -31,7 +31,10 @@ add_record(json_t *all, const char *name, struct bytes value, struct bytes setti
         if (access_record_decode(value, &record) && record.expiry_s > skein_wall_ns() / SECOND_NS)
             label = admin_json_format("the token %s (%s)", record.name, rest);
     } else if ((rest = after_prefix(name, CLUSTER_SETTING_PREFIX))) {
-        /* The record differs even after the same value was set again. */
+        /*
+         * Use only the setting's value, because its record changes even when the same value is set
+         * again.
+         */
         const char *text = cluster_settings_find(settings, rest).value;
         if (text)
             value = bytes_borrow(text, strlen(text));

@@ -6,9 +6,11 @@
 
 struct table;
 
-/* admin_fingerprints - a new object that maps each user, token, grant and setting of @registry,
- * such as "the user shop", to a text that changes with it. A restore compares the backup's with the
- * cluster's. @registry may be NULL. */
+/*
+ * admin_fingerprints - return a new object that maps each user, token, grant and setting of
+ * @registry, such as "the user shop", to a fingerprint of its content. A restore compares the
+ * backup's fingerprints with the cluster's. @registry may be NULL.
+ */
 json_t *admin_fingerprints(struct table *registry);
 
 #endif

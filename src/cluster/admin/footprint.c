@@ -22,8 +22,10 @@
 
 /* The memory that the log, the clients and the program may use on top of twice the data. */
 #define OVERHEAD_BYTES (256 * MIB)
-/* Memory use is not judged if the tables are smaller than this, because the node's state is then
- * probably on disk or in a service's own structures. */
+/*
+ * Memory use is not checked if the tables are smaller than this, because the node's state is then
+ * probably on disk or in a service's own structures.
+ */
 #define JUDGED_BYTES_MIN (32 * MIB)
 #define HIGH_FOR_NS (300 * SECOND_NS)
 

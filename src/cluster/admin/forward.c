@@ -73,14 +73,17 @@ admin_send_news(struct skein_admin *admin)
     if (json_array_size(news) == 0)
         return;
     admin->peers.news = json_array();
-    /* News that cannot be delivered now is dropped, as it is between members. */
+    /* Reports and events that cannot be delivered now are dropped, as between members. */
     (void)ask(admin->partitions, REPLICA_WRITE, json_pack("{s:o}", "news", news),
               timeouts_deadline(node_timeouts(admin->replica, admin->partitions), TIMEOUT_ANSWER),
               &reply);
     json_decref(reply);
 }
 
-/* Each page continues from the cursor of the last, so a failed request loses nothing. */
+/*
+ * Each page of events continues from the previous page's cursor, so a failed request loses no
+ * event.
+ */
 void
 admin_follow_root(struct admin_call *call, admin_send_fn *send, void *arg)
 {
@@ -146,7 +149,7 @@ run_call(struct admin_call *call, const json_t *request)
     json_object_update(call->args, json_object_get(request, "args"));
     if (needs_leader(call))
         return -SKEIN_ENOTLEADER;
-    /* A SKEIN command was judged by the rules of its user, and not by a role. */
+    /* A SKEIN command needs no role, because the rules of its user have already authorized it. */
     if (!call->is_command && call->caller.role < operation->role)
         admin_fail(call, 403, "forbidden", "%s needs the role %s, which %s lacks", operation->name,
                    skein_role_name(operation->role), call->caller.name);

@@ -33,7 +33,9 @@
 #define ADMIN_LOCAL_EVENT_COUNT 1024u
 #define ADMIN_HISTORY_COUNT 300u
 
-/* Separate journals, so that a flood of one kind does not push out the others. */
+/*
+ * Each kind of record has its own journal, so that a flood of one kind does not evict the others.
+ */
 enum admin_journal { ADMIN_JOURNAL_AUDIT, ADMIN_JOURNAL_KEY_AUDIT, ADMIN_JOURNAL_APP };
 
 struct admin_events {
@@ -50,7 +52,7 @@ struct admin_audit {
     uint64_t dropped_count, denied_count;
 };
 
-/* A command for the rules of a user to judge (rights.c). */
+/* A command that is to be checked against the rules of a user (rights.c). */
 struct admin_question {
     const char *user;
     const char *words[3];
@@ -64,7 +66,7 @@ struct admin_credentials {
     admin_failure_fn *on_failure;                                          /* may be NULL */
     bool (*rules_allow)(void *arg, const struct admin_question *question); /* may be NULL */
     uint64_t login_failure_count, reload_failure_count;
-    uint64_t token_expiry_s; /* of the first token to expire; 0 if there is none */
+    uint64_t token_expiry_s; /* the earliest expiry of any token; 0 if there is none */
     uint64_t looked_s;       /* when the tokens' expiry was last checked */
 };
 
@@ -76,7 +78,8 @@ struct admin_report {
 
 struct admin_peers {
     struct admin_report reports[ADMIN_NODE_COUNT_MAX]; /* including this node's report */
-    json_t *told; /* the last report that all members got, without its drifting figures */
+    /* The last report sent to all members, without the figures that change constantly. */
+    json_t *told;
     uint64_t told_ns;
     json_t *news; /* on a data node: the messages that wait for admin_send_news */
     struct pending_table asks;
@@ -97,22 +100,22 @@ struct admin_history {
 };
 
 struct skein_admin {
-    uint64_t magic; /* base/usage.h */
+    uint64_t magic; /* detects misuse (base/usage.h) */
     struct root_access *root;
     bool owns_root;
     struct replica *replica;            /* NULL on a data node */
-    struct partition_shard *partitions; /* NULL if the node runs without them */
+    struct partition_shard *partitions; /* NULL if the node runs without partitions */
     struct skein_shard *shard;
     uint32_t node, group_count; /* group_count: the root's Raft groups on this node */
     const char *data_dir;
-    struct skein_quic *quic; /* of the peer port; may be NULL */
+    struct skein_quic *quic; /* the peer port's endpoint; may be NULL */
     struct skein_admin_options options;
     uint64_t opened_ns;
     struct skein_scope scope;
     struct skein_scope reload_scope; /* ends before the HTTP server, whose certificate it reads */
     struct skein_http_server *http;
     bool http_is_loopback;
-    char url[ADMIN_URL_BYTES];        /* where it listens */
+    char url[ADMIN_URL_BYTES];        /* the URL at which the HTTP server listens */
     char public_url[ADMIN_URL_BYTES]; /* `url` with a host that other machines can reach */
     char *backup_dir;
     uint32_t backup_stream_count;
@@ -170,8 +173,8 @@ struct admin_call {
     uint64_t deadline_ns;
     bool wants_openmetrics;
     bool client_left;    /* ends admin_follow */
-    bool is_forwarded;   /* by another member, so it is not forwarded again */
-    bool is_command;     /* it came in the operation's own SKEIN syntax; implies is_forwarded */
+    bool is_forwarded;   /* another member has forwarded the call, so it is not forwarded again */
+    bool is_command;     /* the call used the operation's own SKEIN syntax; implies is_forwarded */
     bool needs_majority; /* the arguments lack "stale", so a majority must confirm the role */
     bool is_stale;       /* this node's copy of the roles may be used without a majority */
 
@@ -179,9 +182,9 @@ struct admin_call {
     int status;
     int error; /* as given to admin_fail_with */
     json_t *json;
-    const char *content_type; /* of bytes or a file */
+    const char *content_type; /* the type of a result that is bytes or a file */
     struct wire_writer bytes;
-    int file; /* -1: none */
+    int file; /* -1 if the result is not a file */
     uint64_t file_bytes;
     /* If this is set, the result is produced while it is sent, and has no known length. */
     int (*produce)(struct admin_call *call, admin_put_fn *put, void *arg);
@@ -190,7 +193,7 @@ struct admin_call {
 /* ---- call.c ---- */
 
 struct admin_subject admin_subject_of(const struct skein_admin *admin);
-/* admin_subject_group - one of the subject's group_count Raft groups. */
+/* admin_subject_group - return the replica of Raft group @group, which is below group_count. */
 struct replica *admin_subject_group(const struct admin_subject *subject, uint32_t group);
 /* admin_nodes - the numbers of the members, and then of the data nodes. */
 void admin_nodes(const struct skein_admin *admin, struct node_list *out_nodes);
@@ -234,9 +237,11 @@ const char *admin_caller_user(const struct admin_call *call, char out[2 * ACCESS
 /* admin_rules_allow - check an accepted call against the rules of the caller's user. If they deny
  * it, set the result and return false. */
 bool admin_rules_allow(struct admin_call *call);
-/* admin_anonymous_role_without_rules - the anonymous role for a node that stores no users, such as
- * a witness. It allows nothing that the rules of "default" deny, and no change if a certificate may
- * have rules. */
+/*
+ * admin_anonymous_role_without_rules - return the anonymous role for a node that stores no users,
+ * such as a witness. That role allows nothing that the rules of the user "default" deny. If rules
+ * may apply to a client's certificate, the role allows no changes.
+ */
 enum skein_role admin_anonymous_role_without_rules(struct skein_admin *admin);
 
 /* ---- audit.c ---- */
@@ -257,7 +262,7 @@ int admin_journal(struct skein_admin *admin, struct registry_update *update, jso
 
 /* ---- credentials.c ---- */
 
-/* admin_count_failed_login - count and log that the credentials of @call are wrong. */
+/* admin_count_failed_login - count and log @call as a failed login. */
 void admin_count_failed_login(struct admin_call *call);
 /* admin_reload_main - reload the files of the HTTP port's TLS once a second. */
 void admin_reload_main(void *admin);
@@ -284,9 +289,9 @@ bool admin_goes_on(struct admin_call *call);
 
 /* ---- forward.c; all of these suspend ---- */
 
-/* admin_dispatch - run the call's operation: here, or for a data node on a member. */
+/* admin_dispatch - run the call's operation on this node, or on a member if this is a data node. */
 void admin_dispatch(struct admin_call *call);
-/* admin_follow_root - admin_follow on a data node. */
+/* admin_follow_root - the variant of admin_follow for a data node. */
 void admin_follow_root(struct admin_call *call, admin_send_fn *send, void *arg);
 /* admin_send_news - send the reports and events that this data node has queued to a member. */
 void admin_send_news(struct skein_admin *admin);
@@ -307,8 +312,10 @@ void admin_relay(struct skein_admin *admin, uint32_t node, json_t *message);
 /* admin_tell_leader - send {@kind: @value} to the leader. **Returns** whether it was sent. */
 bool admin_tell_leader(struct skein_admin *admin, const char *kind, json_t *value);
 void admin_keep_report(struct skein_admin *admin, uint32_t node, json_t *report);
-/* admin_report_of - @node's last report, borrowed; NULL if there is none, or with @fresh if it is
- * out of date. */
+/*
+ * admin_report_of - return @node's last report, which is borrowed. Returns NULL if there is none,
+ * or if @fresh is set and the report is out of date.
+ */
 json_t *admin_report_of(const struct skein_admin *admin, uint32_t node, bool fresh);
 /* admin_ask - run @operation on @node, which may be this one, and make its result that of @call. */
 void admin_ask(struct admin_call *call, uint32_t node, const char *operation, json_t *args,
@@ -329,24 +336,33 @@ struct admin_meter;
 struct admin_meter *admin_meter_open(void);
 /* admin_meter_close - free @meter after its measurement in progress has ended. Suspends. */
 void admin_meter_close(struct admin_meter *meter);
-/* admin_make_report - what this node says about itself. Suspends. */
+/* admin_make_report - create this node's report about itself. Suspends. */
 json_t *admin_make_report(struct skein_admin *admin, struct admin_meter *meter);
 
 void admin_history_add(struct skein_admin *admin);
-/* admin_describe_member - the fields that every list of members has. */
+/* admin_describe_member - describe @member with the fields common to all lists of members. */
 json_t *admin_describe_member(const struct admin_subject *subject,
                               const struct replica_member *member);
 
-/* admin_describe_standbys - an array, which is empty without automatic recovery. */
+/*
+ * admin_describe_standbys - return an array of the standbys, which is empty without automatic
+ * recovery.
+ */
 json_t *admin_describe_standbys(struct skein_admin *admin);
 
 /* admin_health - run the checks of a probe, appending each result to @checks. */
 bool admin_health(struct skein_admin *admin, bool ready, json_t *checks);
-/* admin_health_cheaply - the readiness checks, for a periodic report. While all pass, it visits the
- * partitions' replicas less often the more there are. @next_walk_ns starts at 0. */
+/*
+ * admin_health_cheaply - run the readiness checks for a periodic report. While all checks pass, it
+ * visits the partitions' replicas only at intervals, which grow with the number of replicas. Set
+ * *@next_walk_ns to 0 before the first call.
+ */
 void admin_health_cheaply(struct skein_admin *admin, uint64_t *next_walk_ns, json_t *checks);
 
-/* admin_disk_stall_ns - for how long the node's disk has hung, as of those checks; usually 0. */
+/*
+ * admin_disk_stall_ns - how long the node's disk had been hung at the last readiness check; usually
+ * 0.
+ */
 uint64_t admin_disk_stall_ns(const struct skein_admin *admin);
 
 /* ---- health_discovery.c ---- */

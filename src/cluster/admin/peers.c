@@ -17,8 +17,11 @@
 
 #define INBOX_COUNT_MAX 1024
 #define PAUSE_NS (50 * MS_NS)
-/* A quiet member repeats an unchanged report once in this many keep-alive intervals, only to update
- * the figures that drift. Its status messages already show that it is up. */
+/*
+ * While the cluster is idle, a member repeats an unchanged report only once in this many keep-alive
+ * intervals. The repetition only updates the figures that drift, since the member's status messages
+ * already show that it is up.
+ */
 #define REPEAT_KEEP_ALIVES 4u
 #define STARTING_SECONDS 10
 
@@ -68,7 +71,9 @@ admin_broadcast(struct skein_admin *admin, const char *kind, json_t *value)
     wire_writer_deinit(&text);
 }
 
-/* How often @node repeats a report that has no news; 0 if it sends every report. */
+/*
+ * Returns the interval at which @node repeats an unchanged report, or 0 if it sends every report.
+ */
 static uint64_t
 repeat_ns(const struct skein_admin *admin, uint32_t node)
 {
@@ -95,8 +100,10 @@ all_members_can_wait(const struct skein_admin *admin)
     return true;
 }
 
-/* The part of @report whose change must be sent at once. It includes the number of connections
- * made, because a report may have been lost with the previous connection. */
+/*
+ * Returns the fields of @report whose change must be sent at once. They include the number of
+ * connections made, so that a report is sent again after a reconnection, which may have lost it.
+ */
 static json_t *
 steady_part(const struct skein_admin *admin, json_t *report)
 {
@@ -122,7 +129,9 @@ add_to_figure(json_t *report, const char *name, int64_t amount)
         json_object_set_new(report, name, json_integer(value + amount));
 }
 
-/* A quiet member does not report that time passes, so the clocks in its report are advanced here.
+/*
+ * Advances the clocks in the stored reports, because an idle member sends no new report just
+ * because time has passed.
  */
 static void
 advance_clocks(struct skein_admin *admin)
@@ -194,7 +203,10 @@ is_current(const struct skein_admin *admin, const struct admin_report *report)
     uint64_t silent_ns = detector_silent_ns(admin->replica, report->node);
     if (age_ns <= silent_ns)
         return true;
-    /* A quiet member would have reported a change, provided that it is still up. */
+    /*
+     * An old report stays valid while its member is up, because the member would have reported any
+     * change.
+     */
     return age_ns <= silent_ns + repeat_ns(admin, report->node) &&
            detector_hears(admin->replica, report->node);
 }
@@ -383,8 +395,10 @@ take(struct skein_admin *admin, uint32_t from, json_t *message)
     take_answer(admin, from, message);
 }
 
-/* A separate fiber parses the message, because that fiber has a large enough stack and delays no
- * heartbeat. */
+/*
+ * The message is parsed in a separate fiber, which has a large enough stack and delays no
+ * heartbeat.
+ */
 void
 admin_on_peer_message(void *owner, uint32_t from, struct bytes text)
 {

@@ -1,5 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Each kind of report has a record of its own for each place, since different processes send them.
+/*
+ * Stores and describes the reports of backup jobs. A "place" is a destination of backups, such as a
+ * bucket. Each kind of report has its own record for each place, because different processes send
+ * the reports.
  */
 #include "cluster/admin/places.h"
 
@@ -8,11 +11,14 @@
 #include "base/crc32c.h"
 #include "replica/history/folder.h"
 
-/* The prefixes of the records' names. A job that names no place has the bare prefix. */
+/*
+ * The prefixes of the records' names. For a job that names no destination ("place"), the prefix is
+ * the whole name.
+ */
 #define SHIPPING "shipping"
 #define INVENTORY "inventory"
 #define REHEARSAL "rehearsal"
-#define BACKUP_FILES "backup-files" /* one for the cluster */
+#define BACKUP_FILES "backup-files" /* a single record for the whole cluster */
 #define PLACE_COUNT_MAX 16u
 
 struct record_name {
@@ -31,7 +37,10 @@ is_same(const json_t *a, const json_t *b, const char *field)
     return strcmp(admin_text(a, field), admin_text(b, field)) == 0;
 }
 
-/* A restored backup may have brought anything. */
+/*
+ * Returns 0 for a value that is out of range, because a record from a restored backup may hold
+ * anything.
+ */
 static json_int_t
 count_of(const json_t *record, const char *field)
 {
@@ -80,7 +89,10 @@ read_records(const struct skein_admin *admin, const char *kind)
     return list;
 }
 
-/* Without @record it removes. **Returns** false after failing the call. */
+/*
+ * Writes @record, or removes the stored record if @record is NULL. **Returns** false after failing
+ * the call.
+ */
 static bool
 write_record(struct admin_call *call, struct record_name name, const json_t *record,
              bool is_audited)
@@ -128,7 +140,10 @@ store_report(struct admin_call *call, const char *kind, const json_t *record, bo
     return false;
 }
 
-/* A shipper's last report on a lost cluster may reach the one that has taken its addresses. */
+/*
+ * Refuses a report about another cluster. After a cluster is lost, its shipper's last report may
+ * reach a new cluster that has taken over its addresses.
+ */
 static bool
 check_timeline(struct admin_call *call, char out_own[HISTORY_LINEAGE_TEXT_BYTES])
 {
@@ -142,7 +157,7 @@ check_timeline(struct admin_call *call, char out_own[HISTORY_LINEAGE_TEXT_BYTES]
 
 /* ---- the operations ---- */
 
-/* Of all places, if the call names none. */
+/* Removes the records of the destination @place, or of all destinations if the call names none. */
 static bool
 forget(struct admin_call *call, const char *place)
 {
@@ -159,7 +174,9 @@ forget(struct admin_call *call, const char *place)
         }
         json_decref(all);
     }
-    /* This node's view may lack a record that has just been written. */
+    /*
+     * Remove the record even if this node has not seen it, because it may have just been written.
+     */
     return is_done && write_record(call, name_of(SHIPPING, place), NULL, is_first);
 }
 
@@ -169,14 +186,20 @@ next_progress(const json_t *old, const json_t *args, const char *timeline)
     json_int_t until_ms = count_of(args, "until_ms");
     bool has_gap = count_of(args, "gap_from_ms") > 0, has_place = admin_text(args, "place")[0];
     json_int_t gap_until_ms = has_gap ? until_ms : count_of(old, "gap_until_ms");
-    /* A shipper also reports a gap that it has found in the place, long after its end. */
+    /*
+     * Keep the recorded progress if the report has none, or if it is about a gap in the
+     * destination. A shipper may report such a gap long after the gap has ended.
+     */
     if (until_ms == 0 || (has_gap && has_place && old))
         until_ms = old ? count_of(old, "until_ms") : now_ms();
     json_t *record =
         json_pack("{s:I,s:I,s:I,s:I}", "max_lag_seconds", count_of(args, "max_lag_seconds"),
                   "until_ms", until_ms, "gap_from_ms",
                   count_of(has_gap ? args : old, "gap_from_ms"), "gap_until_ms", gap_until_ms);
-    /* Only a restore or a recovery brings another cluster's record here, which proves descent. */
+    /*
+     * A stored record with another timeline proves that this cluster descends from that timeline,
+     * because only a restore or a recovery brings such a record here.
+     */
     const char *parent = admin_text(old, "timeline");
     if (strcmp(parent, timeline) == 0)
         parent = admin_text(old, "parent_timeline");
@@ -217,11 +240,14 @@ admin_record_shipping(struct admin_call *call)
     }
     if (!check_timeline(call, timeline))
         return;
-    /* The record without a place is this shipper's own, from version 0.5.0. */
+    /* A record without a destination was written by this same shipper under version 0.5.0. */
     json_t *unnamed = place[0] ? read_record(call->admin, SHIPPING, "") : NULL;
     json_t *old = read_record(call->admin, SHIPPING, place);
     json_t *record = next_progress(old ? old : unnamed, call->args, timeline);
-    /* Mere progress is reported every few seconds, and would displace the whole audit log. */
+    /*
+     * Do not audit a report of mere progress, because one arrives every few seconds and they would
+     * fill the audit log.
+     */
     bool is_audited = count_of(record, "max_lag_seconds") != count_of(old, "max_lag_seconds") ||
                       count_of(record, "gap_from_ms") != count_of(old, "gap_from_ms") || !old;
     bool is_done;
@@ -252,7 +278,10 @@ admin_record_inventory(struct admin_call *call)
         old_from_ms = count_of(old, "from_ms");
         shrunk_ms = count_of(old, "shrunk_ms");
     }
-    /* A place that has lost its oldest files looks whole, and only the cluster remembers more. */
+    /*
+     * Record that the destination has lost its oldest files. It still looks complete by itself, and
+     * only the cluster remembers that it held more.
+     */
     if (old_from_ms > 0 &&
         (from_ms == 0 || (from_ms > old_from_ms && from_ms > count_of(args, "expired_ms"))))
         shrunk_ms = now_ms();
@@ -311,7 +340,10 @@ admin_record_backup_files(struct admin_call *call)
 
 /* ---- describing ---- */
 
-/* A restored backup may come from a cluster with another administrator's folder. */
+/*
+ * Ignores a record of another timeline. It came with a restored backup, and may name the folder of
+ * another cluster's administrator.
+ */
 json_t *
 admin_backup_files(const struct skein_admin *admin, const char *timeline)
 {

@@ -71,7 +71,7 @@ admin_report_relays(struct skein_admin *admin, json_t *report)
     json_object_set_new(report, "relays", list);
 }
 
-/* What @from reports of its link with @to, or NULL. */
+/* Returns the path that @from reports for its link with @to, or NULL. */
 static const char *
 reported_path(const struct health_node *from, const struct health_node *to)
 {
@@ -214,8 +214,10 @@ struct probe {
     struct timeouts timeouts;
 };
 
-/* Opens a QUIC connection to learn whether the peer has relays. Two nodes with addresses otherwise
- * have such a connection only if both are members. */
+/*
+ * Opens a QUIC connection to learn whether the peer has relays. Without this probe, two nodes that
+ * both have addresses are connected by QUIC only if both are members.
+ */
 static void
 connect_main(void *arg)
 {

@@ -4,7 +4,7 @@
 
 #include "cluster/admin/internal.h"
 
-/* What management knows of relays (docs/design/0096-relays.md). */
+/* The management API's support for relays (docs/design/0096-relays.md). */
 
 #define ADMIN_TRIED_BYTES 512
 

@@ -1,5 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* What a node tells the others about itself each second, so that any node can show them all. */
+/*
+ * Builds the report that each node sends to the others every second, so that any node can show the
+ * state of all nodes.
+ */
 #include <stdio.h>
 #include <stdlib.h>
 #include <unistd.h>
@@ -160,7 +163,10 @@ measure_resources(void *arg)
         *resources = *fixed_resources;
         return 0;
     }
-    /* Real figures would make a simulation's messages differ between runs. */
+    /*
+     * Measure nothing in a simulation, because real figures would make its messages differ between
+     * runs.
+     */
     if (stand_in_has_main())
         return 0;
     int64_t page_bytes = sysconf(_SC_PAGESIZE);
@@ -195,7 +201,10 @@ find_storage_risk(void *arg)
     return 0;
 }
 
-/* A simulated directory has nothing to do with the machine's directory of that name. */
+/*
+ * The storage is not checked in a simulation, because a simulated directory is unrelated to the
+ * real directory of the same name.
+ */
 static void
 judge_storage_once(struct admin_meter *meter)
 {
@@ -287,7 +296,7 @@ lag_of_followers(struct skein_admin *admin)
             char node[12];
             uint64_t match = member->node == admin->node ? commit : member->match;
             snprintf(node, sizeof(node), "%u", member->node);
-            /* A new leader knows nothing of a follower until it has answered. */
+            /* A new leader does not know a follower's progress until the follower has answered. */
             if (match > 0 || member->answers)
                 json_object_set_new(lag, node,
                                     json_integer(admin_integer(lag, node) +
@@ -330,7 +339,10 @@ add_connections(json_t *report, struct skein_admin *admin)
         json_object_set_new(report, "zone", admin_json_format("%s", zone));
 }
 
-/* A missing leader is left out, because it is the cluster's problem and not this node's. */
+/*
+ * The lack of a leader is not reported here, because it is the cluster's problem and not this
+ * node's.
+ */
 static void
 add_troubles(json_t *report, struct skein_admin *admin, struct admin_meter *meter)
 {

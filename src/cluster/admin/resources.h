@@ -8,12 +8,14 @@
 struct admin_resources {
     const char *data_dir;
     int64_t memory_bytes, memory_total_bytes, disk_free_bytes, disk_total_bytes; /* -1: unknown */
-    uint64_t anonymous_bytes;        /* of memory_bytes, what belongs to no file */
+    uint64_t anonymous_bytes;        /* the part of memory_bytes that no file backs */
     uint64_t table_bytes, gap_bytes; /* used and free, as in struct table_memory */
 };
 
-/* admin_use_resources - this thread's nodes report a copy of @fixed instead of asking the kernel,
- * which a simulation must not do. NULL undoes that. @fixed is borrowed. */
+/*
+ * admin_use_resources - make this thread's nodes report a copy of @fixed instead of asking the
+ * kernel, which a simulation must not do. NULL restores the default. @fixed is borrowed.
+ */
 void admin_use_resources(const struct admin_resources *fixed);
 
 #endif

@@ -133,8 +133,10 @@ fetch(struct root_access *root, bool waits, uint64_t deadline_ns)
     uint64_t version = wire_get_u64(&in), log_time_ms = wire_get_u64(&in);
     if (rc == 0 && in.failed)
         rc = -SKEIN_EPROTO;
-    /* A lower version is ignored only if another request has brought a newer copy meanwhile.
-     * Otherwise it is the current version, because the root was recovered. */
+    /*
+     * Accept a lower version too, because it means that the root was recovered. Ignore it only if
+     * another request has brought a newer copy meanwhile.
+     */
     if (rc == 0 && version != known &&
         (root->copied_version == known || version > root->copied_version)) {
         if (root_access_set_copy(root, bytes_borrow(in.at, wire_left(&in))))
@@ -176,9 +178,12 @@ root_access_stop(struct root_access *root)
     skein_scope_join(&root->scope);
 }
 
-/* A member that is cut off from the leader can serve through another member, but must first know
- * the users. Its own registry stays behind, so it fetches a copy as a data node does. It waits
- * briefly first, because usually it has only just started and soon hears from the leader. */
+/*
+ * A member that is cut off from the leader can serve clients through another member, but must first
+ * know the users. Its own registry cannot catch up, so it fetches a copy as a data node does. It
+ * waits briefly before that, because usually it has only just started and will soon hear from the
+ * leader.
+ */
 static int
 sync_without_leader(struct root_access *root, uint64_t deadline_ns)
 {
@@ -277,7 +282,7 @@ serve_records(struct replica *replica, struct wire_reader *in, struct wire_write
 {
     uint64_t known = wire_get_u64(in);
     int look_count = wire_get_u8(in) ? HOLD_LOOK_COUNT : 0;
-    /* Send the data node on to another member, which may reach the leader. */
+    /* Redirect the data node to another member, which may be able to reach the leader. */
     if (!control_figures(replica).leader)
         return -SKEIN_ENOTLEADER;
     int rc = wire_done(in) ? control_catch_up(replica, deadline_ns) : -SKEIN_EPROTO;

@@ -33,7 +33,7 @@ typedef int root_manage_fn(void *arg, uint32_t from, struct bytes request,
 
 struct root_access {
     struct replica *replica;            /* group 0; NULL on a data node */
-    struct partition_shard *partitions; /* NULL if the node runs without them */
+    struct partition_shard *partitions; /* NULL if the node runs without partitions */
     struct history_keeper *history;     /* the node's; may be NULL */
     root_manage_fn *manage;             /* NULL unless the management API is open */
     void *manage_arg;
@@ -45,7 +45,7 @@ struct root_access {
     uint64_t copy_count;        /* how often the copy has been replaced */
     uint64_t copied_version;    /* the version of the registry that was copied */
     bool is_current;            /* the node has caught up since it started */
-    struct skein_waitq changed; /* the copy was replaced */
+    struct skein_waitq changed; /* woken when the copy is replaced */
     struct skein_scope scope;
 };
 
@@ -63,7 +63,10 @@ void root_access_deinit(struct root_access *root);
 struct access_view root_access_view(const struct root_access *root);
 /* root_access_version - a number that changes whenever the view does; 0 if there is no registry. */
 uint64_t root_access_version(const struct root_access *root);
-/* root_access_set_copy - take the output of registry_export. False if it is malformed. */
+/*
+ * root_access_set_copy - store @records, the output of registry_export, as the node's copy.
+ * **Returns** false if it is malformed.
+ */
 bool root_access_set_copy(struct root_access *root, struct bytes records);
 bool root_access_is_members_key(const struct root_access *root, const struct skein_public_key *key);
 /* root_access_key_role - a member's key is an admin unless a grant says otherwise. */

@@ -72,7 +72,10 @@ cluster_settings_find(struct bytes exported, const char *name)
 
 /* ---- applying ---- */
 
-/* An option may be valid only once another has changed, so this repeats while that helps. */
+/*
+ * Applies the settings in several passes, until a pass makes no progress, because one option may
+ * become valid only after another has changed.
+ */
 static void
 apply(struct skein_config *config, struct bytes exported, char out_refusal[512])
 {
@@ -93,7 +96,10 @@ apply(struct skein_config *config, struct bytes exported, char out_refusal[512])
     } while (refused_count > 0 && refused_count < refused_before);
 }
 
-/* **Ownership**: bytes_unref. It is empty if the file is missing or unusable. */
+/*
+ * Returns the file's content, which is empty if the file is missing or unusable. **Ownership**:
+ * bytes_unref.
+ */
 static struct bytes
 read_file(const char *data_dir)
 {
@@ -111,7 +117,7 @@ void
 cluster_settings_load(struct skein_config *config, const char *data_dir)
 {
     struct bytes exported = read_file(data_dir);
-    char refusal[512]; /* the fiber meets it again, and reports it */
+    char refusal[512]; /* ignored, because cluster_settings_main reports the same refusal later */
     apply(config, exported, refusal);
     bytes_unref(&exported);
 }
@@ -139,15 +145,19 @@ save(struct cluster_settings *settings, const struct wire_writer *exported, stru
     return 0;
 }
 
-/* Applies the registry's settings, and saves them unless they are *@saved. Suspends.
- * **Returns** 0; -SKEIN_ESTALE if the node must catch up first; an error of the disk. */
+/*
+ * Applies the registry's settings, and saves them unless they equal *@saved. Suspends. **Returns**
+ * 0; -SKEIN_ESTALE if the node must catch up first; an error of the disk.
+ */
 static int
 follow(struct cluster_settings *settings, struct bytes *saved)
 {
     struct wire_writer out = {0};
     cluster_settings_export(root_access_view(settings->root).registry, &out);
     bool is_new = !is_saved(&out, *saved);
-    /* While the log is replayed, the registry passes through values that were withdrawn long ago.
+    /*
+     * Apply nothing until the node has caught up, because the registry passes through obsolete
+     * values while the log is replayed.
      */
     int rc = is_new && !settings->root->is_current ? -SKEIN_ESTALE : 0;
     if (rc == 0)

@@ -25,7 +25,10 @@ struct cluster_setting {
 void cluster_setting_encode(struct wire_writer *out, const struct cluster_setting *setting);
 /* cluster_settings_export - append all settings of @registry. */
 void cluster_settings_export(struct table *registry, struct wire_writer *out);
-/* cluster_settings_find - it borrows from @exported, and has only its name if it is not there. */
+/*
+ * cluster_settings_find - return the setting @name, which points into @exported. If the setting is
+ * absent, only the name is filled in.
+ */
 struct cluster_setting cluster_settings_find(struct bytes exported, const char *name);
 
 /* cluster_settings_load - apply the file, if there is one. Suspends. */
@@ -35,9 +38,12 @@ struct cluster_settings {
     struct root_access *root;
     struct skein_config *config;
     const char *data_dir;
-    char refusal[512]; /* why this node cannot apply one of them; usually empty */
+    char refusal[512]; /* why this node cannot apply some setting; usually empty */
 };
-/* cluster_settings_main - the fiber that follows the registry; @settings is that struct. */
+/*
+ * cluster_settings_main - the fiber that applies changes of the registry. @settings is a struct
+ * cluster_settings.
+ */
 void cluster_settings_main(void *settings);
 
 #endif

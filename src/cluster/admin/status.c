@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The cluster at a glance: this node's view, joined with the reports of the others. */
+/* Describes the whole cluster, from this node's view and the other nodes' reports. */
 #include <stdio.h>
 
 #include "cluster/admin/internal.h"
@@ -31,7 +31,7 @@ admin_describe_member(const struct admin_subject *subject, const struct replica_
         "groups_led", led);
 }
 
-/* Adds what @node says about itself. @report is its current one, or NULL. */
+/* Adds the fields that @node reports about itself. @report is its current report, or NULL. */
 static void
 add_reported(const struct skein_admin *admin, json_t *described, uint32_t node,
              const json_t *report)
@@ -132,7 +132,7 @@ describe_groups(const struct skein_admin *admin)
     return list;
 }
 
-/* Percentiles cannot be added up, so the cluster's are those of its slowest node. */
+/* The cluster's percentiles are those of its slowest node, because percentiles cannot be summed. */
 static struct admin_sample
 sample_now(struct skein_admin *admin)
 {

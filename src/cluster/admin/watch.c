@@ -29,7 +29,8 @@ struct watched_members {
 struct admin_watch {
     struct control_figures *groups;
     struct watched_members members;
-    bool caught_up; /* until then, membership changes come from replaying the log */
+    /* Until the node has caught up, membership changes come from replaying the log. */
+    bool caught_up;
     uint64_t last_note;
     json_t *settings;
     struct crash_news crashes;
@@ -43,7 +44,7 @@ announce(struct skein_admin *admin, json_t *event)
     admin_emit(admin, event);
 }
 
-/* The root's Raft groups have the first numbers, and the partitions those after them. */
+/* The root's Raft groups are numbered first, and the partitions after them. */
 static bool
 is_partition(const struct skein_admin *admin, uint32_t group)
 {
@@ -89,7 +90,7 @@ watch_snapshot(struct skein_admin *admin, uint32_t group, const struct control_f
                                                noun_of(admin, group), group, now->checkpoint_index),
                              json_pack("{s:i,s:I}", "group", (int)group, "index",
                                        (json_int_t)now->checkpoint_index)));
-    /* A failed checkpoint is retried every second, and only a new cause is an event. */
+    /* Emit an event only for a new cause, because a failed checkpoint is retried every second. */
     if (now->checkpoint_failure == 0 || now->checkpoint_failure == before->checkpoint_failure)
         return;
     const char *cause = skein_error_text(now->checkpoint_failure);

@@ -16,7 +16,10 @@ struct partition_host;
 /* compat_check_peers - call it on shard 0, when the mesh runs and no replica is open. Suspends.
  * **Returns** 0; -SKEIN_EFORMAT with @out_why if a peer still runs release 0.2.0. */
 int compat_check_peers(struct partition_host *host, char out_why[512]) SKEIN_MUST_CHECK;
-/* compat_reply_status - @status, or -SKEIN_EFORMAT if it means that the peer knows no such call. */
+/*
+ * compat_reply_status - return -SKEIN_EFORMAT if @status means that the peer does not know this
+ * kind of call, and otherwise @status.
+ */
 int compat_reply_status(const struct partition_call *call, int status);
 
 #endif

@@ -26,7 +26,7 @@ struct contact {
     bool listed;
     bool answered;
     struct skein_public_key id; /* the node that last answered at this address */
-    int failure;                /* logged when it changes */
+    int failure;                /* the last error, which is logged when it changes */
 };
 
 struct contacts {
@@ -76,7 +76,10 @@ discovery_add_hint(struct discovery *discovery, const struct skein_addr *addr)
         discovery->hints[discovery->hint_count++] = *addr;
 }
 
-/* The file only helps a restarted node whose sources have gone, so it may be missing or damaged. */
+/*
+ * Errors are ignored, because the file of peers only helps a restarted node whose discovery sources
+ * are gone.
+ */
 static void
 load_peers(struct discovery *discovery)
 {
@@ -92,7 +95,10 @@ load_peers(struct discovery *discovery)
     bytes_unref(&data);
 }
 
-/* Stores at most half of HINTS_MAX addresses, so that a ticket's issuer fits at the next start. */
+/*
+ * Stores at most half of HINTS_MAX addresses, which leaves room for the address of a ticket's
+ * issuer at the next start.
+ */
 static void
 store_peers(struct discovery *discovery)
 {

@@ -71,7 +71,10 @@ detector_judge(struct detector *detector, const struct replica *root, uint32_t n
     sighting->silent_ns = detector_silent_ns(root, node);
     enum detector_verdict verdict = detector_verdict(
         detector, sighting, control_silence_ns(root, node), must_poll, skein_now_ns());
-    /* A loading node is not gone, because filling a replacement would take longer than the load. */
+    /*
+     * Do not declare a node gone while it loads its state, because filling a replacement would take
+     * longer than the load.
+     */
     if (verdict == DETECTOR_GONE && replica_peer_loading(root, node, NULL))
         return DETECTOR_SILENT;
     return verdict;

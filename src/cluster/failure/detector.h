@@ -32,13 +32,16 @@ struct sighting {
     uint64_t silent_ns;           /* detector_silent_ns at the last verdict */
     /* The partition controller owns the remaining fields. */
     uint64_t room_bytes;
-    uint8_t rank;    /* from its --priority; 0 if it has not said */
+    uint8_t rank;    /* from the node's --priority; 0 if the node has not reported it */
     bool is_refused; /* its last poll came from a release that is too old */
-    bool counted;    /* the map has been rebalanced since it came up */
+    bool counted;    /* the map has been rebalanced since the node came up */
 };
 
 struct detector {
-    /* The silence after which a node is gone: the first of these that is not 0, or the default. */
+    /*
+     * A node is gone after this long a silence. The first of these two fields that is not 0
+     * applies, or else the default.
+     */
     uint64_t replace_after_ns; /* --replace-after-ms */
     uint64_t policy_ns;        /* down_ns of the partition map */
     uint64_t term;
@@ -58,9 +61,11 @@ bool detector_hears(const struct replica *root, uint32_t node);
  * counts from now. */
 struct sighting *detector_sighting(struct detector *detector, uint64_t term, uint32_t node);
 
-/* detector_verdict - judge a node whose last message on the link is @link_silence_ns old. With
+/*
+ * detector_verdict - judge a node whose last message on the link is @link_silence_ns old. With
  * @must_poll, the node is up only while it polls for the map, because it could take no replicas
- * otherwise. Whether it is gone does not depend on @must_poll, so all callers agree. */
+ * otherwise. Whether the node is gone does not depend on @must_poll, so all callers agree.
+ */
 enum detector_verdict detector_verdict(const struct detector *detector,
                                        const struct sighting *sighting, uint64_t link_silence_ns,
                                        bool must_poll, uint64_t now_ns);

@@ -7,8 +7,11 @@
 #include "cluster/formation/placement.h"
 
 #define RESEND_NS (200 * MS_NS)
-/* An attempt needs two round trips, and gets a random time of one to three times this value. Most
- * attempts are therefore long enough at a round trip of 700 ms, and one that is not is repeated. */
+/*
+ * An attempt's timeout is a random time of one to three times this value. An attempt needs two
+ * round trips, so most timeouts suffice even at a round trip of 700 ms. An attempt that times out
+ * is repeated.
+ */
 #define ATTEMPT_NS (1000 * MS_NS)
 /* A ballot has a round number in its high bits, and this many low bits from the proposer's id. */
 #define ID_BITS 40
@@ -143,10 +146,12 @@ formation_obstacle(const struct formation *formation, const struct formation_vie
     return obstacle;
 }
 
-/* Whether a cluster may already exist among the listed nodes that have not answered. A majority of
- * the list proves nothing once the list has grown, because the new nodes alone may form that
- * majority. If the list is shorter than twice the expected number, the new nodes are too few to
- * found a cluster by themselves. */
+/*
+ * Whether a cluster may already exist among the listed nodes that have not answered. Answers from a
+ * majority of the list do not rule that out, because the list may have grown and the new nodes
+ * alone may be that majority. The new nodes cannot found a second cluster by themselves only if the
+ * list is shorter than twice the expected number of nodes.
+ */
 bool
 formation_may_miss_cluster(uint32_t expect_count, uint32_t listed_count, uint32_t answered_count)
 {
@@ -191,7 +196,9 @@ send_request(struct formation *formation, uint64_t now_ns, struct formation_outp
     formation->resend_ns = now_ns + RESEND_NS;
 }
 
-/* This node votes first. Its vote is durable, so it never uses a ballot twice. */
+/*
+ * The proposer casts its own vote first. That vote is durable, so the node never reuses a ballot.
+ */
 static void
 begin_phase(struct formation *formation, enum formation_kind kind, uint64_t now_ns,
             struct formation_output *out)
@@ -251,7 +258,7 @@ formation_tick(struct formation *formation, const struct formation_view *view, u
     uint64_t highest = formation->highest_ballot > formation->state.ballot
                            ? formation->highest_ballot
                            : formation->state.ballot;
-    /* The value that this node has accepted counts like any other. */
+    /* Start with the value that this node has accepted, which counts like any other acceptor's. */
     formation->request = formation->state;
     formation->request.ballot =
         ((highest >> ID_BITS) + 1) << ID_BITS | wire_load(formation->id.bytes, ID_BITS / 8);

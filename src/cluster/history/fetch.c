@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Fetches the entries of a span of time, and what the restore of one moment needs. */
+/* Fetches the log entries of a span of time, or the files needed to restore one moment. */
 #include <inttypes.h>
 #include <stdio.h>
 
@@ -7,9 +7,12 @@
 #include "skein/fiber.h"
 #include "skein/shard.h"
 
-/* The nodes delay each survey for up to TIMEOUT_COMMIT while a partition lacks a leader. Two
- * surveys therefore outlast an election whatever the cluster's round-trip time, which this side
- * does not know. */
+/*
+ * The least number of surveys (listings of all nodes' history) before a partition counts as
+ * leaderless. The nodes delay each survey for up to TIMEOUT_COMMIT while a partition lacks a
+ * leader. Two surveys therefore outlast an election at any round-trip time, which the fetcher does
+ * not know.
+ */
 #define SURVEY_COUNT_MIN 2u
 /* A replica that is still starting does not delay a survey, so the surveys are repeated for at
  * least this long. */
@@ -22,7 +25,10 @@ earlier_by_skew(uint64_t time_ms)
     return time_ms > HISTORY_SKEW_MS ? time_ms - HISTORY_SKEW_MS : 0;
 }
 
-/* The files of the next chain, on all nodes. @files begins zeroed. */
+/*
+ * Advances @files to the next chain (the history of one partition), as stored on all nodes. Zero
+ * @files before the first call.
+ */
 static bool
 next_chain(const struct fetcher *fetcher, struct history_files *files)
 {
@@ -62,8 +68,10 @@ find_log(const struct history_files *files, uint64_t index, uint64_t from_ms)
 
 /* ---- partitions without a leader ---- */
 
-/* Partitions without a leader have no watermark (struct history_mark), so only their entries, which
- * were all committed, show how far their history is complete. */
+/*
+ * A partition without a leader reports no watermark (struct history_mark). Only its recorded
+ * entries, which were all committed, show how far its history is complete.
+ */
 struct leaderless {
     bool exists;
     uint32_t partition; /* the partition whose entries end first */
@@ -178,7 +186,7 @@ history_fetch_entries(struct history_source *source, uint64_t from_ms, uint64_t 
     struct fetcher fetcher = {source, .why = out_why, .visit = visit, .visit_arg = arg};
     int rc = fetcher_survey(&fetcher);
     memcpy(out_machine, fetcher.survey.machine, HISTORY_MACHINE_BYTES);
-    /* A node that is down is no trouble, because the others have its entries too. */
+    /* Do not report a node that is down, because the other nodes have its entries too. */
     fetcher.trouble[0] = '\0';
     for (struct history_files files = {0}; rc == 0 && next_chain(&fetcher, &files);) {
         struct stretch stretch = stretch_of(&fetcher, &files, until_ms);
@@ -204,8 +212,11 @@ is_well_before(const struct history_file *base, uint64_t time_ms)
            base->name.kept_ms <= earlier_by_skew(time_ms);
 }
 
-/* Picks the newest base (a stored checkpoint) that is well before @from_ms, or else the oldest. The
- * replay uses the same order, and start.c explains it. is_doomed flags the bases already tried. */
+/*
+ * Picks the newest base (a stored checkpoint) that is well before @from_ms, or else the oldest. The
+ * replay uses the same order, and start.c explains it. It skips the bases that were already tried,
+ * which have is_doomed set.
+ */
 static struct history_file *
 choose_base(const struct history_files *files, uint64_t from_ms, uint64_t time_ms,
             uint64_t index_min)
@@ -226,15 +237,20 @@ choose_base(const struct history_files *files, uint64_t from_ms, uint64_t time_m
     return best;
 }
 
-/* Records since when the chain has been running. A base can serve for a time before it was stored
- * only if its chain was already running at that time. */
+/*
+ * Records since when the chain (one partition's history) has been in use. A base (a stored
+ * checkpoint) can restore a time before it was stored only if its chain was in use at that time.
+ */
 static void
 put_sign_of_life(struct fetcher *fetcher, const struct history_files *files)
 {
     struct history_block block = {HISTORY_MARK, files->list[0].name.chain};
     for (const struct history_file *file = files->list; file < files->list + files->count; file++) {
         bool is_log = file->name.kind == HISTORY_FILE_LOG;
-        /* The first log of a run may be named after the time of the state before it. */
+        /*
+         * For a log file, use the modification time, because the first log of a run may be named
+         * after the time of the preceding state.
+         */
         uint64_t time_ms = is_log ? file->modified_ms : file->name.kept_ms;
         if (block.since_ms == 0 || time_ms < block.since_ms)
             block.since_ms = time_ms;
@@ -285,7 +301,7 @@ fetch_chain(struct fetcher *fetcher, const struct history_files *files, uint64_t
     put_sign_of_life(fetcher, files);
     if (has_ended_before(fetcher, files, time_ms))
         return;
-    /* After a gap, a later base may still be early enough. */
+    /* If the entries have a gap, try a later base, which may still precede the requested time. */
     while (!stretch.is_past_time && stretch.next_index <= stretch.last_index && !fetcher->failure &&
            (base = choose_base(files, from_ms, time_ms, stretch.next_index))) {
         base->is_doomed = true;

@@ -7,8 +7,9 @@
 #include "cluster/history/request.h"
 
 /*
- * Fetches history from a running cluster (docs/design/0086-history.md). Each stretch of a chain
- * comes from whichever node has it intact. Everything suspends, and fails with a line in @out_why.
+ * Fetches history from a running cluster (docs/design/0086-history.md). Each stretch of a
+ * partition's history (a "chain") comes from whichever node has it intact. Everything suspends, and
+ * fails with a line in @out_why.
  */
 
 /* The largest assumed difference between the log times of two partitions. */
@@ -18,9 +19,11 @@
  * overlap. */
 typedef int history_visit_fn(void *arg, const struct history_block *block, struct bytes body);
 
-/* history_fetch_entries - visit at least the entries from @from_ms to @until_ms that are kept.
- * @out_machine is set before the first. After success, @out_why says why entries may be missing,
- * or is empty. */
+/*
+ * history_fetch_entries - visit all the stored entries from @from_ms to @until_ms, and possibly
+ * others. @out_machine is set before the first visit. After success, @out_why says why entries may
+ * be missing, or is empty.
+ */
 int history_fetch_entries(struct history_source *source, uint64_t from_ms, uint64_t until_ms,
                           char out_machine[HISTORY_MACHINE_BYTES], history_visit_fn *visit,
                           void *arg, char out_why[512]) SKEIN_MUST_CHECK;
@@ -32,24 +35,31 @@ struct history_fetched {
     char trouble[256]; /* the first node or file that could not be read; may be empty */
 };
 
-/* history_fetch_moment - write a piece to @path with what the nodes have for restoring @moment.
- * Only the replay tells whether that is enough. With @is_stale, a partition without a leader is
- * assumed to be complete with the entries that the reachable nodes have. */
+/*
+ * history_fetch_moment - write a piece (an archive file) to @path, with everything that the nodes
+ * have for restoring @moment. Only the replay shows whether that is enough. With @is_stale, a
+ * partition without a leader is assumed to be complete with the entries that the reachable nodes
+ * have.
+ */
 int history_fetch_moment(struct history_source *source, const struct moment *moment, bool is_stale,
                          const char *path, struct history_fetched *out_fetched,
                          char out_why[512]) SKEIN_MUST_CHECK;
 
-/* history_fetch_since - like history_fetch_moment for the latest moment, but from a base before
- * @from_ms, or else from the oldest. */
+/*
+ * history_fetch_since - like history_fetch_moment for the latest moment, but start from a base (a
+ * stored checkpoint) before @from_ms, or else from the oldest base.
+ */
 int history_fetch_since(struct history_source *source, uint64_t from_ms, const char *path,
                         struct history_fetched *out_fetched, char out_why[512]) SKEIN_MUST_CHECK;
 
 struct history_export {
     struct history_source *source;
     const char *path;
-    const struct history_cursor *after; /* NULL: there is no earlier piece, so it needs a base */
+    /* NULL for the first piece, which needs a base (a stored checkpoint). */
+    const struct history_cursor *after;
     bool wants_base;
-    uint64_t bytes_max;   /* of entries, roughly; it does not limit a piece with a base */
+    /* A rough limit on the bytes of entries; a piece with a base is not limited. */
+    uint64_t bytes_max;
     uint64_t patience_ns; /* how long to wait for a base that a node must first store */
     /* Called while the export waits for a base. Returning true restarts patience_ns. May be
      * NULL. */
@@ -60,9 +70,15 @@ struct history_export {
     struct history_cursor cursor;
     uint64_t from_ms, bytes;
     bool has_entries, has_data, has_more, is_complete;
-    /* If this is not 0, a new partition has no base for the span from the cursor to this time. */
+    /*
+     * If this is not 0, the history has a gap from the cursor to this time, because a new partition
+     * has no base for that span.
+     */
     uint64_t gap_until_ms;
-    /* After a failure: the nodes that answer lack the next entry, but it may yet turn up. */
+    /*
+     * Set after a failure if the nodes that answered lack the next entry, but another node may have
+     * it.
+     */
     bool is_gap_unproven;
 };
 

@@ -24,16 +24,20 @@
 #define TURN_NS (200 * MS_NS)
 #define LOOK_MS_MAX 10000u
 #define AWAIT_NS (3000 * MS_NS)
-/* For this long after its start, the node may not know its map, and so which partitions it has. */
+/* For this long after its start, a node may lack the map, and so not know its partitions. */
 #define SETTLE_NS (5000 * MS_NS)
-/* After a start, no history expires for one window, clamped to these bounds, so that an operator
- * has time to put a hold on it. */
+/*
+ * The bounds of the grace period after a start, which otherwise lasts one retention window. No
+ * history expires during that period, so that an operator has time to put a hold on it.
+ */
 #define GRACE_MS_MIN 30000u
 #define GRACE_MS_MAX 900000u
 /* A problem with the history is reported as HISTORY_STARTING until it has lasted this long. */
 #define LASTING_NS (3000 * MS_NS)
-/* The budget as a multiple of the state's size. A whole window has three bases, and the entries
- * between them. */
+/*
+ * The history's disk budget, as a multiple of the state's size. A full retention window holds three
+ * bases (stored checkpoints) and the entries between them.
+ */
 #define BUDGET_PER_STATE 4u
 #define FILE_BYTES_MIN (4 * KIB)
 #define FILE_BYTES_MAX (64 * MIB)
@@ -186,8 +190,10 @@ storing_main(void *arg)
             continue;
         }
         keeper->wants_look = true;
-        /* Stop if space is getting short, because the remaining jobs were planned without this
-         * base, which may have used up their space. */
+        /*
+         * Stop if space is getting short. The remaining jobs were planned before this base was
+         * stored, and it may have used the space meant for them.
+         */
         if (keeper->kept_bytes + keeper->base_bytes > keeper->retention.limit_bytes / 4)
             break;
     }
@@ -263,8 +269,10 @@ follow_state(struct history_keeper *keeper, uint64_t kept_bytes, uint64_t now_ms
     }
 }
 
-/* A history that cannot have a base is useful only to a shipper, and gets at most a quarter of the
- * space. */
+/*
+ * Returns the history's disk budget. A history without a base (a stored checkpoint) is useful only
+ * for shipping, so it gets at most a quarter of the space.
+ */
 static uint64_t
 budget_of(const struct history_keeper *keeper, uint64_t all_bytes, uint64_t room_bytes,
           bool has_base)
@@ -379,7 +387,7 @@ note_standing(struct history_keeper *keeper, const struct history_files *files)
     for (size_t i = 0; files && i < count && standing.state == HISTORY_KEPT; i++) {
         const struct history_shelf shelf = retention_current(files, ids[i]);
         uint64_t from_ms = shelf.oldest_base ? history_shelf_begin_ms(&shelf) : UINT64_MAX;
-        if (from_ms == 0) /* the time before its split may be on other nodes */
+        if (from_ms == 0) /* the history from before the partition's split may be on other nodes */
             from_ms = standing.from_ms ? standing.from_ms : shelf.oldest_base->name.kept_ms;
         if (from_ms > standing.from_ms) {
             standing.from_ms = from_ms;
@@ -427,8 +435,10 @@ static void
 look(struct history_keeper *keeper)
 {
     struct history_files files;
-    /* Order no bases while some are being stored: they may be missing from the list, and would be
-     * ordered twice. */
+    /*
+     * Request no bases while some are being stored. Those may be missing from the list of files,
+     * and would be requested twice.
+     */
     bool may_order = !keeper->is_storing;
     keeper->begun_count++;
     keeper->wants_look = false;
@@ -546,7 +556,8 @@ keeper_hold(struct history_keeper *keeper, uint64_t duration_ms)
     wire_store(data + 8, keeper->held_until_ms, 8);
     int rc =
         smallfile_write(keeper->folder.dir, HOLD_NAME, HOLD_MAGIC, HOLD_VERSION, data, sizeof data);
-    return rc == -ENOENT ? 0 : rc; /* without a folder there is nothing that a restart could lose */
+    /* Without a folder, there is no history that the hold must protect. */
+    return rc == -ENOENT ? 0 : rc;
 }
 
 /* ---- opening and closing ---- */

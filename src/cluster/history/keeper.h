@@ -6,8 +6,9 @@
 #include "replica/replica.h"
 
 /*
- * The owner of a node's folder of history (docs/design/0086-history.md). It deletes what is too old
- * or too much, has the replicas store bases, and answers requests. It runs on shard 0.
+ * The keeper owns a node's history folder (docs/design/0086-history.md). It deletes files that are
+ * too old or exceed the budget, has the replicas store bases (checkpoints), and answers requests.
+ * It runs on shard 0.
  *
  *   open -> (the replicas open) -> start -> stop -> (the replicas stop) -> close
  */
@@ -16,13 +17,19 @@ struct history_keeper;
 struct partition_host;
 
 struct history_options {
-    uint64_t window_ms; /* 0: no history */
-    /* 0: derived from the free space and the data size (in a simulation, no history). */
+    uint64_t window_ms; /* how long history is kept; 0 turns it off */
+    /*
+     * The disk budget. If it is 0, it is derived from the free space and the data size, and a
+     * simulated node keeps no history.
+     */
     uint64_t budget_bytes;
 };
 
-/* history_keeper_open - suspends. @replica is borrowed until the keeper is closed. **Returns** NULL
- * for a simulated node without a budget. The functions up to history_keeper_close accept that. */
+/*
+ * history_keeper_open - suspends. @replica is borrowed until the keeper is closed. **Returns** NULL
+ * for a simulated node without a budget. The functions below, up to history_keeper_close, accept a
+ * NULL keeper.
+ */
 struct history_keeper *history_keeper_open(const struct history_options *options,
                                            const struct replica_options *replica,
                                            struct account *account);
@@ -38,16 +45,16 @@ void history_keeper_close(struct history_keeper *keeper);
 
 enum history_condition {
     HISTORY_KEPT,
-    HISTORY_OFF,      /* by the settings, or the node has no replica with data */
+    HISTORY_OFF,      /* turned off by the settings, or the node has no replica with data */
     HISTORY_STARTING, /* a base is being stored, or one of the problems below has only just begun */
     HISTORY_NO_ROOM,
     HISTORY_WRITE_FAILED,
     HISTORY_LARGE_TABLE /* the entries are kept for shipping, but no bases */
 };
 
-/* What this node alone can restore. */
+/* The span of time that this node can restore from its own history alone. */
 struct history_standing {
-    uint64_t window_ms, from_ms; /* from_ms is 0 unless it is HISTORY_KEPT */
+    uint64_t window_ms, from_ms; /* from_ms is 0 unless the state is HISTORY_KEPT */
     enum history_condition state;
     uint32_t partition; /* the partition that has no base, or the shortest history */
     bool is_recording;  /* entries are recorded and can be shipped, even if no base fits */

@@ -18,7 +18,7 @@ struct base_stream {
     unsigned shard;
     uint8_t *piece; /* NULL if the slot is unused */
     size_t piece_bytes;
-    uint64_t offset, used_ns; /* of that piece */
+    uint64_t offset, used_ns; /* the offset of `piece`, and when it was last used */
     int failure;
     bool is_busy;
 };
@@ -30,7 +30,7 @@ struct history_keeper {
     struct account *account;
     struct account_entry posted;
     struct replica *root;
-    struct partition_host *host; /* NULL unless the keeper runs */
+    struct partition_host *host; /* NULL unless the keeper is running */
     struct skein_scope scope;
     uint64_t started_ns;
 
@@ -57,7 +57,7 @@ struct history_keeper {
     uint64_t *unchanged_ms; /* as in struct retention */
     size_t unchanged_count, unchanged_capacity;
     struct skein_waitq stored;
-    uint32_t *borrowed; /* the partitions whose bases a tool has asked for */
+    uint32_t *borrowed; /* the partitions for which a tool has requested a temporary base */
     size_t borrowed_count, borrowed_capacity;
     uint64_t lent_since_ms, lent_until_ns;
 

@@ -90,9 +90,11 @@ find_write(struct replaying *replaying)
 
 /* ---- looking ahead ---- */
 
-/* Called when a lookahead in @track has reached the end of its entries. That proves nothing unless
- * the entries include all that happened before the base of @other, so this refuses the replay
- * unless they go well beyond that base or end at a later watermark. */
+/*
+ * Called when a lookahead in @track has found nothing by the end of its entries. That result is
+ * valid only if the entries cover everything that happened before the base of @other. The replay is
+ * therefore refused unless the entries go well beyond that base, or end at a later watermark.
+ */
 static void
 require_entries_before(struct replaying *replaying, const struct track *track,
                        const struct track *other)
@@ -105,8 +107,11 @@ require_entries_before(struct replaying *replaying, const struct track *track,
                "history has a gap or ends there");
 }
 
-/* Whether the base of @track has ended and forgotten the transaction. The test is valid after a
- * recovery too, because the records that a recovery lost have numbers beyond its base. */
+/*
+ * Whether the transaction had already ended, and its record was gone, in the base (the starting
+ * checkpoint) of @track. The test also holds after a recovery, because the records that a recovery
+ * lost have higher numbers than any in its base.
+ */
 static bool
 has_forgotten(const struct track *track, struct txn_id id, uint64_t number)
 {
@@ -225,16 +230,20 @@ look_for_fence(struct replaying *replaying, struct track *track)
 
 /* ---- settling ---- */
 
-/* A track that has no more entries does not count as behind, because it was fetched before its
- * leader had raised the generation. */
+/*
+ * A track that has run out of entries does not count as behind the map, because its entries were
+ * fetched before its leader raised the generation.
+ */
 static bool
 is_behind_map(const struct track *track)
 {
     return track->generation < track->due_generation && track->state != TRACK_AT_END;
 }
 
-/* Only a track that is still at its base can be too far ahead. After its fence a parent still has
- * all keys, but a later base has dropped some. */
+/*
+ * A track can be ahead of the map only while it is still at its base (its starting checkpoint). A
+ * split's parent keeps all keys when it applies the fence, whereas a later base has dropped some.
+ */
 static bool
 is_ahead_of_map(const struct replaying *replaying, const struct track *track)
 {
@@ -281,8 +290,11 @@ run_tracks(struct replaying *replaying)
     } while (replaying->has_moved && !replaying->failure);
 }
 
-/* Whether a base may contain a transaction that another track has not reached. Leaving out a
- * transaction stops each participant at its own COMMIT, which may be long before the moment. */
+/*
+ * Whether a base may contain a transaction that another track has not reached yet. This can happen
+ * when a transaction is left out, because each participant then stops at its own COMMIT, which may
+ * be long before the restored moment.
+ */
 static bool
 may_have_late_base(const struct replaying *replaying)
 {
@@ -351,7 +363,7 @@ check_write_reached(struct replaying *replaying)
         refuse(replaying, moment->write.partition, "does not reach that write");
 }
 
-/* Runs before the pending commits, which then complete invariant 1. */
+/* Call this before the pending commits are applied. Invariant 1 holds in full only after them. */
 static void
 assert_invariants(const struct replaying *replaying)
 {

@@ -20,7 +20,7 @@ struct replay_part {
 struct replay {
     struct replay_part *parts; /* the root's Raft groups come first, in their order */
     uint32_t count;
-    struct partition_map *map; /* NULL if the cluster had none */
+    struct partition_map *map; /* NULL if the cluster had no map */
     uint64_t time_ms, torn_count;
     uint64_t from_ms; /* every partition was replayed from this time on */
     /* The exception to from_ms: the span between a split and the child's oldest base, which was not
@@ -31,13 +31,15 @@ struct replay {
 /* replay_replica - NULL if there was no such partition. */
 struct replica *replay_replica(const struct replay *replay, uint32_t partition);
 
-/* What differs between the store and other services. */
+/* The callbacks that adapt a replay to one state machine, such as the store's. */
 struct replay_machine {
     const struct replica_machine_ops *ops;
     void *config;
-    /* Append to @out a command that does only what precedes @position in @command, and that
-     * includes no partial transaction. @edition is the machine's. This callback may be NULL, and
-     * may append nothing. */
+    /*
+     * Append to @out a shortened @command, which does only the part before @position and includes
+     * no partial transaction. @edition is the state machine's edition. This callback may be NULL,
+     * and may append nothing.
+     */
     void (*shorten)(struct bytes command, uint32_t position, uint16_t edition,
                     struct wire_writer *out);
     /* Write the backup of a cluster with a map to @path, and sync it. It may put files in @dir. */
@@ -50,7 +52,7 @@ struct replay_machine {
 
 struct replay_step {
     struct replica *replica;
-    struct history_write_id id; /* without a position */
+    struct history_write_id id; /* the write's id, without a position in the command */
     uint64_t time_ms;
     uint64_t transaction; /* a random id of the transaction that the command commits, or 0 */
     struct partition_slots slots; /* the slots that the partition owns */
@@ -70,11 +72,14 @@ struct replay_observer {
 
 struct replay_job {
     const struct replay_machine *machine;
-    const char *history; /* a piece, or a folder of them */
+    const char *history; /* the path of an archive file ("piece"), or of a folder of them */
     struct moment moment;
     const char *dir;  /* for temporary files; it is created and removed */
-    const char *path; /* of the backup. After a failure it may hold anything. */
-    /* Data beyond this goes to tables in `dir`; 0: derived from the process's limit. */
+    const char *path; /* the path of the backup; after a failure, the file may hold anything */
+    /*
+     * Data beyond this many bytes goes to tables in `dir`. If it is 0, the limit is derived from
+     * the process's memory limit.
+     */
     uint64_t memory_bytes;
     struct replay_observer *observer; /* may be NULL */
 };

@@ -6,10 +6,12 @@
 
 /* The requests for the nodes' history. Only a stream keeps state from one request to the next. */
 
-/* A lent base is a checkpoint that a node provides temporarily for a tool. Reading one with the
- * index 0 gives a stream of the chain's present state, as a checkpoint that ends with a short
- * reply. The reader draws the name's kept_ms at random. A node that cannot stream, such as one of
- * release 0.5.0, has no such file. */
+/*
+ * A "lent" base is a checkpoint that a node provides temporarily for a tool. A lent base with the
+ * index 0 names a stream: reading it returns a checkpoint of the partition's current state, and a
+ * short reply signals its end. The reader picks the name's kept_ms at random. A node that cannot
+ * stream, such as one of release 0.5.0, reports that the file does not exist.
+ */
 static inline bool
 history_name_is_stream(const struct history_name *name)
 {
@@ -23,7 +25,7 @@ enum history_action {
     /* Like LIST, but each replica first catches up, flushes its history and reports a watermark. */
     HISTORY_LIST_MARKED,
     HISTORY_READ, /* the reply: u64 offset | up to HISTORY_READ_BYTES of the file */
-    HISTORY_LEND, /* store a base of `partition` soon, even beyond the budget */
+    HISTORY_LEND, /* store a checkpoint of `partition` soon, even beyond the budget */
     HISTORY_HOLD, /* keep the history from expiring for `number` ms; 0 ends a hold */
     HISTORY_ERASE,
     HISTORY_ACTION_END

@@ -1,12 +1,13 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * A base (a stored checkpoint) and the entries up to the next base are a generation, and are
- * deleted together. To reach back for a whole window, a chain keeps its newest base from before the
- * window. A new base follows after half a window, so nothing is kept for much longer than one and a
- * half. If those entries have changed no data, as with a worker that polls an empty queue, the base
- * has nothing that must expire, and stays.
+ * A base (a stored checkpoint) and the entries up to the next base form a generation, and are
+ * deleted together. Each chain (one partition's history) keeps its newest base from before the
+ * retention window, so that the whole window can be restored. A new base is stored every half
+ * window, so nothing is kept for much longer than one and a half windows. A base is not replaced if
+ * the entries after it have changed no data, as when a worker polls an empty queue, because it then
+ * holds nothing that must expire.
  *
- * A hold suspends the window and the budget, but not the disk's limit. At that limit files are
+ * A hold suspends the window and the budget, but not the disk's limit. At that limit, files are
  * deleted in the same order as without a hold, so new writes are always recorded.
  */
 #include "cluster/history/retention.h"
@@ -17,7 +18,10 @@
 #include "cluster/history/fetch.h"
 
 #define FUTURE_MS 60000u
-/* This bounds the number of files after a base whose data is unchanged. */
+/*
+ * A base whose data is unchanged is still replaced after this many windows, which bounds the number
+ * of log files after it.
+ */
 #define UNCHANGED_WINDOWS_MAX 24u
 
 /* When space is short, files are deleted in this order. */
@@ -139,9 +143,11 @@ expire(const struct retention *retention, const struct history_shelf *shelf)
         if (!start || is_older(retention, file->name.kept_ms, retention->window_ms))
             start = file;
     }
-    /* Give up the only base once it is old and no newer base can be stored. A base that is merely
-     * slow to store is awaited. Wait a window after a hold, because few bases are stored during a
-     * hold, and this base may be the only one from which the last window can be restored. */
+    /*
+     * Delete the chain's only base once it is old and storing a newer base has failed, but not if
+     * storing is merely slow. After a hold, wait one window first. Few bases are stored during a
+     * hold, so this base may be the only one that can restore the last window.
+     */
     if (start && start == newest && retention->has_failed_bases &&
         bytes_after(shelf, start, &written_ms) > 0 &&
         is_older(retention, written_ms, 2 * retention->window_ms) &&
@@ -209,9 +215,11 @@ compare_newest_first(const void *left, const void *right)
     return (a < b) - (a > b);
 }
 
-/* Moves unshipped entries to the last tier, because deleting them leaves a gap, whereas a base can
- * be stored again. They get only the entries' share of the limit, so that a stalled shipper does
- * not cost the node its undo. */
+/*
+ * Moves unshipped entries to the tier that is deleted last, because deleting them leaves a gap,
+ * whereas a base can be stored again. Only the entries' share of the limit is protected, so that a
+ * stalled shipper does not push out the bases that an undo needs.
+ */
 static void
 protect_unshipped(const struct retention *retention, struct victim *victims, size_t count)
 {
@@ -291,8 +299,11 @@ room_for_base(const struct retention *retention, const struct history_files *fil
 {
     struct history_shelf shelf = {0};
     uint64_t bytes = share_of_bases(retention);
-    /* If the whole state fits, ignore the existing bases. The base of a split's parent still has
-     * its children's keys, and must not keep their bases from being stored. */
+    /*
+     * If the whole state fits, ignore the existing bases. After a split, the parent's base still
+     * holds its children's keys, and its size must not prevent the children's bases from being
+     * stored.
+     */
     if (retention->state_bytes > 0 && retention->state_bytes <= bytes)
         return bytes;
     while (history_shelf_next(files, &shelf)) {
@@ -313,8 +324,10 @@ is_new_to_shipper(const struct retention *retention, const struct history_shelf 
            is_unshipped(retention, first) && first->name.time_ms >= retention->shipped_ms;
 }
 
-/* Whether the @bytes of entries after @base call for a new base, so that old files can be deleted
- * without ending the undo. */
+/*
+ * Whether so many @bytes of entries follow @base that a new base is needed. The new base lets old
+ * files be deleted while an undo stays possible.
+ */
 static bool
 is_generation_long(const struct retention *retention, const struct history_files *files,
                    const struct history_shelf *shelf, const struct history_file *base,
@@ -323,12 +336,17 @@ is_generation_long(const struct retention *retention, const struct history_files
     uint64_t all_bytes = 0, limit_bytes = retention->limit_bytes;
     for (size_t i = 0; i < files->count; i++)
         all_bytes += files->list[i].bytes;
-    /* New bases take space from the held history, so they wait until the disk is nearly full. */
+    /*
+     * During a hold, store a new base only when the disk is nearly full, because it takes space
+     * from the held history.
+     */
     if (retention->is_held)
         return all_bytes + retention->state_bytes > retention->room_bytes / 4 * 3 &&
                bytes >= base->bytes / 2 &&
                (double)bytes / (double)shelf->bytes >= (double)limit_bytes / 8 / (double)all_bytes;
-    /* Each chain renews its base once the busy ones together have filled their share. */
+    /*
+     * A chain gets a new base once the busy chains together have filled their share of the limit.
+     */
     return all_bytes > limit_bytes / 4 &&
            (bytes >= limit_bytes / 8 ||
             (bytes >= base->bytes && bytes >= shelf->bytes / 3 && all_bytes > limit_bytes / 2));

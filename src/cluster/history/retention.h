@@ -5,8 +5,10 @@
 #include "cluster/history/catalog.h"
 #include "replica/history/folder.h"
 
-/* Decides which of a node's history files to delete, and which chains need a new base. It is
- * pure. */
+/*
+ * Decides which of a node's history files to delete, and which chains need a new base. The
+ * functions do no I/O.
+ */
 
 struct retention {
     uint64_t now_ms, window_ms;
@@ -19,8 +21,8 @@ struct retention {
     bool is_in_grace;      /* nothing expires by its age */
     bool has_failed_bases; /* some base could not be stored in the last round */
     bool keeps_lent;
-    uint64_t lent_since_ms; /* with keeps_lent, the entries since then do not expire */
-    /* Whether the node is to have a replica of that partition. */
+    uint64_t lent_since_ms; /* with keeps_lent, the entries after this time do not expire */
+    /* Whether the node should have a replica of @partition. */
     bool (*is_hosted)(const struct retention *retention, uint32_t partition);
     /* For each partition, when its newest base was last found to equal the current data, or 0. */
     const uint64_t *unchanged_ms;

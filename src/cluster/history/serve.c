@@ -117,8 +117,10 @@ describe_cluster(const struct history_keeper *keeper, struct history_survey *sur
         survey->partitions[i] = map ? partition_at(map, i)->id : i;
 }
 
-/* Waits briefly for first bases, because a chain that has just begun, as in a new cluster or after
- * a split, is about to get one. */
+/*
+ * Waits briefly for the chains that have no base (stored checkpoint) yet. A chain that has just
+ * begun, as in a new cluster or after a split, is about to get its first base.
+ */
 static void
 await_bases(struct history_keeper *keeper)
 {
@@ -274,7 +276,7 @@ struct call {
     uint32_t node;
     int status;
     struct wire_writer reply;
-    bool is_running; /* in call_all, which waits for `ended` */
+    bool is_running; /* the call is running in call_all, which waits for `ended` */
     struct skein_waitq *ended;
 };
 
@@ -292,7 +294,10 @@ is_silent(const struct call *call)
 static uint64_t
 patience_ns(const struct call *call)
 {
-    /* A node that seems to be down must not slow every round of a shipper. */
+    /*
+     * Use a short timeout for a node that seems to be down, so that it does not slow every round of
+     * a shipper.
+     */
     if (is_silent(call))
         return timeouts_ns(timeouts_of(call->keeper), TIMEOUT_EXCHANGE);
     if (call->request->action == HISTORY_LIST)

@@ -1,12 +1,13 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * A base can serve if its chain was in use at the time, and the entries after it are known to be
- * complete up to then. Two things prove that: an entry with a later time, or a watermark
- * (HISTORY_MARK).
+ * A replay can start from a base (a stored checkpoint) on two conditions. The base's chain must
+ * have been in use at the requested time, and the entries after the base must be known to be
+ * complete up to that time. An entry with a later time proves that they are, and so does a
+ * watermark (HISTORY_MARK).
  *
- * A base cannot be undone, so one that is close to the time may contain more than the other
- * partitions can match. The newest base that is well before the time is therefore best, and
- * otherwise the oldest.
+ * The newest base that is well before the time is preferred, and otherwise the oldest. A replay
+ * cannot go back before a base, so a base close to the time may contain writes that the other
+ * partitions cannot match.
  */
 #include "cluster/history/start.h"
 
@@ -15,11 +16,11 @@
 
 #include "base/amount.h"
 
-/* How far the entries after a base lead. */
+/* How far the entries after a base continue without a gap. */
 struct reach {
     uint64_t next_index, time_ms, marked_ms;
     const struct archive_item *last;  /* the last item that was used */
-    const struct archive_item *after; /* the first beyond a gap; may be NULL */
+    const struct archive_item *after; /* the first item after a gap; may be NULL */
     bool is_enough;
 };
 
@@ -82,7 +83,7 @@ is_better(const struct archive_item *base, const struct archive_item *best, uint
 {
     if (!best)
         return true;
-    /* Both chains were in use, so the later one has replaced the other. */
+    /* Both chains were in use, so prefer the later chain, which has replaced the other. */
     if (history_chain_compare(&base->block.chain, &best->block.chain) != 0)
         return base->block.since_ms > best->block.since_ms;
     return base->block.time_ms + HISTORY_SKEW_MS <= time_ms;

@@ -4,12 +4,12 @@
 
 #include "cluster/history/archive.h"
 
-/* Chooses the base from which a partition is replayed. It is pure. */
+/* Chooses the base (stored checkpoint) from which a partition is replayed. It does no I/O. */
 
 struct start_wish {
     uint32_t partition;
-    const uint8_t *lineage; /* NULL: any */
-    uint64_t time_ms;       /* the entries must be known to be complete up to then */
+    const uint8_t *lineage; /* NULL accepts any lineage */
+    uint64_t time_ms;       /* the entries must be known to be complete up to this time */
     uint64_t base_ms_max;   /* the latest log time of the base */
     /* The partition has just been split off, so its base may have been stored after time_ms. */
     bool is_founded;
@@ -22,7 +22,7 @@ struct start {
     const struct archive_item *base;
     uint64_t reach_ms;     /* the latest time of the entries and watermarks after the base */
     uint64_t marked_ms;    /* the latest watermark; 0 if the entries end at a gap */
-    bool has_other_chains; /* so the partition was recovered at some time */
+    bool has_other_chains; /* the partition has other chains, so it was recovered at some time */
 };
 
 /* start_choose - **Returns** 0, or as replay_backup. */

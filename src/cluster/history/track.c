@@ -1,8 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * The replay of one partition. Its clock decides where it stops, but clocks differ. So a command
- * also waits for what preceded it in other partitions, and makes their tracks continue past the
- * requested time:
+ * A track is the replay of one partition. The partition's log time decides where the track stops,
+ * but the partitions' clocks differ. So a command also waits for what preceded it in other
+ * partitions, and makes their tracks continue past the requested time:
  *
  *   a COMMIT                          every participant has prepared the transaction
  *   anything after a fence            the root's map has that generation
@@ -65,9 +65,11 @@ track_extend(struct replaying *replaying, struct track *track)
         track->is_extended = replaying->has_moved = true;
 }
 
-/* A recovery cannot have lost its part of a transaction that began well after the recovery; such a
- * part is only later in the log. A wrong clock can leave timestamps far ahead, so they are capped
- * at the restored moment. */
+/*
+ * A recovery cannot have lost a partition's part of a transaction that began well after the
+ * recovery. Such a part just comes later in the log. Timestamps are capped at the restored moment,
+ * because a wrong clock can leave them far ahead.
+ */
 bool
 track_may_have_lost(const struct replaying *replaying, const struct track *track, struct txn_id id)
 {
@@ -130,8 +132,10 @@ note_pending_commits(struct replaying *replaying, const struct track *track,
     }
 }
 
-/* A split's child is no participant in the commits that it repeats from its parent. It need not
- * wait, because the parent has already done so. */
+/*
+ * A split's child does not take part in the commits that it repeats from its parent's log. It need
+ * not wait for the other participants, because the parent has already waited.
+ */
 static bool
 is_participant(const struct track *track, struct bytes participants)
 {
@@ -271,8 +275,10 @@ is_at_write(const struct replaying *replaying, const struct track *track)
            track->ordinal == write->ordinal;
 }
 
-/* Applies the part of the batch that precedes the write. A session or tag header is kept in
- * front. */
+/*
+ * Applies the part of the batch that precedes the write that is left out. Any session or tag header
+ * stays at the front.
+ */
 static void
 apply_shortened(struct replaying *replaying, struct track *track, struct bytes command,
                 bool in_session)
@@ -326,7 +332,7 @@ begin_entry(struct track *track)
     track->has_begun_entry = true;
 }
 
-/* False if the command must wait, or is beyond the moment. */
+/* Returns false if the command must wait for another track, or is after the restored moment. */
 static bool
 may_apply(struct replaying *replaying, struct track *track, struct bytes command, bool in_session,
           const struct txn_request *commit)
@@ -484,9 +490,11 @@ track_open(struct replaying *replaying, const struct start_wish *given)
     struct track *track = mem_zalloc(sizeof *track);
     struct start_wish wish = *given;
     track->partition = wish.partition;
-    /* Other partitions' writes in the same millisecond are left out, because their order is
-     * unknown. They are kept if the write is a transaction, which had taken its locks before
-     * then. */
+    /*
+     * Leave out other partitions' writes in the same millisecond as the omitted write, because
+     * their order is unknown. Keep them if that write is a transaction, because it had taken its
+     * locks before then.
+     */
     track->limit_ms = wish.time_ms - (moment->kind == MOMENT_BEFORE && !replaying->left_out.random);
     if (wish.base_ms_max < track->limit_ms)
         wish.base_ms_max = track->limit_ms;

@@ -32,16 +32,18 @@ struct track {
     /* Below this generation, the track only repeats its parent's log. */
     uint32_t founded_generation;
     bool was_recovered, is_extended;
-    struct track_range *ranges; /* ascending; the root's map may be ahead of the track */
+    struct track_range *ranges; /* in ascending order; the root's map may be ahead of the track */
     size_t range_count, range_capacity;
 
     struct archive_reader reader;
     bool has_entry, has_begun_entry;
-    struct bytes entry;           /* at reader.next_index - 1 */
+    struct bytes entry;           /* the entry at reader.next_index - 1 */
     struct entry_reader commands; /* the entry's remaining commands */
     uint32_t ordinal;
 
-    /* The base has ended all transaction records up to this number, except those in base_ids. */
+    /*
+     * In the base, all transaction records up to this number have ended, except those in base_ids.
+     */
     uint64_t base_number;
     struct txn_id *base_ids;
     size_t base_id_count, base_id_capacity;
@@ -52,7 +54,7 @@ struct track {
     uint64_t memory_bytes;
 };
 
-/* A participant's part of a transaction that another has committed. */
+/* One participant's part of a transaction that another participant has committed. */
 struct pending_commit {
     struct txn_id id;
     struct txn_participant participant;
@@ -97,8 +99,10 @@ struct track *track_find(const struct replaying *replaying, uint32_t partition);
 void track_extend(struct replaying *replaying, struct track *track);
 /* track_is_prepared - whether @track, which may be NULL, has prepared or ended that record. */
 bool track_is_prepared(const struct track *track, struct txn_id id, uint64_t number);
-/* track_require_prepared - whether the participant has prepared the transaction, or has lost its
- * part. If not, its track is extended. */
+/*
+ * track_require_prepared - whether the participant has prepared the transaction, or has lost its
+ * part in a recovery. If neither holds, the participant's track is extended.
+ */
 bool track_require_prepared(struct replaying *replaying, struct txn_id id,
                             struct txn_participant participant);
 /* track_may_have_lost - whether the recovery of @track may have lost its part of @id. */

@@ -1,7 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Whether this node may serve by its map. While it was away, its partitions may have been recovered
- * on other nodes and it may have been removed, and its old replicas would then serve stale data.
+ * Decides whether this node may serve requests with its saved map. While the node was offline, it
+ * may have been removed and its partitions recovered on other nodes. Its old replicas would then
+ * serve stale data.
  *
  *   starts with a saved map --> UNCONFIRMED --the root answers, or is silent for 3 s--> SERVING
  *   a node with a newer map refuses it --> REMOVED --the root answers after all--> SERVING
@@ -9,9 +10,9 @@
  * REMOVED is kept in a file, so that it also holds after a restart without a network. For a data
  * node it is final until that restart, because the process is about to exit.
  *
- * A data node has no Raft group that would meet another cluster (replica/peer/foreign_cluster.h),
- * so it also fails when its members say that they yield to another cluster, and when another
- * cluster has taken their place.
+ * A data node cannot detect another cluster through Raft, as a member does
+ * (replica/peer/foreign_cluster.h). It therefore also fails when the members report that they yield
+ * to another cluster, or when another cluster has taken their place.
  */
 #include <stdio.h>
 
@@ -64,9 +65,11 @@ admission_on_refusal(struct partition_shard *shard, uint32_t epoch)
     skein_wake_all(&admission->refused);
 }
 
-/* A data node that a relay refuses may reach no node that would tell it of its removal. So the
- * refusal carries the id (u64) and the epoch (u32) of the relay's map, which does not list the
- * refused key. */
+/*
+ * Adds details to a relay's refusal of a key that the relay's map does not list: the map's id (u64)
+ * and epoch (u32). A removed data node needs them, because it may reach no other node that could
+ * tell it of its removal.
+ */
 static void
 explain_relay_refusal(struct link_guest *guest, uint8_t out_details[LINK_REFUSAL_DETAILS_BYTES])
 {
@@ -116,9 +119,11 @@ admission_has_ended(struct partition_host *host)
     return !host->options.root && (failure == -SKEIN_EREMOVED || failure == -SKEIN_EIDENTITY);
 }
 
-/* Fails the node and stops its agent, because the process may run on for seconds. If the node were
- * attached again meanwhile, a poll would offer its storage, and it would exit with new replicas and
- * their votes. */
+/*
+ * Fails the node, and also stops its agent from polling, because the process may run on for
+ * seconds. If the node were attached again meanwhile, a poll would offer its storage. The node
+ * would then get new replicas, whose votes would be lost when it exits.
+ */
 static void
 end(struct partition_host *host, int code, const char *why)
 {
@@ -193,7 +198,7 @@ admission_on_yield(struct partition_shard *shard, uint32_t node)
     skein_wake_all(&admission->refused);
 }
 
-/* A data node knows its cluster only by the id of the map. */
+/* Derives the cluster id from the map's id, which is all that a data node knows of its cluster. */
 static void
 id_of(const struct partition_map *map, uint8_t out_id[CLUSTER_ID_BYTES])
 {
@@ -340,7 +345,10 @@ admission_main(void *arg)
             (void)!skein_wait(&admission->refused, SKEIN_NEVER);
             continue;
         }
-        /* Dial all members now, because a member would otherwise ask only itself at first. */
+        /*
+         * Dial all members now. Otherwise, a node that is itself a member would at first ask only
+         * itself.
+         */
         for (uint32_t i = 0; i < shard->map->node_count; i++)
             if (partition_node_at(shard->map, i)->flags & PARTITION_NODE_ROOT)
                 (void)mesh_connected(shard, shard->map->nodes[i].peer.node);

@@ -30,9 +30,10 @@ enum command_kind {
 #define DROP_BYTES (3 + 2 * sizeof(struct partition_bound))
 
 struct skein_partitions {
-    uint64_t magic; /* base/usage.h */
+    uint64_t magic; /* detects misuse (base/usage.h) */
     struct skein_partitions_options options;
-    struct skein_replica handle; /* of the root, with the adapter of all replicas */
+    /* The root's handle, which also holds the adapter that all replicas use. */
+    struct skein_replica handle;
     struct replica *root;
     struct partition_host *host;
     struct detector detector;
@@ -326,7 +327,7 @@ skein_partitions_open(struct skein_partitions **out_node,
     int rc = api_files_load(&files, &node->options.replica, out_why);
     if (rc == 0)
         rc = start(node, out_why);
-    /* The keys were copied. */
+    /* Drop the pointers to the keys, which have been copied and are freed next. */
     node->options.replica.key = node->options.replica.previous_key = NULL;
     api_files_deinit(&files);
     if (rc < 0)
@@ -447,8 +448,10 @@ partition_api_wrap(const void *command, size_t count)
     return bytes_of(buf, 1 + count);
 }
 
-/* With a routing_key, a command that is routed by another key than its own would write entries
- * into a partition that does not own them. */
+/*
+ * Whether a write is routed to a different hash slot than its own key has. With a routing_key, such
+ * a write would put rows into a partition that does not own them.
+ */
 static bool
 is_misrouted(const struct skein_partitions *node, const struct skein_partition_request *request)
 {

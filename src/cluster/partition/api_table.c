@@ -4,7 +4,7 @@
 #include "replica/divide.h"
 #include "table/api.h"
 
-/* Part of the meaning of a log entry, so it must never change. */
+/* This value must never change, because it determines the effect of a log entry. */
 #define DROP_VISIT_COUNT 512u
 
 struct slot_rule {
@@ -20,7 +20,10 @@ routing_key_of(const struct adapter *adapter, const void *row_key, size_t count)
     return key ? bytes_borrow(key, key_bytes) : bytes_borrow("", 0);
 }
 
-/* The rule holds without partitions too, so that a mistake shows before a split loses the entry. */
+/*
+ * Writes to other slots are refused even without partitions, so that the mistake shows before a
+ * split loses the row.
+ */
 static const char *
 refuse_other_slots(const void *arg, const void *row_key, size_t count)
 {
@@ -49,7 +52,7 @@ partition_table_drop(struct adapted *adapted, const struct skein_partition_range
                      struct bytes from, struct wire_writer *reply)
 {
     struct skein_table *table = adapted->user;
-    /* A snapshot's cursor survives the removals. */
+    /* Iterate over a snapshot, because its cursor stays valid while rows are removed. */
     struct skein_table *snapshot = skein_table_snapshot(table);
     struct skein_table_cursor *cursor = skein_table_cursor_open(snapshot, from.data, from.count);
     struct skein_bytes row_key = {0}, value;

@@ -30,11 +30,11 @@ struct skein_transaction {
     skein_transaction_fn *body;
     void *arg;
     uint64_t session, sequence;
-    int result; /* of the body */
+    int result; /* the return value of the transaction's body */
 
     /* The current attempt. */
     struct txn *txn;
-    struct partition_map *map; /* NULL: the root has all keys */
+    struct partition_map *map; /* NULL if the root holds all keys */
     struct txn_part *first;    /* the part of the first key; it holds the session */
     struct check *checks;
     size_t check_count, check_capacity;
@@ -43,7 +43,9 @@ struct skein_transaction {
     int status; /* the error that has ended the attempt, or 0 */
 };
 
-/* Keeps the attempt's first error, and returns it as the body is to see it. */
+/*
+ * Records the attempt's first error, and returns the error that the transaction's body should see.
+ */
 static int
 fail(struct skein_transaction *transaction, int status)
 {
@@ -169,7 +171,7 @@ finish(struct skein_transaction *transaction)
         return commits ? txn_commit(txn) : txn_release(txn);
     if (rc != -SKEIN_EEXIST)
         return rc;
-    /* The session has applied this transaction before, and has kept its result. */
+    /* The session has already applied this transaction, so return the stored result. */
     if (txn->repeated.count != sizeof result)
         return -SKEIN_EINVALID;
     transaction->result = (int32_t)wire_load(txn->repeated.data, sizeof result);

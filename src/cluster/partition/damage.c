@@ -1,9 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
  * Decides when a node may give up a corrupt replica of a partition, or a shard's corrupt log
- * (docs/design/0007-repair.md). The map only says that other nodes should have the data. The proof
- * is a read barrier on one of them, while this node's replica is closed and so cannot be part of
- * the majority.
+ * (docs/design/0007-repair.md). The map is not enough, because it says only that other nodes should
+ * have the data. The proof is a read barrier that succeeds on another node while this node's
+ * replica is closed, and so cannot be part of the majority.
  */
 #include <stdio.h>
 #include <string.h>
@@ -60,9 +60,11 @@ uses_log(const struct partition_shard *shard, const char *dir)
     return wal_shared_may_hold(shard->part_replica_options.log, log);
 }
 
-/* A partition that is being recovered needs no barrier, because the recovery has accepted the loss
- * and may need this shard's log before it can pass one. The same holds for the child of a pending
- * split, whose keys are still its parent's. */
+/*
+ * A partition that is being recovered needs no read barrier. The recovery has accepted the loss,
+ * and may need this shard's log before any barrier can succeed. The child of a pending split needs
+ * no barrier either, because its parent still has its keys.
+ */
 static bool
 needs_barrier(struct partition_shard *shard, const struct part_replica_dir *dir)
 {

@@ -16,8 +16,10 @@
 #include "replica/peer_table.h"
 #include "skein/file.h"
 
-/* The wait for a newer map is short, because the partition's generation, and not the map, may be
- * what lags. */
+/*
+ * The wait for a newer map is short, because the map may already be current, and the partition's
+ * generation may be lagging instead.
+ */
 #define MAP_WAIT_NS (20 * MS_NS)
 /* The metric series reserved for each replica and its machine, so that they do not crowd out the
  * application's. */
@@ -49,7 +51,7 @@ struct replica_visit {
     uint32_t id;
     void (*fn)(void *arg, struct replica *replica);
     void *arg;
-    struct replica *replica; /* until `fn` has returned */
+    struct replica *replica; /* valid until `fn` has returned */
     struct skein_waitq ended;
     int rc;
 };
@@ -300,7 +302,10 @@ open_folder(struct partition_host *host, char out_why[512])
     struct partition_map *map = NULL;
     char why[512];
     int found = partition_saved_map(host->root_dir, &map, why);
-    /* A missing or corrupt map is fetched again. Another version's map must not be replaced. */
+    /*
+     * A missing or corrupt map is fetched again, but a map that another version wrote must not be
+     * replaced.
+     */
     if (found == -SKEIN_EFORMAT) {
         memcpy(out_why, why, sizeof why);
         return found;
@@ -415,7 +420,10 @@ partition_host_update(struct partition_host *host, const struct replica_options 
     skein_assert(skein_shard_index() == 0);
     host->update = *options;
     host->has_update = true;
-    /* Reset the pacing, whose debt may stem from a much lower rate. */
+    /*
+     * Reset the snapshot rate limiter, because a backlog from a much lower rate would delay
+     * transfers at the new rate.
+     */
     atomic_store(&host->snapshot_clock_ns, 0);
     if (!host->is_updating)
         host->is_updating = skein_spawn(&host->agent, "partition-update", update_main, host,
@@ -448,8 +456,10 @@ await_part_replicas(void *arg)
     for (uint32_t i = 0; root && i < replica_group_count(root); i++)
         replica_end_started(replica_group(root, i));
     skein_scope_join(&shard->serving);
-    /* No call may remain, because the root outlives this shard's state and would answer it into
-     * freed memory. */
+    /*
+     * No call may remain, because the root outlives this shard's state and would write its reply
+     * into freed memory.
+     */
     skein_assert(shard->serving.cancelled && shard->served_count == 0);
     replica_driver_close(shard->part_replica_options.driver);
     if (shard->part_replica_options.log)
@@ -482,7 +492,10 @@ free_shard(void *arg)
 void
 partition_host_stop(struct partition_host *host, uint64_t deadline_ns)
 {
-    /* Partition replicas need the mesh of every shard to hand their leadership over. */
+    /*
+     * Stop in phases, because partition replicas need every shard's mesh to transfer their
+     * leadership.
+     */
     int64_t (*const phases[])(void *) = {await_part_replicas, stop_mesh, free_shard};
     struct replica *root = host->options.root;
     skein_scope_cancel(&host->agent);

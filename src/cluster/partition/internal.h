@@ -29,19 +29,22 @@
 
 /* The evidence that a replica has caught up (local_report.c). */
 struct currency {
-    uint64_t proven_ns;     /* when the last read barrier that succeeded began; 0: none has */
-    uint32_t barrier_count; /* in flight */
+    uint64_t proven_ns;     /* when the last successful read barrier began; 0 if there was none */
+    uint32_t barrier_count; /* the read barriers in flight */
 };
 
 enum partition_admission { PARTITION_SERVING, PARTITION_UNCONFIRMED, PARTITION_REMOVED };
 
-/* Whether this node may serve by its map (admission.c). Only `state` is read on other shards. */
+/*
+ * Whether this node may serve requests with its current map (admission.c). Other shards read only
+ * `state`.
+ */
 struct node_admission {
     atomic_int state;
     bool has_old_map; /* the map came from the file, and the root has not answered since */
     bool is_stored;   /* the removal is recorded on disk */
     uint32_t refusal_count;
-    uint32_t refusal_epoch; /* of the newest map that did not list this node */
+    uint32_t refusal_epoch; /* the epoch of the newest map that did not list this node */
     /* When a foreign cluster first and last answered at a member's address. An answer from our own
      * root resets foreign_since_ns. */
     uint64_t foreign_since_ns, foreign_ns;
@@ -52,15 +55,23 @@ struct node_admission {
 /* How far a replica has followed the splits of its partition (part_replica_room.c). */
 struct pruned {
     uint32_t generation; /* the last generation in which it is known to have only its own keys */
-    /* The replica's peak size since the splits began; 0 once its files have been told to shrink. */
+    /*
+     * The replica's peak size since the splits began. It is reset to 0 when the replica is told to
+     * shrink its files.
+     */
     uint64_t peak_bytes;
-    /* The replica counts as shrinking until then (fence_set_shrinking); 0 if it does not. */
+    /*
+     * The replica counts as shrinking (fence_set_shrinking) until this time, or not at all if it is
+     * 0.
+     */
     uint64_t shrinks_until_ns;
     bool has_shrunk;
 };
 
-/* The size of the data in a shard's replicas, and for a sample of that data, the space that it
- * takes in the store (measure.c). */
+/*
+ * The size of the data in a shard's replicas. It also has the size of a sample of that data, and
+ * the space that the sample takes in the store (measure.c).
+ */
 struct partition_holdings {
     uint64_t bytes, sampled_bytes, stored_bytes;
 };
@@ -72,27 +83,32 @@ struct part_replica {
     uint32_t id, since, lane;
     bool is_home;
     char *dir;
-    struct replica *replica;                    /* NULL unless it takes calls */
+    struct replica *replica;                    /* NULL unless the replica accepts calls */
     struct replica_link peers;                  /* the shard's mesh, as the replica uses it */
     const struct replica_link_handler *handler; /* NULL unless the replica listens */
     struct skein_scope users; /* fibers that use the replica: calls from elsewhere, and a split */
     uint32_t user_count;
-    uint32_t split_id;       /* the child of the last split that this replica has worked on */
-    struct seeding *seeding; /* for that split, unless this is its source; may be NULL */
-    uint32_t opened_with;    /* a checksum of the peers that the replica was opened with */
+    uint32_t split_id; /* the child of the last split that this replica has worked on */
+    /*
+     * The initial states of that split's children (split_seed.c). May be NULL, and is not used on
+     * the split's source.
+     */
+    struct seeding *seeding;
+    uint32_t opened_with; /* a checksum of the peers that the replica was opened with */
     uint64_t opened_ns, transfer_after_ns;
     struct wire_writer prune_cursor;
     uint32_t prune_generation;
-    uint32_t recovered_generation; /* of the last recovery that this process has prepared */
+    /* The generation of the last recovery that this process has prepared. */
+    uint32_t recovered_generation;
     /* If the replica began as a split's child, the generation of that split's fence; otherwise
      * 0. */
     uint32_t fence_generation;
-    bool is_unfenced; /* it is known to have lacked the split's fence when it was closed */
+    bool is_unfenced; /* the replica is known to have lacked the split's fence when it was closed */
     bool is_corrupt;  /* its directory was corrupt at the last attempt to open it */
-    bool awaits_room; /* it has logged that the disk is full */
+    bool awaits_room; /* the replica waits for disk space, and has logged that */
     struct currency currency;
     struct pruned pruned;
-    struct control_figures posted; /* its figures when it last posted news */
+    struct control_figures posted; /* the replica's figures when it last reported a change */
 };
 
 struct partition_shard {
@@ -101,8 +117,10 @@ struct partition_shard {
     uint32_t node;
     struct replica_options part_replica_options; /* the template for replicas */
     struct partition_map *map;
-    /* Used while `map` is NULL: the root's Raft groups own all keys. NULL if the root is configured
-     * to create a map. */
+    /*
+     * The map to use while `map` is NULL, in which the root's Raft groups own all keys. It is NULL
+     * if the root is configured to create a map.
+     */
     struct partition_map *fixed_map;
     struct skein_waitq map_changed;
     bool stopping;
@@ -110,7 +128,7 @@ struct partition_shard {
     uint64_t stop_deadline_ns;
     struct skein_list part_replicas, part_replicas_by_id[PARTITION_REPLICA_BUCKETS];
     struct skein_scope part_replica_fibers;
-    struct skein_scope serving; /* calls for the directory */
+    struct skein_scope serving; /* the fibers that serve calls for PARTITION_DIRECTORY */
     uint32_t served_count;      /* calls that have no reply yet, with or without a fiber */
     struct mesh mesh;
     struct partition_router router;
@@ -120,7 +138,8 @@ struct partition_shard {
     struct partition_holdings holdings;
     struct partition_hint {
         uint32_t partition, leader;
-        uint64_t term;              /* the term for stamps, from the last refusal */
+        /* The term to stamp writes with (replica/order.h), from the last refusal. */
+        uint64_t term;
         uint64_t index, learned_ns; /* a replica's outcome_index, and when it arrived */
         uint64_t own_after_ns; /* until then, reads avoid this node's replica on another shard */
         bool is_set;
@@ -153,7 +172,8 @@ struct partition_host {
     atomic_int failure;
     char why[512];
     _Atomic uint64_t snapshot_clock_ns; /* for replica_pace */
-    struct order_origin own_origin;     /* options.replica.origin, unless there is a root */
+    /* Options.replica.origin points here if the node has no root. */
+    struct order_origin own_origin;
     /* The rest belongs to shard 0. */
     struct link_guest guest;
     struct replica_link_handler link_handler;
@@ -164,23 +184,27 @@ struct partition_host {
     struct news_queue news;
     struct fence_guard guard;
     struct bytes pending_map; /* borrowed while the leader stores it (map/drain.h) */
-    bool owner_recorded;      /* cluster/partition/owner.h */
+    bool owner_recorded;      /* the owner record has been written (cluster/partition/owner.h) */
     bool lacks_owner_file;    /* the node had replicas but no owner record when it started */
     struct node_admission admission;
     struct stop_watch stops;
     struct key_history key_history;
     bool has_kept_key_history;
-    atomic_bool has_lost_files;       /* the data directory was deleted under the running node */
-    struct partition_disk_state disk; /* as of the last visit to all replicas (local_report.c) */
-    bool was_ready;                   /* partition_is_ready has been true with a map */
-    struct currency *root_currency;   /* by Raft group */
-    /* The nodes that the root's leader does not hear, as of its last answer. */
+    atomic_bool has_lost_files; /* the data directory was deleted under the running node */
+    /* The state at the last visit to all replicas (local_report.c). */
+    struct partition_disk_state disk;
+    bool was_ready;                 /* partition_is_ready has been true with a map */
+    struct currency *root_currency; /* indexed by the root's Raft group */
+    /* The nodes that the root's leader reported as silent in its last answer. */
     uint16_t silent[SKEIN_PARTITION_NODES_MAX];
     uint32_t silent_count;
     uint64_t silent_until_ns; /* after this, that answer is too old to tell which nodes are up */
-    /* The maps that polls were last answered with, by epoch: the bases of the next deltas. */
+    /*
+     * The maps most recently sent in answer to polls, indexed by epoch. Later answers are deltas
+     * from these maps.
+     */
     struct partition_map *sent_maps[8];
-    struct replica_options update; /* reloaded options on their way to the shards */
+    struct replica_options update; /* reloaded options that have yet to be given to the shards */
     bool has_update, is_updating;
     bool wants_whole_map; /* a delta could not be applied to this node's map */
 };
@@ -230,11 +254,17 @@ void admission_on_refusal(struct partition_shard *shard, uint32_t epoch);
  * the cluster. It must not open a replica any more, even if it is attached again. Runs on any
  * shard. */
 bool admission_has_ended(struct partition_host *host);
-/* admission_on_foreign - the leader of another cluster has the address and key of @node. */
+/*
+ * admission_on_foreign - handle the discovery that the leader of another cluster has the address
+ * and key of @node.
+ */
 void admission_on_foreign(struct partition_shard *shard, uint32_t node);
-/* admission_on_root - the root's leader has answered a poll. */
+/* admission_on_root - call this when the root's leader has answered a poll. */
 void admission_on_root(struct partition_host *host);
-/* admission_spread_yield - on a member whose cluster yields, tell the data nodes. */
+/*
+ * admission_spread_yield - on a member, tell the data nodes that this cluster yields to another
+ * cluster.
+ */
 void admission_spread_yield(struct partition_host *host);
 /* admission_on_yield - handle a MESH_YIELD message from @node. */
 void admission_on_yield(struct partition_shard *shard, uint32_t node);
@@ -262,13 +292,15 @@ void replica_reports_of_holders(struct partition_shard *shard, struct partition_
 #define LOCAL_LINKS_MARK UINT32_MAX /* a tag that takes the place of a partition id in a report */
 struct presence {
     uint64_t process, uptime_ns;
-    bool is_ready; /* as partition_is_ready, if that was asked */
+    bool is_ready; /* the result of partition_is_ready, if it was requested */
 };
 /* local_presence_ask - suspends. **Returns** 0; -SKEIN_ENOLEADER if @node does not answer. */
 int local_presence_ask(struct partition_shard *shard, uint32_t node, bool asks_readiness,
                        struct presence *out_presence) SKEIN_MUST_CHECK;
-/* local_links_try - call each node that shares a partition with this node as a voter, and append
- * the failed links to @out_cuts. Suspends. */
+/*
+ * local_links_try - call each node that votes in the same partition as this node, and append the
+ * links that fail to @out_cuts. Suspends.
+ */
 void local_links_try(struct partition_shard *shard, struct wire_writer *out_cuts);
 /* Tags the record of a link that goes through relays. These records precede LOCAL_LINKS_MARK in a
  * report that asks for them. */
@@ -288,8 +320,10 @@ void local_links_decode(struct wire_reader *in, uint32_t node, bool is_current,
  * nodes of @map. */
 void reserve_bar_nodes(const struct reservations *reservations, const struct partition_map *map,
                        uint8_t *health);
-/* reserve_turn - call this periodically on a member. If the member leads, it ends a reservation
- * that is over. Suspends. */
+/*
+ * reserve_turn - call this periodically on a member. If the member leads, it deletes a stop
+ * reservation that has ended. Suspends.
+ */
 void reserve_turn(struct partition_host *host);
 
 /* ---- measure.c ---- */
@@ -297,12 +331,16 @@ void reserve_turn(struct partition_host *host);
 uint64_t measure_bytes(const struct partition_host *host, struct replica *replica);
 /* measure_disk_room - the disk space that new replicas may still take on this node. */
 uint64_t measure_disk_room(const struct partition_host *host);
-/* measure_put_report - append the measures of the partitions that this node leads, and return its
- * available space. Runs on shard 0, and suspends. */
+/*
+ * measure_put_report - append the measurements of the partitions that this node leads, and return
+ * the node's available space. Runs on shard 0, and suspends.
+ */
 struct partition_room measure_put_report(struct partition_host *host, bool is_poll,
                                          struct wire_writer *out);
-/* measure_ask - the measures and the available space of the nodes that answer. Suspends.
- * **Ownership**: partition_load_deinit. */
+/*
+ * measure_ask - ask the nodes for their partitions' measurements and their available space.
+ * Suspends. **Ownership**: partition_load_deinit.
+ */
 struct partition_load measure_ask(struct partition_host *host, const struct partition_map *map);
 
 /* ---- part_replica_room.c ---- */
@@ -318,8 +356,10 @@ bool controller_is_current(const struct partition_host *host);
 /* controller_turn - if this node leads the root, plan and store the next change of the map.
  * Suspends. */
 void controller_turn(struct partition_host *host);
-/* controller_heard - record a poll of @node, whose unread part is @report. False if the node's
- * release is too old. */
+/*
+ * controller_heard - record a poll from @node. @report is the unread rest of the poll. **Returns**
+ * false if the node's release is too old.
+ */
 bool controller_heard(struct partition_host *host, uint32_t node, struct wire_reader *report);
 void controller_close(struct partition_host *host);
 /* controller_objects - whether to refuse a membership change. It is the root's fence_guard. */
@@ -331,7 +371,7 @@ bool controller_lags(const struct partition_map *map, const struct replica *root
 struct partition_map *controller_first_map(struct partition_host *host);
 
 /* ---- directory.c ---- */
-/* directory_store - store @map as the epoch after its own. **Returns** as drain_store_map. */
+/* directory_store - store @map with its epoch increased by one. **Returns** as drain_store_map. */
 int directory_store(struct partition_shard *shard, struct partition_map *map, uint64_t deadline_ns);
 /* directory_serve - answer a call for PARTITION_DIRECTORY. */
 int directory_serve(struct partition_host *host, uint32_t from, enum partition_op op,
@@ -370,7 +410,10 @@ struct part_replica_dirs {
     struct part_replica_dir *list;
     size_t count, capacity;
 };
-/* part_replica_dir_parse - whether @name is that of such an entry. It sets no path. */
+/*
+ * part_replica_dir_parse - parse @name, and return whether it names a replica's directory. It does
+ * not set the path.
+ */
 bool part_replica_dir_parse(const char *name, struct part_replica_dir *out_dir);
 /* part_replica_dirs_list - list the entries of the folder; the list is empty if the folder cannot
  * be read. **Ownership**: part_replica_dirs_deinit. **Returns** 0, except that a shortage of memory
@@ -379,9 +422,11 @@ int part_replica_dirs_list(const struct partition_host *host, struct part_replic
 void part_replica_dirs_of(const struct partition_host *host, const struct skein_names *names,
                           struct part_replica_dirs *out_dirs);
 void part_replica_dirs_deinit(struct part_replica_dirs *dirs);
-/* part_replica_dirs_describe - add reports on the directories of @partition (or of all) that @found
- * lacks. **Returns** 0, or for a single partition the shortage of memory or files that may have
- * made its report incomplete. */
+/*
+ * part_replica_dirs_describe - add a report to @found for each directory of @partition (or of all
+ * partitions) that has none yet. **Returns** 0. For a single partition, it returns an error if a
+ * shortage of memory or files may have left the report incomplete.
+ */
 int part_replica_dirs_describe(struct partition_host *host, uint32_t partition,
                                struct replica_reports *found) SKEIN_MUST_CHECK;
 /* part_replica_dir_is_unlisted - whether @map is at least as new as @dir and does not list it. */
@@ -389,8 +434,8 @@ bool part_replica_dir_is_unlisted(const struct partition_host *host, struct part
                                   const struct part_replica_dir *dir);
 
 enum part_replica_content {
-    PART_REPLICA_NOTHING, /* it never joined its Raft cluster */
-    PART_REPLICA_FOREIGN, /* it is another node's, or another version's */
+    PART_REPLICA_NOTHING, /* the replica never joined its Raft cluster */
+    PART_REPLICA_FOREIGN, /* the directory belongs to another node or another version */
     PART_REPLICA_DATA     /* it has data, or is unreadable (then its lineage is 0) */
 };
 enum part_replica_content part_replica_dir_content(const struct partition_host *host,
@@ -436,8 +481,10 @@ int shard_logs_open(struct partition_host *host, struct partition_map *map,
                     char out_why[512]) SKEIN_MUST_CHECK;
 
 /* ---- part_replica_lead.c ---- */
-/* part_replica_lead - one step of a leader's duties. Suspends. **Returns** whether more can be done
- * now. */
+/*
+ * part_replica_lead - perform one step of a leader's duties. Suspends. **Returns** whether more can
+ * be done now.
+ */
 bool part_replica_lead(struct part_replica *part_replica);
 /* part_replica_transfer - transfer leadership to @node if it has caught up. **Returns** whether
  * the transfer has begun. */
@@ -447,8 +494,10 @@ bool part_replica_transfer(struct part_replica *part_replica, uint32_t node);
 /* move_step - advance the move of @partition, an element of @map. */
 void move_step(struct part_replica *part_replica, const struct partition_map *map,
                struct partition *partition);
-/* move_members - bring the Raft members one step closer to the holders. @known is the partition in
- * this shard's map, which may be outdated. */
+/*
+ * move_members - bring the Raft members one step closer to the nodes that the map lists for the
+ * partition (its holders). @known is the partition in this shard's map, which may be outdated.
+ */
 void move_members(struct part_replica *part_replica, struct partition *known);
 
 /* ---- split.c ---- */
@@ -471,11 +520,11 @@ enum peer_reach call_reaches_leader(struct partition_shard *shard, struct replic
                                     uint64_t now_ns);
 bool call_is_long(const struct partition_shard *shard, const struct replica_call *call);
 void call_on_reply(struct partition_shard *shard, const struct mesh_head *head, struct bytes body);
-/* call_on_working - the other side is still executing a long read. */
+/* call_on_working - handle a notice that the other node is still executing a long read. */
 void call_on_working(struct partition_shard *shard, const struct mesh_head *head,
                      struct bytes body);
 void call_on_piece(struct partition_shard *shard, const struct mesh_head *head, struct bytes body);
-/* call_on_lost - replies from @node may have been lost. */
+/* call_on_lost - tell the pending calls that replies from @node may have been lost. */
 void call_on_lost(struct partition_shard *shard, uint32_t node);
 void serve_on_call(struct partition_shard *shard, const struct mesh_head *head, struct bytes body);
 
@@ -485,11 +534,14 @@ void serve_on_call(struct partition_shard *shard, const struct mesh_head *head, 
 #define CALL_HEAD_BYTES 49u
 /* This bit of the op says that a struct skein_trace_context precedes the command. */
 #define CALL_TRACED 0x80u
-/* This bit of the op says that a stamp (replica/order.h) precedes the trace context and the
- * command. A write without a stamp may set its stale_ns to CALL_OFFERS_STAMP, and is then refused
- * with -SKEIN_ESTALE. Releases up to 0.7.0 do so before they send their first stamp. The reply with
- * that error is a u64 term, and from release 0.7.0 on also a u64 outcome_index
- * (replica/outcome.h). */
+/*
+ * This bit of the op says that a stamp (replica/order.h) precedes the trace context and the
+ * command.
+ *
+ * A write without a stamp may set its stale_ns to CALL_OFFERS_STAMP, as releases up to 0.7.0 do
+ * before they send their first stamp. Such a write is refused with -SKEIN_ESTALE. A reply with that
+ * error holds a u64 term and, from release 0.7.0 on, a u64 outcome_index (replica/outcome.h).
+ */
 #define CALL_STAMPED 0x40u
 /* This bit of the op says that a u64 number follows the stamp, and that a successful reply has an
  * outcome_index after its head. */
@@ -497,7 +549,7 @@ void serve_on_call(struct partition_shard *shard, const struct mesh_head *head, 
 #define CALL_OFFERS_STAMP UINT64_C(0x706d617473)
 /* The status of a MESH_PACKED_CALL that could not be unpacked, and so has had no effect. */
 #define CALL_NO_TEXT (-0xffff)
-#define CALL_UNCONFIRMED 0x80u /* in place of the level: replica_call.is_unconfirmed */
+#define CALL_UNCONFIRMED 0x80u /* sent in place of the level for replica_call.is_unconfirmed */
 /* Sent in place of the level for replica_call.prefers_local, and only between a node's own
  * shards. */
 #define CALL_PREFERS_LOCAL 0x81u

@@ -73,7 +73,10 @@ may_vote_in(struct partition *partition, uint32_t node)
     return holder && partition_holder_may_vote(holder);
 }
 
-/* Flags the nodes that share a partition with this node as voters, by their indexes in the map. */
+/*
+ * Flags each node that votes in the same partition as this node. @out_marks is indexed like the
+ * map's nodes.
+ */
 static void
 find_neighbours(struct partition_shard *shard, bool out_marks[SKEIN_PARTITION_NODES_MAX])
 {
@@ -109,7 +112,7 @@ local_links_try(struct partition_shard *shard, struct wire_writer *out_cuts)
     struct ask_replies replies =
         ask_all(shard, &nodes, ASK_PRESENCE, bytes_borrow(&asks_readiness, 1),
                 timeouts_deadline(partition_timeouts(shard), TIMEOUT_BARRIER));
-    /* An error from the node proves the link just as well. */
+    /* Only a missing answer counts as a cut link. An error reply proves that the link works. */
     for (uint32_t i = 0; i < replies.count; i++)
         if (replies.list[i].status == -SKEIN_ENOLEADER)
             put_cut(out_cuts, replies.list[i].node, false);

@@ -21,10 +21,15 @@
 #include "replica/reconfig/steer.h"
 #include "replica/timeouts.h"
 
-/* A probe does not wait for a slow barrier. The next probe sees its result. */
+/*
+ * A readiness probe waits only this long for a read barrier. The next probe sees the result of a
+ * slower barrier.
+ */
 #define READY_WAIT_NS (100 * MS_NS)
-/* The timeout of a read barrier on a non-voting copy, which may be far away. Barriers wake idle
- * partitions, so a node with many copies runs them less often. */
+/*
+ * The timeout of a read barrier on a non-voting replica, which may be far away. Barriers wake idle
+ * partitions, so a node with many such replicas runs them less often.
+ */
 #define COPY_BARRIER_NS (30000 * MS_NS)
 #define COPY_GAP_NS_PER_PARTITION (20 * MS_NS)
 #define LOOK_NS (2 * MS_NS)
@@ -44,7 +49,8 @@ struct visit {
     bool (*describe)(const struct visit *visit, const struct subject *subject);
     uint64_t asked; /* an audit_moment */
     struct partition_disk_state *disk;
-    uint64_t leaderless_until_ns; /* from then on, no replica without a leader is awaited */
+    /* After this time, replicas without a leader are no longer awaited. */
+    uint64_t leaderless_until_ns;
 };
 
 struct barrier {
@@ -100,8 +106,10 @@ each_open(const struct visit *visit, bool (*step)(const struct visit *, const st
 static bool
 is_proven(const struct visit *visit, const struct subject *subject)
 {
-    /* With a stalled disk no replica is current. An idle replica passes a barrier without its disk,
-     * but could acknowledge no write. */
+    /*
+     * No replica counts as current while the disk is stalled. An idle replica could pass a read
+     * barrier without its disk, but could not acknowledge a write.
+     */
     if (visit->disk->stall_ns > 0)
         return false;
     if (subject->currency->proven_ns >= visit->since_ns)
@@ -214,7 +222,10 @@ describe_shard(void *arg)
     return 0;
 }
 
-/* All barriers begin first, so that a slow one on one shard takes no time from the others. */
+/*
+ * Starts the read barriers on all shards before waiting for any, so that a slow barrier does not
+ * use up the time of the others.
+ */
 static void
 visit_shards(struct visit *visit)
 {
@@ -314,7 +325,7 @@ try_links_main(void *arg)
     local_links_try(trial->shard, &trial->cuts);
 }
 
-/* The links are tried while the barriers run, so that a report takes no longer for them. */
+/* Tests the links while the read barriers run, so that the test does not delay the report. */
 static void
 visit_with_links(struct visit *visit, struct link_trial *trial)
 {
@@ -341,7 +352,10 @@ local_report_serve(const struct ask_request *request, struct wire_writer *reply)
         audit_moment()};
     if (in.failed)
         return -SKEIN_EPROTO;
-    /* A replica knows no leader for a moment while leadership is transferred. */
+    /*
+     * Wait briefly for replicas without a leader, because a leadership transfer leaves them so for
+     * a moment.
+     */
     visit.leaderless_until_ns =
         timeouts_deadline(partition_timeouts(host->shards[0]), TIMEOUT_EXCHANGE);
     uint8_t extras = wire_get_u8(&in);
@@ -395,8 +409,10 @@ needed_holder(const struct partition_shard *shard, struct partition *partition)
 {
     const struct partition_holder *holder =
         partition ? partition_holder(partition, shard->node) : NULL;
-    /* Once the node has been ready, its non-voting copies are ignored. A split does not wait for
-     * them, and must not make their nodes unready. */
+    /*
+     * Ignore non-voting replicas once the node has been ready. A split does not wait for them, so
+     * they lag afterwards, and that must not make their nodes unready.
+     */
     if (holder && holder->role == PARTITION_LEARNER && shard->host->was_ready &&
         !atomic_load(&shard->host->has_lost_files))
         return NULL;
@@ -422,8 +438,10 @@ partition_is_ready(struct partition_shard *shard, char out_why[256])
     struct partition_host *host = shard->host;
     struct replica *root = host->options.root;
     struct replica_reports found = {0};
-    /* Any past barrier counts (since_ns is 1), because a partition that loses its leader must not
-     * make all its nodes unready. */
+    /*
+     * Accept any read barrier that has ever passed (since_ns is 1), because a partition that loses
+     * its leader must not make all its nodes unready.
+     */
     visit_shards(&(struct visit){host, REPLICA_REPORTS_ALL, 1, skein_deadline_in(READY_WAIT_NS),
                                  &found, list_if_current});
     uint32_t count = root ? replica_group_count(root) : 0, current_count = 0;
@@ -480,7 +498,10 @@ is_learner(const struct partition_shard *shard)
     return !replica_report_votes(&self);
 }
 
-/* This node's holder entry in @partition if that is a non-voting copy with its own directory. */
+/*
+ * Returns this node's holder entry in @partition if the node has a non-voting replica with its own
+ * directory, and otherwise NULL.
+ */
 static const struct partition_holder *
 copy_holder(const struct partition_shard *shard, struct partition *partition)
 {

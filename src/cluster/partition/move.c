@@ -89,12 +89,13 @@ edit_finished(struct partition_map *map, void *arg)
 }
 
 /*
- * The old replicas stop when the move ends, so two things must be certain first:
- * - This node still leads. The configuration of a deposed leader could match a later move.
- * - A majority has stored that the change is committed. Otherwise it would wait for the votes of
- *   the old members after a crash.
- * Committing one more entry proves both. The child of a split uses a read barrier instead: it
- * removes no member, and its log time must come only from its parent's entries.
+ * The old replicas stop when the move ends, so two things must be certain first. One is that this
+ * node still leads, because a deposed leader's configuration could match a later move. The other is
+ * that a majority has stored that the change is committed, because it would otherwise wait for the
+ * old members' votes after a crash. Committing one more entry proves both.
+ *
+ * The child of a split uses a read barrier instead. It removes no member, and its log time must
+ * come only from its parent's entries.
  */
 static bool
 confirm_members(struct replica *replica, bool is_split_child, uint64_t deadline_ns)
@@ -167,8 +168,11 @@ takes_no_replicas(const struct partition_map *map, uint32_t node)
     return partition_map_node(map, node)->flags & (PARTITION_NODE_DRAINING | PARTITION_NODE_GONE);
 }
 
-/* Whether this leaving leader must stay because every target of the move was drained or removed.
- * The planner cannot cancel such a move: only the leader knows that it is still a Raft member. */
+/*
+ * Whether this leader must stay although the map has it leaving, because every target of the move
+ * was drained or removed. The planner cannot cancel such a move, since only the leader knows that
+ * it is still a Raft member.
+ */
 static bool
 has_nowhere_to_go(const struct part_replica *part_replica, const struct partition_map *map,
                   struct partition *partition)

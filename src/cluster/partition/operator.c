@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* An operator's orders, and the check of a change of members. */
+/* Carries out an operator's orders, and checks whether a membership change is safe. */
 #include "cluster/partition/operator.h"
 
 #include <stdio.h>
@@ -23,9 +23,11 @@ refuse(char out_why[512], const char *why)
     return -SKEIN_EREFUSED;
 }
 
-/* Waits until the map reflects the root's members. It follows a membership change with a short
- * delay, and a script's next command must not be judged by the former members. Without a leader
- * this gives up, and the command then reports why. */
+/*
+ * Waits until the map reflects the root's members. The map follows a membership change with a short
+ * delay, and a script's next command must not be checked against the former members. Without a
+ * leader this gives up, and the command then reports why.
+ */
 static void
 await_members(struct partition_shard *shard, uint64_t deadline_ns)
 {
@@ -64,8 +66,11 @@ partition_order(struct partition_shard *shard, const struct partition_order *ord
     if (!shard)
         return refuse(out_why, "this node runs without partitions");
     await_members(shard, deadline_ns);
-    /* An operator should hear soon that a member is down or too old, whatever the command timeout.
-     * A recovery gets the same time again to wait for the partition and for its nodes' reports. */
+    /*
+     * Cap the deadline, whatever the command timeout, so that an operator soon hears that a member
+     * is down or too old. A recovery gets the same time again to wait for the partition and for its
+     * nodes' reports.
+     */
     if (deadline_ns > timeouts_deadline(partition_timeouts(shard), TIMEOUT_OPERATION))
         deadline_ns = timeouts_deadline(partition_timeouts(shard), TIMEOUT_OPERATION);
     int rc = order->kind == PARTITION_ORDER_REBALANCE
@@ -94,7 +99,10 @@ edit_leaders(struct partition_map *map, void *arg)
     for (uint32_t i = 0; i < map->node_count; i++) {
         uint32_t node = partition_node_at(map, i)->peer.node;
         health[i] = partition_node_is_up(steering->shard, node) ? PARTITION_UP : PARTITION_SILENT;
-        /* Only the controller knows the ranks of data nodes, and it corrects a wrong choice. */
+        /*
+         * This choice may be wrong for data nodes, whose election ranks only the controller knows.
+         * The controller corrects it later.
+         */
         ranks[i] = replica_assignment(root, node).rank;
         if (node == steering->node)
             ranks[i] = steering->leads ? 0 : UINT8_MAX;
@@ -146,9 +154,10 @@ is_leaving(const struct replica_change *change, uint32_t node)
 }
 
 /*
- * The root's own guard knows which nodes are down (controller_objects), but not that a node which
- * is up has lost its replicas, is cut off from another, or has stopped a moment ago and may come
- * back without them. A voter that merely lags will catch up, so it counts as current here.
+ * Checks the nodes' reports before a membership change. The root's own check (controller_objects)
+ * knows only which nodes are down. It cannot tell that a node has lost its replicas, is cut off
+ * from another node, or has just stopped and may return without its replicas. A voter that merely
+ * lags counts as current here, because it will catch up.
  */
 static int
 check_replicas(struct partition_shard *shard, const struct replica_change *change,
@@ -197,10 +206,12 @@ may_vote_anywhere(const struct partition_map *map, uint32_t node)
     return false;
 }
 
-/* Refuses a change that adds a removed node back while it removes another node. A removed node
- * keeps its votes in the map until they have moved. If it is added again, it is up long before its
- * empty replicas can vote, and controller_objects would count on them. So the removal must be a
- * separate request, which check_replicas judges. */
+/*
+ * Refuses a change that adds a removed node back and also removes another node. The removal must be
+ * a separate request, so that check_replicas can check it. A removed node keeps its votes in the
+ * map until they have moved. If it is added again, it is up long before its empty replicas can
+ * vote, and controller_objects would wrongly count on those votes.
+ */
 static int
 check_returning(const struct partition_map *map, const struct replica_change *change,
                 char out_why[512])

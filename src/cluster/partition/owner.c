@@ -177,7 +177,10 @@ check_kind(const char *dir, enum partition_owner_kind kind, enum partition_owner
     return -SKEIN_EIDENTITY;
 }
 
-/* A replica that was copied in from another node would vote under that node's name. */
+/*
+ * Refuses a replica directory that was copied in from another node, because the replica would vote
+ * under that node's identity.
+ */
 static int
 check_replicas(const char *dir, uint32_t node, char out_why[512])
 {

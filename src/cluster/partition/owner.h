@@ -7,9 +7,9 @@
 #include "skein/file.h"
 
 /*
- * Records which node owns the replicas in the folder `partitions` of a data directory. A data node
- * has no file `identity`, and a member keeps this folder when it is emptied after a recovery, so
- * the folder has a record of its own, the smallfile `owner`:
+ * Records which node owns the replicas in the folder `partitions` of a data directory. The file
+ * `identity` cannot tell that, because a data node has none, and a member keeps this folder when it
+ * is emptied after a recovery. So the folder has its own record, the smallfile `owner`:
  *
  *   u8 kind | u16 node | the cluster's name
  *
@@ -39,8 +39,11 @@ struct partition_owner {
 /* partition_owner_of - the node that @options describe. */
 struct partition_owner partition_owner_of(const struct replica_options *options, bool is_member);
 
-/* partition_owner_read - changes nothing. Without a record, @out_owner is what can be inferred.
- * **Returns** 0, also without a record; else as smallfile_read, with the inferred owner. */
+/*
+ * partition_owner_read - read the owner record, without changing any file. Without a record,
+ * @out_owner holds what can be inferred. **Returns** 0, also without a record; otherwise an error
+ * of smallfile_read, and @out_owner is then inferred too.
+ */
 int partition_owner_read(const char *dir, struct partition_owner *out_owner,
                          char out_why[512]) SKEIN_MUST_CHECK;
 /* partition_owner_check - whether @wanted, whose number may be unknown, may use @dir. Changes

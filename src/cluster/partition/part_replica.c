@@ -188,8 +188,10 @@ awaits_recovery(const struct part_replica *part_replica)
            part_replica->recovered_generation != partition->generation;
 }
 
-/* Opens the replica if there is, or should be, one. With @is_dispensable, a corrupt state is
- * quarantined. **Returns** 0 also if there is none yet. */
+/*
+ * Opens the replica if it exists or should be created. With @is_dispensable, a corrupt state is
+ * quarantined. **Returns** 0 also if there is no replica yet.
+ */
 static int
 open_if_listed(struct part_replica *part_replica, bool is_dispensable, char out_why[512])
 {
@@ -325,7 +327,10 @@ close_replica(struct part_replica *part_replica)
     return rc == 0;
 }
 
-/* A replica that has not joined yet knows only the peers that it was opened with. */
+/*
+ * Whether the replica has not joined yet and the map's peers have changed. Such a replica knows
+ * only the peers that it was opened with.
+ */
 static bool
 has_outdated_peers(const struct part_replica *part_replica)
 {
@@ -414,7 +419,10 @@ is_settled(const struct part_replica *part_replica, bool busy)
             fence_generation(part_replica->replica) >= partition->generation);
 }
 
-/* **Returns** 0 when the replica is unlisted or its fiber is cancelled, or else its failure. */
+/*
+ * **Returns** 0 once the map no longer lists the replica or its fiber is cancelled, and otherwise
+ * the replica's failure.
+ */
 static int
 run(struct part_replica *part_replica, char out_why[512])
 {
@@ -439,8 +447,10 @@ run(struct part_replica *part_replica, char out_why[512])
         }
         if (rc < 0 && rc != -SKEIN_EREMOVED)
             return rc;
-        /* A removed replica is reopened while it is listed. A member that has crashed may have
-         * forgotten the removal, and then needs this replica's vote. */
+        /*
+         * Reopen a removed replica as long as the map lists it. A member that has crashed may have
+         * forgotten the removal, and then needs this replica's vote.
+         */
         if (part_replica->replica && (rc == -SKEIN_EREMOVED || has_outdated_peers(part_replica))) {
             sometimes_if(rc == -SKEIN_EREMOVED, "move.removed_replica_reopened");
             sometimes_if(rc == 0, "move.joiner_had_outdated_peers");

@@ -1,5 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The leader of a partition makes it match the map: generation, members, data and leadership. */
+/*
+ * A partition's leader brings the partition in line with the map: its generation, members, data and
+ * leadership.
+ */
 #include "base/sometimes.h"
 #include "cluster/partition/internal.h"
 #include "cluster/partition/timeouts.h"
@@ -70,11 +73,15 @@ part_replica_transfer(struct part_replica *part_replica, uint32_t node)
     return false;
 }
 
-/* Raises the partition's generation to the map's. Clients are refused until then, so none sees a
- * partition that a recovery has left incomplete. A split stores its own fence, so this fence
- * follows an abort or a recovery, and keeps the key range. It never waits for locks, because the
- * other participants of their transaction may be down, or may be lost and need this partition for
- * their recovery. */
+/*
+ * Raises the partition's generation to the map's with a fence. Clients are refused until then, so
+ * no client sees a partition that a recovery has left incomplete. This happens only after an
+ * aborted split or a recovery, since a split logs its own fence, and so the key range stays the
+ * same.
+ *
+ * The fence never waits for transaction locks. The transaction's other participants may be down, or
+ * may be lost and need this partition for their recovery.
+ */
 static bool
 raise_generation(struct part_replica *part_replica, const struct partition *partition)
 {

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * The space that a split takes on one node: which replicas hold second copies of keys, and when the
- * parent's files can shrink.
+ * Tracks the space that a split takes on one node: which replicas hold duplicates of keys, and when
+ * the parent's files can shrink.
  */
 #include "base/amount.h"
 #include "cluster/partition/internal.h"
@@ -9,7 +9,10 @@
 #include "replica/control.h"
 #include "replica/inspect.h"
 
-/* If a rebalancing splits the same partition again, it begins to do so within this time. */
+/*
+ * If a rebalancing is going to split the same partition again, the next split begins within this
+ * time.
+ */
 #define NEXT_SPLIT_NS (2 * SECOND_NS)
 
 enum partition_contents

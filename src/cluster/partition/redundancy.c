@@ -52,7 +52,7 @@ add_voter(struct replica_quorum *quorum, const struct replica_reports *group, ui
     const struct replica_report *report = replica_reports_listed_on(group, node);
     bool is_root = group->list->is_root;
     replica_quorum_add(quorum, node, is_current, is_witness);
-    /* Record no cut links for a node that is down, because that is no fault of the network. */
+    /* Record no failed links for a node that is down, because the network is not at fault. */
     if (!report || report->state == REPLICA_REPORT_UNKNOWN)
         return;
     for (uint32_t i = 0; i + 1 < quorum->voter_count; i++) {
@@ -172,9 +172,11 @@ quorum_at(const struct replica_reports *group, enum stage stage)
     return quorum;
 }
 
-/* Makes up reports for the child of a pending split, whose voters need not be its parent's. Each
- * voter counts as current unless it is down, because the child gets its keys only once its voters
- * have caught up. The result borrows @out_list. */
+/*
+ * Creates synthetic reports for the child of a pending split, whose voters need not be its
+ * parent's. Each voter counts as current unless it is down, because the child gets its keys only
+ * once its voters have caught up. The result borrows @out_list.
+ */
 static struct replica_reports
 child_of_split(const struct replica_reports *all,
                struct replica_report out_list[PARTITION_HOLDERS_MAX])
@@ -222,7 +224,7 @@ spare_count(const struct replica_quorum *quorum, const struct replica_reports *g
     int count = replica_quorum_spare_count(quorum);
     for (size_t i = 0; count > 0 && group->context && i < group->context->cut_count; i++) {
         const struct replica_cut *link = &group->context->cuts[i];
-        /* Skip a link with the same relays as the last one, which is true of nearly all links. */
+        /* Skip a link that has the same relays as the previous link, as nearly all links do. */
         if (link->relay_count == 0 ||
             (last && memcmp(last->relays, link->relays, sizeof link->relays) == 0))
             continue;
@@ -307,7 +309,10 @@ explain_lack(const struct replica_reports *group, uint32_t lacking, char *out, s
                  replica_report_state_name(state));
 }
 
-/* A node that is down gets no vote. One that is reserved may well return before it is stopped. */
+/*
+ * A node that is down cannot get a vote. A node that is reserved for a stop can, because it may
+ * well return before it is stopped.
+ */
 static bool
 cannot_get_vote(const struct replica_reports *group, uint32_t node)
 {

@@ -1,5 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The nodes' reports on their replicas, joined with what the map and the root expect of them. */
+/*
+ * Collects the nodes' reports on their replicas, and combines them with the replicas that the map
+ * and the root expect.
+ */
 #include <stdlib.h>
 
 #include "cluster/failure/detector.h"
@@ -136,11 +139,17 @@ ask(struct inquiry *inquiry, bool asks_all)
         await_connections(inquiry);
     local_report_request(&out, inquiry->partition);
     const struct node_list nodes = choose_nodes(inquiry, asks_all);
-    /* A node may have to read logs, and a recovery must not overlook a node that is merely slow. */
+    /*
+     * Wait longer for a recovery, which must not overlook a node that is merely slow. A node may
+     * have to read its logs to answer.
+     */
     const struct timeouts timeouts = partition_timeouts(inquiry->shard);
     uint64_t wait_ns = timeouts_ns(timeouts, is_patient ? TIMEOUT_FAILOVER : TIMEOUT_ANSWER);
-    /* The first survey opens encrypted connections, and the answer then needs a read barrier. At a
-     * long distance, the two together take more than one unit. */
+    /*
+     * Allow extra time for handshakes. The first survey opens encrypted connections, and the answer
+     * then needs a read barrier. Over a long distance, the two together take longer than the usual
+     * timeout.
+     */
     if (!is_patient)
         wait_ns += HANDSHAKE_ROUND_TRIPS * timeouts.round_trip_ns;
     inquiry->replies = ask_all(inquiry->shard, &nodes, ASK_REPLICAS,
@@ -221,8 +230,10 @@ measure_lag(const struct replica_reports *replicas)
     }
 }
 
-/* The root's other Raft groups follow the first, so the first group's voters are their future
- * voters. */
+/*
+ * The root's other Raft groups copy the membership of the first, so the first group's voters are
+ * their future voters.
+ */
 static void
 complete_context(const struct replica *root, const struct partition_map *map,
                  struct replica_reports *all)
@@ -342,8 +353,10 @@ replica_reports_better(const struct replica_report *a, const struct replica_repo
 {
     if (!b || a->last_index == 0)
         return a->last_index > 0;
-    /* Log positions of different lineages are not comparable, so prefer the listed replica, which
-     * has served most recently. */
+    /*
+     * Log positions from before and after a recovery (different lineages) are not comparable. So
+     * prefer the replica that the map lists, which has served most recently.
+     */
     if (a->lineage != b->lineage && replica_report_is_listed(a) != replica_report_is_listed(b))
         return replica_report_is_listed(a);
     if (a->last_term != b->last_term)

@@ -9,9 +9,9 @@
 #include "replica/reconfig/reservations.h"
 
 /*
- * What the replicas really hold, as their nodes report it. The map says only what they should hold,
- * so status, recovery and deletion are decided from this (docs/design/0045-partitions.md). The
- * root's Raft groups are included, also in a cluster without a map. Everything runs on shard 0.
+ * The nodes' reports of what their replicas really hold. The map says only what the replicas should
+ * hold, so status, recovery and deletion rely on these reports (docs/design/0045-partitions.md).
+ * The root's Raft groups are included, also in a cluster without a map. Everything runs on shard 0.
  *
  *   local_report.c  a node's report on itself, and its readiness
  *   local_links.c   the part of it that says which nodes it reaches
@@ -24,10 +24,10 @@
 /* The values are sent between nodes. */
 enum replica_report_state {
     REPLICA_REPORT_UNKNOWN,    /* the node has not answered */
-    REPLICA_REPORT_EMPTY,      /* it has none of the partition's data yet */
+    REPLICA_REPORT_EMPTY,      /* the replica has none of the partition's data yet */
     REPLICA_REPORT_CLOSED,     /* its directory is listed, but is not open, as during a recovery */
-    REPLICA_REPORT_LEADERLESS, /* it knows no leader, so it cannot tell what it lacks */
-    REPLICA_REPORT_BEHIND,     /* it has a leader, and has not caught up */
+    REPLICA_REPORT_LEADERLESS, /* the replica knows no leader, so it cannot tell what it lacks */
+    REPLICA_REPORT_BEHIND,     /* the replica has a leader, but has not caught up */
     REPLICA_REPORT_CURRENT,    /* it has applied all writes acknowledged before it was asked */
     REPLICA_REPORT_UNLISTED, /* the map no longer lists it; it is kept until others have its data */
     REPLICA_REPORT_QUARANTINED,
@@ -46,9 +46,9 @@ struct replica_report {
     uint32_t partition, node, since;
     enum replica_report_state state;
     bool is_root;       /* `partition` is a Raft group of the root */
-    bool has_other_map; /* it is unlisted, but its node's own map still lists it */
+    bool has_other_map; /* the root's map does not list the replica, but its node's map does */
     bool is_moving;     /* its partition is changing its members */
-    bool will_vote;     /* the partition is moving, and this is one of its voters afterwards */
+    bool will_vote;     /* the replica will be a voter once its partition has moved */
     uint64_t lineage;   /* from the Raft cluster's id, which a recovery changes; 0: unknown */
     uint64_t last_term, last_index, commit_index, applied_index; /* 0: unknown or none */
     int64_t key_count;                                           /* -1: unknown */
@@ -69,12 +69,15 @@ replica_report_is_listed(const struct replica_report *replica_report)
     return replica_report->state < REPLICA_REPORT_UNLISTED;
 }
 
-/* The facts besides the replicas' states that decide whether a Raft group is available. The context
- * is empty in the reports on one partition. */
+/*
+ * The facts other than the replicas' states that decide whether a Raft group is available. The
+ * context is empty if reports were collected for only one partition.
+ */
 struct replica_context {
     struct replica_cut {
         uint16_t from, to; /* `from` cannot reach `to` */
-        bool is_root;      /* it is the root's link; the partitions have their own connections */
+        /* The cut is in the root's link, not in the partitions' own connections. */
+        bool is_root;
         /* If relay_count is not 0, the link works, but is cut once all these relaying nodes are
          * lost. */
         uint8_t relay_count;
@@ -106,10 +109,16 @@ replica_reports_at(const struct replica_reports *replica_reports, size_t place)
 }
 
 void replica_reports_deinit(struct replica_reports *replica_reports);
-/* replica_reports_add - a new element without figures. It is valid until the next one is added. */
+/*
+ * replica_reports_add - append a report whose figures are unknown. The pointer is valid until the
+ * next report is added.
+ */
 struct replica_report *replica_reports_add(struct replica_reports *replica_reports,
                                            uint32_t partition, uint32_t node);
-/* replica_reports_group - the elements from @first on that are of one Raft group, borrowed. */
+/*
+ * replica_reports_group - return the reports of one Raft group, starting at index @first. The
+ * result borrows from @all.
+ */
 struct replica_reports replica_reports_group(const struct replica_reports *all, size_t first);
 /* replica_report_note_members - fill in the applied index of @replica, and its members. */
 void replica_report_note_members(struct replica_report *report, const struct replica *replica);
@@ -120,9 +129,8 @@ bool replica_report_votes(const struct replica_report *report);
  * replica_reports_collect - ask the nodes for their replicas of @partition, or for
  * REPLICA_REPORTS_ALL. There is an element for every expected replica, and one for each directory
  * that is kept unlisted. The logs of closed directories are read only for a single partition. @map
- * is NULL if the cluster has none. Suspends for about a second at most, and for one partition for
- * up to three.
- * **Ownership**: replica_reports_deinit.
+ * is NULL if the cluster has none. Suspends for up to about one second, or three seconds for a
+ * single partition. **Ownership**: replica_reports_deinit.
  */
 void replica_reports_collect(struct partition_shard *shard, struct partition_map *map,
                              uint32_t partition, struct replica_reports *out);
@@ -133,9 +141,11 @@ void replica_reports_collect(struct partition_shard *shard, struct partition_map
 void replica_reports_discount_removed(struct replica_reports *replica_reports,
                                       const struct partition_map *map);
 
-/* replica_report_awaits_vote - whether, by its own report, the replica is being admitted: its
- * node's former disk is still a member, the members are changing, or it @should_vote and does not
- * yet. */
+/*
+ * replica_report_awaits_vote - whether the replica's own report shows that it is still being
+ * admitted. That is so if its node's former disk is still a member, if the members are changing, or
+ * if @should_vote is set and the replica does not vote yet.
+ */
 bool replica_report_awaits_vote(const struct replica_report *replica_report, bool should_vote);
 
 /* replica_reports_better - whether a recovery should prefer @a to @b, which may be NULL. */
@@ -159,21 +169,26 @@ uint32_t replica_report_disk_count(const struct replica_report *report, uint32_t
  * Replicas that a move or split is still adding or removing do not count. Suspends briefly. */
 bool partition_is_ready(struct partition_shard *shard, char out_why[256]);
 
-/* This node's replicas that have no vote: all those of a learner, and read replicas. */
+/*
+ * This node's non-voting replicas: its read replicas, or all its replicas if the node is a learner.
+ */
 struct partition_copies {
     bool exist;
-    uint64_t proven_ns; /* they have each write that was acknowledged before then; 0: unknown */
+    uint64_t proven_ns; /* they have every write acknowledged before this time; 0 if unknown */
     uint64_t next_ns;
 };
-/* partition_measure_copies - call this every second. Note which read barriers have passed, and
- * begin the next. Only this node's monotonic clock is involved. Suspends briefly. */
+/*
+ * partition_measure_copies - record which read barriers have passed on the non-voting replicas, and
+ * begin the next barriers. Call it every second. It uses only this node's monotonic clock. Suspends
+ * briefly.
+ */
 void partition_measure_copies(struct partition_shard *shard, struct partition_copies *copies);
 
 struct partition_disk_state {
     uint64_t stall_ns;      /* the longest replica_disk_stall_ns */
     int checkpoint_failure; /* the checkpoint error of any replica, or 0 */
     uint32_t damaged_count; /* replicas that wait for a peer's state in place of a damaged table */
-    struct sync_speed sync; /* of the slowest log */
+    struct sync_speed sync; /* the sync speed of the slowest log */
 };
 /* partition_disk_state - the state of the disk as partition_is_ready last found it. */
 struct partition_disk_state partition_disk_state(const struct partition_shard *shard);

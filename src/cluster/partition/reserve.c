@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * can-stop, and its form that reserves the stop (docs/design/0008-members-at-run-time.md).
+ * Implements can-stop, which asks whether a node can stop safely, and its variant that also
+ * reserves the stop (docs/design/0008-members-at-run-time.md).
  *
  *   step       what it does                          what it shuts out
  *   judge      asks as can-stop does                 a refusal that would have to be withdrawn
@@ -149,9 +150,12 @@ store(struct replica *root, const struct reservations *before, const struct rese
     after.list[after.count++] = *wanted;
     uint64_t deadline_ns = timeouts_deadline(replica_timeouts(root), TIMEOUT_COMMIT);
     int rc = reservations_swap(root, before, &after, deadline_ns);
-    /* With an older member, the swap fails at once. If it fails only at the deadline, this first
-     * reservation has waited in vain for the log's edition to rise. Refuse then, because a yes
-     * without a reservation would let two operators use up the same redundancy. */
+    /*
+     * If a member is too old, the swap fails at once. A failure only at the deadline means that the
+     * cluster's first reservation has waited in vain for the log's edition to rise. Refuse in that
+     * case, because agreeing without a reservation would let two operators use up the same
+     * redundancy.
+     */
     if (rc == -SKEIN_EFORMAT && skein_now_ns() >= deadline_ns && wanted->process)
         return refuse(out_why, "the first reservation needs every member to be up; ask again, or "
                                "ask without reserving");
@@ -237,7 +241,10 @@ reserve_bar_nodes(const struct reservations *reservations, const struct partitio
             health[i] = PARTITION_SILENT;
 }
 
-/* Every member keeps these times, so that a new leader does not begin to count again. */
+/*
+ * Records when each reservation was first seen. Every member does so, so that a new leader does not
+ * restart the count.
+ */
 static void
 note_sightings(struct stop_watch *watch, const struct reservations *reservations)
 {
@@ -258,8 +265,10 @@ is_back(struct partition_shard *shard, const struct reservation *one, uint64_t a
     if (!mesh_connected(shard, one->node) ||
         local_presence_ask(shard, one->node, true, &presence) < 0 || !presence.is_ready)
         return false;
-    /* A node that did not answer when it was reserved may only have been cut off, so its uptime
-     * must show a restart. */
+    /*
+     * If the node did not answer when it was reserved, it may only have been cut off. Its uptime
+     * must then prove that it has restarted.
+     */
     /* The margin is there because a member notices a reservation some time after it was made. */
     return one->process ? presence.process != one->process
                         : presence.uptime_ns <
@@ -270,7 +279,7 @@ static bool
 has_left(const struct partition_shard *shard, uint32_t number)
 {
     const struct partition_node *node = shard->map ? partition_map_node(shard->map, number) : NULL;
-    /* The map lists a node until no partition counts on it any more. */
+    /* The map lists a node until no partition depends on that node any more. */
     return !node && !roster_find(replica_roster(shard->host->options.root), number);
 }
 

@@ -1,8 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * What becomes of a directory that the map no longer lists. The map is no proof that other nodes
- * have its data: it may come from a recovered root, or follow a recovery from a worse replica. So
- * the directory stays until a majority of the partition's voters report that they are current.
+ * Decides what happens to a replica's directory that the map no longer lists. The map does not
+ * prove that other nodes have the data, because the map may come from a recovered root, or follow a
+ * recovery from a worse replica. So the directory stays until a majority of the partition's voters
+ * report that they are current.
  *
  *   they continue its Raft cluster    deleted, since they have all that it had committed
  *   they were recovered from another  quarantined, since it may have writes that they lack
@@ -57,13 +58,19 @@ ask_successors(struct partition_shard *shard, struct partition_map *map,
 struct usage {
     struct partition_host *host;
     const struct part_replica_dir *dir;
-    /* A replica that has closed the directory and is ignored; may be NULL. */
+    /*
+     * The replica that is asking, which has closed the directory and so does not count as using it.
+     * May be NULL.
+     */
     const struct part_replica *asking;
     uint32_t epoch;
     bool is_used;
 };
 
-/* A shard with an older map could still open the directory. */
+/*
+ * Checks whether this shard may still use the directory. A shard with an older map could yet open
+ * it.
+ */
 static int64_t
 look_for_user(void *arg)
 {

@@ -30,8 +30,10 @@ is_listed_on(const struct opening *opening, const struct part_replica_dir *dir, 
            partition_shard_of(opening->host, partition->lane) == number;
 }
 
-/* Whether the map lists other voters for every replica, so that damage.c may be able to prove that
- * the log is not needed. */
+/*
+ * Whether the map lists other voters for every replica in the log. Only then can damage.c prove
+ * that the log is not needed.
+ */
 static bool
 is_replaceable(const struct opening *opening)
 {
@@ -51,7 +53,7 @@ open_log(struct partition_shard *shard, const struct opening *opening, uint32_t 
         .folder = shard->host->data_dir,
         .number = number,
         .progress = shard->part_replica_options.progress,
-        /* A replica that leaves may overlap with one that arrives. */
+        /* Leave extra slots, because a leaving replica may overlap with an arriving replica. */
         .member_count_max = SKEIN_PARTITION_COUNT_MAX + 64,
         .segment_bytes = shard->part_replica_options.segment_bytes,
         .scrub_period_ns = shard->part_replica_options.scrub_period_ns,

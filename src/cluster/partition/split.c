@@ -60,8 +60,11 @@ split_goes_on(struct split *split)
     return !obstacle;
 }
 
-/* A request is u64 term (0: any), then u32 bytes and an entry for each. The reply is u64 term, then
- * u32 generation. The term ties all batches to one leadership, in which no entry can be lost. */
+/*
+ * A request holds a u64 term (0 accepts any term), and then each entry as a u32 length and its
+ * bytes. The reply holds a u64 term and a u32 generation. The term ensures that all batches go to
+ * the same leader within one term, so that no entry can be lost.
+ */
 int
 split_serve_replay(struct replica *replica, struct bytes request, struct wire_writer *reply,
                    uint64_t deadline_ns)
@@ -121,9 +124,11 @@ have_members(const struct split *split)
     return is_pending(map, split->id);
 }
 
-/* Adds the rows that have changed (deltas) to the batches, but only once the children have all
- * their members. A row that changes again is then sent once, and no checkpoint of a child makes a
- * slower member's seed, its initial state, useless. */
+/*
+ * Adds the rows that have changed (deltas) to the batches, but only once the children have all
+ * their members. Waiting has two benefits. A row that changes repeatedly is sent only once, and no
+ * child writes a checkpoint that would make a slower member's initial state (its "seed") useless.
+ */
 static int
 fill_with_deltas(struct split *split)
 {
@@ -155,8 +160,10 @@ send_batches(struct split *split)
             {.kind = REPLICA_WRITE,
              .command = bytes_borrow(child->batch.data, child->batch.count)}};
     }
-    /* Wait longer for a batch of rows before the fence, because no client waits for it, and an
-     * abort would waste the seeds. */
+    /*
+     * Wait longer for a batch of rows before the fence. No client is waiting for that batch, and an
+     * abort would waste the children's initial states.
+     */
     partition_call_all(
         split->shard, calls, split->child_count,
         skein_deadline_in(is_patient
@@ -205,7 +212,10 @@ feed_until(struct split *split, bool (*is_done)(const struct split *split))
     split->is_idle = false;
     for (uint64_t begun_ns = skein_now_ns(); rc == 0 && !is_done(split);) {
         uint64_t until_ns = skein_deadline_in(backoff_since(begun_ns, MS_NS, PAUSE_NS));
-        /* A source that is cut off from the parent's leader would keep the keys unavailable. */
+        /*
+         * Give up if the fence has not arrived in time. A source that is cut off from the parent's
+         * leader would otherwise keep the keys unavailable.
+         */
         if (split->state == SPLIT_DRAINING && skein_now_ns() >= split->fenced_until_ns &&
             fence_generation(split->replica) != split->fence_generation) {
             sometimes("split.fence_late");
@@ -248,8 +258,11 @@ have_fence(const struct split *split)
     return count == split->child_count || (count > 0 && mutation_on(MUTATION_SPLIT_FIRST_CHILD));
 }
 
-/* Claims the split, which is allowed only once, even if the source has lost its disk since the
- * first attempt. A second copy would be another Raft cluster under the child's number. */
+/*
+ * Claims the split in the map. A split can be claimed only once, even if the source has lost its
+ * disk since the first attempt, because a second copy would create another Raft cluster with the
+ * child's number.
+ */
 static int
 edit_begin(struct partition_map *map, void *arg)
 {
@@ -300,8 +313,10 @@ edit_abort(struct partition_map *map, void *arg)
 
 /* ---- the steps: each returns 0 to enter the next state, or an error to abort ---- */
 
-/* A crash before the claim is stored has changed nothing, and the restarted source begins anew.
- * After it, the source fails here with -SKEIN_EEXIST, whichever state it had reached. */
+/*
+ * A crash before the claim is stored changes nothing, and the restarted source starts over. After a
+ * later crash, in any state, the restarted source fails here with -SKEIN_EEXIST.
+ */
 static int
 claim(struct split *split)
 {
@@ -320,8 +335,10 @@ claim(struct split *split)
                              timeouts_deadline(partition_timeouts(split->shard), TIMEOUT_FAILOVER));
 }
 
-/* Retries while the parent is busy, because an earlier split that the planner has aborted keeps
- * watching the parent until its last batch times out. */
+/*
+ * Retries while the parent is busy. An earlier split that the planner has aborted keeps tracking
+ * the parent's changes until its last batch times out.
+ */
 static int
 open_seeding(struct split *split)
 {
@@ -365,16 +382,22 @@ copy(struct split *split)
                             timeouts_deadline(partition_timeouts(split->shard), TIMEOUT_ABANDON));
 }
 
-/* A crash from here on leaves a child that runs again after the restart. No map routes a request to
- * it, it refuses writes without the fence (fence_await), and the abort has it deleted. */
+/*
+ * A crash from here on leaves a child that runs again after the restart. That is harmless, because
+ * no map routes requests to the child, the child refuses writes without the fence (fence_await),
+ * and the abort deletes it.
+ */
 static int
 elect(struct split *split)
 {
     return feed_until(split, leads_children);
 }
 
-/* A crash loses what was still to be fed. Other nodes may have replicas of the child by
- * now, and may elect a leader, but nobody sends it entries. The parent has served throughout. */
+/*
+ * A crash loses the entries that had yet to be sent to the child. Other nodes may have replicas of
+ * the child by now, and may elect a leader, but nobody sends it entries. The parent keeps serving
+ * throughout.
+ */
 static int
 catch_up(struct split *split)
 {
@@ -387,9 +410,12 @@ catch_up(struct split *split)
     return rc < 0 ? rc : feed_until(split, have_caught_up);
 }
 
-/* After a crash or an error nobody knows whether the fence is committed, and it may yet be. So an
- * abort raises the parent's generation in the map by two, which is past the fence either way. The
- * parent's leader then raises its own to match, and the parent serves all its keys again. */
+/*
+ * After a crash or an error, nobody knows whether the fence is committed, and it may still commit
+ * later. So an abort raises the parent's generation in the map by two, which is past the fence in
+ * either case. The parent's leader then raises its own generation to match, and the parent serves
+ * all its keys again.
+ */
 static int
 fence(struct split *split)
 {
@@ -398,8 +424,10 @@ fence(struct split *split)
     return fence_raise(split->replica, split->fence_generation, split->fenced_until_ns);
 }
 
-/* A crash leaves the parent fenced, so its keys are unavailable until the abort. If the source
- * stays down, the planner aborts once it is silent. The parent still has every acknowledged write.
+/*
+ * A crash leaves the parent fenced, so its keys are unavailable until the abort. If the source
+ * stays down, the planner aborts the split once that node counts as silent. The parent still has
+ * every acknowledged write.
  */
 static int
 drain(struct split *split)
@@ -410,10 +438,12 @@ drain(struct split *split)
     return feed_until(split, have_fence);
 }
 
-/* A crash before the map is stored has the same effect as in DRAINING. A store that is still in
- * flight races with the abort, and the loser finds the split no longer pending. After the store
- * nothing depends on the source: a majority of each child has the fence, and the parent's leader
- * prunes. */
+/*
+ * A crash before the map is stored has the same effect as in DRAINING. If the map update is still
+ * in flight, it races with the abort, and the loser finds that the split is no longer pending. Once
+ * the map is stored, nothing depends on the source: a majority of each child has the fence, and the
+ * parent's leader deletes the keys that have moved.
+ */
 static int
 commit(struct split *split)
 {
@@ -447,8 +477,9 @@ remove_unclaimed_copy(void *arg)
     return 0;
 }
 
-/* If a crash or a cancellation comes first, the split stays pending, and the source's next fiber
- * gets here from CLAIMING. A child that has the fence is quarantined, not deleted
+/*
+ * If a crash or a cancellation prevents the abort, the split stays pending, and the source's next
+ * fiber aborts it from the state CLAIMING. A child that has the fence is quarantined, not deleted
  * (part_replica_dir.c).
  */
 static void
@@ -523,9 +554,11 @@ split_main(void *arg)
     mem_free(split);
 }
 
-/* The child replays entries that were admitted for the parent alone, perhaps when there was more
- * space. If the child ran out of space the node would fail, whereas an abort costs the parent
- * nothing. */
+/*
+ * Aborts the split if the child's node is short of space. The child replays entries that were
+ * admitted when only the parent needed space. If the child ran out of space the node would fail,
+ * whereas an abort costs the parent nothing.
+ */
 void
 split_tend_copy(struct part_replica *part_replica)
 {

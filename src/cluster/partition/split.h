@@ -4,39 +4,42 @@
 
 #include "cluster/partition/internal.h"
 
-/* What split.c and split_copy.c share: a split, on its source. */
+/* The state of a split on its source node, which split.c and split_copy.c share. */
 
 enum split_state {
     SPLIT_CLAIMING,    /* the map records that this process does the work */
     SPLIT_COPYING,     /* each child gets its first state, as a Raft cluster of one member */
     SPLIT_ELECTING,    /* the children are opened, and elect the source */
-    SPLIT_CATCHING_UP, /* they add their other members, and are fed what has changed */
+    SPLIT_CATCHING_UP, /* the children add their other members, and receive the parent's changes */
     SPLIT_FENCING,     /* the parent stops serving the old map; requests wait from here on */
-    SPLIT_DRAINING,    /* the children are fed the rest, up to and including the fence */
+    SPLIT_DRAINING,    /* the children receive the remaining entries, including the fence */
     SPLIT_COMMITTING,  /* the map gives the children their keys */
     SPLIT_DONE
 };
 
-/* For children that begin as whole copies. */
+/* The state of a split whose children begin as whole copies of the parent. */
 struct split_copy {
     struct fence_tap tap;
-    struct raft_entry *tail; /* applied by the parent, and not yet fed */
+    struct raft_entry *tail; /* the entries that the parent has applied, but the children lack */
     size_t tail_count, tail_capacity, tail_bytes;
     bool is_tapped;
     bool broken; /* the tail lacks an entry, so the split must abort */
-    /* Indexes in the parent's log: the last entry before the tap was attached, the last entry that
-     * the tap has seen, and the last entry in the checkpoint. */
+    /*
+     * Indexes in the parent's log: the last entry before the tap (the hook that collects applied
+     * entries) was attached, the last entry that the tap has seen, and the last entry in the
+     * checkpoint.
+     */
     uint64_t tap_begin_index, tapped_index, copied_index;
     struct progress_task task;
-    const char *phase; /* as the restore has last reported it */
+    const char *phase; /* the phase that the restore last reported */
 };
 
 struct split_child {
     const struct partition *partition;
     struct partition_host *host;
     char *dir;
-    uint64_t term;       /* the term in which the source leads it; set by ELECTING */
-    uint32_t generation; /* from its reply to the last batch */
+    uint64_t term;       /* the term in which the source leads the child; set by ELECTING */
+    uint32_t generation; /* from the child's reply to the last batch */
     struct wire_writer batch;
 };
 
@@ -45,8 +48,8 @@ struct split {
     struct part_replica *parent;
     struct partition_shard *shard;
     struct replica *replica;
-    struct partition_map *map; /* as it was when the split began */
-    uint32_t id;               /* of the first child */
+    struct partition_map *map; /* the map when the split began */
+    uint32_t id;               /* the first child's partition id */
     uint32_t fence_generation;
     uint32_t child_count;
     struct split_child children[PARTITION_SPLIT_CHILDREN_MAX];
@@ -54,7 +57,7 @@ struct split {
     struct split_copy copy;
     struct skein_waitq grown; /* woken when the copy's tail has grown */
     bool is_idle;             /* the last batches were empty */
-    uint64_t fenced_until_ns; /* set by FENCING: by then the source must have the fence */
+    uint64_t fenced_until_ns; /* the time by which the source must have the fence; set by FENCING */
     char why[512];
 };
 
@@ -70,7 +73,7 @@ int split_add_entry(struct split *split, struct split_child *child,
 /* split_copy_begin - make the children's directories, and start collecting the parent's new entries
  * in the tail. Suspends. */
 int split_copy_begin(struct split *split) SKEIN_MUST_CHECK;
-/* split_copy_fill - move the start of the tail to the children's batches. */
+/* split_copy_fill - move the oldest entries of the tail to the children's batches. */
 int split_copy_fill(struct split *split) SKEIN_MUST_CHECK;
 void split_copy_end(struct split *split);
 

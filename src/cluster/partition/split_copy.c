@@ -1,9 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Children that begin as whole copies of the parent. This method is used for a state machine whose
- * rows Skein cannot see, and while a member that is down keeps the parent's edition from rising.
- * They start from a checkpoint of the parent, are fed its entries, and drop the others' keys after
- * the commit. Their other members get snapshots.
+ * Splits a partition into children that begin as whole copies of the parent. This method is used if
+ * Skein cannot see the state machine's rows, or if a member that is down keeps the parent's edition
+ * from rising. Each child starts from a checkpoint of the parent, receives the parent's later
+ * entries, and drops the keys outside its range after the commit. The children's other members get
+ * snapshots.
  */
 #include <stdio.h>
 #include <string.h>
@@ -29,7 +30,10 @@ on_entry(struct fence_tap *tap, const struct raft_entry *entry)
     if (split->copy.tail_bytes > split->shard->part_replica_options.catchup_log_bytes)
         split->copy.broken =
             split_give_up(split, -SKEIN_ETOOBIG, "the writes exceed --catchup-log-bytes");
-    /* The child's members may be too old for the edition that this entry announces. */
+    /*
+     * Abort the split, because the child's members may be too old for the edition that this entry
+     * announces.
+     */
     if (entry->type == RAFT_ENTRY_NORMAL && entry_is_word(entry->data))
         split->copy.broken =
             split_give_up(split, -SKEIN_EAGAIN, "the parent has raised its edition");
@@ -95,8 +99,10 @@ copy_checkpoint(struct split *split, const char *path)
     int rc = await_checkpoint(split, &file);
     if (rc < 0)
         return rc;
-    /* The checkpoint must reach the start of the tap, or the entries between the two would be
-     * neither copied nor fed. */
+    /*
+     * The checkpoint must include every entry from before the tap began to collect them. Otherwise
+     * the children would miss the entries in between.
+     */
     skein_assert(file.index >= split->copy.tap_begin_index);
     progress_phase(&split->copy.task, "copying", file.bytes);
     uint8_t *piece = mem_alloc(PIECE_BYTES);

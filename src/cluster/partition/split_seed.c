@@ -1,17 +1,18 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
  * A seed is the initial state of a split's child, and is unrelated to the seeds of discovery and of
- * the simulator. Each holder of the children writes their seeds from its own replica of the parent,
- * as of one log entry, the marker.
+ * the simulator. Each node that will hold the children (a holder) writes their seeds from its own
+ * replica of the parent. All holders use the state at the same log entry, which is called the
+ * marker.
  *
  *   the source:  asks the holders to watch -> logs the marker -> writes its seeds -> awaits theirs
  *
  * Invariants:
- * - Only the source's seed is a member of its child. Any other joins as a new incarnation, as an
- *   empty directory would, and merely needs no snapshot. So a holder may miss any of this.
+ * - Only the source's seed is a member of its child. Any other seed joins as a new incarnation, as
+ *   an empty directory would, and only saves a snapshot. So a holder may safely miss any step.
  * - A split has one marker, so all seeds of a child are equal.
  * - A seed is written in ID-EPOCH.seed, with its identity last. The child's own fiber renames it. A
- *   crash before that leaves what part_replicas_sweep deletes.
+ *   crash before that leaves a directory that part_replicas_sweep deletes.
  *
  *   request: u32 first child | u8 the marker is logged | u64 the source's incarnation |
  *            16 bytes of cluster id for each child
@@ -80,7 +81,7 @@ goes_on(const struct seeding *seeding)
            (is_source(seeding) || seeding->parent->shard->map->split.is_seeding);
 }
 
-/* Whether @node has the parent's rows, and is to have all children. */
+/* Whether @node has the parent's rows, and will have a replica of every child. */
 static bool
 can_seed(struct partition_map *map, uint32_t node)
 {
@@ -388,9 +389,11 @@ ask(struct seeding *seeding, uint32_t node, bool is_marked)
     return rc;
 }
 
-/* Waits until @node watches for the marker or, with @is_marked, until it has written its seeds. If
- * the holder fails to write them the split is aborted, because it would have no space for snapshots
- * either. */
+/*
+ * Waits until @node watches for the marker entry or, with @is_marked, until it has written the
+ * children's initial states. If the node fails to write them, the split is aborted, because the
+ * node would have no space for snapshots either.
+ */
 static int
 await_holder(struct seeding *seeding, uint32_t node, bool is_marked)
 {
@@ -423,7 +426,7 @@ await_holders(struct seeding *seeding, bool is_marked)
     return rc;
 }
 
-/* The source waits for its own disk no longer than for a holder. */
+/* Waits for the source's own disk, but no longer than it would wait for another node. */
 static int
 await_flush(struct seeding *seeding)
 {

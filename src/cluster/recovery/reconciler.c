@@ -1,5 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* This node's own assignment, and what it tells the others about it. */
+/*
+ * Manages this node's assignment (its node number and the members to contact), and publishes it by
+ * gossip.
+ */
 #include <errno.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -177,9 +180,11 @@ move_state(const struct reconciler *reconciler, const char *to_dir)
     return rc == 0 ? skein_file_sync_directory(dir) : rc;
 }
 
-/* Clears the folder of an earlier removal. It is deleted if it has only the root's state, which the
- * members have too. It is renamed if it has partitions, because a replica there may be the last
- * copy. */
+/*
+ * Clears away the folder `removed` that an earlier removal left. The folder is deleted if it holds
+ * only the root's state, which the members have too. It is renamed if it holds partitions, because
+ * a replica there may be the last copy.
+ */
 static int
 clear_removed(const char *removed)
 {
@@ -319,7 +324,10 @@ reconciler_open(struct reconciler **out_reconciler, const struct reconciler_opti
         memcpy(reconciler->cluster_id, identity.map.cluster, CLUSTER_ID_BYTES);
     reconciler->cluster->on_topic = on_topic;
     reconciler->cluster->topic_arg = reconciler;
-    /* Until the replica is open, a node with an assignment is only known not to be a standby. */
+    /*
+     * Until the replica is open, a node with an assignment can publish only that it is not a
+     * standby.
+     */
     publish(reconciler, is_assigned(reconciler) || is_first ? STAGE_ASSIGNED : STAGE_STANDBY);
     *out_reconciler = reconciler;
     return 0;
@@ -361,8 +369,11 @@ is_raft_running(const struct reconciler *reconciler)
     return false;
 }
 
-/* Raft starts only when every founder has its assignment. A founder that finds it running has
- * therefore lost its directory, and waits for the leader like any standby. */
+/*
+ * Derives a founder's assignment from the agreed list of founders. Raft starts only when every
+ * founder has its assignment. So a founder without one that finds Raft running has lost its
+ * directory, and waits for the leader like any standby.
+ */
 static bool
 derive_assignment(struct reconciler *reconciler, struct assignment *out_assignment)
 {
@@ -438,7 +449,10 @@ run_turns(struct reconciler *reconciler, struct replica *replica, uint16_t clien
         if (is_blank && reconciler->offer.kind &&
             reconciler->offer.node != reconciler->assignment.node)
             return -SKEIN_EREMOVED;
-        /* The leader may have joined after this node took its assignment. */
+        /*
+         * Add the offer's members as contacts, because the leader may have joined after this node
+         * took its assignment.
+         */
         if (is_blank && reconciler->offer.kind && reconciler->assignment.kind == ASSIGNMENT_INVITED)
             replica_add_contacts(replica, &reconciler->offer.roster);
         if (replica_leads(replica))

@@ -26,7 +26,7 @@ struct assignment {
         ASSIGNMENT_VACATED,
     } kind;
     uint32_t node;
-    struct roster roster; /* it includes this node */
+    struct roster roster; /* includes this node */
 };
 
 /* u8 kind | u16 node | roster */
@@ -41,8 +41,11 @@ struct reconciler_options {
     uint16_t peer_port;
     uint32_t kept_node;   /* the node number that its partition replicas need; 0: any */
     uint32_t voter_count; /* 0: as many as there were founders */
-    bool wants_data;      /* as a spare, become a learner */
-    /* Borrowed, and read at every turn. Unless it is NULL or 0, it overrides voter_count. */
+    bool wants_data;      /* become a learner while this node is a spare */
+    /*
+     * If this points to a value other than 0, that value overrides voter_count. It is borrowed, and
+     * read on every pass.
+     */
     const uint32_t *live_voter_count;
 };
 
@@ -62,10 +65,10 @@ int reconciler_take_assignment(struct reconciler *reconciler, struct assignment 
 void reconciler_locate(void *arg, const struct skein_public_key *key, struct skein_addr *addr);
 
 /*
- * reconciler_run - whenever @replica leads, add members. If @detector has a replace_after_ns, also
- * replace those that it finds gone. It runs until it is cancelled.
- * With a @client_port, it advertises that at the address by which gossip knows this node.
- * **Returns** 0; -SKEIN_EREMOVED if the node was never admitted and its number has gone to another.
+ * reconciler_run - add members whenever @replica leads, until the fiber is cancelled. If @detector
+ * has a replace_after_ns, also replace the members that it declares gone. If @client_port is set,
+ * advertise that port at this node's gossip address. **Returns** 0; -SKEIN_EREMOVED if the node was
+ * never admitted and another node has taken its number.
  */
 int reconciler_run(struct reconciler *reconciler, struct replica *replica,
                    struct detector *detector, uint16_t client_port) SKEIN_MUST_CHECK;

@@ -1,7 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Stores the history as a chain of pieces, one after another. The shipper keeps nothing but the
- * current piece: the nodes keep the history, and the destination (a "place") keeps the cursor.
+ * Stores the history as a chain of files ("pieces"), one after another. The shipper keeps nothing
+ * but the current piece: the nodes keep the history, and the destination (a "place") keeps the
+ * cursor.
  *
  * Invariants:
  * - A log piece begins no later than the end of the pieces with the previous number.
@@ -18,8 +19,10 @@
 #include "base/mutation.h"
 #include "cluster/shipping/internal.h"
 
-/* The size limit of an idle piece. Each partition adds PARTITION_BYTES for its watermark and its
- * line of the cursor. */
+/*
+ * The size limit of an idle piece, which is a history file without data. Each partition adds
+ * PARTITION_BYTES for its watermark and its line in the cursor.
+ */
 #define IDLE_BYTES_MAX 32768u
 #define PARTITION_BYTES 160u
 #define ABSENT_NODE_MS_MAX 300000u
@@ -41,8 +44,10 @@ ship_chain_deinit(struct ship_chain *chain)
 
 /* ---- storing ---- */
 
-/* Logs the failure, and waits before the same file is tried again. A piece is never given up for a
- * new export, because the nodes may have dropped its entries. */
+/*
+ * Logs the failure, and waits before the same file is uploaded again. The piece is never exported
+ * anew, because the nodes may have dropped its entries by now.
+ */
 static bool
 retries(struct shipper *shipper, const char *name)
 {
@@ -60,9 +65,12 @@ ship_upload(struct shipper *shipper, const struct history_export *export, enum s
     history_lineage_format(export->cursor.timeline, timeline);
     *out_piece = (struct ship_piece){number, export->from_ms, export->cursor.until_ms, kind,
                                      strcmp(shipper->options->key, SHIP_KEY_NONE) != 0};
-    /* Randomize the start time in the name. While the end time stands still, different logs would
-     * get the same name, and a late upload by a dead shipper could replace this one. A name may say
-     * that a log begins earlier than it does, but never later. */
+    /*
+     * Move the start time in the name back by a random amount. While the end time does not advance,
+     * different logs would otherwise get the same name, and a late upload by a dead shipper could
+     * overwrite this log. A name may claim an earlier start than the real one, but never a later
+     * start.
+     */
     if (kind == SHIP_LOG && out_piece->from_ms == out_piece->until_ms &&
         export->from_ms > HISTORY_SKEW_MS)
         out_piece->from_ms -= skein_random() % HISTORY_SKEW_MS;
@@ -95,7 +103,7 @@ store_head(struct shipper *shipper, const char *timeline, const struct ship_head
     return rc;
 }
 
-/* Makes the piece the end of the chain. @export then has the chain's former cursor. */
+/* Appends the exported piece to the chain. Afterwards, @export holds the chain's former cursor. */
 static int
 append(struct shipper *shipper, struct history_export *export, enum ship_kind kind, uint64_t number)
 {
@@ -138,8 +146,10 @@ append(struct shipper *shipper, struct history_export *export, enum ship_kind ki
 
 /* ---- continuing ---- */
 
-/* Replaces the last piece, which has no data, with a longer one, so that an idle cluster adds few
- * files. Returns false if a new piece has to follow instead. */
+/*
+ * Replaces the last piece, which has no data, with a piece that covers a longer time, so that an
+ * idle cluster adds few files. Returns false if a new piece must be appended instead.
+ */
 static bool
 replace_idle_piece(struct shipper *shipper)
 {
@@ -164,8 +174,11 @@ replace_idle_piece(struct shipper *shipper)
     return true;
 }
 
-/* Waits for a node that is down, because it may have the entries that the others lack. Nothing is
- * shipped meanwhile and the node may never return, so it gets only about the time for a restart. */
+/*
+ * Waits for a node that is down, because it may have the entries that the others lack. The wait
+ * lasts only about as long as a restart, because nothing is shipped meanwhile and the node may
+ * never return.
+ */
 static int
 await_absent_node(struct shipper *shipper)
 {
@@ -245,7 +258,7 @@ store_start(struct shipper *shipper, struct history_export *export)
     struct ship_inventory inventory;
     char id[SHIP_TIMELINE_BYTES];
     struct ship_progress progress = {history_lineage_format(export->cursor.timeline, id)};
-    /* The export may have taken hours, so the number comes from a new listing. */
+    /* Take the piece's number from a new listing, because the export may have taken hours. */
     int rc = read_inventory(shipper->place, &inventory);
     if (rc == 0)
         rc = ship_inventory_seek(shipper->place, id, &inventory);
@@ -305,9 +318,11 @@ resume(struct shipper *shipper)
         if (timeline->head.last.number == 0)
             continue;
         adopt(chain, timeline);
-        /* Take the number from the listing, because a late write may have put an old cursor back.
-         * Continuing with that cursor's number would put new entries into logs that a later backup
-         * is assumed to cover. */
+        /*
+         * Take the piece's number from the listing and not from the cursor, because a late write
+         * may have restored an old cursor. With that cursor's number, new entries would go into
+         * logs that a later backup is assumed to cover.
+         */
         rc = continue_chain(shipper, ship_timeline_next_number(timeline));
         if (rc == 0 && skein_now_ns() >= chain->warned_until_ns)
             place_say(shipper->place, PLACE_INFO, "continuing timeline %.8s from %s, %s%s",

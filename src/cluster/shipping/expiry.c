@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Decides which backups and pieces are removed.
+ * Decides which backups and history files ("pieces") are removed.
  *
  * Invariants:
  * - A time from `oldest_ms` on that could be restored before can still be restored. A timeline is
@@ -18,7 +18,7 @@
 #include "base/units.h"
 #include "cluster/shipping/inventory.h"
 
-/* A range that ends so long after the last piece comes from a clock that has been set back. */
+/* If a restorable range ends this long after the last piece, a clock has been set back. */
 #define AHEAD_MS_MAX HOUR_MS
 
 static bool
@@ -70,8 +70,10 @@ choose_first_kept(const struct ship_inventory *inventory, const char *id, const 
     skein_assert(timeline);
     if (!ship_inventory_descends(inventory, current, id))
         return 0;
-    /* Keep a timeline while its parent exists. Only its cursor names the parent, which would never
-     * expire if a removal failed halfway. */
+    /*
+     * Keep a timeline while its parent timeline exists. Only the child's cursor names the parent,
+     * so if a removal failed halfway, the parent would never expire.
+     */
     bool must_stay =
         strcmp(id, current) == 0 || ship_inventory_find(inventory, timeline->head.parent);
     uint64_t first = first_kept(inventory, timeline, must_stay, retention);
@@ -154,8 +156,10 @@ ship_expire_backups(const struct place_files *files, const char *stored,
     struct place_files backups;
     uint64_t time_ms;
     ship_select_backups(files, &backups);
-    /* Backups with later names than @stored come from a wrong clock, and do not count among the
-     * newest. */
+    /*
+     * Backups whose names sort after @stored were made with a wrong clock, and do not count among
+     * the newest.
+     */
     const struct place_file *newest = place_files_find(&backups, stored);
     skein_assert(newest);
     for (const struct place_file *backup = backups.list; backup < newest; backup++) {

@@ -16,10 +16,11 @@
 /* ---- judging ---- */
 
 /*
- * A shipper that sees an old cursor or a late listing uses numbers again, so the order of the
+ * A shipper that sees an old cursor or an outdated listing reuses numbers, so the order of the
  * pieces' numbers can differ from the order of their times. Two things still hold:
  *
- * - A log has a higher number than the piece that it continues, and begins no later than that ends.
+ * - A log has a higher number than the piece that it continues, and begins no later than that
+ *   piece ends.
  * - No number is skipped, except by a numbering that has begun again.
  *
  * So a backup is continued by the logs with higher numbers, as far as their times join and no
@@ -28,7 +29,7 @@
 
 struct walk {
     struct ship_timeline *timeline;
-    size_t ended_count; /* the ranges that are closed; the rest have no missing number yet */
+    size_t ended_count; /* how many ranges are closed; the others have no missing number yet */
     uint64_t reach_ms;  /* the latest time that the pieces so far reach */
 };
 
@@ -77,8 +78,10 @@ measure_range(const struct ship_timeline *timeline, struct ship_range *range)
     }
 }
 
-/* Finds logs that continue no backup although the numbers are consecutive. That happens if a piece
- * is lost, and a shorter log with the same number is left over. */
+/*
+ * Finds logs that no backup leads to, although the numbers are consecutive. That happens if a piece
+ * is lost, and a shorter log with the same number is left over.
+ */
 static void
 find_unreached_logs(struct ship_timeline *timeline)
 {
@@ -115,9 +118,11 @@ follow(struct walk *walk, const struct ship_piece *piece)
     bool is_link = piece->kind != SHIP_BASE;
     uint64_t needed = piece->number - is_link;
     bool has_hole = needed > timeline->last_number;
-    /* This is no hole, because a new numbering skips the remaining numbers of the old one as soon
-     * as a shipper has listed both. The skip can end below the old numbering's highest number,
-     * because its last pieces may arrive after that listing. */
+    /*
+     * These missing numbers are not a hole. After the numbering has restarted, a shipper that lists
+     * both numberings skips the rest of the old numbers. The skip can end below the highest old
+     * number, because the last old pieces may arrive after that listing.
+     */
     if (is_link && needed <= timeline->reused_number &&
         (piece->kind == SHIP_START || piece->from_ms <= walk->reach_ms))
         has_hole = false;
@@ -313,7 +318,10 @@ find_restart_ms(const struct ship_timeline *timeline)
     return 0;
 }
 
-/* Takes @timeline, and adds an entry for each of its numberings. */
+/*
+ * Adds an inventory entry for each numbering of @timeline, whose piece numbers may have restarted
+ * at 1. **Ownership**: takes @timeline.
+ */
 static void
 add_numberings(struct ship_inventory *inventory, struct ship_timeline timeline)
 {

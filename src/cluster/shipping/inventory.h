@@ -5,9 +5,9 @@
 #include "cluster/shipping/layout.h"
 
 /*
- * What the shipped history can restore. It is judged by the files' names and the cursors alone,
- * because the shipper has no private key. Only the functions that take a `place` (the backup
- * destination) suspend.
+ * The inventory says what the shipped history can restore. It is derived from the files' names and
+ * the cursors alone, because the shipper has no private key. Only the functions that take a `place`
+ * (the backup destination) suspend.
  *
  * A shipper of 0.6.0 that could not see the stored pieces began again with number 1. The inventory
  * then has one entry for each numbering, all with the same id, and only the last has the cursor.
@@ -18,33 +18,34 @@
 /* A backup, and the logs that continue it. */
 struct ship_range {
     struct ship_piece base;
-    uint64_t last_number; /* no number is missing from the backup's up to this one */
+    uint64_t last_number; /* all pieces from the backup up to this number exist */
     uint64_t until_ms;
 };
 
 /* Pieces that were stored, and are now missing. */
 struct ship_hole {
-    uint64_t first_number; /* 0: the backup before `last_number` is missing */
+    uint64_t first_number; /* 0 if the backup before `last_number` is missing */
     uint64_t last_number, from_ms;
 };
 
 struct ship_timeline {
     char id[SHIP_TIMELINE_BYTES];
     struct ship_head head;
-    struct ship_piece *pieces; /* by number, kind and time */
+    struct ship_piece *pieces; /* sorted by number, kind and time */
     size_t piece_count, piece_capacity;
     bool has_parts;         /* it has partial files of interrupted uploads */
     bool is_superseded;     /* a later numbering has replaced this one */
     uint64_t reused_number; /* the highest number of the earlier numberings, or 0 */
 
-    /* ship_timeline_judge derives the rest. */
+    /* The remaining fields are set by ship_timeline_judge. */
     struct ship_range *ranges;
     size_t range_count, range_capacity;
     struct ship_hole *holes;
     size_t hole_count, hole_capacity;
-    uint64_t from_ms, until_ms; /* of all its pieces, restorable or not */
+    uint64_t from_ms, until_ms; /* the span of all its pieces, restorable or not */
     uint64_t begun_ms;          /* when its first piece was made */
-    uint64_t end_ms;            /* of its last log or start, or of its cursor if that is later */
+    /* The end of its last log or start piece, or its cursor's time if later. */
+    uint64_t end_ms;
     uint64_t last_number;
 };
 
@@ -53,8 +54,11 @@ struct ship_inventory {
     size_t count, capacity;
 };
 
-/* ship_inventory_read - with @warns, it names foreign files and damaged cursors. Call deinit in
- * either case. **Returns** 0; -ENOENT if the destination itself is not found; another error. */
+/*
+ * ship_inventory_read - read the inventory of a destination. With @warns, it logs unknown files and
+ * damaged cursors. Call ship_inventory_deinit even after a failure. **Returns** 0; -ENOENT if the
+ * destination itself is not found; another error.
+ */
 int ship_inventory_read(struct place *place, bool warns,
                         struct ship_inventory *out_inventory) SKEIN_MUST_CHECK;
 /* ship_list_timelines - list only the timelines' folders. **Returns** as ship_inventory_read, but
@@ -104,12 +108,16 @@ struct ship_choice {
     uint64_t time_ms;
 };
 
-/* ship_choose - the newest backup that leads to @time_ms, in a timeline that begins with @prefix.
- * **Returns** 0; with @out_why, -SKEIN_ECORRUPT if pieces are missing, -SKEIN_EIDENTITY if several
- * timelines could be meant, or -SKEIN_ENOTFOUND. */
+/*
+ * ship_choose - find the newest backup from which @time_ms can be restored, in a timeline whose id
+ * begins with @prefix. **Returns** 0; with @out_why, -SKEIN_ECORRUPT if pieces are missing,
+ * -SKEIN_EIDENTITY if several timelines match, or -SKEIN_ENOTFOUND.
+ */
 int ship_choose(const struct ship_inventory *inventory, uint64_t time_ms, const char *prefix,
                 struct ship_choice *out_choice, char out_why[512]) SKEIN_MUST_CHECK;
-/* ship_choose_older - move to an earlier backup that leads to the same time, if there is one. */
+/*
+ * ship_choose_older - switch to an earlier backup that can restore the same time, if there is one.
+ */
 bool ship_choose_older(struct ship_choice *choice);
 /* ship_choice_pieces - the backup, and then the logs. **Ownership**: mem_free. */
 struct ship_piece *ship_choice_pieces(const struct ship_choice *choice, size_t *out_count);
@@ -117,12 +125,15 @@ struct ship_piece *ship_choice_pieces(const struct ship_choice *choice, size_t *
 /* ---- expiry.c ---- */
 
 struct ship_retention {
-    uint64_t oldest_ms; /* every time from then on stays restorable */
+    uint64_t oldest_ms; /* every time from this one on stays restorable */
     uint32_t count_min; /* keep at least this many backups */
 };
 
-/* ship_expire - take what is no longer needed out of @inventory, and add it to @out_paths. The
- * timeline @current always stays, and only that one and its ancestors lose pieces. */
+/*
+ * ship_expire - remove the pieces that are no longer needed from @inventory, and add their paths to
+ * @out_paths. Only the timeline @current and its ancestors lose pieces, and @current is never
+ * removed entirely.
+ */
 void ship_expire(struct ship_inventory *inventory, const char *current,
                  struct ship_retention retention, struct place_files *out_paths);
 /* ship_has_lost - whether a piece is missing that expiry up to @oldest_ms cannot have removed. */
@@ -131,8 +142,11 @@ bool ship_has_lost(const struct ship_timeline *timeline, uint64_t oldest_ms);
 void ship_select_backups(const struct place_files *files, struct place_files *out_backups);
 /* ship_has_shrunk - whether @later is known to have at most half the size of @earlier. */
 bool ship_has_shrunk(const struct place_file *earlier, const struct place_file *later);
-/* ship_expire_backups - the nightly backups to remove, now that @stored is among @files. An old
- * backup that may be the last of a lost cluster goes to @out_spared instead. */
+/*
+ * ship_expire_backups - add the nightly backups that should be removed to @out_paths. @stored is
+ * the new backup among @files. An old backup that may be the last of a lost cluster goes to
+ * @out_spared instead.
+ */
 void ship_expire_backups(const struct place_files *files, const char *stored,
                          struct ship_retention retention, struct place_files *out_paths,
                          struct place_files *out_spared);

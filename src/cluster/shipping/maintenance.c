@@ -189,7 +189,9 @@ store_base(struct shipper *shipper, const char *timeline)
             return -SKEIN_ECANCELED;
     if (strcmp(chain->timeline, timeline) != 0)
         return -SKEIN_EAGAIN;
-    /* Only logs with higher numbers continue the backup, so the last piece must not grow. */
+    /*
+     * Stop extending the last piece, because only logs with higher numbers continue the new backup.
+     */
     chain->is_idle = false;
     uint64_t number = chain->head.last.number, doubted_ms = shipper->maintenance.doubted_ms;
     const struct history_cursor *cursor = &chain->head.cursor;

@@ -1,5 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The history from which a point in time is restored (docs/design/0086-history.md). */
+/*
+ * The operations on the history, from which a point in time can be restored
+ * (docs/design/0086-history.md).
+ */
 #include <stdio.h>
 
 #include "cluster/admin/places.h"
@@ -114,8 +117,11 @@ admin_erase_history(struct admin_call *call)
     reply_with_survey(call, &(struct history_request){HISTORY_ERASE});
 }
 
-/* The time up to which the slowest shipper has stored the history, or 0 if there is no shipper. A
- * shipper that lags by more than the window is ignored, because the files it needs are gone. */
+/*
+ * Returns the time up to which the slowest shipper (a job that copies the history to a bucket) has
+ * stored the history, or 0 if there is no shipper. A shipper that lags by more than the retention
+ * window is ignored, because the files that it needs are gone.
+ */
 static uint64_t
 shipped_ms(const struct skein_admin *admin)
 {
@@ -131,8 +137,10 @@ shipped_ms(const struct skein_admin *admin)
     return least_ms;
 }
 
-/* A shipper calls this every few seconds, so the audit record is only logged, not replicated, and
- * only for the survey that begins each round. */
+/*
+ * A shipper makes this call every few seconds. The call is therefore audited only in the log, not
+ * in the replicated journal, and only for the first request of each round, which lists the files.
+ */
 void
 admin_read_history(struct admin_call *call)
 {

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Members and leaders. Any node takes these calls, and passes them to the leader. */
+/* The operations on members and leaders. Any node accepts them, and passes them to the leader. */
 #include <inttypes.h>
 #include <stdio.h>
 
@@ -124,9 +124,11 @@ begin_change(struct admin_call *call)
         admin_fail_with(call, rc, why);
 }
 
-/* Polls the membership change that @leader has begun, which is the result of @call. Returns whether
- * the change was lost because that node stopped leading, as happens whenever the leader itself has
- * to leave. */
+/*
+ * Polls the membership change that @leader has begun, which the result of @call describes. Returns
+ * whether the change was lost because that node stopped leading, as happens whenever the leader
+ * itself has to leave.
+ */
 static bool
 was_lost(struct admin_call *call, uint32_t leader, uint64_t until_ns)
 {
@@ -251,7 +253,10 @@ admin_invite(struct admin_call *call)
 
 /* ---- leadership ---- */
 
-/* Hands every Raft group that this node leads to @heir, or with 0 to the best voter. */
+/*
+ * Transfers the leadership of every Raft group that this node leads to @heir, or to the best voter
+ * if @heir is 0.
+ */
 static void
 hand_over(struct admin_call *call, uint32_t heir, int partition_count)
 {
@@ -306,8 +311,10 @@ is_data_node(const struct admin_subject *subject, uint32_t number)
     return node && !(node->flags & (PARTITION_NODE_ROOT | PARTITION_NODE_GONE));
 }
 
-/* Makes @node lead all that it can if @leads is set, and otherwise nothing. The partition map is
- * changed first, while the root still has a leader. */
+/*
+ * Moves all possible leaderships to @node if @leads is set, and otherwise moves them all away from
+ * @node. The partition map is changed first, while the root still has a leader.
+ */
 static void
 move_leadership(struct admin_call *call, uint32_t node, bool leads)
 {
@@ -319,7 +326,10 @@ move_leadership(struct admin_call *call, uint32_t node, bool leads)
                   (call->is_command && (!leads || admin_leads_any(subject, subject->node)));
     int count =
         steers ? partition_steer_leaders(subject->partitions, node, leads, call->deadline_ns) : 0;
-    /* Leave the refusal to the root's leader, which knows better whether a member is down. */
+    /*
+     * Let the root's leader decide whether to refuse, because it knows better which members are
+     * down.
+     */
     if (count == -SKEIN_EREFUSED && !is_data_node(subject, node))
         count = 0;
     if (count == -SKEIN_EREFUSED)

@@ -1,25 +1,28 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Settings for the whole cluster, and what a node reports of its own. */
+/* The operations on cluster-wide settings, and each node's report of its own settings. */
 #include <inttypes.h>
 #include <strings.h>
 
 #include "cluster/admin/internal.h"
 #include "cluster/partition/node.h"
 
-/* A node that has run this long has the reports of the others. */
+/* After running for this long, a node has received the other nodes' reports. */
 #define REPORTS_KNOWN_S 3
 
 /* These options only create the first partition map, which stores them from then on. */
 static const char *const policy_options[] = {"replicas", "read-replicas", "partitions"};
 
-/* Reports list these by position, so only append. */
+/* Add new options only at the end, because reports identify them by position. */
 const char *const admin_uniform_options[ADMIN_UNIFORM_COUNT] = {
     "lease-drift-ppm", "tick-ms",          "election-ticks",  "split-bytes",
     "split-requests",  "replace-after-ms", "maxmemory-policy"};
 
 /* ---- changing ---- */
 
-/* The option that the call names. NULL, with the result set, if the cluster cannot have it. */
+/*
+ * Returns the option that the call names. If the option cannot be set for the whole cluster, it
+ * fails the call and returns NULL.
+ */
 static const struct skein_option *
 settable_option(struct admin_call *call)
 {
@@ -59,7 +62,7 @@ store(struct admin_call *call, const char *name, const char *value)
     char key[sizeof(CLUSTER_SETTING_PREFIX) + ADMIN_NAME_MAX];
     struct wire_writer record = {0};
     snprintf(key, sizeof(key), CLUSTER_SETTING_PREFIX "%s", name);
-    if (value) /* JSON must hold the id exactly */
+    if (value) /* the id must fit a JSON number exactly */
         cluster_setting_encode(&record,
                                &(struct cluster_setting){skein_random() >> 12 | 1, name, value});
     struct registry_update update = {.action = value ? REGISTRY_PUT : REGISTRY_DELETE,
@@ -78,7 +81,10 @@ store(struct admin_call *call, const char *name, const char *value)
         admin_reply(call, json_pack("{s:s,s:s?}", "name", name, "value", value));
 }
 
-/* False, with the result set, unless @node reports this node's values of the options for leases. */
+/*
+ * Checks that @node reports the same values as this node for the options that leases depend on. If
+ * not, it fails the call and returns false.
+ */
 static bool
 shares_timing(struct admin_call *call, uint32_t node)
 {
@@ -233,7 +239,10 @@ report_policy(struct skein_config *config, const struct partition_map *map, json
     for (size_t i = 0; i < BASE_COUNT_OF(policy_options); i++) {
         const char *name = policy_options[i];
         config_note_in_force(config, name, stored[i], SKEIN_CONFIG_CLUSTER);
-        /* 0 is the default, which templates and skein dev spell out. It asks for nothing. */
+        /*
+         * A value of 0 counts as not given. It is the default, which templates and skein dev pass
+         * explicitly.
+         */
         uint64_t own = config_is_given(config, name) ? config_number(config, name) : 0;
         /* --partitions is only a minimum. */
         bool is_met = strcmp(name, "partitions") == 0 &&

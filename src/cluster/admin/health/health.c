@@ -132,8 +132,10 @@ list_nodes(struct health *health)
     }
 }
 
-/* Without a valid verdict the series are removed, because zeros or old figures would say that all
- * is well. */
+/*
+ * Without a valid verdict, the metrics are removed, because zeros or old figures would suggest that
+ * the cluster is healthy.
+ */
 static void
 export_figures(struct health_gauges *gauges, bool are_valid)
 {
@@ -202,8 +204,10 @@ mix(uint64_t digest, uint64_t value)
     return (digest ^ value) * UINT64_C(0x100000001b3); /* as in FNV-1a */
 }
 
-/* A hash of the evidence that needs no messages to gather: the map, the root's state and the nodes'
- * reports. */
+/*
+ * Returns a hash of the evidence that this node has without asking others: the map, the root's
+ * state and the nodes' reports.
+ */
 static uint64_t
 digest_evidence(struct skein_admin *admin)
 {
@@ -220,8 +224,10 @@ digest_evidence(struct skein_admin *admin)
     return digest;
 }
 
-/* The figures stay valid for as long as the cluster had been unchanged when they were taken, within
- * the GAUGES_AGE limits. */
+/*
+ * Whether the gauges must be recomputed. The longer the cluster had been unchanged when they were
+ * computed, the longer they stay valid, within the GAUGES_AGE limits.
+ */
 static bool
 is_outdated(const struct health_gauges *gauges)
 {
@@ -303,7 +309,7 @@ health_gauges_tick(struct skein_admin *admin)
         refresh(admin);
         return;
     }
-    /* Nobody reads the gauges, so changes are not tracked and must be assumed. */
+    /* Changes are not tracked while nobody reads the gauges, so assume that there was a change. */
     gauges->changed_ns = skein_now_ns();
     if (is_outdated(gauges))
         export_figures(gauges, false);

@@ -11,8 +11,10 @@
 #include "skein/metrics.h"
 
 #define RECORD_NAME "backup"
-/* A long time between two backups may be a jump of all clocks. The record keeps it for as long as
- * an operator may need to notice that. */
+/*
+ * A gap of at least GAP_MS_MIN between two backups may mean that all clocks have jumped. The record
+ * keeps such a gap for GAP_REMEMBERED_MS, so that an operator has time to notice it.
+ */
 #define GAP_MS_MIN ((int64_t)(2 * DAY_MS))
 #define GAP_REMEMBERED_MS ((int64_t)(3 * DAY_MS))
 #define FIGURE(member) SKEIN_GAUGE, SKEIN_FIELD(struct health_backup, member)
@@ -42,7 +44,10 @@ read_record(const struct skein_admin *admin, struct health_backup *out_backup)
     json_t *record = admin_json_parse(value.data, value.count, NULL);
     bytes_unref(&value);
     int64_t time_ms = admin_integer(record, "time_ms");
-    /* A record from a clock that was far ahead must not pass for a new one until that time. */
+    /*
+     * Use the absolute difference, so that a record from a clock that was far ahead does not count
+     * as recent until that time.
+     */
     if (time_ms > 0)
         *out_backup = (struct health_backup){imaxabs(now_ms() - time_ms) / 1000,
                                              admin_integer(record, "max_age_seconds")};
@@ -133,7 +138,10 @@ health_judge_backup(struct health *health)
     json_decref(record);
 }
 
-/* The series are absent without a record, because an age of 0 would say that all is well. */
+/*
+ * Without a backup record, the metrics are absent, because an age of 0 would suggest a fresh
+ * backup.
+ */
 void
 health_backup_tick(struct skein_admin *admin)
 {

@@ -6,14 +6,14 @@
 
 #define RESTART_FIX "bring the missing nodes back; if they are lost, run skein cluster "
 
-/* Groups with the same problem, which is listed once. */
+/* Counts the Raft groups that have the same problem, so that it is listed only once. */
 struct tally {
     uint32_t count, first;
 };
 
 struct findings {
     struct tally leaderless_root, leaderless, stuck, short_of_voters, short_of_copies, fragile;
-    uint32_t fragile_voter_count; /* of the first partition in `fragile` */
+    uint32_t fragile_voter_count; /* the voters of the first partition in `fragile` */
     bool has_fragile_root;        /* the root has too few voters to lose one */
     bool has_lost_margin;         /* a Raft group has over two voters, but cannot lose another */
     uint32_t vital_relay;         /* a node whose relay some Raft group needs, or 0 */
@@ -38,8 +38,10 @@ is_lost(struct health *health, uint32_t number)
     return !node || !node->is_reachable || admin_integer(node->report, "disk_stall_seconds") > 0;
 }
 
-/* Adds a report for each member's replica of each root group. A program that uses skein/replica.h
- * has no way to ask other nodes for read barriers. */
+/*
+ * Adds a report for each member's replica of each of the root's Raft groups. This is for programs
+ * that use skein/replica.h, which cannot ask other nodes for read barriers.
+ */
 static void
 expect_members(struct health *health)
 {
@@ -54,9 +56,12 @@ expect_members(struct health *health)
     }
 }
 
-/* Uses the periodic report of a member that could not be asked, because such a member may still
- * replicate well. The report of an undialable member shows only that the Raft group is available.
- * can-stop does not count that member, so the number of tolerated failures must not either. */
+/*
+ * Uses the periodic report of a member that could not be asked, because such a member may still
+ * replicate well. If the member cannot be dialled, its report counts only towards the Raft group's
+ * availability. It does not raise the number of tolerated failures, because can-stop does not count
+ * such a member either.
+ */
 static void
 fall_back_on_reports(struct health *health, const struct replica_reports *all,
                      bool takes_undialable)
@@ -122,7 +127,7 @@ judge_group(struct health *health, const struct replica_reports *replicas, struc
 {
     const struct replica_report *any = replica_reports_at(replicas, 0);
     if (!any->is_root && !summary_of(health, any->partition))
-        return; /* only directories that the map no longer lists */
+        return; /* the map no longer lists this partition; only its directories remain */
     int spare_count = redundancy_spare_count(replicas);
     uint32_t vital_relay = spare_count == 0 ? redundancy_vital_relay(replicas) : 0;
     fall_back_on_reports(health, replicas, true);
@@ -265,7 +270,10 @@ list_outages(struct health *health, const struct findings *found)
     replica_status(admin->replica, &status);
     if (status.phase != REPLICA_RUNNING)
         of_root.fix = "start the other nodes, or admit this one with skein cluster add";
-    /* Do not advise a recovery, which would lose writes that a retry or a fixed version keeps. */
+    /*
+     * Do not advise a recovery here. It would lose writes that a retry or a fixed version would
+     * keep.
+     */
     if (has_halted_replica(health))
         of_root.fix = of_map.fix = "start every node, and then follow the advice in the problem "
                                    "that reports the fatal entry";
@@ -374,8 +382,11 @@ is_working_learner(struct health *health, uint32_t number)
     return member && member->roles == RAFT_LEARNER && is_active && !is_lost(health, number);
 }
 
-/* Reports partitions that no learner has, because learners are kept for a take-over, which needs
- * every partition. A learner that merely lags is reported elsewhere, as `behind`. */
+/*
+ * Reports partitions that have no learner. Learners are kept so that they can take over the
+ * cluster, and a take-over needs every partition. A learner that merely lags is reported elsewhere,
+ * as `behind`.
+ */
 static void
 judge_learners(struct health *health)
 {

@@ -19,8 +19,10 @@ static const struct skein_metric metrics[] = {
      FIGURE(lacks_undo)},
 };
 
-/* A node whose history is shipped needs no checkpoint of its own, because the destination then has
- * all that an undo needs. */
+/*
+ * A node whose history is shipped needs no checkpoint of its own, because the destination then has
+ * everything that is needed to undo a mistake.
+ */
 static const char *
 trouble_of(const struct history_standing *standing, bool is_shipped)
 {
@@ -60,8 +62,10 @@ admin_report_history(struct skein_admin *admin, json_t *report)
                                      (json_int_t)(standing.wanted_bytes >> 20) + 1));
 }
 
-/* A lack of undo is only a notice. A small disk may be deliberate, and must not hold up a rolling
- * restart, which waits for "ok". */
+/*
+ * A history that cannot undo a mistake is only a notice. A small disk may be deliberate, and must
+ * not hold up a rolling restart, which waits for "ok".
+ */
 static void
 judge_node(struct health *health, const struct health_node *node)
 {

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The problems of nodes: what each reports of itself, and where their reports differ. */
+/* Finds the problems of nodes, from each node's own report and from differences between reports. */
 #include <inttypes.h>
 #include <stdlib.h>
 
@@ -14,7 +14,7 @@
 #define SYNC_US_MAX 500000
 /* Log time tolerates the same skew (docs/design/0003-peer-protocol.md). */
 #define CLOCK_SKEW_MS_MAX 2000
-/* Others need this long to dial a node that has restarted, and to report that. */
+/* The other nodes need this long to reconnect to a restarted node and to report the connection. */
 #define REDIAL_SECONDS 3
 
 static struct health_problem
@@ -138,8 +138,10 @@ judge_own_words(struct health *health, const struct health_node *node)
     }
 }
 
-/* These are only notices, because the fix is a rolling upgrade, which waits for "ok" after each
- * node. */
+/*
+ * These problems are only notices, because their fix is a rolling upgrade, which waits for "ok"
+ * after each node.
+ */
 static void
 judge_service(struct health *health, const struct health_node *node)
 {

@@ -55,15 +55,16 @@ json_t *admin_command_result(const struct admin_operation *operation, struct byt
  * struct skein_admin. */
 struct admin_subject {
     struct replica *replica;            /* NULL on a data node */
-    struct partition_shard *partitions; /* NULL if the node runs without them */
+    struct partition_shard *partitions; /* NULL if the node runs without partitions */
     uint32_t node, group_count;
     bool loopback_peers_only;
 };
 
 /*
- * admin_implied_verb - ADD promotes an existing learner, and LEARNER demotes an existing voter.
- * **Returns** "PROMOTE" or "DEMOTE" if @verb does that to one of @peers, such as "2,4=db-4:7101";
- * else NULL. A data node does not know the members' roles, and assumes that it does.
+ * admin_implied_verb - find the role change that a command implies: ADD promotes an existing
+ * learner, and LEARNER demotes an existing voter. @peers is a list such as "2,4=db-4:7101".
+ * **Returns** "PROMOTE" or "DEMOTE" if @verb changes the role of one of @peers, and otherwise NULL.
+ * A data node does not know the members' roles, so it assumes that a role changes.
  */
 const char *admin_implied_verb(const struct admin_subject *subject, const char *verb,
                                const char *peers);
@@ -77,9 +78,9 @@ void admin_command_run(const struct admin_subject *subject, const struct admin_o
 struct admin_caller;
 struct admin_api_command {
     const struct admin_caller *caller;
-    const char *const *words; /* after API */
+    const char *const *words; /* the words after SKEIN API */
     uint32_t count;
-    struct bytes last_word; /* binary-safe, because it may be a value */
+    struct bytes last_word; /* the last word as raw bytes, because it may be a binary value */
     uint64_t answer_bytes_max;
 };
 /* admin_command_call - authorize, run and audit SKEIN API. Suspends. */

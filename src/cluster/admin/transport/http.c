@@ -21,7 +21,10 @@
 
 #define CONNECTION_COUNT_MAX 512
 
-/* The dashboard may ask other members, and loads nothing from anywhere else. */
+/*
+ * The content security policy lets the dashboard query other members, but load nothing from
+ * elsewhere.
+ */
 #define PAGE_POLICY                                                                            \
     "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; connect-src *; " \
     "base-uri 'none'; form-action 'none'; frame-ancestors 'none'"
@@ -140,8 +143,10 @@ read_url(struct admin_call *call, struct skein_http_exchange *x)
     return true;
 }
 
-/* Any content type is accepted, because curl -d sends a wrong one. The origin check keeps web pages
- * out. */
+/*
+ * Any content type is accepted, because curl -d sends the wrong type. This is safe because the
+ * origin check refuses requests from other web pages.
+ */
 static bool
 read_body(struct admin_call *call, struct skein_http_exchange *x)
 {

@@ -11,7 +11,10 @@
 /* A data node has no events of its own, so it polls a member this often. */
 #define POLL_NS (250 * MS_NS)
 
-/* The process holds the node's key and data, so its own code needs no credentials. */
+/*
+ * A call from the process's own code needs no credentials, because the process already holds the
+ * node's key and data.
+ */
 static void
 begin_call(struct admin_call *call, struct skein_admin *admin, const char *name,
            const char *operation)

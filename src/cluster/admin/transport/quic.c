@@ -30,7 +30,7 @@ struct conn {
     struct skein_public_key key;
     struct skein_addr client;
     uint32_t failed_login_count;
-    bool has_role; /* its key or one of its calls has proven a role */
+    bool has_role; /* the connection's key or one of its calls has proven a role */
     bool aborted;
 };
 
@@ -211,7 +211,10 @@ serve_connection(void *arg)
     mem_free(conn);
 }
 
-/* Any key can connect, so the oldest connections without a role make room for new ones. */
+/*
+ * Closes the oldest connections that have no role to make room for new connections. The limit is
+ * needed because any key can connect.
+ */
 static void
 limit_connections(struct skein_admin *admin)
 {
@@ -261,7 +264,7 @@ admin_quic_start(struct skein_admin *admin)
     if (!quic)
         return 0;
     int rc = skein_quic_listen(quic, ADMIN_PROTOCOL);
-    if (rc < 0 && rc != -SKEIN_EEXIST) /* from an earlier skein_admin_open */
+    if (rc < 0 && rc != -SKEIN_EEXIST) /* -SKEIN_EEXIST is left from an earlier skein_admin_open */
         return rc;
     return skein_spawn(&admin->scope, "admin-accept", accept_connections, admin, SKEIN_STACK_LARGE);
 }

@@ -25,7 +25,10 @@
 /* The progress of a pass is saved this often. */
 #define SAVE_NS (5 * SECOND_NS)
 #define MARK_NS (5 * SECOND_NS)
-/* The pause after a replacement was refused. It is long because can-stop wakes every Raft group. */
+/*
+ * The pause after a replacement was refused. It is long because each attempt runs the can-stop
+ * check, which wakes every Raft group.
+ */
 #define REFUSED_NS (10 * SECOND_NS)
 #define RETRY_NS_MIN (5 * SECOND_NS)
 #define RETRY_NS_MAX (24 * HOUR_NS)
@@ -38,11 +41,13 @@ struct verifier {
     uint64_t term; /* the term in which `record` was read; 0 if `record` is invalid */
     struct verify_record record;
     uint64_t saved_ns, next_mark_ns;
-    uint64_t retry_ns;      /* no finding is looked at again before then */
-    uint32_t attempt_count; /* since the findings last changed */
+    uint64_t retry_ns;      /* no finding is checked again before this time */
+    uint32_t attempt_count; /* the attempts since the findings last changed */
     uint32_t next_finding;
-    /* How many times in a row this node has become leader during the same digest, which digest that
-     * is, and when the node may resume it. */
+    /*
+     * These track a digest that changes of leader keep interrupting: how often this node has
+     * resumed it in a row, which digest it is, and when the node may resume it next.
+     */
     uint32_t resume_count, resumed_group;
     uint64_t resumed_after_ms, resume_ns;
 };
@@ -117,8 +122,11 @@ is_same(const struct verify_finding *a, const struct verify_finding *b)
     return a->group == b->group && a->node == b->node;
 }
 
-/* Renews the flag ("mark") on each replica that differs from its peers ("odd"), because the flag
- * expires and does not survive a restart. Returns whether this node still leads. */
+/*
+ * Flags each replica again that differs from its peers, because the flag expires and does not
+ * survive a restart. In identifiers, such a replica is "odd" and its flag is a "mark". Returns
+ * whether this node still leads.
+ */
 static bool
 keep_marking(void *arg)
 {
@@ -216,7 +224,7 @@ add_finding(struct verifier *verifier, struct verify_finding finding)
         if (is_same(&record->findings[i], &finding))
             return false;
     if (record->finding_count == VERIFY_FINDINGS_MAX) {
-        /* A skip makes the next pass come early. */
+        /* Record the replica as skipped, which makes the next pass start early. */
         note_skipped(record, finding.group, finding.node);
         return false;
     }
@@ -251,7 +259,7 @@ note_findings(struct verifier *verifier, const struct comparison *found)
 
 /* ---- replacing ---- */
 
-/* A node that is down counts with the version that it last reported. */
+/* For a node that is down, this uses the version that the node last reported. */
 bool
 verify_has_one_version(const struct skein_admin *admin)
 {
@@ -280,8 +288,10 @@ may_replace(struct verifier *verifier, uint32_t node)
     return false;
 }
 
-/* Orders the replacement of one differing replica, if that is allowed. **Returns** whether a
- * replacement is in the record. */
+/*
+ * Orders the replacement of one differing replica, if that is allowed. **Returns** whether the
+ * verifier's record now holds a replacement.
+ */
 static bool
 replace_one(struct verifier *verifier, const struct comparison *found)
 {
@@ -319,8 +329,11 @@ await_replacement(struct verifier *verifier)
     if (reply.is_answered && reply.result.state == DIGEST_QUARANTINED)
         return;
     const struct comparison found = compare(verifier, ordered.group);
-    /* Keep waiting for a node that is up but has not answered, because it may still be quarantined.
-     * A node that is down will not be quarantined when it starts again. */
+    /*
+     * Keep waiting for a node that is up but has not answered, because its replica may yet be
+     * quarantined. Do not wait for a node that is down, whose replica will not be quarantined after
+     * a restart.
+     */
     for (uint32_t i = 0; i < found.replicas.count; i++)
         if (found.replicas.nodes[i] == ordered.node && !reply.is_answered &&
             verify_node_is_up(verifier->admin, ordered.node))
@@ -367,7 +380,10 @@ is_pass_due(const struct verifier *verifier)
     if (record->ended_ms == 0)
         return skein_now_ns() - verifier->started_ns >=
                (interval_ns < HOUR_NS ? interval_ns : HOUR_NS);
-    /* A record from a clock that was far ahead must not put off the next pass until that time. */
+    /*
+     * Use the absolute difference, so that a record from a clock that was far ahead does not delay
+     * the next pass until that time.
+     */
     uint64_t age_ms = (uint64_t)imaxabs((int64_t)(now_ms() - record->ended_ms));
     return age_ms >= (record->skipped_count ? interval_ns / 4 : interval_ns) / MS_NS;
 }

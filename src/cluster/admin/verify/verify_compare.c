@@ -118,7 +118,10 @@ verify_judge(const struct digest_result *results, uint32_t count)
 
 /* ---- asking ---- */
 
-/* Any replica passes the command on to its leader. **Returns** the digest's index, or 0. */
+/*
+ * Sends the request to any replica, which passes it on to its leader. **Returns** the digest's log
+ * index, or 0.
+ */
 static uint64_t
 ask_any(struct skein_admin *admin, const struct verify_replicas *replicas,
         struct verify_request request)
@@ -179,7 +182,10 @@ poll_results(struct skein_admin *admin, const struct verify_replicas *replicas, 
         if (is_open(&results[i]) && !digest_may_block(admin->replica) &&
             !verify_node_is_up(admin, replicas->nodes[i]))
             results[i].state = DIGEST_MISSED;
-        /* Also poll a replica that waits for the next range, because it gives up otherwise. */
+        /*
+         * Also poll a replica that is waiting for the next range, because it gives up if nobody
+         * polls it.
+         */
         if (!is_open(&results[i]) && results[i].state != DIGEST_PARTIAL)
             continue;
         places[count] = i;

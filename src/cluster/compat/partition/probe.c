@@ -12,8 +12,11 @@
  * first. A node that is down delays the start by this much, once. */
 #define ASK_NS (3 * SECOND_NS)
 
-/* Release 0.2.0 treats any question to the node as a call for a partition that it does not lead. A
- * later node answers like that only while it is stopping. */
+/*
+ * Release 0.2.0 does not know requests that are addressed to the node itself, and answers them as
+ * calls for a partition that it does not lead. A later release gives that answer only while it is
+ * stopping.
+ */
 int
 compat_reply_status(const struct partition_call *call, int status)
 {

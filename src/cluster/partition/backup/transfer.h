@@ -80,8 +80,10 @@ struct transfer_source {
 };
 
 struct transfer_source_ops {
-    size_t bytes; /* of the owner's struct, which begins with a struct transfer_source */
-    /* These three run in turn in one fiber, which is cancelled if the replica closes. */
+    size_t bytes; /* the size of the owner's struct, which begins with a struct transfer_source */
+    /*
+     * The next three callbacks run in order in one fiber, which is cancelled if the replica closes.
+     */
     /* Do whatever may take long before `capture`. It may be NULL. */
     int (*prepare)(struct transfer_source *source);
     /* Capture the state quickly, because writers are waiting. The replica has the requested
@@ -112,7 +114,8 @@ struct transfer_fetch {
     uint64_t timeout_ns; /* limits one call; a partition is given up after a few timeouts */
     bool awaits_pruning; /* wait until a partition has nothing but its own keys */
     bool has_spares;     /* a second replica captures each partition, in case the first is lost */
-    bool is_stale;       /* needs no leaders, and takes no snapshot; only on shard 0 */
+    /* Read without leaders and without a consistent snapshot; only on shard 0. */
+    bool is_stale;
     /* Called between requests; an error, which must set `why`, ends the fetch. It may be NULL. */
     int (*tick)(struct transfer_fetch *fetch);
     /* If this is set, it receives the partitions of a snapshot as they arrive, and the temporary
@@ -130,7 +133,7 @@ struct transfer_fetch {
     struct progress_task task;
     struct throttle throttle;           /* used only if this node is no root member */
     struct transfer_snapshot *snapshot; /* NULL: each partition is captured when it is fetched */
-    struct replica_reports reports;     /* from which a stale fetch chooses its sources */
+    struct replica_reports reports;     /* a stale fetch chooses its sources from these reports */
 };
 
 /* These suspend, and return 0 or an error. */
@@ -142,9 +145,12 @@ int transfer_fetch_open(struct transfer_fetch *fetch) SKEIN_MUST_CHECK;
  * old for transactions, it returns 0 without a snapshot. */
 int transfer_fetch_snapshot(struct transfer_fetch *fetch, uint8_t parts,
                             uint8_t first_parts) SKEIN_MUST_CHECK;
-/* transfer_fetch_one - fetch the partition that begins at @slot, through splits, moves and
- * failures. -SKEIN_EAGAIN, with `why`, means that the snapshot is lost and all must begin again.
- * @out_next_slot: where the next one begins, or SKEIN_PARTITION_SLOT_COUNT. */
+/*
+ * transfer_fetch_one - fetch the partition that begins at @slot, even if it splits, moves or loses
+ * a replica. @out_next_slot gets the first slot of the next partition, or
+ * SKEIN_PARTITION_SLOT_COUNT. **Returns** -SKEIN_EAGAIN, with `why` set, if the snapshot is lost
+ * and the backup must start again.
+ */
 int transfer_fetch_one(struct transfer_fetch *fetch, uint8_t parts, uint32_t slot,
                        uint32_t *out_next_slot) SKEIN_MUST_CHECK;
 /* transfer_fetch_read - read from the temporary file, at the rate that this node may send. */

@@ -27,11 +27,16 @@
  * source of an older release waits for a fixed time. */
 #define KEEP_GAP_NS (2 * SECOND_NS)
 #define STALL_NS_MAX UINT64_C(3000000000) /* the longest stall that capture_all injects */
-/* The waits for checkpoints double each time, so this many waits take about a quarter of an
- * hour. */
+/*
+ * The limit on waits for checkpoints. Each wait is twice as long as the last, so together they take
+ * about a quarter of an hour.
+ */
 #define WAIT_COUNT_MAX 7u
 
-/* A partition's first source, and its spare. A source without a node does not exist. */
+/*
+ * Each partition has up to two sources: the first source and a spare. A source without a node is
+ * unused.
+ */
 #define COPY_COUNT 2u
 
 struct transfer_snapshot {
@@ -45,8 +50,11 @@ struct transfer_snapshot {
     struct skein_scope scope; /* holds the fiber that keeps the sources alive */
 };
 
-/* Sends @op to all sources of the partitions from @first up to @end. Forgets a source that no
- * longer exists, and with @must_succeed any that fails. **Returns** how many did not succeed. */
+/*
+ * Sends @op to all sources of the partitions from @first up to @end. It forgets any source that no
+ * longer exists and, with @must_succeed, any source that fails. **Returns** the number of sources
+ * that did not succeed.
+ */
 static uint32_t
 tell(struct transfer_snapshot *snapshot, enum transfer_op op, uint32_t first, uint32_t end,
      uint64_t patience_ns, bool must_succeed)
@@ -204,9 +212,11 @@ prepare_all(struct transfer_snapshot *snapshot, uint32_t wait_count)
     if (rc == 0)
         rc = skein_spawn(&snapshot->scope, "backup-keeper", keeper_main, snapshot,
                          SKEIN_STACK_LARGE);
-    /* A source may have to wait for a checkpoint that is being written, or for another backup. That
-     * backup may be waiting for this one elsewhere, so each abandons its attempt after a random
-     * time. */
+    /*
+     * A source may have to wait for a checkpoint that is being written, or for another backup. Two
+     * backups can deadlock that way on different nodes, so each abandons its attempt after a random
+     * time.
+     */
     uint64_t until_ns = skein_deadline_in(
         (timeouts_ns(partition_timeouts(snapshot->fetch->shard), TIMEOUT_COMMIT) +
          skein_random() % timeouts_ns(partition_timeouts(snapshot->fetch->shard), TIMEOUT_COMMIT))
@@ -224,7 +234,7 @@ static int
 capture_all(void *arg, uint64_t patience_ns)
 {
     struct transfer_snapshot *snapshot = arg;
-    /* This node may stall between two requests for longer than its locks last. */
+    /* Simulate a stall of this node between two requests, which may outlast its locks. */
     if (buggify("backup.captures_apart")) {
         (void)tell(snapshot, TRANSFER_CAPTURE, 0, snapshot->count / 2, patience_ns, true);
         (void)!skein_sleep(skein_deadline_in(skein_random() % STALL_NS_MAX));
@@ -272,7 +282,7 @@ transfer_fetch_snapshot(struct transfer_fetch *fetch, uint8_t parts, uint8_t fir
             failed = snapshot->sources[(size_t)snapshot->failed * COPY_COUNT];
             transfer_snapshot_close(fetch);
         }
-        /* A node of an older version prepares no source. */
+        /* A node of an older version cannot prepare a source, so continue without a snapshot. */
         if (rc == -SKEIN_EPROTO || rc == -SKEIN_EFORMAT)
             return 0;
         if (fetch->why[0] || skein_cancelled())
@@ -303,7 +313,7 @@ transfer_snapshot_fetch_next(struct transfer_fetch *fetch, uint32_t slot, uint32
     uint32_t first = copies[0].node == snapshot->silent_node;
     for (uint32_t turn = 0; turn < COPY_COUNT && rc < 0; turn++) {
         uint32_t i = (first + turn) % COPY_COUNT;
-        /* keeper_main may clear the source meanwhile. */
+        /* Copy the source, because keeper_main may clear it meanwhile. */
         const struct transfer_part part = copies[i];
         /* A source answers a READ within half a second. After this long, its spare is used instead.
          */

@@ -1,8 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The sending side of a transfer. One fiber for each source prepares it, waits for CAPTURE,
- * captures the state, and writes it one window ahead of the reader. A source exists only in memory:
- * after a crash, requests for it get -SKEIN_ENOTFOUND, and the asking node uses a spare or starts
- * again. */
+/*
+ * The sending side of a transfer. Each source has a fiber, which prepares the source, waits for
+ * CAPTURE, captures the state, and writes the state up to one window ahead of the reader. A source
+ * exists only in memory: after a crash, requests for it get -SKEIN_ENOTFOUND, and the asking node
+ * uses a spare or starts again.
+ */
 #include <errno.h>
 #include <string.h>
 
@@ -20,7 +22,7 @@
 
 /* The limit on concurrent transfers from one replica. */
 #define SOURCE_COUNT_MAX 32u
-/* With its first byte, a reply stays within one piece of serve.c. */
+/* This size lets a reply, including its first byte, fit in one MESH_PIECE message (serve.c). */
 #define WINDOW_BYTES_MAX (15 * TRANSFER_PIECE_BYTES)
 /* A READ that finds nothing new is answered after this long, which shows that the node is up. */
 #define READ_WAIT_NS UINT64_C(500000000)
@@ -84,8 +86,10 @@ source_free(struct transfer_source *source)
     mem_free(source);
 }
 
-/* With the caller's generation, this replica owns the slots. If it has caught up since the request
- * came, it also has every acknowledged write to them. */
+/*
+ * Checks that the replica has the caller's generation, and so owns the requested slots. If it has
+ * caught up since the request arrived, it also has every acknowledged write to those slots.
+ */
 static int
 check_replica(struct replica *replica, const struct transfer_request *request)
 {
@@ -200,7 +204,9 @@ find_source(struct transfer_sources *sources, uint64_t id)
     return NULL;
 }
 
-/* Asking for the bytes after a piece acknowledges it. **Returns** -SKEIN_EAGAIN if none are ready.
+/*
+ * A request for the bytes after a piece also acknowledges that piece. **Returns** -SKEIN_EAGAIN if
+ * no bytes are ready.
  */
 static int
 read_piece(struct transfer_source *source, uint64_t offset, struct wire_writer *reply)

@@ -9,8 +9,8 @@
  *          u8 election rank | u8 no leader has answered this process yet | its room (room.h)
  *   reply: u8 is leader | u16 count x u16 silent node | a newer map, or a delta (delta.h)
  *
- * A poll that ends before the field "room" comes from a release that is too old, and the leader
- * refuses it. So the node counts as down, and gets no replicas.
+ * The leader refuses a poll that ends before the field "room" (available space), because it comes
+ * from a release that is too old. That node then counts as down, and gets no replicas.
  */
 #include <errno.h>
 #include <stdio.h>
@@ -61,7 +61,9 @@ keep(struct partition_host *host, struct bytes encoded)
                 host->options.replica.node, skein_error_name(rc));
 }
 
-/* Gives a newer map to all shards. The file is written by keep_main, so that nothing waits for it.
+/*
+ * Gives a newer map to all shards. keep_main saves it to the file later, so that nothing waits for
+ * the disk.
  */
 static void
 spread(struct partition_host *host, struct bytes encoded)
@@ -158,7 +160,10 @@ take_delta(struct partition_host *host, const struct partition_map *base, struct
     wire_writer_deinit(&map);
 }
 
-/* @base: the map that the poll named. **Returns** whether the reply is the leader's. */
+/*
+ * Handles the reply to a poll. @base is the map whose epoch the poll carried. **Returns** whether
+ * the leader sent the reply.
+ */
 static bool
 take_reply(struct partition_host *host, const struct partition_map *base, struct bytes reply)
 {
@@ -279,7 +284,10 @@ edit_described(struct partition_map *map, void *arg)
         return -SKEIN_ENOLEADER; /* the controller adds members */
     if (!node && !description->may_join)
         return -SKEIN_EIDENTITY;
-    /* The controller would notice the newcomer, but the map must not look settled meanwhile. */
+    /*
+     * Set `rebalancing` now. The controller would notice the new node later, but the map must not
+     * look settled until then.
+     */
     if (!no_data && (!node || (node->flags & PARTITION_NODE_NO_DATA)))
         map->rebalancing |= !map->policy.manual;
     /* After a change of zone, the node's replicas may share a zone with other replicas of their
@@ -297,9 +305,11 @@ edit_described(struct partition_map *map, void *arg)
     return 1;
 }
 
-/* Keeps a data node's listed address until the map has some node without an address. Release 0.6.0
- * cannot read such a map, so only an operation that has checked every node may add the first such
- * node. */
+/*
+ * Keeps a data node's listed address if dropping it would give the map its first node without an
+ * address. Release 0.6.0 cannot read such a map, so only an operation that has checked every node's
+ * version may add the first such node.
+ */
 static void
 keep_needed_address(const struct partition_map *map, const struct replica_peer *listed,
                     struct replica_peer *said)
@@ -326,8 +336,10 @@ record_description(struct partition_shard *shard, struct description *descriptio
     const struct partition_options *options = &shard->host->options;
     description->admitted_key = copy.peer.key;
     keep_needed_address(shard->map, &copy.peer, &description->said.peer);
-    /* Only a node that this map does not list may join. An outdated map admits a node that was
-     * detached since, and its poll must not attach it again. */
+    /*
+     * Only a node that this map does not list may join. If the map does list the node, it may be
+     * outdated and the node may have been detached since, so the poll must not attach it again.
+     */
     description->may_join = !listed && options->hooks->admit;
     int rc = listed ? edit_described(&one, description) : 1;
     return rc <= 0 ? rc : partition_update(shard, edit_described, description, deadline_ns);
@@ -383,8 +395,7 @@ agent_answer_poll(struct partition_host *host, uint32_t from, struct bytes reque
     uint64_t until_ns = skein_deadline_in(HOLD_NS);
     bool takes_delta = wire_get_u8(&in);
     if (leads && !controller_heard(host, from, &in)) {
-        (void)!skein_sleep(until_ns < deadline_ns ? until_ns
-                                                  : deadline_ns); /* the node would retry at once */
+        (void)!skein_sleep(until_ns < deadline_ns ? until_ns : deadline_ns); /* delay its retry */
         return -SKEIN_EFORMAT;
     }
     remember_map(host);

@@ -22,8 +22,8 @@ struct edit {
     bool has_keys, promotes_learners;
     const char *objection;
     char text[256];  /* for an objection with numbers */
-    uint32_t source; /* of a recovery: the node that the partition continues on */
-    /* What an earlier round tried to store, with unknown outcome. */
+    uint32_t source; /* for a recovery, the node on which the partition continues */
+    /* The change that an earlier attempt tried to store, if its outcome is unknown. */
     bool tried;
     struct partition_bound tried_at;
     uint32_t tried_generation;
@@ -77,7 +77,10 @@ rebalance(struct partition_map *map, const struct partition_order *order)
     return set_policy(map, &policy);
 }
 
-/* The node offers no storage until its first poll says otherwise, so nothing waits for it. */
+/*
+ * An attached node offers no storage until its first poll says otherwise, so that nothing waits for
+ * the node.
+ */
 static const char *
 attach(struct partition_map *map, const struct replica_peer *peer, bool has_keys)
 {
@@ -122,8 +125,10 @@ has_bound(const struct partition_map *map, const struct partition_bound *at)
            (map->split.pending && partition_bound_compare(&map->split.child.start, at) == 0);
 }
 
-/* Making a reservation also stores the map again. So if this read misses a reservation, the edit's
- * compare-and-swap fails. */
+/*
+ * If this read misses a new stop reservation, the edit's compare-and-swap fails, because making a
+ * reservation also rewrites the map.
+ */
 static int64_t
 read_reservations(void *arg)
 {
@@ -189,7 +194,10 @@ apply(struct partition_map *map, void *arg)
         partition_on_shard(0, read_reservations, edit);
     if (edit->read_status < 0)
         return edit->tried ? -SKEIN_EUNKNOWN : -SKEIN_ENOLEADER;
-    /* Every order changes the placement that the leaders were chosen for. */
+    /*
+     * Choose the leaders again, because every order changes the placement that they were chosen
+     * for.
+     */
     map->has_chosen_leaders = false;
     partition_plan_release_copies(map);
     if (order->kind == PARTITION_ORDER_EVEN_OUT) {
@@ -273,8 +281,10 @@ choose_source(struct edit *edit, const struct replica_reports *replica_reports, 
             "node %u could not read what it holds, probably for lack of memory or files; try "
             "again, or name another node to recover from",
             replica_reports->failed_node);
-    /* An unlisted directory does not prevent an empty recovery, because it is out of date and is
-     * kept in any case. */
+    /*
+     * A directory that the map no longer lists does not prevent recovering the partition as empty,
+     * because that directory is out of date and is kept in any case.
+     */
     if (node == 0)
         return has_listed_data ? refuse_source(edit, "the partition is not lost", best) : 0;
     const struct replica_report *chosen =
@@ -328,7 +338,7 @@ prepare_recovery(struct partition_shard *shard, struct edit *edit)
     const struct partition *partition = partition_map_find(map, edit->order->partition);
     struct replica_reports replica_reports = {0};
     int rc = 0;
-    /* For any other partition, apply reports why it cannot be recovered. */
+    /* Skip a partition that cannot be recovered. The function `apply` reports the reason later. */
     if (partition && !partition_is_home(map, partition) && !partition_is_child(map, partition)) {
         replica_reports_collect(shard, map, partition->id, &replica_reports);
         rc = choose_source(edit, &replica_reports, shard->node);
@@ -340,7 +350,10 @@ prepare_recovery(struct partition_shard *shard, struct edit *edit)
     return rc;
 }
 
-/* **Returns** 0 if the partition does not answer although the root does. */
+/*
+ * Checks that the partition really needs a recovery. **Returns** 0 if the root answers but the
+ * partition does not.
+ */
 static int
 probe(struct partition_shard *shard, struct edit *edit, uint64_t deadline_ns)
 {
@@ -433,7 +446,10 @@ partition_change(struct partition_shard *shard, const struct partition_order *or
     if (rc == 0)
         rc = partition_update(shard, apply, &edit, deadline_ns);
     objection = edit.objection;
-    /* The root's leader refuses without a message (drain_store_map). */
+    /*
+     * Supply the reason here, because the root's leader refuses without giving one
+     * (drain_store_map).
+     */
     if (rc == -SKEIN_EREFUSED && !objection)
         objection = "too few nodes would remain for the replicas after the current change of "
                     "members; add or undrain a node first";

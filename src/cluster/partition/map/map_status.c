@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The map with each partition's leader and each node's share, as plain data. */
+/* Describes the map as plain data, with each partition's leader and each node's share. */
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -101,8 +101,10 @@ knows_leader(struct partition_shard *shard, const struct partition_summary *summ
            !partition_lacks_majority(shard, summary);
 }
 
-/* Waits to learn the leader, because a partition that has just answered is only changing its
- * leader, and must not be shown as unavailable. */
+/*
+ * Waits until the partition's leader is known. A partition that has just answered without naming a
+ * leader is only changing leaders, and must not be shown as unavailable.
+ */
 static uint32_t
 await_leader(struct partition_shard *shard, const struct partition *partition, uint64_t until_ns)
 {
@@ -112,7 +114,10 @@ await_leader(struct partition_shard *shard, const struct partition *partition, u
     return partition_leader(shard, partition);
 }
 
-/* Every reply names the leader. A replica on this shard usually knows it without a call. */
+/*
+ * Finds each partition's leader. A replica on this shard usually knows the leader. Otherwise the
+ * partition is called, since every reply names the leader.
+ */
 static void
 ask_leaders(struct partition_shard *shard, struct partition_map *map, partition_spare_fn *spare,
             void *arg, struct partition_map_status *map_status)
@@ -161,7 +166,10 @@ describe_nodes(struct partition_shard *shard, const struct partition_map *map,
         struct partition_node_summary *out = &map_status->nodes[i];
         out->node = node->peer.node;
         out->is_member = node->flags & PARTITION_NODE_ROOT;
-        /* A node describes itself in its first poll. A witness never polls. */
+        /*
+         * A node counts as up only after its first poll has supplied its client address. A witness
+         * is exempt, because it never polls.
+         */
         out->is_up = partition_node_is_up(shard, out->node) &&
                      (node->client[0] || (node->flags & PARTITION_NODE_NO_DATA));
         out->state = node_state(map, node, out->replica_count);
@@ -180,7 +188,10 @@ is_catching_up(struct partition_map *map, const struct partition_map_status *map
     const struct partition_node *node = partition_map_node(map, replica_report->node);
     if (!replica_report_is_listed(replica_report))
         return false;
-    /* The map does not list this new member yet, which will get its share of the partitions. */
+    /*
+     * A new member that the map does not list yet counts as catching up, because it will get its
+     * share of the partitions.
+     */
     if (!node)
         return true;
     if (replica_report->state == REPLICA_REPORT_UNKNOWN)
@@ -191,8 +202,10 @@ is_catching_up(struct partition_map *map, const struct partition_map_status *map
     if (replica_report->is_root && replica_report->partition == 0 &&
         replica_report_votes(replica_report) && (node->flags & PARTITION_NODE_LEARNER))
         return true;
-    /* The map does not yet show the demotion of a node that holds nothing, and that will get a
-     * learner's copies. */
+    /*
+     * The node was demoted, but the map does not show that yet. It holds no replicas now, and will
+     * get a learner's replicas.
+     */
     if (replica_report->is_root && replica_report->partition == 0 &&
         !replica_report_votes(replica_report) && partition_node_may_vote(node) &&
         !partition_map_votes(map, node->peer.node))
@@ -205,7 +218,10 @@ is_catching_up(struct partition_map *map, const struct partition_map_status *map
     return replica_report_awaits_vote(replica_report, holder->role == PARTITION_VOTER);
 }
 
-/* The controller is about to give the partition a replica, as when a member was replaced. */
+/*
+ * Whether the controller is about to give the partition a new replica, as after a member was
+ * replaced.
+ */
 static bool
 awaits_replica(struct partition_map *map, const struct partition_map_status *map_status,
                const struct partition_summary *summary)

@@ -18,7 +18,7 @@
 #include "replica/membership/member_change.h"
 #include "replica/reconfig/steer.h"
 
-/* The rates of requests need this long to show the effect of a change of the map. */
+/* The measured request rates need this long to reflect a change of the map. */
 #define CALM_NS (10 * SECOND_NS)
 /* A node needs this long to free the space that the last step has released, and to report that. */
 #define FREE_NS (2500 * MS_NS)
@@ -122,7 +122,10 @@ follow_votes(struct partition_map *map, const struct replica *root)
     replica_change_status(root, &change);
     for (struct partition_node *node = map->nodes; node < map->nodes + map->node_count; node++) {
         uint8_t roles = replica_assignment(root, node->peer.node).roles;
-        /* A member has no role while its emptied disk takes the place of the former one. */
+        /*
+         * Skip a member without a role. It has none while its emptied disk is replacing its former
+         * disk.
+         */
         if (roles == 0 || (node->flags & PARTITION_NODE_NO_DATA))
             continue;
         bool is_learner = roles == RAFT_LEARNER;
@@ -220,7 +223,10 @@ judge_nodes(struct partition_host *host, struct partition_map *map, uint8_t *out
         if (out_health[i] != PARTITION_UP || (!has_data && verdict == DETECTOR_UNKNOWN))
             host->silent[host->silent_count++] = (uint16_t)node;
         skein_assert(host->silent_count <= i + 1);
-        /* A reserved node gets no replica, so it is a newcomer once its reservation has ended. */
+        /*
+         * A node that is reserved for a stop gets no replicas, so it counts as a new node once its
+         * reservation has ended.
+         */
         bool is_usable = out_health[i] == PARTITION_UP && !reservations_hold(&reservations, node);
         sighting->counted &= is_usable;
         *out_has_newcomer |= is_usable && has_data && !sighting->counted;
@@ -236,7 +242,7 @@ count_newcomers(struct partition_host *host, const struct partition_map *map, co
             health[i] == PARTITION_UP && !(map->nodes[i].flags & PARTITION_NODE_NO_DATA);
 }
 
-/* **Returns** whether a node that was full is to get its share back. */
+/* **Returns** whether a node that was full should get its share of the replicas back. */
 static bool
 follow_pressures(struct partition_host *host, const struct partition_map *map,
                  const uint8_t *health)
@@ -258,8 +264,10 @@ follow_pressures(struct partition_host *host, const struct partition_map *map,
     return has_recovered;
 }
 
-/* Whether some partition has yet to report its measures. A partition that has lost a node is
- * ignored, because it may have no leader to report, and must not hold up the rest. */
+/*
+ * Whether some partition has yet to report its measurements. A partition that has lost a node is
+ * ignored, because it may have no leader to report, and must not delay planning for the others.
+ */
 static bool
 lacks_measure(const struct partition_map *map, const uint8_t *health,
               const struct partition_load *load)
@@ -380,10 +388,11 @@ decide(struct partition_host *host, struct partition_map *map)
 }
 
 /*
- * A new node that has turned out to be a witness has RAFT_WITNESS in @roles.
+ * Whether the membership change would leave fewer nodes than each partition should have replicas,
+ * which drain refuses too. A node that is down or reserved for a stop holds no usable replica
+ * anyway, and must not block its own replacement.
  *
- * As drain does, this refuses to leave fewer nodes than each partition is to have copies. A node
- * that is down or reserved provides no copy anyway, and must not block its own replacement.
+ * A new node that has turned out to be a witness has RAFT_WITNESS in @roles.
  */
 static bool
 leaves_too_few(const struct replica *root, const struct partition_map *map, const uint8_t *health,
@@ -408,8 +417,11 @@ leaves_too_few(const struct replica *root, const struct partition_map *map, cons
         const struct partition_node *node = partition_map_node(map, wanted->peers[i].node);
         bool is_barred = node && (node->flags & (PARTITION_NODE_DRAINING | PARTITION_NODE_NO_DATA));
         remaining_count += roles[i] == RAFT_VOTER && !is_barred;
-        /* The policy of a copy on every node would allow fewer nodes, but an operator who adds a
-         * node that turns out to be a witness did not intend that. */
+        /*
+         * Require a minimum here even under the policy of one replica per node, which would allow
+         * fewer nodes. An operator who adds a node that turns out to be a witness did not intend to
+         * lose a replica.
+         */
         if (roles[i] == RAFT_WITNESS && wanted_count == 0)
             wanted_count = present_count < 3 ? present_count : 3;
     }

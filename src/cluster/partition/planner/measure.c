@@ -1,8 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * What a node tells the planner: the measures of the partitions that it leads (load.h), and its
- * available space (room.h). Both come with each poll. An operator's order is checked on the node
- * that takes it, and perhaps before there is a map, so that node asks:
+ * Each poll tells the planner the measurements of the partitions that the node leads (load.h), and
+ * the node's available space (room.h). An operator's order is checked on the node that receives it,
+ * perhaps before there is a map, so that node asks the others directly:
  *
  *   request to ASK_ROOM: empty        reply: the report | the room
  */
@@ -15,7 +15,10 @@
 #include "replica/control.h"
 #include "replica/inspect.h"
 
-/* The root keeps a measure for five seconds (load.c), and a poll leaves every second. */
+/*
+ * Idle partitions are reported this often. That suffices, because the root keeps a measurement for
+ * five seconds (load.c), and a poll is sent every second.
+ */
 #define DORMANT_REPORT_NS (2500 * MS_NS)
 /* Bounds on the measured ratio of stored size to data size, because a table on disk may have much
  * garbage, or many changes that are not written yet. */
@@ -102,8 +105,11 @@ measure_shard(void *arg)
     return 0;
 }
 
-/* The history and retained logs are deleted to make space for a new replica, so they count as
- * available. A part of the reserve is kept, so that a copy fails before writes do. */
+/*
+ * The history and retained logs count as available, because they are deleted to make space for a
+ * new replica. Part of the disk reserve is held back, so that copying a replica fails before
+ * clients' writes do.
+ */
 uint64_t
 measure_disk_room(const struct partition_host *host)
 {

@@ -6,7 +6,7 @@
 #include "base/mem.h"
 #include "cluster/partition/planner/planner.h"
 
-/* Below the share of any partition, so that the spread over shards only breaks ties. */
+/* This is below any partition's share, so that the spread over shards only breaks ties. */
 #define SHARD_WEIGHT 1e-8
 
 static uint32_t
@@ -21,7 +21,8 @@ is_learners_copy(const struct planner *p, const struct partition_holder *holder)
     return holder->role == PARTITION_LEARNER && is_learner(p, place_of(p, holder->node));
 }
 
-/* The replicas in @role that count for the policy. */
+/* Counts the replicas in @role that count towards the replication policy. Those on learner nodes do
+ * not. */
 static uint32_t
 policy_count(const struct planner *p, const struct partition *partition, uint8_t role)
 {
@@ -31,7 +32,8 @@ policy_count(const struct planner *p, const struct partition *partition, uint8_t
     return count;
 }
 
-/* Whether it has more read replicas than the policy asks for, as after a learner's promotion. */
+/* Whether the partition has more read replicas than the policy asks for, as after a learner node's
+ * promotion. The extra replicas are called spare copies. */
 static bool
 has_spare_copy(const struct planner *p, const struct partition *partition)
 {
@@ -107,7 +109,7 @@ role_count(const struct partition *partition, uint8_t role)
     return count;
 }
 
-/* A removed node may still answer, but is about to exit. */
+/* A removed node counts as lost even if it still answers, because it is about to exit. */
 static bool
 is_lost(const struct planner *p, const struct partition_holder *holder)
 {
@@ -115,7 +117,7 @@ is_lost(const struct planner *p, const struct partition_holder *holder)
     return !is_up(p, place) || (p->map->nodes[place].flags & PARTITION_NODE_GONE);
 }
 
-/* Counts the voters, also leaving ones, that are silent or removed. */
+/* Counts the voters that are silent or removed, including voters that are leaving. */
 static uint32_t
 lost_count(const struct planner *p, const struct partition *partition)
 {
@@ -126,7 +128,8 @@ lost_count(const struct planner *p, const struct partition *partition)
     return count;
 }
 
-/* Of a moving partition the map does not show how far it has come, so the worst is assumed. */
+/* For a moving partition this assumes the worst case, because the map does not show how far the
+ * move has come. */
 bool
 planner_has_majority(const struct planner *p, const struct partition *partition)
 {
@@ -141,7 +144,7 @@ partition_plan_needs(struct partition_map *map, const uint8_t *health, uint32_t 
 {
     struct planner *p = planner_open(map, health, NULL);
     const struct partition *needy = NULL;
-    /* The child of a split counts, because its commit may already be on the way. */
+    /* Include the child of a pending split, because the split may already be committing. */
     for (uint32_t i = 0; i < map->count + map->split.pending && !needy; i++) {
         struct partition *one = i < map->count ? partition_at(map, i) : &map->split.child;
         skein_assert(i < map->count || (i == map->count && map->split.pending));
@@ -203,7 +206,8 @@ planner_best_node_for(const struct planner *p, struct partition *partition,
     return best;
 }
 
-/* The place of the best node whose spare copy could take the vote of @except, or -1. */
+/* Returns the index in the map of the best node whose spare copy could take over the vote of node
+ * @except, or -1. */
 static int
 best_copy(const struct planner *p, const struct partition *partition, uint32_t except)
 {
@@ -234,7 +238,8 @@ planner_add_holder(const struct partition_map *map, struct partition *partition,
     partition->moving = true;
 }
 
-/* @role is PARTITION_LEAVING, or for a voter that keeps its data PARTITION_LEARNER. */
+/* Demotes @holder to @role, which is PARTITION_LEAVING, or PARTITION_LEARNER for a voter that keeps
+ * its data. */
 static void
 lower_holder(struct partition *partition, struct partition_holder *holder, uint8_t role)
 {
@@ -269,8 +274,9 @@ learners_copy_count(const struct planner *p, const struct partition *partition)
     return role_count(partition, PARTITION_LEARNER) - policy_count(p, partition, PARTITION_LEARNER);
 }
 
-/* What @holder becomes when it is replaced. A learner would have to fetch the partition again, so
- * it only loses its vote. The map can mark one such holder, so this must begin a move. */
+/* Returns the role that @holder gets when it is replaced. A holder on a learner node loses only its
+ * vote, because the node would otherwise have to fetch the partition again. That is possible only
+ * at the start of a move, because the map can flag just one demoted holder. */
 static uint8_t
 next_role(const struct planner *p, const struct partition *partition,
           const struct partition_holder *holder)
@@ -347,10 +353,12 @@ partition_plan_recover(struct partition_map *map, struct partition *partition, u
     for (uint32_t i = 0; i < partition->holder_count; i++)
         partition->holders[i].role =
             partition_holder_at(partition, i)->node == node ? PARTITION_VOTER : PARTITION_LEAVING;
-    /* If the old majority returns, it refuses everybody who has this map. */
+    /* Jump ahead in generations, so that the old majority, if it returns, refuses all requests that
+     * this map has routed. */
     partition->generation += PARTITION_GENERATION_SKIP;
     partition->moving = partition->recovering = true;
-    /* The replica may be from before a split. */
+    /* Prune the replica, because it may predate a split and hold keys outside the partition's
+     * range. */
     partition->pruning = true;
     return NULL;
 }
@@ -367,8 +375,9 @@ usable_holder(const struct planner *p, struct partition *partition, uint8_t role
     return NULL;
 }
 
-/* A learner votes after a demotion or a recovery, or because an earlier release let it. Unless it
- * is drained or dead, it keeps that vote until the policy is met without it. */
+/* Whether the learner node at index @place keeps its vote in @partition. A learner can have a vote
+ * after a demotion or a recovery, or because an earlier release allowed that. Unless it is drained
+ * or dead, it keeps the vote until the policy is met without it. */
 static bool
 keeps_vote(const struct planner *p, struct partition *partition, uint32_t place)
 {
@@ -385,7 +394,8 @@ keeps_vote(const struct planner *p, struct partition *partition, uint32_t place)
     return planner_best_node(p, partition, PARTITION_VOTER, 0, COPY_TO_DRAIN) < 0;
 }
 
-/* A learner that was promoted has the data already, so its copy gets the vote where it is. */
+/* Gives a missing vote to a spare copy. A learner node that was promoted already has the data, so
+ * nothing needs to be sent. */
 static bool
 promote_copy(const struct planner *p, struct partition *partition)
 {
@@ -429,8 +439,8 @@ can_spare(const struct planner *p, const struct partition *partition,
     return 2 * up_count > count;
 }
 
-/* One step towards the wanted number of replicas in @role, all on eligible nodes. Spare copies on
- * such nodes are left to use_spare_copies. */
+/* Takes one step towards having the wanted number of replicas in @role, all on eligible nodes.
+ * Spare copies on eligible nodes are left to use_spare_copies. */
 static bool
 repair(struct planner *p, struct partition *partition, uint8_t role)
 {
@@ -442,13 +452,13 @@ repair(struct planner *p, struct partition *partition, uint8_t role)
         uint32_t place = place_of(p, holder->node);
         if (holder->role != role || is_learners_copy(p, holder))
             continue;
-        /* Its vote is one more than the eligible nodes can give, up to the policy's number. */
+        /* A learner node's vote adds to those of the eligible nodes, up to the policy's number. */
         if (role == PARTITION_VOTER && is_learner(p, place) && has_storage(p, place) &&
             wanted < p->map->policy.replica_count)
             wanted++;
         if (role == PARTITION_VOTER && keeps_vote(p, partition, place))
             continue;
-        /* Of several voters that must go, a lost one goes first: the others may be needed. */
+        /* If several voters must go, remove a lost voter first: the others may be needed. */
         if (barred && (role != PARTITION_VOTER || is_eligible(p, place) || is_lost(p, worst) ||
                        !is_lost(p, holder)))
             continue;
@@ -465,19 +475,21 @@ repair(struct planner *p, struct partition *partition, uint8_t role)
                                planner_repair_reason(p, worst->node));
     else if (count < wanted)
         to = planner_best_node(p, partition, role, 0, planner_repair_reason(p, 0));
-    /* A read replica would give up its node only after the move, which may wait for this voter. */
+    /* If no node is free, give the vote to a read replica. That replica would free its node only
+     * after the move, and the move may be waiting for this voter. */
     if (barred && to < 0 && role == PARTITION_VOTER && partition->moving && count <= wanted &&
         (reader = usable_holder(p, partition, PARTITION_LEARNER))) {
         pass_vote(partition, worst, reader, PARTITION_LEAVING);
         return true;
     }
-    /* If it is down and only a leaving node can replace it, the move ends without both of them, and
-     * that node then returns. */
+    /* If the voter is down and only a leaving node could replace it, finish the move without either
+     * of them. The leaving node is added again afterwards. */
     bool is_blocked = barred && to < 0 && !is_up(p, place_of(p, worst->node)) &&
                       usable_holder(p, partition, PARTITION_LEAVING);
     uint8_t worsts_next_role = worst ? next_role(p, partition, worst) : PARTITION_LEAVING;
     if (worst && (count > wanted || is_blocked) && (role == PARTITION_VOTER ? count > 1 : barred)) {
-        /* A node that is reserved for a stop still answers, so only this check protects it. */
+        /* Keep a live voter that the majority needs. A node that is reserved for a stop still
+         * answers, so only this check protects it. */
         if (role == PARTITION_VOTER && !is_lost(p, worst) && !can_spare(p, partition, worst)) {
             p->is_held_back = true;
             return false;
@@ -487,7 +499,8 @@ repair(struct planner *p, struct partition *partition, uint8_t role)
     }
     if (to < 0 && p->lacks->last.bytes)
         p->lacks->blocking = p->lacks->last;
-    /* It waits for the best node, because a copy on another would have to move again. */
+    /* Wait until the best node can receive the replica, because a replica on any other node would
+     * have to move again. */
     if (to < 0 || !planner_may_send(p, partition, (uint32_t)to))
         return false;
     planner_add_holder(p->map, partition, p->map->nodes[to].peer.node, role);
@@ -496,8 +509,9 @@ repair(struct planner *p, struct partition *partition, uint8_t role)
     return true;
 }
 
-/* As without partitions, a learner has all keys. They may not fit, so it gets them only once no
- * majority depends on it. */
+/* Gives a learner node a replica of @partition, since a learner holds all keys, as it does without
+ * partitions. The keys may not fit on the node, so it gets them only once no majority depends on
+ * it. */
 static bool
 add_learners_copy(const struct planner *p, struct partition *partition)
 {
@@ -517,7 +531,8 @@ add_learners_copy(const struct planner *p, struct partition *partition)
     return true;
 }
 
-/* A move that waits for a silent learner would keep the voters from being repaired. */
+/* Drops a learner node's replica if the node has no storage, or if it is silent while a move waits
+ * for it. Such a move would keep the voters from being repaired. */
 static bool
 drop_learners_copy(const struct planner *p, struct partition *partition)
 {
@@ -537,7 +552,8 @@ drop_learners_copy(const struct planner *p, struct partition *partition)
     return false;
 }
 
-/* A node of an older release tells only its free room, so the least of those must do. */
+/* Whether the partition may move to balance the load. A node of an older release reports only its
+ * free space, so the partition must fit well within the least free space of those nodes. */
 static bool
 may_follow_load(const struct planner *p, struct partition *partition)
 {
@@ -547,7 +563,7 @@ may_follow_load(const struct planner *p, struct partition *partition)
 
 enum target { TO_NEW_NODE, TO_SPARE_COPY };
 
-/* The move that most improves the spread over zones, or else the nodes' shares. */
+/* Starts the move that most improves the spread over zones, or else the balance between nodes. */
 static bool
 balance_replicas(const struct planner *p, enum target target)
 {
@@ -578,7 +594,8 @@ balance_replicas(const struct planner *p, enum target target)
                            planner_zone_mates(p, one, holder->role, (uint32_t)there, holder->node);
             double part = p->held_parts[one - map->partitions];
             double gain = 4 * zones + p->loads[here] - p->loads[there] - part;
-            /* A partition that weighs almost nothing would fit into any gap, and not close it. */
+            /* Cap the gain, because moving a nearly empty partition would fit any imbalance, but
+             * would hardly reduce it. */
             if (p->is_measured && zones <= 0 && gain > 2 * part)
                 gain = 2 * part;
             if (gain <= least)
@@ -601,7 +618,7 @@ balance_replicas(const struct planner *p, enum target target)
     return best != NULL;
 }
 
-/* Drops the one on the node with the highest load. */
+/* Drops the spare copy on the node with the highest load. */
 static bool
 drop_spare_copy(const struct planner *p, struct partition *partition)
 {
@@ -619,7 +636,8 @@ drop_spare_copy(const struct planner *p, struct partition *partition)
     return worst != NULL;
 }
 
-/* A node gets its share of the votes where it has the data, before it drops the other copies. */
+/* First gives a node its share of the votes in partitions for which it has spare copies, and then
+ * drops the remaining spare copies. */
 static bool
 use_spare_copies(const struct planner *p)
 {
@@ -635,12 +653,13 @@ use_spare_copies(const struct planner *p)
 void
 partition_plan_release_copies(struct partition_map *map)
 {
-    /* Splits have waited. */
+    /* Resume rebalancing, because splits were postponed while the spare copies were kept. */
     map->rebalancing |= map->keeps_spare_copies && !map->policy.manual;
     map->keeps_spare_copies = false;
 }
 
-/* After a split, the sizes are known once the parent has dropped its children's keys. */
+/* Whether some partition's size is still unknown. After a split, the sizes are known only once the
+ * parent has dropped its children's keys. */
 static bool
 awaits_measures(const struct planner *p)
 {
@@ -662,13 +681,15 @@ rebalance(struct planner *p)
         return false;
     if (parent && planner_divide(p, parent))
         return true;
-    /* Splits come first, so that only the keys that move are sent. Moves end a lasting lack. */
+    /* Finish the splits before moving replicas, so that only the keys that must move are sent. The
+     * exception is a lasting lack of space that blocks a split, which moves can resolve. */
     if ((parent && (!p->lacks->blocking.bytes || p->load->holds_leaders)) || awaits_measures(p))
         return false;
     p->lacks->last.bytes = 0;
     if (p->moves.may_begin && balance_replicas(p, TO_NEW_NODE))
         return true;
-    /* A node may still be freeing what it has just given away. */
+    /* Wait if space is lacking, because a node may still be freeing the replicas that it has just
+     * given away. */
     bool awaits_room = p->lacks->last.bytes && p->load->holds_leaders;
     if (parent || p->moves.count > 0 || p->is_held_back || awaits_room)
         return false;
@@ -681,7 +702,8 @@ rebalance(struct planner *p)
     return true;
 }
 
-/* All keys of a single partition can share a transaction, so only an operator may split that. */
+/* Splits or moves partitions according to their load. A cluster with a single partition is left for
+ * an operator to split, because all its keys can share a transaction. */
 static bool
 follow_load(struct planner *p)
 {
@@ -710,11 +732,13 @@ plan(struct planner *p)
     struct partition_map *map = p->map;
     bool may_move = p->moves.may_begin;
     if (map->split.pending) {
-        /* A split whose nodes fail is begun again elsewhere; meanwhile its parent may be fenced. */
+        /* Abort a split if one of its nodes has failed, because the parent may be fenced meanwhile.
+         * The split is then begun again on other nodes. */
         for (uint32_t i = 0; i < map->split.child.holder_count; i++) {
             uint32_t place = place_of(p, map->split.child.holders[i].node);
-            /* The source may be draining: that is how the root's keys leave it. Any drain waits for
-             * a split that has begun, because a late abort leaves quarantined directories. */
+            /* A drain aborts only a split that has not begun, because a late abort leaves
+             * quarantined directories. A drain of the source never aborts it, because splitting is
+             * how the root's keys leave that node. */
             bool yields = i > 0 && !map->split.begun;
             uint8_t barred = PARTITION_NODE_GONE | (yields ? PARTITION_NODE_DRAINING : 0);
             if (!is_up(p, place) || (map->nodes[place].flags & barred)) {
@@ -736,7 +760,8 @@ plan(struct planner *p)
     }
     if (may_move && p->has_spare_copies && use_spare_copies(p))
         return true;
-    /* Votes come first, and a copy that is made before a split would be made again after it. */
+    /* Add learners' replicas last. Voters are more urgent, and a replica that is made before a
+     * split would have to be made again after it. */
     if (may_move && !map->split.pending && !(map->rebalancing && planner_next_to_split(p)))
         for (struct partition *one = map->partitions; one < map->partitions + map->count; one++)
             if (add_learners_copy(p, one))

@@ -38,9 +38,11 @@ partition_room_decode(struct wire_reader *in)
     return in->failed ? (struct partition_room){0} : room;
 }
 
-/* Each table on disk keeps room for its flushes. A node that checkpoints often keeps less than is
- * counted here, but does not report that. A table in memory has the allocator's gaps, and on the
- * disk a checkpoint and room for the next. */
+/*
+ * The estimate includes the space that each table on disk keeps for its flushes. A node that
+ * checkpoints often needs less, but does not report that. For a table in memory, the estimate
+ * includes the allocator's gaps, and disk space for a checkpoint and its successor.
+ */
 struct partition_lack
 partition_room_lack(const struct partition_room *room, uint64_t stored_bytes, uint32_t count)
 {

@@ -6,7 +6,7 @@
 
 /*
  * A node's available space ("room") for splits and moves, as it reports it
- * (docs/design/0045-partitions.md). Pure.
+ * (docs/design/0045-partitions.md). The functions do no I/O.
  *
  *   u8 flags (1 on disk, 2 divides, 4 evicts) | u16 percent | u64 held | u64 limit | u64 memory |
  *   u64 disk
@@ -17,13 +17,14 @@
 #define PARTITION_REASON_BYTES 240
 
 struct partition_room {
-    bool is_known;    /* the node has reported it */
+    bool is_known;    /* the node has reported its available space */
     bool is_on_disk;  /* it keeps the data on disk, and not in memory */
     bool divides;     /* a split gives each child only its own keys */
     bool evicts;      /* it evicts at its limit instead of refusing writes; since release 0.7.0 */
     uint16_t percent; /* the bytes that its store uses for 100 bytes of data; 0 if unknown */
-    uint64_t held_bytes;  /* the data of all its replicas */
-    uint64_t limit_bytes; /* if its store takes more, it evicts or refuses writes; 0: no limit */
+    uint64_t held_bytes; /* the data of all its replicas */
+    /* Beyond this size, the store evicts or refuses writes; 0 means no limit. */
+    uint64_t limit_bytes;
     uint64_t memory_bytes, disk_bytes; /* the space that new replicas may still take */
 };
 

@@ -66,8 +66,10 @@ struct ask_reply ask_one(struct partition_shard *shard, uint32_t node, enum ask_
 struct ask_once {
     uint32_t *nodes; /* borrowed, and reordered */
     uint32_t count;
-    /* The caller gives up on a node once this question, or an earlier probe, has been unanswered
-     * for this long. */
+    /*
+     * The caller gives up on a node once this question, or an earlier probe, has been unanswered
+     * for this long.
+     */
     enum timeout patience;
     bool is_hasty; /* give up on a silent node at once, because a wrong verdict costs little */
 
@@ -88,8 +90,10 @@ struct ask_once {
  * that has stopped answering delays the first questions, and no later ones. Suspends.
  * **Returns** 0, or a node that got the question and has not answered. */
 uint32_t ask_once(struct pending_table *calls, struct ask_once *question, uint64_t deadline_ns);
-/* ask_once_on_answer - **Returns** the `arg` of the question @id if that still awaits the answer of
- * @from, and otherwise NULL. */
+/*
+ * ask_once_on_answer - **Returns** the `arg` of the question @id if that question still awaits an
+ * answer from @from, and otherwise NULL.
+ */
 void *ask_once_on_answer(struct pending_table *calls, uint64_t id, uint32_t from);
 
 /* partition_peer_path - the path of this shard's calls and notes to @node. */

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Questions that must not be repeated, and how long their answers are waited for. */
+/* Sends questions that must not be repeated, and decides how long to wait for their answers. */
 #include "cluster/partition/transport/ask.h"
 
 #include "base/amount.h"
@@ -28,7 +28,7 @@ look_at(const struct ask_once *question, uint32_t node, uint64_t since_ns, uint6
     if (now_ns >= since_ns + options->tick_ns || path.evidence->asked_ns != 0)
         peer_path_probe(&path, now_ns);
     uint64_t look_ns = peer_table_await(path.table, node, since_ns);
-    /* The time for which earlier questions and requests have waited counts too. */
+    /* Include the time that earlier questions and requests have already waited for this node. */
     uint64_t waited_ns = amount_max(now_ns - since_ns, peer_path_unanswered_ns(&path, now_ns));
     if (waited_ns >= patience_ns || (question->is_hasty && peer_table_is_silent(path.table, node)))
         return 0;

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Queueing, hops between shards, and delivery. */
+/* Queues the mesh's messages, passes them between shards (a "hop"), and delivers them. */
 #include <string.h>
 
 #include "base/copy.h"
@@ -15,12 +15,17 @@
 
 #define QUEUE_BYTES_MAX ((size_t)64 << 20)
 #define CONGESTED_BYTES ((size_t)128 << 10)
-/* Bulk messages are paced only from this round-trip time up, and so not on a LAN, because clients'
- * calls share the connection and would have to wait. */
+/*
+ * Bulk messages are paced only if the round trip is at least this long. They are not paced on a
+ * LAN, because clients' calls share the connection and would have to wait.
+ */
 #define PACED_ROUND_TRIP_NS_MIN (5 * MS_NS)
 #define SINCE_BYTES 4u
 #define KEPT_BYTES_MAX ((size_t)1 << 20)
-/* The mailbox's ring bounds the number of posts, and this bounds their bytes. */
+/*
+ * This bounds the bytes of the messages posted to another shard. The mailbox's ring bounds only
+ * their number.
+ */
 #define POST_BYTES_MAX ((size_t)256 << 10)
 
 static void
@@ -64,9 +69,12 @@ mesh_stop(struct mesh *mesh)
     mesh->closed = true;
     skein_scope_cancel(&mesh->fibers);
     skein_scope_join(&mesh->fibers);
-    /* Flush this shard's posts, which must not outlive the shards' state: a call arrives after all
-     * earlier posts. That holds even if the call is refused for lack of a fiber, so it is not
-     * retried; the root may never free a fiber. */
+    /*
+     * Flush this shard's posts, which must not outlive the shards' state. An empty call does that,
+     * because it arrives after all earlier posts. The call has this effect even if it is refused
+     * for lack of a fiber. It is therefore not retried, which matters because the root may never
+     * free a fiber.
+     */
     if (skein_shard_count() > 1)
         (void)!skein_call_others(do_nothing, NULL, NULL, SKEIN_NEVER);
 }
@@ -219,9 +227,10 @@ arrive_posted(void *arg)
 }
 
 /*
- * A batch needs a fiber on each side and waits for the previous batch, which adds several scheduler
- * rounds in which the other shard may have nothing to do. So a message whose delivery never
- * suspends is posted, unless it would overtake a batch. **Returns** false if it must be queued.
+ * Posts a message directly to another shard if its delivery never suspends, and if it would not
+ * overtake a batch. A batch is slower, because it needs a fiber on each side and waits for the
+ * previous batch. That adds several scheduler rounds, in which the other shard may be idle.
+ * **Returns** false if the message must be queued instead.
  */
 static bool
 post_hop(const struct mesh_queue *queue, const struct mesh_head *head, struct bytes first,
@@ -283,7 +292,10 @@ mesh_send(struct partition_shard *shard, uint32_t node, const struct mesh_head *
     }
     struct mesh_queue *queues = mesh_peer(shard, node)->queues;
     want(&queues[0], mesh_dial);
-    /* One connection is cheaper, so the second is used only while the first is congested. */
+    /*
+     * Use the second connection only while the first is congested, because a single connection is
+     * cheaper.
+     */
     bool is_congested = queues[0].frames.count + queues[0].writing_bytes > CONGESTED_BYTES ||
                         queues[0].bulk_count > 0;
     if (ahead)

@@ -44,11 +44,11 @@ enum mesh_type {
     MESH_NOTE,
     MESH_WORKING,
     MESH_YIELD,
-    MESH_PIECE,       /* of a reply that is too long for one message (serve.c) */
+    MESH_PIECE,       /* a part of a reply that is too long for one message (serve.c) */
     MESH_PLACE,       /* where the sender listens (mesh_dial.c) */
     MESH_PACKED_CALL, /* a call whose command is packed (replica/texts.h) */
-    MESH_OFFER_TEXTS, /* u16 the sender's shard, which would like to send such calls */
-    MESH_TAKES_TEXTS, /* the answer to that, with the same bytes */
+    MESH_OFFER_TEXTS, /* u16 the sender's shard, which offers to send MESH_PACKED_CALL */
+    MESH_TAKES_TEXTS, /* accepts MESH_OFFER_TEXTS, and echoes its bytes */
     MESH_TYPE_END
 };
 
@@ -60,10 +60,10 @@ struct mesh_head {
 struct partition_shard;
 struct link_guest;
 
-/* Frames for one connection or one shard, and the fiber that takes them there. */
+/* The frames for one connection or one shard, and the fiber that sends them. */
 struct mesh_queue {
     struct partition_shard *shard;
-    uint32_t target; /* a node, or for a hop a shard */
+    uint32_t target; /* a node, or a shard if the queue leads to another local shard */
     struct wire_writer frames;
     size_t writing_bytes;
     uint32_t bulk_count; /* queued or in-flight messages to be paced (replica/link/bulk.h) */
@@ -80,13 +80,19 @@ struct mesh_peer {
     /* Heartbeats and votes use the second queue while the first is congested, so that they never
      * wait behind long messages. */
     struct mesh_queue queues[2];
-    uint64_t heard_ns; /* when its last message for this shard arrived; 0: never */
+    uint64_t heard_ns; /* when the peer's last message for this shard arrived; 0 if never */
     struct path_evidence path;
     bool was_mute;    /* the last result of mesh_is_mute */
     bool takes_texts; /* it has sent MESH_TAKES_TEXTS on this connection */
-    /* Where its last connection came from, and where it has said that it listens. */
+    /*
+     * The address from which the peer last connected, and the address at which it says that it
+     * listens.
+     */
     struct skein_addr source, announced;
-    /* A new key that the listed key has endorsed. It is valid only while the map has this epoch. */
+    /*
+     * The peer's new key, which its key in the map has endorsed. It is valid only while the map has
+     * successor_epoch.
+     */
     struct skein_public_key successor;
     uint32_t successor_epoch;
 };
@@ -95,11 +101,11 @@ struct mesh {
     struct skein_scope fibers;
     bool closed;
     struct skein_list peers[MESH_BUCKETS];
-    struct mesh_queue *hops; /* by shard */
+    struct mesh_queue *hops; /* the queues to this node's shards, indexed by shard */
     struct skein_dns *dns;
     struct skein_tls *tls;          /* NULL without a key */
-    struct skein_tls *previous_tls; /* on shard 0, during a rotation */
-    struct skein_waitq answered;    /* a node that was probed has been heard */
+    struct skein_tls *previous_tls; /* the previous key's TLS, on shard 0 during a key rotation */
+    struct skein_waitq answered;    /* woken when a probed node answers */
     struct texts texts; /* script texts of the calls that this shard sends and receives */
     uint32_t inbound_count;
     uint64_t sent_bytes;
@@ -107,17 +113,22 @@ struct mesh {
 
 /* ---- mesh.c ---- */
 int mesh_init(struct partition_shard *shard) SKEIN_MUST_CHECK;
-/* mesh_stop - end its fibers. mesh_deinit follows once every shard has done that. */
+/* mesh_stop - end the mesh's fibers. Call mesh_deinit once every shard has stopped its mesh. */
 void mesh_stop(struct mesh *mesh);
 void mesh_deinit(struct mesh *mesh);
 struct mesh_peer *mesh_peer(struct partition_shard *shard, uint32_t node);
-/* mesh_connected - whether a message can leave for @node now. If not, it is dialled. */
+/*
+ * mesh_connected - whether a message can be sent to @node now. If not, this starts dialling the
+ * node.
+ */
 bool mesh_connected(struct partition_shard *shard, uint32_t node);
 /* mesh_send - queue the message @first + @rest, also while dialling. @node may be this node.
  * **Returns** 0; -SKEIN_EAGAIN if the queue is full; -SKEIN_ETOOBIG. */
 int mesh_send(struct partition_shard *shard, uint32_t node, const struct mesh_head *head,
               struct bytes first, struct bytes rest, bool ahead);
-/* mesh_receive - take frames from @node's connection; 0 for a hop. Negative if they are malformed.
+/*
+ * mesh_receive - handle frames from @node's connection, or from another shard if @node is 0.
+ * **Returns** a negative value if they are malformed.
  */
 int mesh_receive(struct partition_shard *shard, struct link_frame_parser *parser, uint32_t node,
                  const uint8_t *data, size_t count);
@@ -138,19 +149,22 @@ enum peer_reach mesh_reach(struct partition_shard *shard, uint32_t node, uint64_
 int mesh_await_answer(struct partition_shard *shard, uint32_t node,
                       uint64_t deadline_ns) SKEIN_MUST_CHECK;
 void mesh_on_heard(struct partition_shard *shard, uint32_t node);
-/* mesh_watch - a call to @node is overdue, so probe that node (replica/peer_path.h). */
+/* mesh_watch - probe @node, because a call to it is overdue (replica/peer_path.h). */
 void mesh_watch(struct partition_shard *shard, uint32_t node, uint64_t now_ns);
 /* mesh_is_mute - whether @node, which is another node, is known not to answer calls. */
 bool mesh_is_mute(struct partition_shard *shard, uint32_t node, uint64_t now_ns);
-/* mesh_on_answer - @node has sent a reply, or a part of one. */
+/* mesh_on_answer - record that @node has sent a reply, or a part of a reply. */
 void mesh_on_answer(struct partition_shard *shard, uint32_t node, bool is_probe);
 
 /* ---- mesh_dial.c ---- */
 /* mesh_on_place - handle a MESH_PLACE of @from. @is_hop says that another shard has passed it
  * on. */
 void mesh_on_place(struct partition_shard *shard, uint32_t from, bool is_hop, struct bytes message);
-/* mesh_redial - connect to @node, or with 0 to every node, without waiting out the back-off. A node
- * that was refused until its admission would otherwise hold its first clients for that long. */
+/*
+ * mesh_redial - connect to @node, or to every node if @node is 0, without waiting for the backoff
+ * to end. Otherwise a newly admitted node, whose earlier attempts were refused, would keep its
+ * first clients waiting for the rest of the backoff.
+ */
 void mesh_redial(struct partition_shard *shard, uint32_t node);
 /* mesh_dial - the fiber that dials a node and sends its frames. @arg is the mesh_queue. */
 void mesh_dial(void *arg);
@@ -158,8 +172,10 @@ void mesh_dial(void *arg);
  * the cluster of @map_id. Suspends. */
 bool mesh_finds_twin(struct partition_shard *shard, const struct replica_peer *place,
                      uint64_t map_id);
-/* mesh_listed - the address and key of @node, by the map, the root or the seeds; NULL if it is
- * unknown or removed. The key counts only if mesh_is_keyed. */
+/*
+ * mesh_listed - return the address and key of @node from the map, the root or the seed nodes, or
+ * NULL if the node is unknown or removed. The key is valid only if mesh_is_keyed returns true.
+ */
 const struct replica_peer *mesh_listed(struct partition_shard *shard, uint32_t node);
 bool mesh_is_keyed(struct partition_shard *shard, const struct replica_peer *peer);
 /* mesh_key - the key that @peer has now: the listed one, or a successor that it has endorsed. */

@@ -12,13 +12,17 @@
 #include "skein/stream.h"
 #include "skein/tls.h"
 
-/* A wave of writes that is read in pieces becomes several entries and syncs. A node has many
- * connections, so only those that carry such waves get a large buffer. */
+/*
+ * The receive buffer's size limits. A wave of writes that is read in several pieces costs several
+ * log entries and syncs, so it needs a large buffer. Only connections that carry such waves get
+ * one, because a node has many connections.
+ */
 #define RECEIVE_BYTES_MIN ((size_t)32 << 10)
 #define RECEIVE_BYTES_MAX ((size_t)512 << 10)
-/* Nothing is sent back on an inbound connection, so Linux would acknowledge each message with a
- * packet of its own. Linux resumes such quick ACKs after a pause, so they are turned off again
- * after this many reads. */
+/*
+ * Quick ACKs are turned off again after this many reads, because Linux resumes them after a pause.
+ * Nothing is sent back on an inbound connection, so each quick ACK would cost a packet of its own.
+ */
 #define DELAY_ACKS_READ_COUNT 8u
 /* The limit, for each shard, on connections whose node has not been admitted yet. */
 #define HANDSHAKE_COUNT_MAX 256u
@@ -26,8 +30,8 @@
 
 struct inbound {
     struct partition_shard *shard;
-    int handle;                  /* of a TCP connection, or -1 */
-    struct skein_stream *stream; /* otherwise: a QUIC stream of shard 0 */
+    int handle;                  /* the socket of a TCP connection, or -1 */
+    struct skein_stream *stream; /* a QUIC stream of shard 0, if `handle` is -1 */
     uint32_t node;
     bool keyed, asks_for_history;
     uint64_t map_id;
@@ -56,8 +60,10 @@ objection(const struct inbound *in)
     return admitted ? NULL : "the partition map does not list it";
 }
 
-/* Sends the refusal and lingers, because version 0.2.0 takes any byte for an admission, and would
- * dial again at once if the connection closed. */
+/*
+ * Sends the refusal, and keeps the connection open for a while. Version 0.2.0 mistakes any byte for
+ * an admission, and would dial again at once if the connection closed.
+ */
 static void
 say_refusal(struct skein_stream *stream, uint8_t verdict, uint32_t epoch)
 {
@@ -69,8 +75,10 @@ say_refusal(struct skein_stream *stream, uint8_t verdict, uint32_t epoch)
         n = skein_stream_read(stream, bytes, sizeof bytes, deadline_ns);
 }
 
-/* Only the root's leader gives this verdict, because only a leader knows for sure that its cluster
- * serves, and whether it has a map. */
+/*
+ * Only the root's leader declares a peer to be from another cluster, because only the leader knows
+ * for sure that its own cluster is serving, and whether that cluster has a map.
+ */
 static bool
 leads_other_cluster(const struct inbound *in)
 {
@@ -116,7 +124,9 @@ shake_hands(struct inbound *in, struct skein_stream **stream)
     const char *why = is_foreign ? "it belongs to another cluster" : objection(in);
     if (!why)
         return skein_stream_write(*stream, &(uint8_t){MESH_ADMITTED}, 1, deadline_ns);
-    /* If this node has no map, it is the outdated one, so the refusal is no warning. */
+    /*
+     * Do not warn if this node has no map, because this node is then the one that is out of date.
+     */
     obs_log(in->shard->map || is_foreign ? OBS_WARN : OBS_DEBUG, "partition", "connection refused",
             "node=%u from=%u why=\"%s\"", in->shard->node, in->node, why);
     if (is_foreign)

@@ -6,11 +6,13 @@
  *   acceptor: one byte;  then TLS with raw keys, if keyed and not on a QUIC stream
  *   acceptor: MESH_ADMITTED, or MESH_UNLISTED | u32 its map's epoch, or MESH_FOREIGN, or nothing
  *
- * A hello with from = to asks whether that node runs. It gets the first byte only if the map id
- * fits. One with `keyed` 2 gets the first byte and the history of the key (succession.h).
+ * A hello with from = to asks whether that node runs. The acceptor answers with its first byte only
+ * if the map id matches. A hello with `keyed` 2 gets the first byte and the history of the key
+ * (succession.h).
  *
- * The dialler then sends a MESH_PLACE, 16 bytes address | u16 port. Replies need a connection of
- * their own, so a node that has moved would get none until the map had its new address.
+ * The dialler then announces its address in a MESH_PLACE: 16 bytes address | u16 port. Replies
+ * travel on a separate connection, so without this a node that has moved would get no replies until
+ * the map had its new address.
  */
 #include <errno.h>
 #include <string.h>
@@ -117,8 +119,11 @@ say_hello(struct mesh_queue *queue, enum mesh_greeting greeting, uint64_t map_id
     return rc;
 }
 
-/* On a data node, returns @peer with its address from the seeds. After all members have moved, the
- * node can learn their new addresses only from one of them. */
+/*
+ * On a data node, returns @peer with its address from the configured seed nodes. If all members
+ * have moved, only a member can tell the node their new addresses, and only a seed address can
+ * reach one.
+ */
 static struct replica_peer
 place_of_seed(const struct partition_shard *shard, struct replica_peer peer)
 {
@@ -171,9 +176,11 @@ mesh_on_place(struct partition_shard *shard, uint32_t from, bool is_hop, struct 
         return;
     memcpy(addr.ip, message.data, sizeof addr.ip);
     addr.port = (uint16_t)wire_load(message.data + sizeof addr.ip, 2);
-    /* Use the connection's source IP address instead of the announced one, so that a node is
-     * dialled only where it has dialled from. On loopback the source says nothing, so the announced
-     * address is kept. */
+    /*
+     * Use the connection's source IP address instead of the announced address, so that a node is
+     * dialled only at an address that it has connected from. On loopback, keep the announced
+     * address, because the source address carries no information there.
+     */
     if (!is_hop && !(net_addr_is_loopback(&peer->source) && net_addr_is_loopback(&addr)))
         memcpy(addr.ip, peer->source.ip, sizeof addr.ip);
     peer->announced = addr;
@@ -282,7 +289,10 @@ dial_link(void *arg)
                            timeouts_deadline(dial->timeouts, TIMEOUT_FAILOVER));
 }
 
-/* A handshake needs a larger stack than a call between shards has. */
+/*
+ * Dials in a separate task, because a handshake needs a larger stack than a call between shards
+ * has.
+ */
 static int64_t
 dial_link_in_task(void *arg)
 {
@@ -327,8 +337,10 @@ open_stream(struct mesh_queue *queue, uint32_t failure_count)
         return open_link_stream(queue, &peer, deadline_ns);
     int rc = greet(queue, &peer, keyed ? MESH_KEYED : MESH_PLAINTEXT,
                    shard->map ? shard->map->id : 0, deadline_ns);
-    /* Alternate with the previous key, because until the map has the new key, only the previous key
-     * gets a poll through to the root (agent.c). */
+    /*
+     * Alternate between the new key and the previous key. Until the map has the new key, the root
+     * accepts a poll only with the previous key (agent.c).
+     */
     bool as_before = shard->mesh.previous_tls && failure_count % 4 >= 2;
     const struct skein_public_key key = *mesh_key(shard, &peer);
     if (rc == 0 && keyed)
@@ -415,8 +427,10 @@ tell_peer_table(const struct mesh_queue *queue)
         peer_path_forget(&mesh_peer(queue->shard, queue->target)->path);
 }
 
-/* A failed connection attempt counts as an unanswered probe, so that later questions need not wait
- * all over again. */
+/*
+ * Counts a failed connection attempt as an unanswered probe, so that later questions to the node do
+ * not wait out the full timeout again.
+ */
 static void
 note_failure(const struct mesh_queue *queue)
 {
@@ -465,8 +479,10 @@ mesh_dial(void *arg)
          * during the handshake if it does not admit this node. */
         if (rc == -ECONNREFUSED)
             mesh_on_error(queue, rc);
-        /* Without a map, failures are no warnings, because members then use the mesh only for
-         * reports, and the root's link warns by itself. */
+        /*
+         * Do not warn of failures without a map. Members then use the mesh only for reports, and
+         * the root's link logs its own warnings.
+         */
         bool is_needed = queue->shard->map || !queue->shard->host->options.root;
         if (rc == 0)
             use_stream(queue);

@@ -3,10 +3,11 @@
  * Probes a shard's connection to a node, and reports the results to the table of peers
  * (replica/peer_path.h).
  *
- * TCP needs 10 s to notice a link that drops every packet, and a write that was sent into such a
- * link needs an inquiry (call_inquiry.c). One Raft group notices it by its heartbeats, but idle
+ * TCP needs 10 s to notice a link that drops every packet, and a write sent over such a link needs
+ * an inquiry into its outcome (call_inquiry.c). Raft heartbeats would reveal the failure, but idle
  * partitions send none, and a node without a replica gets none. So a node that has been quiet is
- * probed when it is about to be called. A busy or an idle cluster therefore sends no probes.
+ * probed just before it is called. A cluster that is steadily busy or completely idle sends no
+ * probes.
  */
 #include "base/amount.h"
 #include "cluster/partition/transport/ask.h"

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Calls that follow the map: for one key, for all keys, and for sessions. */
+/* Routes calls by the map: to the partition of one key, to all partitions, and for sessions. */
 #include "base/amount.h"
 #include "cluster/partition/internal.h"
 #include "cluster/partition/timeouts.h"
@@ -7,10 +7,12 @@
 #include "replica/session/sessions.h"
 
 #define LAN_ROUND_TRIP_NS_MAX (20 * MS_NS)
-/* Partitions are called in turn only if one round trip to each adds up to no more than this. A call
- * needs up to four round trips, and all calls should end well within a command's timeout. */
+/*
+ * Partitions are called one after another only if one round trip to each adds up to at most this. A
+ * call needs up to four round trips, and all calls should end well within a command's timeout.
+ */
 #define IN_TURN_NS_MAX (500 * MS_NS)
-/* This limits the replies of a read of all partitions that are in memory at once. */
+/* A read of all partitions holds at most this many replies in memory at once. */
 #define READ_COUNT_MAX 64u
 
 static const struct partition_map *
@@ -68,7 +70,7 @@ partition_route(struct partition_shard *shard, struct bytes key, struct replica_
 struct batch {
     struct partition *partitions;
     uint32_t count;
-    uint32_t done_count; /* the leading partitions that need no further call */
+    uint32_t done_count; /* how many partitions at the start of the batch need no further call */
 };
 
 /* Calls @step for up to @width partitions at a time. If @step returns -SKEIN_EMOVED, the walk
@@ -112,8 +114,11 @@ static uint32_t
 choose_width(struct partition_shard *shard)
 {
     struct timeouts timeouts = partition_timeouts(shard);
-    /* The manual allows a round trip of a fifth of the election timeout. A longer one is taken to
-     * be the delay of a full queue, which more calls at once would only make worse. */
+    /*
+     * Cap the round trip at a fifth of the election timeout, the most that the manual allows.
+     * Anything longer is probably queueing delay, which more concurrent calls would only make
+     * worse.
+     */
     uint64_t round_trip_ns = amount_min(timeouts.round_trip_ns, timeouts.election_ns / 5);
     uint32_t count = map_of(shard)->count;
     bool is_far = round_trip_ns > LAN_ROUND_TRIP_NS_MAX && count * round_trip_ns > IN_TURN_NS_MAX;
