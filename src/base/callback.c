@@ -13,7 +13,10 @@ enum { ACTION_SEARCH = 1, REASON_SEARCH_FAILED = 3, REASON_CONTINUE = 8 };
 __attribute__((used)) int
 callback_personality(int version, int actions, uint64_t kind, void *exception, void *context)
 {
-    /* pthread_exit unwinds without a search, and nothing can catch it. */
+    /*
+     * pthread_exit unwinds the stack without a search phase. Nothing can catch that, so let it
+     * continue.
+     */
     if (!(actions & ACTION_SEARCH))
         return REASON_CONTINUE;
     usage_warn("callback",

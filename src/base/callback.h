@@ -7,11 +7,11 @@
 /*
  * CALLBACK(call) calls a function of the application and evaluates to its result.
  *
- * C has no cleanup that a C++ exception would run. If the program caught one that had passed
- * through Skein's frames, it would go on with a transaction open, a lock held or a list that points
- * into a dead frame. So the frame that makes the call gets a personality routine (Itanium C++ ABI,
- * section 1.6) that ends the search for a handler, as noexcept does, and the C++ runtime then ends
- * the process. Backtraces do not call the routine, and the call costs nothing more.
+ * C has no cleanup that a C++ exception would run. If the program caught an exception that had
+ * passed through Skein's frames, it would go on with a transaction open, a lock held or a list that
+ * points into a dead frame. So the frame that makes the call gets a personality routine (Itanium
+ * C++ ABI, section 1.6) that ends the search for a handler, as noexcept does, and the C++ runtime
+ * then ends the process. Backtraces do not call the routine, and the call costs nothing more.
  *
  * A callback that is the first function of a fiber or a thread does not need this, since no handler
  * can be above it.

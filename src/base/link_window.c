@@ -6,8 +6,8 @@
 #include "base/units.h"
 
 /*
- * Below this round-trip time, a batch spends most of its time being processed and not on the
- * network, so a larger batch would not help.
+ * Below this round-trip time, a batch spends more time in processing than on the network, so a
+ * larger batch would not help.
  */
 #define LOCAL_NS (4 * MS_NS)
 /*
@@ -54,9 +54,10 @@ keep_least(uint64_t *least_ns, uint64_t round_ns)
 }
 
 /*
- * Resizes the window so that a round trip takes @aim_ns, given that the bytes in flight with @piece
- * took @round_ns. The limits are relative to the window when @piece was sent, so all the
- * acknowledgements of one round trip together can at most double or halve the window.
+ * Resizes the window so that a round trip takes @aim_ns. The input is @round_ns, which is how long
+ * @piece and the bytes in flight with it took. The change is limited relative to the window at the
+ * time when @piece was sent. All the acknowledgements of one round trip together can therefore at
+ * most double or halve the window.
  */
 static void
 adjust(struct link_window *window, const struct link_piece *piece, uint64_t round_ns,
@@ -172,17 +173,19 @@ note_round(struct link_flow *flow, const struct link_piece *piece, uint64_t roun
     keep_least(&window->round_ns_min, round_ns);
     keep_least(&flow->epoch_round_ns_min, round_ns);
     uint64_t aim_ns = window->round_ns_min + amount_max(TARGET_NS, window->round_ns_min / 2);
-    /* Raise the window's lower limit to a quarter of what the link has carried within the target
-     * time, since so little cannot cause a queue. A busy receiver replies late however little it
-     * gets, and must not be starved because of that.
+    /*
+     * Raise the window's lower limit to a quarter of what the link has carried within the target
+     * time, because so few bytes cannot cause a queue. Without this limit, a busy receiver would be
+     * starved, since it replies late however little it gets.
      */
     if (round_ns < aim_ns)
         window->bytes_min =
             amount_max(window->bytes_min, amount_min(piece->flight_bytes, piece->window_bytes) / 4);
     else if (round_ns > aim_ns + OVERLOAD_NS)
         window->bytes_min = amount_max(PIECE_BYTES_MIN, window->bytes_min / 2);
-    /* Halve the window after a measurement, because the link has been drained and the whole window
-     * would enter the queue at once.
+    /*
+     * Halve the window after measuring the idle link, because the whole window would otherwise
+     * enter the drained link's queue at once.
      */
     if (flow->phase == LINK_FLOW_MEASURING)
         window->bytes = amount_max(window->bytes_min, window->bytes / 2);

@@ -24,7 +24,9 @@
 #define CAN_CACHE 1
 #endif
 
-/* The blocks of class n have at least 16 n + 8 bytes, which are the sizes that glibc gives. */
+/*
+ * A block of size class n has at least 16 * n + 8 bytes. These are the sizes that glibc allocates.
+ */
 #define CLASS_COUNT 65u
 
 struct block {
@@ -94,9 +96,10 @@ mem_cache_note_large(size_t bytes)
 }
 
 /*
- * Frees a large block, and returns its pages to the system if too many are retained already. malloc
- * keeps the pages of a free block unless it lies at the heap's end. malloc_trim returns them all
- * while it holds malloc's lock, which takes too long for gigabytes of deleted values.
+ * Frees a large block, and returns its pages to the system if too many free pages are retained
+ * already. malloc itself keeps the pages of a free block unless the block lies at the heap's end.
+ * malloc_trim is no alternative, because it holds malloc's lock for too long when gigabytes of
+ * values have been deleted.
  */
 static __attribute__((noinline)) void
 free_large(void *block, size_t bytes)

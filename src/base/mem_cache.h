@@ -38,7 +38,7 @@ void mem_cache_flush(void);
 
 /* The rest is for mem.c. mem_cache_take - return a cached block of at least @bytes, or NULL. */
 void *mem_cache_take(size_t bytes);
-/* mem_cache_note_large - a large block is about to be taken from malloc. */
+/* mem_cache_note_large - record that a large block is about to be allocated with malloc. */
 void mem_cache_note_large(size_t bytes);
 /* mem_cache_put - keep or free @block, which is from malloc. */
 void mem_cache_put(void *block);

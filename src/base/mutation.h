@@ -117,13 +117,13 @@ enum mutation {
     MUTATION_COUNT
 };
 
-/* mutation_name - "vote-before-sync" ...; NULL outside the range. */
+/* mutation_name - return a name such as "vote-before-sync", or NULL if @which is invalid. */
 const char *mutation_name(enum mutation which);
 /* mutation_find - the mutation of a name, or MUTATION_COUNT. */
 enum mutation mutation_find(const char *name);
 
 #ifdef SKEIN_MUTATIONS
-/* mutation_select - choose the one bug of this process; MUTATION_NONE for none. */
+/* mutation_select - enable one bug in this process. MUTATION_NONE disables all bugs. */
 void mutation_select(enum mutation which);
 bool mutation_on(enum mutation which);
 #else

@@ -15,7 +15,7 @@
 /* usage_fail - end the process because @function was misused. @format gives "mistake; fix". */
 __attribute__((cold, format(printf, 2, 3))) _Noreturn void usage_fail(const char *function,
                                                                       const char *format, ...);
-/* usage_warn - the same message for what is probably a mistake; the process continues. */
+/* usage_warn - print a message like usage_fail's for a probable mistake, but continue. */
 __attribute__((cold, format(printf, 2, 3))) void usage_warn(const char *function,
                                                             const char *format, ...);
 
@@ -30,7 +30,10 @@ __attribute__((cold, format(printf, 2, 3))) void usage_warn(const char *function
 __attribute__((cold)) _Noreturn void usage_not_initialized(const char *function, const void *object,
                                                            const char *init_function);
 
-/* USAGE_INITIALIZED - @object is not NULL, and its @member, which @init_function sets, is not 0. */
+/*
+ * USAGE_INITIALIZED - end the process if @object is NULL, or if its @member is still 0, which shows
+ * that @init_function was not called.
+ */
 #define USAGE_INITIALIZED(object, member, init_function) \
     (__builtin_expect((object) && (object)->member, 1)   \
          ? (void)0                                       \
@@ -119,8 +122,10 @@ __attribute__((cold)) _Noreturn void usage_not_initialized(const char *function,
     X(ws, "skein_ws_accept or skein_ws_connect", "skein_ws_close")                              \
     X(ws_group, "skein_ws_group_open", "skein_ws_group_close")
 
-/* These are lent to a callback or belong to another object. They have no magic, so only NULL is
- * caught. */
+/*
+ * Objects of these kinds are lent to a callback or belong to another object. They have no magic
+ * number, so the check catches only NULL.
+ */
 #define OBJECT_KINDS_LENT(X)                                      \
     X(fiber, "skein_fiber_self", NULL)                            \
     X(gen, "a skein_gen_ function", NULL)                         \

@@ -58,7 +58,7 @@ enum backend_op_kind {
                        */
     BACKEND_TRUNCATE, /* handle, bytes */
     BACKEND_STAT,     /* path, or handle when that is NULL -> stat */
-    BACKEND_RENAME,   /* path, path2: replaces path2 atomically */
+    BACKEND_RENAME,   /* path, path2: renames path, and replaces path2 atomically */
     BACKEND_UNLINK,   /* path; flags SKEIN_FILE_DIRECTORY: an empty directory */
     BACKEND_MKDIR,    /* path, mode */
     BACKEND_LIST,     /* path -> names (see struct skein_names) */
@@ -92,11 +92,12 @@ enum backend_op_kind {
     /* helper threads */
     BACKEND_WORK, /* work(work_arg) on a helper thread -> what it returned */
     /* any descriptor */
-    /* handle, flags (SKEIN_READABLE, SKEIN_WRITABLE) -> 0 once the handle is ready in one of these
-     * ways, has failed or has hung up
+    /*
+     * Takes handle and flags (SKEIN_READABLE, SKEIN_WRITABLE). Returns 0 once the handle is ready
+     * in one of these ways, has failed or has hung up.
      */
     BACKEND_POLL,
-    /* files again */
+    /* more file ops */
     BACKEND_ALIGNMENT,    /* handle -> alignment */
     BACKEND_SEND_FILE,    /* handle: a socket, source, offset, bytes -> how many were sent */
     BACKEND_MAP,          /* handle, offset, bytes, flags (SKEIN_FILE_RDWR) -> iov[0].iov_base */
@@ -128,8 +129,10 @@ enum backend_op_kind {
  * -EAGAIN if there is none.
  */
 #define BACKEND_REFUSALS 1u
-/* Flag of SET_OPTIONS, without options: a TCP socket gets the largest send buffer that the system
- * grants on request, unless its buffer would grow that far by itself. */
+/*
+ * Flag of SET_OPTIONS, used without options. It gives a TCP socket the largest send buffer that the
+ * system grants on request, unless the buffer would grow that far by itself.
+ */
 #define BACKEND_LARGEST_SEND_BUFFER 2u
 
 /*

@@ -28,8 +28,10 @@ backoff_jitter(uint64_t pause_ns)
     return half_ns ? half_ns + skein_random() % half_ns : pause_ns;
 }
 
-/* backoff_since - the pause of a loop that has been polling since @begun_ns. It adds an eighth to
- * the time waited, within the bounds. */
+/*
+ * backoff_since - return the pause for a loop that has been polling since @begun_ns. The pause is
+ * an eighth of the time waited so far, clamped to the bounds.
+ */
 static inline uint64_t
 backoff_since(uint64_t begun_ns, uint64_t min_ns, uint64_t max_ns)
 {

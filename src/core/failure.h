@@ -19,10 +19,11 @@
  */
 
 enum failure_flags {
-    FAILURE_UPSTREAM = 1, /* another service has failed, not this one or its database */
+    /* The failure is in another service, not in this service or its database. */
+    FAILURE_UPSTREAM = 1,
     /* The call may have taken effect, so the status must not invite a retry. */
     FAILURE_MAY_HAVE_ACTED = 2,
-    /* A normal answer and no outage: a name is missing, or a value is refused. */
+    /* The error is a normal answer and not an outage, such as a missing name or a refused value. */
     FAILURE_ANSWER = 4,
 };
 
@@ -58,7 +59,10 @@ failure_of(int rc, unsigned flags, const char *call)
  */
 int failure_of_path(int rc, const char *path);
 
-/* failure_forget - the client has now caused @rc, so drop an earlier record of it. Returns @rc. */
+/*
+ * failure_forget - drop any earlier record of @rc, because the client has now caused that error.
+ * Returns @rc.
+ */
 int failure_forget(int rc);
 
 /* failure_find - the record of @rc, or NULL. It is valid until the fiber records or suspends. */

@@ -35,8 +35,9 @@ struct group_commit {
     uint32_t count, client_count, unanswered_count;
     size_t bytes;
 
-    /* Once the last wave is answered, the next one is sent when it has this many writes or this
-     * many clients.
+    /*
+     * Once the last wave (batch of writes) is answered, the next wave is sent as soon as it has
+     * this many writes or this many clients.
      */
     uint32_t expected_count, expected_client_count;
     uint64_t end_ns; /* the latest time at which the next wave is sent */

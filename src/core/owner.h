@@ -15,11 +15,19 @@ struct skein_stream;
  * the program would otherwise hang or corrupt memory.
  */
 
-/* owner_violated - @function was called on another shard's object, or outside any shard. */
+/*
+ * owner_violated - end the process, because @function was called on another shard's object, or
+ * outside any shard.
+ */
 __attribute__((cold)) _Noreturn void owner_violated(const char *function);
-/* owner_needs_fiber - a call that needs a fiber was made outside one. */
+/*
+ * owner_needs_fiber - end the process, because a call that needs a fiber was made outside a fiber.
+ */
 __attribute__((cold)) _Noreturn void owner_needs_fiber(void);
-/* owner_needs_runtime - a call between shards was made on a shard that has no runtime. */
+/*
+ * owner_needs_runtime - end the process, because a call between shards was made on a shard that has
+ * no runtime.
+ */
 __attribute__((cold)) _Noreturn void owner_needs_runtime(void);
 
 /* An object that belongs to one shard stores skein_shard_current() when it is opened, and each of
@@ -27,12 +35,17 @@ __attribute__((cold)) _Noreturn void owner_needs_runtime(void);
 #define OWNER_CHECK(shard) \
     (__builtin_expect((shard) == skein_shard_current(), 1) ? (void)0 : owner_violated(__func__))
 
-/* owner_stream_misused - @stream is NULL, closed, or belongs to another shard. */
+/*
+ * owner_stream_misused - end the process, because @stream is NULL, closed, or belongs to another
+ * shard.
+ */
 __attribute__((cold)) _Noreturn void owner_stream_misused(const char *function,
                                                           const struct skein_stream *stream);
 
-/* A stream has no magic, because programs embed it in streams of their own. Skein's streams forget
- * their shard when they are closed. */
+/*
+ * A stream has no magic number (base/usage.h), because programs embed the struct in their own
+ * streams. Instead, Skein's streams clear their `shard` when they are closed.
+ */
 #define STREAM_CHECK(stream)                                                   \
     (__builtin_expect((stream) && (stream)->shard == skein_shard_current(), 1) \
          ? (void)0                                                             \
@@ -40,20 +53,23 @@ __attribute__((cold)) _Noreturn void owner_stream_misused(const char *function,
 #define STREAM_CLOSE(stream) ((void)(*(struct skein_shard *volatile *)&(stream)->shard = NULL))
 
 /*
- * An open object that has fibers of its own keeps its shard from ever finishing. Such an object
- * embeds a hold, which registers it with the shard, so that a main function that returns without
- * closing it gets a message.
+ * A hold registers an open object with its shard. An object with fibers of its own embeds a hold,
+ * because it would keep the shard from ever finishing. If the main function returns without closing
+ * the object, the user then gets a message.
  */
 struct owner_hold {
     struct skein_list link;
     /* A string literal: the function that the message tells the user to call. */
     const char *close_function;
-    /* The object has no fibers, but loses data unless it is closed, which causes only a warning. */
+    /*
+     * Set if the object has no fibers, but loses buffered data unless it is closed. Leaving it open
+     * causes only a warning.
+     */
     bool buffers;
 };
 
 void owner_hold_acquire(struct owner_hold *hold, const char *close_function);
-/* owner_hold_release - also valid for a zeroed hold. */
+/* owner_hold_release - unregister @hold, which may also be zeroed. */
 void owner_hold_release(struct owner_hold *hold);
 /*
  * owner_check_holds - after the shard's main function has returned, check that no open object keeps

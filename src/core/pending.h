@@ -26,8 +26,10 @@ struct pending_call {
     struct skein_waitq answered;
 };
 
-/* pending_init - ids start at random, so that a reply to this node's previous process matches no
- * call. They are small enough to be exact in JSON. */
+/*
+ * pending_init - initialize the table. Ids start at a random number, so that a reply to this node's
+ * previous process matches no call. They are small enough to be exact in JSON.
+ */
 static inline void
 pending_init(struct pending_table *table)
 {

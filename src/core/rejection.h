@@ -3,9 +3,9 @@
 #define CORE_REJECTION_H
 
 /*
- * The latest statement of a request that a database has rejected, for the log in case the request
- * fails. It is kept and shared with the request's failures (core/failure.h), but has no influence
- * on the status.
+ * Keeps a request's latest statement that a database has rejected, so that it can be logged if the
+ * request fails. The statement is stored and shared with the request's failures (core/failure.h),
+ * but does not affect the status.
  */
 
 #define REJECTION_BYTES 320

@@ -18,8 +18,10 @@ struct skein_signal;
 #define STAND_IN_SIGNAL(number) (UINT64_C(1) << ((number)-1))
 
 struct stand_in_ops {
-    /* These three are only for a machine that runs a program's main. A count of 0 is the default,
-     * and @signals are bits of STAND_IN_SIGNAL. */
+    /*
+     * These three callbacks exist only for a machine that runs a program's main. A @shard_count of
+     * 0 selects the default, and @signals are bits of STAND_IN_SIGNAL.
+     */
     int (*run_shards)(unsigned shard_count, int (*main_fn)(void *arg), void *arg);
     void (*block_signals)(uint64_t signals, bool are_blocked);
     int (*next_signal)(uint64_t signals, struct skein_signal *out_signal, uint64_t deadline_ns);
@@ -55,7 +57,7 @@ stand_in_has_main(void)
 }
 
 /*
- * stand_in_leave - until stand_in_return, calls to the C library reach the real one, and the
+ * stand_in_leave - until stand_in_return, calls to the C library reach the real library, and the
  * simulator does not report them.
  */
 static inline struct stand_in *

@@ -5,9 +5,9 @@
 #include "skein/error.h"
 
 /*
- * Error text for the released open functions that have no `out_why`. The `_why` form of such a
- * function lends its buffer to the running fiber and calls the released form, so that a cause which
- * is found in a lower layer reaches the caller as well.
+ * Provides error text for the released open functions that have no `out_why`. The `_why` variant of
+ * such a function lends its buffer to the running fiber, and calls the released function. A lower
+ * layer can then write the cause of a failure into that buffer.
  */
 
 /* WHY_EXPLAIN - evaluate @call. If it fails without a cause, @out_why gets the formatted context

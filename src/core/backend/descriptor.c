@@ -51,7 +51,10 @@ finish_socket(int fd)
     if (fd < 0)
         return -errno;
 #ifdef SO_NOSIGPIPE
-    /* This fails only if the peer is gone already, and then the first receive says so. */
+    /*
+     * Ignore a failure. It means that the peer is already gone, which the first receive will
+     * report.
+     */
     (void)setsockopt(fd, SOL_SOCKET, SO_NOSIGPIPE, &(int){1}, sizeof(int));
 #endif
     int rc = set_flags(fd, true);
@@ -123,8 +126,9 @@ descriptor_hold_standard(void)
     for (int stream = STDIN_FILENO; stream <= STDERR_FILENO; stream++) {
         if (fcntl(stream, F_GETFD) >= 0)
             continue;
-        /* Open it for the opposite direction, so that using the stream still fails with EBADF.
-         * Avoid dup2, which could close a file that another thread has just opened.
+        /*
+         * Open /dev/null for the opposite direction, so that using the stream still fails with
+         * EBADF. Avoid dup2, which could close a file that another thread has just opened.
          */
         int fd = open("/dev/null", stream == STDIN_FILENO ? O_WRONLY : O_RDONLY);
         if (fd > STDERR_FILENO)

@@ -20,11 +20,11 @@ int descriptor_accept(int listener, struct sockaddr *out_address, socklen_t *byt
 int descriptor_pipe(int out_ends[2], bool nonblocking);
 /* descriptor_family - the address family of a socket. */
 int descriptor_family(int fd);
-/* descriptor_lacks_offsets - whether it is a pipe, a socket or a terminal. */
+/* descriptor_lacks_offsets - whether @fd is a pipe, a socket or a terminal. */
 bool descriptor_lacks_offsets(int fd);
 /* descriptor_appends - whether every write goes to the end of the file, whatever its offset. */
 bool descriptor_appends(int fd);
-/* descriptor_is_write_only - whether it is open, but not for reading. */
+/* descriptor_is_write_only - whether @fd is open, but not for reading. */
 bool descriptor_is_write_only(int fd);
 
 /*

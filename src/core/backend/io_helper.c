@@ -122,7 +122,9 @@ helper_submit(struct helper_pool *pool, struct backend_op *op)
         if (lane->started_count == 0 && !(lane = any_lane_with_threads(pool)))
             return rc;
     }
-    /* Record the lane for helper_withdraw, since another one may have been chosen above. */
+    /*
+     * Record the lane in the op for helper_withdraw, because it may differ from the requested lane.
+     */
     if (op->kind == BACKEND_WORK)
         op->flags = (op->flags & ~HELPER_LANE_MASK) | (unsigned)(lane - pool->lanes);
     pthread_mutex_lock(&pool->lock);

@@ -13,8 +13,8 @@
  *   helper_submit --> queue --> a helper thread runs it (plain_run) --> finished --> helper_collect
  *                                                         \-> the event descriptor becomes readable
  *
- * A lane is a class of work with its own queue and its own threads, so ops never wait behind those
- * of another lane. A lane starts a thread when it has more work than idle threads, up to
+ * A lane is a class of work with its own queue and its own threads, so ops never wait behind the
+ * ops of another lane. A lane starts a thread when it has more work than idle threads, up to
  * helper_count. The threads block signals.
  */
 

@@ -132,8 +132,8 @@ plain_at_once(struct backend_op *op)
 }
 
 /*
- * Make the system calls directly. Once a process has two threads, the C library's send and recv pay
- * for being cancellation points on each call, and a shard's thread is never cancelled.
+ * Make the system calls directly. The C library's send and recv are cancellation points, which
+ * costs time on each call once a process has two threads, and a shard's thread is never cancelled.
  */
 #if HAVE_EPOLL
 #include <sys/syscall.h>

@@ -102,8 +102,9 @@ free_slot(struct ready *ready, struct ready_slot *slot)
 }
 
 /*
- * Frees a slot that has no waiters, unless it belongs to one of our sockets. Other code may close
- * any other descriptor without telling the backend.
+ * Frees a slot that has no waiters, unless it belongs to one of this backend's sockets. A slot for
+ * any other descriptor cannot be kept, because other code may close that descriptor without telling
+ * the backend.
  */
 static void
 let_go(struct ready *ready, struct ready_slot *slot)
@@ -187,7 +188,9 @@ ready_on_event(struct ready *ready, int fd, uint32_t what)
     if (ended || (what & POLLIN))
         slot->dry = false;
     slot->ended = slot->ended || ended;
-    /* Always, since a poll in this list may also wait to write. */
+    /*
+     * Serve the readers on every event, because a poll in this list may also be waiting to write.
+     */
     serve(ready, slot, &slot->readers);
     slot = find(ready, fd);
     if (slot && (trouble || (what & POLLOUT)))

@@ -57,7 +57,8 @@ struct ready_poller {
 
 struct ready {
     struct backend base;
-    struct backend_ops ops; /* with the poller's name and close */
+    /* A copy of the common ops, with the poller's name and close function. */
+    struct backend_ops ops;
     uint64_t magic;
     const struct ready_poller *poller;
     struct ready_slot **slots; /* by descriptor */

@@ -41,7 +41,10 @@ begin_connect(struct backend_op *op)
     return fd;
 }
 
-/* An accept must not wait in the kernel, also when the connection went away after its event. */
+/*
+ * Makes the listener non-blocking, because an accept must not wait in the kernel even if the
+ * connection went away after its event.
+ */
 static int
 begin_accept(const struct backend_op *op)
 {

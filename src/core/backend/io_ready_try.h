@@ -8,7 +8,7 @@
 
 enum ready_place { READY_NOWHERE, READY_SLOT, READY_HELPER, READY_DONE };
 
-/* Lives in op->scratch. */
+/* An op's private state, which is stored in op->scratch. */
 struct ready_op {
     enum ready_place place;
     int fd; /* connect: the socket being connected; -1: none */

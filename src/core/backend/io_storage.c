@@ -118,7 +118,10 @@ storage_leave_direct(const struct backend_op *op, int64_t result)
         bits |= (uintptr_t)op->iov[i].iov_base | op->iov[i].iov_len;
     if (bits % DIRECT_ALIGN_BYTES != 0)
         return false;
-    /* A concurrent transfer may have changed the descriptor already. */
+    /*
+     * Retry whatever set_direct returns, because a concurrent transfer may have turned O_DIRECT off
+     * already.
+     */
     (void)set_direct(op->handle, false);
     return true;
 }
@@ -169,7 +172,7 @@ storage_transfer(const struct backend_op *op)
 
 #if HAVE_FALLOCATE
 
-#ifndef FALLOC_FL_ZERO_RANGE /* musl */
+#ifndef FALLOC_FL_ZERO_RANGE /* musl lacks this constant */
 #define FALLOC_FL_ZERO_RANGE 0x10
 #endif
 
@@ -207,8 +210,10 @@ write_zeros(int fd, uint64_t from, uint64_t to)
     return 0;
 }
 
-/* Writing zeros gives the contents and the size that fallocate would. Space is neither freed by a
- * punch nor reserved beyond the end of the file. */
+/*
+ * Without fallocate, this writes zeros, which gives the same contents and size. A punch then frees
+ * no space, and no space is reserved beyond the end of the file.
+ */
 int
 storage_allocate(const struct backend_op *op)
 {

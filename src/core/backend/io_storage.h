@@ -23,12 +23,14 @@ bool storage_honours_dsync(int fd);
 bool storage_is_refusal(int64_t result);
 /*
  * storage_on_opened - turn on O_DIRECT if the BACKEND_OPEN @op asks for it and the file system
- * supports it. The flag is not passed to open, because an open that fails over it would already
- * have created the file.
+ * supports it. The flag is not passed to open, because an open that fails because of the flag would
+ * already have created the file.
  */
 void storage_on_opened(const struct backend_op *op, int fd);
-/* storage_leave_direct - if @result refuses an aligned transfer, turn O_DIRECT off and return true.
- * The caller then repeats the transfer once. */
+/*
+ * storage_leave_direct - if @result shows that the file system refused an aligned transfer, turn
+ * O_DIRECT off and return true. The caller then repeats the transfer once.
+ */
 bool storage_leave_direct(const struct backend_op *op, int64_t result);
 
 #endif

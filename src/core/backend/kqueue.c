@@ -67,7 +67,10 @@ watch(struct ready *ready, struct ready_slot *slot)
     return 0;
 }
 
-/* A failure means that somebody else has closed the descriptor, which removed it. */
+/*
+ * A failure is ignored. It means that other code has closed the descriptor, which has removed its
+ * filters.
+ */
 static void
 forget(struct ready *ready, struct ready_slot *slot)
 {

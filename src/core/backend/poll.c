@@ -18,7 +18,7 @@ struct poll_backend {
     struct ready ready; /* must be the first member */
     struct ready_slot **watched;
     size_t watched_count, watched_capacity;
-    struct pollfd *entries; /* one for each of `watched`, rebuilt before each poll */
+    struct pollfd *entries; /* one entry for each slot in `watched`, rebuilt before each poll */
     size_t entry_capacity;
     int mirror_fd; /* an epoll set of the entries for an outer event loop; -1 until requested */
     size_t mirrored_count; /* how many of the entries, from the first, are in that set */

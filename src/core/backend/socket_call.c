@@ -10,7 +10,10 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-/* "@name" becomes an abstract address, which is as long as its name. */
+/*
+ * Converts a Unix socket address. "@name" becomes an abstract address, whose length is that of the
+ * name.
+ */
 static int
 write_unix(const struct skein_unix_addr *from, union plain_sockaddr *out)
 {
@@ -135,7 +138,10 @@ listen_at(const struct backend_op *op)
         rc = socket_options_set(fd, op->options, op->option_count);
     if (rc == 0)
         rc = bind_to(fd, op, &address, (socklen_t)bytes);
-    /* Set the permissions before listen, so that no client can connect under those of the umask. */
+    /*
+     * Set the permissions before listen, so that no client can connect while the umask's
+     * permissions apply.
+     */
     if (rc == 0 && op->unix_addr && op->mode != 0 && chmod(address.local.sun_path, op->mode) < 0)
         rc = -errno;
     if (rc == 0 && listen(fd, op->backlog) < 0)

@@ -4,7 +4,10 @@
 
 #include "core/backend/io_plain.h"
 
-/* The option, and the control message, for an IPv4 datagram's local address. */
+/*
+ * The name of the socket option and of the control message that give an IPv4 datagram's local
+ * address.
+ */
 #ifdef IP_PKTINFO
 #define IP_LOCAL_ADDRESS IP_PKTINFO
 #else

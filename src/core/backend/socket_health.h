@@ -7,16 +7,17 @@
 #include "skein/net.h"
 
 /*
- * What the kernel knows of a TCP peer's machine, as one read-only socket option. The option is not
- * public, so a backend that does not know it returns -SKEIN_EINVALID.
+ * A read-only socket option that gives the kernel's evidence of whether a TCP peer's machine is
+ * alive. The option is not public, so a backend that does not know it returns -SKEIN_EINVALID.
  */
 
 #define SOCKET_HEALTH ((enum skein_socket_option_name)1000)
 #define SOCKET_HEALTH_QUIET_MS_MAX 0x7ffffffu
 
 struct socket_health {
-    uint32_t segment_count;    /* received, of any kind; it wraps around */
-    uint32_t quiet_ms;         /* since the last data or acknowledgement; about 37 hours at most */
+    uint32_t segment_count; /* the segments received, of any kind; it wraps around */
+    /* The time since the last data or acknowledgement; about 37 hours at most. */
+    uint32_t quiet_ms;
     uint32_t unanswered_count; /* unanswered retransmissions or probes in a row; 15 at most */
 };
 

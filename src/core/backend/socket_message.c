@@ -290,7 +290,7 @@ socket_refusals_keep(int fd)
     if (descriptor_family(fd) == AF_INET6 &&
         setsockopt(fd, IPPROTO_IPV6, IPV6_RECVERR, &on, sizeof(on)) < 0)
         return -errno;
-    /* An IPv6 socket needs this too, for its IPv4 peers. */
+    /* Set the IPv4 option on an IPv6 socket too, for its IPv4 peers. */
     return setsockopt(fd, IPPROTO_IP, IP_RECVERR, &on, sizeof(on)) < 0 ? -errno : 0;
 }
 

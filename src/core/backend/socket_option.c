@@ -126,7 +126,7 @@ socket_options_set(int fd, const struct skein_socket_option *options, int option
     return 0;
 }
 
-/* The last number of a kernel parameter, or 0 if this system does not show it. */
+/* Returns the last number in a kernel parameter's file, or 0 if this system lacks the file. */
 static int64_t
 read_parameter(const char *path)
 {

@@ -136,9 +136,9 @@ drain_and_refill(const struct backend_op *op, size_t left_bytes)
 }
 
 /*
- * Makes the destination non-blocking for the duration, because the socket's mode decides whether
+ * Makes the destination non-blocking while it sends, because the socket's mode decides whether
  * splice waits. Changing the mode and the signal mask takes five system calls, so the pipe is
- * refilled several times in between.
+ * refilled several times before they are restored.
  */
 static int64_t
 drain(const struct backend_op *op, size_t left_bytes)
@@ -149,7 +149,10 @@ drain(const struct backend_op *op, size_t left_bytes)
         return -errno;
     quiet_begin(&quiet);
     int64_t n = drain_and_refill(op, left_bytes);
-    /* The kernel sends in steps. If a later one fails, it raises SIGPIPE and returns a count. */
+    /*
+     * SIGPIPE is possible after a short count too. The kernel sends in steps, and if a later step
+     * fails, it raises SIGPIPE but returns the bytes sent so far.
+     */
     quiet_end(&quiet, n == -EPIPE || (n >= 0 && op->passage->held_bytes > 0));
     if (!(mode & O_NONBLOCK))
         (void)fcntl(op->handle, F_SETFL, mode);

@@ -23,8 +23,8 @@
 
 #define SPLICE_IDLE_MAX 8
 /*
- * The size of a pipe. It halves the CPU time per byte compared with the default of 64 KiB. 1 MiB
- * would gain little more, and would soon exhaust the user's limit on pipe memory.
+ * The size of a pipe. This size halves the CPU time per byte compared with the default of 64 KiB. 1
+ * MiB would gain little more, and would soon exhaust the user's limit on pipe memory.
  */
 #define SPLICE_HELD_BYTES_MAX (256 << 10)
 /* Below this size, copying is cheaper than splicing. */

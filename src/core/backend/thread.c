@@ -59,9 +59,9 @@ thread_unpin(void)
 }
 
 /*
- * Chooses a thread's stack size. It shrinks under a resource limit, which counts the whole stack,
- * usually 8 MiB, however little of it is touched. It has a minimum because the default on musl and
- * macOS is too small for some libraries.
+ * Chooses a thread's stack size. The size is reduced under a resource limit, because the limit
+ * counts the whole stack, usually 8 MiB, however little of it is touched. There is also a minimum,
+ * because the default on musl and macOS is too small for some libraries.
  */
 static void
 fit_stack(pthread_attr_t *attributes)
@@ -85,7 +85,10 @@ thread_start(pthread_t *out_thread, void *(*run)(void *arg), void *arg)
     if (rc != 0)
         return -rc;
     fit_stack(&attributes);
-    /* A thread inherits its affinity and its signal mask from its creator. */
+    /*
+     * Change this thread's affinity and signal mask temporarily, because the new thread inherits
+     * both.
+     */
     if (unpinned)
         thread_affinity_save(&own);
     thread_unpin();

@@ -34,8 +34,10 @@ void thread_affinity_restore(const struct thread_affinity *affinity);
  */
 void thread_note_unpinned(const struct thread_affinity *affinity);
 
-/* thread_start - start a thread that is not pinned and takes no signals but those of faults.
- * **Returns** 0 or -errno. */
+/*
+ * thread_start - start a thread that is not pinned, and that blocks all signals except fault
+ * signals. **Returns** 0 or -errno.
+ */
 int thread_start(pthread_t *out_thread, void *(*run)(void *arg), void *arg) SKEIN_MUST_CHECK;
 
 /* thread_unpin - undo the pinning of the calling thread. It makes only system calls, so a child may

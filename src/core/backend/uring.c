@@ -333,10 +333,10 @@ completion_ahead(const struct uring *uring, unsigned count)
 }
 
 /*
- * With a thousand connections, the data that a completion touches is not in the L1 cache. Prefetch
- * it in two stages: the stream of the completion four places ahead, and the waiting op of the
- * completion two places ahead. The latter's stream is still valid, because its completion has not
- * been handled yet.
+ * Prefetches for the next completions, because with a thousand connections their data is not in the
+ * L1 cache. It fetches the stream of the completion four places ahead, and the waiting op of the
+ * completion two places ahead. That completion's stream is still valid, because the completion has
+ * not been handled yet.
  */
 static void
 prefetch_ahead(const struct uring *uring)
@@ -412,7 +412,7 @@ check_entered(int rc)
                  rc == -ENOMEM);
 }
 
-/* Sleep until @wanted completions are there, or for @left_ns. */
+/* Sleeps until @wanted completions have arrived, but for at most @left_ns. */
 static void
 sleep_for(struct uring *uring, unsigned wanted, uint64_t left_ns)
 {
@@ -574,7 +574,7 @@ open_ring(struct io_uring *ring)
         return -ENOSYS;
     }
     rc = io_uring_register_ring_fd(ring);
-    (void)rc; /* optional: it saves a look-up in each io_uring_enter, but old kernels lack it */
+    (void)rc; /* a failure is harmless: this only saves a look-up in each io_uring_enter */
     return 0;
 }
 

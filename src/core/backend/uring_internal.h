@@ -56,7 +56,7 @@ enum uring_place {
 #define TAG_HANGUP 4ull
 #define TAG_MASK 7ull
 
-/* Lives in op->scratch. */
+/* An op's private state, which is stored in op->scratch. */
 struct uring_op {
     struct uring_stream *stream; /* for a receive or a close: the handle's stream, or NULL */
     int fd;                      /* connect: the socket being connected; -1: none */
@@ -132,7 +132,8 @@ struct uring_gather {
     uint64_t begun_ns;  /* when the current window began */
     uint64_t window;
     unsigned busy_count; /* streams that received something in this window */
-    unsigned wanted;     /* completions to wait for, from the last window; below 2, no gathering */
+    /* Completions to wait for, based on the last window; below 2, gathering is off. */
+    unsigned wanted;
 };
 
 /*
@@ -199,9 +200,10 @@ struct uring {
     bool multishot;        /* multishot receives are believed to work on this kernel */
     unsigned inline_count; /* the ops and the bytes that try_now has handled since the last wait */
     size_t inline_bytes;
-    /* Whether this turn has sent a message directly. Only the first one is sent that way. Its
-     * receiver may take over this CPU as soon as the call returns, so the other messages are
-     * submitted together at the end of the turn.
+    /*
+     * Whether this turn has already sent a message with a direct system call. Only the first
+     * message is sent that way, because its receiver may take over this CPU as soon as the call
+     * returns. The other messages are submitted together at the end of the turn.
      */
     bool has_sent;
     unsigned disk_count; /* disk ops prepared since the last wait */
@@ -288,7 +290,7 @@ void stream_on_direct(struct uring *uring, struct uring_stream *stream, struct b
 void stream_on_close(struct uring *uring, struct backend_op *op);
 /* stream_submit_close - stop the stream's requests in the kernel, before the close is submitted. */
 void stream_submit_close(struct uring *uring, struct backend_op *op);
-/* stream_release - BACKEND_RELEASE, from submission to completion. */
+/* stream_release - execute a BACKEND_RELEASE op, including its completion. */
 void stream_release(struct uring *uring, struct backend_op *op);
 /*
  * stream_receives - whether the kernel may be receiving from @fd, or has already read ahead on it.

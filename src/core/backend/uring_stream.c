@@ -208,8 +208,9 @@ suits(const struct backend_op *op)
 }
 
 /*
- * The ring that reads ahead on each socket, by descriptor. It detects a receive or a close on
- * another shard, which would lose bytes silently. Descriptors beyond the array are not checked.
+ * For each descriptor, the ring that reads ahead on that socket. This table detects a receive or a
+ * close on another shard, which would lose bytes silently. Descriptors beyond the array are not
+ * checked.
  */
 static _Atomic(const struct uring *) readers[65536];
 
@@ -348,8 +349,11 @@ stream_take(struct uring *uring, struct uring_stream *stream, struct backend_op 
         return take_accepted(stream, op);
     if (stream->queue.count > 0) {
         size_t bytes = buffers_take(&uring->buffers, &stream->queue, op->iov, op->iov_count);
-        /* A receiver that takes this much at once never lets the queue fill up, and may ask for
-         * only a header next. Its bodies should bypass the buffers all the same. */
+        /*
+         * Treat a receive of this size as a bulk transfer. Such a receiver never lets the queue
+         * fill up, and may ask for only a header next, but its message bodies should still bypass
+         * the buffers.
+         */
         if (bytes >= QUEUE_BYTES_MAX)
             stream->bulk = BULK_PATIENCE;
         return (int64_t)bytes;
@@ -395,7 +399,10 @@ on_end(struct uring *uring, struct uring_stream *stream, int result)
     if (result == -ENOBUFS && !stream->listens) {
         buffers_grow(&uring->buffers);
     } else if (result == -EINVAL || result == -EOPNOTSUPP) {
-        /* Fall back to single requests. If the call itself is invalid, they will report that. */
+        /*
+         * Fall back from multishot to single requests. If the call itself is invalid, the single
+         * request will report the error.
+         */
         stream->single = true;
     } else if (stream->listens) {
         /* An accept usually fails for lack of descriptors. Report that only to an op that is

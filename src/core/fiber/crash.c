@@ -129,7 +129,10 @@ look_up(struct lookup *lookup)
 #endif
 }
 
-/* The unwinder would overrun the small signal stack that a thread of another language may have. */
+/*
+ * Whether the signal stack is large enough for the unwinder. A thread that another language has
+ * started may have a small one.
+ */
 static bool
 has_room_to_unwind(void)
 {
@@ -316,7 +319,10 @@ install_handlers(void)
 {
     struct sigaction action = {.sa_sigaction = on_signal, .sa_flags = SA_SIGINFO | SA_ONSTACK};
     sigemptyset(&action.sa_mask);
-    /* SIGSEGV is usually taken by overflow.c, which calls crash_on_signal. */
+    /*
+     * Leave signals that already have a handler. SIGSEGV usually has the one in overflow.c, which
+     * calls crash_on_signal.
+     */
     for (size_t i = 0; i < BASE_COUNT_OF(fatal_signals); i++) {
         struct sigaction before;
         if (sigaction(fatal_signals[i].number, NULL, &before) == 0 &&

@@ -43,7 +43,10 @@ struct crash_record {
     struct crash_frame frames[CRASH_FRAME_COUNT_MAX];
 };
 
-/* What a fiber works on. Both functions run in a signal handler, so they must not allocate. */
+/*
+ * Describes what a fiber is working on, for crash records. Both functions run in a signal handler,
+ * so they must not allocate.
+ */
 struct crash_activity {
     void (*describe)(const void *subject, struct crash_record *record);
     /* Returns the record of the subject's node. If the function or its result is NULL, the record

@@ -22,7 +22,7 @@
 #include <valgrind/valgrind.h>
 #endif
 
-/* Each is a multiple of any page size. */
+/* Each of these sizes is a multiple of any page size. */
 #define GUARD_BYTES ((size_t)1 << 20)
 #define SIGNAL_STACK_BYTES ((size_t)256 << 10)
 #define RECORD_BYTES ((size_t)64 << 10)
@@ -48,8 +48,8 @@ static struct sigaction fault_action_before;
 
 /*
  * Reports an overflow of the deep stack, and passes other faults to the previous handler. The
- * handler of the application's language, such as Rust's, knows only the guard of the thread's own
- * stack.
+ * handler of the application's language, such as Rust's, cannot report it, because that handler
+ * knows only the guard of the thread's own stack.
  */
 static void
 on_fault(int number, siginfo_t *info, void *machine)
@@ -107,7 +107,10 @@ watch_for_overflow(struct deep_stack *deep)
 {
     static pthread_once_t once = PTHREAD_ONCE_INIT;
     pthread_once(&once, catch_faults);
-    /* A crash record needs more room than the signal stacks of other languages have. */
+    /*
+     * Install a larger signal stack, because those of other languages are too small for writing a
+     * crash record.
+     */
     const stack_t stack = {.ss_sp = deep->mapping + GUARD_BYTES, .ss_size = SIGNAL_STACK_BYTES};
     (void)sigaltstack(&stack, &deep->signal_stack_before);
     deep->is_watched = true;

@@ -203,8 +203,11 @@ void
 fiber_ready(struct skein_fiber *fiber, int result)
 {
     skein_assert(fiber->magic == FIBER_MAGIC);
-    /* This covers wait queues, locks, channels and scopes, which do not record their shard. The
-     * simulator completes operations while no shard is current. */
+    /*
+     * This check catches the use of wait queues, locks, channels and scopes from another shard,
+     * since those do not record their shard. It allows no shard to be current, which is how the
+     * simulator completes operations.
+     */
     if (fiber->shard != shard_current && shard_current)
         owner_violated("a function that wakes a fiber (of a channel, lock, scope or wait queue)");
     skein_assert(fiber->state == FIBER_PARKED);

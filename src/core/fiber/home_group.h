@@ -5,12 +5,12 @@
 #include "skein/group.h"
 
 /*
- * A client connects on demand, and the fibers of a shared connection then serve later requests too.
- * So they run in the scheduling group that opened the client (its home group), not in that of its
- * first user.
+ * The fibers of a client's shared connection run in the scheduling group that opened the client
+ * (its home group), and not in the group of the first request. The client connects on demand, and
+ * the connection then serves later requests too.
  */
 
-/* fiber_current_group - get the group to remember, which is NULL outside a fiber. */
+/* fiber_current_group - return the running fiber's scheduling group, or NULL outside a fiber. */
 struct skein_group *fiber_current_group(void);
 
 /* fiber_home_group - get the remembered @group, or the normal group if @group is NULL, or has

@@ -8,7 +8,7 @@
 struct fiber_local {
     struct fiber_local *next;
     const struct skein_local *key;
-    void *value; /* NULL only if it hides an outer value */
+    void *value; /* NULL only if this entry hides an outer value */
 };
 
 static void *

@@ -31,9 +31,12 @@ on_fault(int number, siginfo_t *info, void *machine)
               "skein_work\n");
     }
     bool is_recorded = crash_on_signal(number, machine);
-    /* The instruction faults again and ends the process the usual way. */
+    /*
+     * Restore the default action, so that the instruction faults again and ends the process as
+     * usual.
+     */
     signal(number, SIG_DFL);
-    if (is_recorded) /* in case another process sent the signal, which would not recur */
+    if (is_recorded) /* a signal that another process has sent would not recur by itself */
         raise(number);
 }
 

@@ -6,9 +6,9 @@
 #include "skein/group.h"
 
 /*
- * fiber_is_reusable - whether the running fiber, which was spawned into @scope and @group as @name,
- * is still like a new one and has not used up its turn. It may then run a user's function in place
- * of a new fiber, and the function cannot tell the difference.
+ * fiber_is_reusable - whether the running fiber is still in the state of a new fiber spawned into
+ * @scope and @group as @name, and has not used up its turn. It may then run a user's function in
+ * place of a new fiber, and the function cannot tell the difference.
  */
 bool fiber_is_reusable(const struct skein_scope *scope, const struct skein_group *group,
                        const char *name);

@@ -12,7 +12,7 @@
 struct await {
     struct backend_op *op;
     int reason;              /* the error code for which the op was cancelled, or 0 */
-    void (*stop)(void *arg); /* see work_until */
+    void (*stop)(void *arg); /* may be NULL; see work_until in work.h */
 };
 
 static void
@@ -130,7 +130,10 @@ skein_work(int64_t (*work)(void *arg), void *arg)
     return work_to_end(HELPER_LANE_USER, work, arg);
 }
 
-/* The simulator withdraws no work, so the job itself also checks that it is still wanted. */
+/*
+ * A job checks that it is still wanted before it runs, because the simulator never withdraws queued
+ * work.
+ */
 struct job {
     int64_t (*work)(void *arg);
     void *arg;

@@ -5,10 +5,10 @@
 #include "core/backend.h"
 
 /*
- * await_op - submit @op on the current shard's backend and park until it is complete.
- * @deadline_ns: when to cancel it; SKEIN_NEVER for no deadline.
- * **Runs on** a fiber; suspends. A fiber that is cancelled already does not submit.
- * **Returns** the op's result; -SKEIN_ETIMEDOUT or -SKEIN_ECANCELED when the op was cancelled.
+ * await_op - submit @op on the current shard's backend, and park until it is complete. The op is
+ * cancelled at @deadline_ns, which may be SKEIN_NEVER. **Runs on** a fiber; suspends. A fiber that
+ * is already cancelled does not submit the op. **Returns** the op's result; -SKEIN_ETIMEDOUT or
+ * -SKEIN_ECANCELED if the op was cancelled.
  */
 int64_t await_op(struct backend_op *op, uint64_t deadline_ns) SKEIN_MUST_CHECK;
 /*

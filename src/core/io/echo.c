@@ -210,7 +210,10 @@ thread_main(void *arg)
         if (echo->polled[0].revents)
             take_handovers(echo);
     }
-    /* An open socket that nobody answers would make this process look hung. */
+    /*
+     * Close all sockets, because an open socket on which nobody answers would make this process
+     * look hung.
+     */
     atomic_store(&echo->is_closing, true);
     while (echo->count > 1)
         drop(echo, 1);
@@ -327,9 +330,10 @@ echo_alarm_age_ns(const struct echo *echo)
 }
 
 /*
- * Counting only retransmissions would mislead, because a paused peer acknowledges late and so
- * causes spurious ones. Subtract those, which the peer reports as duplicates (RFC 2883). Add the
- * packets that arrived out of order, which reveal losses in the other direction.
+ * Estimates losses from TCP's counters. Retransmissions alone would mislead, because a paused peer
+ * acknowledges late and so causes spurious retransmissions. Those are subtracted, using the peer's
+ * reports of duplicates (RFC 2883). Packets that arrived out of order are added, because they
+ * reveal losses in the other direction.
  */
 uint32_t
 echo_loss_count(int handle)

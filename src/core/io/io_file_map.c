@@ -18,7 +18,7 @@
 
 #define ALIGN_BYTES 4096u
 #define COPY_BYTES_MAX ((uint64_t)1 << 30)
-#ifndef MADV_POPULATE_READ /* Linux 5.14 */
+#ifndef MADV_POPULATE_READ /* added in Linux 5.14 */
 #define MADV_POPULATE_READ 22
 #endif
 
@@ -60,7 +60,7 @@ skein_map_open(struct skein_map **out_map, int handle, uint64_t offset, uint64_t
     struct skein_map *map = mem_zalloc(sizeof(*map));
     *map = (struct skein_map){.handle = handle, .flags = flags, .offset = offset, .bytes = bytes};
     OBJECT_OPEN(map);
-    /* The offset is aligned to 4 KiB, but pages may be larger. */
+    /* Round the offset down to a page boundary. It is aligned to 4 KiB, but pages may be larger. */
     size_t before = (size_t)(offset % page_bytes());
     struct iovec iov = {0};
     struct backend_op op = {.kind = BACKEND_MAP,
@@ -234,7 +234,7 @@ skein_map_flush(struct skein_map *map, uint64_t offset, uint64_t bytes)
         return flush_copy(map, offset, bytes);
     struct range_call call = pages_of(map, offset, bytes, 0);
     int rc = (int)work_own(run_sync, &call);
-#ifdef __APPLE__ /* msync leaves the data in the drive's cache */
+#ifdef __APPLE__ /* on macOS, msync leaves the data in the drive's cache */
     if (rc == 0)
         rc = skein_file_sync(map->handle, 0);
 #endif

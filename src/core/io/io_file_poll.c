@@ -1,8 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * skein/file_watch.h where there is no inotify: paths are compared with their last scan, by size
- * and modification time. A change that is undone between two scans is missed. CLOSED means that a
- * changed file has stayed the same for one scan, and ATTRIBUTES is never reported.
+ * Implements skein/file_watch.h on systems without inotify. Each scan compares the paths' sizes and
+ * modification times with the previous scan. A change that is undone between two scans is missed.
+ * CLOSED means that a changed file has stayed the same for one scan, and ATTRIBUTES is never
+ * reported.
  */
 #include <errno.h>
 #include <stdio.h>
@@ -28,7 +29,7 @@ struct path {
     int number;
     uint32_t kinds;
     char *name;
-    bool removed; /* by skein_watch_remove; the reader frees it */
+    bool removed; /* set by skein_watch_remove; the reader frees the path later */
     struct state own;
     struct skein_names entries;
     struct state *states; /* one for each entry */
@@ -222,7 +223,10 @@ skein_watch_remove(struct skein_watch *watch, int number)
     return -EINVAL;
 }
 
-/* The newest path comes first, so that a file's own events precede those of its directory. */
+/*
+ * Scans the most recently added path first, so that a file's own events precede those of its
+ * directory.
+ */
 static void
 scan_all(struct skein_watch *watch)
 {

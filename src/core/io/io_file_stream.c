@@ -83,7 +83,10 @@ prepare_transfer(struct stream_block *block)
         .flags = block->kind == BACKEND_WRITE ? blocks->flags & SKEIN_FILE_DSYNC : 0,
         .iov = &block->iov,
         .iov_count = 1,
-        /* On a socket, io_uring refuses any other offset. */
+        /*
+         * Use the offset 0 on a pipe or socket, because io_uring refuses any other offset on a
+         * socket.
+         */
         .offset = blocks->lacks_offsets ? 0 : block->offset + block->done,
         .complete = completed,
         .waiter = block};

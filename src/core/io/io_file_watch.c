@@ -118,7 +118,10 @@ fill(struct skein_watch *watch)
         return (int)n;
     watch->begin = 0;
     watch->end = (size_t)n;
-    /* In a busy directory the reader never has to wait, and would starve the other fibers. */
+    /*
+     * Yield, because in a busy directory the reader never has to wait, and would starve the other
+     * fibers.
+     */
     skein_yield();
     return 0;
 }

@@ -126,7 +126,10 @@ store_before(const struct store_call *call)
     return NULL;
 }
 
-/* Calls for one path take turns, or else they would mix their data in the temporary file. */
+/*
+ * Calls for the same path run one after another, because they would otherwise mix their data in the
+ * temporary file.
+ */
 int
 skein_file_store(const char *path, const void *data, size_t bytes, uint32_t mode)
 {

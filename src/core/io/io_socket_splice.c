@@ -116,7 +116,8 @@ skein_socket_splice(int to, int from, size_t count, uint64_t deadline_ns)
     struct splice_call call = {
         .to = to, .from = from, .count = count, .receive_deadline_ns = deadline_ns};
     ssize_t n = splice_run(&call);
-    /* A timeout after bytes have left @from has lost those bytes, so report a broken stream and not
+    /*
+     * A timeout after bytes have left @from has lost those bytes, so report a broken stream and not
      * a timeout that could be retried.
      */
     return n == -SKEIN_ETIMEDOUT && call.has_taken ? -EPIPE : n;

@@ -6,8 +6,9 @@
 #include "skein/fiber.h"
 
 /*
- * Sockets that wait for input without a fiber each. A suspended fiber holds a page of its stack,
- * and an entry here about a tenth of that. One fiber takes the entries that are ready.
+ * A set of sockets that wait for input without needing a fiber each. A suspended fiber holds a page
+ * of its stack, while an entry here takes about a tenth of that. A single fiber takes the entries
+ * that are ready.
  *
  * An entry must be taken before its socket is read or closed, and before the set is freed.
  */
@@ -19,7 +20,9 @@ struct poll_set {
 struct poll_entry;
 
 void poll_set_init(struct poll_set *set, struct skein_waitq *taker);
-/* poll_set_add - the entry becomes ready when @handle is readable, has ended or has failed. */
+/*
+ * poll_set_add - add an entry that becomes ready when @handle is readable, has ended or has failed.
+ */
 struct poll_entry *poll_set_add(struct poll_set *set, int handle, void *owner);
 /* poll_set_cancel - make @entry ready soon. It may be ready or cancelled already. */
 void poll_set_cancel(struct poll_entry *entry);

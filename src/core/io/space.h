@@ -7,7 +7,7 @@
 /* File operations that skein/file.h does not offer. Both suspend, and return 0 or -errno. */
 
 int file_space(const char *path, struct backend_space *out_space) SKEIN_MUST_CHECK;
-/* file_link - a hard link. Like any new name, it is durable once its directory is synced. */
+/* file_link - create a hard link. Like any new name, it is durable once its directory is synced. */
 int file_link(const char *from, const char *to) SKEIN_MUST_CHECK;
 
 #endif

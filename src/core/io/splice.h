@@ -6,7 +6,10 @@
 #include <stdint.h>
 #include <sys/types.h>
 
-/* One skein_socket_splice, for a caller that treats its two sockets differently. */
+/*
+ * The arguments of one skein_socket_splice, with extras for a caller that treats its two sockets
+ * differently.
+ */
 struct splice_call {
     int to, from;
     size_t count;

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
  * The JSON writer. Until `error` is set, `data` holds the beginning of a valid text, and has room
- * for one more byte, the NUL. After that nothing is written.
+ * for one more byte, the NUL. Once `error` is set, nothing more is written.
  */
 #include "core/json/writer.h"
 
@@ -353,7 +353,10 @@ skein_json_real(struct skein_json *json, const char *key, double value)
         return;
     char text[REAL_BYTES];
     format_real(text, value);
-    /* The program's locale may have another decimal point, even one of several bytes. */
+    /*
+     * Replace the locale's decimal point with '.'. The locale may use another character, even one
+     * of several bytes.
+     */
     size_t whole_bytes = strspn(text, "0123456789+-e");
     const char *fraction = text + whole_bytes + strcspn(text + whole_bytes, "0123456789");
     if (put(json, text, whole_bytes) && *fraction && put(json, ".", 1))

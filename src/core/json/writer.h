@@ -7,8 +7,8 @@
 /* Internal additions to skein/json.h. */
 
 /*
- * json_writer_rewind - undo everything, including a failure, since @mark was saved as a copy of
- * @json.
+ * json_writer_rewind - restore @json to @mark, which is an earlier copy of it. This also clears a
+ * failure that has happened since.
  */
 void json_writer_rewind(struct skein_json *json, const struct skein_json *mark);
 

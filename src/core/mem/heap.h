@@ -73,7 +73,7 @@ struct pool {
     _Alignas(128) void *remote;
 };
 
-/* pool_open - a heap for shard @owner. @node: a NUMA node, or -1. */
+/* pool_open - create a heap for shard @owner. @node is its NUMA node, or -1. */
 struct pool *pool_open(unsigned owner, int node, uint64_t held_bytes_max);
 /* pool_close - free the heap, including all objects that remain in it. NULL is allowed. */
 void pool_close(struct pool *pool);

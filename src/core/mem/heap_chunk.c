@@ -66,8 +66,8 @@ pool_unmap(void *p, size_t bytes)
 }
 
 /*
- * In the simulator, chunks come from the node's arena. It cannot align this far, so allocate extra
- * and align by hand.
+ * In the simulator, chunks come from the node's arena. The arena cannot align to a whole chunk, so
+ * this allocates extra and aligns by hand.
  */
 static struct pool_chunk *
 from_arena(size_t bytes, void **out_block)

@@ -10,19 +10,22 @@
 #define RESERVE_BYTES_MAX (UINT64_C(512) << 20)
 
 /*
- * How much each use must leave free, in eighths of the reserve. Exceeding memory.high only slows a
- * process down, so the uses that it needs in order to return and delete its data may go beyond that
- * limit (may_be_throttled).
+ * How much memory each use must leave free, in eighths of the reserve. A use with may_be_throttled
+ * may exceed memory.high, which only slows the process down. These are the uses that a process
+ * needs in order to restart and delete its data.
  */
 static const struct {
     unsigned eighths;
     bool may_be_throttled;
 } rules[MEMORY_USE_COUNT] = {
-    /* A split leaves the most free, because the partition's next entry was admitted for the parent
-     * alone, without allowing for the copy.
+    /*
+     * A split must leave the most memory free, because the partition's next entry was admitted for
+     * the parent alone, without allowing for the copy.
      */
     [MEMORY_FOR_SPLIT] = {12, false},
-    /* A cache leaves more than a large write does, so that a full cache still accepts such writes.
+    /*
+     * A cache must leave more memory free than a large write, so that a full cache still accepts
+     * such writes.
      */
     [MEMORY_FOR_CACHE] = {10, false},
     [MEMORY_FOR_LARGE_WRITE] = {8, false},

@@ -37,7 +37,10 @@ struct memory_figures {
 /* The possible decisions, ordered from the best to the worst. */
 enum admission { ADMISSION_ADMIT, ADMISSION_WAIT, ADMISSION_REFUSE };
 
-/* admission_reserve_bytes - the part of a limit that is kept for what cannot be refused. */
+/*
+ * admission_reserve_bytes - return the part of a limit that is reserved for allocations that cannot
+ * be refused.
+ */
 uint64_t admission_reserve_bytes(uint64_t limit_bytes);
 /*
  * admission_available - return the bytes that @use may allocate. A negative result is the

@@ -48,15 +48,19 @@ read_fiber_name(struct blocked_report *report, const int pipe_ends[2],
             break;
 }
 
-/* The line goes to standard error unless the shard's sink can be called from this thread. */
+/*
+ * Chooses where the report goes: to the shard's log sink if this thread can call it, and otherwise
+ * to standard error.
+ */
 static void
 choose_sink(struct blocked_report *report, const int pipe_ends[2], const void *variable)
 {
     struct skein_log_sink copy;
     const struct skein_log_sink *sink = load_pointer(pipe_ends, variable);
     if (!sink) {
-        /* The program has no log sink. Such a tool may legitimately block on its terminal or a
-         * pipe, so report only a wait for a lock.
+        /*
+         * A program without a log sink is a tool, which may legitimately block on its terminal or a
+         * pipe. So report only a wait for a lock.
          */
         if (!strstr(report->wait, "futex"))
             report->sink.write = NULL;

@@ -21,7 +21,7 @@ bool blocked_report_is_runnable(long thread_id);
 /* blocked_report_init - inspect the shard of @entry. It takes no lock and allocates nothing,
  * because the shard may hold any lock. */
 void blocked_report_init(struct blocked_report *report, const struct watchdog_entry *entry);
-/* blocked_report_log - write the line, which blocks if the log does. */
+/* blocked_report_log - write the report's log line. This blocks if the log does. */
 void blocked_report_log(struct blocked_report *report);
 
 #endif

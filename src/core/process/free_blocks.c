@@ -1,7 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * The sum of malloc's free blocks says nothing about an old heap, in which they may all be too
- * small. glibc shows their sizes only through malloc_info, which prints a line for each bin:
+ * Measures malloc's usable free memory. The sum of the free blocks is misleading, because in an old
+ * heap they may all be too small. glibc shows their sizes only through malloc_info, which prints a
+ * line for each bin:
  *
  *   <size from="1041" to="1073" total="5301" count="5"/>
  */

@@ -64,13 +64,13 @@ clock_ns(clockid_t clock)
 }
 
 /*
- * Estimates how much of malloc's free memory can be reused, since a resource limit counts it as
- * used. Only blocks that can serve any ordinary request count, and only by half, because they may
- * lie in another thread's heap or be too small for a large value.
+ * Estimates how much of malloc's free memory can be reused, since a resource limit counts that
+ * memory as used. Only blocks large enough for any ordinary request are counted. They count by
+ * half, because they may lie in another thread's heap or be too small for a large value.
  *
- * A stale count would promise memory that is gone. So the pause before the next count follows from
- * the CPU time of this one, not its elapsed time, and memory that was returned to the kernel since
- * is subtracted.
+ * A stale count would promise memory that is gone, and two rules limit that. The pause before the
+ * next count is based on this count's CPU time, not its elapsed time. Memory that was returned to
+ * the kernel since the count is subtracted.
  */
 static uint64_t
 reusable_bytes(uint64_t data_bytes)
@@ -184,7 +184,10 @@ prepare(void)
     uint64_t used[FIELD_COUNT] = {0};
     if (statm_fd >= 0)
         read_used(used);
-    /* A sandbox may report zeros, which would make all memory always look free. */
+    /*
+     * Treat zeros as not measurable. A sandbox may report them, which would make all memory look
+     * free.
+     */
     is_measurable = used[DATA] > 0;
     read_limits();
     next_read_ns = clock_ns(CLOCK_MONOTONIC) + READ_LIMITS_NS;

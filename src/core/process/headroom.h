@@ -6,10 +6,14 @@
 
 #include "core/process/admission.h"
 
-/* How much more memory this process can take. These run on any thread and do not suspend. Once a
- * second, one of the calls reads the limits again from the kernel's files. */
+/*
+ * Measures how much more memory this process can take. These functions run on any thread and do not
+ * suspend. Once a second, one of the calls reads the limits again from the kernel's files.
+ */
 
-/* A process without any known bound counts as having this one, so that its growth still shows. */
+/*
+ * The memory limit assumed for a process that has no known limit, so that its growth still shows.
+ */
 #define HEADROOM_UNLIMITED (UINT64_C(1) << 62)
 
 struct headroom_limits {

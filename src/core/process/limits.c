@@ -119,8 +119,9 @@ cgroup_limit(const char *root, struct controller controller, bool *has_failed)
         for (char *end = cgroup + strcspn(cgroup, "\n"); end; end = strrchr(cgroup, '/')) {
             *end = '\0';
             least = lower(least, limit_of(root, cgroup, unified, controller, has_failed));
-            /* Stop at the first statistics found. A parent's include its other children, and cost
-             * more to read.
+            /*
+             * Stop at the first cgroup that has statistics. A parent's statistics include its other
+             * children, and cost more to read.
              */
             if (least && controller.parse == parse_kernel_bytes)
                 break;
@@ -198,10 +199,10 @@ limits_memory(void)
 }
 
 /*
- * `share` is the amount that one shard is allowed for each limit. It is several times what a shard
- * and its helper threads take before they hold any data. The resource limits get more, because they
- * also count stacks and buffers that were never touched, and glibc reserves 64 MiB of address space
- * for each thread's heap.
+ * `share` is how much of each limit one shard gets. It is several times what a shard and its helper
+ * threads use before they hold any data. The shares of the resource limits are larger, because
+ * those limits also count stacks and buffers that were never touched, and glibc reserves 64 MiB of
+ * address space for each thread's heap.
  */
 unsigned
 limits_shard_count(const char *root, const char **out_limit)

@@ -5,7 +5,10 @@
 #include <stdbool.h>
 #include <stdint.h>
 
-/* What the kernel lets this process use. These block, so call them before the work begins. */
+/*
+ * Reads the kernel's resource limits for this process. These functions block, so call them at
+ * startup.
+ */
 
 /* limits_cgroup_memory - the lowest memory limit of this process's cgroup and its parents, in
  * bytes; 0 if there is none. @root is "", or a test's stand-in for the file system. */

@@ -82,7 +82,7 @@ priority_of(const char *line, size_t line_bytes)
     return LOG_INFO;
 }
 
-/* One write for each line, so that the lines of two shards do not mix. */
+/* Writes each line with a single call, so that the lines of two shards do not mix. */
 static void
 write_styled(void *owner, const char *line, uint64_t line_bytes)
 {

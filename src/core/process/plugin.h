@@ -8,9 +8,9 @@
  * A plug-in is a part of the library that a URL selects at run time, such as a database driver. A
  * program that never uses the plug-in must not load the third-party libraries that it depends on.
  *
- * The code refers to the plug-in's table of functions like to any other. In the installed parts,
- * tools/pack-libraries makes that reference weak, so it is NULL unless the program links the
- * plug-in. The shared library libskein-NAME is then loaded on first use, and never unloaded.
+ * The code refers to the plug-in's table of functions like any other symbol. In the installed
+ * libraries, tools/pack-libraries makes that reference weak, so it is NULL unless the program links
+ * the plug-in. The shared library libskein-NAME is then loaded on first use, and never unloaded.
  */
 struct plugin {
     const char *name;          /* the NAME in libskein-NAME */

@@ -39,14 +39,17 @@ struct skein_child {
     int pidfd;
     int pipes[3]; /* this process's ends; -1: none */
     uint32_t call_count;
-    /* Struct writer: the fibers that wait to write to the child's input. */
+    /* The fibers that wait to write to the child's input, as a list of struct writer. */
     struct skein_list writers;
     bool ended;
     bool status_lost; /* another wait reaped the child, or the kernel did as SIGCHLD is ignored */
     struct skein_child_status status;
 };
 
-/* What the child needs between fork and exec; it shares this process's memory until then. */
+/*
+ * The data that the child needs between fork and exec. The child shares this process's memory until
+ * exec.
+ */
 struct launch {
     const struct skein_child_options *options;
     char *const *argv;
@@ -125,7 +128,10 @@ launch_child(struct launch *launch)
 }
 
 #else
-/* Elsewhere vfork may be fork, so the child reports a failure through a pipe that exec closes. */
+/*
+ * On other systems vfork may act like fork and share no memory, so the child reports a failure
+ * through a pipe that exec closes.
+ */
 static pid_t
 launch_child(struct launch *launch)
 {
@@ -187,7 +193,7 @@ wire(struct skein_child *child, struct launch *launch, int stream, bool *out_own
     case SKEIN_CHILD_PIPE:
         if (descriptor_pipe(both, false) < 0)
             return -errno;
-#ifdef F_SETNOSIGPIPE /* macOS would send the signal to any thread */
+#ifdef F_SETNOSIGPIPE /* otherwise macOS would send SIGPIPE to any thread */
         if (stream == SKEIN_CHILD_STDIN)
             (void)fcntl(both[1], F_SETNOSIGPIPE, 1);
 #endif
@@ -232,7 +238,10 @@ start(struct skein_child *child, struct launch *launch)
     return rc;
 }
 
-/* The code alone reads as if the program were missing, so name the other causes. */
+/*
+ * Explains a failed launch. The error code alone suggests that the program is missing, so the
+ * message names the other possible causes.
+ */
 static int
 explain_failure(const struct skein_child_options *options, int rc)
 {
@@ -467,7 +476,7 @@ skein_child_kill(struct skein_child *child, int number)
 #if HAVE_PIDFD
     long rc = syscall(SYS_pidfd_send_signal, child->pidfd, number, NULL, 0);
 #else
-    /* Safe, because the pid is not reused until the child is reaped. */
+    /* Signalling by pid is safe, because the pid is not reused until the child is reaped. */
     long rc = kill(child->pid, number);
 #endif
     if (rc == 0 || errno == ESRCH)

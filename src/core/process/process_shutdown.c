@@ -16,7 +16,7 @@ struct resource {
     uint64_t timeout_ns, deadline_ns;
     int (*stop)(void *arg, uint64_t deadline_ns);
     void *arg;
-    bool homeless; /* no fiber could be spawned, so it is stopped in the caller's fiber */
+    bool homeless; /* no fiber could be spawned, so the caller's fiber stops this resource */
     bool returned, cancelled;
     struct skein_scope scope; /* holds only this resource's fiber, to cancel it separately */
     uint64_t grace_step_end_ns;

@@ -50,8 +50,8 @@ struct watchdog {
 static struct watchdog watchdog;
 
 /*
- * Also runs in a forked child, which has none of the threads and starts a new watchdog if it runs a
- * shard.
+ * Resets the watchdog's state. This also runs in a forked child, which has none of the threads, and
+ * starts a new watchdog if it runs a shard.
  */
 static void
 reset(void)
@@ -122,9 +122,9 @@ end_process(const struct watchdog_entry *entry)
 }
 
 /*
- * Returns whether a stuck shard has held up the shutdown for too long. A turn that began after the
- * signal may be the shutdown's own work: a healthy node frees its tables in one turn, whose length
- * grows with the data. So for such a turn, only the time asleep counts.
+ * Returns whether a stuck shard has held up the shutdown for too long. For a turn that began after
+ * the signal, only the time asleep counts. Such a turn may be the shutdown's own work, since a
+ * healthy node frees its tables in one turn, whose length grows with the data.
  */
 static bool
 prevents_shutdown(const struct watchdog_entry *entry, uint64_t timeout_ns)
@@ -167,7 +167,9 @@ tick(void)
     uint64_t timeout_ns = watchdog.shutdown_timeout_ns;
     sigset_t pending;
     watchdog.stopping_ns = watchdog.is_stopping ? watchdog.stopping_ns + TICK_NS : 0;
-    /* The signal stays pending if the shard that should read it is the blocked one. */
+    /*
+     * Check for a pending signal too, because the blocked shard may be the one that should read it.
+     */
     if (timeout_ns > 0 && sigpending(&pending) == 0 &&
         (sigismember(&pending, SIGTERM) == 1 || sigismember(&pending, SIGINT) == 1))
         watchdog.is_stopping = true;

@@ -69,8 +69,9 @@ chaos_count(struct skein_fiber *fiber)
     struct chaos_state *chaos = fiber->shard->chaos;
     if (++chaos->options->suspension_count != chaos->options->cancel_at)
         return;
-    /* This fiber is about to park and cannot be interrupted yet. So if it is the main fiber, cancel
-     * it from a timer in the next turn.
+    /*
+     * If this is the main fiber, cancel it from a timer in the next turn, because it is about to
+     * park and cannot be interrupted yet.
      */
     if (fiber->scope == &fiber->shard->main_scope)
         timer_arm(&fiber->shard->timers, &chaos->timer, 0, cancel_main);

@@ -54,7 +54,7 @@ after_fork_in_child(void)
 static void
 watch_forks(void)
 {
-    /* If this fails for lack of memory, only the message is lost. */
+    /* Ignore a failure for lack of memory. It costs only the error message in a forked child. */
     (void)pthread_atfork(NULL, NULL, after_fork_in_child);
 }
 

@@ -4,8 +4,8 @@
 
 /*
  * A forked child has none of a shard's threads, and shares its ring and descriptors with the
- * parent. So a child that goes on using the shard ends with a message. The checks are set up in the
- * child, and cost a fiber's switches and ops nothing.
+ * parent. So a child that goes on using the shard is ended with a message. The checks are installed
+ * only in the child, and add no cost to fiber switches and ops.
  */
 
 struct skein_shard;

@@ -28,7 +28,7 @@
 #define GROUP_RUN_NS_MIN 100u
 
 struct group_level {
-    struct skein_list active; /* skein_group.active_link */
+    struct skein_list active; /* the active groups, linked by skein_group.active_link */
     uint64_t floor;
 };
 
@@ -40,8 +40,9 @@ struct skein_group {
     struct skein_list active_link; /* in its level's active list; unlinked when nothing is ready */
     bool single;                   /* the shard's only group, so active_link is not maintained */
     bool running;                  /* its slice is in progress */
-    /* Closed during its own slice by a fiber that had switched out of it. It is freed when the
-     * slice ends.
+    /*
+     * Set if the group was closed during its own time slice, by a fiber that had switched to
+     * another group. The group is freed when the slice ends.
      */
     bool closed;
     uint32_t id;  /* ascending in the order of opening; breaks scheduling ties */
@@ -52,7 +53,7 @@ struct skein_group {
     uint64_t ready_since_ns;   /* when it became active, if it has not run since; else 0 */
     uint64_t starved_since_ns; /* when its last slice ended, if it is still active; else 0 */
     struct io_class io;
-    void *data; /* skein_group_set_data */
+    void *data; /* set by skein_group_set_data */
     struct skein_group_stats stats;
     struct skein_list link; /* in the shard's list of all groups */
     char name[SKEIN_GROUP_NAME_BYTES_MAX + 1];

@@ -5,8 +5,8 @@
 #include "skein/timer.h"
 
 /*
- * A wave of this size is sent at once, because it is worth its own syncs. The clients prepare more
- * while it is in flight.
+ * A wave (a batch of writes) of this size is sent at once, because it is large enough to justify
+ * its own syncs. The clients prepare more writes while it is in flight.
  */
 #define WAVE_BYTES ((size_t)256 << 10)
 #define WAIT_NS_MIN UINT64_C(2000000)
@@ -15,9 +15,10 @@
 #define WAIT_NS_MAX UINT64_C(10000000)
 
 /*
- * Returns the longest wait for the next wave, which grows with the size of the last one. A wave of
- * many writes or bytes takes long because the nodes are busy. Sending the next one early would add
- * its fixed costs, an entry in each Raft group on each node, just when there is no time for them.
+ * Returns the longest wait for the next wave (batch of writes), which grows with the size of the
+ * last wave. A large wave takes long because the nodes are busy. Sending the next wave early would
+ * add its fixed costs, an entry in each Raft group on each node, just when the nodes have no time
+ * for them.
  */
 static uint64_t
 wait_ns_max(const struct group_commit *commit)
@@ -70,15 +71,17 @@ group_commit_end(struct group_commit *commit, struct group_commit_write *write)
         commit->held_bytes -= write->bytes;
         return false;
     }
-    /* Only the last wave is waited for, so a Raft group without a leader delays the others only
-     * once.
+    /*
+     * Ignore a write of an earlier wave. Only the last wave is awaited, so a Raft group without a
+     * leader delays the others only once.
      */
     if (write->wave == 0 || write->wave != commit->number)
         return false;
     write->wave = 0;
     skein_assert(commit->unanswered_count > 0);
-    /* At the first answer, the held writes all come from clients outside this wave. So expect
-     * those, plus most of this wave's writes again.
+    /*
+     * At the wave's first answer, all held writes come from clients outside this wave. So expect
+     * the next wave to have those writes, plus most of this wave's number of writes.
      */
     if (commit->unanswered_count == commit->count) {
         commit->expected_count = commit->held_count + commit->count * 19 / 20;

@@ -64,8 +64,8 @@ struct skein_fiber {
     struct trace_stages *stages;      /* set by trace_watch_stages */
     struct fiber_local *locals;       /* fiber-local values, newest first */
     struct fiber_local *outer_locals; /* the read-only tail of `locals` (fiber/request.h) */
-    struct skein_fiber *host;         /* the fiber whose stack holds this one's scope, or NULL */
-    uint32_t hosted_count;            /* how many fibers have this one as their host */
+    struct skein_fiber *host;         /* the fiber whose stack holds this fiber's scope, or NULL */
+    uint32_t hosted_count;            /* how many fibers have this fiber as their host */
     uint32_t mutex_count;             /* how many struct skein_mutex it holds */
     struct failures *failures;        /* NULL outside a request (core/failure.h) */
     char *why;                        /* the caller's buffer for error text (core/why.h) */
@@ -80,7 +80,7 @@ _Static_assert(offsetof(struct skein_fiber, timer) + sizeof(struct skein_list) =
 _Static_assert(sizeof(struct skein_fiber) <= STACK_ROOM_BYTES, "a fiber's record fits its room");
 
 #define SHARD_OP_KINDS (BACKEND_WATCH_READ + 1)
-/* Kinds whose result is a number of bytes. */
+/* A bit set of the kinds of op whose result is a number of bytes. */
 #define SHARD_OP_MOVES_BYTES                                                                    \
     (UINT64_C(1) << BACKEND_READ | UINT64_C(1) << BACKEND_WRITE | UINT64_C(1) << BACKEND_RECV | \
      UINT64_C(1) << BACKEND_SEND | UINT64_C(1) << BACKEND_SEND_FILE |                           \
@@ -126,7 +126,7 @@ struct shard_stats {
 
 /* The shard's scheduling groups and their ready fibers (core/sched/run_queue.h). */
 struct shard_sched {
-    struct skein_group *single; /* the only group; NULL: there are several */
+    struct skein_group *single; /* the only scheduling group, or NULL if there are several */
     struct skein_group *normal;
     struct skein_group *spawn_in; /* the next spawned fiber's group; NULL: the spawner's */
     struct group_level level;     /* the top-level groups; unused while `single` is set */
@@ -151,15 +151,15 @@ struct skein_shard {
     int *errno_at;                          /* the thread's errno */
     struct exceptions *exceptions;          /* the thread's; empty whenever the scheduler runs */
     const char *suspend_forbidden;          /* see owner_forbid_suspending */
-    struct skein_list holds;                /* struct owner_hold */
+    struct skein_list holds;                /* the open objects, as a list of struct owner_hold */
     struct skein_timer_node leftover_timer; /* armed by owner_check_holds */
     struct skein_scope main_scope;          /* holds only the main fiber */
-    struct skein_scope root_scope;          /* skein_shard_scope */
+    struct skein_scope root_scope;          /* returned by skein_shard_scope */
     int (*main_fn)(void *arg);
     void *main_arg;
     int main_result;
     bool started;
-    struct chaos_state *chaos;     /* NULL: none (core/sched/chaos.h) */
+    struct chaos_state *chaos;     /* NULL without chaos scheduling (core/sched/chaos.h) */
     struct skein_list future_work; /* futures to deliver or to free: core/sync/future.h */
     bool future_working;
     uint64_t stall_ns;
@@ -188,7 +188,7 @@ shard_count_result(struct skein_shard *shard, const struct backend_op *op)
 /* The thread's shard; skein_shard_current returns it. */
 extern __thread struct skein_shard *shard_current;
 
-/* shard_set_current - returns the previous one. */
+/* shard_set_current - make @shard the thread's current shard, and return the previous shard. */
 struct skein_shard *shard_set_current(struct skein_shard *shard);
 
 /*

@@ -20,14 +20,14 @@ struct io_limiter {
     struct skein_io_properties properties;
     int64_t tokens_ns; /* negative after an op that cost more than was left */
     uint64_t filled_ns;
-    uint64_t floor;            /* virtual time of the class that went last */
+    uint64_t floor;            /* the virtual time of the class that was served last */
     struct skein_list waiting; /* the groups that have waiting ops */
     struct skein_timer timer;
 };
 
 /* A scheduling group's state in the disk's I/O scheduler. */
 struct io_class {
-    struct skein_list queue; /* struct io_waiter */
+    struct skein_list queue; /* a list of struct io_waiter */
     struct skein_list link;  /* in io_limiter.waiting */
     uint64_t vtime;
     uint64_t ops, bytes, wait_ns, waited; /* `waited` counts the ops that had to wait */

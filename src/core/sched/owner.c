@@ -34,7 +34,10 @@ owner_stream_misused(const char *function, const struct skein_stream *stream)
     if (!stream->shard)
         usage_fail(function, "the stream is closed or zeroed; make no call on it after "
                              "skein_stream_close, and set up your own with skein_stream_init");
-    /* The allocator may have overwritten the shard of a closed stream. */
+    /*
+     * Name both causes, because the allocator may have overwritten the `shard` field of a closed
+     * stream.
+     */
     usage_fail(function, "the stream belongs to another shard, or is closed; make the call on its "
                          "shard with skein_call, and none after skein_stream_close");
 }

@@ -111,7 +111,8 @@ slice_ends(struct skein_group *group, uint64_t run_ns, uint64_t runs, uint64_t n
         charge(group->parent, charged_ns);
     if (!list_is_empty(&group->ready))
         group->starved_since_ns = now_ns;
-    else if (list_is_empty(&group->children.active)) /* unless it has become an active parent */
+    /* Unless it has become the parent of an active group. */
+    else if (list_is_empty(&group->children.active))
         group_deactivate(group);
 }
 

@@ -4,7 +4,7 @@
 #include "core/sched/internal.h"
 #include "core/sched/sanitizer_visit.h"
 
-/* Only ELF allows a weak reference to stay undefined. */
+/* The weak references are used only on ELF, because other formats require them to be defined. */
 #if defined(__ELF__) && !defined(CONTEXT_ASAN) && !defined(CONTEXT_TSAN)
 
 #define WEAK(result, name, symbol, ...) \
@@ -111,7 +111,9 @@ sanitizer_drop(struct skein_fiber *fiber)
         tsan_destroy(fiber->sanitizer.state);
     if (!asan_unpoison)
         return;
-    /* An abandoned fiber leaves its frames' red zones behind. */
+    /*
+     * Unpoison the stack, because an abandoned fiber leaves ASan's red zones of its frames behind.
+     */
     asan_unpoison(stack.low, stack.bytes);
     /* Switch to the fiber's fake stack and leave it without saving it, which makes ASan free it. */
     void *own_state;

@@ -5,9 +5,9 @@
 #include "core/stack/context.h"
 
 /*
- * sanitizer_visit - like context_switch, for use if sanitizer_present, to a stack that belongs to
- * no fiber and that switches back to @from. @state holds the sanitizer's state for that stack, and
- * starts as NULL.
+ * sanitizer_visit - like context_switch, but also informs the sanitizer. Use it if
+ * sanitizer_present is set, to switch to a stack that belongs to no fiber and that switches back to
+ * @from. @state holds the sanitizer's state for that stack, and starts as NULL.
  */
 void sanitizer_visit(struct context *from, struct context *to, const void *low, size_t bytes,
                      void **state);

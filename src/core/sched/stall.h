@@ -42,7 +42,7 @@ struct stall {
 struct stall_budget {
     uint64_t period_ns; /* when the current period began */
     uint32_t count;
-    uint64_t suppressed; /* since the last report */
+    uint64_t suppressed; /* the stalls that were not logged since the last report */
     uint64_t total, total_suppressed;
 };
 

@@ -89,7 +89,10 @@ skein_coarse_now_ns(void)
     return shard->coarse_now_ns;
 }
 
-/* The phase is random, because Raft nodes that tick in step split their votes more often. */
+/*
+ * Each shard's deadlines have a random offset, because Raft nodes that tick in step split their
+ * votes more often.
+ */
 uint64_t
 housekeeping_deadline(uint64_t period_ns)
 {

@@ -34,7 +34,10 @@ struct watch {
     bool reporting;
     struct watchdog_entry watchdog;
 
-    /* Shared with the signal, which runs on the same thread and only while `shard` is set. */
+    /*
+     * These fields are shared with the signal handler, which runs on the same thread and only while
+     * `shard` is set.
+     */
     struct skein_shard *volatile shard;
     uint64_t begun_ns;
     struct stall stall; /* frame_count is 0 until the signal has taken a sample */
@@ -43,15 +46,15 @@ struct watch {
 
     uint64_t read_ns;    /* the last reading of the clock */
     uint32_t read_count; /* how many readings in a row have returned that value */
-    bool skipping;       /* several fibers run between two readings */
-    bool never_skip;     /* a stall's fiber went unnamed while skipping, so never skip again */
+    bool skipping;       /* the clock is read only after several fibers have run */
+    bool never_skip;     /* skipping once hid the name of a stalled fiber, so it stays off */
     uint64_t longest_ns; /* the longest gap between two readings in this turn */
     const char *longest_name;
 
 #if HAVE_THREAD_TIMERS
     bool has_timer;
     timer_t timer;
-    const char *stack_low, *stack_high; /* the thread's own */
+    const char *stack_low, *stack_high; /* the bounds of the thread's own stack */
 #endif
 };
 
@@ -342,7 +345,9 @@ watch_end(struct skein_shard *shard)
     stall->at_least_ns = at_least_ns(watch, watch->read_ns - watch->begun_ns);
     if (stall->at_least_ns >= watch->stall_ns)
         report_turn(shard, watch);
-    /* The report still belongs to the turn, because writing it may block. */
+    /*
+     * End the turn only now, so that the watchdog also covers writing the report, which may block.
+     */
     atomic_store_explicit(&watch->watchdog.turn_ns, 0, memory_order_relaxed);
 }
 

@@ -14,8 +14,9 @@
  *                                      and records the backtrace. An idle shard is not woken.
  *   the coarse clock, after a fiber    It detects a fiber that blocked, and records only its name.
  *
- * The clock is read after every fiber until WATCH_READS_MAX have run within one of its ticks, and
- * then rarely until the next tick, so a shard that switches very fast does not pay for it.
+ * The clock is read after every fiber, until WATCH_READS_MAX fibers have run within one clock tick.
+ * It is then read only rarely until the next tick, so that a shard that switches very fast does not
+ * pay for the readings.
  */
 
 struct preempt;
@@ -44,7 +45,7 @@ void watch_close(struct watch *watch);
  * (core/sched/preempt.h).
  */
 struct preempt *watch_preempt(struct watch *watch);
-/* watch_attach - @shard gets a watch of its own, with metrics, until watch_detach. */
+/* watch_attach - give @shard its own watch, with metrics, until watch_detach. */
 void watch_attach(struct skein_shard *shard);
 void watch_detach(struct skein_shard *shard);
 /* watch_begin, watch_end - call these around each turn. watch_end reports a stall. */

@@ -8,10 +8,10 @@
 #include "skein/list.h"
 
 /*
- * A shard that sleeps in a lock or a system call cannot report that itself, nor read a signal. So
- * while a process has shards, one more thread checks twice a second that their turns end. It sends
- * them no signal, which would make sleep or poll return early, and so it takes no backtrace.
- * core/process/watchdog.c implements this.
+ * A shard that sleeps in a lock or a system call can neither report that nor read a signal. So
+ * while a process has shards, an extra thread checks twice a second that their turns end. That
+ * thread takes no backtraces, because the signal needed for one would make sleep or poll return
+ * early. core/process/watchdog.c implements this.
  */
 
 struct skein_log_sink;
@@ -39,9 +39,11 @@ struct watchdog_entry {
 void watchdog_add(struct watchdog_entry *entry, const struct skein_shard *shard);
 void watchdog_remove(struct watchdog_entry *entry);
 
-/* watchdog_limit_shutdown - for a program whose signals Skein handles: once SIGTERM or SIGINT has
+/*
+ * watchdog_limit_shutdown - for a program whose signals Skein handles: once SIGTERM or SIGINT has
  * arrived, end the process if a shard stays in one turn for @timeout_ns. In a turn that began after
- * the signal, only sleeping counts. 0 turns that off. */
+ * the signal, only sleeping counts. A @timeout_ns of 0 turns the limit off.
+ */
 void watchdog_limit_shutdown(uint64_t timeout_ns);
 /* watchdog_note_signal - tell the watchdog of a signal that is no longer pending for the process. A
  * signal handler may call this. */

@@ -9,8 +9,9 @@
 #include "core/sched/internal.h"
 
 /*
- * Returns where the caller's error buffer is stored: in the running fiber, or else per thread. Some
- * objects can be opened outside a fiber, where nothing suspends and so one per thread is enough.
+ * Returns where the pointer to the caller's error buffer is stored: in the running fiber, or else
+ * in a thread-local variable. Some objects can be opened outside a fiber. Nothing suspends there,
+ * so one pointer per thread is enough.
  */
 static char **
 lent_buffer(void)

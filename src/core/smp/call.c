@@ -94,7 +94,7 @@ struct call_wait {
     struct call *calls;
     unsigned count;
     unsigned pending_count;
-    int reason; /* why they were cancelled; 0: they were not */
+    int reason; /* why the calls were cancelled, or 0 if they were not */
 };
 
 static void

@@ -35,7 +35,7 @@ skein_group_open_all(const char *name, uint32_t shares, char out_why[SKEIN_WHY_B
     if (out_why)
         out_why[0] = '\0';
     skein_shield(true);
-    /* One shard at a time, so that only one writes the message. */
+    /* Call one shard at a time, so that only one shard writes the error message. */
     while (rc == 0 && opened_count < skein_shard_count()) {
         rc = skein_call(opened_count, open_here, &opening, SKEIN_NEVER);
         opened_count += rc == 0;

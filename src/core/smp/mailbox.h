@@ -56,7 +56,7 @@ struct mailbox_ring {
     _Alignas(128) struct mailbox_item slots[MAILBOX_SLOT_COUNT];
     /* The number of items that the reader has finished. Only the reader writes it. */
     _Alignas(128) uint64_t head;
-    /* Set by a writer that goes to sleep and wants to hear when head moves. */
+    /* Set by a writer that goes to sleep and must be woken when `head` advances. */
     uint32_t wanted;
 };
 

@@ -5,15 +5,16 @@
 
 /*
  * Decides how long an idle shard polls before it sleeps. Waking a shard costs its peers tens of
- * microseconds, while polling costs a core. The polling window adapts: it doubles after a sleep so
- * short that the longest window would have avoided it, and halves after a longer sleep, down to
- * zero. So a shard that gets work often stays awake, and an idle one uses no CPU at all. If another
- * thread had to wait for the CPU while the shard polled, polling stops until sleeps have been short
- * for a while, because on a shared CPU it only takes time from the threads that the shard waits
- * for.
+ * microseconds, while polling costs a core.
  *
- * That suits a shard with a processor of its own. One that is not pinned polls only under heavy
- * load (poll_budget.h), and yields its processor to any other thread meanwhile.
+ * The polling window adapts. It doubles after a sleep that the longest window would have avoided,
+ * and halves after a longer sleep, down to zero. So a shard that gets work often stays awake, and
+ * an idle shard uses no CPU at all. If another thread had to wait for the CPU while the shard
+ * polled, polling stops until sleeps have been short for a while. On a shared CPU, polling only
+ * takes time from the threads that the shard is waiting for.
+ *
+ * This scheme suits a shard with its own processor. A shard that is not pinned polls only under
+ * heavy load (poll_budget.h), and yields its processor to any other thread meanwhile.
  */
 
 #define WINDOW_NS_MIN 10000u

@@ -43,7 +43,10 @@ void inbox_deinit(struct inbox *inbox);
  */
 int inbox_enter(struct inbox *inbox) SKEIN_MUST_CHECK;
 void inbox_leave(struct inbox *inbox);
-/* inbox_push - from any thread that has entered. **Returns** 0; -SKEIN_EAGAIN: full. */
+/*
+ * inbox_push - queue @fn(@arg), from any thread that has called inbox_enter. **Returns** 0;
+ * -SKEIN_EAGAIN if the inbox is full.
+ */
 int inbox_push(struct inbox *inbox, void (*fn)(void *arg), void *arg) SKEIN_MUST_CHECK;
 /* inbox_is_empty, inbox_take - only the reader may call these. */
 bool inbox_is_empty(const struct inbox *inbox);

@@ -48,7 +48,7 @@ struct port_return {
 struct port_served;
 struct call;
 
-/* What a shard keeps about another one (or about itself). */
+/* A shard's state for one peer shard, which may be the shard itself. */
 struct port_peer {
     struct mailbox_out out;
     struct mailbox_in in;
@@ -68,7 +68,7 @@ struct shard_port {
     struct skein_runtime *group;
     struct skein_shard *shard;
     unsigned index;
-    struct port_peer *peers; /* group->count of them */
+    struct port_peer *peers; /* an array of group->count peers */
     struct skein_scope served_scope;
     struct skein_list served_free;
     bool closing; /* calls are refused */
@@ -97,7 +97,7 @@ struct skein_runtime {
     struct shard_port *ports[SHARD_COUNT_MAX];
 };
 
-/* ---- building: group_open, port_open for each (on its own thread), port_connect for each ---- */
+/* ---- setup: group_open, then port_open on each shard's thread, then port_connect ---- */
 
 /*
  * group_open - create a group of @count shards. PORT_FENCE_MEMBARRIER falls back to PORT_FENCE_BOTH
@@ -142,7 +142,7 @@ void port_awake(struct shard_port *port);
  * sleep in the backend, after which it must call port_slept.
  */
 bool port_idle(struct shard_port *port, uint64_t deadline_ns);
-/* port_slept - the shard is back from a sleep of @slept_ns. */
+/* port_slept - record that the shard has woken from a sleep of @slept_ns. */
 void port_slept(struct shard_port *port, uint64_t slept_ns);
 /* port_wake - wake @to if it sleeps. Call this after writing something for it. */
 void port_wake(struct shard_port *from, struct shard_port *to);

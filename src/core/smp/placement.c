@@ -152,7 +152,7 @@ read_nodes(const char *root, unsigned *nodes, char *text)
     for (unsigned node = 0; node < PLACEMENT_NODE_MAX; node++) {
         char path[80];
         snprintf(path, sizeof(path), "/sys/devices/system/node/node%u/cpulist", node);
-        /* The list of a node that has only memory is empty. */
+        /* Skip a NUMA node that has only memory, whose list of processors is empty. */
         if (!online[node] || !read_list(root, path, members, PLACEMENT_CPU_MAX, text))
             continue;
         for (unsigned i = 0; i < PLACEMENT_CPU_MAX; i++)
@@ -161,7 +161,7 @@ read_nodes(const char *root, unsigned *nodes, char *text)
     }
 }
 
-/* How many of the core's hardware threads come before this one. */
+/* Returns how many hardware threads of the same core have a lower number than processor @number. */
 static unsigned
 read_thread(const char *root, unsigned number, char *text)
 {
@@ -300,7 +300,10 @@ placement_quota(const char *root)
         bool unified = cgroup++ == controllers + 1;
         if (!unified && !strstr(line, "cpu:") && !strstr(line, "cpu,"))
             continue;
-        /* A parent's quota applies too, and a container may see only the root as its own. */
+        /*
+         * Check the cgroup and each parent up to the root. A parent's quota applies too, and a
+         * container may see its own cgroup as the root.
+         */
         for (char *end = cgroup + strlen(cgroup); end; end = strrchr(cgroup, '/')) {
             *end = '\0';
             unsigned quota = quota_of(root, cgroup, unified);

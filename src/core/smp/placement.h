@@ -8,7 +8,7 @@
 #include "skein/runtime.h"
 
 /*
- * Which processor each shard gets.
+ * Decides which processor each shard gets.
  *
  * Read, below a root directory (a fake one in tests):
  *   /proc/self/status                                        Cpus_allowed_list: the cpuset
@@ -43,10 +43,10 @@ struct placement {
 int placement_list_parse(const char *text, bool *out_set, unsigned count_max) SKEIN_MUST_CHECK;
 
 /*
- * placement_read - the processors the process may use, by number.
- * @root: "" or a directory that stands for /. @cpus: a list that narrows them down, or NULL.
- * **Returns** 0; -SKEIN_EINVALID with the reason in @out_why: @root is missing, or @cpus is no
- * list or names a processor that the process may not use.
+ * placement_read - list the processors that the process may use, in order of their numbers. @root
+ * is "", or a directory that stands for /. @cpus is a list that narrows the result, or NULL.
+ * **Returns** 0; -SKEIN_EINVALID with the reason in @out_why if @root is missing, or if @cpus is
+ * malformed or names a processor that the process may not use.
  */
 int placement_read(struct placement *out_placement, const char *root, const char *cpus,
                    char out_why[SKEIN_WHY_BYTES]) SKEIN_MUST_CHECK;
@@ -56,9 +56,9 @@ int placement_read(struct placement *out_placement, const char *root, const char
 unsigned placement_quota(const char *root);
 
 /*
- * placement_order - sort the processors: the first hardware threads of all cores come before the
- * second ones, then they go by NUMA node, then by number. With @spread, the nodes alternate. Shard
- * i gets cpus[i % cpu_count].
+ * placement_order - sort the processors by hardware thread, then by NUMA node, and then by number.
+ * The first hardware threads of all cores thus come before the second ones. With @spread, the nodes
+ * alternate. Shard i gets cpus[i % cpu_count].
  */
 void placement_order(struct placement *placement, bool spread);
 

@@ -4,9 +4,15 @@
 #include "base/assert.h"
 
 #define WORK_DIVISOR 3u
-/* Polling begins at this balance, so that one burst of work on a quiet shard earns none. */
+/*
+ * A shard polls only once its balance of earned time has reached this, so that a single burst of
+ * work on a quiet shard starts no polling.
+ */
 #define THRESHOLD_NS UINT64_C(2000000)
-/* The largest balance. It outlasts a short stall, but a load that has ended is soon forgotten. */
+/*
+ * The largest balance of earned polling time. It is large enough to outlast a short stall, and
+ * small enough that polling stops soon after the load ends.
+ */
 #define BALANCE_NS_MAX UINT64_C(10000000)
 #define QUIET_NS UINT64_C(5000000)
 

@@ -60,7 +60,7 @@ open_shard(struct launch_shard *mine)
     const struct skein_runtime_options *options = mine->launch->options;
     unsigned helper_count = options->helper_count ? options->helper_count : HELPER_COUNT_DEFAULT;
     int rc = mine->launch->pin ? launch_pin(mine->cpu, mine->memory_node) : 0;
-    /* A sandbox may forbid pinning, which costs only speed. */
+    /* Ignore a sandbox that forbids pinning, because running unpinned is only slower. */
     if (rc < 0 && rc != -EPERM && rc != -ENOSYS) {
         say(mine->launch, mine->index, "cannot be pinned to its processor", rc,
             "run with pin = false");
@@ -206,8 +206,9 @@ place(struct launch *launch, char why[SKEIN_WHY_BYTES])
     launch->idle_poll_ns = options->idle_poll_ns;
     if (options->idle_poll_ns == SKEIN_IDLE_POLL_AUTO) {
         launch->idle_poll_ns = fits && launch->pin ? launch_idle_poll_ns() : 0;
-        /* Poll only if the cgroup's CPU quota covers all shards, since polling would use up a
-         * smaller one.
+        /*
+         * Poll only if the cgroup's CPU quota covers all shards, because polling would use up a
+         * smaller quota.
          */
         launch->polls_under_load =
             fits && !launch->pin && launch->count > 1 &&

@@ -21,7 +21,7 @@ note_end(void *arg)
     skein_wake_all(&mine->changed);
 }
 
-/* A shard posts this to shard 0 once it has finished quieten. */
+/* A shard posts this function to shard 0 once its call of `quieten` has returned. */
 static void
 note_quiet(void *arg)
 {
@@ -92,8 +92,9 @@ launch_send_rest(struct launch_shard *mine)
 {
     struct skein_shard *previous = shard_set_current(mine->shard);
     port_turn(mine->port);
-    /* Only shard 0 must flush completely, because the others keep receiving until they get its
-     * note_end. Nothing waits for what they send after that.
+    /*
+     * Only shard 0 must flush its mailboxes completely, because the other shards keep receiving
+     * until they get its note_end. Nothing waits for what the other shards send after that.
      */
     for (unsigned i = 1; mine->index == 0 && i < mine->launch->count; i++)
         while (mine->port->peers[i].out.batch_count > 0)

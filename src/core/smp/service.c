@@ -20,7 +20,7 @@ struct instance {
     uint64_t invoked_count; /* invocations in progress */
     struct skein_waitq changed;
     enum step asked;
-    struct owner_hold hold; /* taken if the shard ends before the service was stopped */
+    struct owner_hold hold; /* registered if the shard ends before the service was stopped */
 };
 
 struct skein_service {
@@ -29,10 +29,13 @@ struct skein_service {
     void *start_arg;
     unsigned count;
     unsigned home; /* the shard that started it */
-    /* Keepers yet to answer; only the home shard uses this and `answers`. */
+    /*
+     * How many instances' keeper fibers have yet to answer. Only the home shard uses this and
+     * `answers`.
+     */
     unsigned unanswered_count;
     struct skein_waitq answers;  /* woken when a keeper answers */
-    struct instance **instances; /* one per shard, used only by it; NULL: not started */
+    struct instance **instances; /* one per shard, used only on that shard; NULL if not started */
 };
 
 static struct instance *

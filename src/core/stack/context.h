@@ -57,8 +57,8 @@
 /* tools/gdb/skein-gdb.py reads the first three fields. */
 struct context {
     void *sp;
-    void *fp;  /* x86-64 */
-    void *ip;  /* x86-64 */
+    void *fp;  /* only on x86-64 */
+    void *ip;  /* only on x86-64 */
     int value; /* what context_suspend returns; set before the context is resumed */
 #ifdef CONTEXT_ASAN
     const void *stack_low;
@@ -73,7 +73,10 @@ struct context {
 #endif
 };
 
-/* context_init_self - @context will hold the running code while it has switched away. */
+/*
+ * context_init_self - prepare @context to save the state of the running code when that code
+ * switches away.
+ */
 void context_init_self(struct context *context);
 /*
  * context_init - prepare @context to run @fn(@arg) on the stack [@low, @low + @bytes), whose end

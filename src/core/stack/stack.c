@@ -19,8 +19,10 @@
 /* stack_trim keeps this much below its frame address, for its own frame and the system call. */
 #define TRIM_MARGIN_BYTES ((size_t)1024)
 #define SCAN_PAGE_COUNT 256 /* the pages that one call of mincore covers */
-/* A free huge stack keeps no more pages than a large one, or a burst of deep calls would leave
- * gigabytes in the pool. */
+/*
+ * A free stack of the huge class keeps no more pages than a stack of the large class. Otherwise a
+ * burst of deep calls would leave gigabytes in the pool.
+ */
 #define HUGE_KEPT_BYTES ((size_t)256 << 10)
 
 struct skein_stack_pool *
@@ -61,7 +63,7 @@ skein_stack_pool_close(struct skein_stack_pool *pool)
             "fibers still use its stacks; finish their shards and call skein_shard_close first");
         while ((link = list_pop_front(&pool->classes[i].free)))
             slab_give(LIST_ENTRY(link, struct core_stack, link));
-        /* A slab remains if installing its first guard failed. */
+        /* Close any remaining slabs. A slab is left over if installing its first guard failed. */
         while (!list_is_empty(&pool->classes[i].slabs))
             slab_close(LIST_ENTRY(pool->classes[i].slabs.next, struct stack_slab, link));
     }
@@ -103,7 +105,10 @@ stack_acquire(struct skein_stack_pool *pool, enum skein_stack_class stack_class)
 bool
 stack_pool_admits(struct skein_stack_pool *pool)
 {
-    /* Unused stacks give their guards back before a client is refused. */
+    /*
+     * Before refusing a client, release unused stacks, which returns their guard pages to the
+     * budget.
+     */
     struct stack_class_state *state = pool->classes;
     while (stack_budget_is_low(&pool->budget)) {
         struct skein_list *link = list_pop_front(&state->free);
@@ -143,7 +148,10 @@ stack_release(struct core_stack *stack, const char *name)
     skein_assert(pool->magic == STACK_POOL_MAGIC);
     skein_assert(state->used_count > 0);
     state->used_count--;
-    /* A fiber that ended or was abandoned leaves its frames' red zones behind. */
+    /*
+     * Unpoison the stack, because a fiber that ended or was abandoned leaves ASan's red zones
+     * behind.
+     */
     context_forget_stack(stack->low, stack->usable_bytes + STACK_ROOM_BYTES);
     if (pool->options.measure)
         measure(state, stack, name);

@@ -69,11 +69,15 @@ bool stack_guards(const struct core_stack *stack, const void *address);
  * reading that memory.
  */
 size_t stack_used_bytes(const struct core_stack *stack);
-/* stack_trim - drop the pages below the caller's frames, unless the pool measures. The caller runs
- * on @stack. */
+/*
+ * stack_trim - drop the pages below the caller's frames, unless the pool measures stack use. The
+ * caller must run on @stack.
+ */
 void stack_trim(struct core_stack *stack);
-/* stack_trim_free - drop the pages of up to @count free stacks of the pool and class of @like. A
- * few stay hot. */
+/*
+ * stack_trim_free - drop the pages of up to @count free stacks that have the same pool and class as
+ * @like. A few free stacks always keep their pages.
+ */
 void stack_trim_free(const struct core_stack *like, size_t count);
 /*
  * stack_metrics_add - register the pool's metrics, with a series for each stack class. Returns the

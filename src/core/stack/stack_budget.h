@@ -19,10 +19,15 @@ struct stack_budget {
     uint64_t refused_count;
 };
 
-/* stack_budget_init - @free_count_max is lowered once the pool takes guards from the budget. */
+/*
+ * stack_budget_init - initialize a pool's budget. @free_count_max is lowered later if the pool
+ * takes guards from the budget.
+ */
 void stack_budget_init(struct stack_budget *budget, size_t free_count_max);
 void stack_budget_deinit(struct stack_budget *budget);
-/* stack_budget_protect - make a guard. False if the budget or the kernel refuses, which is logged.
+/*
+ * stack_budget_protect - make a guard with mprotect. **Returns** false, and logs that, if the
+ * budget or the kernel refuses.
  */
 bool stack_budget_protect(struct stack_budget *budget, void *low, size_t bytes);
 /*

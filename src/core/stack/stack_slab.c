@@ -12,8 +12,11 @@
 #include <valgrind/valgrind.h>
 #endif
 
-#define MADVISE_GUARD_INSTALL 102 /* Linux 6.13; not in Debian 12's headers */
-/* FreeBSD's MAP_STACK asks for a mapping that grows, which is not meant here. */
+#define MADVISE_GUARD_INSTALL 102 /* added in Linux 6.13; not in Debian 12's headers */
+/*
+ * Use MAP_STACK only on Linux. On FreeBSD it asks for a mapping that grows, which is not wanted
+ * here.
+ */
 #ifdef __linux__
 #define MAP_HINTS (MAP_NORESERVE | MAP_STACK)
 #else
@@ -131,9 +134,9 @@ guard(struct stack_slab *slab, uint32_t index)
 }
 
 /*
- * Removes a cold stack's mprotect guard. The kernel then merges the mappings, so another shard can
- * use them even while a few stacks keep this slab open. The first guard stays, to account for the
- * slab's own mapping.
+ * Removes the mprotect guard of a cold stack (an unused stack without pages). The kernel then
+ * merges the adjacent mappings, so another shard can use the freed mappings even while a few stacks
+ * keep this slab open. The first guard stays, to account for the slab's own mapping.
  */
 static void
 remove_split_guard(struct stack_slab *slab, uint32_t index)

@@ -20,7 +20,7 @@ struct stack_slab {
     uint64_t cold;     /* bit i: stack i is cold (unused and without pages) */
     uint64_t guarded;  /* bit i: its guard is installed */
     uint64_t split;    /* bit i: its guard uses mprotect, and counts against the budget */
-    char *base;        /* guard and stack 0, guard and stack 1 ... */
+    char *base;        /* the mapping: a guard and stack 0, a guard and stack 1, and so on */
     uint32_t *tool_id; /* valgrind's ids for the stacks; NULL without valgrind */
 };
 

@@ -16,8 +16,8 @@
 #include "base/assert.h"
 
 /*
- * With a memory limit this high, a node's reserve is many times the size of the program, so libdw
- * can safely map it.
+ * Above this memory limit, a node's memory reserve is many times the size of the program, so libdw
+ * can safely map the program.
  */
 #define AMPLE_LIMIT_BYTES (UINT64_C(2) << 30)
 
@@ -42,7 +42,7 @@ describe_plain(uintptr_t address, char *out, size_t out_bytes)
 }
 
 #ifdef SKEIN_LIBDW
-/* libdw brings four more libraries, so a program loads it only for its first backtrace. */
+/* libdw is loaded only at the first backtrace, because it depends on four more libraries. */
 /* clang-format off */
 #define LIBDW_FUNCTIONS(X) \
     X(dwfl_addrmodule) X(dwfl_begin) X(dwfl_end) X(dwfl_lineinfo) X(dwfl_linux_proc_find_elf) \

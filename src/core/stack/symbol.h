@@ -12,7 +12,10 @@
  * when the process is ending.
  */
 
-/* symbol_list - "a (x.c:1) < b (y.c:2)", the innermost first, cut to fit @out. */
+/*
+ * symbol_list - format @frames as "a (x.c:1) < b (y.c:2)", innermost first, and truncate the text
+ * to fit @out.
+ */
 void symbol_list(void *const *frames, size_t frame_count, char *out, size_t out_bytes);
 /*
  * symbol_list_within_limits - like symbol_list, but gives only offsets under a low RLIMIT_DATA or

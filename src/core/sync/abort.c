@@ -54,8 +54,10 @@ skein_abort_check(const struct skein_abort *abort_source)
     return abort_source->reason ? abort_source->reason : -SKEIN_ECANCELED;
 }
 
-/* Inlined into skein_abort_run, it makes gcc 14 warn of a dangling pointer, because the compiler
- * does not see that unsubscribing unlinks the local subscription. */
+/*
+ * This function is not inlined, because inside skein_abort_run it makes gcc 14 warn of a dangling
+ * pointer. The compiler does not see that unsubscribing unlinks the local subscription.
+ */
 __attribute__((noinline)) bool
 skein_abort_subscribe(struct skein_abort *abort_source,
                       struct skein_abort_subscription *subscription, void (*fn)(void *arg),

@@ -74,7 +74,8 @@ work_off(struct skein_shard *shard)
             continue;
         }
         deliver(future);
-        skein_future_unref(future); /* the reference that it held while it was pending */
+        /* Drop the reference that the future held on itself while pending. */
+        skein_future_unref(future);
     }
     shard->future_working = false;
 }

@@ -22,7 +22,7 @@ struct future_hook {
 struct skein_future {
     uint64_t magic;
     struct skein_shard *shard;
-    uint64_t ref_count; /* consumers, the promise, and one while it is pending */
+    uint64_t ref_count; /* one for each consumer, one for the promise, and one while pending */
     int rc;
     bool complete;
     bool delivered; /* the waiters and derived futures have been notified */
@@ -36,7 +36,10 @@ struct skein_future {
     void (*on_cancel)(void *arg);
     void *on_cancel_arg;
 
-    /* Derived futures: called when a source is complete, and when this one is settled. */
+    /*
+     * For a derived future, on_source is called when a source completes, and on_settled when this
+     * future completes.
+     */
     void (*on_source)(struct skein_future *future, struct future_hook *hook);
     void (*on_settled)(struct skein_future *future);
     union {

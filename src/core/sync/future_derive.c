@@ -79,7 +79,7 @@ then_source(struct skein_future *future, struct future_hook *hook)
         future_settle(future, 0, NULL);
         return;
     }
-    if (future->complete) /* fn cancelled it */
+    if (future->complete) /* the callback has cancelled the future */
         skein_future_cancel(next);
     else
         future_hook_on(&future->sources[1], next, future);

@@ -46,14 +46,17 @@ struct tracer {
 bool trace_install(struct tracer *tracer);
 
 extern __thread unsigned trace_installed_count;
-/* trace_may_be_on - false if no shard of this thread has a tracer. For hot paths. */
+/*
+ * trace_may_be_on - return false if no shard of this thread has a tracer. It is cheap enough for
+ * hot paths.
+ */
 static inline bool
 trace_may_be_on(void)
 {
     return __builtin_expect(trace_installed_count != 0, 0);
 }
 
-/* trace_is_valid - neither id is all zeros. */
+/* trace_is_valid - whether both the trace id and the span id are non-zero. */
 bool trace_is_valid(const struct skein_trace_context *context);
 
 /* trace_current_span - the running fiber's current span, or NULL. */
@@ -72,7 +75,10 @@ void trace_fail(struct skein_span *span, const char *why);
 /* trace_end_at - end a span that covers the monotonic times @begun_ns to @ended_ns. */
 void trace_end_at(struct skein_span *span, int64_t status, uint64_t begun_ns, uint64_t ended_ns);
 
-/* Where the time of a replicated request went. The stages follow each other and do not overlap. */
+/*
+ * The stages in which a replicated request spends its time. They follow each other and do not
+ * overlap.
+ */
 enum trace_stage {
     TRACE_QUEUE,     /* waiting for a leader, and for a place in a log entry */
     TRACE_SYNC,      /* the leader's log write */
