@@ -98,8 +98,8 @@ mem_cache_note_large(size_t bytes)
 /*
  * Frees a large block, and returns its pages to the system if too many free pages are retained
  * already. malloc itself keeps the pages of a free block unless the block lies at the heap's end.
- * malloc_trim is no alternative, because it holds malloc's lock for too long when gigabytes of
- * values have been deleted.
+ * malloc_trim is no alternative, because it returns all free pages while it holds malloc's lock,
+ * which takes too long when gigabytes of values have been deleted.
  */
 static __attribute__((noinline)) void
 free_large(void *block, size_t bytes)

@@ -18,9 +18,9 @@
 #define INBOX_COUNT_MAX 1024
 #define PAUSE_NS (50 * MS_NS)
 /*
- * While the cluster is idle, a member repeats an unchanged report only once in this many keep-alive
- * intervals. The repetition only updates the figures that drift, since the member's status messages
- * already show that it is up.
+ * A member whose keep-alive interval exceeds a second repeats an unchanged report only once in this
+ * many such intervals. The repetition only updates the figures that drift, since the member's
+ * status messages already show that it is up.
  */
 #define REPEAT_KEEP_ALIVES 4u
 #define STARTING_SECONDS 10
@@ -130,8 +130,8 @@ add_to_figure(json_t *report, const char *name, int64_t amount)
 }
 
 /*
- * Advances the clocks in the stored reports, because an idle member sends no new report just
- * because time has passed.
+ * Advances the clocks in the stored reports, because a member that withholds unchanged reports
+ * sends no new report merely because time has passed.
  */
 static void
 advance_clocks(struct skein_admin *admin)

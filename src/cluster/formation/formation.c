@@ -149,8 +149,8 @@ formation_obstacle(const struct formation *formation, const struct formation_vie
 /*
  * Whether a cluster may already exist among the listed nodes that have not answered. Answers from a
  * majority of the list do not rule that out, because the list may have grown and the new nodes
- * alone may be that majority. The new nodes cannot found a second cluster by themselves only if the
- * list is shorter than twice the expected number of nodes.
+ * alone may be that majority. If the list is shorter than twice the expected number of nodes,
+ * however, the new nodes are too few to found a second cluster by themselves.
  */
 bool
 formation_may_miss_cluster(uint32_t expect_count, uint32_t listed_count, uint32_t answered_count)

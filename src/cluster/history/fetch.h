@@ -76,8 +76,8 @@ struct history_export {
      */
     uint64_t gap_until_ms;
     /*
-     * Set after a failure if the nodes that answered lack the next entry, but another node may have
-     * it.
+     * Set after a failure if the nodes that answered lack the next entry, but it may still turn up:
+     * a node has not answered, or no later entry exists either.
      */
     bool is_gap_unproven;
 };

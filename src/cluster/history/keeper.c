@@ -270,8 +270,8 @@ follow_state(struct history_keeper *keeper, uint64_t kept_bytes, uint64_t now_ms
 }
 
 /*
- * Returns the history's disk budget. A history without a base (a stored checkpoint) is useful only
- * for shipping, so it gets at most a quarter of the space.
+ * Returns the history's disk budget. A history that has no base (a stored checkpoint) and cannot
+ * get one is useful only for shipping, so it gets at most a quarter of the space.
  */
 static uint64_t
 budget_of(const struct history_keeper *keeper, uint64_t all_bytes, uint64_t room_bytes,

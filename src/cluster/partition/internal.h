@@ -90,8 +90,8 @@ struct part_replica {
     uint32_t user_count;
     uint32_t split_id; /* the child of the last split that this replica has worked on */
     /*
-     * The initial states of that split's children (split_seed.c). May be NULL, and is not used on
-     * the split's source.
+     * The work of writing the initial states of that split's children (split_seed.c). May be NULL,
+     * and is not used on the split's source.
      */
     struct seeding *seeding;
     uint32_t opened_with; /* a checksum of the peers that the replica was opened with */
@@ -128,7 +128,7 @@ struct partition_shard {
     uint64_t stop_deadline_ns;
     struct skein_list part_replicas, part_replicas_by_id[PARTITION_REPLICA_BUCKETS];
     struct skein_scope part_replica_fibers;
-    struct skein_scope serving; /* the fibers that serve calls for PARTITION_DIRECTORY */
+    struct skein_scope serving; /* the fibers that work on the root or for the node itself */
     uint32_t served_count;      /* calls that have no reply yet, with or without a fiber */
     struct mesh mesh;
     struct partition_router router;
@@ -172,7 +172,7 @@ struct partition_host {
     atomic_int failure;
     char why[512];
     _Atomic uint64_t snapshot_clock_ns; /* for replica_pace */
-    /* Options.replica.origin points here if the node has no root. */
+    /* If the node has no root, options.replica.origin points here. */
     struct order_origin own_origin;
     /* The rest belongs to shard 0. */
     struct link_guest guest;

@@ -574,7 +574,7 @@ open_ring(struct io_uring *ring)
         return -ENOSYS;
     }
     rc = io_uring_register_ring_fd(ring);
-    (void)rc; /* a failure is harmless: this only saves a look-up in each io_uring_enter */
+    (void)rc; /* old kernels lack this call, which only saves a look-up in each io_uring_enter */
     return 0;
 }
 

@@ -12,8 +12,8 @@
 
 #define RECORD_NAME "backup"
 /*
- * A gap of at least GAP_MS_MIN between two backups may mean that all clocks have jumped. The record
- * keeps such a gap for GAP_REMEMBERED_MS, so that an operator has time to notice it.
+ * A gap of more than GAP_MS_MIN between two backups may mean that all clocks have jumped. The
+ * record keeps such a gap for GAP_REMEMBERED_MS, so that an operator has time to notice it.
  */
 #define GAP_MS_MIN ((int64_t)(2 * DAY_MS))
 #define GAP_REMEMBERED_MS ((int64_t)(3 * DAY_MS))
