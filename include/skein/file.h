@@ -9,6 +9,7 @@
 #include <sys/uio.h>
 
 #include "skein/error.h"
+#include "skein/memory.h"
 
 #ifdef __cplusplus
 extern "C" {
@@ -198,7 +199,8 @@ int skein_file_load(const char *path, size_t bytes_max, void **out_data,
 
 /*
  * skein_file_store - create or replace a file atomically, even across a crash. It uses the
- * temporary name PATH.new, so only one fiber at a time may store a path.
+ * temporary name PATH.new. Fibers of one shard that store the same @path take turns, but other
+ * shards and processes must not store that file at the same time.
  */
 int skein_file_store(const char *path, const void *data, size_t bytes,
                      uint32_t mode) SKEIN_MUST_CHECK;
