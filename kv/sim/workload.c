@@ -378,6 +378,16 @@ recorded_turn(struct sim_client *client)
         execute(client, count);
 }
 
+/* Only recorded writes count for sim_oracle_all_wrote. A distant client has few turns, and may draw
+ * none of those by chance, so it takes only recorded turns once half of its time is over. */
+static bool
+owes_a_write(const struct sim_client *client)
+{
+    const struct sim_cluster *cluster = client->cluster;
+    return !client->has_written &&
+           cluster->healed_ns >= sim_stretch_ns(&cluster->plan, SIM_PROGRESS_NS) / 2;
+}
+
 static void
 work(struct sim_client *client)
 {
@@ -390,7 +400,9 @@ work(struct sim_client *client)
             continue;
         uint64_t dice = sim_dense_turn(cluster, skein_random() % 16);
         bool plain = skein_now_ns() < client->plain_until_ns;
-        if (dice < 2 && !plain)
+        if (owes_a_write(client))
+            recorded_turn(client);
+        else if (dice < 2 && !plain)
             workload_bank_turn(client);
         else if (dice == 2 && !plain)
             workload_queue_turn(client);
