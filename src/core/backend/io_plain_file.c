@@ -129,6 +129,17 @@ zero_or_errno(int rc)
     return rc < 0 ? -errno : 0;
 }
 
+/* For a directory, Linux says EISDIR, but macOS and the BSDs say EPERM, as POSIX prescribes. */
+static int
+unlink_file(const char *path)
+{
+    struct stat info;
+    int rc = zero_or_errno(unlink(path));
+    if (rc == -EPERM && lstat(path, &info) == 0 && S_ISDIR(info.st_mode))
+        return -EISDIR;
+    return rc;
+}
+
 static int64_t
 run_once(struct backend_op *op)
 {
@@ -151,7 +162,8 @@ run_once(struct backend_op *op)
     case BACKEND_RENAME:
         return zero_or_errno(rename(op->path, op->path2));
     case BACKEND_UNLINK:
-        return zero_or_errno(op->flags & SKEIN_FILE_DIRECTORY ? rmdir(op->path) : unlink(op->path));
+        return op->flags & SKEIN_FILE_DIRECTORY ? zero_or_errno(rmdir(op->path))
+                                                : unlink_file(op->path);
     case BACKEND_MKDIR:
         return zero_or_errno(mkdir(op->path, op->mode));
     case BACKEND_LIST:

@@ -100,7 +100,7 @@ remove_tree(const char *path, int depth)
         rc = path_in(inner, path, names.names[i]);
         if (rc == 0)
             rc = skein_file_unlink(inner, 0);
-        if ((rc == -EISDIR || rc == -EPERM) && depth > 0)
+        if (rc == -EISDIR && depth > 0)
             rc = remove_tree(inner, depth - 1);
     }
     skein_names_deinit(&names);
