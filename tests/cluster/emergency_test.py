@@ -260,9 +260,7 @@ def test_crashes():
     halt_all("retried")
     for node in (1, 2, 3):
         sh(f"prlimit --pid {process_of(node)} --data=unlimited:")
-    # The command can exit with 1 if the nodes are busy with the entry before they have answered it.
-    # They never retry by themselves after crashes, so the keys show that it has worked.
-    shell(retry, check=False)
+    printed(shell(retry), "tries entry")
     expect(2, KEYS | {"retried": "yes"})
 
 

@@ -423,6 +423,20 @@ retries_until_it_is_mended(struct skein_sim *sim, void *arg)
     return 0;
 }
 
+/* The node waits for the one that is cut off for longer than a retry takes to crash it. */
+static int
+a_retry_is_answered_before_it_begins(struct skein_sim *sim, void *arg)
+{
+    world.sim = sim;
+    add_to_all(1);
+    halt_all(add_fatally);
+    skein_sim_cut(sim, 1, 3);
+    REQUIRE(call(1, "POST", "fatal-entries/retry"));
+    REQUIRE(strstr(world.body, "\"node\":1") && strstr(world.body, "\"node\":2"));
+    AWAIT(world.sites[1].start_count == 4 && world.sites[2].start_count == 4);
+    return 0;
+}
+
 /* The one healthy replica needs the votes of the two that have halted. */
 static int
 halted_replicas_copy_a_peer(struct skein_sim *sim, void *arg)
@@ -530,7 +544,9 @@ int
 main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
-        TRIAL(recovery_leaves_the_entry_out, ""), TRIAL(retries_until_it_is_mended, ""),
+        TRIAL(recovery_leaves_the_entry_out, ""),
+        TRIAL(retries_until_it_is_mended, ""),
+        TRIAL(a_retry_is_answered_before_it_begins, ""),
         TRIAL(halted_replicas_copy_a_peer, ""),
         TRIAL(a_partition_is_recovered_alone, "--partitions=2 --replicas=3"),
         TRIAL(other_crashes_raise_no_alarm, "", SKEIN_SIM_CRASH | SKEIN_SIM_POWER_LOSS)};

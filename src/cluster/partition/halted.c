@@ -134,26 +134,59 @@ halted_of_node(struct partition_shard *shard, struct halted_replicas *out)
     wire_writer_deinit(&reply);
 }
 
+static struct ask_replies
+ask_nodes(struct partition_shard *shard, const struct node_list *nodes, enum ask_service service,
+          uint32_t group)
+{
+    uint8_t body[4];
+    wire_store(body, group, sizeof body);
+    return ask_all(shard, nodes, service, bytes_borrow(body, sizeof body),
+                   timeouts_deadline(partition_timeouts(shard), TIMEOUT_COMMIT));
+}
+
+/*
+ * A node that retries may be busy with the entry, or crash, half a second later. So its reply to
+ * this order may be late or lost, and the list comes from an earlier question. For the same reason
+ * this node gets the order last, when it no longer has to wait for any other before it answers.
+ */
+static void
+order_retries(struct partition_shard *shard, const struct halted_replicas *halted, uint32_t group)
+{
+    struct node_list others = {0};
+    struct wire_writer unused = {0};
+    bool includes_self = false;
+    for (size_t i = 0; i < halted->count; i++) {
+        if (halted->list[i].node == shard->node)
+            includes_self = true;
+        else
+            node_list_add(&others, halted->list[i].node);
+    }
+    struct ask_replies replies = ask_nodes(shard, &others, ASK_HALTED_RETRY, group);
+    ask_replies_deinit(&replies);
+    if (includes_self)
+        visit_node(&(struct visit){shard->host, ASK_HALTED_RETRY, group, &unused});
+    wire_writer_deinit(&unused);
+}
+
 void
 halted_of_cluster(struct partition_shard *shard, enum ask_service service, uint32_t group,
                   uint32_t node, struct halted_replicas *out)
 {
     struct node_list nodes = {0};
-    uint8_t body[4];
-    wire_store(body, group, sizeof body);
+    bool retries = service == ASK_HALTED_RETRY;
     if (node)
         node_list_add(&nodes, node);
     else
         node_list_add_cluster(&nodes, shard->host->options.root, shard->map,
                               PARTITION_NODE_NO_DATA);
-    struct ask_replies replies =
-        ask_all(shard, &nodes, service, bytes_borrow(body, sizeof body),
-                timeouts_deadline(partition_timeouts(shard), TIMEOUT_COMMIT));
+    struct ask_replies replies = ask_nodes(shard, &nodes, retries ? ASK_HALTED : service, group);
     *out = (struct halted_replicas){0};
     for (uint32_t i = 0; i < replies.count; i++)
         if (replies.list[i].status == 0)
             take_reply(replies.list[i].body, replies.list[i].node, out);
     ask_replies_deinit(&replies);
+    if (retries)
+        order_retries(shard, out, group);
 }
 
 void

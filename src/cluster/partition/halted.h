@@ -24,8 +24,9 @@ struct halted_replicas {
 /* halted_of_node - this node's. **Ownership**: halted_replicas_deinit. */
 void halted_of_node(struct partition_shard *shard, struct halted_replicas *out);
 /* halted_of_cluster - list those of @group, or of HALTED_ALL. @service is ASK_HALTED,
- * ASK_HALTED_WRITES or ASK_HALTED_RETRY. It asks @node, or with 0 every node, for two seconds at
- * most, and needs no leader. **Ownership**: halted_replicas_deinit. */
+ * ASK_HALTED_WRITES or ASK_HALTED_RETRY. It asks @node, or with 0 every node, and needs no
+ * leader. On a LAN it takes two seconds at most, or four to retry.
+ * **Ownership**: halted_replicas_deinit. */
 void halted_of_cluster(struct partition_shard *shard, enum ask_service service, uint32_t group,
                        uint32_t node, struct halted_replicas *out);
 void halted_replicas_deinit(struct halted_replicas *replicas);
