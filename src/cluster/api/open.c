@@ -5,6 +5,7 @@
 #include <stdarg.h>
 #include <stdio.h>
 
+#include "base/amount.h"
 #include "base/units.h"
 #include "base/usage.h"
 #include "cluster/discovery/discovery.h"
@@ -257,6 +258,11 @@ on_direct(void *owner, const struct skein_public_key *from, struct bytes data)
         cluster->on_topic(cluster->topic_arg, (enum cluster_topic)data.data[0], body);
 }
 
+/* The limits of an exchange's timeout, which is twice the probe interval. An exchange takes four
+ * round trips (TCP, TLS, admission and a question), and a probe interval is at least three. */
+#define EXCHANGE_NS_MIN (3 * SECOND_NS)
+#define EXCHANGE_NS_MAX (10 * SECOND_NS)
+
 static void
 open_gossip(struct skein_cluster *cluster, const struct skein_cluster_options *options)
 {
@@ -269,6 +275,8 @@ open_gossip(struct skein_cluster *cluster, const struct skein_cluster_options *o
         .member_count_max = options->member_count_max ? options->member_count_max : 4096,
         .handler = {cluster, cluster_queue_packet, cluster_on_event, on_diverged,
                     cluster_on_broadcast, on_direct}};
+    cluster->exchange_ns =
+        amount_min(amount_max(2 * gossip.probe_ns, EXCHANGE_NS_MIN), EXCHANGE_NS_MAX);
     cluster->gossip = gossip_open(&gossip, skein_now_ns());
     cluster_announce(cluster);
 }

@@ -1,7 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "cluster/discovery/discovery.h"
 
-#include "base/amount.h"
 #include "cluster/discovery/mdns.h"
 #include "cluster/discovery/source.h"
 #include "cluster/node/node.h"
@@ -12,10 +11,6 @@
 #define EAGER_NS SECOND_NS
 #define CALM_NS (10 * SECOND_NS)
 #define FIND_NS (3 * SECOND_NS)
-/* The limits of an exchange's timeout, which is twice the probe interval. An exchange takes four
- * round trips (TCP, TLS, admission and the states), and a probe interval is at least three. */
-#define EXCHANGE_NS_MIN (3 * SECOND_NS)
-#define EXCHANGE_NS_MAX (10 * SECOND_NS)
 #define HINTS_MAX 16u
 #define CONTACTS_MAX (3 * SKEIN_CLUSTER_FOUND_MAX + HINTS_MAX)
 #define PEERS_FILE "peers"
@@ -43,7 +38,6 @@ struct discovery {
     struct skein_dns *dns, *own_dns;
     struct mdns *mdns;
     struct skein_waitq wake;
-    uint64_t exchange_ns; /* the time that a contact gets to answer */
 
     struct contacts contacts, next;
     bool is_complete; /* every source answered in the last round */
@@ -123,8 +117,6 @@ discovery_open(struct skein_cluster *cluster, const struct skein_cluster_options
     discovery->find = options->find;
     discovery->arg = options->arg;
     discovery->dns = options->dns;
-    discovery->exchange_ns =
-        amount_min(amount_max(2 * options->probe_ns, EXCHANGE_NS_MIN), EXCHANGE_NS_MAX);
     skein_waitq_init(&discovery->wake);
     int rc = options->discover ? sources_parse(options->discover, &discovery->sources, out_why) : 0;
     if (rc < 0)
@@ -258,7 +250,7 @@ greet(void *arg)
     struct contact *contact = arg;
     struct skein_public_key id;
     char text[NET_ADDR_TEXT_BYTES];
-    uint64_t deadline_ns = skein_deadline_in(contact->cluster->discovery->exchange_ns);
+    uint64_t deadline_ns = skein_deadline_in(contact->cluster->exchange_ns);
     int rc = cluster_exchange(contact->cluster, &contact->addr, &id, deadline_ns);
     if (rc == 0) {
         contact->id = id;

@@ -73,6 +73,7 @@ struct skein_cluster {
     enum cluster_reach reach; /* of the address in `self` */
     struct cluster_counts counts;
     struct cluster_refusal refusal;
+    uint64_t exchange_ns; /* the time to connect to another node and get its first answer */
 
     /* datagram.c */
     struct gossip *gossip;
