@@ -113,7 +113,7 @@ catch_up(struct kv_acl_cache *base, uint64_t deadline_ns)
 }
 
 /* Waits until the users are known to be current. Once the node could serve commands, it waits
- * only one second, and only once: a node that lags behind a known leader, or whose partitions
+ * only for one answer, and only once: a node that lags behind a known leader, or whose partitions
  * work without the root, must still serve a cluster that has no users. */
 static int
 settle(struct kv_acl_cache *base, uint64_t deadline_ns)
@@ -123,7 +123,8 @@ settle(struct kv_acl_cache *base, uint64_t deadline_ns)
     uint64_t could_serve_since_ns = SKEIN_NEVER;
     while (!base->is_settled) {
         uint64_t now_ns = skein_now_ns();
-        uint64_t until_ns = now_ns + SECOND_NS < deadline_ns ? now_ns + SECOND_NS : deadline_ns;
+        uint64_t wait_ns = timeouts_ns(kv_server_timeouts(cache->server), TIMEOUT_ANSWER);
+        uint64_t until_ns = now_ns + wait_ns < deadline_ns ? now_ns + wait_ns : deadline_ns;
         if (now_ns >= deadline_ns)
             return -SKEIN_ENOLEADER;
         if (could_serve_since_ns == SKEIN_NEVER &&
@@ -139,7 +140,7 @@ settle(struct kv_acl_cache *base, uint64_t deadline_ns)
             return -SKEIN_ECLOSED;
         now_ns = skein_now_ns();
         if (could_serve_since_ns != SKEIN_NEVER &&
-            (now_ns - could_serve_since_ns >= SECOND_NS || now_ns >= deadline_ns))
+            (now_ns - could_serve_since_ns >= wait_ns || now_ns >= deadline_ns))
             base->is_settled = true;
     }
     return 0;

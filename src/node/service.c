@@ -6,6 +6,7 @@
 
 #include "base/mem.h"
 #include "cluster/admin/admin.h"
+#include "cluster/partition/timeouts.h"
 #include "config/rows.h"
 #include "net/addr.h"
 #include "replica/control.h"
@@ -201,7 +202,15 @@ open_service(struct node *node, char out_why[512])
 
 /* ---- management ---- */
 
-#define EDITIONS_NS UINT64_C(2000000000)
+static int
+read_editions(struct skein_node *user, struct partition_editions *out_editions)
+{
+    struct partition_host *host = user->replicas.host;
+    struct timeouts timeouts =
+        node_timeouts(user->replicas.root, host ? partition_host_shard(host) : NULL);
+    return partition_api_editions(user->machine.partitions, NULL, out_editions,
+                                  timeouts_deadline(timeouts, TIMEOUT_COMMIT));
+}
 
 static int
 save_partitions(void *arg, struct backup_sink *sink, char out_why[512])
@@ -211,9 +220,7 @@ save_partitions(void *arg, struct backup_sink *sink, char out_why[512])
     /* Refuse a backup during a migration. A migrating partition would also refuse, but could not
      * report why. */
     if (user->machine.adapter->extras.migrate && user->options.machine->edition > 1 &&
-        partition_api_editions(user->machine.partitions, NULL, &editions,
-                               skein_deadline_in(EDITIONS_NS)) == 0 &&
-        editions.is_migrating) {
+        read_editions(user, &editions) == 0 && editions.is_migrating) {
         snprintf(out_why, 512,
                  "the state is being migrated to edition %u; try again when that has ended",
                  editions.highest);

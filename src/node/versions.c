@@ -5,6 +5,7 @@
 
 #include "base/crc32c.h"
 #include "base/mem.h"
+#include "cluster/partition/timeouts.h"
 #include "cluster/partition/transport/ask.h"
 #include "core/housekeeping.h"
 #include "disk/smallfile.h"
@@ -19,7 +20,6 @@
 #define FILE_VERSION 1
 #define FILE_BYTES_MAX ((size_t)64 << 20)
 #define FORMER_COUNT_MAX 4
-#define CALL_NS UINT64_C(500000000)
 #define ROUND_NS UINT64_C(500000000)
 /* The interval between rounds until the versions are known. Writes wait during that time. */
 #define FIRST_ROUND_NS UINT64_C(20000000)
@@ -50,6 +50,13 @@ static struct partition_shard *
 shard_of(const struct skein_node *node)
 {
     return partition_host_shard(node->replicas.host);
+}
+
+static uint64_t
+deadline_for(const struct skein_node *node, enum timeout kind)
+{
+    const struct partition_shard *shard = node->replicas.host ? shard_of(node) : NULL;
+    return timeouts_deadline(node_timeouts(node->replicas.root, shard), kind);
 }
 
 static bool
@@ -299,7 +306,7 @@ node_versions_try(struct skein_node *node, struct bytes description, struct byte
     while (!is_answered && (number = next_to_ask(versions, description, number)) != 0) {
         struct ask_reply reply =
             ask_one(shard_of(node), number, ASK_VERSIONS, bytes_borrow(request.data, request.count),
-                    skein_deadline_in(CALL_NS));
+                    deadline_for(node, TIMEOUT_BARRIER));
         struct node_version *version;
         is_answered = reply.status == 0;
         if (is_answered)
@@ -333,7 +340,7 @@ greet(struct skein_node *node, const struct node_list *nodes, bool asks_all)
     }
     struct ask_replies replies =
         ask_all(shard_of(node), &asked, ASK_VERSIONS, bytes_borrow(request.data, request.count),
-                skein_deadline_in(CALL_NS));
+                deadline_for(node, TIMEOUT_BARRIER));
     for (uint32_t i = 0; i < replies.count; i++) {
         uint16_t edition = replies.list[i].status == 0 ? take_hello(node, replies.list[i].body) : 0;
         if (edition < common)
@@ -381,7 +388,7 @@ raise_partitions(struct skein_node *node, uint16_t allowed)
     if (node->replicas.root)
         adapter_reconsider_edition(node->replicas.root);
     if (partition_api_editions(node->machine.partitions, NULL, &editions,
-                               skein_deadline_in(4 * CALL_NS)) < 0)
+                               deadline_for(node, TIMEOUT_COMMIT)) < 0)
         return;
     versions->highest = larger(versions->highest, editions.highest);
     versions->lowest = larger(versions->lowest, editions.lowest);

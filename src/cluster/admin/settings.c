@@ -3,6 +3,7 @@
 
 #include <string.h>
 
+#include "cluster/partition/timeouts.h"
 #include "core/housekeeping.h"
 #include "disk/smallfile.h"
 #include "obs/log.h"
@@ -174,7 +175,9 @@ cluster_settings_main(void *arg)
                 followed_version = version;
             else if (rc != -SKEIN_ESTALE)
                 pause_ns = RETRY_NS;
-            else if (root_access_sync(root, skein_deadline_in(RETRY_NS)) == 0)
+            else if (root_access_sync(
+                         root, timeouts_deadline(node_timeouts(root->replica, root->partitions),
+                                                 TIMEOUT_ANSWER)) == 0)
                 continue;
         }
         (void)!skein_sleep(housekeeping_deadline(pause_ns));

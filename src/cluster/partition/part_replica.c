@@ -386,9 +386,8 @@ recover(struct part_replica *part_replica)
         return;
     /* Read the current map first. A stale map may show a recovery that has ended, and repeating
      * that recovery would fork the partition. */
-    int rc = is_wanted(part_replica)
-                 ? partition_read_map(shard, skein_deadline_in(RECOVER_RETRY_NS), &map)
-                 : -SKEIN_EAGAIN;
+    uint64_t deadline_ns = timeouts_deadline(partition_timeouts(shard), TIMEOUT_COMMIT);
+    int rc = is_wanted(part_replica) ? partition_read_map(shard, deadline_ns, &map) : -SKEIN_EAGAIN;
     partition_map_unref(map);
     if (!awaits_recovery(part_replica))
         return;

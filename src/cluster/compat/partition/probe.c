@@ -4,13 +4,10 @@
 #include "cluster/compat/peers.h"
 #include "cluster/partition/internal.h"
 #include "cluster/partition/owner.h"
+#include "cluster/partition/timeouts.h"
 #include "cluster/partition/transport/ask.h"
 #include "replica/compat/oldest.h"
 #include "replica/membership/identity.h"
-
-/* How long to wait for the peers' answers, each of which needs a connection that the peer must dial
- * first. A node that is down delays the start by this much, once. */
-#define ASK_NS (3 * SECOND_NS)
 
 /* Release 0.2.0 treats any question to the node as a call for a partition that it does not lead. A
  * later node answers like that only while it is stopping. */
@@ -51,9 +48,11 @@ compat_check_peers(struct partition_host *host, char out_why[512])
     node_list_add_cluster(&nodes, host->options.root, NULL, 0);
     for (uint32_t i = 0; i < host->options.seeds.count; i++)
         node_list_add(&nodes, host->options.seeds.list[i].node);
+    /* Each answer needs a connection that the peer must dial first. A node that is down delays the
+     * start by the whole timeout, once. */
     struct ask_replies replies =
         ask_all(host->shards[0], &nodes, ASK_PRESENCE, bytes_borrow(&asks_readiness, 1),
-                skein_deadline_in(ASK_NS));
+                timeouts_deadline(partition_timeouts(host->shards[0]), TIMEOUT_FAILOVER));
     for (uint32_t i = 0; i < replies.count && rc == 0; i++) {
         if (replies.list[i].status != -SKEIN_EFORMAT)
             continue;
