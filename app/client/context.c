@@ -164,9 +164,8 @@ nodes_ask_members(struct nodes *nodes)
     json_t *members = NULL, *view = NULL;
     for (uint32_t i = 0; i < nodes->count && json_array_size(members) == 0; i++) {
         struct manage_result result;
-        uint64_t deadline_ns = skein_deadline_in(ASK_NS);
         json_decref(view);
-        manage_send_to(i, &request, &result, deadline_ns);
+        uint64_t deadline_ns = manage_send_within(i, &request, &result, ASK_NS, SKEIN_NEVER);
         view = manage_take_json(&result, deadline_ns);
         members = json_object_get(view, "members");
     }

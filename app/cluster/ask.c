@@ -10,13 +10,6 @@
 /* A node that forwards an order waits for the leader, and for a removal to end. */
 #define FORWARD_NS (15000 * MS_NS)
 
-static uint64_t
-deadline_in(const struct cluster *cluster, uint64_t timeout_ns)
-{
-    uint64_t deadline_ns = skein_deadline_in(timeout_ns);
-    return deadline_ns < cluster->deadline_ns ? deadline_ns : cluster->deadline_ns;
-}
-
 bool
 cluster_forwards(const struct cluster *cluster)
 {
@@ -41,28 +34,33 @@ refuses_to_forward(const struct manage_result *result)
 
 json_t *
 cluster_ask(struct cluster *cluster, uint32_t at, const char *operation, json_t *args,
-            struct manage_result *out_result, uint64_t timeout_ns)
+            struct manage_result *out_result, uint64_t lan_ns)
 {
     const struct admin_request request = {admin_operation_find(operation), args};
-    uint64_t deadline_ns = deadline_in(cluster, timeout_ns ? timeout_ns : ASK_NS);
+    lan_ns = lan_ns ? lan_ns : ASK_NS;
     if (cluster->route != CLUSTER_ROUTE_FORWARDED || !(request.operation->flags & ADMIN_ON_LEADER))
-        return manage_ask(at, operation, args, out_result, deadline_ns);
-    manage_send_to(at, &request, out_result, deadline_ns);
+        return manage_ask_within(at, operation, args, out_result, lan_ns, cluster->deadline_ns);
+    uint64_t deadline_ns =
+        manage_send_within(at, &request, out_result, lan_ns, cluster->deadline_ns);
     json_t *answer = manage_take_json(out_result, deadline_ns);
     if (out_result->status == -SKEIN_EUNKNOWN) /* as manage_ask reports it */
         out_result->status = -SKEIN_ETIMEDOUT;
     if (!refuses_to_forward(out_result))
         return answer;
     cluster->route = CLUSTER_ROUTE_REFERRED;
-    return manage_ask(at, operation, args, out_result, deadline_ns);
+    return manage_ask_within(at, operation, args, out_result, lan_ns, cluster->deadline_ns);
 }
 
 bool
 cluster_keeps_waiting(struct cluster *cluster, unsigned kinds)
 {
     manage_follow(&cluster->wait, kinds);
-    if (cluster->wait.deadline_ns > cluster->deadline_ns)
-        cluster->deadline_ns = cluster->wait.deadline_ns;
+    uint64_t until_ns = cluster->wait.deadline_ns, timeout_ns = cluster->options.timeout_ns;
+    /* Between distant nodes, the steps that report no progress take longer than the default. */
+    if (!flags_was_given("timeout-ms") && skein_deadline_in(timeout_ns / 2) > until_ns)
+        until_ns += patience_ask_ns(cluster->leader_at, timeout_ns) - timeout_ns;
+    if (until_ns > cluster->deadline_ns)
+        cluster->deadline_ns = until_ns;
     return skein_now_ns() < cluster->deadline_ns;
 }
 

@@ -15,7 +15,8 @@
  * that returns JSON owns it.
  */
 
-/* Longer than a node's own limit for an order, so that its explanation arrives. */
+/* Longer than a node's own limit for an order, so that its explanation arrives. Like the other
+ * limits of these files, it is for a LAN and grows with the distance (app/manage/patience.h). */
 #define CLUSTER_ORDER_NS (15000 * MS_NS)
 
 enum cluster_policy {
@@ -75,9 +76,9 @@ struct cluster {
 
 /* ---- ask.c ---- */
 
-/* cluster_ask - manage_ask, within @timeout_ns, or with 0 two seconds. */
+/* cluster_ask - manage_ask_within, until the action's deadline. A @lan_ns of 0 is two seconds. */
 json_t *cluster_ask(struct cluster *cluster, uint32_t at, const char *operation, json_t *args,
-                    struct manage_result *out_result, uint64_t timeout_ns);
+                    struct manage_result *out_result, uint64_t lan_ns);
 /* cluster_forwards - whether the nodes pass orders on to the leaders. */
 bool cluster_forwards(const struct cluster *cluster);
 /* cluster_miss_leader - node @at answers, but a leader is not in --connect, so change the route. */

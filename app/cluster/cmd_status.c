@@ -40,8 +40,9 @@ static const struct flags_row rows[] = {
      "The nodes, separated by commas: client addresses, or http://, https:// or quic:// addresses "
      "of the management API.",
      nodes_parse, FLAGS_FIELD(struct status_options, nodes)},
-    {"timeout-ms", "MS", "2000", "How long to wait for each node.", flags_parse_number,
-     FLAGS_FIELD(struct status_options, timeout_ns), 1, 3600000, 1000000},
+    {"timeout-ms", "MS", "2000",
+     "How long to wait for each node. The default grows with the distances in the cluster.",
+     flags_parse_number, FLAGS_FIELD(struct status_options, timeout_ns), 1, 3600000, 1000000},
     {"json", NULL, NULL, "Print every field of INFO skein as JSON.", flags_parse_switch,
      FLAGS_FIELD(struct status_options, json)},
     NODES_API_ROWS(struct status_options),
@@ -121,19 +122,62 @@ ask_api(uint32_t at, json_t *node, uint64_t deadline_ns)
     return 0;
 }
 
+/* A --timeout-ms that was given is a fixed limit. The default is for a LAN (patience.h). */
+struct limit {
+    uint64_t lan_ns, deadline_ns;
+};
+
+static struct limit
+limit_of(const struct status *status, uint64_t extra_lan_ns)
+{
+    uint64_t timeout_ns = status->options.timeout_ns;
+    if (!flags_was_given("timeout-ms"))
+        return (struct limit){timeout_ns + extra_lan_ns, SKEIN_NEVER};
+    return (struct limit){SKEIN_NEVER, skein_deadline_in(timeout_ns + patience_ns(extra_lan_ns))};
+}
+
+static json_t *
+ask_informant(const struct status *status, uint32_t at, const char *operation,
+              uint64_t extra_lan_ns)
+{
+    struct manage_result result;
+    struct limit limit = limit_of(status, extra_lan_ns);
+    return manage_ask_within(at, operation, NULL, &result, limit.lan_ns, limit.deadline_ns);
+}
+
+struct question {
+    const struct nodes *nodes;
+    uint32_t at;
+    json_t *node;
+    uint64_t deadline_ns;
+    int rc;
+};
+
+static void
+ask_fields(void *arg)
+{
+    struct question *q = arg;
+    q->rc = q->nodes->path == NODES_RESP ? ask_info(&q->nodes->list[q->at], q->node, q->deadline_ns)
+                                         : ask_api(q->at, q->node, q->deadline_ns);
+}
+
 /* **Returns** the node's element of the JSON output. */
 static json_t *
 ask_node(const struct status *status, uint32_t at, int *out_rc)
 {
     const struct nodes *nodes = &status->options.nodes;
-    uint64_t deadline_ns = skein_deadline_in(status->options.timeout_ns);
+    struct limit limit = limit_of(status, 0);
     char addr[NET_ADDR_TEXT_BYTES] = REPLICA_PLACE_RELAY;
     if (nodes->list[at].port != 0)
         net_addr_format(&nodes->list[at], addr);
     json_t *node = json_pack("{s:s,s:s,s:b}", "address", addr, "connect",
                              nodes_name(&nodes->list[at]).text, "reachable", true);
-    *out_rc = nodes->path == NODES_RESP ? ask_info(&nodes->list[at], node, deadline_ns)
-                                        : ask_api(at, node, deadline_ns);
+    struct question question = {nodes, at, node, limit.deadline_ns};
+    if (limit.lan_ns == SKEIN_NEVER)
+        ask_fields(&question);
+    else if (!patience_run(at, limit.lan_ns, ask_fields, &question) && question.rc < 0)
+        question.rc = -SKEIN_ETIMEDOUT;
+    *out_rc = question.rc;
     if (*out_rc == NODES_ELOADING && nodes->path == NODES_RESP)
         json_object_set_new(node, "loading", admin_json_format("%s", nodes_error_text(*out_rc)));
     if (*out_rc < 0)
@@ -375,7 +419,6 @@ static void
 look(struct status *status, json_t *nodes, int results[NODES_MAX])
 {
     uint32_t informant = NODES_MAX;
-    struct manage_result result;
     json_array_clear(nodes);
     json_decref(status->map);
     json_decref(status->verdict);
@@ -397,21 +440,18 @@ look(struct status *status, json_t *nodes, int results[NODES_MAX])
             informant = i;
     }
     if (informant < NODES_MAX && !status->split)
-        status->map = manage_ask(informant, "list-partitions", NULL, &result,
-                                 skein_deadline_in(status->options.timeout_ns));
+        status->map = ask_informant(status, informant, "list-partitions", 0);
     for (uint32_t i = 0; informant == NODES_MAX && i < json_array_size(nodes); i++)
         if (results[i] == 0)
             informant = i;
     /* There is no verdict from a node of an older version, or for a user who may only run INFO. */
     if (informant < NODES_MAX && !status->split)
-        status->verdict = manage_ask(informant, "get-cluster", NULL, &result,
-                                     skein_deadline_in(status->options.timeout_ns + VERDICT_NS));
+        status->verdict = ask_informant(status, informant, "get-cluster", VERDICT_NS);
     /* Only a cluster with relays lists its links. Its leader's client port may be behind a NAT. */
     if (json_array_size(json_object_get(status->verdict, "links")) > 0)
         status->has_leader |= admin_integer(status->verdict, "leader") != 0;
     if (status->verdict && !is_unavailable(status))
-        status->history = manage_ask(informant, "describe-history", NULL, &result,
-                                     skein_deadline_in(status->options.timeout_ns));
+        status->history = ask_informant(status, informant, "describe-history", 0);
 }
 
 static bool
@@ -458,7 +498,12 @@ status_main(void *arg)
     int results[NODES_MAX] = {0};
     json_t *nodes = json_array();
     look(status, nodes, results);
-    uint64_t until_ns = skein_deadline_in(ELECTION_NS);
+    uint64_t until_ns = 0;
+    for (uint32_t i = 0; i < status->options.nodes.count && !until_ns; i++)
+        if (results[i] == 0 && may_recover(status, nodes))
+            until_ns = skein_deadline_in(patience_ask_ns(i, ELECTION_NS));
+    if (!until_ns)
+        until_ns = skein_deadline_in(ELECTION_NS);
     while (may_recover(status, nodes) && skein_now_ns() < until_ns &&
            skein_sleep(skein_deadline_in(PAUSE_NS)) == 0)
         look(status, nodes, results);

@@ -89,7 +89,7 @@ await(struct cluster *cluster, const char *id)
 static bool
 left_behind(struct cluster *cluster, const char *id)
 {
-    uint64_t until_ns = skein_deadline_in(HAND_OVER_NS);
+    uint64_t until_ns = skein_deadline_in(patience_ns(HAND_OVER_NS));
     while (strcmp(cluster->action, "add") != 0 && strcmp(cluster->action, "learner") != 0) {
         json_t *view = cluster_members(cluster, cluster->leader_at);
         const json_t *change = json_object_get(view, "change");

@@ -106,11 +106,11 @@ agrees_with_nodes(struct rebuild *rebuild)
     bool ok = true;
     for (uint32_t at = 0; ok && at < nodes->count; at++) {
         struct manage_result result;
-        json_t *view = manage_ask(at, "get-cluster", NULL, &result, skein_deadline_in(ASK_NS));
+        json_t *view = manage_ask_within(at, "get-cluster", NULL, &result, ASK_NS, SKEIN_NEVER);
         ok = !view || agrees_with_node(rebuild, nodes->hosts[at], view);
         /* A node may still name a leader that is gone. An admin's read needs a majority. */
         if (admin_integer(view, "leader")) {
-            json_t *proof = manage_ask(at, "get-access", NULL, &result, skein_deadline_in(ASK_NS));
+            json_t *proof = manage_ask_within(at, "get-access", NULL, &result, ASK_NS, SKEIN_NEVER);
             rebuild->has_majority |= proof != NULL;
             rebuild_for_each (site, rebuild) {
                 const char *key = admin_text(served_node(view, site->machine.node), "key");
@@ -121,7 +121,7 @@ agrees_with_nodes(struct rebuild *rebuild)
                 rebuild->view = json_incref(view);
             if (proof && !rebuild->fingerprints)
                 rebuild->fingerprints =
-                    manage_ask(at, "list-fingerprints", NULL, &result, skein_deadline_in(ASK_NS));
+                    manage_ask_within(at, "list-fingerprints", NULL, &result, ASK_NS, SKEIN_NEVER);
             json_decref(proof);
         }
         json_decref(view);

@@ -54,8 +54,8 @@ give_orders(void *arg)
     while (recovery->ordered_count < recovery->count) {
         struct lost_partition *lost = &recovery->lost[recovery->ordered_count++];
         json_t *args = json_pack("{s:I}", "partition", (json_int_t)lost->id);
-        json_decref(manage_ask(cluster->leader_at, "recover-partition", args, &lost->order,
-                               skein_deadline_in(CLUSTER_ORDER_NS)));
+        json_decref(manage_ask_within(cluster->leader_at, "recover-partition", args, &lost->order,
+                                      CLUSTER_ORDER_NS, SKEIN_NEVER));
         json_decref(args);
     }
 }

@@ -35,8 +35,8 @@ static json_t *
 ask(struct cluster *cluster, uint32_t at, const char *operation, struct manage_result *out_result)
 {
     const struct admin_request request = {admin_operation_find(operation), .own_syntax = true};
-    uint64_t deadline_ns = deadline_in(cluster, ASK_NS);
-    manage_send_to(at, &request, out_result, deadline_ns);
+    uint64_t deadline_ns =
+        manage_send_within(at, &request, out_result, ASK_NS, deadline_in(cluster, SKEIN_NEVER));
     return manage_take_json(out_result, deadline_ns);
 }
 
@@ -46,7 +46,7 @@ ask_client_port(struct cluster *cluster, uint32_t at)
     const struct nodes *nodes = &cluster->options.nodes;
     struct referral referral = {0};
     struct bytes info;
-    if (nodes_probe_info(&nodes->list[at], &info, deadline_in(cluster, ASK_NS)) < 0)
+    if (nodes_probe_info(&nodes->list[at], &info, deadline_in(cluster, patience_ns(ASK_NS))) < 0)
         return referral;
     nodes_text(info, "cluster_id", referral.cluster_id, sizeof(referral.cluster_id));
     nodes_text(info, "leader_addr", referral.address, SKEIN_DNS_NAME_BYTES + 8);
@@ -117,7 +117,7 @@ cluster_leave_witness(struct cluster *cluster)
     if (nodes->count != 1 || !cluster_is_witness(cluster, 0))
         return true;
     bool reads = strcmp(cluster->operation->method, "GET") == 0;
-    uint64_t until_ns = deadline_in(cluster, reads ? ASK_NS : ELECTION_NS);
+    uint64_t until_ns = deadline_in(cluster, patience_ns(reads ? ASK_NS : ELECTION_NS));
     int rc;
     while ((rc = cluster_add_leader(cluster, 0)) == -SKEIN_ENOLEADER && skein_now_ns() < until_ns &&
            skein_sleep(skein_deadline_in(PAUSE_NS)) == 0)

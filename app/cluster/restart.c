@@ -103,7 +103,7 @@ look(struct restart *restart)
         struct manage_result result;
         json_decref(restart->view);
         restart->view =
-            manage_ask(tour.at, "get-cluster", NULL, &result, skein_deadline_in(LOOK_NS));
+            manage_ask_within(tour.at, "get-cluster", NULL, &result, LOOK_NS, SKEIN_NEVER);
         if (admin_integer(restart->view, "leader") &&
             !has_problem(restart->view, "partial_view", 0)) {
             restart->informant = tour.at;
@@ -200,7 +200,7 @@ try_to_reserve(struct restart *restart, size_t *out_remaining_count)
     if (!restart_check_folder(restart))
         return -SKEIN_EREFUSED;
     if (has_problem(restart->view, "reserved", restart->node))
-        restart->yield_until_ns = skein_deadline_in(YIELD_NS);
+        restart->yield_until_ns = skein_deadline_in(patience_ns(YIELD_NS));
     if (skein_now_ns() < restart->yield_until_ns) {
         restart_fail(restart, "node %" PRId64 " is reserved for a stop already", restart->node);
         return -SKEIN_EAGAIN;
@@ -315,7 +315,7 @@ release(struct restart *restart, uint64_t linger_until_ns)
            skein_sleep(skein_deadline_in(PAUSE_NS)) == 0)
         continue;
     json_decref(manage_get("release-stop", json_pack("{s:I}", "node", (json_int_t)restart->node),
-                           &result, skein_deadline_in(LOOK_NS)));
+                           &result, skein_deadline_in(patience_ns(LOOK_NS))));
 }
 
 static bool

@@ -173,7 +173,7 @@ choose_command(struct restart *restart)
 static int64_t
 ask_number(uint32_t at, struct manage_result *out_result)
 {
-    json_t *view = manage_ask(at, "get-cluster", NULL, out_result, skein_deadline_in(ASK_NS));
+    json_t *view = manage_ask_within(at, "get-cluster", NULL, out_result, ASK_NS, SKEIN_NEVER);
     int64_t node = admin_integer(view, "node");
     json_decref(view);
     return node;

@@ -111,7 +111,7 @@ cluster_change_setting(struct cluster *cluster)
                                 cluster->deadline_ns);
     if (!stored)
         return complain(cluster, &result);
-    uint64_t until_ns = skein_deadline_in(APPLY_NS);
+    uint64_t until_ns = skein_deadline_in(patience_ask_ns(result.node, APPLY_NS));
     bool is_done = cluster->options.no_wait;
     while (!is_done && !(is_done = is_applied(cluster, stored)) && skein_now_ns() < until_ns &&
            skein_now_ns() < cluster->deadline_ns && skein_sleep(skein_deadline_in(PAUSE_NS)) == 0)

@@ -161,7 +161,7 @@ steer_partitions(struct cluster *cluster, const struct goal *goal)
 {
     struct manage_result result;
     /* The order may be repeated, so a lost answer must not use up all the time. */
-    uint64_t until_ns = skein_deadline_in(CLUSTER_ORDER_NS);
+    uint64_t until_ns = skein_deadline_in(patience_ns(CLUSTER_ORDER_NS));
     json_t *answer =
         manage_get(cluster->operation->name, json_pack("{s:I}", "node", (json_int_t)goal->node),
                    &result, until_ns < cluster->deadline_ns ? until_ns : cluster->deadline_ns);
@@ -224,7 +224,7 @@ finish_partitions(struct cluster *cluster, const struct goal *goal)
             cluster_print_result(cluster, "begun", "leadership is being handed over");
             return 0;
         }
-        again_ns = skein_deadline_in(5 * AGAIN_NS);
+        again_ns = skein_deadline_in(patience_ns(5 * AGAIN_NS));
     } while (skein_now_ns() < cluster->deadline_ns &&
              skein_sleep(skein_deadline_in(2 * PAUSE_NS)) == 0);
     if (now.open_count > 0)
@@ -394,7 +394,7 @@ cluster_transfer(struct cluster *cluster)
             cluster_print_result(cluster, "begun", "leadership is being handed over");
             return 0;
         }
-        again_ns = begun > 0 ? skein_deadline_in(AGAIN_NS) : 0;
+        again_ns = begun > 0 ? skein_deadline_in(patience_ns(AGAIN_NS)) : 0;
     } while ((view.reached || !nodes_denied()) && skein_now_ns() < cluster->deadline_ns &&
              skein_sleep(skein_deadline_in(PAUSE_NS)) == 0);
     return failed(cluster, &last);

@@ -7,12 +7,14 @@
 #include <string.h>
 #include <time.h>
 
+#include "base/amount.h"
 #include "cluster/admin/access.h"
 #include "skein/fiber.h"
 #include "skein/shard.h"
 
 #define PAUSE_NS UINT64_C(100000000)
-/* A node that hangs must leave time for the next one, if the request may be repeated. */
+/* A node that hangs must leave time for the next one, if the request may be repeated. These two
+ * limits are for a LAN (patience.h). */
 #define CONNECT_NS UINT64_C(2000000000)
 #define READ_NS UINT64_C(6000000000)
 #define HEDGE_NS UINT64_C(400000000)
@@ -88,6 +90,14 @@ manage_close(void)
     memset(&run, 0, sizeof(run));
 }
 
+static const char *
+doubt_about(const struct admin_request *request)
+{
+    if (strcmp(request->operation->method, "GET") == 0)
+        return "; check the scheme and the port in --connect";
+    return "; the change may or may not have been made";
+}
+
 bool
 manage_send_to(uint32_t node, const struct admin_request *request, struct manage_result *out_result,
                uint64_t deadline_ns)
@@ -103,10 +113,7 @@ manage_send_to(uint32_t node, const struct admin_request *request, struct manage
         run.nodes->path == NODES_RESP
             ? manage_send_resp(run.nodes, node, request, &result->response, why, deadline_ns)
             : admin_client_send(run.client, &target, request, &result->response, why, deadline_ns);
-    const char *doubt = result->status != -SKEIN_EUNKNOWN ? ""
-                        : strcmp(request->operation->method, "GET") == 0
-                            ? "; check the scheme and the port in --connect"
-                            : "; the change may or may not have been made";
+    const char *doubt = result->status == -SKEIN_EUNKNOWN ? doubt_about(request) : "";
     if (result->status < 0)
         snprintf(result->why, sizeof(result->why), "%.206s: %.400s%s",
                  nodes_name(&target.addr).text, why, doubt);
@@ -125,6 +132,45 @@ manage_send_to(uint32_t node, const struct admin_request *request, struct manage
     return false;
 }
 
+const struct skein_addr *
+manage_node_addr(uint32_t node)
+{
+    return &run.nodes->list[node];
+}
+
+struct sending {
+    uint32_t node;
+    const struct admin_request *request;
+    struct manage_result *result;
+    uint64_t deadline_ns;
+};
+
+static void
+send_main(void *arg)
+{
+    const struct sending *sending = arg;
+    (void)manage_send_to(sending->node, sending->request, sending->result, sending->deadline_ns);
+}
+
+uint64_t
+manage_send_within(uint32_t node, const struct admin_request *request,
+                   struct manage_result *out_result, uint64_t lan_ns, uint64_t deadline_ns)
+{
+    struct sending sending = {node, request, out_result, deadline_ns};
+    if (lan_ns == SKEIN_NEVER) {
+        send_main(&sending);
+        return deadline_ns;
+    }
+    if (!patience_run(node, lan_ns, send_main, &sending) && out_result->status < 0) {
+        bool reads = strcmp(request->operation->method, "GET") == 0;
+        out_result->status = reads ? -SKEIN_ETIMEDOUT : -SKEIN_EUNKNOWN;
+        snprintf(out_result->why, sizeof(out_result->why), "%.206s: no answer: %s%s",
+                 nodes_name(&run.nodes->list[node]).text, skein_error_text(-SKEIN_ETIMEDOUT),
+                 doubt_about(request));
+    }
+    return amount_min(deadline_ns, skein_deadline_in(patience_ns(lan_ns)));
+}
+
 /* What was true of any node in a round, which tells whether another round can help. */
 struct round {
     bool is_reached, is_slow, may_have_data;
@@ -136,13 +182,12 @@ manage_send(const struct admin_request *request, struct manage_result *out_resul
 {
     bool reads = strcmp(request->operation->method, "GET") == 0;
     struct admin_request limited = *request;
-    limited.connect_ns = CONNECT_NS;
     struct tour tour = tour_begin(run.nodes, run.last, deadline_ns);
     struct round round = {0};
     do {
-        uint64_t limit_ns = reads ? skein_deadline_in(READ_NS) : deadline_ns;
         struct manage_result result;
-        manage_send_to(tour.at, &limited, &result, limit_ns < deadline_ns ? limit_ns : deadline_ns);
+        limited.connect_ns = patience_ns(CONNECT_NS);
+        manage_send_within(tour.at, &limited, &result, reads ? READ_NS : SKEIN_NEVER, deadline_ns);
         bool unavailable = result.status == 503 && strcmp(result.code, "unhealthy") != 0 &&
                            strcmp(result.code, "failed") != 0;
         bool unsent = result.status < 0 && (reads || result.status != -SKEIN_EUNKNOWN);
@@ -155,7 +200,7 @@ manage_send(const struct admin_request *request, struct manage_result *out_resul
         }
         round.is_reached |= unavailable;
         round.may_have_data |= strcmp(result.code, "witness") != 0;
-        round.is_slow |= result.status == -SKEIN_ETIMEDOUT || skein_now_ns() >= limit_ns;
+        round.is_slow |= result.status == -SKEIN_ETIMEDOUT || skein_now_ns() >= deadline_ns;
         if (!tour_ends_round(&tour))
             continue;
         if (!(round.is_reached || round.is_slow) || !round.may_have_data)
@@ -195,12 +240,12 @@ bool
 manage_send_hedged(const struct admin_request *request, struct manage_result *out_result,
                    uint64_t deadline_ns)
 {
-    uint64_t limit_ns = skein_deadline_in(READ_NS);
+    uint64_t limit_ns = skein_deadline_in(patience_ns(READ_NS));
     struct hedge hedge = {*request, limit_ns < deadline_ns ? limit_ns : deadline_ns,
                           .result = out_result};
     struct skein_scope scope;
     uint32_t count = 0;
-    hedge.request.connect_ns = CONNECT_NS;
+    hedge.request.connect_ns = patience_ns(CONNECT_NS);
     *out_result = (struct manage_result){0};
     skein_waitq_init(&hedge.ended);
     skein_scope_init(&scope);
@@ -229,7 +274,7 @@ manage_prefer_most_advanced(void)
     int64_t best = 0;
     for (uint32_t at = 0; at < run.nodes->count; at++) {
         struct manage_result result;
-        json_t *view = manage_ask(at, "get-cluster", NULL, &result, skein_deadline_in(READ_NS));
+        json_t *view = manage_ask_within(at, "get-cluster", NULL, &result, READ_NS, SKEIN_NEVER);
         if (admin_integer(view, "applied_index") > best) {
             best = admin_integer(view, "applied_index");
             run.last = at;
@@ -274,10 +319,17 @@ json_t *
 manage_ask(uint32_t node, const char *operation, json_t *args, struct manage_result *out_result,
            uint64_t deadline_ns)
 {
+    return manage_ask_within(node, operation, args, out_result, SKEIN_NEVER, deadline_ns);
+}
+
+json_t *
+manage_ask_within(uint32_t node, const char *operation, json_t *args,
+                  struct manage_result *out_result, uint64_t lan_ns, uint64_t deadline_ns)
+{
     const struct admin_request request = {admin_operation_find(operation), args, .own_syntax = true,
-                                          .connect_ns = CONNECT_NS};
+                                          .connect_ns = patience_ns(CONNECT_NS)};
     struct manage_result *result = out_result;
-    manage_send_to(node, &request, result, deadline_ns);
+    deadline_ns = manage_send_within(node, &request, result, lan_ns, deadline_ns);
     json_t *answer = manage_take_json(result, deadline_ns);
     bool is_denied = result->status == 401 || result->status == 403 ||
                      result->status == -SKEIN_EIDENTITY ||

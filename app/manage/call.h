@@ -4,6 +4,7 @@
 
 #include "app/client/tour.h"
 #include "app/manage/manage.h"
+#include "app/manage/patience.h"
 #include "cluster/admin/transport/client.h"
 
 /* The rows of a command that speaks HTTP by default. SKEIN_CONNECT may name RESP ports, so it
@@ -35,6 +36,11 @@ struct manage_result {
 /* manage_send_to - ask one node. **Returns** whether that succeeded. */
 bool manage_send_to(uint32_t node, const struct admin_request *request,
                     struct manage_result *out_result, uint64_t deadline_ns);
+/* manage_send_within - manage_send_to, which also ends after @lan_ns (patience.h) unless that is
+ * SKEIN_NEVER. **Returns** the deadline for reading the body. */
+uint64_t manage_send_within(uint32_t node, const struct admin_request *request,
+                            struct manage_result *out_result, uint64_t lan_ns,
+                            uint64_t deadline_ns);
 /* manage_send - ask the nodes in turn while it is safe to repeat the request, beginning with the
  * one that answered last. */
 bool manage_send(const struct admin_request *request, struct manage_result *out_result,
@@ -54,6 +60,10 @@ json_t *manage_get(const char *operation, json_t *args, struct manage_result *ou
  * every release knows. A refusal of our credentials is printed once, and becomes -EACCES. */
 json_t *manage_ask(uint32_t node, const char *operation, json_t *args,
                    struct manage_result *out_result, uint64_t deadline_ns);
+/* manage_ask_within - the same, with the limits of manage_send_within. */
+json_t *manage_ask_within(uint32_t node, const char *operation, json_t *args,
+                          struct manage_result *out_result, uint64_t lan_ns, uint64_t deadline_ns);
+const struct skein_addr *manage_node_addr(uint32_t node);
 /* manage_lacks_operation - whether the node is of a release without the operation. */
 bool manage_lacks_operation(const struct manage_result *result);
 /* manage_send_resp - like admin_client_send. It may add nodes to @nodes (resp.c). */

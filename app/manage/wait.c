@@ -15,7 +15,7 @@ manage_follow(struct progress_wait *wait, unsigned kinds)
 {
     const struct admin_request request = {admin_operation_find("get-cluster")};
     struct manage_result result;
-    uint64_t deadline_ns = skein_deadline_in(ASK_NS);
+    uint64_t deadline_ns = skein_deadline_in(patience_ns(ASK_NS));
     if (skein_now_ns() < wait->next_look_ns || (wait->is_fixed && deadline_ns > wait->deadline_ns))
         return;
     (void)manage_send_hedged(&request, &result, deadline_ns);
@@ -42,13 +42,13 @@ send_main(void *arg)
 }
 
 bool
-manage_send_patiently(const struct admin_request *request, unsigned kinds, uint64_t patience_ns,
+manage_send_patiently(const struct admin_request *request, unsigned kinds, uint64_t timeout_ns,
                       struct manage_result *out_result)
 {
     struct sending sending = {request, out_result};
     struct progress_wait wait;
     struct skein_scope scope;
-    progress_wait_begin(&wait, patience_ns, false);
+    progress_wait_begin(&wait, timeout_ns, false);
     skein_waitq_init(&sending.ended);
     skein_scope_init(&scope);
     *out_result = (struct manage_result){0};
@@ -65,6 +65,6 @@ manage_send_patiently(const struct admin_request *request, unsigned kinds, uint6
         snprintf(out_result->why, sizeof out_result->why,
                  "no answer and no progress for %" PRIu64
                  " s; the work may still be running, and skein status shows it",
-                 patience_ns / 1000000000);
+                 timeout_ns / 1000000000);
     return out_result->response != NULL;
 }

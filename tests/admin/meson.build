@@ -44,6 +44,8 @@ foreach case : ['certificates', 'http_servers', 'users', 'logins', 'audits']
   test('admin/credentials_' + case, find_program('credentials_test.py'),
     args: [skein_exe, http_examples['http_server'], case], suite: ['program', case in ['certificates', 'users'] ? 'long' : 'full'], timeout: 600)
 endforeach
+test('admin/patience', find_program('patience_test.py'), args: skein_exe, suite: 'program',
+  timeout: 300)
 any_node_test = find_program('any_node_test.py')
 foreach kind : ['follower', 'witness', 'data_node']
   foreach path : ['resp', 'http', 'quic']

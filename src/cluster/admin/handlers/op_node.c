@@ -5,6 +5,7 @@
 
 #include "cluster/admin/internal.h"
 #include "cluster/partition/replica_reports.h"
+#include "cluster/partition/timeouts.h"
 #include "replica/inspect.h"
 #include "skein/config.h"
 #include "skein/health.h"
@@ -116,7 +117,10 @@ admin_get_health(struct admin_call *call)
     bool live = admin_health(call->admin, false, checks);
     json_array_clear(checks);
     bool ready = admin_health(call->admin, true, checks);
-    admin_reply(call, json_pack("{s:b,s:b,s:o}", "live", live, "ready", ready, "checks", checks));
+    uint64_t unit_ns =
+        timeouts_ns(node_timeouts(call->admin->replica, call->admin->partitions), TIMEOUT_ANSWER);
+    admin_reply(call, json_pack("{s:b,s:b,s:o,s:I}", "live", live, "ready", ready, "checks", checks,
+                                "timeout_unit_ms", (json_int_t)(unit_ns / MS_NS)));
 }
 
 /* Anybody may probe, so the answer names a failing check and leaves its details out. */
