@@ -10,6 +10,8 @@
 /* After a peer has answered only slightly too late, it is allowed a whole election timeout to
  * answer for this long. */
 #define SLOW_NS (60 * SECOND_NS)
+/* After an answer that has waited in a queue, the same holds for this many election timeouts. */
+#define QUEUED_TIMEOUTS 4u
 /* A probe or its answer may first need a connection, with its handshakes. */
 #define DIAL_ROUND_TRIPS 6u
 #define GRACE_DOUBLINGS_MAX 10u
@@ -52,15 +54,33 @@ peer_path_grace_ns(const struct replica_options *options, uint64_t bytes, uint32
 
 /* ---- evidence ---- */
 
-void
-peer_path_on_answer(const struct peer_path *path, bool is_probe, uint64_t now_ns)
+/*
+ * Gives the peer more time if the answer that has just arrived was late. The round trip is sampled
+ * only every few seconds, whereas a slow line's queue fills within a few ticks. Behind that queue,
+ * the repair of one lost packet would make a working path look mute, and a detour would cross the
+ * same queue again.
+ */
+static void
+note_delay(const struct peer_path *path, uint64_t now_ns)
 {
     const struct replica_options *options = path->options;
     struct path_evidence *evidence = path->evidence;
     uint32_t count = evidence->unanswered_count;
-    if (count > 0 && count >= peer_path_patience_ticks(options) &&
-        count <= options->election_ticks && now_ns <= evidence->last_ns + 2 * options->tick_ns)
+    if (count == 0 || count > options->election_ticks ||
+        now_ns > evidence->last_ns + 2 * options->tick_ns)
+        return;
+    if (count >= peer_path_patience_ticks(options))
         evidence->slow_until_ns = now_ns + SLOW_NS;
+    else if (count > 1 + round_trip_ns(path) / options->tick_ns)
+        evidence->slow_until_ns =
+            amount_max(evidence->slow_until_ns, now_ns + QUEUED_TIMEOUTS * election_ns(path));
+}
+
+void
+peer_path_on_answer(const struct peer_path *path, bool is_probe, uint64_t now_ns)
+{
+    struct path_evidence *evidence = path->evidence;
+    note_delay(path, now_ns);
     if (is_probe && evidence->is_timed) {
         evidence->is_timed = false;
         peer_table_on_round_trip(path->table, path->node,

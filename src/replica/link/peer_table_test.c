@@ -18,6 +18,8 @@
 #include "core/io/echo.h"
 #include "net/identity/digest.h"
 #include "replica/link/peer_entry.h"
+#include "replica/options.h"
+#include "replica/peer_path.h"
 #include "skein/shard.h"
 #include "skein/stream.h"
 #include "tests/support/kernel_backend.h"
@@ -571,6 +573,44 @@ test_strangers_and_forgeries(void **state)
     run_on_shard(authenticate_pings);
 }
 
+static void
+drop_probe(void *owner, uint32_t node)
+{
+}
+
+/* **Returns** whether the path is mute after @count probes. The answer follows. */
+static bool
+probe(const struct peer_path *path, uint32_t count)
+{
+    for (uint32_t i = 0; i < count; i++)
+        peer_path_probe(path, now_ns += path->options->tick_ns);
+    bool is_mute = peer_path_is_silent(path, now_ns);
+    peer_path_on_answer(path, true, now_ns);
+    return is_mute;
+}
+
+static void
+test_a_queue_is_no_mute_path(void **state)
+{
+    const struct replica_options options = {.tick_ns = TIMEOUT_NS / 10, .election_ticks = 10};
+    struct path_evidence evidence = {0};
+    const struct peer_path path = {&evidence, .options = &options, .send_probe = drop_probe};
+    assert_false(probe(&path, 1));
+    assert_true(probe(&path, 6));
+
+    /* A late answer has shown a queue, and then a packet is lost behind it. */
+    now_ns += 120 * SECOND_NS;
+    assert_false(probe(&path, 2));
+    assert_false(probe(&path, 6));
+    assert_true(probe(&path, 11));
+
+    /* The queue is soon forgotten. */
+    now_ns += 120 * SECOND_NS;
+    assert_false(probe(&path, 2));
+    now_ns += 5 * TIMEOUT_NS;
+    assert_true(probe(&path, 6));
+}
+
 int
 main(void)
 {
@@ -578,6 +618,7 @@ main(void)
                                        cmocka_unit_test(test_lone_delay),
                                        cmocka_unit_test(test_unreliable),
                                        cmocka_unit_test(test_losses),
+                                       cmocka_unit_test(test_a_queue_is_no_mute_path),
                                        cmocka_unit_test(test_answers_beside_a_blocked_shard),
                                        cmocka_unit_test(test_only_an_answer_ends_silence),
                                        cmocka_unit_test(test_a_stall_is_no_sample),
