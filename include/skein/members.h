@@ -116,6 +116,9 @@ int skein_members_transfer(struct skein_replica *replica, uint32_t node,
  * (at most 30 days). Whoever holds it can become a member, so treat it as a secret.
  * @node is NULL for the next free number, or "4", or "4=db-4:7101" to choose its address too.
  * The node becomes a voter once it has caught up, unless @learner is set.
+ * This call does not suspend, so it returns before the log has recorded the number. If the leader
+ * fails just then, a later ticket can get the same number, and only one of the two nodes can join.
+ * Use skein_members_invite_durably to prevent that.
  * **Returns** 0; -SKEIN_ENOTLEADER; -SKEIN_EINVALID if the cluster has no keys or is full, or an
  * argument is wrong; each with a line in @out_why.
  */
@@ -125,8 +128,9 @@ int skein_members_invite(struct skein_replica *replica, const char *node, bool l
 
 /*
  * skein_members_invite_durably - like skein_members_invite, but suspend until the log has recorded
- * the node's number. skein_members_invite returns before that, so if the leader fails within the
- * time of one write, the next leader may give the same number to another ticket.
+ * the node's number, so that no leader chooses it for another open ticket. There is one exception.
+ * A cluster's first record needs every member to answer, so until then a ticket is made without a
+ * record and with a warning in the log. Name the number in @node while a member is down.
  * **Returns** as skein_members_invite; or an error of skein_replica_write, with a line in @out_why.
  * No ticket is made then, and you can retry.
  */
