@@ -251,6 +251,39 @@ a_second_relay_takes_over(struct check *check)
     skein_quic_close(second.quic, 0);
 }
 
+/* A copy of the first congestion window for each relay would stall a slow line. */
+static void
+a_return_takes_one_of_two_relays(struct check *check)
+{
+    struct relayed r;
+    struct quic_node second;
+    struct quic_wire nat, direct;
+    struct skein_quic_relay *relay;
+    struct skein_quic_relay_stats stats;
+    relayed_open(&r, true, NULL);
+    quic_node_open(&second, DEFAULTS);
+    quic_wire_open(&nat, &second.addr);
+    quic_wire_open(&direct, &r.pair.nodes[1].addr);
+    CHECK(check, skein_quic_relay_open(&relay, second.quic, NULL) == 0);
+    const struct skein_public_key *key = &second.key.public_key;
+    quic_pair_connect(&r.pair, &direct.addr);
+    CHECK(check, !skein_quic_use_relay(r.pair.nodes[0].quic, key, &second.addr, NULL, PATIENT));
+    CHECK(check, !skein_quic_use_relay(r.pair.nodes[1].quic, key, &nat.addr, NULL, PATIENT));
+    CHECK(check, talks(&r, 10) && !is_relayed(&r));
+    uint64_t first_bytes = stats_of(&r).forwarded_bytes;
+    direct.loss_percent = 100;
+    CHECK(check, quic_test_transfer(r.ends[0], r.ends[1], 100 * KIB) && is_relayed(&r));
+    first_bytes = stats_of(&r).forwarded_bytes - first_bytes;
+    skein_quic_relay_stats_read(relay, &stats);
+    CHECK(check, first_bytes + stats.forwarded_bytes > 100 * KIB);
+    CHECK(check, first_bytes < KIB || stats.forwarded_bytes < KIB);
+    quic_wire_close(&direct);
+    relayed_close(&r);
+    quic_wire_close(&nat);
+    skein_quic_relay_close(relay);
+    skein_quic_close(second.quic, 0);
+}
+
 static void
 a_short_silence_returns_within_an_election_timeout(struct check *check)
 {
@@ -328,6 +361,7 @@ const struct quic_case relay_cases[] = {
     QUIC_CASE(the_relay_limits_each_key, IN_SIMULATOR),
     QUIC_CASE(clients_survive_a_restart_of_the_relay, IN_SIMULATOR),
     QUIC_CASE(a_second_relay_takes_over, IN_SIMULATOR),
+    QUIC_CASE(a_return_takes_one_of_two_relays, IN_SIMULATOR),
     QUIC_CASE(a_short_silence_returns_within_an_election_timeout, IN_SIMULATOR),
     QUIC_CASE(the_relay_checks_keys_and_messages, IN_SIMULATOR),
     {0},
