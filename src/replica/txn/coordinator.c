@@ -96,15 +96,16 @@ round_ms(const struct txn *txn)
         if (skein_deadline_in(ms * MS_NS) >= txn->deadline_ns)
             break;
     }
-    return ms;
+    return ms + txn_slow_line_ms(txn);
 }
 
 /* How long participants wait for the next request. Renewals make a longer wait unnecessary, unless
- * they have already failed this transaction. */
+ * they have already failed this transaction, or wait behind its commands on a slow line. */
 static uint32_t
 asked_patience_ms(const struct txn *txn)
 {
-    return 2 * (txn->renews_locks && !txn->has_lost_locks ? first_round_ms(txn) : round_ms(txn));
+    bool is_renewed = txn->renews_locks && !txn->has_lost_locks;
+    return is_renewed ? 2 * first_round_ms(txn) + txn_slow_line_ms(txn) : 2 * round_ms(txn);
 }
 
 static void

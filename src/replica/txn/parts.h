@@ -26,4 +26,8 @@ void txn_set_silent(struct txn_coordinator *coordinator, uint32_t partition, boo
 void txn_start_renewal(struct txn *txn);
 void txn_stop_renewal(struct txn *txn);
 
+/* txn_slow_line_ms - the time that the commands may need on a slow line, up to the deadline. It is
+ * 0 on a LAN. */
+uint32_t txn_slow_line_ms(const struct txn *txn);
+
 #endif
