@@ -152,7 +152,7 @@ send_attempt(struct model *model)
 {
     enum delivery_form form = SMALL_PICK(DELIVERY_INERT, DELIVERY_BLIND, DELIVERY_BLIND);
     if (model->delivery.kind == DELIVERY_ONCE && !small_one_in(4))
-        form = small_one_in(8) ? DELIVERY_RELAYED : DELIVERY_NUMBERED;
+        form = small_one_in(8) ? DELIVERY_DETOURED : DELIVERY_NUMBERED;
     model->attempts[++model->attempt_count] = (struct attempt){form};
     /* A plain write's earlier attempts are all settled. */
     if (model->delivery.kind == DELIVERY_ONCE)
@@ -166,7 +166,7 @@ static void
 doubt(struct model *model)
 {
     enum delivery_form form = model->attempts[model->attempt_count].form;
-    model->has_excuse |= form == DELIVERY_BLIND || form == DELIVERY_RELAYED;
+    model->has_excuse |= form == DELIVERY_BLIND || form == DELIVERY_DETOURED;
 }
 
 static void

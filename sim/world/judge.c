@@ -644,7 +644,7 @@ dispatch(struct sim_judge *judge, const struct audit_event *event)
     case AUDIT_ANSWER:
         on_answer(judge, event);
         break;
-    case AUDIT_RELAY:
+    case AUDIT_PASS_ON:
         on_relay(judge, event);
         break;
     case AUDIT_REFUSAL:

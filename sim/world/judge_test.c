@@ -137,12 +137,12 @@ a_reply_is_anothers_or_cached(void **state)
     emit(AUDIT_BEGIN);
     hear_leader();
     emit(AUDIT_ANSWER);
-    expect(AUDIT_RELAY, "");
+    expect(AUDIT_PASS_ON, "");
     event.request.reply++;
-    expect(AUDIT_RELAY, "no replica has given");
+    expect(AUDIT_PASS_ON, "no replica has given");
     event.request.reply--;
     emit(AUDIT_BEGIN);
-    expect(AUDIT_RELAY, "no replica has given");
+    expect(AUDIT_PASS_ON, "no replica has given");
 }
 
 static void

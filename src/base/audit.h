@@ -17,7 +17,7 @@
 enum audit_kind {
     AUDIT_BEGIN,    /* a request has reached a replica, or the routing of partitions */
     AUDIT_ANSWER,   /* a replica has answered it from its own state */
-    AUDIT_RELAY,    /* it has ended with a reply that came from elsewhere */
+    AUDIT_PASS_ON,  /* it has ended with a reply that came from elsewhere */
     AUDIT_REFUSAL,  /* it has ended with an error that says "not applied" */
     AUDIT_DOUBT,    /* it has ended with any other error */
     AUDIT_OFFER,    /* a write in a session begins, and may follow its key through splits */

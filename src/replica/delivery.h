@@ -26,7 +26,7 @@ enum delivery_form {
     DELIVERY_INERT,    /* the attempt cannot change any data */
     DELIVERY_BLIND,    /* the outcome cannot be looked up */
     DELIVERY_NUMBERED, /* this process can inquire */
-    DELIVERY_RELAYED   /* the process that originated the request can inquire */
+    DELIVERY_DETOURED  /* this node is a detour, and only the origin can inquire */
 };
 
 enum delivery_state {
@@ -37,8 +37,8 @@ enum delivery_state {
     DELIVERY_DONE
 };
 
-/* Initialize only `kind` and `status`, which leaves it idle. After that, only delivery_step may
- * change it. */
+/* Initialize only `kind` and `status`, which leaves the delivery idle. After that, only
+ * delivery_step may change it. */
 struct delivery {
     enum delivery_kind kind;
     enum delivery_state state;

@@ -25,7 +25,7 @@ replica_lib = static_library('skein_replica',
   'state/order.c', 'state/outcomes.c', 'request/delivery.c', 'request/forward_watch.c',
   'request/follower_reads.c', 'request/read_report.c',
   'request/parking.c', 'request/prepare.c', 'request/read_round.c', 'request/read_time.c', 'request/reads.c',
-  'request/relay.c', 'request/request.c', 'request/timing.c', 'request/wave.c', 'request/window.c',
+  'request/detour.c', 'request/request.c', 'request/timing.c', 'request/wave.c', 'request/window.c',
   'compat/migration.c', 'compat/refusal.c', 'api/adapter_upgrade.c',
   'digest/digest.c', 'recovery/state_copy.c',
   'control/delta.c', 'driver/divide.c',
@@ -59,7 +59,7 @@ replica = declare_dependency(link_with: replica_lib, include_directories: inc,
   dependencies: [quic, tls, config, net, table, disk, core, obs, raft, base, lz4])
 
 if build_tests
-  foreach t : ['apply/fatal', 'control/exhaustion', 'history/packing', 'locks/locks', 'wire/envelope', 'wire/formats', 'wire/texts', 'request/group_commit', 'membership/bootstrap', 'link/link_tcp', 'link/peer_table', 'state/log_clock', 'request/read_round', 'request/relay', 'request/timing', 'membership/roster', 'reconfig/roles', 'reconfig/open_tickets', 'session/registry', 'session/sessions', 'send/deferred_append', 'state/throttle', 'state/trusted_time', 'timeouts', 'peer/twin']
+  foreach t : ['apply/fatal', 'control/exhaustion', 'history/packing', 'locks/locks', 'wire/envelope', 'wire/formats', 'wire/texts', 'request/group_commit', 'membership/bootstrap', 'link/link_tcp', 'link/peer_table', 'state/log_clock', 'request/read_round', 'request/detour', 'request/timing', 'membership/roster', 'reconfig/roles', 'reconfig/open_tickets', 'session/registry', 'session/sessions', 'send/deferred_append', 'state/throttle', 'state/trusted_time', 'timeouts', 'peer/twin']
     test('replica/' + fs.name(t),
       executable('replica_' + fs.name(t) + '_test', t + '_test.c', dependencies: [replica, cmocka]),
       suite: 'unit', protocol: 'exitcode')

@@ -72,7 +72,7 @@ waste_of(const struct oracle_view *view)
     const struct replica *replica = view->replica;
     const struct host *host = replica->host;
     /* Only the next request clears the flag, which may date from before the first election. */
-    if (replica->relay.active && !list_is_empty(&replica->forwarded))
+    if (replica->detour.active && !list_is_empty(&replica->forwarded))
         return "goes around its leader";
     /* The remaining traces are counters, which keep what an outage has caused. */
     if (sim_outage_has_begun(view->cluster))

@@ -115,7 +115,7 @@ struct partition_shard {
     struct mesh mesh;
     struct partition_router router;
     struct pending_table calls;
-    uint32_t relay_node;  /* the last node that served as a detour to a leader */
+    uint32_t detour_node; /* the last node that served as a detour to a leader */
     uint64_t reported_ns; /* when its partitions were last measured for the root */
     struct partition_holdings holdings;
     struct partition_hint {

@@ -581,7 +581,7 @@ has_remotes(const struct host *host)
 
 /*
  * Keeps answering the requests that other nodes forwarded while this node led, and those that it
- * passes on as a detour (relay.h). Their entries are in the next leader's log, but without an
+ * passes on as a detour (detour.h). Their entries are in the next leader's log, but without an
  * answer their clients would time out with an unknown outcome. Further requests come from nodes
  * that have not heard of the transfer, and are refused with "not the leader". After one tick
  * without any such request, all answers have been sent and no node is still forwarding.

@@ -20,7 +20,7 @@
 #include "replica/send/deferred_append.h"
 #include "skein/shard.h"
 #include "replica/wire/entry.h"
-#include "replica/request/relay.h"
+#include "replica/request/detour.h"
 #include "replica/propose/resolve.h"
 #include "replica/send/beat.h"
 #include "replica/state/replica.h"
@@ -286,23 +286,23 @@ propose_entry(struct replica *replica, uint64_t now_ns)
 static bool
 hand_to(struct replica *replica, struct request *request, uint32_t node, uint64_t now_ns)
 {
-    /* A relay that knew no leader may have become the leader since. */
-    bool refused = request->refused_by == node && now_ns < request->refused_until_ns &&
+    /* A node on a detour that knew no leader may have become the leader since. */
+    bool refused = request->attempt.target == node && now_ns < request->refused_until_ns &&
                    request->timing.sent_ns >= replica->leader_since_ns;
     return node != 0 && !refused && forward_request(replica, request, node);
 }
 
-/* What other nodes handed to this one goes on to the leader at once, or back (relay.h). */
+/* What other nodes handed to this one goes on to the leader at once, or back (detour.h). */
 static void
 hand_on(struct replica *replica, uint32_t leader, uint64_t now_ns)
 {
-    uint32_t target = relay_target(replica, leader, now_ns);
+    uint32_t target = detour_target(replica, leader, now_ns);
     list_for_each_safe (link, &replica->queue) {
         struct request *request = LIST_ENTRY(link, struct request, link);
         if (request->origin == 0 && !reads_is_local(request) && !wave_holds(request))
             (void)!hand_to(replica, request, target, now_ns);
         else if (request->origin != 0 &&
-                 (leader == request->origin || relay_is_mute(replica, leader, now_ns) ||
+                 (leader == request->origin || detour_is_mute(replica, leader, now_ns) ||
                   !hand_to(replica, request, leader, now_ns)))
             request_finish(replica, request, -SKEIN_ENOTLEADER, NULL, 0);
     }

@@ -76,7 +76,7 @@ distrust(struct delivery *delivery, enum delivery_event_type type)
         return DELIVERY_INQUIRE;
     }
     /* A node on a detour reports the unknown outcome at once, because the origin can inquire. */
-    if (type == DELIVERY_ON_GONE || delivery->is_reply_lost || delivery->form == DELIVERY_RELAYED)
+    if (type == DELIVERY_ON_GONE || delivery->is_reply_lost || delivery->form == DELIVERY_DETOURED)
         return end(delivery, -SKEIN_EUNKNOWN);
     return DELIVERY_WAIT;
 }

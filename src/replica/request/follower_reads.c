@@ -6,7 +6,7 @@
 #include "base/sometimes.h"
 #include "base/units.h"
 #include "replica/request/reads.h"
-#include "replica/request/relay.h"
+#include "replica/request/detour.h"
 #include "replica/request/request.h"
 #include "replica/send/beat.h"
 #include "replica/state/replica.h"
@@ -54,8 +54,8 @@ can_ask_leader(struct replica *replica, uint64_t now_ns)
     if (!leader || leader->edition.log < REPLICA_EDITION_READ_REPORTS ||
         !link->ops->connected(link, leader->node) || !shares_clock(replica->host, leader))
         return false;
-    return !relay_is_mute(replica, leader->node, now_ns) &&
-           relay_target(replica, leader->node, now_ns) == leader->node;
+    return !detour_is_mute(replica, leader->node, now_ns) &&
+           detour_target(replica, leader->node, now_ns) == leader->node;
 }
 
 bool

@@ -15,7 +15,7 @@
 #include "replica/request/timing.h"
 #include "replica/send/outbox.h"
 #include "skein/shard.h"
-#include "replica/request/relay.h"
+#include "replica/request/detour.h"
 #include "replica/state/replica.h"
 #include "replica/timeouts.h"
 #include "skein/error.h"
@@ -83,7 +83,7 @@ note_attempt(struct request *request, const struct peer *peer, uint64_t id)
     if (peer->token == 0)
         sent.form = DELIVERY_INERT;
     else if (request->stamp.number && !delivery_is_repeatable(&request->delivery))
-        sent.form = request->inquiry.index ? DELIVERY_NUMBERED : DELIVERY_RELAYED;
+        sent.form = request->inquiry.index ? DELIVERY_NUMBERED : DELIVERY_DETOURED;
     (void)delivery_step(&request->delivery, sent);
 }
 
@@ -131,7 +131,7 @@ forward_request(struct replica *replica, struct request *request, uint32_t leade
     add_item(peer, request, &item);
     list_remove(&request->link);
     request->state = REQUEST_FORWARDED;
-    request->refused_by = 0;
+    request->refused_until_ns = 0;
     list_push_back(&replica->forwarded, &request->link);
     note_attempt(request, peer, item.id);
     read_report_send_marks(replica);
@@ -216,7 +216,6 @@ find(struct host *host, uint64_t id, uint32_t from)
 static void
 rest_target(struct request *request)
 {
-    request->refused_by = request->attempt.target;
     request->refused_until_ns = skein_deadline_in(request->replica->host->options.tick_ns / 2);
 }
 
@@ -265,7 +264,7 @@ take_reply(const struct request_attempt *attempt, const struct envelope_reply *r
     }
     if (is_target_unfit) {
         sometimes("forward.handed_on_again");
-        relay_refused(replica, attempt->target, skein_now_ns());
+        detour_refused(replica, attempt->target, skein_now_ns());
         rest_target(request);
     }
     forward_step(request, event, event.status == 0 ? reply->reply : (struct bytes){0});

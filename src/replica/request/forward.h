@@ -26,7 +26,7 @@ void forward_step(struct request *request, struct delivery_event event, struct b
 void forward_report(struct request *request, enum delivery_event_type type);
 /* forward_retry_reads - repeat the repeatable requests that went to a node other than @leader. */
 void forward_retry_reads(struct replica *replica, uint32_t leader);
-/* forward_lost - the link to @node broke: reads start again, and writes are reviewed later. */
+/* forward_lost - the link to @node broke. Reads are resent, and writes are reviewed later. */
 void forward_lost(struct replica *replica, uint32_t node);
 /* forward_forget_token - send @peer no token until it has named one again. */
 void forward_forget_token(struct host *host, struct peer *peer);
@@ -36,9 +36,9 @@ void forward_forget_token(struct host *host, struct peer *peer);
 #define FORWARD_PROBE_TOKEN 2u
 /* forward_path - the path on which @host forwards to @peer. */
 struct peer_path forward_path(struct host *host, struct peer *peer);
-/* forward_review - stop waiting for the targets that are deposed, or do not answer. */
+/* forward_review - stop waiting for targets that are deposed or do not answer. */
 void forward_review(struct replica *replica, uint64_t now_ns);
-/* forward_tick - probe the targets of overdue requests, and review those. */
+/* forward_tick - probe the targets of overdue requests, and then call forward_review. */
 void forward_tick(struct replica *replica, uint64_t now_ns);
 /* forward_turn - review the forwarded requests between ticks if the failure detector suspects their
  * target. */

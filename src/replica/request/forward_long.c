@@ -90,7 +90,7 @@ forward_long_expire(struct host *host)
 
 /* ---- on the leader ---- */
 
-/* False if the link's queue is full. */
+/* Returns false if the link's queue is full. */
 static bool
 send_piece(struct host *host, struct long_reply *one, uint64_t token)
 {

@@ -101,22 +101,17 @@ forward_flush_replies(struct host *host)
         flush_peer(host, peer_at(host, i));
 }
 
+/* Finds the session of the origin's process @id, or begins it in the least recently used slot. */
 static struct session *
-find_session(struct peer *peer, uint64_t id)
-{
-    for (uint32_t i = 0; i < REPLICA_SESSIONS; i++)
-        if (session_at(peer, i)->session == id)
-            return session_at(peer, i);
-    return NULL;
-}
-
-static struct session *
-begin_session(struct peer *peer, uint64_t id)
+session_of(struct peer *peer, uint64_t id)
 {
     struct session *oldest = &peer->sessions[0];
-    for (uint32_t i = 1; i < REPLICA_SESSIONS; i++)
+    for (uint32_t i = 0; i < REPLICA_SESSIONS; i++) {
+        if (session_at(peer, i)->session == id)
+            return session_at(peer, i);
         if (session_at(peer, i)->used_ns < oldest->used_ns)
             oldest = session_at(peer, i);
+    }
     if (!oldest->window)
         oldest->window = mem_alloc(sizeof *oldest->window);
     *oldest->window = (struct window){0};
@@ -137,7 +132,7 @@ say_token(struct host *host, struct peer *peer, uint64_t session, uint64_t rejec
 }
 
 /* A follower accepts other nodes' requests too, and passes them to its leader as a detour
- * (relay.h). */
+ * (detour.h). */
 static bool
 may_take(const struct replica *replica, const struct peer *from)
 {
@@ -192,11 +187,9 @@ forward_on_request(struct host *host, uint32_t from, struct bytes message)
         host->counters.undecodable_dropped++;
     if (rc < 0 || !peer)
         return;
-    struct session *session = find_session(peer, items.session);
     /* The session begins even if the message has a token from before this node's restart, or the
      * origin would never get a new token. The message itself is refused below. */
-    if (!session)
-        session = begin_session(peer, items.session);
+    struct session *session = session_of(peer, items.session);
     if (session->token != items.token) {
         say_token(host, peer, items.session, items.token, session->token);
         return;

@@ -7,7 +7,7 @@
 #include "replica/control.h"
 #include "replica/request/follower_reads.h"
 #include "replica/request/forward.h"
-#include "replica/request/relay.h"
+#include "replica/request/detour.h"
 #include "replica/request/request.h"
 #include "replica/send/beat.h"
 #include "replica/send/outbox.h"
@@ -71,8 +71,8 @@ weigh(const struct request *request, uint32_t route, uint64_t now_ns)
     const struct peer *target = host_peer(replica->host, node);
     uint64_t sent_ns = request->timing.sent_ns, led_ns = now_ns - replica->leader_since_ns;
     bool is_down = target && target->is_down;
-    bool is_mute = is_down || relay_is_mute(replica, node, now_ns);
-    bool has_successor = leader != 0 && leader != node && !relay_asks(replica, node);
+    bool is_mute = is_down || detour_is_mute(replica, node, now_ns);
+    bool has_successor = leader != 0 && leader != node && !detour_goes_through(replica, node);
     /* Suspect the target if another node leads and a prompt reply would have arrived by now. */
     if (has_successor &&
         (is_mute || (led_ns >= options->tick_ns && now_ns >= sent_ns + options->tick_ns))) {
@@ -81,11 +81,11 @@ weigh(const struct request *request, uint32_t route, uint64_t now_ns)
         /* A former leader still applies the entries that it has proposed, and answers for them.
          * That takes long if its disk is slow, which may be just why it has handed over. */
         bool may_answer = !is_mute && target && target->token == request->attempt.token &&
-                          relay_is_heard(replica, target, now_ns);
+                          detour_is_heard(replica, target, now_ns);
         return is_overdue && !may_answer ? DELIVERY_ON_GONE : DELIVERY_ON_SUSPECTED;
     }
     /* If this node is itself a detour, the write's origin may have a route that this node lacks. */
-    bool has_detour = (route != 0 && route != node) || request->delivery.form == DELIVERY_RELAYED;
+    bool has_detour = (route != 0 && route != node) || request->delivery.form == DELIVERY_DETOURED;
     uint64_t grace_ns =
         peer_path_grace_ns(options, request->command.count, request->delivery.suspicion_count);
     if (is_mute && has_detour && now_ns >= sent_ns + grace_ns) {
@@ -104,7 +104,7 @@ forward_review(struct replica *replica, uint64_t now_ns)
         return;
     uint32_t route = beat_leader(replica);
     if (route != replica->host->options.node)
-        route = relay_target(replica, route, now_ns);
+        route = detour_target(replica, route, now_ns);
     list_for_each_safe (link, &replica->forwarded) {
         struct request *request = LIST_ENTRY(link, struct request, link);
         forward_report(request, weigh(request, route, now_ns));
@@ -127,8 +127,8 @@ forward_tick(struct replica *replica, uint64_t now_ns)
 {
     struct host *host = replica->host;
     /* Keep probing the avoided leader, because a detour ends only when the leader answers again. */
-    if (replica->relay.active && now_ns < replica->relay.avoided_until_ns)
-        probe(host, replica->relay.avoided, now_ns);
+    if (replica->detour.active && now_ns < replica->detour.avoided_until_ns)
+        probe(host, replica->detour.avoided, now_ns);
     uint64_t asked_ns = follower_reads_asked_ns(replica);
     if (asked_ns != 0 && now_ns >= asked_ns + host->options.tick_ns)
         probe(host, beat_leader(replica), now_ns);

@@ -156,7 +156,7 @@ request_repeat(struct replica *replica, struct request *request)
 static bool
 is_in_order(struct replica *replica, const struct request *request, uint64_t term)
 {
-    /* The write took a detour from a release that is too old to stamp it. */
+    /* A write without a stamp came on a detour, from a release that is too old to stamp it. */
     if (!request->stamp.origin)
         return false;
     bool is_latest = order_take_serial(replica, request->stamp);
@@ -271,8 +271,8 @@ request_expire(struct replica *replica, uint64_t now_ns)
     list_for_each_safe (link, &replica->parking.parked) {
         struct request *request = LIST_ENTRY(link, struct request, link);
         bool is_lock = request->in_session && txn_is_request(request->command);
-        /* Requests from the partitions' mesh count only in a session, whose attempts are so short
-         * that expiring a tick late would miss their deadline. */
+        /* A write from the partitions' mesh is refused early only if it is in a session. Its
+         * attempts are so short that a refusal one tick late would miss their deadline. */
         bool is_forwarded = request->origin != 0 || (request->on_done && request->in_session);
         if (is_forwarded && request->kind == REPLICA_WRITE && !is_lock &&
             request->wait.until_ns <= now_ns)
@@ -377,77 +377,6 @@ await(struct request *request, int rc, struct bytes *out_reply)
     return request->status;
 }
 
-static int
-execute(struct replica *replica, struct request *request, struct bytes *out_reply)
-{
-    int rc = begin(replica, request);
-    if (audit_is_on() && rc == 0)
-        audit_direct(request);
-    return rc < 0 ? rc : await(request, 0, out_reply);
-}
-
-int
-replica_submit(struct replica *replica, enum replica_kind kind, struct bytes command,
-               uint64_t deadline_ns, struct bytes *out_reply)
-{
-    struct request request = {
-        .kind = kind, .command = bytes_ref(command), .deadline_ns = deadline_ns};
-    return execute(replica, &request, out_reply);
-}
-
-int
-replica_read(struct replica *replica, enum replica_level level, uint64_t stale_ns,
-             struct bytes command, uint64_t deadline_ns, struct bytes *out_reply)
-{
-    struct request request = {.kind = REPLICA_READ,
-                              .level = level,
-                              .stale_ns = stale_ns,
-                              .command = bytes_ref(command),
-                              .deadline_ns = deadline_ns};
-    return execute(replica, &request, out_reply);
-}
-
-static int
-execute_in_session(struct replica *replica, uint64_t session, uint64_t sequence,
-                   struct bytes command, uint64_t deadline_ns, struct bytes *out_reply)
-{
-    struct request request = {.kind = REPLICA_WRITE,
-                              .in_session = true,
-                              .command =
-                                  sessions_encode(session, sequence, command.data, command.count),
-                              .deadline_ns = deadline_ns};
-    return execute(replica, &request, out_reply);
-}
-
-int
-replica_submit_once(struct replica *replica, uint64_t session, uint64_t sequence,
-                    struct bytes command, uint64_t deadline_ns, struct bytes *out_reply)
-{
-    if (session == 0 || sequence == SESSIONS_OPEN || sequence == SESSIONS_CLOSE)
-        return -SKEIN_EINVALID;
-    return execute_in_session(replica, session, sequence, command, deadline_ns, out_reply);
-}
-
-int
-control_submit(struct replica *replica, enum control_kind kind, struct bytes body,
-               uint64_t deadline_ns, struct bytes *out_reply)
-{
-    return execute_in_session(replica, 0, kind, body, deadline_ns, out_reply);
-}
-
-int
-control_catch_up(struct replica *replica, uint64_t deadline_ns)
-{
-    struct request request = {.kind = REPLICA_READ,
-                              .level = REPLICA_FOLLOWER,
-                              .is_barrier = true,
-                              .deadline_ns = deadline_ns};
-    struct bytes reply = {0};
-    int rc = execute(replica, &request, &reply);
-    bytes_unref(&reply);
-    return rc;
-}
-
 static struct request
 request_of(const struct replica_call *call, uint64_t deadline_ns)
 {
@@ -468,6 +397,69 @@ request_of(const struct replica_call *call, uint64_t deadline_ns)
                                                                      call->command.data,
                                                                      call->command.count),
                             .deadline_ns = deadline_ns};
+}
+
+static int
+execute(struct replica *replica, struct request *request, struct bytes *out_reply)
+{
+    int rc = begin(replica, request);
+    if (audit_is_on() && rc == 0)
+        audit_direct(request);
+    return rc < 0 ? rc : await(request, 0, out_reply);
+}
+
+int
+replica_submit(struct replica *replica, enum replica_kind kind, struct bytes command,
+               uint64_t deadline_ns, struct bytes *out_reply)
+{
+    const struct replica_call call = {replica, kind, .command = command};
+    struct request request = request_of(&call, deadline_ns);
+    return execute(replica, &request, out_reply);
+}
+
+int
+replica_read(struct replica *replica, enum replica_level level, uint64_t stale_ns,
+             struct bytes command, uint64_t deadline_ns, struct bytes *out_reply)
+{
+    const struct replica_call call = {replica, REPLICA_READ, level, stale_ns, .command = command};
+    struct request request = request_of(&call, deadline_ns);
+    return execute(replica, &request, out_reply);
+}
+
+int
+replica_submit_once(struct replica *replica, uint64_t session, uint64_t sequence,
+                    struct bytes command, uint64_t deadline_ns, struct bytes *out_reply)
+{
+    if (session == 0 || sequence == SESSIONS_OPEN || sequence == SESSIONS_CLOSE)
+        return -SKEIN_EINVALID;
+    const struct replica_call call = {replica, REPLICA_WRITE, .session = session,
+                                      .sequence = sequence, .command = command};
+    struct request request = request_of(&call, deadline_ns);
+    return execute(replica, &request, out_reply);
+}
+
+int
+control_submit(struct replica *replica, enum control_kind kind, struct bytes body,
+               uint64_t deadline_ns, struct bytes *out_reply)
+{
+    struct request request = {.kind = REPLICA_WRITE,
+                              .in_session = true,
+                              .command = sessions_encode(0, kind, body.data, body.count),
+                              .deadline_ns = deadline_ns};
+    return execute(replica, &request, out_reply);
+}
+
+int
+control_catch_up(struct replica *replica, uint64_t deadline_ns)
+{
+    struct request request = {.kind = REPLICA_READ,
+                              .level = REPLICA_FOLLOWER,
+                              .is_barrier = true,
+                              .deadline_ns = deadline_ns};
+    struct bytes reply = {0};
+    int rc = execute(replica, &request, &reply);
+    bytes_unref(&reply);
+    return rc;
 }
 
 void

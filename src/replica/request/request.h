@@ -71,7 +71,7 @@ struct request {
     bool is_barrier;     /* a read barrier, which does not query the state machine */
     bool is_unconfirmed; /* as in replica_call */
     bool prefers_local;  /* as in replica_call; cleared when the request is requeued */
-    /* It came with a stamp, because its caller waits elsewhere and may have given up. */
+    /* The request came with a stamp, because its caller waits elsewhere and may have given up. */
     bool keeps_stamp;
     uint32_t generation; /* of the partition's key range (replica/fence.h) */
     enum resolve_need resolve_need;
@@ -100,9 +100,8 @@ struct request {
     struct delivery delivery;
     struct request_attempt attempt, open_attempt; /* the last attempt, and the first unanswered */
     enum texts_form texts_form;
-    uint32_t refused_by; /* a node that refused it, and is avoided until refused_until_ns */
-    uint64_t refused_until_ns;
-    uint64_t result_until_ns; /* after -SKEIN_EREPEATED, a late result is awaited until then */
+    uint64_t refused_until_ns; /* the last attempt's target refused, and is avoided until then */
+    uint64_t result_until_ns;  /* after -SKEIN_EREPEATED, a late result is awaited until then */
     struct {
         uint64_t index;          /* outcome_index when this replica numbered the write, or 0 */
         struct request *request; /* the inquiry in progress, or NULL */

@@ -76,7 +76,7 @@ audit_direct_call(const struct replica_call *call)
 bool
 audit_end(const struct request *request, int status, struct bytes reply)
 {
-    enum audit_kind kind = request->state == REQUEST_FORWARDED ? AUDIT_RELAY : AUDIT_ANSWER;
+    enum audit_kind kind = request->state == REQUEST_FORWARDED ? AUDIT_PASS_ON : AUDIT_ANSWER;
     struct audit_event event = event_of(request, status < 0 ? audit_end_of(status) : kind);
     struct audit_request *own = &event.request;
     audit_act_if(status == 0, AUDIT_ACT_ANSWERS, request->replica, request, 0);

@@ -103,7 +103,7 @@ struct replica {
     struct skein_list forwarded;
     struct skein_list remotes;
     struct replica_reads reads;
-    struct replica_relay relay;
+    struct replica_detour detour;
     struct replica_order order;
     struct replica_outcomes outcomes;
     struct txn_parking parking;

@@ -93,11 +93,11 @@ struct replica_reads {
     struct returning returning;
 };
 
-/* ---- request/relay.h ---- */
+/* ---- request/detour.h ---- */
 
-struct replica_relay {
-    uint32_t node;               /* the last one asked */
-    bool active;                 /* it has not refused */
+struct replica_detour {
+    uint32_t node;               /* the follower that was last chosen for a detour */
+    bool active;                 /* requests go through that follower, which has not refused */
     uint64_t after_ns, pause_ns; /* the end and the length of the pause after a refusal */
     uint32_t avoided; /* a leader that was mute, and is bypassed for a while even if it answers */
     uint64_t avoided_until_ns;

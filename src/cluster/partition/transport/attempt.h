@@ -7,10 +7,10 @@
 #include "replica/control.h"
 #include "replica/delivery.h"
 
-/* What the files of the calling side share. Each call has a delivery (replica/delivery.h), the
- * state machine that decides whether to wait, inquire or send again. */
+/* The calling side of the mesh. Each call has a delivery (replica/delivery.h), the state machine
+ * that decides whether to wait, inquire or send again. */
 
-/* One call while it is being made. */
+/* A call in progress, with the state of its latest attempt. */
 struct attempt {
     struct pending_call pending; /* in shard->calls */
     struct partition_call *call;
@@ -23,7 +23,7 @@ struct attempt {
     uint64_t patience_ns; /* the timeout of the first attempt, if the call is safe to repeat */
     struct trace_stages *stages; /* the caller's, if it watches them */
     uint32_t node; /* the target; before sending, the node whose answer to a probe is awaited */
-    uint32_t count, message_count, lane;
+    uint32_t count, message_count, lane; /* `count` is the number of attempts that have failed */
     const struct skein_trace_context *trace; /* the caller's, or NULL */
     struct order_stamp stamp;                /* the stamp of the call's last message */
     bool is_question; /* the last message only asks for the term and index that the write needs */

@@ -23,7 +23,7 @@
 /* A hint's index expires after this long, because a replica that has restarted since that index
  * could not answer an inquiry. */
 #define HINT_NS (30 * SECOND_NS)
-/* A hint without an index is renewed sooner, because the partition's edition may rise. */
+/* A hint without an index expires sooner, because a higher log edition may provide one. */
 #define OLDER_HINT_NS SECOND_NS
 /* After this node's own replica has refused a read, it is not tried first for this long. */
 #define OWN_PAUSE_NS SECOND_NS
@@ -345,8 +345,8 @@ begin(struct partition_shard *shard, struct attempt *attempt, uint64_t now_ns, u
         attempt->is_local = true;
         return;
     }
-    /* A call that is safe to repeat goes elsewhere after this long, which doubles each time. The
-     * root holds a poll for up to a second. */
+    /* A call that is safe to repeat goes elsewhere after a timeout that doubles with every second
+     * attempt. A poll gets a second more, because the root holds it for up to that long. */
     attempt->patience_ns = timeouts_ns(partition_timeouts(shard), TIMEOUT_BARRIER);
     uint64_t patience_ns = call->op == PARTITION_POLL
                                ? SECOND_NS + attempt->patience_ns
@@ -405,7 +405,7 @@ find_attempt(struct partition_shard *shard, const struct mesh_head *head, struct
     return status == 0 || head->from == attempt->node ? attempt : NULL;
 }
 
-/* Whether @status refuses only the form of the message, and the next one will have another. */
+/* If @status refuses only the form of the message, changes that form and returns true. */
 static bool
 change_form(struct partition_shard *shard, struct attempt *attempt, struct partition_hint *hint,
             int status, struct bytes body)
@@ -475,7 +475,7 @@ call_on_reply(struct partition_shard *shard, const struct mesh_head *head, struc
         hint->learned_ns = attempt->sent_ns;
     }
     if (status == 0 && leader != 0 && leader != head->from && head->from != shard->node)
-        shard->relay_node = head->from;
+        shard->detour_node = head->from;
     if (attempt->stages)
         note_stages(attempt, body.data + REPLY_STAGES_AT);
     take_status(shard, attempt, id, compat_reply_status(attempt->call, status),
@@ -667,7 +667,7 @@ audit_calls(const struct partition_call *calls, uint32_t count, bool have_ended)
         if (have_ended && one->call.status < 0) {
             event.kind = audit_end_of(one->call.status);
         } else if (have_ended) {
-            event.kind = AUDIT_RELAY;
+            event.kind = AUDIT_PASS_ON;
             event.request.reply = audit_hash(one->call.reply.data, one->call.reply.count);
         }
         (void)audit_hook(&event);

@@ -122,7 +122,7 @@ list_choices(struct partition_shard *shard, const struct partition_call *call,
         prefer(choices, shard->node);
     else if (call->op != PARTITION_MAP_READ || !shard->host->options.root)
         prefer(choices, call_hint(shard, call->partition)->leader);
-    move_up(choices, shard->relay_node, 1);
+    move_up(choices, shard->detour_node, 1);
 }
 
 static bool
@@ -139,7 +139,7 @@ choose(struct partition_shard *shard, const struct choices *choices, const struc
 {
     uint32_t suspect = 0, silent = 0, attempt_count = attempt->count;
     bool is_cut = false;
-    /* Every other attempt goes to the best choice, and those in between to each of the rest. */
+    /* Even attempts start at the best choice, and odd attempts at each other choice in turn. */
     uint32_t first = attempt_count % 2 ? attempt_count / 2 + 1 : 0;
     for (uint32_t i = 0; i < choices->count; i++) {
         uint32_t node = choices->nodes[(first + i) % choices->count];

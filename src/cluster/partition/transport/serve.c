@@ -14,10 +14,10 @@
 
 struct served {
     struct partition_shard *shard;
-    /* NULL for the directory and the node's services, and without a map. */
+    /* This is NULL for calls to the directory or the node, and if there is no partition map. */
     struct part_replica *part_replica;
     struct replica *replica;
-    struct skein_scope *scope; /* for its fiber */
+    struct skein_scope *scope; /* for the call's fiber */
     uint32_t from, from_shard;
     uint64_t id, deadline_ns;
     struct partition_call call;
@@ -106,31 +106,19 @@ report_working(void *arg)
 
 /* A long read has no time limit, so the caller needs periodic notices to distinguish it from a
  * silent node. */
-static void
+static int
 read_long(struct served *served)
 {
     const struct partition_options *options = &served->shard->host->options;
     struct skein_scope scope;
     skein_scope_init(&scope);
-    served->call.call.status =
-        skein_spawn(&scope, "partition-working", report_working, served, SKEIN_STACK_SMALL) < 0
-            ? -SKEIN_EBUSY
-            : 0;
-    if (served->call.call.status == 0)
+    if (skein_spawn(&scope, "partition-working", report_working, served, SKEIN_STACK_SMALL) < 0)
+        served->call.call.status = -SKEIN_EBUSY;
+    else
         options->hooks->read_long(options->owner, &served->call.call, served->deadline_ns);
     skein_scope_cancel(&scope);
     skein_scope_join(&scope);
-}
-
-static int
-submit(struct served *served)
-{
-    struct replica_call *call = &served->call.call;
-    if (call_is_long(served->shard, call))
-        read_long(served);
-    else
-        replica_submit_any(call, 1, served->deadline_ns);
-    return call->status;
+    return served->call.call.status;
 }
 
 static int
@@ -144,8 +132,12 @@ execute(struct served *served, struct wire_writer *out)
     if (served->call.partition == PARTITION_DIRECTORY)
         return directory_serve(served->shard->host, served->from, served->call.op, request, out,
                                served->deadline_ns);
-    if (served->call.op == PARTITION_SUBMIT)
-        return submit(served);
+    if (served->call.op == PARTITION_SUBMIT) {
+        if (call_is_long(served->shard, &served->call.call))
+            return read_long(served);
+        replica_submit_any(&served->call.call, 1, served->deadline_ns);
+        return served->call.call.status;
+    }
     if (served->call.op == PARTITION_SERVE && options->hooks->serve)
         return options->hooks->serve(options->owner, served->part_replica->id, replica, request,
                                      out, served->deadline_ns);
@@ -261,8 +253,8 @@ can_finish(const struct served *served)
     const struct replica_call *call = &served->call.call;
     if (call->level == REPLICA_STALE || replica_is_leader(served->replica))
         return true;
-    /* Such a request is often meant for this particular replica, so leave the decision to its
-     * hook. */
+    /* A PARTITION_SERVE call is often meant for this particular replica, so leave the decision to
+     * the serve hook. */
     if (served->call.op == PARTITION_SERVE)
         return replica_leader(served->replica) != 0;
     enum peer_reach reach = call_reaches_leader(served->shard, served->replica, skein_now_ns());

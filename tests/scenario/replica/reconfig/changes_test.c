@@ -699,7 +699,7 @@ REPLICA_SCENARIO(removed_node_ends, 3)
     EXPECT(replica_start(&call, SKEIN_NEVER, on_closed, &is_closed) == 0);
     struct request *request = LIST_ENTRY(third->queue.next, struct request, link);
     request->timing.sent_ns = skein_now_ns();
-    request->refused_by = 1;
+    request->attempt.target = 1;
     request->refused_until_ns = SKEIN_NEVER;
     BEGIN(REMOVE, 3);
     sleep_ms(3 * FIXTURE_TICK_MS);

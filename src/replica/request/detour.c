@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-#include "replica/request/relay.h"
+#include "replica/request/detour.h"
 
 #include "replica/peer_table.h"
 #include "replica/membership/indexes.h"
@@ -19,22 +19,22 @@ timeout_ns(const struct replica *replica)
 }
 
 static bool
-has_way(const struct replica *replica, uint32_t node)
+is_connected_to(const struct replica *replica, uint32_t node)
 {
     struct replica_link *link = replica->host->link;
     return node != 0 && link->ops->connected(link, node);
 }
 
 bool
-relay_is_heard(const struct replica *replica, const struct peer *peer, uint64_t now_ns)
+detour_is_heard(const struct replica *replica, const struct peer *peer, uint64_t now_ns)
 {
     return now_ns - peer->heard_ns <
                timeout_ns(replica) + reach_status_gap_ns(replica->host, peer) &&
-           has_way(replica, peer->node);
+           is_connected_to(replica, peer->node);
 }
 
 bool
-relay_is_mute(const struct replica *replica, uint32_t node, uint64_t now_ns)
+detour_is_mute(const struct replica *replica, uint32_t node, uint64_t now_ns)
 {
     struct peer *peer = host_peer(replica->host, node);
     if (!peer || now_ns < peer->busy_until_ns)
@@ -59,22 +59,22 @@ is_unreliable(const struct replica *replica, uint32_t node)
 }
 
 static bool
-is_there(const struct replica *replica, const struct peer *peer, uint64_t now_ns)
+is_available(const struct replica *replica, const struct peer *peer, uint64_t now_ns)
 {
     /* Skip a partition's removed replica. It closes while the connection stays up, so a write that
      * was sent to it would end with an unknown outcome. */
     if (replica->host->options.is_partition && !roster_find(members_roster(replica), peer->node))
         return false;
-    if (peer->gone || relay_is_mute(replica, peer->node, now_ns))
+    if (peer->gone || detour_is_mute(replica, peer->node, now_ns))
         return false;
     /* For a partition a connection is enough, because idle followers hardly ever hear each
      * other. */
     if (may_guess(replica) && replica->host->options.is_partition)
-        return has_way(replica, peer->node);
+        return is_connected_to(replica, peer->node);
     /* Followers send each other only their status, so allow for the gap between two of those. */
-    if (may_guess(replica) || relay_asks(replica, peer->node))
-        return relay_is_heard(replica, peer, now_ns);
-    return now_ns - peer->heard_ns < timeout_ns(replica) && has_way(replica, peer->node);
+    if (may_guess(replica) || detour_goes_through(replica, peer->node))
+        return detour_is_heard(replica, peer, now_ns);
+    return now_ns - peer->heard_ns < timeout_ns(replica) && is_connected_to(replica, peer->node);
 }
 
 /* Chooses the node for a detour by round robin: the available peer with the next higher number
@@ -86,75 +86,75 @@ choose(const struct replica *replica, uint32_t leader, uint64_t now_ns)
     uint32_t chosen = 0, first = 0;
     for (uint32_t i = 0; i < host->peer_count; i++) {
         const struct peer *peer = peer_at(host, i);
-        if (peer->node == leader || !is_there(replica, peer, now_ns))
+        if (peer->node == leader || !is_available(replica, peer, now_ns))
             continue;
         if (first == 0 || peer->node < first)
             first = peer->node;
-        if (peer->node > replica->relay.node && (chosen == 0 || peer->node < chosen))
+        if (peer->node > replica->detour.node && (chosen == 0 || peer->node < chosen))
             chosen = peer->node;
     }
     return chosen ? chosen : first;
 }
 
 static uint32_t
-find_relay(struct replica *replica, uint32_t leader, uint64_t now_ns)
+find_detour(struct replica *replica, uint32_t leader, uint64_t now_ns)
 {
-    struct replica_relay *relay = &replica->relay;
-    if (now_ns < relay->after_ns)
+    struct replica_detour *detour = &replica->detour;
+    if (now_ns < detour->after_ns)
         return 0;
-    struct peer *peer = relay->active ? host_peer(replica->host, relay->node) : NULL;
-    if (peer && peer->node != leader && is_there(replica, peer, now_ns))
-        return relay->node;
-    relay->node = choose(replica, leader, now_ns);
-    relay->active = relay->node != 0;
+    struct peer *peer = detour->active ? host_peer(replica->host, detour->node) : NULL;
+    if (peer && peer->node != leader && is_available(replica, peer, now_ns))
+        return detour->node;
+    detour->node = choose(replica, leader, now_ns);
+    detour->active = detour->node != 0;
     /*
      * Forget the token, so that no request has an effect until the chosen peer has answered with
      * its token. If this node is the one that is cut off, its clients then still learn that their
      * writes were not applied.
      */
-    if (relay->active && may_guess(replica))
-        forward_forget_token(replica->host, host_peer(replica->host, relay->node));
-    return relay->node;
+    if (detour->active && may_guess(replica))
+        forward_forget_token(replica->host, host_peer(replica->host, detour->node));
+    return detour->node;
 }
 
 uint32_t
-relay_target(struct replica *replica, uint32_t leader, uint64_t now_ns)
+detour_target(struct replica *replica, uint32_t leader, uint64_t now_ns)
 {
-    struct replica_relay *relay = &replica->relay;
+    struct replica_detour *detour = &replica->detour;
     bool elects = leader == 0 && now_ns - replica->leader_since_ns < timeout_ns(replica);
-    bool is_connected = has_way(replica, leader);
-    bool is_mute = is_connected && relay_is_mute(replica, leader, now_ns);
+    bool is_connected = is_connected_to(replica, leader);
+    bool is_mute = is_connected && detour_is_mute(replica, leader, now_ns);
     bool is_avoided = is_mute || (is_connected && is_unreliable(replica, leader));
     if (is_mute) {
-        relay->avoided = leader;
-        relay->avoided_until_ns = now_ns + AVOIDED_TIMEOUTS * timeout_ns(replica);
+        detour->avoided = leader;
+        detour->avoided_until_ns = now_ns + AVOIDED_TIMEOUTS * timeout_ns(replica);
     }
-    bool stays = relay->active && leader == relay->avoided && now_ns < relay->avoided_until_ns;
+    bool stays = detour->active && leader == detour->avoided && now_ns < detour->avoided_until_ns;
     if ((elects && !may_guess(replica)) || (is_connected && !is_avoided && !stays)) {
-        relay->active = false;
+        detour->active = false;
         return leader;
     }
-    uint32_t node = find_relay(replica, leader, now_ns);
+    uint32_t node = find_detour(replica, leader, now_ns);
     /* The suspicion may be false, so without a detour the leader is still the best choice. */
     return node == 0 && is_connected ? leader : node;
 }
 
 bool
-relay_asks(const struct replica *replica, uint32_t node)
+detour_goes_through(const struct replica *replica, uint32_t node)
 {
-    return replica->relay.active && node == replica->relay.node;
+    return replica->detour.active && node == replica->detour.node;
 }
 
 void
-relay_refused(struct replica *replica, uint32_t node, uint64_t now_ns)
+detour_refused(struct replica *replica, uint32_t node, uint64_t now_ns)
 {
-    struct replica_relay *relay = &replica->relay;
-    if (!relay_asks(replica, node))
+    struct replica_detour *detour = &replica->detour;
+    if (!detour_goes_through(replica, node))
         return;
-    bool is_first = !relay->pause_ns || now_ns > relay->after_ns + timeout_ns(replica);
-    relay->pause_ns = is_first ? replica->host->options.tick_ns : 2 * relay->pause_ns;
-    if (!may_guess(replica) || relay->pause_ns > timeout_ns(replica))
-        relay->pause_ns = timeout_ns(replica);
-    relay->active = false;
-    relay->after_ns = now_ns + relay->pause_ns;
+    bool is_first = !detour->pause_ns || now_ns > detour->after_ns + timeout_ns(replica);
+    detour->pause_ns = is_first ? replica->host->options.tick_ns : 2 * detour->pause_ns;
+    if (!may_guess(replica) || detour->pause_ns > timeout_ns(replica))
+        detour->pause_ns = timeout_ns(replica);
+    detour->active = false;
+    detour->after_ns = now_ns + detour->pause_ns;
 }

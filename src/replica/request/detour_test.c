@@ -6,7 +6,7 @@
 #include <stdint.h>
 #include <cmocka.h>
 
-#include "replica/request/relay.h"
+#include "replica/request/detour.h"
 #include "replica/state/replica.h"
 
 #define LEADER 2
@@ -36,7 +36,7 @@ target(uint32_t leader, uint32_t silent, uint64_t now_ns)
 {
     for (uint32_t i = 0; i < host.peer_count; i++)
         host.peers[i].heard_ns = host.peers[i].node == silent ? now_ns - TIMEOUT_NS : now_ns;
-    return relay_target(&replica, leader, now_ns);
+    return detour_target(&replica, leader, now_ns);
 }
 
 static void
@@ -47,11 +47,11 @@ test_turns(void **state)
     for (uint32_t i = 0; i < 4; i++) {
         uint32_t node = 3 + i % 3;
         assert_int_equal(target(LEADER, 0, now_ns), node);
-        relay_refused(&replica, LEADER, now_ns);
+        detour_refused(&replica, LEADER, now_ns);
         assert_int_equal(target(LEADER, 0, now_ns), node);
-        assert_true(relay_asks(&replica, node));
-        relay_refused(&replica, node, now_ns);
-        assert_false(relay_asks(&replica, node));
+        assert_true(detour_goes_through(&replica, node));
+        detour_refused(&replica, node, now_ns);
+        assert_false(detour_goes_through(&replica, node));
         now_ns += TIMEOUT_NS;
         assert_int_equal(target(LEADER, 0, now_ns - 1), 0);
     }
@@ -60,7 +60,7 @@ test_turns(void **state)
     assert_int_equal(target(LEADER, 0, now_ns), 3);
     connected_mask |= 1u << LEADER;
     assert_int_equal(target(LEADER, 0, now_ns), LEADER);
-    assert_false(relay_asks(&replica, 3));
+    assert_false(detour_goes_through(&replica, 3));
 
     /* Nobody is asked during an election. */
     replica.leader_since_ns = now_ns;
