@@ -146,7 +146,7 @@ on_status(void *out_status, int status, struct bytes data, const struct trace_st
 }
 
 static void
-relay_write(const uint32_t *key, struct order_stamp stamp, int *out_status)
+write_stamped(const uint32_t *key, struct order_stamp stamp, int *out_status)
 {
     struct replica_call call = {replica, REPLICA_WRITE, .command = bytes_borrow(key, 4),
                                 .stamp = &stamp};
@@ -163,11 +163,11 @@ REPLICA_SCENARIO(abandoned_while_parked, 1)
     start(cluster);
     uint64_t term = order_term(replica);
     lock('A', locked, 0);
-    relay_write(&locked, (struct order_stamp){7, 0, term}, &passed);
-    relay_write(&locked, (struct order_stamp){8, 0, term}, &others);
-    relay_write(&unlocked, (struct order_stamp){7, 0, term}, &ahead);
-    relay_write(&unlocked, (struct order_stamp){7, 1, term}, &later);
-    relay_write(&unlocked, (struct order_stamp){7, 1, term - 1}, &of_other_term);
+    write_stamped(&locked, (struct order_stamp){7, 0, term}, &passed);
+    write_stamped(&locked, (struct order_stamp){8, 0, term}, &others);
+    write_stamped(&unlocked, (struct order_stamp){7, 0, term}, &ahead);
+    write_stamped(&unlocked, (struct order_stamp){7, 1, term}, &later);
+    write_stamped(&unlocked, (struct order_stamp){7, 1, term - 1}, &of_other_term);
     sleep_ms(5);
     EXPECT(passed == 1 && ahead == 0 && later == 0 && of_other_term == -SKEIN_ESTALE);
     /* More processes come and go than a replica remembers, and the one that writes on is kept. */
@@ -429,6 +429,37 @@ REPLICA_SCENARIO(scripts_wait_for_locks, 1)
     expect_parked("");
     EXPECT(resolved_count == 2 && test_machine(cluster, 1)->total == 3);
     EXPECT(calls['a'].apply_ns >= SCRIPT_MS * MS_NS);
+}
+
+static uint32_t read_ahead_count;
+
+/* Counts how often the read 'a' is read ahead while it is still unanswered. */
+static bool
+count_read_ahead(void *machine, const struct bytes *commands, size_t count)
+{
+    for (size_t i = 0; i < count && calls['a'].request; i++)
+        read_ahead_count +=
+            commands[i].count == 4 && wire_load(commands[i].data, 4) == calls['a'].key;
+    return false;
+}
+
+/* A parked read is answered where nothing may suspend, so a machine on disk reads ahead for it
+ * before each entry that may release its lock. */
+REPLICA_SCENARIO(parked_read_is_read_ahead, 1)
+{
+    cluster->persists = true;
+    start(cluster);
+    lock('A', 1, 0);
+    expect_parked("");
+    use_key('a', REPLICA_READ, 1);
+    expect_parked("a");
+    cluster->machine_ops->prepare = count_read_ahead;
+    lock('B', 2, 0);
+    expect_parked("a");
+    EXPECT(!calls['B'].request && read_ahead_count == 0);
+    release('A');
+    expect_parked("");
+    EXPECT(!calls['a'].request && read_ahead_count == 1);
 }
 
 /* A transaction that starves is not itself held back. */
