@@ -126,13 +126,22 @@ add_piece(struct outgoing *out, PyObject *object)
     return true;
 }
 
+/* An argument outlives the call, so one that is immutable needs no hold. */
+static inline bool
+add_argument(struct outgoing *out, PyObject *object)
+{
+    if (!PyBytes_CheckExact(object))
+        return add_piece(out, object);
+    out->pieces[out->piece_count++] = (struct skein_bytes){
+        .data = (const uint8_t *)PyBytes_AsString(object), .count = (size_t)Py_SIZE(object)};
+    return true;
+}
+
 /* **Returns** the length of a list or a tuple; -1 for anything else. */
 static Py_ssize_t
 length_of(PyObject *sequence)
 {
-    if (PyTuple_CheckExact(sequence))
-        return PyTuple_Size(sequence);
-    return PyList_CheckExact(sequence) ? PyList_Size(sequence) : -1;
+    return PyTuple_CheckExact(sequence) || PyList_CheckExact(sequence) ? Py_SIZE(sequence) : -1;
 }
 
 /*
@@ -157,9 +166,9 @@ outgoing_init(struct outgoing *out, PyObject *topic, PyObject *body, PyObject *r
     }
     if (!topic)
         out->pieces[out->piece_count++] = (struct skein_bytes){0};
-    else if (topic != Py_Ellipsis && !add_piece(out, topic))
+    else if (topic != Py_Ellipsis && !add_argument(out, topic))
         return false;
-    if (body != Py_Ellipsis && !add_piece(out, body))
+    if (body != Py_Ellipsis && !add_argument(out, body))
         return false;
     for (Py_ssize_t i = 0; i < count; i++) {
         PyObject *item = PySequence_GetItem(rest, i);
