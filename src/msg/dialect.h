@@ -105,6 +105,11 @@ int msg_native_put(struct msg_peer *peer, struct msg_outgoing *out) SKEIN_MUST_C
 int msg_sp_put(struct msg_peer *peer, const struct msg_outgoing *out) SKEIN_MUST_CHECK;
 int msg_zmtp_put(struct msg_peer *peer, const struct msg_outgoing *out) SKEIN_MUST_CHECK;
 
+/* msg_native_send_run - msg_peer_send for the small, plain messages at the start of @messages, to a
+ * peer in ROLE_PLAIN whose writer is awake. It checks the limits once, and leaves the message that
+ * comes near one to the caller. **Returns** how many were queued. */
+size_t msg_native_send_run(struct msg_peer *peer, const struct skein_msg *messages, size_t count);
+
 /* msg_peer_put - encode a message for a ready peer. The caller counts it and wakes the writer. */
 static inline int
 msg_peer_put(struct msg_peer *peer, struct msg_outgoing *out)

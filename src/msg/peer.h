@@ -354,6 +354,28 @@ msg_peer_count_burst(struct msg_peer *peer, size_t bytes)
     }
 }
 
+static inline uint64_t
+msg_bytes_left(uint64_t used_bytes, uint64_t bytes_max)
+{
+    return used_bytes < bytes_max ? bytes_max - used_bytes : 0;
+}
+
+/* msg_peer_spare_bytes - how much can be queued before a budget of msg_peer_has_room, the current
+ * burst or the queue's chunk is used up. */
+static inline size_t
+msg_peer_spare_bytes(const struct msg_peer *peer)
+{
+    const struct skein_msg_socket *socket = peer->socket;
+    uint64_t queued_bytes = peer->traffic.send_queue_bytes;
+    uint64_t bytes = msg_max(
+        msg_bytes_left(queued_bytes, socket->peers.share_bytes),
+        msg_bytes_left(socket->stats.traffic.send_queue_bytes, socket->options.send_bytes_max / 2));
+    bytes = msg_min(bytes, msg_bytes_left(queued_bytes, socket->options.peer_send_bytes_max));
+    bytes = msg_min(bytes, msg_bytes_left(peer->burst_bytes, socket->batch_bytes));
+    bytes = msg_min(bytes, msg_bytes_left(socket->burst_bytes, MSG_BURST_BYTES_MAX));
+    return msg_min(bytes, (uintptr_t)peer->queue.end - (uintptr_t)peer->queue.at);
+}
+
 static inline void
 msg_peer_count_queued(struct msg_peer *peer, size_t bytes)
 {

@@ -60,6 +60,20 @@ dispatch(struct skein_msg_socket *socket, struct msg_outgoing *out, uint64_t dea
     }
 }
 
+/* A socket that deals to a single peer has nothing to choose, so the messages that follow one that
+ * was sent can be queued together. **Returns** how many were. */
+static __attribute__((noinline)) size_t
+send_run(struct skein_msg_socket *socket, const struct skein_msg *messages, size_t count)
+{
+    if (socket->peers.count != 1 || socket->leftovers.go_first || socket->pool.chooses ||
+        socket->options.raw || socket->closing || trace_may_be_on())
+        return 0;
+    struct msg_peer *peer = socket->peers.ready[0];
+    if (peer->dialect != SKEIN_MSG_DIALECT_MSG || peer->role != ROLE_PLAIN || !peer->writing)
+        return 0;
+    return msg_native_send_run(peer, messages, count);
+}
+
 int
 skein_msg_send_batch(struct skein_msg_socket *socket, const struct skein_msg *messages,
                      size_t count, uint64_t deadline_ns)
@@ -67,6 +81,9 @@ skein_msg_send_batch(struct skein_msg_socket *socket, const struct skein_msg *me
     OBJECT_CHECK(socket);
     OWNER_CHECK(socket->shard);
     count = msg_min(count, INT32_MAX);
+    bool has_runs = count > 1 && socket->peers.count == 1 &&
+                    (socket->pattern == SKEIN_MSG_PUSH || socket->pattern == SKEIN_MSG_PAIR ||
+                     socket->pattern == SKEIN_MSG_DEALER);
     for (size_t i = 0; i < count; i++) {
         struct msg_outgoing out;
         struct skein_msg *traced = trace_may_be_on() ? msg_trace_attach(&messages[i]) : NULL;
@@ -82,6 +99,8 @@ skein_msg_send_batch(struct skein_msg_socket *socket, const struct skein_msg *me
             return i > 0 ? (int)i : failure_of(rc, FAILURE_UPSTREAM, "sending a message");
         if (MSG_UNLIKELY(socket->yield_due))
             msg_socket_yield(socket, deadline_ns);
+        else if (has_runs)
+            i += send_run(socket, &messages[i + 1], count - i - 1);
     }
     return (int)count;
 }

@@ -127,6 +127,58 @@ pushes_every_size(const struct setting *setting)
     msg_test_close(c.a);
 }
 
+enum { MIXED_COUNT = 3000, MIXED_BYTES_MAX = 100, MIXED_BUDGET_BYTES = 64 << 10 };
+
+/* Queues the messages that fit, @step at a time, and checks that they arrive whole and in order
+ * within the receiver's budget. **Returns** how many were queued. */
+static size_t
+push_mixed(const struct setting *setting, const struct skein_msg *messages, size_t step)
+{
+    struct skein_msg_options options = {.message_bytes_max = MIXED_BYTES_MAX,
+                                        .peer_send_bytes_max = MIXED_BUDGET_BYTES,
+                                        .peer_recv_bytes_max = MIXED_BUDGET_BYTES / 16};
+    struct skein_msg_socket *pull = msg_test_open(SKEIN_MSG_PULL, &options);
+    struct skein_msg_socket *push = msg_test_dial(
+        SKEIN_MSG_PUSH, &options, msg_test_listen(pull, setting->url, NULL), setting->dialect);
+    MUST_BE(skein_msg_wait_peers(push, 1, msg_test_soon()), 0);
+    MUST_BE(skein_msg_flush(push, msg_test_soon()), 0);
+    struct skein_msg refused[] = {messages[0], messages[1], messages[2], messages[3]};
+    refused[2].body.count = MIXED_BYTES_MAX + 1;
+    MUST_BE(skein_msg_send_batch(push, refused, 4, SKEIN_MSG_NOW), 2);
+    size_t count = 2;
+    for (int n; (n = skein_msg_send_batch(push, &messages[count], step, SKEIN_MSG_NOW)) > 0;)
+        count += (size_t)n;
+    for (size_t i = 0; i < count; i++) {
+        struct skein_msg message = msg_test_recv(pull);
+        MUST(skein_bytes_equal(message.body, messages[i].body));
+        MUST_BE(message.part_count, messages[i].part_count);
+        MUST(message.peer != 0 && msg_test_stats(pull).traffic.recv_queue_bytes <=
+                                      options.peer_recv_bytes_max + MIXED_BYTES_MAX + 256);
+        skein_msg_release(&message, 1);
+    }
+    MUST_BE(msg_test_stats(push).traffic.sent_count, count);
+    MUST_BE(msg_test_stats(pull).traffic.received_count, count);
+    MUST_BE(msg_test_stats(pull).traffic.recv_queue_bytes, 0);
+    couple_close((struct couple){pull, push});
+    return count;
+}
+
+static void
+batches_keep_the_limits(const struct setting *setting)
+{
+    static struct skein_msg messages[MIXED_COUNT];
+    static uint8_t data[2 * MIXED_BYTES_MAX];
+    const struct skein_bytes part = skein_bytes_static("tail", 4);
+    for (size_t i = 0; i < sizeof(data); i++)
+        data[i] = (uint8_t)i;
+    for (size_t i = 0; i < MIXED_COUNT; i++) {
+        messages[i] = skein_msg_of(data + i % 89, i % 97);
+        messages[i].parts = &part;
+        messages[i].part_count = i % 53 == 52;
+    }
+    MUST_BE(push_mixed(setting, messages, 200), push_mixed(setting, messages, 1));
+}
+
 static void
 talks_both_ways(const struct setting *setting, enum skein_msg_pattern pattern)
 {
@@ -210,6 +262,8 @@ all_patterns(void *arg)
         replies_in_any_order(&setting);
         publishes_by_topic(&setting);
         pushes_every_size(&setting);
+        if (setting.dialect == SKEIN_MSG_DIALECT_MSG && !setting.reversed)
+            batches_keep_the_limits(&setting);
         talks_both_ways(&setting, SKEIN_MSG_PAIR);
         routes(&setting);
         if (setting.dialect != SKEIN_MSG_DIALECT_ZMTP) {

@@ -43,7 +43,8 @@ admits(struct msg_peer *peer, const struct skein_msg *message)
         peer->socket->yield_due = true;
         return false;
     }
-    if (MSG_UNLIKELY(!CALLBACK(msg_authorized(peer, SKEIN_MSG_ACCESS_RECEIVE, message->topic)))) {
+    if (MSG_UNLIKELY(peer->socket->options.authorize) &&
+        !CALLBACK(msg_authorized(peer, SKEIN_MSG_ACCESS_RECEIVE, message->topic))) {
         msg_peer_count_sent(peer);
         msg_peer_count_drop(peer, SKEIN_MSG_DROP_DENIED, 1);
         msg_peer_count_burst(peer, MSG_FRAMING_BYTES);

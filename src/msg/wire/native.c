@@ -79,14 +79,18 @@ put_header(struct msg_peer *peer, uint8_t *at, const struct msg_outgoing *out, u
            size_t body_bytes)
 {
     const struct skein_bytes *topic = &out->message->topic;
-    if (MSG_UNLIKELY(out->deadline_ns != 0))
-        at = put_deadline(at, out->deadline_ns);
     if (peer->role == ROLE_PUBLISH)
         frame_copy(
             frame_put_topic(at, flags, topic->count, out->stamp_us, peer->sequence++, body_bytes),
             topic->data, topic->count);
     else
         frame_put_data(at, FRAME_DATA, flags, out->id, body_bytes);
+}
+
+static inline uint8_t *
+put_any_deadline(uint8_t *at, const struct msg_outgoing *out)
+{
+    return out->deadline_ns != 0 ? put_deadline(at, out->deadline_ns) : at;
 }
 
 static inline int
@@ -96,7 +100,7 @@ put_frame(struct msg_peer *peer, const struct msg_outgoing *out, unsigned flags,
     uint8_t *header = msg_peer_append(peer, header_bytes_of(peer, out), body, true);
     if (MSG_UNLIKELY(!header))
         return -SKEIN_ENOMEM;
-    put_header(peer, header, out, flags, body->count);
+    put_header(peer, put_any_deadline(header, out), out, flags, body->count);
     return 0;
 }
 
@@ -109,7 +113,8 @@ put_parts(struct msg_peer *peer, const struct msg_outgoing *out, unsigned flags,
     uint8_t *at = msg_parts_begin(peer, message, header_bytes + sizes_bytes);
     if (!at)
         return -SKEIN_ENOMEM;
-    put_header(peer, at, out, flags | FRAME_FLAG_PARTS, sizes_bytes + msg_payload_bytes(message));
+    put_header(peer, put_any_deadline(at, out), out, flags | FRAME_FLAG_PARTS,
+               sizes_bytes + msg_payload_bytes(message));
     at += header_bytes;
     for (uint32_t i = 0; i <= message->part_count; i++) {
         at = frame_store(at, msg_part_at(message, i).count, PART_HEADER_BYTES);
@@ -138,6 +143,25 @@ join_parts(struct msg_peer *peer, const struct skein_msg *message)
     return joined;
 }
 
+static inline bool
+changes_audience(const struct msg_peer *peer, const struct msg_outgoing *out)
+{
+    return peer->feed.is_proxy && out->id != peer->feed.audience;
+}
+
+/* Unlike other control frames, it does not fail the peer when there is no memory. */
+static __attribute__((noinline)) int
+put_audience(struct msg_peer *peer, uint32_t audience)
+{
+    uint8_t *frame =
+        msg_peer_append(peer, FRAME_DATA_HEADER_BYTES, &(struct skein_bytes){0}, false);
+    if (!frame)
+        return -SKEIN_ENOMEM;
+    frame_put_data(frame, FRAME_CONTROL, CONTROL_FEED, FEED_AUDIENCE | audience, 0);
+    peer->feed.audience = (uint8_t)audience;
+    return 0;
+}
+
 static __attribute__((noinline)) int
 put_unusual(struct msg_peer *peer, struct msg_outgoing *out)
 {
@@ -147,6 +171,8 @@ put_unusual(struct msg_peer *peer, struct msg_outgoing *out)
     unsigned flags = out->is_error && peer->extended ? FRAME_FLAG_ERROR : 0;
     struct skein_bytes body = message->body, joined = {0};
     struct skein_msg traced;
+    if (changes_audience(peer, out) && put_audience(peer, out->id) < 0)
+        return -SKEIN_ENOMEM;
     /* Pass on how the topic was framed, so that a later proxy gives ZeroMQ peers the same parts
      * that were published. */
     if (peer->role == ROLE_PUBLISH && peer->control.takes_shapes)
@@ -192,32 +218,66 @@ put_unusual(struct msg_peer *peer, struct msg_outgoing *out)
     return rc;
 }
 
-/* Unlike other control frames, it does not fail the peer when there is no memory. */
-static __attribute__((noinline)) int
-put_audience(struct msg_peer *peer, uint32_t audience)
+/* Whether the message is one frame without flags, whose body is copied. A body of four bytes may be
+ * mistaken for a health check. */
+static inline bool
+is_plain(const struct skein_msg *message)
 {
-    uint8_t *frame =
-        msg_peer_append(peer, FRAME_DATA_HEADER_BYTES, &(struct skein_bytes){0}, false);
-    if (!frame)
-        return -SKEIN_ENOMEM;
-    frame_put_data(frame, FRAME_CONTROL, CONTROL_FEED, FEED_AUDIENCE | audience, 0);
-    peer->feed.audience = (uint8_t)audience;
-    return 0;
+    return (message->part_count | (message->flags & (MSG_TRACE_TO_SEND | SHAPE_FLAGS))) == 0 &&
+           message->body.count < SKEIN_MSG_NO_COPY_BYTES && message->body.count != 4;
 }
 
+/* msg_peer_append, for messages that the caller has found to fit the chunk. */
+static inline void
+count_appended(struct msg_peer *peer, size_t bytes, size_t message_count)
+{
+    peer->queue.at += bytes;
+    peer->queue.bytes += bytes;
+    peer->queue.open_count += message_count;
+    msg_peer_count_queued(peer, bytes);
+}
+
+/* The usual message fits the queue's chunk, and needs no call but those that copy it. */
 int
 msg_native_put(struct msg_peer *peer, struct msg_outgoing *out)
 {
     const struct skein_msg *message = out->message;
-    if (MSG_UNLIKELY(peer->feed.is_proxy && out->id != peer->feed.audience) &&
-        put_audience(peer, out->id) < 0)
-        return -SKEIN_ENOMEM;
-    if (MSG_UNLIKELY(message->part_count > 0 || out->is_error ||
-                     (message->flags & (MSG_TRACE_TO_SEND | SHAPE_FLAGS)) ||
-                     peer->socket->options.compression ||
-                     (message->body.count == 4 && !peer->extended)))
+    size_t header_bytes = header_bytes_of(peer, out), body_bytes = message->body.count;
+    uint8_t *at = peer->queue.at;
+    if (MSG_UNLIKELY(!is_plain(message) || out->is_error || out->deadline_ns != 0 ||
+                     changes_audience(peer, out) || peer->socket->options.compression ||
+                     (uintptr_t)peer->queue.end - (uintptr_t)at < header_bytes + body_bytes))
         return put_unusual(peer, out);
-    return put_frame(peer, out, 0, &message->body);
+    count_appended(peer, header_bytes + body_bytes, 1);
+    put_header(peer, at, out, 0, body_bytes);
+    frame_copy(at + header_bytes, message->body.data, body_bytes);
+    return 0;
+}
+
+size_t
+msg_native_send_run(struct msg_peer *peer, const struct skein_msg *messages, size_t count)
+{
+    struct skein_msg_socket *socket = peer->socket;
+    skein_assert(peer->role == ROLE_PLAIN && peer->writing);
+    if (count == 0 || !is_plain(messages) || socket->options.compression)
+        return 0;
+    size_t spare_bytes = msg_peer_spare_bytes(peer), bytes = 0, sent_count = 0;
+    uint8_t *start = peer->queue.at;
+    for (; sent_count < count && is_plain(&messages[sent_count]); sent_count++) {
+        const struct skein_bytes *body = &messages[sent_count].body;
+        if (body->count > socket->options.message_bytes_max ||
+            bytes + body->count + MSG_FRAMING_BYTES > spare_bytes)
+            break;
+        uint8_t *at = start + bytes;
+        bytes += FRAME_DATA_HEADER_BYTES + body->count;
+        frame_put_data(at, FRAME_DATA, 0, 0, body->count);
+        frame_copy(at + FRAME_DATA_HEADER_BYTES, body->data, body->count);
+    }
+    if (sent_count > 0)
+        count_appended(peer, bytes, sent_count);
+    peer->traffic.sent_count += sent_count;
+    socket->stats.traffic.sent_count += sent_count;
+    return sent_count;
 }
 
 static void
@@ -466,6 +526,12 @@ decode_or_drop(struct msg_peer *peer, const struct frame *frame, struct skein_ms
     return false;
 }
 
+static inline void
+note_latency(struct msg_peer *peer, const struct frame *frame, uint64_t now_us)
+{
+    msg_stats_latency(peer, now_us > frame->stamp_us ? (now_us - frame->stamp_us) * 1000 : 0);
+}
+
 /* Takes over the reference of @body. */
 static inline __attribute__((always_inline)) void
 on_message(struct msg_peer *peer, const struct frame *frame, struct skein_bytes body,
@@ -491,7 +557,7 @@ on_message(struct msg_peer *peer, const struct frame *frame, struct skein_bytes 
         msg_peer_commit(peer, message);
     } else if (peer->role == ROLE_SUBSCRIBE) {
         message->topic = msg_view(peer->input.buffer.buf, frame->topic, frame->topic_bytes);
-        msg_stats_latency(peer, now_us > frame->stamp_us ? (now_us - frame->stamp_us) * 1000 : 0);
+        note_latency(peer, frame, now_us);
         msg_subscriber_deliver(peer, message);
     } else if (peer->role == ROLE_ASK) {
         msg_requests_on_reply(peer, message, frame->id);
@@ -533,6 +599,82 @@ on_bad_header(struct msg_peer *peer, uint8_t type, uint64_t body_bytes)
         msg_peer_fail(peer, -SKEIN_EPROTO, "the peer sent a malformed frame of type 0x%02x", type);
 }
 
+/* Whether on_frame would only add the next plain message to the peer's lane, and count it. */
+static inline bool
+may_take_run(const struct msg_peer *peer)
+{
+    const struct skein_msg_socket *socket = peer->socket;
+    if (peer->role == ROLE_SUBSCRIBE && (!peer->extended || peer->gap_count || peer->next_flags ||
+                                         socket->options.authorize || peer->source.is_announced))
+        return false;
+    return peer->state == PEER_READY && socket->pattern != SKEIN_MSG_PUSH &&
+           !peer->control.resends && peer->sender.deadline_ns == 0 && peer->lane->count > 0 &&
+           !peer->lane->conflates && list_is_empty(&socket->inbox.readable.waiters) &&
+           msg_peer_may_read(peer);
+}
+
+/* Delivers the complete plain messages at the start of the input as on_frame would, but checks the
+ * peer's state and updates the counters only once. Any other frame is left to the caller. */
+static inline __attribute__((always_inline)) void
+take_run_as(struct msg_peer *peer, enum msg_role role, uint64_t now_us)
+{
+    struct skein_msg_socket *socket = peer->socket;
+    struct msg_input *input = &peer->input;
+    struct msg_lane *lane = peer->lane;
+    uint64_t spare_bytes =
+        msg_min(peer->recv_bytes_max - peer->traffic.recv_queue_bytes,
+                socket->partials.inbox_bytes_max - socket->stats.traffic.recv_queue_bytes);
+    uint64_t bytes = 0, count = 0;
+    uint8_t *at = input->at;
+    for (; bytes < spare_bytes && lane->count < lane->capacity; count++, lane->count++) {
+        struct frame frame = {0};
+        size_t left_bytes = (size_t)(input->end - at);
+        if (left_bytes == 0 || *at != (role == ROLE_SUBSCRIBE ? FRAME_TOPIC : FRAME_DATA) ||
+            frame_parse_msg(at, left_bytes, &frame) != FRAME_PARSED || frame.flags != 0 ||
+            frame.body_bytes > body_bytes_max(peer, 0) ||
+            frame.header_bytes + frame.body_bytes > left_bytes ||
+            (role == ROLE_ANSWER && frame.body_bytes == 4) ||
+            (role == ROLE_SUBSCRIBE && frame.id != peer->sequence))
+            break;
+        struct bytes_buf *buf = input->buffer.buf;
+        struct skein_msg *message =
+            msg_inbox_begin(lane, msg_view(buf, at + frame.header_bytes, frame.body_bytes));
+        message->peer = peer->id;
+        message->identity = &peer->identity;
+        if (role == ROLE_ANSWER)
+            message->internal.route_bytes_or_id = frame.id;
+        if (role == ROLE_SUBSCRIBE) {
+            peer->sequence++;
+            message->topic = msg_view(buf, frame.topic, frame.topic_bytes);
+            message->internal.queued_bytes += (uint32_t)frame.topic_bytes;
+            note_latency(peer, &frame, now_us);
+        }
+        bytes += message->internal.queued_bytes;
+        input->message_bytes = frame.header_bytes + frame.body_bytes;
+        at += input->message_bytes;
+    }
+    input->at = at;
+    peer->refs += count;
+    peer->control.read_count += count;
+    peer->traffic.received_count += count;
+    peer->traffic.recv_queue_bytes += bytes;
+    socket->stats.traffic.received_count += count;
+    socket->stats.traffic.recv_queue_bytes += bytes;
+    socket->inbox.count += count;
+}
+
+/* Each role gets a loop of its own, without the tests for the others. */
+static __attribute__((noinline)) void
+take_run(struct msg_peer *peer, uint64_t now_us)
+{
+    if (peer->role == ROLE_PLAIN)
+        take_run_as(peer, ROLE_PLAIN, now_us);
+    else if (peer->role == ROLE_ANSWER)
+        take_run_as(peer, ROLE_ANSWER, now_us);
+    else if (peer->role == ROLE_SUBSCRIBE)
+        take_run_as(peer, ROLE_SUBSCRIBE, now_us);
+}
+
 void
 msg_native_consume(struct msg_peer *peer)
 {
@@ -560,6 +702,8 @@ msg_native_consume(struct msg_peer *peer)
         input->at += bytes;
         input->message_bytes = bytes;
         on_frame(peer, &frame, input->buffer.buf, at + frame.header_bytes, now_us);
+        if (peer->role != ROLE_ASK && frame.flags == 0 && count > bytes && may_take_run(peer))
+            take_run(peer, now_us);
     }
 }
 
