@@ -27,7 +27,7 @@ enum delivery_form {
     DELIVERY_INERT,    /* no need, as the attempt cannot change any data */
     DELIVERY_BLIND,    /* the outcome cannot be looked up */
     DELIVERY_NUMBERED, /* this process can send an inquiry */
-    DELIVERY_RELAYED   /* only the process that originated the request can send an inquiry */
+    DELIVERY_DETOURED  /* only the process that originated the request can send an inquiry */
 };
 
 enum delivery_state {

@@ -75,7 +75,7 @@ waste_of(const struct oracle_view *view)
     const struct host *host = replica->host;
     /* The detour flag counts only while requests are forwarded. Only the next request clears it, so
      * it may date from before the first election. */
-    if (replica->relay.active && !list_is_empty(&replica->forwarded))
+    if (replica->detour.active && !list_is_empty(&replica->forwarded))
         return "goes around its leader";
     /* The remaining signs are counters, which still show what an outage has caused. */
     if (sim_outage_has_begun(view->cluster))
