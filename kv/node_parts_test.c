@@ -52,9 +52,9 @@ wrong_options_body(struct fixture *f)
 }
 
 static void
-note_load(struct kv_machine_tap *tap, struct keyspace *keys, uint64_t *mark)
+note_load(struct kv_machine_tap *tap, struct keyspace *keys, uint64_t *tap_word)
 {
-    *mark = 1;
+    *tap_word = 1;
 }
 
 static void
@@ -64,7 +64,7 @@ check_tap(struct fixture *f)
     struct kv_machine_config config = {.data_dir = f->data, .tap = &tap};
     void *machine = NULL;
     if (CHECK(&f->check, kv_machine_ops.open(&machine, f->data, &config) == 0))
-        CHECK(&f->check, kv_machine_of(machine)->tap_mark == 1);
+        CHECK(&f->check, kv_machine_of(machine)->tap_word == 1);
     kv_machine_ops.close(machine);
 }
 

@@ -200,7 +200,7 @@ exchange_with_peers(struct kv_shortage *shortage)
         shards->reports.own.shortage = own;
         shards->reports.root.node = shortage->peer_node;
         shards->reports.root.shortage = peers;
-        peers = kv_relay_shortage(shards, own, &shortage->peer_node);
+        peers = kv_notes_shortage(shards, own, &shortage->peer_node);
     }
     shortage->is_by_partition = has_map && (own || peers) && !shortage->has_lost_files;
     shortage->peer_reclaims = peers == reclaims;
@@ -249,7 +249,7 @@ exchange_room(struct kv_shortage *shortage, const struct kv_machine_stats *stats
         shortage->shards->reports.root.room_bytes = peers_bytes;
         shortage->shards->reports.own.room_bytes = stats->on_disk ? memory->reported_bytes : 0;
         peers_bytes =
-            amount_min(peers_bytes, kv_relay_room(shortage->shards, memory->reported_bytes));
+            amount_min(peers_bytes, kv_notes_room(shortage->shards, memory->reported_bytes));
     }
     room->has_several_leaders = group_count(shortage) > 1 || map_of(shortage);
     if (stats->on_disk && memory->reported_bytes)
@@ -708,7 +708,7 @@ kv_shortage_start(struct kv_shortage *shortage, struct replica *replica, struct 
                   struct skein_scope *scope)
 {
     *shortage = (struct kv_shortage){.measure = measure,
-                                     .find_short = kv_relay_find_short,
+                                     .find_short = kv_notes_find_short,
                                      .replica = replica,
                                      .shards = shards,
                                      .options = options,

@@ -65,22 +65,23 @@ hand_out_files(struct rebuild *rebuild)
 static bool
 set_aside(struct rebuild *rebuild)
 {
-    struct folder_text mark = {""};
-    /* Without a mark, the partitions stay. Once a cluster is founded, they may be its own. */
+    struct folder_text marker = {""};
+    /* Without a marker, the partitions stay. Once a cluster is founded, they may be its own. */
     if (rebuild->backup && !rebuild->is_founded)
-        mark = folder_format("%s-%u", rebuild->backup_id, rebuild->cluster->options.attempt);
+        marker = folder_format("%s-%u", rebuild->backup_id, rebuild->cluster->options.attempt);
     rebuild_for_each (site, rebuild)
-        if (mark.text[0] && !strstr(mark.text, admin_text(site->facts, "cluster")))
-            mark = folder_format("%s-%s", mark.text, admin_text(site->facts, "cluster"));
-    rebuild->mark = mark;
+        if (marker.text[0] && !strstr(marker.text, admin_text(site->facts, "cluster")))
+            marker = folder_format("%s-%s", marker.text, admin_text(site->facts, "cluster"));
+    rebuild->marker = marker;
     rebuild_for_each (site, rebuild) {
-        struct folder_text command = folder_format("skein cluster set-aside %s --data %s",
-                                                   mark.text[0] ? remote_quote(mark.text).text : "",
-                                                   remote_quote(site->dir.text).text);
+        struct folder_text command =
+            folder_format("skein cluster set-aside %s --data %s",
+                          marker.text[0] ? remote_quote(marker.text).text : "",
+                          remote_quote(site->dir.text).text);
         if (site->is_kept || (!rebuild->backup && (site == rebuild->founder || site->is_data_node)))
             continue;
-        uint64_t wanted_bytes = mark.text[0] ? rebuild_wanted_bytes(rebuild, site) : 0;
-        if (mark.text[0] && rebuild->cluster->options.removes_replaced)
+        uint64_t wanted_bytes = marker.text[0] ? rebuild_wanted_bytes(rebuild, site) : 0;
+        if (marker.text[0] && rebuild->cluster->options.removes_replaced)
             command = folder_format("%s --remove-replaced", command.text);
         else if (admin_integer(site->facts, "spare_bytes") > 0 &&
                  admin_integer(site->facts, "free_bytes") < (int64_t)wanted_bytes)
@@ -100,7 +101,8 @@ restore_founder(const struct rebuild *rebuild)
     struct folder_list command = {""}, advice;
     folder_append(
         &command, "",
-        folder_format(CLUSTER_REBUILD_VARIABLE "=%s", remote_quote(rebuild->mark.text).text).text);
+        folder_format(CLUSTER_REBUILD_VARIABLE "=%s", remote_quote(rebuild->marker.text).text)
+            .text);
     /* The room was measured on the data's disk. */
     folder_append(&command, " ",
                   folder_format("TMPDIR=%s skein snapshot restore - --data %s --node %u", dir.text,

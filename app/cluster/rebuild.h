@@ -15,8 +15,8 @@
  * - No directory changes until each machine was seen without an old node, or was named as lost.
  * - A directory's last state is deleted only on the operator's order. Its history and its spare
  *   checkpoints go if the disk needs that.
- * - A backup is written only into a directory that has its mark, and "done" is said only of a
- * cluster whose founder has that mark. So two restores at once cannot pass for each other.
+ * - A backup is written only into a directory that has its marker, and "done" is said only of a
+ * cluster whose founder has that marker. So two restores at once cannot pass for each other.
  * - The progress is on the machines, and not in the folder. So a repetition from any copy of it
  *   finds the new cluster, and touches no directory that belongs to it.
  *
@@ -64,7 +64,7 @@ struct rebuild {
     uint64_t backup_ms; /* the moment that it has; 0 if only the file can tell */
     char backup_id[33];
     bool is_rdb, was_partitioned;
-    struct folder_text mark;
+    struct folder_text marker;
     json_t *view, *fingerprints; /* of a cluster that has a majority; either may be NULL */
     bool has_majority;           /* of some cluster, when the command began */
     struct site *founder;

@@ -24,10 +24,10 @@
  * and not as a new restore. */
 #define REPETITION_SECONDS 3600
 
-/* ---- the marks: BACKUP-ATTEMPT, and then the ids of the clusters that it was to replace ---- */
+/* ---- the markers: BACKUP-ATTEMPT, and then the ids of the clusters that it was to replace ---- */
 
 static const char *
-mark_of(const struct site *site)
+marker_of(const struct site *site)
 {
     return admin_text(site->facts, "restored_from");
 }
@@ -36,13 +36,13 @@ unsigned long
 rebuild_attempt_of(const struct rebuild *rebuild, const struct site *site)
 {
     size_t bytes = strlen(rebuild->backup_id);
-    if (strncmp(mark_of(site), rebuild->backup_id, bytes) != 0 || !mark_of(site)[bytes])
+    if (strncmp(marker_of(site), rebuild->backup_id, bytes) != 0 || !marker_of(site)[bytes])
         return 0;
-    return strtoul(mark_of(site) + bytes + 1, NULL, 10);
+    return strtoul(marker_of(site) + bytes + 1, NULL, 10);
 }
 
 static bool
-is_marked(const struct rebuild *rebuild, const struct site *site)
+has_marker(const struct rebuild *rebuild, const struct site *site)
 {
     return rebuild_attempt_of(rebuild, site) >= rebuild->cluster->options.attempt;
 }
@@ -56,17 +56,17 @@ has_strayed(struct rebuild *rebuild, const struct site *site)
     if (!admin_is_true(site->facts, "admitted"))
         return false;
     rebuild_for_each (other, rebuild)
-        if (admin_is_true(other->facts, "restored_here") && !is_marked(rebuild, other) &&
+        if (admin_is_true(other->facts, "restored_here") && !has_marker(rebuild, other) &&
             cluster_field_is(other->facts, "cluster", cluster))
             return true;
-    return strstr(mark_of(site), cluster) != NULL;
+    return strstr(marker_of(site), cluster) != NULL;
 }
 
 struct site *
 rebuild_find_restored(struct rebuild *rebuild)
 {
     rebuild_for_each (site, rebuild)
-        if (is_marked(rebuild, site) && admin_is_true(site->facts, "admitted") &&
+        if (has_marker(rebuild, site) && admin_is_true(site->facts, "admitted") &&
             !has_strayed(rebuild, site))
             return site;
     return NULL;
@@ -79,7 +79,7 @@ is_over(struct rebuild *rebuild)
 {
     rebuild_for_each (site, rebuild) {
         const json_t *age_s = json_object_get(site->facts, "restored_seconds_ago");
-        if (!is_marked(rebuild, site))
+        if (!has_marker(rebuild, site))
             continue;
         if (has_strayed(rebuild, site) ||
             (age_s && (!rebuild->has_majority || json_integer_value(age_s) > REPETITION_SECONDS)))
@@ -94,9 +94,9 @@ recall_choice(struct rebuild *rebuild)
 {
     const char *request = rebuild->source->request;
     rebuild_for_each (site, rebuild) {
-        snprintf(rebuild->backup_id, sizeof rebuild->backup_id, "%s", mark_of(site));
+        snprintf(rebuild->backup_id, sizeof rebuild->backup_id, "%s", marker_of(site));
         if (strncmp(rebuild->backup_id, request, strlen(request)) == 0 &&
-            is_marked(rebuild, site) && !is_over(rebuild))
+            has_marker(rebuild, site) && !is_over(rebuild))
             return true;
     }
     rebuild->backup_id[0] = '\0';

@@ -256,7 +256,7 @@ int follow_replication_wait(struct follow *follow, struct follow_replication *re
 
 /* ---- marker.c ---- */
 
-enum follow_stage { FOLLOW_UNMARKED, FOLLOW_LOADING, FOLLOW_COMPLETE };
+enum follow_stage { FOLLOW_NO_MARKER, FOLLOW_LOADING, FOLLOW_COMPLETE };
 
 struct follow_marker {
     enum follow_stage stage;
@@ -268,7 +268,7 @@ struct follow_marker {
  * text. */
 void follow_marker_format(const struct follow *follow, enum follow_stage stage,
                           char out[FOLLOW_MARKER_BYTES]);
-/* follow_marker_parse - parse a marker. Any other text gives the stage FOLLOW_UNMARKED. */
+/* follow_marker_parse - parse a marker. Any other text gives the stage FOLLOW_NO_MARKER. */
 void follow_marker_parse(const char *text, struct follow_marker *out);
 
 /* ---- target.c ---- */

@@ -21,7 +21,7 @@ arguments_of(const struct history_request *request)
         return json_pack("{s:i,s:s,s:I,s:I}", "node", (int)request->node, "file", request->file,
                          "offset", (json_int_t)request->offset, "index",
                          (json_int_t)request->number);
-    skein_assert(request->action == HISTORY_LIST_MARKED);
+    skein_assert(request->action == HISTORY_LIST_WATERMARKS);
     return json_object();
 }
 
@@ -94,7 +94,7 @@ ask(struct history_source *base, const struct history_request *request, struct w
     struct manage_result result = {0};
     if (!source->waits_for_majority && manage_uses_resp())
         json_object_set_new(call.args, "stale", json_true());
-    bool is_answered = request->action == HISTORY_LIST_MARKED
+    bool is_answered = request->action == HISTORY_LIST_WATERMARKS
                            ? send_survey(source, &call, &result)
                            : manage_send(&call, &result, skein_deadline_in(timeout_ns));
     json_decref(call.args);

@@ -142,8 +142,8 @@ print_verdict(const struct wal_inspect *log)
     if (log->verdict == WAL_INSPECT_REPAIRABLE)
         printf("it had promised to group %u: term %" PRIu64 ", vote %" PRIx64
                ", entries up to %" PRIu64 " of term %" PRIu64 "\n",
-               log->mark.group, log->mark.state.hard_state.term, log->mark.state.hard_state.vote,
-               log->mark.last_index, log->mark.last_term);
+               log->summary.group, log->summary.state.hard_state.term,
+               log->summary.state.hard_state.vote, log->summary.last_index, log->summary.last_term);
     if (remedies[log->verdict])
         printf("%s\n", remedies[log->verdict]);
 }
@@ -248,7 +248,7 @@ check_partitions(const struct skein_names *names, struct wal_inspect *total,
         if (log.verdict > total->verdict) {
             total->verdict = log.verdict;
             total->log.torn_bytes = log.log.torn_bytes;
-            total->mark = log.mark;
+            total->summary = log.summary;
             memcpy(total->why, log.why, sizeof total->why);
         }
         wal_inspect_deinit(&log);

@@ -153,8 +153,8 @@ slot_of(struct etcd_slices *slices, const struct etcd_interest *interest, unsign
     return &slices->recent[(hash >> 48) % ETCD_COUNT_OF(slices->recent)];
 }
 
-/* A rehearsal suspends, so it must not use the shared index. */
-struct rehearsal {
+/* A dry run suspends, so it must not use the shared index. */
+struct dry_run {
     struct etcd_slice empty;
     struct etcd_keys keys;
     bool is_indexed;
@@ -163,16 +163,16 @@ struct rehearsal {
 };
 
 static void
-rehearse_fill(struct etcd_store *scratch, const void *arg, size_t unused)
+dry_run_fill(struct etcd_store *scratch, const void *arg, size_t unused)
 {
-    const struct rehearsal *rehearsal = arg;
-    struct etcd_slice slice = rehearsal->empty;
+    const struct dry_run *dry_run = arg;
+    struct etcd_slice slice = dry_run->empty;
     struct etcd_index *index;
-    if (rehearsal->is_indexed) {
-        (void)add_events_at(&slice, scratch, &rehearsal->positions, slice.last);
+    if (dry_run->is_indexed) {
+        (void)add_events_at(&slice, scratch, &dry_run->positions, slice.last);
     } else if ((index = skein_alloc(sizeof(*index)))) {
-        etcd_index_init(index, rehearsal->index_bytes_max);
-        fill(&slice, index, scratch, rehearsal->keys);
+        etcd_index_init(index, dry_run->index_bytes_max);
+        fill(&slice, index, scratch, dry_run->keys);
         etcd_index_clear(index);
         skein_free(index);
     }
@@ -189,23 +189,23 @@ etcd_slice_read_ahead(struct etcd_slices *slices, struct etcd_store *store,
         first <= store->meta.origin ||
         (cached->interest_id == interest->id && cached->flags == flags && cached->first == first))
         return;
-    struct rehearsal rehearsal = {
+    struct dry_run dry_run = {
         .empty = {.flags = flags, .first = first, .last = last, .events.pool = slices->pool},
         .keys = interest->keys,
         .index_bytes_max = slices->index.bytes_max};
     struct etcd_buffer selected = {0};
     const struct etcd_block *block;
     while (first <= last &&
-           rehearsal.positions.count < SLICE_CHANGE_COUNT * sizeof(struct etcd_position) &&
+           dry_run.positions.count < SLICE_CHANGE_COUNT * sizeof(struct etcd_position) &&
            (block = etcd_index_find(&slices->index, first)) &&
            etcd_block_select(block, interest->keys, first, &selected)) {
-        etcd_put_raw(&rehearsal.positions, selected.data, selected.count);
-        rehearsal.is_indexed = true;
+        etcd_put_raw(&dry_run.positions, selected.data, selected.count);
+        dry_run.is_indexed = true;
         first = block->last + 1;
     }
     etcd_buffer_deinit(&selected);
-    etcd_store_rehearse(store, rehearse_fill, &rehearsal, 1);
-    etcd_buffer_deinit(&rehearsal.positions);
+    etcd_store_dry_run(store, dry_run_fill, &dry_run, 1);
+    etcd_buffer_deinit(&dry_run.positions);
 }
 
 const struct etcd_slice *

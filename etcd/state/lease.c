@@ -64,7 +64,7 @@ etcd_lease_first_due(struct etcd_store *store)
     return id;
 }
 
-/* A revocation cannot go on after a miss, so a rehearsal first asks for all its rows. */
+/* A revocation cannot go on after a miss, so a dry run first asks for all its rows. */
 static void
 read_rows_of(struct etcd_store *store, int64_t id)
 {
@@ -149,7 +149,7 @@ etcd_apply_revoke(struct etcd_context *context, const void *message)
     const Etcdserverpb__LeaseRevokeRequest *request = message;
     if (!etcd_may_use_lease(context, ETCD_WRITE, request->id))
         return ETCD_PERMISSION_DENIED;
-    if (context->store->is_rehearsal && !context->store->failure)
+    if (context->store->is_dry_run && !context->store->failure)
         read_rows_of(context->store, request->id);
     return etcd_lease_revoke(context->store, request->id) ? ETCD_OK : ETCD_LEASE_NOT_FOUND;
 }

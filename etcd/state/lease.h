@@ -26,7 +26,7 @@ void etcd_lease_add(struct etcd_store *store, int64_t id, int64_t ttl_s, int64_t
 int64_t etcd_lease_first_due(struct etcd_store *store);
 /* etcd_lease_revoke - delete a lease, and its keys in one revision. False if it is unknown. */
 bool etcd_lease_revoke(struct etcd_store *store, int64_t id);
-/* etcd_lease_read_due - in a rehearsal, ask for the rows of the leases that are about to end. */
+/* etcd_lease_read_due - in a dry run, ask for the rows of the leases that are about to end. */
 void etcd_lease_read_due(struct etcd_store *store, size_t count_max);
 
 #endif

@@ -262,7 +262,7 @@ struct upcoming {
 /* Makes a dry run of a command, to read its rows ahead. It builds the reply too, because that
  * also reads rows, and any node may have to build it. */
 static void
-rehearse_command(struct etcd_store *scratch, const void *arg, size_t index)
+dry_run_command(struct etcd_store *scratch, const void *arg, size_t index)
 {
     const struct upcoming *upcoming = arg;
     const struct skein_command *command = &upcoming->commands[index];
@@ -281,7 +281,7 @@ throttle(void *machine)
     struct upcoming upcoming = {.reply_bytes_max = store->replies.bytes_max};
     int rc = skein_table_throttle(store->table);
     size_t count = skein_command_upcoming(&upcoming.commands);
-    etcd_store_rehearse(store, rehearse_command, &upcoming, count);
+    etcd_store_dry_run(store, dry_run_command, &upcoming, count);
     return rc;
 }
 

@@ -22,7 +22,7 @@ etcd_store_snapshot(const struct etcd_store *store, struct etcd_store *out_snaps
     skein_table_allow_waits(out_snapshot->table);
 }
 
-struct rehearsal {
+struct dry_run {
     etcd_step_fn *step;
     const void *arg;
     struct etcd_meta first, meta; /* before all steps, and before the next */
@@ -31,29 +31,29 @@ struct rehearsal {
 static void
 run_step(void *arg, struct skein_table *table, size_t index)
 {
-    struct rehearsal *rehearsal = arg;
+    struct dry_run *dry_run = arg;
     if (index == 0)
-        rehearsal->meta = rehearsal->first;
-    struct etcd_store scratch = {.table = table, .meta = rehearsal->meta, .is_rehearsal = true};
-    rehearsal->step(&scratch, rehearsal->arg, index);
+        dry_run->meta = dry_run->first;
+    struct etcd_store scratch = {.table = table, .meta = dry_run->meta, .is_dry_run = true};
+    dry_run->step(&scratch, dry_run->arg, index);
     if (!scratch.failure && !scratch.has_missed)
-        rehearsal->meta = scratch.meta;
+        dry_run->meta = scratch.meta;
     etcd_buffer_deinit(&scratch.key);
     etcd_buffer_deinit(&scratch.value);
 }
 
 void
-etcd_store_rehearse(struct etcd_store *store, etcd_step_fn *step, const void *arg, size_t count)
+etcd_store_dry_run(struct etcd_store *store, etcd_step_fn *step, const void *arg, size_t count)
 {
     if (store->is_on_disk && !store->failure)
-        skein_table_rehearse(store->table, run_step, &(struct rehearsal){step, arg, store->meta},
+        skein_table_rehearse(store->table, run_step, &(struct dry_run){step, arg, store->meta},
                              count);
 }
 
 void
 etcd_store_skip_miss(struct etcd_store *store)
 {
-    if (!store->is_rehearsal || store->failure != -SKEIN_EAGAIN)
+    if (!store->is_dry_run || store->failure != -SKEIN_EAGAIN)
         return;
     store->failure = 0;
     store->has_missed = true;

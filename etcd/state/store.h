@@ -46,7 +46,7 @@ struct etcd_store {
     int failure;
     bool is_snapshot; /* its reads may suspend */
     bool is_on_disk;
-    bool is_rehearsal, has_missed;
+    bool is_dry_run, has_missed;
     uint32_t read_count;
     struct etcd_observer observer;
     /* The large replies of one log entry may take bytes_max together; 0: any amount. */
@@ -102,12 +102,12 @@ void etcd_store_close(struct etcd_store *store);
 void etcd_store_fail(struct etcd_store *store, int rc);
 /* etcd_store_error - the store's failure if it has one, and else @error. */
 enum etcd_error etcd_store_error(const struct etcd_store *store, enum etcd_error error);
-/* etcd_store_rehearse - run @count steps on a scratch copy of @store, so that they then find their
+/* etcd_store_dry_run - run @count steps on a scratch copy of @store, so that they then find their
  * rows in memory (skein_table_rehearse). It suspends only if the table is cold. */
 typedef void etcd_step_fn(struct etcd_store *scratch, const void *arg, size_t index);
-void etcd_store_rehearse(struct etcd_store *store, etcd_step_fn *step, const void *arg,
-                         size_t count);
-/* etcd_store_skip_miss - in a rehearsal, go on after a row that was not in memory, so that the next
+void etcd_store_dry_run(struct etcd_store *store, etcd_step_fn *step, const void *arg,
+                        size_t count);
+/* etcd_store_skip_miss - in a dry run, go on after a row that was not in memory, so that the next
  * ones are fetched with it. What follows must not depend on that row. */
 void etcd_store_skip_miss(struct etcd_store *store);
 

@@ -41,7 +41,7 @@ etcd_apply_tick(struct etcd_context *context, const void *message)
         return ETCD_OK;
     if (tick->clock_ms == meta->clock_ms && tick->elapsed_ms <= ETCD_CLOCK_STEP_MS_MAX)
         meta->clock_ms += tick->elapsed_ms;
-    if (store->is_rehearsal)
+    if (store->is_dry_run)
         etcd_lease_read_due(store, EXPIRY_COUNT_MAX);
     for (size_t i = 0; i < EXPIRY_COUNT_MAX; i++)
         if (!etcd_lease_revoke(store, etcd_lease_first_due(store)))

@@ -29,7 +29,7 @@ enum kv_feature {
     KV_FEATURE_ORIGINS = KV_EDITION_FIELDS,  /* a batch names its tracking client */
     KV_FEATURE_USERS = KV_EDITION_USERS,
     /* Added in release 0.4.0. */
-    KV_FEATURE_MULTI_MARK = KV_EDITION_REDIS_8,      /* the flag kv_context.in_multi */
+    KV_FEATURE_MULTI_FLAG = KV_EDITION_REDIS_8,      /* the flag kv_context.in_multi */
     KV_FEATURE_RETRY_RULES = KV_EDITION_REDIS_8,     /* kv_batch_checksum ignores rules */
     KV_FEATURE_SCRIPT_SHORTAGE = KV_EDITION_REDIS_8, /* a script carries an enum kv_lack */
     KV_FEATURE_TXN_TIME = KV_EDITION_TXN_TIME,       /* every transaction needs this */

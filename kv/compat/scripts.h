@@ -21,7 +21,7 @@ bool kv_compat_script_may_call(const struct kv_exec *exec, const struct kv_comma
                                const struct kv_arg *argv, uint32_t argc);
 /* kv_compat_script_may_span - whether the running script may become a transaction. */
 bool kv_compat_script_may_span(const struct kv_exec *exec);
-/* kv_compat_marks_multi - whether such a batch tells a MULTI from a pipeline. 0.3.0's do not. */
-bool kv_compat_marks_multi(uint8_t batch_edition);
+/* kv_compat_flags_multi - whether such a batch tells a MULTI from a pipeline. 0.3.0's do not. */
+bool kv_compat_flags_multi(uint8_t batch_edition);
 
 #endif

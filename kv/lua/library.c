@@ -178,8 +178,8 @@ push_library(lua_State *state, struct kv_arg code)
 {
     struct kv_lua *vm = vm_of(state);
     size_t skipped = vm_first_line(code).count;
-    /* A silent run is a rehearsal, which must not change the library's local variables. */
-    enum vm_slot cache = vm->run->is_silent ? VM_REHEARSED : VM_CACHE;
+    /* A silent run is a dry run, which must not change the library's local variables. */
+    enum vm_slot cache = vm->run->is_silent ? VM_DRY_RUN_CACHE : VM_CACHE;
     clear_arguments(state);
     vm_cache_find(state, cache, code);
     if (lua_istable(state, -1))

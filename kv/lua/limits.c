@@ -176,7 +176,7 @@ open_state(struct kv_lua *vm)
     lua_newtable(vm->state);
     lua_rawseti(vm->state, LUA_REGISTRYINDEX, VM_CACHE);
     lua_newtable(vm->state);
-    lua_rawseti(vm->state, LUA_REGISTRYINDEX, VM_REHEARSED);
+    lua_rawseti(vm->state, LUA_REGISTRYINDEX, VM_DRY_RUN_CACHE);
     vm_open_sandbox(vm->state);
     vm->run->steps = steps;
 }

@@ -23,11 +23,11 @@
 
 /* Fixed places in the registry. */
 enum vm_slot {
-    VM_GLOBALS = 1, /* the table behind the read-only _G */
-    VM_READ_ONLY,   /* each read-only proxy to the table behind it */
-    VM_CACHE,       /* script text to its function, and library code to its functions */
-    VM_REHEARSED,   /* library code to the copies of its functions that rehearsals call */
-    VM_LOADING      /* the functions of the library being loaded, or nil */
+    VM_GLOBALS = 1,   /* the table behind the read-only _G */
+    VM_READ_ONLY,     /* each read-only proxy to the table behind it */
+    VM_CACHE,         /* script text to its function, and library code to its functions */
+    VM_DRY_RUN_CACHE, /* library code to the copies of its functions that dry runs call */
+    VM_LOADING        /* the functions of the library being loaded, or nil */
 };
 
 struct vm_json_settings {

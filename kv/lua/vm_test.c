@@ -200,7 +200,7 @@ change(struct prng *prng, struct table *table, struct table *model)
 static void
 change_and_undo(struct prng *prng, struct table *overlay)
 {
-    table_overlay_mark(overlay);
+    table_overlay_savepoint(overlay);
     for (uint64_t n = prng_below(prng, prng_chance(prng, 1, 100) ? 900 : 6); n > 0; n--) {
         uint8_t key = (uint8_t)prng_below(prng, 24), *data;
         if (overlay->ops->edit(overlay, &key, 1, 1, &data) == 0) {
@@ -232,7 +232,7 @@ an_overlay_is_a_table(void **state)
                 overlay->ops->clear(overlay);
                 model->ops->clear(model);
             }
-            /* An edit of the base that precedes the mark remains. */
+            /* An edit of the base that precedes the savepoint remains. */
             uint8_t key = (uint8_t)prng_below(&prng, 24), *data;
             if (overlay->ops->edit(overlay, &key, 1, 1, &data) == 0) {
                 overlay->ops->preserve(overlay, data, 0, 1);
@@ -260,7 +260,7 @@ an_overlay_skips_removed_rows(void **state)
         assert_int_equal(model->ops->put(model, &key, 1, bytes_borrow(&key, 1)), 0);
     }
     assert_int_equal(table_overlay_open(&overlay, base), 0);
-    table_overlay_mark(overlay);
+    table_overlay_savepoint(overlay);
     for (uint8_t key = 0; key < 150; key++) {
         assert_int_equal(overlay->ops->remove(overlay, &key, 1), 0);
         assert_int_equal(model->ops->remove(model, &key, 1), 0);

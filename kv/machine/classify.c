@@ -9,7 +9,7 @@
 #include "kv/machine/exec.h"
 #include "kv/machine/long_work.h"
 #include "kv/machine/machine_internal.h"
-#include "kv/machine/rehearsal.h"
+#include "kv/machine/dry_run.h"
 #include "kv/machine/shared.h"
 #include "kv/machine/trial.h"
 #include "table/cold.h"
@@ -19,7 +19,7 @@
 
 struct traits {
     struct kv_batch_reader start;
-    struct kv_shared marks;
+    struct kv_shared markers;
     struct kv_returns returns;
     bool has_script;
     bool may_take_long;
@@ -50,7 +50,7 @@ survey(struct bytes batch, struct kv_pending_writes *writes, struct traits *out)
             continue;
         }
         if (command->internal && reader.edition >= KV_EDITION_SHARED)
-            kv_shared_note(&out->marks, argv, argc, reader.left == 0);
+            kv_shared_note(&out->markers, argv, argc, reader.left == 0);
         enum kv_amplifies amplifies = kv_command_amplifies(command);
         if (amplifies > out->amplifies)
             out->amplifies = amplifies;
@@ -131,13 +131,13 @@ may_exceed_limits(struct machine *machine, struct bytes batch, const struct trai
         return true;
     if (traits->may_take_long && ask(machine, may_take_long, batch))
         return true;
-    if (!traits->marks.is_strict && !traits->marks.growth_bytes_max)
+    if (!traits->markers.is_strict && !traits->markers.growth_bytes_max)
         return false;
     if (kv_shared_replies_fit(keys, &traits->start.limits,
                               kv_bound_by_longest(keys, &machine->pending, &traits->returns)))
         return false;
-    return ask(machine, traits->marks.is_strict ? may_overflow_by_bound : may_overflow_by_estimate,
-               batch);
+    return ask(machine,
+               traits->markers.is_strict ? may_overflow_by_bound : may_overflow_by_estimate, batch);
 }
 
 /* The guards for memory and time judge the applied state. That is close enough for a strict batch
@@ -146,7 +146,7 @@ static bool
 is_uncertain(const struct machine *machine, const struct traits *traits)
 {
     const struct kv_pending_writes *pending = &machine->pending;
-    if (pending->is_unknown || machine->keys.loading || traits->marks.growth_bytes_max)
+    if (pending->is_unknown || machine->keys.loading || traits->markers.growth_bytes_max)
         return true;
     if (traits->amplifies != KV_AMPLIFIES_NOTHING && kv_room_is_limited(machine->keys.room) &&
         (pending->renames || pending->longest_bytes > KV_ROOM_SMALL_BYTES))
@@ -170,7 +170,7 @@ kv_machine_classify(void *opaque, struct bytes batch, uint16_t edition,
     }
     if (traits.has_script && kv_compat_resolves(traits.start.edition, edition))
         return REPLICA_RESOLVE_NEEDED;
-    if (traits.marks.is_strict && is_uncertain(machine, &traits))
+    if (traits.markers.is_strict && is_uncertain(machine, &traits))
         return REPLICA_RESOLVE_TRIAL;
     if (!machine->keys.loading && may_exceed_limits(machine, batch, &traits))
         return REPLICA_RESOLVE_TRIAL;

@@ -34,11 +34,11 @@ const char *kv_evict_policy_name(enum kv_evict_policy policy);
 void kv_usage_track(struct keyspace *keys, enum kv_evict_policy policy);
 /* kv_usage_touch - @key is being used. keys->usage is not NULL. */
 void kv_usage_touch(struct keyspace *keys, struct kv_arg key);
-/* kv_usage_record - from now on, also append a mark of each use to @marks; NULL ends that. A mark
- * is the low 32 bits of the key's hash. keys->usage is not NULL. */
-void kv_usage_record(struct keyspace *keys, struct wire_writer *marks);
-/* kv_usage_take_marks - count the uses that another node has recorded. */
-void kv_usage_take_marks(struct keyspace *keys, struct bytes marks);
+/* kv_usage_record - from now on, also append a record of each use to @usage_records; NULL ends
+ * that. A mark is the low 32 bits of the key's hash. keys->usage is not NULL. */
+void kv_usage_record(struct keyspace *keys, struct wire_writer *usage_records);
+/* kv_usage_take_records - count the uses that another node has recorded. */
+void kv_usage_take_records(struct keyspace *keys, struct bytes usage_records);
 /* kv_usage_worth - higher for a key that was used more recently, or more often. */
 uint64_t kv_usage_worth(const struct keyspace *keys, const struct keyspace_item *item);
 

@@ -69,10 +69,11 @@ void kv_exec_double(struct kv_exec *exec, double value);
 void kv_exec_number(struct kv_exec *exec, const char *text, size_t count); /* a formatted double */
 /* kv_exec_replying - is a reply still being built? If not, a read can stop. */
 bool kv_exec_replying(const struct kv_exec *exec);
-/* kv_exec_mark and kv_exec_array_at - put the head of an array before elements already replied. */
-size_t kv_exec_mark(const struct kv_exec *exec);
-void kv_exec_array_at(struct kv_exec *exec, size_t mark, uint64_t count);
-void kv_exec_set_at(struct kv_exec *exec, size_t mark, uint64_t count);
+/* kv_exec_position and kv_exec_array_at - put the head of an array before elements already replied.
+ */
+size_t kv_exec_position(const struct kv_exec *exec);
+void kv_exec_array_at(struct kv_exec *exec, size_t reply_start, uint64_t count);
+void kv_exec_set_at(struct kv_exec *exec, size_t reply_start, uint64_t count);
 /* kv_exec_help - the reply to the subcommand HELP; @lines ends with NULL. */
 void kv_exec_help(struct kv_exec *exec, const char *const *lines);
 /* kv_exec_room - bytes that may still be added to the reply. */

@@ -13,7 +13,7 @@
 #include "kv/machine/machine_internal.h"
 #include "kv/machine/types/object.h"
 #include "kv/machine/types/page.h"
-#include "kv/machine/rehearsal.h"
+#include "kv/machine/dry_run.h"
 #include "kv/machine/scripting.h"
 #include "kv/machine/takes.h"
 #include "kv/machine/trial.h"
@@ -694,7 +694,7 @@ kv_machine_warm_read(void *opaque, struct bytes batch, uint64_t now_ms)
     if (!table_is_cold(machine->keys.table))
         return false;
     kv_warm_named_keys(machine, &batch, 1);
-    kv_rehearse_aside(machine, batch, now_ms);
+    kv_dry_run_aside(machine, batch, now_ms);
     return !machine->keys.loading && !kv_ask_or_assume(machine, is_long_when_cold, batch);
 }
 

@@ -150,13 +150,13 @@ kv_machine_limit_query(struct kv_exec *exec, size_t start)
         exec->out_bytes_max = start + bytes;
 }
 
-/* A read has changed nothing, so it can fail alone. Its reply began at the offset @mark. */
+/* A read has changed nothing, so it can fail alone. Its reply began at the offset @reply_start. */
 static __attribute__((noinline)) void
-refuse_read(struct kv_exec *exec, size_t mark)
+refuse_read(struct kv_exec *exec, size_t reply_start)
 {
     exec->keys->failure = 0;
     if (exec->out)
-        exec->out->count = mark;
+        exec->out->count = reply_start;
     kv_exec_error(exec, KV_REPLY_NO_ROOM);
 }
 
@@ -200,13 +200,13 @@ run_batch(struct machine *machine, const struct replica_command *command, struct
         exec.admin = reader.context.admin;
         exec.is_traced = reader.context.is_traced;
         exec.rules = reader.context.rules;
-        size_t mark = reply ? reply->count : 0;
+        size_t reply_start = reply ? reply->count : 0;
         if (!machine->intercepts || !kv_machine_replace(machine, &exec, &reader, argc))
             run_command(machine, &exec, argc, may_write);
         if (machine->keys.failure == -SKEIN_ENOMEM && may_refuse)
-            refuse_read(&exec, mark);
+            refuse_read(&exec, reply_start);
         machine->keys.command_count += may_write;
-        if (mark - start > OUTCOME_REPLY_BYTES_MAX && command->is_spare)
+        if (reply_start - start > OUTCOME_REPLY_BYTES_MAX && command->is_spare)
             exec.out = NULL;
         if (++done_count % KV_PREPARED_COMMANDS == 0)
             prepare_next(machine, &reader);
@@ -277,7 +277,7 @@ kv_machine_apply(void *opaque, const struct replica_command *command, struct wir
     if (machine->tap && !machine->unread) {
         struct bytes made = reply_since(reply, start);
         bool is_whole = reply && !(command->is_spare && made.count > OUTCOME_REPLY_BYTES_MAX);
-        machine->tap->on_applied(machine->tap, &machine->keys, &machine->tap_mark, command,
+        machine->tap->on_applied(machine->tap, &machine->keys, &machine->tap_word, command,
                                  is_whole ? &made : NULL);
     }
 }
@@ -289,7 +289,7 @@ query(struct machine *machine, const struct replica_command *command, struct wir
 {
     struct kv_machine_tap *tap = machine->tap;
     size_t start = reply ? reply->count : 0;
-    uint64_t expected = tap ? tap->on_query(tap, &machine->keys, machine->tap_mark, command) : 0;
+    uint64_t expected = tap ? tap->on_query(tap, &machine->keys, machine->tap_word, command) : 0;
     if (machine->scripting)
         kv_scripting_begin(machine->scripting, KV_SCRIPT_QUERY, command, command->is_long);
     uint64_t log_ms = machine->keys.time_ms; /* restored below, because KV_FETCH_AT changes it */
@@ -320,9 +320,9 @@ kv_machine_query(void *opaque, const struct replica_command *command, struct wir
 {
     struct machine *machine = kv_machine_of(opaque);
     if (!command->pause) {
-        bool records = command->use_marks && machine->keys.usage;
+        bool records = command->usage_records && machine->keys.usage;
         if (records)
-            kv_usage_record(&machine->keys, command->use_marks);
+            kv_usage_record(&machine->keys, command->usage_records);
         query(machine, command, reply);
         if (records)
             kv_usage_record(&machine->keys, NULL);
@@ -394,7 +394,7 @@ kv_machine_snapshot_save(void *opaque, struct replica_sink *sink)
     if (machine->keys.failure)
         return machine->keys.failure;
     if (machine->tap)
-        machine->tap->on_save(machine->tap, &machine->keys, machine->tap_mark);
+        machine->tap->on_save(machine->tap, &machine->keys, machine->tap_word);
     wire_put_u8(&head, SNAPSHOT_VERSION);
     wire_put_u64(&head, machine->keys.time_ms);
     wire_put_u64(&head, machine->keys.expired_total);
@@ -453,7 +453,7 @@ check_rows(struct keyspace *keys, const struct wire_writer *rows, struct keyspac
 }
 
 static void
-rehearse_checks(void *context, struct table *view)
+dry_run_checks(void *context, struct table *view)
 {
     const struct loading *loading = context;
     struct keyspace keys = loading->machine->keys;
@@ -470,7 +470,7 @@ check_deferred(struct loading *loading)
     struct keyspace *keys = &loading->machine->keys;
     int rc = 0;
     if (loading->deferred.count > 0 && table_is_cold(keys->table))
-        table_rehearse(keys->table, rehearse_checks, loading, true);
+        table_dry_run(keys->table, dry_run_checks, loading, true);
     check_rows(keys, &loading->deferred, &loading->tally, &rc);
     loading->deferred.count = 0;
     return rc;
@@ -556,7 +556,7 @@ kv_machine_snapshot_load(void *opaque, struct replica_source *source)
     if (machine->keys.listener.loaded)
         machine->keys.listener.loaded(machine->keys.listener.owner);
     if (machine->tap)
-        machine->tap->on_load(machine->tap, &machine->keys, &machine->tap_mark);
+        machine->tap->on_load(machine->tap, &machine->keys, &machine->tap_word);
     return rc;
 }
 

@@ -4,7 +4,7 @@
 #include "kv/compat/plain_layout.h"
 #include "kv/machine/exec.h"
 #include "kv/machine/machine_internal.h"
-#include "kv/machine/rehearsal.h"
+#include "kv/machine/dry_run.h"
 #include "skein/error.h"
 #include "skein/fiber.h"
 #include "table/cold.h"
@@ -23,7 +23,7 @@ kv_machine_persist(void *opaque, struct bytes note)
     if (machine->keys.failure)
         return machine->keys.failure;
     if (machine->tap)
-        machine->tap->on_save(machine->tap, &machine->keys, machine->tap_mark);
+        machine->tap->on_save(machine->tap, &machine->keys, machine->tap_word);
     wire_put_u8(&out, NOTE_VERSION);
     wire_put_u64(&out, machine->keys.time_ms);
     wire_put_u64(&out, machine->keys.expired_total);
@@ -161,6 +161,6 @@ kv_machine_disk_prepare(void *opaque, const struct bytes *commands, size_t count
     kv_warm_named_keys(machine, commands, count);
     const struct upcoming *upcoming = upcoming_get();
     if (upcoming)
-        kv_rehearse(machine, upcoming);
+        kv_dry_run(machine, upcoming);
     return rc > 0;
 }

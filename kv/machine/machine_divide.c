@@ -154,7 +154,7 @@ end(void *opaque, struct bytes fields, bool is_consistent)
     if (is_consistent && fields.count > 0 && fields.data[0])
         kv_plain_begin(&machine->keys);
     if (machine->tap)
-        machine->tap->on_load(machine->tap, &machine->keys, &machine->tap_mark);
+        machine->tap->on_load(machine->tap, &machine->keys, &machine->tap_word);
 }
 
 const struct replica_divide_ops kv_machine_divide_ops = {

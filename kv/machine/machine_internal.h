@@ -34,7 +34,7 @@ struct machine {
     struct kv_scripting *scripting; /* shared with the fork */
     struct kv_fork *fork;           /* set while the leader runs scripts (machine_resolve.c) */
     struct kv_machine_tap *tap;     /* may be NULL */
-    uint64_t tap_mark;
+    uint64_t tap_word;
     struct kv_watcher *watcher; /* may be NULL */
     struct kv_promise promise;
     struct kv_pending_writes pending; /* the unapplied writes that a leader has classified */

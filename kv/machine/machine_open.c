@@ -125,7 +125,7 @@ machine_open(void **out_machine, const char *dir, void *opaque)
     machine->keys.room = config ? config->room : NULL;
     machine->tap = config ? config->tap : NULL;
     if (machine->tap)
-        machine->tap->on_load(machine->tap, &machine->keys, &machine->tap_mark);
+        machine->tap->on_load(machine->tap, &machine->keys, &machine->tap_word);
     *out_machine = machine;
     return 0;
 }
@@ -166,9 +166,9 @@ measure(void *opaque, struct table_size *size)
 }
 
 static void
-take_use_marks(void *machine, struct bytes marks)
+take_usage_records(void *machine, struct bytes usage_records)
 {
-    kv_usage_take_marks(kv_machine_keys(machine), marks);
+    kv_usage_take_records(kv_machine_keys(machine), usage_records);
 }
 
 const struct replica_machine_ops kv_machine_ops = {
@@ -186,7 +186,7 @@ const struct replica_machine_ops kv_machine_ops = {
     .digest = kv_machine_digest,
     .measure = measure,
     .has_room = kv_machine_has_room,
-    .take_use_marks = take_use_marks,
+    .take_usage_records = take_usage_records,
     .resolver = &kv_machine_resolver,
     .divide = &kv_machine_divide_ops,
     .txn_edition = KV_EDITION_TXN,
@@ -213,7 +213,7 @@ const struct replica_machine_ops kv_machine_disk_ops = {
     .digest = kv_machine_digest,
     .measure = measure,
     .has_room = kv_machine_has_room,
-    .take_use_marks = take_use_marks,
+    .take_usage_records = take_usage_records,
     .resolver = &kv_machine_resolver,
     .divide = &kv_machine_divide_ops,
     .txn_edition = KV_EDITION_TXN,

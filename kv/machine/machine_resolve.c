@@ -113,7 +113,7 @@ end(void *opaque)
     machine->fork = NULL;
 }
 
-/* Undoes all changes since table_overlay_mark. @before is the keyspace as it was then. */
+/* Undoes all changes since table_overlay_savepoint. @before is the keyspace as it was then. */
 static void
 undo(struct keyspace *keys, const struct keyspace *before, bool is_refused)
 {
@@ -130,7 +130,7 @@ try_command(struct kv_fork *fork, struct kv_exec *outer, const struct kv_command
 {
     struct keyspace *keys = &fork->machine.keys, before = *keys;
     struct kv_exec exec = *outer;
-    table_overlay_mark(keys->table);
+    table_overlay_savepoint(keys->table);
     kv_trial_enter(&fork->trial, keys);
     kv_exec_run(&exec, command, fork->machine.argv, argc);
     if (kv_trial_leave(&fork->trial, keys, reader)) {
@@ -191,7 +191,7 @@ run_script(struct kv_fork *fork, const struct kv_exec *outer, const struct kv_co
     scripting->undo = false;
     kv_batch_begin(&scripting->writes, exec.limits);
     size_t head_bytes = scripting->writes.count;
-    table_overlay_mark(keys->table);
+    table_overlay_savepoint(keys->table);
     scripting->mode = KV_SCRIPT_RESOLVE;
     kv_trial_enter(&fork->trial, keys);
     kv_exec_run(&exec, command, fork->machine.argv, argc);
@@ -265,7 +265,7 @@ must_run_singly(const struct kv_fork *fork, uint8_t batch_edition)
     bool are_long = scripting->ran_out && !scripting->is_long &&
                     fork->scripts.finished_count < SHORT_SCRIPTS_MIN;
     return fork->scripts.count > 1 && !fork->scripts.in_multi &&
-           kv_compat_marks_multi(batch_edition) && (fork->scripts.is_crowded || are_long);
+           kv_compat_flags_multi(batch_edition) && (fork->scripts.is_crowded || are_long);
 }
 
 /* Runs a shared batch and builds its replies. Returns false if a command may have failed because of
@@ -433,9 +433,9 @@ resolve(void *opaque, const struct replica_command *command, unsigned flags,
         return REPLICA_RESOLVED_LAST;
     kv_scripting_begin(scripting, KV_SCRIPT_REPLAY, command, is_long);
     bool may_share = true;
-    struct kv_shared marks = kv_shared_marks_of(batch);
-    if (marks.is_strict || (marks.growth_bytes_max && fork->machine.intercepts))
-        may_share = try_shared(fork, command, marks.is_strict);
+    struct kv_shared markers = kv_shared_markers_of(batch);
+    if (markers.is_strict || (markers.growth_bytes_max && fork->machine.intercepts))
+        may_share = try_shared(fork, command, markers.is_strict);
     else
         kv_machine_apply(&fork->machine, command, NULL);
     if (scripting->is_elsewhere) {

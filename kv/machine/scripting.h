@@ -51,7 +51,7 @@ struct kv_scripting {
     uint64_t run_count;
     uint64_t process_bytes_max; /* for kv/command/budget.h; 0: no limit */
     struct kv_lua_pool *pool;   /* borrowed; may be NULL */
-    bool is_rehearsal;          /* kv/machine/rehearsal.h */
+    bool is_dry_run;            /* kv/machine/dry_run.h */
 
     /* The current batch. */
     enum kv_script_mode mode;

@@ -20,19 +20,19 @@
 #define MEASURED_PAGES_MAX 16u
 
 void
-kv_shared_mark(struct wire_writer *batch, struct kv_shared marks)
+kv_shared_put_markers(struct wire_writer *batch, struct kv_shared markers)
 {
     uint8_t limit[LIMIT_BYTES] = {[LIMIT_BYTES - 1] = KV_INTERNAL_SHARED};
     const struct kv_arg argv[] = {{&limit[LIMIT_BYTES - 1], 1}, {limit, sizeof(limit)}};
-    wire_store(limit, marks.growth_bytes_max, 8);
-    if (marks.growth_bytes_max)
+    wire_store(limit, markers.growth_bytes_max, 8);
+    if (markers.growth_bytes_max)
         kv_batch_add(batch, argv, 2);
-    if (marks.is_strict)
+    if (markers.is_strict)
         kv_batch_add(batch, argv, 1);
 }
 
 static bool
-is_mark(struct kv_arg name)
+is_marker(struct kv_arg name)
 {
     return name.count == 1 && name.data[0] == KV_INTERNAL_SHARED;
 }
@@ -40,37 +40,37 @@ is_mark(struct kv_arg name)
 bool
 kv_shared_is_limit(const struct kv_arg *argv, uint32_t argc)
 {
-    return argc == 2 && is_mark(argv[0]) && argv[1].count == LIMIT_BYTES;
+    return argc == 2 && is_marker(argv[0]) && argv[1].count == LIMIT_BYTES;
 }
 
 void
-kv_shared_note(struct kv_shared *marks, const struct kv_arg *argv, uint32_t argc, bool is_last)
+kv_shared_note(struct kv_shared *markers, const struct kv_arg *argv, uint32_t argc, bool is_last)
 {
-    marks->is_strict = is_last && argc == 1 && is_mark(argv[0]);
+    markers->is_strict = is_last && argc == 1 && is_marker(argv[0]);
     if (kv_shared_is_limit(argv, argc))
-        marks->growth_bytes_max = wire_load(argv[1].data, 8);
+        markers->growth_bytes_max = wire_load(argv[1].data, 8);
 }
 
 /* The last byte spares most batches the reading. */
 static bool
-open_if_marked(struct kv_batch_reader *reader, struct bytes batch)
+open_if_has_markers(struct kv_batch_reader *reader, struct bytes batch)
 {
     return batch.count > 0 && batch.data[batch.count - 1] == KV_INTERNAL_SHARED &&
            kv_batch_open(reader, batch) == 0 && reader->edition >= KV_EDITION_SHARED;
 }
 
 struct kv_shared
-kv_shared_marks_of(struct bytes batch)
+kv_shared_markers_of(struct bytes batch)
 {
-    struct kv_shared marks = {0};
+    struct kv_shared markers = {0};
     struct kv_batch_reader reader;
     struct kv_arg head[2];
     uint32_t argc;
-    if (!open_if_marked(&reader, batch))
-        return marks;
+    if (!open_if_has_markers(&reader, batch))
+        return markers;
     while (kv_batch_skim(&reader, head, 2, &argc) == 0)
-        kv_shared_note(&marks, head, argc, reader.left == 0);
-    return marks;
+        kv_shared_note(&markers, head, argc, reader.left == 0);
+    return markers;
 }
 
 /* Other replies may take room before the batch is applied, so it gets only a part. */
@@ -177,7 +177,7 @@ bool
 kv_shared_may_overflow(struct keyspace *keys, struct bytes batch)
 {
     struct kv_batch_reader reader;
-    if (!open_if_marked(&reader, batch))
+    if (!open_if_has_markers(&reader, batch))
         return false;
     struct kv_arg *argv = NULL;
     size_t capacity = 0, written_bytes = 0;

@@ -20,12 +20,12 @@ struct kv_shared {
     uint64_t growth_bytes_max;
 };
 
-/* kv_shared_mark - append the markers, if there are any, to @batch. */
-void kv_shared_mark(struct wire_writer *batch, struct kv_shared marks);
-/* kv_shared_marks_of - the markers of @batch, which need not be a valid batch. */
-struct kv_shared kv_shared_marks_of(struct bytes batch);
-/* kv_shared_note - record a command in @marks if it is a marker. Reads at most two arguments. */
-void kv_shared_note(struct kv_shared *marks, const struct kv_arg *argv, uint32_t argc,
+/* kv_shared_put_markers - append the markers, if there are any, to @batch. */
+void kv_shared_put_markers(struct wire_writer *batch, struct kv_shared markers);
+/* kv_shared_markers_of - the markers of @batch, which need not be a valid batch. */
+struct kv_shared kv_shared_markers_of(struct bytes batch);
+/* kv_shared_note - record a command in @markers if it is a marker. Reads at most two arguments. */
+void kv_shared_note(struct kv_shared *markers, const struct kv_arg *argv, uint32_t argc,
                     bool is_last);
 /* kv_shared_is_limit - whether a command is the marker that carries growth_bytes_max. */
 bool kv_shared_is_limit(const struct kv_arg *argv, uint32_t argc);

@@ -7,19 +7,20 @@
 
 /*
  * Sees everything that a machine does, so that the simulator can repeat it on a machine of its own
- * (kv/sim/commands/reference.h). No callback suspends or changes the keyspace. @mark is a word that
- * each machine keeps for its tap. The scratch copies on which scripts are resolved have no tap.
+ * (kv/sim/commands/reference.h). No callback suspends or changes the keyspace. @tap_word is a word
+ * that each machine keeps for its tap. The scratch copies on which scripts are resolved have no
+ * tap.
  */
 struct kv_machine_tap {
     /* The whole state was replaced: the machine was opened, or has loaded a snapshot. */
-    void (*on_load)(struct kv_machine_tap *tap, struct keyspace *keys, uint64_t *mark);
+    void (*on_load)(struct kv_machine_tap *tap, struct keyspace *keys, uint64_t *tap_word);
     /* The state is about to become a snapshot or a checkpoint. */
-    void (*on_save)(struct kv_machine_tap *tap, struct keyspace *keys, uint64_t mark);
+    void (*on_save)(struct kv_machine_tap *tap, struct keyspace *keys, uint64_t tap_word);
     /* @reply: NULL where nobody waits for it. */
-    void (*on_applied)(struct kv_machine_tap *tap, struct keyspace *keys, uint64_t *mark,
+    void (*on_applied)(struct kv_machine_tap *tap, struct keyspace *keys, uint64_t *tap_word,
                        const struct replica_command *command, const struct bytes *reply);
     /* Its result is passed to on_answer. A long read suspends between the two. */
-    uint64_t (*on_query)(struct kv_machine_tap *tap, struct keyspace *keys, uint64_t mark,
+    uint64_t (*on_query)(struct kv_machine_tap *tap, struct keyspace *keys, uint64_t tap_word,
                          const struct replica_command *command);
     void (*on_answer)(struct kv_machine_tap *tap, struct keyspace *keys, uint64_t expected,
                       const struct replica_command *command, struct bytes reply);

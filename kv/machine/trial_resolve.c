@@ -49,7 +49,7 @@ kv_trial_begin(struct kv_trial *trial, struct keyspace *keys, struct bytes batch
     if (!kv_room_is_limited(keys->room) || kv_batch_open(&reader, batch) < 0)
         return;
     trial->in_multi = is_multi(reader);
-    uint64_t growth_bytes = kv_shared_marks_of(batch).growth_bytes_max;
+    uint64_t growth_bytes = kv_shared_markers_of(batch).growth_bytes_max;
     trial->is_divisible =
         growth_bytes > 0 || (edition >= KV_EDITION_DIVIDED && has_several_commands(reader));
     if (growth_bytes > 0 && growth_bytes < KV_ROOM_UNLIMITED)

@@ -312,7 +312,7 @@ collect(const struct kv_feed *feed, struct kv_feed_request *request, struct kv_f
     for (; link != &feed->chunks; link = link->next) {
         const struct chunk *chunk = LIST_ENTRY(link, struct chunk, link);
         struct wire_reader in = wire_reader_of(chunk->records.data, chunk->records.count);
-        struct kv_feed_position at = {0}, marked = {0};
+        struct kv_feed_position at = {0}, announced = {0};
         struct kv_feed_record record;
         if (out->count >= request->reply_bytes || !spare_reserve(out, chunk->records.count))
             return false;
@@ -325,8 +325,8 @@ collect(const struct kv_feed *feed, struct kv_feed_request *request, struct kv_f
                 request->has_filtered = true;
                 continue;
             }
-            if (marked.index != at.index)
-                put_entry(out, marked = at);
+            if (announced.index != at.index)
+                put_entry(out, announced = at);
             put_record(out, &record);
         }
         request->position = chunk->last.index <= end.index ? chunk->last : end;

@@ -130,7 +130,7 @@ static const struct partition_hooks hooks = {.open = kv_part_replica_open,
                                              .has_room = has_room,
                                              .serve = kv_serve,
                                              .on_map = on_map,
-                                             .on_note = kv_relay_on_note,
+                                             .on_note = kv_notes_receive,
                                              .is_long_read = kv_is_long_read,
                                              .read_long = read_long};
 
@@ -182,7 +182,7 @@ kv_shards_create(const struct kv_node_options *options, const struct kv_machine_
     partition_on_all(open_shard, shards);
     if (machine->room) {
         machine->room->owner = shards;
-        machine->room->holders_room = kv_relay_holders_room;
+        machine->room->holders_room = kv_notes_holders_room;
     }
     return shards;
 }

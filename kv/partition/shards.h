@@ -21,7 +21,7 @@
  *   part_replica.c     the machine of one partition on this node
  *   feed.c     what its latest entries have caused, for subscribers and caches on any node
  *   feed_shared.c      one request for the feeds of many partitions
- *   relay.c    reports of shortages between nodes (not a NAT relay)
+ *   notes.c    reports of shortages between nodes
  *   serve.c    requests that need a partition's replica, but are not commands
  */
 
@@ -57,7 +57,7 @@ struct kv_shard {
     struct transfer_sources sources;
 };
 
-/* A node's latest report of its shortage (relay.c). Shard 0 writes it, and all shards read it. */
+/* A node's latest report of its shortage (notes.c). Shard 0 writes it, and all shards read it. */
 struct kv_node_report {
     _Atomic uint32_t node;
     _Atomic uint8_t shortage;    /* KV_SHORT_ bits */
@@ -161,23 +161,23 @@ int kv_part_replica_prune(void *shards, struct replica *replica, uint32_t genera
  * entry. */
 struct kv_slots kv_part_replica_slots(const struct kv_part_replica *part_replica);
 
-/* ---- relay.c ---- */
+/* ---- notes.c ---- */
 
 enum { KV_NOTE_SHORTAGE = 2, KV_NOTE_FOLLOWS };
 
-void kv_relay_on_note(void *shards, uint32_t from, bool is_marked, struct bytes note);
-/* kv_relay_shortage - report this node's shortage to all nodes, if a report is due. Runs on
+void kv_notes_receive(void *shards, uint32_t from, bool is_flagged, struct bytes note);
+/* kv_notes_shortage - report this node's shortage to all nodes, if a report is due. Runs on
  * shard 0.
  * **Returns** the worst shortage of another node, or 0. @out_node gets that node's number. */
-uint8_t kv_relay_shortage(struct kv_shards *shards, uint8_t own, uint32_t *out_node);
-/* kv_relay_room - record this node's available memory, which the next kv_relay_shortage reports.
+uint8_t kv_notes_shortage(struct kv_shards *shards, uint8_t own, uint32_t *out_node);
+/* kv_notes_room - record this node's available memory, which the next kv_notes_shortage reports.
  * **Returns** the least that another node has reported. It corresponds to replica_report_room
  * and replica_peer_room. */
-uint64_t kv_relay_room(struct kv_shards *shards, uint64_t own_bytes);
-/* kv_relay_find_short, kv_relay_holders_room - the worst shortage and the least available memory
+uint64_t kv_notes_room(struct kv_shards *shards, uint64_t own_bytes);
+/* kv_notes_find_short, kv_notes_holders_room - the worst shortage and the least available memory
  * among the nodes that hold any of @slots. They run on any shard. */
-struct kv_short_node kv_relay_find_short(struct kv_shards *shards, struct kv_slots slots);
-uint64_t kv_relay_holders_room(void *shards, struct kv_slots slots);
+struct kv_short_node kv_notes_find_short(struct kv_shards *shards, struct kv_slots slots);
+uint64_t kv_notes_holders_room(void *shards, struct kv_slots slots);
 
 /* ---- serve.c ---- */
 

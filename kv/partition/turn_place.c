@@ -226,7 +226,7 @@ extend_to_bulk(struct kv_conn *conn, struct kv_turn *turn, const struct kv_turn_
     struct wire_writer earlier = batch->data;
     batch->data = (struct wire_writer){0};
     kv_batch_begin(&batch->data, &server->options.limits);
-    kv_tracking_mark(conn, &batch->data);
+    kv_tracking_tag(conn, &batch->data);
     direct_messages(&batch->data, batch->slots);
     kv_batch_append(&batch->data, bytes_borrow(earlier.data, earlier.count));
     wire_writer_deinit(&earlier);
@@ -370,7 +370,7 @@ kv_turn_place_among_partitions(struct kv_conn *conn, struct kv_turn *turn,
     struct wire_writer *batch = &conn->server->turn.batches[at - 1].data;
     /* A coordinator must know the origin before it hands any command to a partition. */
     if (conn->tracker && turn->count == 0)
-        kv_tracking_mark(conn, batch);
+        kv_tracking_tag(conn, batch);
     if (!unit->command || unit->command->script || unit->command->publishes)
         direct_messages(batch, slots_of(unit));
     turn->spread.has_spanning_multi |= !unit->command && !part_of(conn, unit);

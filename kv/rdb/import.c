@@ -14,7 +14,7 @@
 #define CHECKSUM_BYTES 8
 #define COLLECT_STEP_ROWS 1024
 /* A backup's version field lies within this many bytes of the start of the file. */
-#define MARKED_BYTES 64
+#define SIGNATURE_SEARCH_BYTES 64
 
 static const struct kv_limits limits = {KV_KEY_BYTES_MAX, KV_VALUE_BYTES_MAX};
 
@@ -124,9 +124,11 @@ add_aux(struct rdb_target *target, struct rdb_reader *reader, struct kv_arg name
 bool
 kv_import_is_backup(const void *data, size_t count)
 {
-    static const char mark[] = "\xfa\x0c" KV_BACKUP_AUX_VERSION; /* the opcode, and the length */
+    static const char signature[] =
+        "\xfa\x0c" KV_BACKUP_AUX_VERSION; /* the opcode, and the length */
     return rdb_is_file(data, count) &&
-           memmem(data, count < MARKED_BYTES ? count : MARKED_BYTES, mark, sizeof mark - 1);
+           memmem(data, count < SIGNATURE_SEARCH_BYTES ? count : SIGNATURE_SEARCH_BYTES, signature,
+                  sizeof signature - 1);
 }
 
 /* The checksum is verified first, so that damage is never reported as an unsupported feature. */

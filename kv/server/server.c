@@ -328,7 +328,7 @@ kv_server_create(const struct kv_server_options *options)
     draw_run_id(server);
     kv_tracking_init(server);
     kv_txn_init(server);
-    kv_barrier_init(&server->barrier);
+    kv_shortcut_gate_init(&server->shortcuts);
     kv_combiner_init(&server->combiner);
     kv_combiner_init(&server->read_combiner);
     kv_server_metrics_open(server);
@@ -347,7 +347,7 @@ kv_server_free(struct kv_server *server)
     skein_assert(!server->follower && !server->tracking.table);
     skein_assert(server->ports.acceptor.live_count == 0 &&
                  server->ports.tls_acceptor.live_count == 0);
-    kv_barrier_deinit(&server->barrier);
+    kv_shortcut_gate_deinit(&server->shortcuts);
     kv_combiner_deinit(&server->combiner);
     kv_combiner_deinit(&server->read_combiner);
     if (server->options.on_close)

@@ -14,7 +14,7 @@
 #include "kv/command/budget.h"
 #include "kv/server/access.h"
 #include "kv/server/clients.h"
-#include "kv/server/barrier.h"
+#include "kv/server/shortcut_gate.h"
 #include "kv/server/combine.h"
 #include "kv/server/command_stats.h"
 #include "kv/server/conn/block.h"
@@ -138,7 +138,7 @@ struct kv_server {
     struct kv_server_edition edition;
     struct kv_turn_batches turn;
     struct kv_combiner combiner, read_combiner;
-    struct kv_barrier barrier;
+    struct kv_shortcut_gate shortcuts;
     struct kv_server_txn txn;
     struct kv_blocked blocked;
     struct kv_server_scripts scripts;

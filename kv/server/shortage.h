@@ -17,7 +17,7 @@
  *
  * A write is refused before it enters the log, by the node that the client talks to. What is in the
  * log is always applied, so replicas agree whatever their limits are. Nodes learn of each other's
- * shortage from their status messages, and with a partition map from kv/partition/relay.c.
+ * shortage from their status messages, and with a partition map from kv/partition/notes.c.
  *
  * A measurement grants an allowance of bytes, a fraction of the room that is left. Writes draw on
  * it, and the write that exhausts it measures again, so the common path costs one subtraction.

@@ -539,7 +539,7 @@ kv_tracking_note_batch(struct kv_conn *conn, struct bytes batch)
 
 /* If the batch gets no origin, the client is told of its own writes too, which is safe. */
 void
-kv_tracking_mark(const struct kv_conn *conn, struct wire_writer *batch)
+kv_tracking_tag(const struct kv_conn *conn, struct wire_writer *batch)
 {
     static const uint8_t name = KV_INTERNAL_ORIGIN;
     uint8_t id[ID_BYTES];

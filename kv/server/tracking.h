@@ -90,8 +90,8 @@ void kv_tracking_note_batch(struct kv_conn *conn, struct bytes batch);
 void kv_tracking_note_spanning(struct kv_conn *conn);
 /* kv_tracking_flush - tell one client to drop its whole cache. */
 void kv_tracking_flush(struct kv_tracker *tracker);
-/* kv_tracking_mark - with NOLOOP, add the client's id to a batch that writes. */
-void kv_tracking_mark(const struct kv_conn *conn, struct wire_writer *batch);
+/* kv_tracking_tag - with NOLOOP, add the client's id to a batch that writes. */
+void kv_tracking_tag(const struct kv_conn *conn, struct wire_writer *batch);
 /* kv_tracking_invalidate - invalidate @key. The arguments are those of
  * keyspace_listener.changed. */
 void kv_tracking_invalidate(struct kv_server *server, const struct kv_arg *key, uint64_t origin);

@@ -583,10 +583,10 @@ void sim_workload_start(struct sim_cluster *cluster);
 /* sim_workload_stop - let the clients finish their operation, read every key once more, and end. */
 void sim_workload_stop(struct sim_cluster *cluster);
 bool sim_workload_done(const struct sim_cluster *cluster);
-/* sim_workload_mark records how many operations each client has completed.
+/* sim_workload_set_baseline records how many operations each client has completed.
  * sim_workload_stuck_client returns the number (from 1) of a client that has completed fewer than
  * @count since then, or 0 if there is none. */
-void sim_workload_mark(struct sim_cluster *cluster);
+void sim_workload_set_baseline(struct sim_cluster *cluster);
 uint32_t sim_workload_stuck_client(const struct sim_cluster *cluster, uint64_t count);
 /* sim_workload_unwritten_client - a client without an acknowledged write that began after the
  * faults, or 0. */
@@ -637,8 +637,8 @@ void sim_oracle_removed(struct sim_node *node);
 /* sim_oracle_converged - whether every undamaged node runs, all have applied the same entries, and
  * every Raft group has the same members as the first. */
 bool sim_oracle_converged(struct sim_cluster *cluster);
-/* sim_oracle_progress - check that every client has made progress since sim_workload_mark, while
- * the nodes in the bit mask @majority were healed. */
+/* sim_oracle_progress - check that every client has made progress since sim_workload_set_baseline,
+ * while the nodes in the bit mask @majority were healed. */
 void sim_oracle_progress(struct sim_cluster *cluster, uint32_t majority);
 /* sim_oracle_all_wrote - check that every client has written since the faults ended, @after_ns
  * ago. */

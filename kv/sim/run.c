@@ -474,7 +474,7 @@ run_calm(struct sim_cluster *cluster)
     uint64_t recovery_ns = sim_operator_needs_ns(cluster);
     sim_faults_stop(cluster);
     sim_faults_heal_all(cluster);
-    sim_workload_mark(cluster);
+    sim_workload_set_baseline(cluster);
     run_healed(cluster, sim_stretch_ns(&cluster->plan, SIM_PROGRESS_NS) + recovery_ns, true);
     sim_oracle_all_wrote(cluster, cluster->healed_ns);
     run_healed(cluster, cluster->plan.liveness_ns + recovery_ns, true);
@@ -499,7 +499,7 @@ run_liveness(struct sim_cluster *cluster)
         majority = sim_faults_heal_majority(cluster);
     uint64_t settle_ns = sim_stretch_ns(&cluster->plan, SETTLE_NS);
     for (uint64_t end_ns = settle_ns; end_ns <= cluster->plan.liveness_ns; end_ns += settle_ns) {
-        sim_workload_mark(cluster);
+        sim_workload_set_baseline(cluster);
         run_healed(cluster, end_ns, may_end_early);
         sim_oracle_progress(cluster, majority);
         if (end_ns >= sim_stretch_ns(&cluster->plan, SIM_PROGRESS_NS))

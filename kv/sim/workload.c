@@ -559,17 +559,17 @@ sim_workload_done(const struct sim_cluster *cluster)
 }
 
 void
-sim_workload_mark(struct sim_cluster *cluster)
+sim_workload_set_baseline(struct sim_cluster *cluster)
 {
     for (uint32_t i = 0; i < cluster->plan.client_count; i++)
-        cluster->clients[i].mark_count = cluster->clients[i].done_count;
+        cluster->clients[i].baseline_count = cluster->clients[i].done_count;
 }
 
 uint32_t
 sim_workload_stuck_client(const struct sim_cluster *cluster, uint64_t count)
 {
     for (uint32_t i = 0; i < cluster->plan.client_count; i++)
-        if (cluster->clients[i].done_count < cluster->clients[i].mark_count + count)
+        if (cluster->clients[i].done_count < cluster->clients[i].baseline_count + count)
             return i + 1;
     return 0;
 }

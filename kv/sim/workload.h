@@ -53,7 +53,7 @@ struct sim_client {
      * none. */
     char seen_key[32];
     char seen[WORKLOAD_VALUE_BYTES_MAX + 1];
-    uint64_t done_count, mark_count;
+    uint64_t done_count, baseline_count;
     bool has_written; /* it has written since the faults ended */
     struct workload_op ops[PIPELINE_MAX];
 };

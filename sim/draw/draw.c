@@ -9,7 +9,7 @@
 #include "base/mem.h"
 
 #define LINE_BYTES 1024
-#define DATA_MARK "/* the run */"
+#define DATA_MARKER "/* the run */"
 /* Messages with ids from this value on are not drawn, which bounds the index by id. */
 #define IDS_MAX ((uint64_t)1 << 24)
 
@@ -22,7 +22,7 @@ struct message {
     uint32_t kind; /* an index into `kinds` */
 };
 
-struct mark {
+struct annotation {
     uint64_t at_us;
     uint32_t node;
     char *text;
@@ -34,8 +34,8 @@ struct drawing {
     size_t message_count, message_capacity;
     size_t *of_id; /* by message id: the message's index + 1 */
     size_t id_count, id_capacity;
-    struct mark *marks;
-    size_t mark_count, mark_capacity;
+    struct annotation *annotations;
+    size_t annotation_count, annotation_capacity;
     char kinds[64][32];
     uint32_t kind_count;
     uint32_t node_max;
@@ -54,13 +54,15 @@ kind_of(struct drawing *drawing, const char *name)
 }
 
 static void
-add_mark(struct drawing *drawing, uint64_t at_us, uint32_t node, const char *what, const char *text)
+add_annotation(struct drawing *drawing, uint64_t at_us, uint32_t node, const char *what,
+               const char *text)
 {
     char whole[LINE_BYTES + 64];
     snprintf(whole, sizeof(whole), "%s %s", what, text);
-    mem_grow(&drawing->marks, &drawing->mark_capacity, drawing->mark_count, sizeof(struct mark));
-    drawing->marks[drawing->mark_count++] =
-        (struct mark){.at_us = at_us, .node = node, .text = mem_strdup(whole)};
+    mem_grow(&drawing->annotations, &drawing->annotation_capacity, drawing->annotation_count,
+             sizeof(struct annotation));
+    drawing->annotations[drawing->annotation_count++] =
+        (struct annotation){.at_us = at_us, .node = node, .text = mem_strdup(whole)};
 }
 
 static void
@@ -108,28 +110,28 @@ add_arrived(struct drawing *drawing, uint64_t at_us, uint64_t id)
 }
 
 static bool
-is_mark(const char *what)
+is_annotation(const char *what)
 {
-    static const char *const marks[] = {"fault",
-                                        "flip",
-                                        "heal",
-                                        "violation",
-                                        "repaired",
-                                        "host.start",
-                                        "host.crash",
-                                        "host.exit",
-                                        "node.exit",
-                                        "state",
-                                        "torn",
-                                        "rot",
-                                        "aside",
-                                        "disk.read-error",
-                                        "disk.write-error",
-                                        "disk.sync-error",
-                                        "memory.exhausted",
-                                        "memory.full"};
-    for (size_t i = 0; i < sizeof(marks) / sizeof(marks[0]); i++)
-        if (strcmp(what, marks[i]) == 0)
+    static const char *const annotations[] = {"fault",
+                                              "flip",
+                                              "heal",
+                                              "violation",
+                                              "repaired",
+                                              "host.start",
+                                              "host.crash",
+                                              "host.exit",
+                                              "node.exit",
+                                              "state",
+                                              "torn",
+                                              "rot",
+                                              "aside",
+                                              "disk.read-error",
+                                              "disk.write-error",
+                                              "disk.sync-error",
+                                              "memory.exhausted",
+                                              "memory.full"};
+    for (size_t i = 0; i < sizeof(annotations) / sizeof(annotations[0]); i++)
+        if (strcmp(what, annotations[i]) == 0)
             return true;
     return false;
 }
@@ -150,10 +152,10 @@ take_line(struct drawing *drawing, const char *line)
     if (strcmp(what, "state") == 0 && node > drawing->node_max)
         drawing->node_max = node;
     if (figures && strcmp(what, "fault") == 0 && a > 0 && drawing->options->name_fault)
-        add_mark(drawing, at_us, node, what,
-                 drawing->options->name_fault((uint32_t)__builtin_ctzll(a)));
-    else if (is_mark(what))
-        add_mark(drawing, at_us, node, what, line + at);
+        add_annotation(drawing, at_us, node, what,
+                       drawing->options->name_fault((uint32_t)__builtin_ctzll(a)));
+    else if (is_annotation(what))
+        add_annotation(drawing, at_us, node, what, line + at);
     else if (figures && strcmp(what, "link.arrive") == 0)
         add_arrived(drawing, at_us, c);
     else if (figures && drawing->options->is_message && drawing->options->is_message(what))
@@ -203,8 +205,8 @@ put_data(FILE *page, const struct drawing *drawing)
                 i > from ? "," : "", m->sent_us, m->from, m->arrived_us, m->to, m->kind);
     }
     fputs("],\"marks\":[", page);
-    for (size_t i = 0; i < drawing->mark_count; i++) {
-        const struct mark *m = &drawing->marks[i];
+    for (size_t i = 0; i < drawing->annotation_count; i++) {
+        const struct annotation *m = &drawing->annotations[i];
         fprintf(page, "%s[%" PRIu64 ",%" PRIu32 ",", i ? "," : "", m->at_us, m->node);
         put_text(page, m->text);
         fputc(']', page);
@@ -237,14 +239,14 @@ sim_draw_trace(FILE *trace, const struct sim_draw_options *options, FILE *page)
     if (options->names)
         drawing.node_max = options->name_count;
     keep_nodes(&drawing);
-    const char *data = strstr(sim_draw_page, DATA_MARK);
+    const char *data = strstr(sim_draw_page, DATA_MARKER);
     skein_assert(data);
     fwrite(sim_draw_page, 1, (size_t)(data - sim_draw_page), page);
     put_data(page, &drawing);
-    fputs(data + strlen(DATA_MARK), page);
-    for (size_t i = 0; i < drawing.mark_count; i++)
-        mem_free(drawing.marks[i].text);
-    mem_free(drawing.marks);
+    fputs(data + strlen(DATA_MARKER), page);
+    for (size_t i = 0; i < drawing.annotation_count; i++)
+        mem_free(drawing.annotations[i].text);
+    mem_free(drawing.annotations);
     mem_free(drawing.messages);
     mem_free(drawing.of_id);
 }

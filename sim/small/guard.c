@@ -58,8 +58,8 @@ count(uint32_t mask)
 static uint64_t
 id_of(const struct model *model, uint32_t node)
 {
-    uint64_t mark = has(model->witness_mask, node) ? WITNESS_MARK << 24 : 0;
-    return bootstrap_raft_id(node, mark | (1 + model->disks[node]));
+    uint64_t tag = has(model->witness_mask, node) ? WITNESS_TAG << 24 : 0;
+    return bootstrap_raft_id(node, tag | (1 + model->disks[node]));
 }
 
 static struct replica_peer

@@ -224,7 +224,7 @@ put_chain(struct wire_writer pieces[PAST_PIECE_COUNT], const struct past_chain *
     }
     if (!chain->is_replaced)
         put_block(&pieces[PAST_PIECE_COUNT - 1],
-                  (struct history_block){HISTORY_MARK, chain->id, chain->count, until_ms},
+                  (struct history_block){HISTORY_WATERMARK, chain->id, chain->count, until_ms},
                   (struct bytes){0});
 }
 

@@ -546,7 +546,7 @@ on_answer(struct sim_judge *judge, const struct audit_event *event)
 
 /* The promise to check is the one that the caller got, whatever level the replica was asked for. */
 static void
-on_relay(struct sim_judge *judge, const struct audit_event *event)
+on_remote_answer(struct sim_judge *judge, const struct audit_event *event)
 {
     const struct audit_request *request = &event->request;
     const struct judge_slot *begun = find_begun(judge, request);
@@ -654,7 +654,7 @@ dispatch(struct sim_judge *judge, const struct audit_event *event)
         on_answer(judge, event);
         break;
     case AUDIT_PASS_ON:
-        on_relay(judge, event);
+        on_remote_answer(judge, event);
         break;
     case AUDIT_REFUSAL:
         if (request->promise == AUDIT_WRITE && request->is_original)

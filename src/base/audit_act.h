@@ -20,12 +20,12 @@ struct replica;
 enum audit_act_kind {
     AUDIT_ACT_NONE,
 
-    AUDIT_ACT_APPLIED,  /* a raft_entry */
-    AUDIT_ACT_CAPTURES, /* it saves its state under the index `number` */
-    AUDIT_ACT_LOADED,   /* its state has been replaced */
-    AUDIT_ACT_RECORDS,  /* a history_block of entries */
-    AUDIT_ACT_REPLAYS,  /* a raft_entry from the history */
-    AUDIT_ACT_MARKS,    /* a history_mark */
+    AUDIT_ACT_APPLIED,   /* a raft_entry */
+    AUDIT_ACT_CAPTURES,  /* it saves its state under the index `number` */
+    AUDIT_ACT_LOADED,    /* its state has been replaced */
+    AUDIT_ACT_RECORDS,   /* a history_block of entries */
+    AUDIT_ACT_REPLAYS,   /* a raft_entry from the history */
+    AUDIT_ACT_WATERMARK, /* a history_watermark */
 
     AUDIT_ACT_PUBLISHED, /* the path of a file that now counts as durable */
 

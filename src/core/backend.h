@@ -297,8 +297,8 @@ struct backend {
      * completions in order to batch them.
      */
     uint32_t hurry_count;
-    uint32_t unused;      /* padding, because free() overwrites the first 16 bytes */
-    uint32_t closed_mark; /* a marker that skein_backend_close sets to detect a second call */
+    uint32_t unused;        /* padding, because free() overwrites the first 16 bytes */
+    uint32_t closed_marker; /* a marker that skein_backend_close sets to detect a second call */
 };
 
 #endif

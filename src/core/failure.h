@@ -69,12 +69,12 @@ int failure_forget(int rc);
 const struct failure *failure_find(int rc);
 
 /*
- * failure_mark - return the current position in the request's sequence of failures.
+ * failure_position - return the current position in the request's sequence of failures.
  * failure_outage_since returns the code of the latest failure after that position that was not a
  * FAILURE_ANSWER, or 0.
  */
-uint64_t failure_mark(void);
-int failure_outage_since(uint64_t mark);
+uint64_t failure_position(void);
+int failure_outage_since(uint64_t position);
 
 /*
  * failure_pause, failure_resume - nothing is recorded between these two calls, and fibers spawned

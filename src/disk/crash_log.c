@@ -25,9 +25,9 @@
 
 #define MAGIC "SKEINCRS"
 #define VERSION 1
-/* Each shard has a slot in `marks`, where it records the log entry that it is applying. Shards
+/* Each shard has a slot in `slots`, where it records the log entry that it is applying. Shards
  * beyond this count share slots, which may hide a crash but never invents one. */
-#define MARK_COUNT 128u
+#define SLOT_COUNT 128u
 #define KILLED_FOR_MEMORY "killed, probably by the kernel for lack of memory"
 
 /* The layout of the file. Its content is not trusted, because it is written without syncs and by
@@ -39,7 +39,7 @@ struct crash_page {
     uint64_t build, oom_kill_count;
     struct crash_report last;
     struct crash_record record;
-    struct crash_entry marks[MARK_COUNT];
+    struct crash_entry slots[SLOT_COUNT];
 };
 _Static_assert(sizeof(struct crash_page) == 8104, "another layout needs another version");
 
@@ -203,16 +203,16 @@ resolve_stack(void *arg)
 static void
 record_oom_kill(struct crash_page *found)
 {
-    uint32_t marked_count = 0;
-    for (uint32_t i = 0; i < MARK_COUNT; i++) {
-        if (found->marks[i].index == 0)
+    uint32_t used_slot_count = 0;
+    for (uint32_t i = 0; i < SLOT_COUNT; i++) {
+        if (found->slots[i].index == 0)
             continue;
-        marked_count++;
+        used_slot_count++;
         found->record =
             (struct crash_record){.wall_ms = skein_wall_ns() / 1000000, .cause = KILLED_FOR_MEMORY};
-        if (marked_count == 1)
-            found->record.entry = found->marks[i];
-        found->record.has_group = marked_count == 1;
+        if (used_slot_count == 1)
+            found->record.entry = found->slots[i];
+        found->record.has_group = used_slot_count == 1;
     }
 }
 
@@ -297,9 +297,9 @@ crash_log_death(const struct crash_log *log, uint64_t lineage, uint32_t group,
                                       .command = ""};
     /* If this Raft group was applying an entry while another shard crashed, report a kill, because
      * the entry may have used up the memory that the other shard needed. */
-    for (uint32_t i = 0; i < MARK_COUNT; i++)
-        if (is_of_group(&log->found.marks[i], lineage, group))
-            out_death->entry = log->found.marks[i];
+    for (uint32_t i = 0; i < SLOT_COUNT; i++)
+        if (is_of_group(&log->found.slots[i], lineage, group))
+            out_death->entry = log->found.slots[i];
     if (log->has_crashed && is_of_group(&record->entry, lineage, group)) {
         out_death->entry = record->entry;
         out_death->is_crash = true;
@@ -330,9 +330,9 @@ crash_log_record(struct crash_log *log)
 }
 
 volatile struct crash_entry *
-crash_log_mark(struct crash_log *log)
+crash_log_slot(struct crash_log *log)
 {
-    return log->page ? &log->page->marks[skein_shard_index() % MARK_COUNT] : NULL;
+    return log->page ? &log->page->slots[skein_shard_index() % SLOT_COUNT] : NULL;
 }
 
 atomic_uint *

@@ -29,8 +29,8 @@ void crash_log_close(struct crash_log *log);
 uint64_t crash_log_build(const struct crash_log *log);
 /* crash_log_record - where a crash of this process is recorded; NULL without a file. */
 struct crash_record *crash_log_record(struct crash_log *log);
-/* crash_log_mark - where the calling shard names the entry that it applies; NULL without a file. */
-volatile struct crash_entry *crash_log_mark(struct crash_log *log);
+/* crash_log_slot - where the calling shard names the entry that it applies; NULL without a file. */
+volatile struct crash_entry *crash_log_slot(struct crash_log *log);
 
 /* The end of the last process, at an entry. */
 struct crash_death {

@@ -27,7 +27,7 @@
 /* The publication has its audience flags at MSG_AUDIENCE_SHIFT, and a fetch's serial in `tag`. */
 #define MSG_STAMPED 0x08000000u
 #define MSG_APPLIED 0x10000000u /* the XSUB already has this subscription */
-#define MSG_RELAY_FLAGS (FEED_AUDIENCE_MASK << MSG_AUDIENCE_SHIFT | MSG_STAMPED)
+#define MSG_PROXY_FLAGS (FEED_AUDIENCE_MASK << MSG_AUDIENCE_SHIFT | MSG_STAMPED)
 
 /* The `renewed` serial of a subscription that was made while no proxy was running. */
 #define MSG_SERIAL_UNASKED UINT64_MAX
@@ -107,7 +107,7 @@ struct msg_source {
 };
 
 /* The state of the two sockets of a proxy for publications. */
-struct msg_relay {
+struct msg_proxy_state {
     /* The fields of the SUB or XSUB. */
     struct skein_msg_socket *downstream; /* the proxy's publishing socket, while the proxy runs */
     bool fetches;       /* the socket uses fetches; its first proxy sets this permanently */

@@ -25,7 +25,7 @@ msg_sources = files(
   'pattern/leftover.c',
   'pattern/publish.c',
   'pattern/raw.c',
-  'pattern/relay.c',
+  'pattern/xpub_xsub.c',
   'pattern/reply.c',
   'pattern/request.c',
   'pattern/router.c',

@@ -79,7 +79,7 @@ int msg_raw_deal(struct skein_msg_socket *socket, struct msg_outgoing *out,
 void msg_raw_on_reply(struct msg_peer *peer, struct skein_msg *message, uint32_t id);
 void msg_raw_on_peer_end(struct msg_peer *peer);
 
-/* ---- relay.c: subscriptions as messages, at XPUB and XSUB ---- */
+/* ---- xpub_xsub.c: subscriptions as messages, at XPUB and XSUB ---- */
 
 /* msg_xpub_on_filter - report a subscription that has begun or ended. A PUB ignores it. */
 void msg_xpub_on_filter(struct msg_peer *peer, bool add, enum topic_kind kind, const void *filter,

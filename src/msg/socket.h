@@ -179,7 +179,7 @@ struct skein_msg_socket {
     uint64_t magic; /* base/usage.h */
     struct skein_shard *shard;
     enum skein_msg_pattern pattern; /* PUB and SUB also stand for XPUB and XSUB */
-    bool relays_filters;            /* the socket is an XPUB or an XSUB */
+    bool is_xpub_or_xsub;           /* the socket is an XPUB or an XSUB */
     bool heartbeat_chosen;          /* the application has set a heartbeat option explicitly */
     bool linger_chosen;             /* the application has set the linger time explicitly */
     bool closing;
@@ -234,7 +234,7 @@ struct skein_msg_socket {
     struct msg_target target;
     struct msg_filters filters;
     struct msg_last_values last_values;
-    struct msg_relay relay;
+    struct msg_proxy_state proxy_state;
     struct msg_pool pool;
     struct msg_recent_refusals refusals; /* the recent refusals of the application's own messages */
     char last_error[MSG_ERROR_BYTES];
@@ -319,7 +319,7 @@ static inline bool
 msg_socket_receives(const struct skein_msg_socket *socket)
 {
     return socket->pattern != SKEIN_MSG_PUSH &&
-           (socket->pattern != SKEIN_MSG_PUB || socket->relays_filters);
+           (socket->pattern != SKEIN_MSG_PUB || socket->is_xpub_or_xsub);
 }
 
 /* msg_socket_deals - whether the pattern can distribute work to a pool of workers. */

@@ -34,7 +34,7 @@ struct digest_result {
 /* In `edition`: the other bits are the digest_tag of a user's machine. */
 #define DIGEST_TAGGED 0x8000u
 
-/* A mark of digest_mark_odd lasts this long. */
+/* The flag of digest_flag_odd lasts this long. */
 #define DIGEST_ODD_NS UINT64_C(60000000000)
 
 /* digest_is_offered - whether this node's state machine has digests. */
@@ -59,8 +59,8 @@ int digest_begin_range(struct replica *replica, uint64_t bytes_per_second, uint3
 /* digest_result - of the digest at @index. A digest that nobody asks about is given up. */
 struct digest_result digest_result(struct replica *replica, uint64_t index);
 
-/* digest_mark_odd - keep the replica from leading and from being copied, or end that. */
-void digest_mark_odd(struct replica *replica, bool is_odd);
+/* digest_flag_odd - keep the replica from leading and from being copied, or end that. */
+void digest_flag_odd(struct replica *replica, bool is_odd);
 
 /* digest_replace - quarantine the state whose digest at @index was odd, and copy that of a member
  * which is not among the @distrusted nodes. It does nothing if the state has been replaced since.

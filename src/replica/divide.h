@@ -79,8 +79,8 @@ void divide_close(struct divide *divide);
  * removal would use up a page of the clients' disk space, and the previous split may have left very
  * many removals. */
 bool divide_flush(struct divide *divide);
-/* divide_mark - put the marker in the log, at most once. **Returns** as control_submit. */
-int divide_mark(struct divide *divide, uint64_t deadline_ns) SKEIN_MUST_CHECK;
+/* divide_put_marker - put the marker in the log, at most once. **Returns** as control_submit. */
+int divide_put_marker(struct divide *divide, uint64_t deadline_ns) SKEIN_MUST_CHECK;
 /* divide_index - return the marker's log index, or 0 until this replica has applied the marker. */
 uint64_t divide_index(const struct divide *divide);
 /* divide_obstacle - return why the split cannot continue, or NULL. */

@@ -41,7 +41,7 @@ struct table_size;
 struct table_range;
 struct txn_locks;
 
-#define REPLICA_USE_MARKS_BYTES_MAX ((size_t)256 << 10)
+#define REPLICA_USAGE_BYTES_MAX ((size_t)256 << 10)
 
 struct replica_command {
     uint64_t index;    /* the log entry's index, which several commands may share */
@@ -73,10 +73,10 @@ struct replica_command {
     uint64_t txn_time_ms;
     /*
      * A buffer for usage records, which is set only for a query on a follower. The machine may
-     * append which data the query used, up to REPLICA_USE_MARKS_BYTES_MAX in total. The leader
-     * receives these records in take_use_marks.
+     * append which data the query used, up to REPLICA_USAGE_BYTES_MAX in total. The leader
+     * receives these records in take_usage_records.
      */
-    struct wire_writer *use_marks;
+    struct wire_writer *usage_records;
 };
 
 /* Where snapshot_save puts its bytes and snapshot_load gets them. Both may suspend the fiber. */
@@ -282,11 +282,11 @@ struct replica_machine_ops {
      * -SKEIN_EBUSY and a write with -SKEIN_EUNKNOWN. */
     bool (*has_room)(void *machine, uint64_t reply_bytes);
     /*
-     * take_use_marks - receive the usage records of a follower's queries
-     * (replica_command.use_marks). @marks may be any bytes, and must not affect the replicated
-     * state.
+     * take_usage_records - receive the usage records of a follower's queries
+     * (replica_command.usage_records). @usage_records may be any bytes, and must not affect the
+     * replicated state.
      */
-    void (*take_use_marks)(void *machine, struct bytes marks);
+    void (*take_usage_records)(void *machine, struct bytes usage_records);
     /*
      * prepare - announce commands that will soon be applied or queried. The machine may read ahead,
      * or briefly throttle writers that outpace the disk. It may suspend for some milliseconds,

@@ -31,9 +31,9 @@ struct upcoming {
  * for commands on this fiber. */
 const struct upcoming *upcoming_get(void);
 
-/* upcoming_rehearse - like table_rehearse, but for a dry run of the driver's own work on a state
+/* upcoming_dry_run - like table_dry_run, but for a dry run of the driver's own work on a state
  * machine's cold table. */
-void upcoming_rehearse(struct replica *replica, struct table *table,
-                       void (*pass)(void *arg, struct table *view), void *arg);
+void upcoming_dry_run(struct replica *replica, struct table *table,
+                      void (*pass)(void *arg, struct table *view), void *arg);
 
 #endif

@@ -414,7 +414,7 @@ run_steps(void *arg, struct table *view)
     struct skein_table *scratch = table_publish(overlay);
     scratch->guard = &guard;
     for (size_t i = 0; i < steps->count && guard.failure == 0; i++) {
-        table_overlay_mark(overlay);
+        table_overlay_savepoint(overlay);
         CALLBACK(steps->step(steps->arg, scratch, i));
         scratch->version++;
         if (guard.failure == -SKEIN_EAGAIN)
@@ -436,6 +436,6 @@ skein_table_rehearse(struct skein_table *table,
     if (count == 0 || !table_is_cold(table->inner))
         return;
     table->user_count++;
-    table_rehearse(table->inner, run_steps, &(struct steps){step, arg, count}, true);
+    table_dry_run(table->inner, run_steps, &(struct steps){step, arg, count}, true);
     table->user_count--;
 }

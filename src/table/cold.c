@@ -31,8 +31,8 @@ table_cursor_skip_values(struct table *table, struct table_cursor *cursor, bool 
 }
 
 void
-table_rehearse(struct table *table, void (*pass)(void *arg, struct table *view), void *arg,
-               bool finishes)
+table_dry_run(struct table *table, void (*pass)(void *arg, struct table *view), void *arg,
+              bool finishes)
 {
     const struct table_cold_ops *cold = table_cold_ops_of(table);
     skein_assert(cold);

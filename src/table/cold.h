@@ -70,7 +70,7 @@ table_snapshot_may_wait(struct table *table, struct table_snapshot *snapshot)
 bool table_cursor_skip_values(struct table *table, struct table_cursor *cursor, bool skips);
 
 /*
- * table_rehearse - make a dry run of @pass, to bring the pages that it reads into memory. @table
+ * table_dry_run - make a dry run of @pass, to bring the pages that it reads into memory. @table
  * must be cold. Suspends.
  *
  * @pass gets a view (table/view.h), and is called several times. At first, reads that miss fail,
@@ -79,8 +79,8 @@ bool table_cursor_skip_values(struct table *table, struct table_cursor *cursor, 
  * -SKEIN_ECANCELED if a pass is to end early. A caller that is about to read a view itself needs no
  * last pass, and clears @finishes.
  */
-void table_rehearse(struct table *table, void (*pass)(void *arg, struct table *view), void *arg,
-                    bool finishes);
+void table_dry_run(struct table *table, void (*pass)(void *arg, struct table *view), void *arg,
+                   bool finishes);
 
 /* A callback with which a fiber shows that it is alive during a long read-ahead, while others are
  * waiting for it. */

@@ -53,16 +53,16 @@ struct overlay {
     uint64_t row_count;
 
     struct journal of_base;  /* undoes the edits of the base since the overlay was opened */
-    struct journal of_layer; /* undoes the layer's changes since table_overlay_mark */
+    struct journal of_layer; /* undoes the layer's changes since table_overlay_savepoint */
     /* The journal whose last record undoes the last edit; NULL if that edit needs no record. */
     struct journal *edited;
     /* The keys in `written` whose whole rows of_layer already restores; may be NULL. */
     struct table *kept;
-    bool marked;
-    /* The layer was empty at table_overlay_mark, so emptying it undoes all its changes. */
+    bool has_savepoint;
+    /* The layer was empty at table_overlay_savepoint, so emptying it undoes all its changes. */
     bool was_empty;
-    uint64_t marked_row_count;
-    size_t marked_base_count;
+    uint64_t savepoint_row_count;
+    size_t savepoint_base_count;
 
     uint64_t bytes_max; /* 0: no limit */
     bool is_full;
@@ -239,10 +239,10 @@ static bool
 needs_undo(const struct overlay *overlay, struct table *table, const void *key, size_t key_bytes)
 {
     struct table *kept = table == overlay->layer.written ? overlay->kept : NULL;
-    struct bytes mark = {0};
-    bool is_kept = kept && kept->ops->get(kept, key, key_bytes, &mark) == 0;
-    bytes_unref(&mark);
-    return overlay->marked && !overlay->was_empty && !is_kept;
+    struct bytes marker = {0};
+    bool is_kept = kept && kept->ops->get(kept, key, key_bytes, &marker) == 0;
+    bytes_unref(&marker);
+    return overlay->has_savepoint && !overlay->was_empty && !is_kept;
 }
 
 static void
@@ -402,7 +402,7 @@ overlay_clear(struct table *table)
         overlay->failure = rc;
         return;
     }
-    if (overlay->marked) {
+    if (overlay->has_savepoint) {
         struct undo *undo = add_undo(&overlay->of_layer, NULL, NULL, 0);
         undo->kind = UNDO_CLEAR;
         undo->layer = overlay->layer;
@@ -531,14 +531,14 @@ is_empty(struct table *table)
 }
 
 void
-table_overlay_mark(struct table *table)
+table_overlay_savepoint(struct table *table)
 {
     struct overlay *overlay = overlay_of(table);
-    skein_assert(!overlay->marked && overlay->of_layer.text.count == 0 && !overlay->kept);
-    overlay->marked = true;
+    skein_assert(!overlay->has_savepoint && overlay->of_layer.text.count == 0 && !overlay->kept);
+    overlay->has_savepoint = true;
     overlay->was_empty = is_empty(overlay->layer.written) && is_empty(overlay->layer.removed);
-    overlay->marked_row_count = overlay->row_count;
-    overlay->marked_base_count = overlay->of_base.count;
+    overlay->savepoint_row_count = overlay->row_count;
+    overlay->savepoint_base_count = overlay->of_base.count;
 }
 
 void
@@ -556,7 +556,7 @@ table_overlay_keep(struct table *table)
     journal->text.count = 0;
     overlay->undo_bytes = 0;
     forget_kept(overlay);
-    overlay->marked = false;
+    overlay->has_savepoint = false;
 }
 
 static int
@@ -604,8 +604,8 @@ int
 table_overlay_undo(struct table *table)
 {
     struct overlay *overlay = overlay_of(table);
-    skein_assert(overlay->marked);
-    overlay->row_count = overlay->marked_row_count;
+    skein_assert(overlay->has_savepoint);
+    overlay->row_count = overlay->savepoint_row_count;
     table_gaps_clear(&overlay->gaps);
     int rc = roll_back(overlay, &overlay->of_layer, 0);
     if (overlay->was_empty) {
@@ -613,7 +613,7 @@ table_overlay_undo(struct table *table)
         empty_out(overlay->layer.removed);
     }
     if (rc == 0)
-        rc = roll_back(overlay, &overlay->of_base, overlay->marked_base_count);
+        rc = roll_back(overlay, &overlay->of_base, overlay->savepoint_base_count);
     table_overlay_keep(table);
     return rc;
 }

@@ -29,9 +29,9 @@ uint64_t table_overlay_growth(struct table *overlay);
  * until the next call of this function. 0: no limit. */
 void table_overlay_limit(struct table *overlay, uint64_t bytes_max);
 
-/* table_overlay_mark - set a savepoint, and record how to undo all later changes.
+/* table_overlay_savepoint - set a savepoint, and record how to undo all later changes.
  * table_overlay_keep drops the savepoint, and table_overlay_undo rolls back to it and drops it. */
-void table_overlay_mark(struct table *overlay);
+void table_overlay_savepoint(struct table *overlay);
 void table_overlay_keep(struct table *overlay);
 int table_overlay_undo(struct table *overlay) SKEIN_MUST_CHECK;
 

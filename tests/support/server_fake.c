@@ -546,7 +546,7 @@ partition_shard_map(struct partition_shard *shard)
 
 /* No write stays on its way to these partitions. */
 bool
-kv_barrier_is_passed(struct kv_server *any)
+kv_shortcut_gate_is_open(struct kv_server *any)
 {
     return true;
 }

@@ -42,7 +42,7 @@ kv_compat_script_may_span(const struct kv_exec *exec)
 }
 
 bool
-kv_compat_marks_multi(uint8_t batch_edition)
+kv_compat_flags_multi(uint8_t batch_edition)
 {
     return batch_edition >= KV_EDITION_REDIS_8;
 }

@@ -35,7 +35,7 @@ void
 kv_exec_run(struct kv_exec *exec, const struct kv_command *command, const struct kv_arg *argv,
             uint32_t argc)
 {
-    size_t start = kv_exec_mark(exec);
+    size_t start = kv_exec_position(exec);
     exec->command = command;
     exec->too_large = false;
     exec->keys->work_bytes = 0;
@@ -210,13 +210,13 @@ kv_exec_replying(const struct kv_exec *exec)
 }
 
 size_t
-kv_exec_mark(const struct kv_exec *exec)
+kv_exec_position(const struct kv_exec *exec)
 {
     return exec->out ? exec->out->count : 0;
 }
 
 void
-kv_exec_array_at(struct kv_exec *exec, size_t mark, uint64_t count)
+kv_exec_array_at(struct kv_exec *exec, size_t reply_start, uint64_t count)
 {
     uint8_t head[BULK_FRAME_BYTES];
     if (!exec->out)
@@ -225,25 +225,26 @@ kv_exec_array_at(struct kv_exec *exec, size_t mark, uint64_t count)
     kv_reply_array(exec->out, count);
     size_t head_bytes = exec->out->count - end;
     memcpy(head, exec->out->data + end, head_bytes);
-    memmove(exec->out->data + mark + head_bytes, exec->out->data + mark, end - mark);
-    memcpy(exec->out->data + mark, head, head_bytes);
+    memmove(exec->out->data + reply_start + head_bytes, exec->out->data + reply_start,
+            end - reply_start);
+    memcpy(exec->out->data + reply_start, head, head_bytes);
 }
 
 void
-kv_exec_set_at(struct kv_exec *exec, size_t mark, uint64_t count)
+kv_exec_set_at(struct kv_exec *exec, size_t reply_start, uint64_t count)
 {
-    kv_exec_array_at(exec, mark, count);
+    kv_exec_array_at(exec, reply_start, count);
     if (exec->out && exec->resp3)
-        exec->out->data[mark] = '~';
+        exec->out->data[reply_start] = '~';
 }
 
 void
 kv_exec_help(struct kv_exec *exec, const char *const *lines)
 {
-    size_t mark = kv_exec_mark(exec), count = 0;
+    size_t reply_start = kv_exec_position(exec), count = 0;
     for (; lines[count]; count++)
         kv_exec_simple(exec, lines[count]);
-    kv_exec_array_at(exec, mark, count);
+    kv_exec_array_at(exec, reply_start, count);
 }
 
 size_t

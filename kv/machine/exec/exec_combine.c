@@ -278,12 +278,12 @@ compute_and_reply(struct combination *job)
     kv_object_create(&result, scratch, (struct kv_arg){0}, job->type);
     job->result = &result;
     job->may_stream = job->type == KV_SET && job->operation != UNION && exec->out;
-    size_t mark = kv_exec_mark(exec);
+    size_t reply_start = kv_exec_position(exec);
     compute(job);
     uint64_t size = kv_object_size(&result);
     enum kv_shape shape = kv_exec_pairs_shape(exec, job->with_scores);
     if (job->streams) {
-        kv_exec_set_at(exec, mark, job->count);
+        kv_exec_set_at(exec, reply_start, job->count);
     } else {
         if (job->type == KV_SET)
             kv_exec_set(exec, size);

@@ -330,10 +330,10 @@ list_library(struct kv_script_host *host, struct wire_writer *out, struct kv_arg
     kv_exec_text(exec, "engine");
     kv_exec_text(exec, "LUA");
     kv_exec_text(exec, "functions");
-    size_t mark = kv_exec_mark(exec);
+    size_t reply_start = kv_exec_position(exec);
     bool ok =
         kv_lua_library(host->scripting->vm, &host->run, arg_of(code), list_function, &listing);
-    kv_exec_array_at(exec, mark, listing.count);
+    kv_exec_array_at(exec, reply_start, listing.count);
     if (with_code) {
         kv_exec_text(exec, "library_code");
         kv_exec_arg(exec, arg_of(code));

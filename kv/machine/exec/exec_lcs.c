@@ -83,10 +83,10 @@ reply(struct kv_exec *exec, struct lcs *lcs)
         kv_exec_map(exec, 2);
         kv_exec_text(exec, "matches");
     }
-    size_t mark = kv_exec_mark(exec);
+    size_t reply_start = kv_exec_position(exec);
     uint64_t match_count = trace(exec, lcs, common, length);
     if (lcs->indexes) {
-        kv_exec_array_at(exec, mark, match_count);
+        kv_exec_array_at(exec, reply_start, match_count);
         kv_exec_text(exec, "len");
     }
     if (lcs->indexes || lcs->only_length)

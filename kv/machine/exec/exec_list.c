@@ -229,7 +229,7 @@ KV_EXEC_COMMAND(lpos)
     uint64_t budget = options.length_max ? (uint64_t)options.length_max : UINT64_MAX, found = 0;
     uint64_t wanted = options.count < 0 ? 1 : options.count ? (uint64_t)options.count : UINT64_MAX;
     int64_t skip = (backward ? -options.rank : options.rank) - 1, rank;
-    size_t mark = kv_exec_mark(exec);
+    size_t reply_start = kv_exec_position(exec);
     kv_tree_at(&cursor, &list, backward ? list.count : 0);
     while (found < wanted && !exec->too_large &&
            (rank = find(&cursor, argv[2], backward, &budget)) >= 0) {
@@ -241,7 +241,7 @@ KV_EXEC_COMMAND(lpos)
     kv_tree_close(&cursor);
     kv_object_close(&list);
     if (options.count >= 0)
-        kv_exec_array_at(exec, mark, found);
+        kv_exec_array_at(exec, reply_start, found);
     else if (found == 0)
         kv_exec_null(exec);
 }

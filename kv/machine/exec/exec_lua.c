@@ -24,7 +24,7 @@
 #define WRITE_STEPS 200u
 /* A dry run does not time its commands. It charges their estimated time as steps at this rate, so
  * that the steps run out after some seconds of work. */
-#define REHEARSED_STEPS_PER_US 10u
+#define DRY_RUN_STEPS_PER_US 10u
 #define WORKED_BYTES_PER_STEP 8u
 
 void
@@ -113,9 +113,9 @@ execute(struct kv_script_host *host, const struct kv_command *command, const str
      * have been told to wait for it. */
     uint64_t expected_us =
         scripting->mode == KV_SCRIPT_COORDINATOR ? 0 : kv_command_expected_us(keys, argv, argc);
-    if (scripting->is_rehearsal) {
+    if (scripting->is_dry_run) {
         table_pulse_beat(expected_us / 1000);
-        host->run.steps += expected_us * REHEARSED_STEPS_PER_US;
+        host->run.steps += expected_us * DRY_RUN_STEPS_PER_US;
     } else if (!scripting->is_long && expected_us > KV_SCRIPT_QUICK_NS / 1000) {
         host->run.late = true;
         return;
@@ -323,8 +323,8 @@ publish(struct kv_script_host *host, const struct kv_command *command, const str
  * not count. A page that is not in memory causes an ordinary error, because stopping the script
  * would discard the interpreter's compiled code. */
 static void
-rehearse(struct kv_script_host *host, const struct kv_command *command, const struct kv_arg *argv,
-         uint32_t argc, bool resp3)
+dry_run_call(struct kv_script_host *host, const struct kv_command *command,
+             const struct kv_arg *argv, uint32_t argc, bool resp3)
 {
     struct kv_scripting *scripting = host->scripting;
     uint64_t begun_ns = scripting->now_ns ? scripting->now_ns() : 0;
@@ -356,14 +356,14 @@ on_call(struct kv_lua_run *run, const struct kv_arg *argv, uint32_t argc, bool r
         answer_local(host, command, argv, argc);
     else if (command->publishes)
         publish(host, command, argv);
-    else if (host->scripting->is_rehearsal)
-        rehearse(host, command, argv, argc, resp3);
+    else if (host->scripting->is_dry_run)
+        dry_run_call(host, command, argv, argc, resp3);
     else
         execute(host, command, argv, argc, resp3);
     if (!why && host->exec->is_traced)
         kv_trace_add(host, argv, argc);
     /* After an error of the table the reply is cut short, and no data can be trusted. */
-    host->run.aborted |= host->exec->keys->failure != 0 && !host->scripting->is_rehearsal;
+    host->run.aborted |= host->exec->keys->failure != 0 && !host->scripting->is_dry_run;
     return (struct kv_arg){reply->data, reply->count};
 }
 
@@ -438,7 +438,7 @@ kv_script_host_open(struct kv_script_host *host, struct kv_exec *exec)
                 .seed = exec->keys->time_ms * 1000003 + scripting->run_count++,
                 .read_only = exec->command->kind == KV_READ,
                 .resp3 = exec->resp3,
-                .is_silent = scripting->is_rehearsal,
+                .is_silent = scripting->is_dry_run,
                 .shortage = exec->lack == KV_LACKS_MEMORY && exec->command->counts_keys
                                 ? KV_REPLY_OOM
                                 : NULL,
@@ -457,7 +457,7 @@ static void
 contain_lack_of_memory(struct kv_script_host *host)
 {
     enum kv_script_mode mode = host->scripting->mode;
-    if (host->scripting->is_rehearsal) /* a dry run undoes the whole script */
+    if (host->scripting->is_dry_run) /* a dry run undoes the whole script */
         return;
     if (host->exec->keys->work_bytes_max) /* the trial or the query then replies OOM (trial.h) */
         return;

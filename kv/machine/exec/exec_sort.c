@@ -163,7 +163,7 @@ emit(struct sort *sort, size_t first, size_t count, struct kv_object *list)
     static const struct kv_arg self = {(const uint8_t *)"#", 1};
     struct kv_exec *exec = sort->exec;
     struct wire_writer value = {0};
-    size_t per_item = sort->get_count ? sort->get_count : 1, mark = kv_exec_mark(exec);
+    size_t per_item = sort->get_count ? sort->get_count : 1, reply_start = kv_exec_position(exec);
     uint64_t returned_bytes = exec->returned_bytes;
     if (!list)
         kv_exec_array(exec, count * per_item);
@@ -188,7 +188,7 @@ emit(struct sort *sort, size_t first, size_t count, struct kv_object *list)
             kv_exec_null(exec);
     }
     if (exec->too_large && exec->out)
-        exec->out->count = mark;
+        exec->out->count = reply_start;
     if (!exec->too_large && exec->command->kind == KV_WRITE)
         exec->returned_bytes = returned_bytes;
     wire_writer_deinit(&value);

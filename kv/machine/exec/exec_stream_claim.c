@@ -84,9 +84,9 @@ begin_claim(struct claim *claim, struct kv_arg consumer)
 }
 
 static void
-end_claim(struct claim *claim, size_t mark)
+end_claim(struct claim *claim, size_t reply_start)
 {
-    kv_exec_array_at(claim->exec, mark, claim->claimed);
+    kv_exec_array_at(claim->exec, reply_start, claim->claimed);
     if (claim->claimed > 0) {
         claim->consumer.active_ms = (int64_t)claim->exec->keys->time_ms;
         kv_stream_put_consumer(&claim->stream, &claim->group, &claim->consumer);
@@ -147,7 +147,7 @@ KV_EXEC_COMMAND(xclaim)
     if (number_arg(exec, argv[4], "ERR Invalid min-idle-time argument for XCLAIM",
                    &claim.idle_ms_min) &&
         parse_claim(&claim, argv, end, argc, &last_id) && begin_claim(&claim, argv[3])) {
-        size_t mark = kv_exec_mark(exec);
+        size_t reply_start = kv_exec_position(exec);
         if (kv_stream_id_compare(last_id, claim.group.last_id) > 0) {
             claim.group.last_id = last_id;
             kv_stream_put_group(&claim.stream, &claim.group);
@@ -155,7 +155,7 @@ KV_EXEC_COMMAND(xclaim)
         for (uint32_t i = 5; i < end && kv_exec_may_deliver(exec); i++)
             if (kv_stream_parse_id(argv[i], 0, &id))
                 (void)claim_entry(&claim, id);
-        end_claim(&claim, mark);
+        end_claim(&claim, reply_start);
     }
     kv_stream_close(&claim.stream, NULL);
 }
@@ -194,7 +194,7 @@ claim_from(struct claim *claim, struct stream_id id, uint64_t count)
     exec->out = out;
     kv_exec_array(exec, 3);
     kv_exec_id(exec, more ? id : STREAM_ID_MIN);
-    end_claim(claim, kv_exec_mark(exec));
+    end_claim(claim, kv_exec_position(exec));
     if (out) {
         wire_put_raw(out, entries.data, entries.count);
         kv_exec_array(exec, deleted_count);

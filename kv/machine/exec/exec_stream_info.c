@@ -58,7 +58,7 @@ list_pending(struct kv_exec *exec, struct kv_stream *stream, const struct listin
 {
     struct tree_cursor cursor, lookup;
     struct stream_pending pending;
-    size_t mark = kv_exec_mark(exec);
+    size_t reply_start = kv_exec_position(exec);
     uint64_t listed = 0;
     kv_tree_at(&cursor, &stream->object, listing->rows.first);
     kv_tree_prepare(&lookup, &stream->object);
@@ -80,7 +80,7 @@ list_pending(struct kv_exec *exec, struct kv_stream *stream, const struct listin
     }
     kv_tree_close(&lookup);
     kv_tree_close(&cursor);
-    kv_exec_array_at(exec, mark, listed);
+    kv_exec_array_at(exec, reply_start, listed);
 }
 
 static void
@@ -101,7 +101,7 @@ summarize_pending(struct kv_exec *exec, struct kv_stream *stream, const struct s
     }
     kv_exec_id(exec, kv_stream_pending_id(stream, rows.first));
     kv_exec_id(exec, kv_stream_pending_id(stream, rows.first + rows.count - 1));
-    size_t mark = kv_exec_mark(exec);
+    size_t reply_start = kv_exec_position(exec);
     rows = kv_stream_consumers(stream, group);
     kv_tree_prepare(&lookup, &stream->object);
     kv_tree_at(&cursor, &stream->object, rows.first);
@@ -116,7 +116,7 @@ summarize_pending(struct kv_exec *exec, struct kv_stream *stream, const struct s
     }
     kv_tree_close(&lookup);
     kv_tree_close(&cursor);
-    kv_exec_array_at(exec, mark, listed);
+    kv_exec_array_at(exec, reply_start, listed);
 }
 
 /* key group [[IDLE ms] start end count [consumer]] */

@@ -171,14 +171,14 @@ static struct stream_id
 reply_delivery(struct kv_exec *exec, const struct read *read, struct kv_stream *stream,
                struct tree_cursor *cursor, uint64_t idle_ms, int64_t delivery_count)
 {
-    size_t mark = kv_exec_mark(exec);
+    size_t reply_start = kv_exec_position(exec);
     struct stream_entry entry = {0};
     if (kv_stream_step(stream, cursor, false, &entry))
         kv_exec_entry(exec, &entry);
-    if (read->idle_ms_min < 0 || kv_exec_mark(exec) == mark)
+    if (read->idle_ms_min < 0 || kv_exec_position(exec) == reply_start)
         return entry.id;
-    skein_assert(exec->out->data[mark + 1] == '2'); /* the length of the entry's array */
-    exec->out->data[mark + 1] = '4';
+    skein_assert(exec->out->data[reply_start + 1] == '2'); /* the length of the entry's array */
+    exec->out->data[reply_start + 1] = '4';
     kv_exec_integer(exec, (int64_t)idle_ms);
     kv_exec_integer(exec, delivery_count);
     return entry.id;
@@ -373,8 +373,8 @@ read_in_group(struct kv_exec *exec, const struct read *read, struct kv_stream *s
     if (!after && (left + idle->count == 0 || !kv_exec_may_deliver(exec)))
         return false;
     reply_key(exec, stream->object.key);
-    size_t mark = kv_exec_mark(exec);
-    kv_exec_array_at(exec, mark,
+    size_t reply_start = kv_exec_position(exec);
+    kv_exec_array_at(exec, reply_start,
                      after ? deliver_again(exec, read, stream, &group, &consumer, *after)
                            : deliver_new(exec, read, stream, &group, &consumer, idle, left));
     return true;
@@ -397,7 +397,7 @@ static void
 serve(struct kv_exec *exec, const struct read *read, const struct stream_id *after)
 {
     struct kv_stream stream;
-    size_t mark = kv_exec_mark(exec);
+    size_t reply_start = kv_exec_position(exec);
     uint64_t served = 0;
     struct idle idle = {.next_ms = read->idle_ms_min > CLAIM_LOOK_MS_MIN
                                        ? (uint64_t)read->idle_ms_min
@@ -417,9 +417,9 @@ serve(struct kv_exec *exec, const struct read *read, const struct stream_id *aft
     bool claims_released =
         read->idle_ms_min >= 0 && (uint64_t)read->idle_ms_min <= exec->keys->time_ms;
     if (served > 0) {
-        kv_exec_array_at(exec, mark, served);
+        kv_exec_array_at(exec, reply_start, served);
         if (exec->out && exec->resp3)
-            exec->out->data[mark] = '%';
+            exec->out->data[reply_start] = '%';
     } else if (read->timeout_ms < 0 ||
                !kv_exec_block(exec, KV_STREAM, read->keys, read->key_count,
                               read->group ? *read->group : (struct kv_arg){0}, claims_released,

@@ -10,7 +10,7 @@
 
 #define SLOTS_MIN 4096u
 #define SLOTS_PER_KEY 2
-#define MARK_BYTES 4u
+#define RECORD_BYTES 4u
 /* A frequency is a logarithmic counter in the low byte (Morris 1978), which loses one per minute.
  * The minute of its last use is above it. */
 #define COUNTER_NEW 5u
@@ -20,7 +20,7 @@ struct keyspace_usage {
     bool by_frequency;
     uint32_t clock; /* counts uses, and may wrap around */
     uint64_t slot_count;
-    struct wire_writer *marks; /* during a follower's query; else NULL */
+    struct wire_writer *usage_records; /* during a follower's query; else NULL */
     uint32_t slots[];
 };
 
@@ -95,29 +95,29 @@ fit_to_db(struct keyspace *keys, uint8_t db)
 void
 kv_usage_touch(struct keyspace *keys, struct kv_arg key)
 {
-    struct wire_writer *marks = keys->usage->marks;
+    struct wire_writer *usage_records = keys->usage->usage_records;
     uint64_t hash = kv_keyspace_hash(key);
     fit_to_db(keys, keys->db);
     touch_hash(keys, hash);
-    if (marks && marks->count + MARK_BYTES <= REPLICA_USE_MARKS_BYTES_MAX)
-        wire_put_u32(marks, (uint32_t)hash);
+    if (usage_records && usage_records->count + RECORD_BYTES <= REPLICA_USAGE_BYTES_MAX)
+        wire_put_u32(usage_records, (uint32_t)hash);
 }
 
 void
-kv_usage_record(struct keyspace *keys, struct wire_writer *marks)
+kv_usage_record(struct keyspace *keys, struct wire_writer *usage_records)
 {
-    keys->usage->marks = marks;
+    keys->usage->usage_records = usage_records;
 }
 
 void
-kv_usage_take_marks(struct keyspace *keys, struct bytes marks)
+kv_usage_take_records(struct keyspace *keys, struct bytes usage_records)
 {
     if (!keys->usage)
         return;
     for (uint8_t db = 0; db < KV_DB_COUNT; db++)
         fit_to_db(keys, db);
-    for (size_t at = 0; at + MARK_BYTES <= marks.count; at += MARK_BYTES)
-        touch_hash(keys, wire_load(marks.data + at, MARK_BYTES));
+    for (size_t at = 0; at + RECORD_BYTES <= usage_records.count; at += RECORD_BYTES)
+        touch_hash(keys, wire_load(usage_records.data + at, RECORD_BYTES));
 }
 
 uint64_t

@@ -95,10 +95,10 @@ struct wire_writer *conn_buffer_out(struct kv_conn *conn);
 void conn_buffer_put(struct kv_conn *conn, const uint8_t *data, size_t count);
 /* conn_buffer_reply - the same for a reply of the replica. **Ownership**: takes @reply. */
 void conn_buffer_reply(struct kv_conn *conn, struct bytes reply);
-/* conn_buffer_count_reply - kv_stats_count_reply, of the reply that was appended when @mark bytes
- * were pending. */
-void conn_buffer_count_reply(struct kv_conn *conn, const struct kv_command *command, size_t mark,
-                             bool rejected);
+/* conn_buffer_count_reply - kv_stats_count_reply, of the reply that was appended when @reply_start
+ * bytes were pending. */
+void conn_buffer_count_reply(struct kv_conn *conn, const struct kv_command *command,
+                             size_t reply_start, bool rejected);
 /* conn_buffer_speak - switch between RESP2 and RESP3, starting with the next reply. */
 void conn_buffer_speak(struct kv_conn *conn, bool resp3);
 /* conn_buffer_set_replies - it applies to the replies that are appended from now on. */

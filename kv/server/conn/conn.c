@@ -205,10 +205,10 @@ handle_data(struct kv_conn *conn, struct kv_turn *turn, const struct kv_command 
              : kv_turn_add(conn, turn, command, argv, argc);
     if (rc != KV_TURN_ALONE || (rc = kv_turn_end(conn, turn)) < 0)
         return rc;
-    size_t mark = conn_buffer_pending(conn);
+    size_t reply_start = conn_buffer_pending(conn);
     if (!asks_function_stats(conn, command) || !kv_conn_report_running(conn))
         kv_conn_scatter(conn, command, argv, argc);
-    conn_buffer_count_reply(conn, command, mark, false);
+    conn_buffer_count_reply(conn, command, reply_start, false);
     if (saves_spare)
         (void)kv_functions_save_spare(conn->server->partitions, &conn->server->options.limits);
     return kv_turn_send_if_long(conn, turn);
@@ -293,13 +293,13 @@ handle_other(struct kv_conn *conn, struct kv_turn *turn, const struct kv_command
             kv_conn_await_messages(conn);
         kv_conn_push_flush(conn);
     }
-    size_t mark = conn_buffer_pending(conn);
+    size_t reply_start = conn_buffer_pending(conn);
     rc = 0;
     if (permitted)
         rc = execute(conn, command, arity_ok);
     else
         kv_conn_deny(conn, command);
-    conn_buffer_count_reply(conn, command, mark, !arity_ok || command->kind != KV_LOCAL);
+    conn_buffer_count_reply(conn, command, reply_start, !arity_ok || command->kind != KV_LOCAL);
     return rc < 0 ? rc : kv_turn_send_if_long(conn, turn);
 }
 
@@ -355,10 +355,10 @@ turn_away(struct kv_conn *conn, struct kv_turn *turn, const struct kv_command *c
         return 0;
     if ((rc = kv_turn_end(conn, turn)) < 0)
         return rc;
-    size_t mark = conn_buffer_pending(conn);
+    size_t reply_start = conn_buffer_pending(conn);
     const struct kv_write_target target = {command, conn->parser.argv, conn->parser.argc};
     bool refused = kv_conn_refuse_growth(conn, &target, command->counts_keys);
-    conn_buffer_count_reply(conn, command, mark, true);
+    conn_buffer_count_reply(conn, command, reply_start, true);
     return refused;
 }
 

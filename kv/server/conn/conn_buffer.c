@@ -87,15 +87,15 @@ conn_buffer_reply(struct kv_conn *conn, struct bytes reply)
 }
 
 void
-conn_buffer_count_reply(struct kv_conn *conn, const struct kv_command *command, size_t mark,
+conn_buffer_count_reply(struct kv_conn *conn, const struct kv_command *command, size_t reply_start,
                         bool rejected)
 {
     const uint8_t *data =
         conn->output.single.count ? conn->output.single.data : conn->output.joined.data;
     size_t count = conn_buffer_pending(conn);
-    if (mark >= count)
+    if (reply_start >= count)
         return;
-    struct bytes reply = bytes_borrow(data + mark, count - mark);
+    struct bytes reply = bytes_borrow(data + reply_start, count - reply_start);
     if (command && command->counts_keys)
         kv_acl_log_script(conn, reply);
     kv_stats_count_reply(&conn->server->command_stats, command, reply, rejected);

@@ -181,14 +181,14 @@ queue(struct kv_conn *conn, const struct kv_command *command, const struct kv_ar
         if (multi->count++ == 0)
             begin(conn);
         if (command->kind == KV_WRITE && !multi->write)
-            kv_tracking_mark(conn, &multi->batch);
+            kv_tracking_tag(conn, &multi->batch);
         struct kv_context context = kv_conn_context(conn);
         context.db = multi->db;
         /* This flag makes the leader refuse the whole MULTI or none of it (kv/machine/trial.h). */
-        context.in_multi = !multi->is_marked && command->kind == KV_WRITE && !command->publishes &&
-                           kv_room_is_limited(conn->server->options.room) &&
-                           kv_server_has(conn->server, KV_FEATURE_MULTI_MARK);
-        multi->is_marked |= context.in_multi;
+        context.in_multi = !multi->has_multi_flag && command->kind == KV_WRITE &&
+                           !command->publishes && kv_room_is_limited(conn->server->options.room) &&
+                           kv_server_has(conn->server, KV_FEATURE_MULTI_FLAG);
+        multi->has_multi_flag |= context.in_multi;
         context.in_multi |= command->script;
         context.is_joined = multi->count > 1 && kv_server_has(conn->server, KV_FEATURE_JOINED);
         if (context.is_joined)

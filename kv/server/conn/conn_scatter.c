@@ -276,7 +276,7 @@ transact(struct kv_conn *conn, const struct kv_command *command, const struct kv
     if (is_guarded)
         kv_conn_guard(conn, &out, KV_SLOTS_ALL, KV_GUARD_LOOK);
     if (writes)
-        kv_tracking_mark(conn, &out);
+        kv_tracking_tag(conn, &out);
     struct kv_context context = kv_conn_context(conn);
     context.is_traced = kv_monitor_traces(conn, command);
     kv_conn_batch_add(conn, &out, &context, command, argv, argc);

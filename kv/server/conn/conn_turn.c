@@ -103,7 +103,7 @@ add_entry(struct kv_conn *conn, struct kv_turn *turn, struct kv_turn_entry entry
     entry.reply_at = (uint32_t)conn_buffer_pending(conn);
     turn->entries[turn->count++] = entry;
     if (conn->tracker && entry.writes && !batch->writes && turn->kind != KV_TURN_BULK)
-        kv_tracking_mark(conn, &batch->data);
+        kv_tracking_tag(conn, &batch->data);
     batch->writes |= entry.writes;
     return batch;
 }

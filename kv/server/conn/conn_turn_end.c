@@ -84,12 +84,12 @@ mark_batch(const struct kv_turn_summary *turn, struct kv_open_batch *batch,
     enum kv_batch_check check = kv_turn_check_of(turn, batch->writes, batch->long_count);
     if (check == KV_CHECK_NOTHING)
         return;
-    struct kv_shared marks = {.is_strict = check == KV_CHECK_STRICT};
+    struct kv_shared markers = {.is_strict = check == KV_CHECK_STRICT};
     if (turn->traits & KV_TRAIT_LIMITS_GROWTH)
-        marks.growth_bytes_max = allowance_bytes / turn->batch_count + KV_ROOM_SMALL_BYTES;
+        markers.growth_bytes_max = allowance_bytes / turn->batch_count + KV_ROOM_SMALL_BYTES;
     else if (check == KV_CHECK_ESTIMATE)
-        marks.growth_bytes_max = UINT64_MAX;
-    kv_shared_mark(&batch->data, marks);
+        markers.growth_bytes_max = UINT64_MAX;
+    kv_shared_put_markers(&batch->data, markers);
 }
 
 /* Empties the server's batches, which other connections use once this one suspends. The calls
@@ -232,7 +232,7 @@ put_reply(struct kv_turn_end *ending, uint32_t place)
         return false;
     if (call->status == 0 && !entry->multi_count && put_short(conn_buffer_out(conn), &call->reply))
         return true;
-    size_t mark = conn_buffer_pending(conn);
+    size_t reply_start = conn_buffer_pending(conn);
     struct bytes own = bytes_borrow(call->reply.data, call->reply.count);
     /* A MULTI that is alone may have been discarded. */
     if (entry->multi_count == 0 || ending->turn->count > 1)
@@ -253,7 +253,7 @@ put_reply(struct kv_turn_end *ending, uint32_t place)
         call->reply.data += own.count;
         call->reply.count -= own.count;
     }
-    conn_buffer_count_reply(conn, kv_turn_command_of(entry), mark, false);
+    conn_buffer_count_reply(conn, kv_turn_command_of(entry), reply_start, false);
     return true;
 }
 

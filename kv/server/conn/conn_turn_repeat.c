@@ -82,7 +82,7 @@ add_to_multi(struct kv_conn *conn, struct kv_conn_multi *multi, const struct kv_
         kv_batch_require(&multi->batch, reader->edition);
     }
     if (command->kind == KV_WRITE && !multi->write)
-        kv_tracking_mark(conn, &multi->batch);
+        kv_tracking_tag(conn, &multi->batch);
     bool is_sharded = command->internal && argv[3].data[0];
     size_t command_at = multi->batch.count;
     multi->slots = kv_slots_join(multi->slots, is_sharded ? kv_slots_of(argv[1])
@@ -133,7 +133,7 @@ static bool
 refuse(struct kv_conn *conn, const struct kv_turn_entry *entry, const struct repeated *repeated,
        const char *shortage)
 {
-    size_t mark = conn_buffer_pending(conn);
+    size_t reply_start = conn_buffer_pending(conn);
     if (repeated->is_locked) {
         kv_conn_fail(conn, KV_TXN_LOCKED, !entry->writes);
     } else if (shortage) {
@@ -142,7 +142,7 @@ refuse(struct kv_conn *conn, const struct kv_turn_entry *entry, const struct rep
     } else {
         return false;
     }
-    conn_buffer_count_reply(conn, kv_turn_command_of(entry), mark, !repeated->is_locked);
+    conn_buffer_count_reply(conn, kv_turn_command_of(entry), reply_start, !repeated->is_locked);
     return true;
 }
 
@@ -171,12 +171,12 @@ run(struct kv_conn *conn, struct kv_turn_repeat *again, const struct kv_command 
                               : kv_turn_add(conn, &again->turn, command, again->argv, again->argc);
     if (rc != KV_TURN_ALONE || (rc = kv_turn_end(conn, &again->turn)) < 0)
         return rc;
-    size_t mark = conn_buffer_pending(conn);
+    size_t reply_start = conn_buffer_pending(conn);
     if (multi->count > 0)
         run_multi_alone(conn, multi);
     else
         kv_conn_scatter(conn, command, again->argv, again->argc);
-    conn_buffer_count_reply(conn, command, mark, false);
+    conn_buffer_count_reply(conn, command, reply_start, false);
     return 0;
 }
 

@@ -64,7 +64,7 @@ kv_turn_submit_batches(const struct kv_turn_end *ending, struct kv_call *calls, 
     bool is_noop = ending->plan.may_try_as_reads;
     if (is_noop &&
         (history->noop_count >= NOOP_TURNS_MIN || buggify("pipeline.expects_no_change")) &&
-        kv_barrier_is_passed(ending->conn->server)) {
+        kv_shortcut_gate_is_open(ending->conn->server)) {
         if (try_as_reads(ending, calls, count, deadline_ns - timeout_ns / 2))
             return;
         history->noop_count = 0;

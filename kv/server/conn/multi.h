@@ -21,7 +21,7 @@ struct kv_conn_multi {
     const struct kv_command *audited; /* the last audited command, such as a flush, or NULL */
     bool write;                       /* there is a WRITE among the commands */
     bool grows;                       /* a queued command may add data */
-    bool is_marked;                   /* a command has kv_context.in_multi */
+    bool has_multi_flag;              /* a command has kv_context.in_multi */
     bool has_script;
     bool is_traced;        /* one of its scripts is traced (kv/server/monitor.h) */
     bool is_costly;        /* a queued command does not suit a bulk turn (kv_turn_suits_bulk) */

@@ -201,13 +201,13 @@ script_load(struct kv_local *local, const struct kv_arg *argv, uint32_t argc)
                              .deadline_ns = skein_deadline_in(COMPILE_NS_MAX),
                              .out = local->out,
                              .steps_max = COMPILE_STEPS_MAX};
-    size_t mark = local->out->count;
+    size_t reply_start = local->out->count;
     char digest[KV_SHA1_DIGITS + 1];
     if (!server->scripts.compiler)
         server->scripts.compiler = kv_lua_open(server->options.script_pool);
     if (!kv_lua_compile(server->scripts.compiler, &run, argv[2]) && !run.late)
         return;
-    local->out->count = mark;
+    local->out->count = reply_start;
     kv_scripts_add(&server->scripts.cache, argv[2], digest);
     kv_reply_bulk(local->out, digest, KV_SHA1_DIGITS);
 }

@@ -579,7 +579,7 @@ kv_attempt_finish(struct kv_attempt *attempt)
     /* A write that changes nothing may still have to commit, because its LOCKs prevent an abandoned
      * earlier write from being applied later. */
     if (!commits && attempt->writes && attempt->used_count > 0)
-        commits = !kv_barrier_is_passed(attempt->conn->server);
+        commits = !kv_shortcut_gate_is_open(attempt->conn->server);
     for (uint32_t i = 0; i < attempt->request_count; i++)
         attempt->txn->asks_order |= attempt->requests[i]->view != 0;
     /* Restart and join a transaction group, because taking these locks separately would only

@@ -37,7 +37,7 @@ static struct kv_server *server;
 
 /* No write stays on its way to these partitions. */
 bool
-kv_barrier_is_passed(struct kv_server *any)
+kv_shortcut_gate_is_open(struct kv_server *any)
 {
     return true;
 }

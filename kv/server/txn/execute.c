@@ -71,7 +71,7 @@ change_databases(struct execution *run, struct kv_exec *exec, const struct kv_co
                  const struct kv_arg *argv, uint32_t argc)
 {
     struct keyspace *keys = exec->keys;
-    size_t reply_at = kv_exec_mark(exec);
+    size_t reply_at = kv_exec_position(exec);
     kv_remote_emit(run->remote);
     /* A flush runs on an empty keyspace here, only to check its arguments. */
     exec->keys = command->exec == kv_exec_cmd_swapdb ? keys : kv_keyspace_open_scratch();
@@ -254,7 +254,7 @@ run_command(void *owner, struct kv_exec *exec, const struct kv_command *command,
             const struct kv_arg *argv, uint32_t argc)
 {
     struct execution *run = owner;
-    size_t reply_at = kv_exec_mark(exec);
+    size_t reply_at = kv_exec_position(exec);
     uint64_t read_ns = run->attempt->read_ns;
     const struct kv_server *server = run->attempt->conn->server;
     if (run->scripting && kv_server_is_short_by_partition(server) &&
@@ -296,8 +296,9 @@ run_command(void *owner, struct kv_exec *exec, const struct kv_command *command,
         discount_waiting(run, run->attempt->read_ns - read_ns);
     /* Account for the reply's memory afterwards, because a running write cannot be refused, and the
      * replies of a transaction group add up. */
-    if (kv_exec_mark(exec) > reply_at)
-        kv_remote_fail(run->remote, kv_attempt_spend(run->attempt, kv_exec_mark(exec) - reply_at));
+    if (kv_exec_position(exec) > reply_at)
+        kv_remote_fail(run->remote,
+                       kv_attempt_spend(run->attempt, kv_exec_position(exec) - reply_at));
 }
 
 static bool

@@ -113,7 +113,7 @@ kv_txn_forward(struct kv_txn_request *request, struct kv_arg key)
     uint32_t id = kv_layout_owner(server->layout, kv_slot(key))->id;
     const struct replica *replica = partition_local(server->partitions, id);
     if ((replica && replica_leads(replica)) || !has_only_plain_commands(batch) ||
-        !kv_barrier_is_passed(server))
+        !kv_shortcut_gate_is_open(server))
         return false;
     uint64_t *told = &server->txn.views.told[id % KV_TXN_VIEW_COUNT], view = *told;
     bool has_view = kv_server_edition(server) >= KV_EDITION_ORDER;

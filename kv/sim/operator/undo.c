@@ -100,7 +100,7 @@ ask_without_bases(struct history_source *base, const struct history_request *req
     struct history_source *inner = BASE_CONTAINER_OF(base, struct baseless_source, base)->inner;
     struct history_survey survey = {0};
     int rc = inner->ask(inner, request, out, out_why);
-    if (rc == 0 && request->action == HISTORY_LIST_MARKED &&
+    if (rc == 0 && request->action == HISTORY_LIST_WATERMARKS &&
         history_survey_merge(&survey, bytes_borrow(out->data, out->count))) {
         size_t count = 0;
         for (size_t i = 0; i < survey.files.count; i++)

@@ -148,7 +148,7 @@ static void
 memory_and_clients_are_watched(void **state)
 {
     struct fixture *fixture = fixture_open();
-    struct sim_client client = {.done_count = 8, .mark_count = 7};
+    struct sim_client client = {.done_count = 8, .baseline_count = 7};
     fixture->cluster.clients = &client;
     fixture->cluster.plan.client_count = 1;
     sim_oracle_memory(&fixture->cluster, 100 << 20);

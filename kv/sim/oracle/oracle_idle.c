@@ -112,17 +112,17 @@ look_at_log(struct finding *finding, const struct wal *wal)
     }
 }
 
-/* Checks that the checkpoint's `marks`, which are log positions, are in order and refer to entries
- * that are still in the log. */
+/* Checks that the checkpoint's `samples`, which are log positions, are in order and refer to
+ * entries that are still in the log. */
 static void
-look_at_marks(struct finding *finding, const struct replica *replica)
+look_at_samples(struct finding *finding, const struct replica *replica)
 {
     const struct replica_checkpoint *checkpoint = &replica->checkpoint;
-    for (uint32_t i = 1; i < checkpoint->mark_count; i++)
-        EXPECT_ZERO(checkpoint->marks[i].bytes < checkpoint->marks[i - 1].bytes);
+    for (uint32_t i = 1; i < checkpoint->sample_count; i++)
+        EXPECT_ZERO(checkpoint->samples[i].bytes < checkpoint->samples[i - 1].bytes);
     EXPECT_ZERO(checkpoint->covered_log_bytes > checkpoint->log_bytes);
-    EXPECT_ZERO(checkpoint->mark_count > 1 &&
-                checkpoint->marks[1].index < replica->raft->log.base_index);
+    EXPECT_ZERO(checkpoint->sample_count > 1 &&
+                checkpoint->samples[1].index < replica->raft->log.base_index);
 }
 
 static void
@@ -184,7 +184,7 @@ look_at_replica(struct finding *finding, const struct replica *replica)
     look_at_transfers(finding, replica);
     if (replica->raft) {
         look_at_raft(finding, replica->raft);
-        look_at_marks(finding, replica);
+        look_at_samples(finding, replica);
     }
     if (host->wal)
         look_at_log(finding, host->wal);

@@ -42,14 +42,14 @@ freshness_on_vouch(const struct rules_act *act)
 }
 
 void
-freshness_on_mark(const struct rules_act *act)
+freshness_on_watermark(const struct rules_act *act)
 {
-    const struct history_mark *mark = act->subject;
-    uint64_t next_ns = rules_get(act, KEY(FACT_APPLIED_NS, act->log->key, mark->index + 1));
+    const struct history_watermark *watermark = act->subject;
+    uint64_t next_ns = rules_get(act, KEY(FACT_APPLIED_NS, act->log->key, watermark->index + 1));
     uint64_t ahead_ns = (uint64_t)act->rules->cluster->clock_ahead_ns;
-    if (next_ns && (SIM_WALL_START + next_ns + ahead_ns) / MS_NS < mark->time_ms)
+    if (next_ns && (SIM_WALL_START + next_ns + ahead_ns) / MS_NS < watermark->time_ms)
         rules_broken(act, "its mark of the history lacks the earlier entry %" PRIu64,
-                     mark->index + 1);
+                     watermark->index + 1);
 }
 
 void

@@ -185,7 +185,7 @@ static const struct {
     [AUDIT_ACT_LOADED] = {copies_on_loaded, .needs_no_log = true},
     [AUDIT_ACT_RECORDS] = {copies_on_record},
     [AUDIT_ACT_REPLAYS] = {copies_on_replay, .needs_no_log = true},
-    [AUDIT_ACT_MARKS] = {freshness_on_mark},
+    [AUDIT_ACT_WATERMARK] = {freshness_on_watermark},
     [AUDIT_ACT_PUBLISHED] = {copies_on_published, .needs_no_log = true},
     [AUDIT_ACT_QUEUED] = {freshness_on_queued, order_on_queued, .needs_no_log = true},
     [AUDIT_ACT_FORWARDS] = {order_on_forward},

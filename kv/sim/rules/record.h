@@ -122,7 +122,7 @@ typedef void rules_judge(const struct rules_act *act);
 
 rules_judge copies_on_applied, copies_on_capture, copies_on_loaded, copies_on_record,
     copies_on_replay, copies_on_published, copies_on_feed;
-rules_judge freshness_on_queued, freshness_on_answer, freshness_on_vouch, freshness_on_mark,
+rules_judge freshness_on_queued, freshness_on_answer, freshness_on_vouch, freshness_on_watermark,
     freshness_on_retire, freshness_on_subscribe;
 rules_judge order_on_queued, order_on_forward, order_on_proposed, order_on_doubt, order_on_bypass,
     order_on_void;

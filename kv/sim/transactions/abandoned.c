@@ -11,8 +11,8 @@
 #include "kv/sim/transactions/transactions.h"
 
 #define KEY_COUNT 2u
-#define WRITE_COUNT 64u /* writes per connection, each a character from FIRST_MARK on */
-#define FIRST_MARK '0'
+#define WRITE_COUNT 64u /* writes per connection, each a character from FIRST_TAG on */
+#define FIRST_TAG '0'
 #define GAP_NS_MAX (400 * MS_NS)
 #define PATIENCE_NS (5 * SECOND_NS)
 
@@ -39,7 +39,7 @@ check(struct writer *writer, const char *key)
         return;
     uint32_t acknowledged = 0;
     for (size_t i = 0; i < writer->reply.text.count; i++) {
-        uint32_t number = (uint32_t)writer->reply.text.data[i] - FIRST_MARK;
+        uint32_t number = (uint32_t)writer->reply.text.data[i] - FIRST_TAG;
         if (number < acknowledged)
             sim_violation(
                 writer->cluster, SIM_SAFETY,
@@ -56,10 +56,10 @@ append(struct writer *writer, const char *key, uint32_t number)
 {
     static const char script[] =
         "redis.call('INCR', KEYS[1]) return redis.call('APPEND', KEYS[2], ARGV[1])";
-    const char mark[] = {(char)(FIRST_MARK + number), '\0'};
+    const char tag[] = {(char)(FIRST_TAG + number), '\0'};
     if (sim_transactions_are_on(writer->cluster) && transactions_below(4) == 0)
-        return ask(writer, WORKLOAD_WORDS("EVAL", script, "2", "abandoned:all", key, mark));
-    return ask(writer, WORKLOAD_WORDS("APPEND", key, mark));
+        return ask(writer, WORKLOAD_WORDS("EVAL", script, "2", "abandoned:all", key, tag));
+    return ask(writer, WORKLOAD_WORDS("APPEND", key, tag));
 }
 
 static bool

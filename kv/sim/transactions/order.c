@@ -26,7 +26,7 @@ struct step {
     char key[KEY_BYTES]; /* no key contains another */
     enum kind kind;
     bool has_interlude; /* a read or a local command precedes it, which changes how it is batched */
-    bool is_barrier;    /* it follows all earlier steps, and precedes all later ones */
+    bool conflicts_with_all; /* it follows all earlier steps, and precedes all later ones */
     bool is_acknowledged, is_in_transaction;
     uint32_t passed_by; /* a bit for each later step that was found or applied before this step */
 };
@@ -71,24 +71,24 @@ sim_order_on_applied(struct sim_cluster *cluster, const struct replica_command *
 }
 
 static void
-on_applied(struct kv_machine_tap *tap, struct keyspace *keys, uint64_t *mark,
+on_applied(struct kv_machine_tap *tap, struct keyspace *keys, uint64_t *tap_word,
            const struct replica_command *command, const struct bytes *reply)
 {
     sim_order_on_applied(BASE_CONTAINER_OF(tap, struct order, tap)->cluster, command);
 }
 
 static void
-ignore_load(struct kv_machine_tap *tap, struct keyspace *keys, uint64_t *mark)
+ignore_load(struct kv_machine_tap *tap, struct keyspace *keys, uint64_t *tap_word)
 {
 }
 
 static void
-ignore_save(struct kv_machine_tap *tap, struct keyspace *keys, uint64_t mark)
+ignore_save(struct kv_machine_tap *tap, struct keyspace *keys, uint64_t tap_word)
 {
 }
 
 static uint64_t
-ignore_query(struct kv_machine_tap *tap, struct keyspace *keys, uint64_t mark,
+ignore_query(struct kv_machine_tap *tap, struct keyspace *keys, uint64_t tap_word,
              const struct replica_command *command)
 {
     return 0;
@@ -188,7 +188,7 @@ receive_step(struct kv_client *writer, struct step *step, uint64_t deadline_ns)
         if (kv_client_receive(writer, &reply, deadline_ns) < 0)
             return false;
         /* If the MULTI itself fails, its command runs singly. */
-        step->is_barrier |= left == 3 && reply.type == KV_REPLY_SIMPLE;
+        step->conflicts_with_all |= left == 3 && reply.type == KV_REPLY_SIMPLE;
         step->is_acknowledged = left == 1 && reply.type != KV_REPLY_ERROR;
         kv_reply_deinit(&reply);
     }
@@ -212,7 +212,7 @@ write_all(struct order_pipeline *pipeline, struct kv_client *writer)
 static const char *
 find_rule(const struct step *a, const struct step *b, const struct kv_layout *layout)
 {
-    if (a->is_barrier || b->is_barrier)
+    if (a->conflicts_with_all || b->conflicts_with_all)
         return "one is a script or a MULTI";
     if (b->is_in_transaction)
         return "it ran in a transaction";
@@ -289,7 +289,7 @@ draw_pipeline(struct order_pipeline *pipeline, uint32_t *number)
     for (struct step *step = pipeline->steps; step < pipeline->steps + pipeline->count; step++) {
         snprintf(step->key, sizeof(step->key), "order:%u.", ++*number);
         step->kind = kinds[transactions_below(kind_count)];
-        step->is_barrier = step->kind == SCRIPT;
+        step->conflicts_with_all = step->kind == SCRIPT;
         step->has_interlude = has_interludes && transactions_below(2);
     }
 }

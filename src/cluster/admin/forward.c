@@ -191,7 +191,7 @@ admin_serve_data_node(void *arg, uint32_t from, struct bytes request, struct wir
         served.rc = served.request ? -SKEIN_ECLOSED : -SKEIN_EPROTO;
     } else if (news) {
         for (size_t i = 0; i < json_array_size(news); i++)
-            admin_relay(admin, from, json_array_get(news, i));
+            admin_rebroadcast(admin, from, json_array_get(news, i));
     } else if (skein_spawn(&admin->scope, "admin-call", served_main, &served, SKEIN_STACK_LARGE) <
                0) {
         served.rc = -SKEIN_EBUSY;

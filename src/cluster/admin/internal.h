@@ -307,8 +307,8 @@ void admin_broadcast(struct skein_admin *admin, const char *kind, json_t *value)
 /* admin_send_report - broadcast @report. While the members are quiet, an unchanged report is
  * repeated only occasionally. */
 void admin_send_report(struct skein_admin *admin, json_t *report);
-/* admin_relay - take a data node's broadcast, and send it on to the other members. */
-void admin_relay(struct skein_admin *admin, uint32_t node, json_t *message);
+/* admin_rebroadcast - take a data node's broadcast, and send it on to the other members. */
+void admin_rebroadcast(struct skein_admin *admin, uint32_t node, json_t *message);
 /* admin_tell_leader - send {@kind: @value} to the leader. **Returns** whether it was sent. */
 bool admin_tell_leader(struct skein_admin *admin, const char *kind, json_t *value);
 void admin_keep_report(struct skein_admin *admin, uint32_t node, json_t *report);

@@ -285,10 +285,10 @@ admin_schema_blank(const char *schema)
     json_t *object = json_object();
     for (const char *at = fields_of(schema); *at; at = next_field(at)) {
         const char *type = strchr(at, ':') + 1;
-        char mark = type[strcspn(type, "?[ ")];
+        char suffix = type[strcspn(type, "?[ ")];
         json_object_setn_new(object, at, (size_t)(type - 1 - at),
-                             mark == '?'                       ? json_null()
-                             : mark == '['                     ? json_array()
+                             suffix == '?'                     ? json_null()
+                             : suffix == '['                   ? json_array()
                              : isupper((unsigned char)type[0]) ? admin_schema_blank(type)
                              : type[0] == 's'                  ? json_string("")
                              : type[0] == 'b'                  ? json_false()

@@ -359,7 +359,7 @@ take_news(struct skein_admin *admin, uint32_t from, json_t *message)
 }
 
 void
-admin_relay(struct skein_admin *admin, uint32_t node, json_t *message)
+admin_rebroadcast(struct skein_admin *admin, uint32_t node, json_t *message)
 {
     json_t *relayed = json_pack("{s:i,s:O}", "node", (int)node, "message", message);
     take_news(admin, node, message);

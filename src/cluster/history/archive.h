@@ -18,7 +18,7 @@ struct archive_piece {
     uint64_t end_offset; /* of its last block */
 };
 
-/* Consecutive blocks of entries, a base or a mark. */
+/* Consecutive blocks of entries, a base or a watermark. */
 struct archive_item {
     struct history_block block; /* for entries, `count` is unused and the times span them all */
     uint64_t end_index;         /* after the last of the entries */

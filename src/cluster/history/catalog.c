@@ -135,10 +135,12 @@ history_survey_add_node(struct history_survey *survey, const struct history_node
 }
 
 void
-history_survey_add_mark(struct history_survey *survey, const struct history_mark *mark)
+history_survey_add_watermark(struct history_survey *survey,
+                             const struct history_watermark *watermark)
 {
-    mem_grow(&survey->marks, &survey->mark_capacity, survey->mark_count, sizeof *mark);
-    survey->marks[survey->mark_count++] = *mark;
+    mem_grow(&survey->watermarks, &survey->watermark_capacity, survey->watermark_count,
+             sizeof *watermark);
+    survey->watermarks[survey->watermark_count++] = *watermark;
 }
 
 void
@@ -146,7 +148,7 @@ history_survey_deinit(struct history_survey *survey)
 {
     mem_free(survey->partitions);
     mem_free(survey->nodes);
-    mem_free(survey->marks);
+    mem_free(survey->watermarks);
     history_files_deinit(&survey->files);
     *survey = (struct history_survey){0};
 }
@@ -190,12 +192,12 @@ history_survey_encode(struct wire_writer *out, const struct history_survey *surv
         wire_put_u64(out, node->bytes);
         wire_put_u64(out, node->held_until_ms);
     }
-    wire_put_u32(out, (uint32_t)survey->mark_count);
-    for (size_t i = 0; i < survey->mark_count; i++) {
-        put_chain(out, &survey->marks[i].chain);
-        wire_put_u64(out, survey->marks[i].index);
-        wire_put_u64(out, survey->marks[i].time_ms);
-        wire_put_u32(out, survey->marks[i].node);
+    wire_put_u32(out, (uint32_t)survey->watermark_count);
+    for (size_t i = 0; i < survey->watermark_count; i++) {
+        put_chain(out, &survey->watermarks[i].chain);
+        wire_put_u64(out, survey->watermarks[i].index);
+        wire_put_u64(out, survey->watermarks[i].time_ms);
+        wire_put_u32(out, survey->watermarks[i].node);
     }
     wire_put_u32(out, (uint32_t)survey->files.count);
     for (size_t i = 0; i < survey->files.count; i++) {
@@ -296,12 +298,12 @@ history_survey_merge(struct history_survey *survey, struct bytes data)
             history_survey_add_node(survey, &node);
     }
     for (uint32_t left = wire_get_u32(&in); left > 0 && !in.failed; left--) {
-        struct history_mark mark = {get_chain(&in)};
-        mark.index = wire_get_u64(&in);
-        mark.time_ms = wire_get_u64(&in);
-        mark.node = wire_get_u32(&in);
+        struct history_watermark watermark = {get_chain(&in)};
+        watermark.index = wire_get_u64(&in);
+        watermark.time_ms = wire_get_u64(&in);
+        watermark.node = wire_get_u32(&in);
         if (!in.failed)
-            history_survey_add_mark(survey, &mark);
+            history_survey_add_watermark(survey, &watermark);
     }
     merge_files(&survey->files, &in);
     return wire_done(&in);
@@ -312,9 +314,9 @@ history_survey_merge(struct history_survey *survey, struct bytes data)
 static bool
 is_open(const struct history_survey *survey, const struct history_shelf *shelf)
 {
-    for (size_t i = 0; i < survey->mark_count; i++)
-        if (survey->marks[i].node == shelf->first->node &&
-            history_chain_compare(&survey->marks[i].chain, &shelf->first->name.chain) == 0)
+    for (size_t i = 0; i < survey->watermark_count; i++)
+        if (survey->watermarks[i].node == shelf->first->node &&
+            history_chain_compare(&survey->watermarks[i].chain, &shelf->first->name.chain) == 0)
             return true;
     return false;
 }

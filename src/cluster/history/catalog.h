@@ -54,7 +54,7 @@ bool history_log_follows(const struct history_shelf *shelf, const struct history
 
 /* A replica that is open. With a time, its chain has no entry after `index` that was acknowledged
  * before then. */
-struct history_mark {
+struct history_watermark {
     struct history_chain chain;
     uint64_t index, time_ms;
     uint32_t node;
@@ -76,8 +76,8 @@ struct history_survey {
     size_t partition_count;
     struct history_node *nodes; /* the one that was asked comes first */
     size_t node_count, node_capacity;
-    struct history_mark *marks;
-    size_t mark_count, mark_capacity;
+    struct history_watermark *watermarks;
+    size_t watermark_count, watermark_capacity;
     struct history_files files;
 };
 
@@ -86,7 +86,8 @@ void history_survey_encode(struct wire_writer *out, const struct history_survey 
  * malformed. */
 bool history_survey_merge(struct history_survey *survey, struct bytes data);
 void history_survey_add_node(struct history_survey *survey, const struct history_node *node);
-void history_survey_add_mark(struct history_survey *survey, const struct history_mark *mark);
+void history_survey_add_watermark(struct history_survey *survey,
+                                  const struct history_watermark *watermark);
 void history_survey_deinit(struct history_survey *survey);
 
 /* history_survey_reach - the time from which on everything can be restored. False if there is none,

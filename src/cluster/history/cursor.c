@@ -13,10 +13,10 @@ void
 history_cursor_add(struct history_cursor *cursor, const struct history_chain *chain, uint64_t index)
 {
     mem_grow(&cursor->chains, &cursor->capacity, cursor->count, sizeof *cursor->chains);
-    cursor->chains[cursor->count++] = (struct history_mark){*chain, index};
+    cursor->chains[cursor->count++] = (struct history_watermark){*chain, index};
 }
 
-const struct history_mark *
+const struct history_watermark *
 history_cursor_find(const struct history_cursor *cursor, uint32_t partition)
 {
     for (size_t i = 0; i < cursor->count; i++)
@@ -46,7 +46,7 @@ history_cursor_format(const struct history_cursor *cursor, struct wire_writer *o
 }
 
 static bool
-take_line(char **at, struct history_mark *out_line)
+take_line(char **at, struct history_watermark *out_line)
 {
     char *end;
     out_line->chain.partition = (uint32_t)strtoul(*at, &end, 10);
@@ -63,7 +63,7 @@ take_line(char **at, struct history_mark *out_line)
 bool
 history_cursor_parse(struct bytes text, struct history_cursor *out_cursor)
 {
-    struct history_mark line = {0};
+    struct history_watermark line = {0};
     *out_cursor = (struct history_cursor){0};
     if (text.count < sizeof HEADING || memcmp(text.data, HEADING " ", sizeof HEADING) != 0)
         return false;

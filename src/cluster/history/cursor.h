@@ -15,15 +15,15 @@
 struct history_cursor {
     uint8_t timeline[HISTORY_LINEAGE_BYTES];
     uint64_t until_ms;
-    struct history_mark *chains; /* only `chain` and `index` are set */
+    struct history_watermark *chains; /* only `chain` and `index` are set */
     size_t count, capacity;
 };
 
 void history_cursor_add(struct history_cursor *cursor, const struct history_chain *chain,
                         uint64_t index);
 /* history_cursor_find - NULL if it has no chain of that partition. */
-const struct history_mark *history_cursor_find(const struct history_cursor *cursor,
-                                               uint32_t partition);
+const struct history_watermark *history_cursor_find(const struct history_cursor *cursor,
+                                                    uint32_t partition);
 void history_cursor_format(const struct history_cursor *cursor, struct wire_writer *out);
 /* history_cursor_parse - false if @text is no whole cursor. Call deinit in either case. */
 bool history_cursor_parse(struct bytes text, struct history_cursor *out_cursor);

@@ -4,8 +4,9 @@
  *
  * Invariants:
  * - For each chain, the pieces together have every entry from its first base up to the cursor.
- * - The cursor's time rises only to where every partition has a mark that its entries have reached.
- * - A streamed base is newer than the marks so far, so another survey follows it.
+ * - The cursor's time rises only to where every partition has a watermark that its entries have
+ * reached.
+ * - A streamed base is newer than the watermarks so far, so another survey follows it.
  * - A piece with a base ends no earlier than it begins, unless clocks differ by more than
  * SETTLE_NS.
  */
@@ -42,14 +43,15 @@ is_in_map(const struct history_survey *survey, uint32_t partition)
 }
 
 /* A replica of the partition, if possible one that has caught up; NULL if none is open. */
-static const struct history_mark *
-best_mark(const struct history_survey *survey, uint32_t partition)
+static const struct history_watermark *
+best_watermark(const struct history_survey *survey, uint32_t partition)
 {
-    const struct history_mark *best = NULL;
-    for (size_t i = 0; i < survey->mark_count; i++) {
-        const struct history_mark *mark = &survey->marks[i];
-        if (mark->chain.partition == partition && (!best || (mark->time_ms && !best->time_ms)))
-            best = mark;
+    const struct history_watermark *best = NULL;
+    for (size_t i = 0; i < survey->watermark_count; i++) {
+        const struct history_watermark *watermark = &survey->watermarks[i];
+        if (watermark->chain.partition == partition &&
+            (!best || (watermark->time_ms && !best->time_ms)))
+            best = watermark;
     }
     return best;
 }
@@ -58,13 +60,14 @@ best_mark(const struct history_survey *survey, uint32_t partition)
 static uint32_t *
 list_partitions(const struct history_survey *survey, size_t *out_count)
 {
-    uint32_t *ids = mem_alloc((survey->partition_count + survey->mark_count + 1) * sizeof *ids);
+    uint32_t *ids =
+        mem_alloc((survey->partition_count + survey->watermark_count + 1) * sizeof *ids);
     size_t count = 0;
     for (; count < survey->partition_count; count++)
         ids[count] = survey->partitions[count];
-    for (size_t i = 0; i < survey->mark_count; i++) {
-        uint32_t id = survey->marks[i].chain.partition;
-        if (!is_in_map(survey, id) && best_mark(survey, id) == &survey->marks[i])
+    for (size_t i = 0; i < survey->watermark_count; i++) {
+        uint32_t id = survey->watermarks[i].chain.partition;
+        if (!is_in_map(survey, id) && best_watermark(survey, id) == &survey->watermarks[i])
             ids[count++] = id;
     }
     *out_count = count;
@@ -72,11 +75,12 @@ list_partitions(const struct history_survey *survey, size_t *out_count)
 }
 
 /* Where the cursor stands in @chain; NULL if that is new to it. */
-static const struct history_mark *
+static const struct history_watermark *
 position_in(const struct run *run, const struct history_chain *chain)
 {
     const struct history_cursor *after = run->export->after;
-    const struct history_mark *last = after ? history_cursor_find(after, chain->partition) : NULL;
+    const struct history_watermark *last =
+        after ? history_cursor_find(after, chain->partition) : NULL;
     return last && history_chain_compare(&last->chain, chain) == 0 ? last : NULL;
 }
 
@@ -100,15 +104,15 @@ static bool
 may_end_before(const struct run *run, const struct history_file *base)
 {
     const struct history_survey *survey = &run->fetcher.survey;
-    for (size_t i = 0; i < survey->mark_count; i++)
-        if (survey->marks[i].time_ms && survey->marks[i].time_ms < begin_of(base))
+    for (size_t i = 0; i < survey->watermark_count; i++)
+        if (survey->watermarks[i].time_ms && survey->watermarks[i].time_ms < begin_of(base))
             return true;
     return latest_end(run) < begin_of(base);
 }
 
-/* One that was stored after the marks were taken would begin later than the piece ends. */
+/* One that was stored after the watermarks were taken would begin later than the piece ends. */
 static bool
-is_before_marks(const struct history_survey *survey, const struct history_file *base)
+is_before_watermarks(const struct history_survey *survey, const struct history_file *base)
 {
     for (size_t i = 0; i < survey->node_count; i++)
         if (survey->nodes[i].node == base->node)
@@ -134,16 +138,16 @@ choose_base(const struct run *run, const struct history_chain *chain, bool wants
     const struct history_files files = fetcher_files(&run->fetcher, chain);
     struct history_file *best = NULL;
     uint64_t last_index = 0;
-    (void)fetcher_last_marked(&run->fetcher, chain, &last_index);
+    (void)fetcher_last_watermark(&run->fetcher, chain, &last_index);
     for (struct history_shelf shelf = {0}; history_shelf_next(&files, &shelf);) {
         bool is_open = false;
-        for (size_t i = 0; i < run->fetcher.survey.mark_count; i++)
-            is_open |= run->fetcher.survey.marks[i].node == shelf.first->node &&
-                       history_chain_compare(&run->fetcher.survey.marks[i].chain, chain) == 0;
+        for (size_t i = 0; i < run->fetcher.survey.watermark_count; i++)
+            is_open |= run->fetcher.survey.watermarks[i].node == shelf.first->node &&
+                       history_chain_compare(&run->fetcher.survey.watermarks[i].chain, chain) == 0;
         for (struct history_file *base = shelf.oldest_base; is_open && base && base < shelf.end;
              base++) {
             if (base->name.kind == HISTORY_FILE_LOG || base->is_doomed ||
-                base->name.index > last_index || !is_before_marks(&run->fetcher.survey, base))
+                base->name.index > last_index || !is_before_watermarks(&run->fetcher.survey, base))
                 continue;
             if (!best || is_better(run, base, best, wants_oldest))
                 best = base;
@@ -197,11 +201,11 @@ stream_base(struct run *run, const struct history_chain *chain)
     bool has_failed = false;
     begin_piece(run);
     mem_grow(&streamed->list, &streamed->capacity, streamed->count, sizeof *streamed->list);
-    for (size_t i = 0; i < fetcher->survey.mark_count && !fetcher->failure; i++) {
-        const struct history_mark *mark = &fetcher->survey.marks[i];
-        if (!mark->time_ms || history_chain_compare(&mark->chain, chain) != 0)
+    for (size_t i = 0; i < fetcher->survey.watermark_count && !fetcher->failure; i++) {
+        const struct history_watermark *watermark = &fetcher->survey.watermarks[i];
+        if (!watermark->time_ms || history_chain_compare(&watermark->chain, chain) != 0)
             continue;
-        int rc = fetcher_stream_base(fetcher, mark, &streamed->list[streamed->count]);
+        int rc = fetcher_stream_base(fetcher, watermark, &streamed->list[streamed->count]);
         if (rc == 0) {
             sometimes("history.base_streamed");
             streamed->count++;
@@ -219,19 +223,19 @@ static uint64_t
 prepare(struct run *run, uint32_t partition, uint64_t waited_ns)
 {
     const struct history_survey *survey = &run->fetcher.survey;
-    const struct history_mark *mark = best_mark(survey, partition);
+    const struct history_watermark *watermark = best_watermark(survey, partition);
     struct wire_writer reply = {0};
     char why[512];
-    if (!mark || !mark->time_ms)
+    if (!watermark || !watermark->time_ms)
         return SETTLE_NS;
-    if (!run->export->wants_base && position_in(run, &mark->chain))
+    if (!run->export->wants_base && position_in(run, &watermark->chain))
         return 0;
-    const struct history_file *base = find_streamed(run, &mark->chain);
+    const struct history_file *base = find_streamed(run, &watermark->chain);
     if (!base && run->prefers_streams && is_in_map(survey, partition) &&
-        stream_base(run, &mark->chain))
+        stream_base(run, &watermark->chain))
         return 0;
     if (!base)
-        base = choose_base(run, &mark->chain, false);
+        base = choose_base(run, &watermark->chain, false);
     if (base)
         return run->export->wants_base && may_end_before(run, base) ? SETTLE_NS : 0;
     if (!is_in_map(survey, partition))
@@ -239,12 +243,12 @@ prepare(struct run *run, uint32_t partition, uint64_t waited_ns)
     /* The first base of a new chain is worth a wait, because a later one leaves out some time. */
     if (!run->export->wants_base && waited_ns < SETTLE_NS)
         return UINT64_MAX;
-    if (stream_base(run, &mark->chain))
+    if (stream_base(run, &watermark->chain))
         return 0;
     /* A failure shows as a base that does not come. */
-    (void)run->fetcher.source->ask(run->fetcher.source,
-                                   &(struct history_request){HISTORY_LEND, mark->node, partition},
-                                   &reply, why);
+    (void)run->fetcher.source->ask(
+        run->fetcher.source, &(struct history_request){HISTORY_LEND, watermark->node, partition},
+        &reply, why);
     wire_writer_deinit(&reply);
     return run->export->patience_ns;
 }
@@ -332,16 +336,17 @@ copy_entries(struct run *run, struct stretch *stretch)
 {
     struct history_export *export = run->export;
     size_t failed_count = run->fetcher.failed_count;
-    bool is_marked = fetcher_last_marked(&run->fetcher, &stretch->chain, &stretch->last_index);
+    bool has_watermark =
+        fetcher_last_watermark(&run->fetcher, &stretch->chain, &stretch->last_index);
     fetcher_copy_entries(&run->fetcher, stretch);
-    uint64_t time_ms = fetcher_put_mark(&run->fetcher, &stretch->chain, stretch->next_index);
+    uint64_t time_ms = fetcher_put_watermark(&run->fetcher, &stretch->chain, stretch->next_index);
     history_cursor_add(&export->cursor, &stretch->chain, stretch->next_index - 1);
     export->has_more |= stretch->is_full;
     if (!is_in_map(&run->fetcher.survey, stretch->chain.partition) && time_ms == 0)
         return 0; /* its split may have been aborted */
-    export->is_complete &= is_marked;
+    export->is_complete &= has_watermark;
     run->until_ms = time_ms < run->until_ms ? time_ms : run->until_ms;
-    if (!is_marked || time_ms > 0 || stretch->is_full || run->fetcher.failure)
+    if (!has_watermark || time_ms > 0 || stretch->is_full || run->fetcher.failure)
         return 0;
     run->has_lost_file |= run->fetcher.trouble[0] != '\0';
     return explain_gap(run, stretch, failed_count > 0 || run->fetcher.failed_count > 0);
@@ -360,10 +365,11 @@ static int
 export_partition(struct run *run, uint32_t partition, uint64_t share_bytes)
 {
     struct history_export *export = run->export;
-    const struct history_mark *mark = best_mark(&run->fetcher.survey, partition);
-    const struct history_mark *last =
+    const struct history_watermark *watermark = best_watermark(&run->fetcher.survey, partition);
+    const struct history_watermark *last =
         export->after ? history_cursor_find(export->after, partition) : NULL;
-    bool has_leader = mark && mark->time_ms, is_needed = is_in_map(&run->fetcher.survey, partition);
+    bool has_leader = watermark && watermark->time_ms,
+         is_needed = is_in_map(&run->fetcher.survey, partition);
     if (!has_leader && is_needed && export->wants_base)
         return lack_base(run, partition, false);
     if (!has_leader && !last) {
@@ -371,7 +377,7 @@ export_partition(struct run *run, uint32_t partition, uint64_t share_bytes)
         run->until_ms = is_needed ? 0 : run->until_ms;
         return 0;
     }
-    struct stretch stretch = {has_leader ? mark->chain : last->chain, INT64_MAX, INT64_MAX,
+    struct stretch stretch = {has_leader ? watermark->chain : last->chain, INT64_MAX, INT64_MAX,
                               UINT64_MAX, UINT64_MAX};
     if ((last = position_in(run, &stretch.chain)))
         stretch.next_index = last->index + 1;

@@ -45,7 +45,7 @@ stretch_of(const struct fetcher *fetcher, const struct history_files *files, uin
 {
     struct stretch stretch = {files->list[0].name.chain, .last_index = INT64_MAX,
                               .until_ms = until_ms, .bytes_max = UINT64_MAX};
-    (void)fetcher_last_marked(fetcher, &stretch.chain, &stretch.last_index);
+    (void)fetcher_last_watermark(fetcher, &stretch.chain, &stretch.last_index);
     return stretch;
 }
 
@@ -69,7 +69,7 @@ find_log(const struct history_files *files, uint64_t index, uint64_t from_ms)
 /* ---- partitions without a leader ---- */
 
 /*
- * A partition without a leader reports no watermark (struct history_mark). Only its recorded
+ * A partition without a leader reports no watermark (struct history_watermark). Only its recorded
  * entries, which were all committed, show how far its history is complete.
  */
 struct leaderless {
@@ -111,8 +111,8 @@ find_end_ms(const struct fetcher *fetcher, uint32_t partition)
 static bool
 has_leader(const struct history_survey *survey, uint32_t partition)
 {
-    for (size_t i = 0; i < survey->mark_count; i++)
-        if (survey->marks[i].chain.partition == partition && survey->marks[i].time_ms)
+    for (size_t i = 0; i < survey->watermark_count; i++)
+        if (survey->watermarks[i].chain.partition == partition && survey->watermarks[i].time_ms)
             return true;
     return false;
 }
@@ -244,7 +244,7 @@ choose_base(const struct history_files *files, uint64_t from_ms, uint64_t time_m
 static void
 put_sign_of_life(struct fetcher *fetcher, const struct history_files *files)
 {
-    struct history_block block = {HISTORY_MARK, files->list[0].name.chain};
+    struct history_block block = {HISTORY_WATERMARK, files->list[0].name.chain};
     for (const struct history_file *file = files->list; file < files->list + files->count; file++) {
         bool is_log = file->name.kind == HISTORY_FILE_LOG;
         /*
@@ -261,8 +261,9 @@ put_sign_of_life(struct fetcher *fetcher, const struct history_files *files)
 static bool
 has_ended_before(const struct fetcher *fetcher, const struct history_files *files, uint64_t time_ms)
 {
-    for (size_t i = 0; i < fetcher->survey.mark_count; i++)
-        if (history_chain_compare(&fetcher->survey.marks[i].chain, &files->list[0].name.chain) == 0)
+    for (size_t i = 0; i < fetcher->survey.watermark_count; i++)
+        if (history_chain_compare(&fetcher->survey.watermarks[i].chain,
+                                  &files->list[0].name.chain) == 0)
             return false;
     for (size_t i = 0; i < files->count; i++)
         if (files->list[i].modified_ms >= earlier_by_skew(time_ms))
@@ -276,11 +277,11 @@ is_exhausted(const struct fetcher *fetcher, const struct history_files *files, u
 {
     const struct history_chain *chain = &files->list[0].name.chain;
     bool is_open = false;
-    for (size_t i = 0; i < fetcher->survey.mark_count; i++) {
-        const struct history_mark *mark = &fetcher->survey.marks[i];
-        if (history_chain_compare(&mark->chain, chain) != 0)
+    for (size_t i = 0; i < fetcher->survey.watermark_count; i++) {
+        const struct history_watermark *watermark = &fetcher->survey.watermarks[i];
+        if (history_chain_compare(&watermark->chain, chain) != 0)
             continue;
-        if (mark->index >= next_index)
+        if (watermark->index >= next_index)
             return false;
         is_open = true;
     }
@@ -310,23 +311,23 @@ fetch_chain(struct fetcher *fetcher, const struct history_files *files, uint64_t
         stretch.next_index = base->name.index + 1;
         fetcher_copy_entries(fetcher, &stretch);
     }
-    (void)fetcher_put_mark(fetcher, &stretch.chain, stretch.next_index);
+    (void)fetcher_put_watermark(fetcher, &stretch.chain, stretch.next_index);
     if (assumed_ms && is_exhausted(fetcher, files, stretch.next_index))
-        fetcher_put(
-            fetcher,
-            (struct history_block){HISTORY_MARK, stretch.chain, stretch.next_index - 1, assumed_ms},
-            (struct bytes){0});
+        fetcher_put(fetcher,
+                    (struct history_block){HISTORY_WATERMARK, stretch.chain, stretch.next_index - 1,
+                                           assumed_ms},
+                    (struct bytes){0});
 }
 
 /* The time up to which every partition that has a leader is known to be complete, or UINT64_MAX if
  * no partition has a leader. */
 static uint64_t
-marked_until_ms(const struct history_survey *survey)
+watermarks_until_ms(const struct history_survey *survey)
 {
     uint64_t until_ms = UINT64_MAX;
-    for (size_t i = 0; i < survey->mark_count; i++)
-        if (survey->marks[i].time_ms && survey->marks[i].time_ms < until_ms)
-            until_ms = survey->marks[i].time_ms;
+    for (size_t i = 0; i < survey->watermark_count; i++)
+        if (survey->watermarks[i].time_ms && survey->watermarks[i].time_ms < until_ms)
+            until_ms = survey->watermarks[i].time_ms;
     return until_ms;
 }
 
@@ -345,7 +346,7 @@ fetch_span(struct history_source *source, uint64_t from_ms, const struct moment 
     memcpy(cursor.timeline, fetcher.survey.timeline, sizeof cursor.timeline);
     const struct leaderless leaderless = find_leaderless(&fetcher);
     uint64_t assumed_ms = 0;
-    cursor.until_ms = marked_until_ms(&fetcher.survey);
+    cursor.until_ms = watermarks_until_ms(&fetcher.survey);
     if (leaderless.exists) {
         uint64_t end_ms = leaderless.first_end_ms - (leaderless.first_end_ms > 0);
         uint64_t now_ms = fetcher.survey.nodes[0].now_ms;

@@ -22,8 +22,8 @@ fetcher_survey(struct fetcher *fetcher)
     history_survey_deinit(survey);
     fetcher->failed_count = 0;
     fetcher->trouble[0] = '\0';
-    int rc = fetcher->source->ask(fetcher->source, &(struct history_request){HISTORY_LIST_MARKED},
-                                  &reply, fetcher->why);
+    int rc = fetcher->source->ask(
+        fetcher->source, &(struct history_request){HISTORY_LIST_WATERMARKS}, &reply, fetcher->why);
     if (rc == 0 &&
         (!history_survey_merge(survey, bytes_borrow(reply.data, reply.count)) ||
          survey->group_count == 0 || survey->node_count == 0 || survey->partition_count == 0)) {
@@ -242,13 +242,13 @@ fetcher_copy_base(struct fetcher *fetcher, const struct history_file *base)
 }
 
 int
-fetcher_stream_base(struct fetcher *fetcher, const struct history_mark *mark,
+fetcher_stream_base(struct fetcher *fetcher, const struct history_watermark *watermark,
                     struct history_file *out_base)
 {
     *out_base =
-        (struct history_file){{mark->chain, HISTORY_FILE_LENT_BASE, .kept_ms = skein_random()},
+        (struct history_file){{watermark->chain, HISTORY_FILE_LENT_BASE, .kept_ms = skein_random()},
                               .bytes = UINT64_MAX,
-                              .node = mark->node};
+                              .node = watermark->node};
     if (copy_base(fetcher, out_base, fetcher->survey.nodes[0].now_ms))
         return 0;
     if (out_base->bytes > 0)
@@ -372,19 +372,19 @@ fetcher_copy_entries(struct fetcher *fetcher, struct stretch *stretch)
     }
 }
 
-/* ---- marks ---- */
+/* ---- watermarks ---- */
 
 bool
-fetcher_last_marked(const struct fetcher *fetcher, const struct history_chain *chain,
-                    uint64_t *out_index)
+fetcher_last_watermark(const struct fetcher *fetcher, const struct history_chain *chain,
+                       uint64_t *out_index)
 {
     bool is_found = false;
-    for (size_t i = 0; i < fetcher->survey.mark_count; i++) {
-        const struct history_mark *mark = &fetcher->survey.marks[i];
-        if (mark->time_ms == 0 || history_chain_compare(&mark->chain, chain) != 0)
+    for (size_t i = 0; i < fetcher->survey.watermark_count; i++) {
+        const struct history_watermark *watermark = &fetcher->survey.watermarks[i];
+        if (watermark->time_ms == 0 || history_chain_compare(&watermark->chain, chain) != 0)
             continue;
-        if (!is_found || mark->index > *out_index)
-            *out_index = mark->index;
+        if (!is_found || watermark->index > *out_index)
+            *out_index = watermark->index;
         is_found = true;
     }
     return is_found;
@@ -394,25 +394,27 @@ uint64_t
 fetcher_ahead_ms(const struct fetcher *fetcher)
 {
     uint64_t time_ms = 0;
-    for (size_t i = 0; i < fetcher->survey.mark_count; i++) {
-        const struct history_mark *mark = &fetcher->survey.marks[i];
-        if (mark->chain.partition == 0 && mark->time_ms && (!time_ms || mark->time_ms < time_ms))
-            time_ms = mark->time_ms;
+    for (size_t i = 0; i < fetcher->survey.watermark_count; i++) {
+        const struct history_watermark *watermark = &fetcher->survey.watermarks[i];
+        if (watermark->chain.partition == 0 && watermark->time_ms &&
+            (!time_ms || watermark->time_ms < time_ms))
+            time_ms = watermark->time_ms;
     }
     uint64_t now_ms = fetcher->survey.nodes[0].now_ms;
     return time_ms > now_ms + HISTORY_SKEW_MS ? time_ms - now_ms : 0;
 }
 
 uint64_t
-fetcher_put_mark(struct fetcher *fetcher, const struct history_chain *chain, uint64_t next_index)
+fetcher_put_watermark(struct fetcher *fetcher, const struct history_chain *chain,
+                      uint64_t next_index)
 {
-    struct history_block block = {HISTORY_MARK, *chain};
-    for (size_t i = 0; i < fetcher->survey.mark_count; i++) {
-        const struct history_mark *mark = &fetcher->survey.marks[i];
-        if (mark->index < next_index && mark->time_ms > block.time_ms &&
-            history_chain_compare(&mark->chain, chain) == 0) {
-            block.index = mark->index;
-            block.time_ms = mark->time_ms;
+    struct history_block block = {HISTORY_WATERMARK, *chain};
+    for (size_t i = 0; i < fetcher->survey.watermark_count; i++) {
+        const struct history_watermark *watermark = &fetcher->survey.watermarks[i];
+        if (watermark->index < next_index && watermark->time_ms > block.time_ms &&
+            history_chain_compare(&watermark->chain, chain) == 0) {
+            block.index = watermark->index;
+            block.time_ms = watermark->time_ms;
         }
     }
     /* One without a time still tells that the chain has existed. */

@@ -32,23 +32,24 @@ struct stretch {
     bool is_past_time, is_full;
 };
 
-/* fetcher_survey - replace the survey by a new one with marks. */
+/* fetcher_survey - replace the survey by a new one with watermarks. */
 int fetcher_survey(struct fetcher *fetcher) SKEIN_MUST_CHECK;
 /* fetcher_begin - create the piece. */
 void fetcher_begin(struct fetcher *fetcher, const char *path);
 /* fetcher_copy_base - false, and the piece is as before, if it cannot be had intact. */
 bool fetcher_copy_base(struct fetcher *fetcher, const struct history_file *base);
-/* fetcher_stream_base - the present state of the replica of @mark, which *@out_base then describes.
+/* fetcher_stream_base - the present state of the replica of @watermark, which *@out_base then
+ * describes.
  * **Returns** 0; -SKEIN_ENOTFOUND if that node cannot stream; -SKEIN_EAGAIN, with `trouble`. The
  * piece is then as before. */
-int fetcher_stream_base(struct fetcher *fetcher, const struct history_mark *mark,
+int fetcher_stream_base(struct fetcher *fetcher, const struct history_watermark *watermark,
                         struct history_file *out_base) SKEIN_MUST_CHECK;
 /* fetcher_copy_entries - as far as they follow each other. */
 void fetcher_copy_entries(struct fetcher *fetcher, struct stretch *stretch);
-/* fetcher_put_mark - the latest of the chain's marks below @next_index. **Returns** its time, or 0
- * if there is none. */
-uint64_t fetcher_put_mark(struct fetcher *fetcher, const struct history_chain *chain,
-                          uint64_t next_index);
+/* fetcher_put_watermark - the latest of the chain's watermarks below @next_index. **Returns** its
+ * time, or 0 if there is none. */
+uint64_t fetcher_put_watermark(struct fetcher *fetcher, const struct history_chain *chain,
+                               uint64_t next_index);
 /* fetcher_put - any block but a base. It sets the length and the checksum. */
 void fetcher_put(struct fetcher *fetcher, struct history_block block, struct bytes body);
 /* fetcher_end - complete the piece, unless @rc is an error, and free everything. **Returns** the
@@ -56,10 +57,11 @@ void fetcher_put(struct fetcher *fetcher, struct history_block block, struct byt
 int fetcher_end(struct fetcher *fetcher, int rc, uint64_t from_ms,
                 const struct history_cursor *cursor) SKEIN_MUST_CHECK;
 
-/* fetcher_last_marked - the highest index of the chain's marks with a time. False if it has none.
+/* fetcher_last_watermark - the highest index of the chain's watermarks with a time. False if it has
+ * none.
  */
-bool fetcher_last_marked(const struct fetcher *fetcher, const struct history_chain *chain,
-                         uint64_t *out_index);
+bool fetcher_last_watermark(const struct fetcher *fetcher, const struct history_chain *chain,
+                            uint64_t *out_index);
 /* fetcher_ahead_ms - by how much the root's log time is ahead of the node's clock; 0 up to
  * HISTORY_SKEW_MS. That may last long after a clock was corrected (replica/state/log_clock.h). */
 uint64_t fetcher_ahead_ms(const struct fetcher *fetcher);

@@ -100,7 +100,7 @@ require_entries_before(struct replaying *replaying, const struct track *track,
                        const struct track *other)
 {
     uint64_t base_ms = amount_min(other->start.base->block.time_ms, replaying->result->time_ms);
-    if (other != track && track->start.marked_ms < base_ms &&
+    if (other != track && track->start.watermark_ms < base_ms &&
         track->start.reach_ms < base_ms + HISTORY_SKEW_MS)
         refuse(replaying, track->partition,
                "may lack what another partition's checkpoint already contains, because its "

@@ -23,7 +23,7 @@ history_name_is_stream(const struct history_name *name)
 enum history_action {
     HISTORY_LIST,
     /* Like LIST, but each replica first catches up, flushes its history and reports a watermark. */
-    HISTORY_LIST_MARKED,
+    HISTORY_LIST_WATERMARKS,
     HISTORY_READ, /* the reply: u64 offset | up to HISTORY_READ_BYTES of the file */
     HISTORY_LEND, /* store a checkpoint of `partition` soon, even beyond the budget */
     HISTORY_HOLD, /* keep the history from expiring for `number` ms; 0 ends a hold */

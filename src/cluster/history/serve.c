@@ -42,7 +42,7 @@ struct round {
 
 struct visit {
     const struct round *round;
-    struct history_mark mark;
+    struct history_watermark watermark;
     bool is_running;
 };
 
@@ -56,17 +56,18 @@ visit_replica(void *arg, struct replica *replica)
     if (replica_phase(replica) != REPLICA_RUNNING)
         return;
     visit->is_running = true;
-    visit->mark.chain = history_chain_of(replica);
-    if (action != HISTORY_LIST_MARKED && action != HISTORY_ERASE)
+    visit->watermark.chain = history_chain_of(replica);
+    if (action != HISTORY_LIST_WATERMARKS && action != HISTORY_ERASE)
         return;
     uint64_t asked = audit_moment();
     uint64_t time_ms = replica_now_ms(replica);
     int rc = control_catch_up(replica, visit->round->barrier_deadline_ns);
-    visit->mark.index = control_figures(replica).applied_index;
+    visit->watermark.index = control_figures(replica).applied_index;
     if (rc == 0 && replica_machine_is_whole(replica))
-        visit->mark.time_ms = time_ms;
-    audit_act_if(visit->mark.time_ms, AUDIT_ACT_VOUCHES, replica, "a mark of the history", asked);
-    audit_act(AUDIT_ACT_MARKS, replica, &visit->mark, 0);
+        visit->watermark.time_ms = time_ms;
+    audit_act_if(visit->watermark.time_ms, AUDIT_ACT_VOUCHES, replica, "a mark of the history",
+                 asked);
+    audit_act(AUDIT_ACT_WATERMARK, replica, &visit->watermark, 0);
     (void)!history_flush(replica, skein_deadline_in(FLUSH_NS));
     /* Without a new checkpoint, a restart would apply and record the erased entries again. */
     if (action == HISTORY_ERASE)
@@ -78,10 +79,10 @@ visitor_main(void *arg)
 {
     struct round *round = arg;
     while (round->next < round->count && !skein_cancelled()) {
-        struct visit visit = {round, .mark.node = round->keeper->replica->node};
+        struct visit visit = {round, .watermark.node = round->keeper->replica->node};
         uint32_t partition = round->partitions[round->next++];
         if (keeper_visit(round->keeper, partition, visit_replica, &visit) == 0 && visit.is_running)
-            history_survey_add_mark(round->survey, &visit.mark);
+            history_survey_add_watermark(round->survey, &visit.watermark);
     }
 }
 
@@ -138,7 +139,7 @@ list(struct history_keeper *keeper, enum history_action action, struct wire_writ
     struct history_node node = {keeper->replica->node, .now_ms = skein_wall_ns() / MS_NS,
                                 .window_ms = keeper->options.window_ms};
     visit_all(keeper, action, &survey);
-    if (action == HISTORY_LIST_MARKED)
+    if (action == HISTORY_LIST_WATERMARKS)
         await_bases(keeper);
     int rc = history_files_list(keeper->folder.dir, node.node, &survey.files);
     if (rc == 0 && !keeper->host)
@@ -232,7 +233,7 @@ run(struct history_keeper *keeper, const struct history_request *request, struct
         return read_file(keeper, request, reply);
     if (request->action == HISTORY_LEND)
         return lend(keeper, request->partition);
-    if (request->action == HISTORY_LIST_MARKED && request->number > 0)
+    if (request->action == HISTORY_LIST_WATERMARKS && request->number > 0)
         keeper->shipped_ms = amount_min(request->number, INT64_MAX);
     if (request->action == HISTORY_HOLD)
         rc = keeper_hold(keeper, request->number < INT64_MAX / 2 ? request->number : 0);
@@ -240,8 +241,9 @@ run(struct history_keeper *keeper, const struct history_request *request, struct
         rc = erase(keeper);
     if (rc == 0 && !keeper->host)
         rc = -SKEIN_ECLOSED;
-    bool is_marked = request->action == HISTORY_LIST_MARKED;
-    return rc < 0 ? rc : list(keeper, is_marked ? HISTORY_LIST_MARKED : HISTORY_LIST, reply);
+    bool has_watermark = request->action == HISTORY_LIST_WATERMARKS;
+    return rc < 0 ? rc
+                  : list(keeper, has_watermark ? HISTORY_LIST_WATERMARKS : HISTORY_LIST, reply);
 }
 
 /* The error is sent inside the reply, because a failure of the call itself would make the caller
@@ -381,7 +383,7 @@ call_all(struct history_keeper *keeper, const struct history_request *request,
             skein_spawn(&scope, "history-call", caller_main, &calls[i], SKEIN_STACK_LARGE);
         calls[i].is_running = calls[i].status == 0;
     }
-    if (request->action == HISTORY_LIST_MARKED) {
+    if (request->action == HISTORY_LIST_WATERMARKS) {
         await_calls(calls, count);
         skein_scope_cancel(&scope);
     }

@@ -3,7 +3,7 @@
  * A replay can start from a base (a stored checkpoint) on two conditions. The base's chain must
  * have been in use at the requested time, and the entries after the base must be known to be
  * complete up to that time. An entry with a later time proves that they are, and so does a
- * watermark (HISTORY_MARK).
+ * watermark (HISTORY_WATERMARK).
  *
  * The newest base that is well before the time is preferred, and otherwise the oldest. A replay
  * cannot go back before a base, so a base close to the time may contain writes that the other
@@ -18,7 +18,7 @@
 
 /* How far the entries after a base continue without a gap. */
 struct reach {
-    uint64_t next_index, time_ms, marked_ms;
+    uint64_t next_index, time_ms, watermark_ms;
     const struct archive_item *last;  /* the last item that was used */
     const struct archive_item *after; /* the first item after a gap; may be NULL */
     bool is_enough;
@@ -53,17 +53,17 @@ follow(const struct archive_chain *chain, const struct archive_item *base,
             reach.time_ms = block->time_ms > reach.time_ms ? block->time_ms : reach.time_ms;
         }
     }
-    for (const struct archive_item *mark = chain->first; mark < chain->end; mark++) {
-        if (mark->block.kind != HISTORY_MARK)
+    for (const struct archive_item *watermark = chain->first; watermark < chain->end; watermark++) {
+        if (watermark->block.kind != HISTORY_WATERMARK)
             continue;
-        if (mark->block.index >= reach.next_index) {
-            reach.after = reach.after ? reach.after : mark;
+        if (watermark->block.index >= reach.next_index) {
+            reach.after = reach.after ? reach.after : watermark;
             continue;
         }
-        reach.is_enough |= mark->block.time_ms >= wish->time_ms;
-        reach.marked_ms = amount_max(reach.marked_ms, mark->block.time_ms);
+        reach.is_enough |= watermark->block.time_ms >= wish->time_ms;
+        reach.watermark_ms = amount_max(reach.watermark_ms, watermark->block.time_ms);
     }
-    reach.time_ms = amount_max(reach.time_ms, reach.marked_ms);
+    reach.time_ms = amount_max(reach.time_ms, reach.watermark_ms);
     if (wish->write_index)
         reach.is_enough = reach.next_index > wish->write_index;
     return reach;
@@ -145,7 +145,7 @@ start_choose(const struct archive *archive, const struct start_wish *wish, struc
                 out_start->chain = chain;
                 out_start->base = base;
                 out_start->reach_ms = reach.time_ms;
-                out_start->marked_ms = reach.after ? 0 : reach.marked_ms;
+                out_start->watermark_ms = reach.after ? 0 : reach.watermark_ms;
             }
         }
         baseless = has_base ? baseless : chain.first;

@@ -21,7 +21,7 @@ struct start {
     struct archive_chain chain;
     const struct archive_item *base;
     uint64_t reach_ms;     /* the latest time of the entries and watermarks after the base */
-    uint64_t marked_ms;    /* the latest watermark; 0 if the entries end at a gap */
+    uint64_t watermark_ms; /* the latest watermark; 0 if the entries end at a gap */
     bool has_other_chains; /* the partition has other chains, so it was recovered at some time */
 };
 

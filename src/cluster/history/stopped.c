@@ -17,7 +17,7 @@ ask(struct history_source *base, const struct history_request *request, struct w
 {
     const struct stopped_source *source = BASE_CONTAINER_OF(base, struct stopped_source, base);
     struct history_name name;
-    if (request->action == HISTORY_LIST_MARKED) {
+    if (request->action == HISTORY_LIST_WATERMARKS) {
         history_survey_encode(reply, &source->survey);
         return 0;
     }
@@ -91,7 +91,8 @@ list_partitions(struct history_survey *survey)
         if (retention_current(&survey->files, chain->partition).first != shelf.first)
             continue;
         survey->partitions[survey->partition_count++] = chain->partition;
-        history_survey_add_mark(survey, &(struct history_mark){*chain, .node = shelf.first->node});
+        history_survey_add_watermark(
+            survey, &(struct history_watermark){*chain, .node = shelf.first->node});
     }
 }
 

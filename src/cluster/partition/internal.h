@@ -289,7 +289,7 @@ void replica_reports_of_holders(struct partition_shard *shard, struct partition_
                                 uint32_t partition, struct replica_reports *out);
 
 /* ---- local_links.c ---- */
-#define LOCAL_LINKS_MARK UINT32_MAX /* a tag that takes the place of a partition id in a report */
+#define LOCAL_LINKS_TAG UINT32_MAX /* a tag that takes the place of a partition id in a report */
 struct presence {
     uint64_t process, uptime_ns;
     bool is_ready; /* the result of partition_is_ready, if it was requested */
@@ -302,15 +302,15 @@ int local_presence_ask(struct partition_shard *shard, uint32_t node, bool asks_r
  * links that fail to @out_cuts. Suspends.
  */
 void local_links_try(struct partition_shard *shard, struct wire_writer *out_cuts);
-/* Tags the record of a link that goes through relays. These records precede LOCAL_LINKS_MARK in a
+/* Tags the record of a link that goes through relays. These records precede LOCAL_LINKS_TAG in a
  * report that asks for them. */
-#define LOCAL_RELAYED_MARK (UINT32_MAX - 2)
+#define LOCAL_RELAYED_TAG (UINT32_MAX - 2)
 void local_relayed_put(struct partition_host *host, struct wire_writer *reply);
 void local_relayed_decode(struct wire_reader *in, uint32_t node, struct replica_context *context);
 /* local_links_put - end a report, with the result of local_links_try. */
 void local_links_put(const struct partition_host *host, const struct wire_writer *cuts,
                      struct wire_writer *reply);
-/* local_links_decode - decode what follows LOCAL_LINKS_MARK. @is_current says whether the replica
+/* local_links_decode - decode what follows LOCAL_LINKS_TAG. @is_current says whether the replica
  * of the first Raft group on @node is current. */
 void local_links_decode(struct wire_reader *in, uint32_t node, bool is_current,
                         struct replica_context *context);

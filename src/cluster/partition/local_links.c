@@ -4,12 +4,12 @@
  * will remain after a running membership change. This part ends a report that asks for it
  * (local_report.c):
  *
- *   u32 LOCAL_LINKS_MARK | u8 leads the root | u8 count x u16 future voter |
+ *   u32 LOCAL_LINKS_TAG | u8 leads the root | u8 count x u16 future voter |
  *   to the end: u16 node | u8 whether it is the root's link that fails
  *
  * Before that comes one record for each link that only nodes of the cluster can relay:
  *
- *   u32 LOCAL_RELAYED_MARK | u16 node | u8 count x u16 relaying node
+ *   u32 LOCAL_RELAYED_TAG | u16 node | u8 count x u16 relaying node
  *
  * Followers exchange no messages until their leader is gone, so a partition's links must be probed.
  * The service for that, ASK_PRESENCE, also tells which process answers:
@@ -74,18 +74,18 @@ may_vote_in(struct partition *partition, uint32_t node)
 }
 
 /*
- * Flags each node that votes in the same partition as this node. @out_marks is indexed like the
- * map's nodes.
+ * Flags each node that votes in the same partition as this node. @out_is_neighbour is indexed like
+ * the map's nodes.
  */
 static void
-find_neighbours(struct partition_shard *shard, bool out_marks[SKEIN_PARTITION_NODES_MAX])
+find_neighbours(struct partition_shard *shard, bool out_is_neighbour[SKEIN_PARTITION_NODES_MAX])
 {
     struct partition_map *map = shard->map;
     for (uint32_t i = 0; i < map->count + map->split.pending; i++) {
         struct partition *one = i < map->count ? partition_at(map, i) : &map->split.child;
         for (uint32_t h = 0; may_vote_in(one, shard->node) && h < one->holder_count; h++)
             if (one->holders[h].node != shard->node && partition_holder_may_vote(&one->holders[h]))
-                out_marks[partition_map_node(map, one->holders[h].node) - map->nodes] = true;
+                out_is_neighbour[partition_map_node(map, one->holders[h].node) - map->nodes] = true;
     }
 }
 
@@ -127,7 +127,7 @@ local_links_put(const struct partition_host *host, const struct wire_writer *cut
     bool leads = root && replica_leads(root);
     uint16_t future[REPLICA_NODES_MAX];
     uint32_t future_count = leads ? replica_future_voters(root, future) : 0;
-    wire_put_u32(reply, LOCAL_LINKS_MARK);
+    wire_put_u32(reply, LOCAL_LINKS_TAG);
     wire_put_u8(reply, leads);
     wire_put_u8(reply, (uint8_t)future_count);
     for (uint32_t i = 0; i < future_count; i++)
@@ -198,7 +198,7 @@ put_relayed(struct partition_shard *shard, const struct node_list *nodes,
     }
     if (count == 0)
         return;
-    wire_put_u32(reply, LOCAL_RELAYED_MARK);
+    wire_put_u32(reply, LOCAL_RELAYED_TAG);
     wire_put_u16(reply, (uint16_t)peer->node);
     wire_put_u8(reply, (uint8_t)count);
     for (uint32_t i = 0; i < count; i++)

@@ -278,15 +278,15 @@ local_report_decode(struct bytes reply, uint32_t node, struct replica_reports *o
     bool has_current_root = false;
     while (!in.failed && wire_left(&in) > 0) {
         uint32_t partition = wire_get_u32(&in);
-        if (partition == OUTLOOK_MARK && out->context) {
+        if (partition == OUTLOOK_TAG && out->context) {
             outlook_merge(&out->context->outlook, &in);
             continue;
         }
-        if (partition == LOCAL_RELAYED_MARK && out->context) {
+        if (partition == LOCAL_RELAYED_TAG && out->context) {
             local_relayed_decode(&in, node, out->context);
             continue;
         }
-        if (partition == LOCAL_LINKS_MARK && out->context) {
+        if (partition == LOCAL_LINKS_TAG && out->context) {
             local_links_decode(&in, node, has_current_root, out->context);
             break;
         }

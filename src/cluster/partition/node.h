@@ -73,7 +73,7 @@ struct partition_hooks {
     /* This shard has a newer map. It must not suspend, and may be NULL. */
     void (*on_map)(void *owner, struct partition_shard *shard);
     /* On shard 0: a partition_note has come. It must not suspend, and may be NULL. */
-    void (*on_note)(void *owner, uint32_t from, bool is_marked, struct bytes note);
+    void (*on_note)(void *owner, uint32_t from, bool is_flagged, struct bytes note);
     /* A read for which the first is true is answered by the second, in a fiber that is cancelled if
      * the replica closes. Both may be NULL. */
     bool (*is_long_read)(const struct replica_call *call);
@@ -182,8 +182,8 @@ bool partition_node_is_up(const struct partition_shard *shard, uint32_t node);
 uint64_t partition_sent_bytes(const struct partition_shard *shard);
 
 /* partition_note - send @first + @rest to shard 0 of @node, which may be this one. Notes of one
- * shard arrive in order, or not at all. It does not suspend. Version 0.2.0 ignores the mark. */
-void partition_note(struct partition_shard *shard, uint32_t node, bool is_marked,
+ * shard arrive in order, or not at all. It does not suspend. Version 0.2.0 ignores the flag. */
+void partition_note(struct partition_shard *shard, uint32_t node, bool is_flagged,
                     struct bytes first, struct bytes rest);
 
 /* ---- calls (call.c) ---- */

@@ -53,7 +53,7 @@ outlook_put(const struct partition_host *host, struct wire_writer *reply)
     const struct partition_outlook *own = &host->outlook;
     bool has_reason = !has_committed_since(host->shards[0]->map, own->aborted_child);
     bool leads = host->options.root && replica_leads(host->options.root);
-    wire_put_u32(reply, OUTLOOK_MARK);
+    wire_put_u32(reply, OUTLOOK_TAG);
     wire_put_u64(reply, leads ? own->left_bytes : 0);
     wire_put_u32(reply, leads ? own->abort_count : 0);
     wire_put_u32(reply, has_reason ? own->aborted_child : 0);

@@ -8,10 +8,10 @@
  * How much splitting and moving is left, and what holds it up. The root's leader knows most of it,
  * and the node that has aborted a split knows why. Each adds its part to its report on replicas:
  *
- *   u32 OUTLOOK_MARK | u64 left bytes | u32 aborts | u32 child | u8 count, lack | u8 count, reason
+ *   u32 OUTLOOK_TAG | u64 left bytes | u32 aborts | u32 child | u8 count, lack | u8 count, reason
  */
 
-#define OUTLOOK_MARK (UINT32_MAX - 1) /* in place of a replica's partition */
+#define OUTLOOK_TAG (UINT32_MAX - 1) /* in place of a replica's partition */
 /* Fewer aborts in a row are what a restart of a node causes. */
 #define OUTLOOK_ABORT_COUNT_LISTED 3u
 
@@ -29,7 +29,7 @@ struct partition_host;
  * counts. Runs on any shard, and may suspend. */
 void outlook_note_abort(struct partition_host *host, uint32_t child, const char *why);
 void outlook_put(const struct partition_host *host, struct wire_writer *reply);
-/* outlook_merge - add what follows the mark to @outlook. */
+/* outlook_merge - add what follows the tag to @outlook. */
 void outlook_merge(struct partition_outlook *outlook, struct wire_reader *in);
 
 #endif

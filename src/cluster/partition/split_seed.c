@@ -337,19 +337,19 @@ seeding_serve(struct part_replica *parent, struct bytes request, struct wire_wri
     const struct partition_split *split = &parent->shard->map->split;
     struct wire_reader in = wire_reader_of(request.data, request.count);
     uint32_t child = wire_get_u32(&in);
-    bool is_marked = wire_get_u8(&in);
+    bool is_after_marker = wire_get_u8(&in);
     int rc = in.failed ? -SKEIN_EPROTO : 0;
-    if (rc == 0 && !is_marked && parent->split_id != child) {
+    if (rc == 0 && !is_after_marker && parent->split_id != child) {
         /* The source must retry if this node's map is not current yet, or if the work for an
          * aborted split has not ended. */
         bool is_ready = split->is_seeding && split->child.id == child && !parent->seeding;
         rc = is_ready ? begin_on_holder(parent, &in) : -SKEIN_EAGAIN;
     }
-    if (rc == 0 && !is_marked && state_of(parent, child) == SEEDING_RUNNING &&
+    if (rc == 0 && !is_after_marker && state_of(parent, child) == SEEDING_RUNNING &&
         goes_on(parent->seeding) && !divide_flush(parent->seeding->divide))
         rc = -SKEIN_EAGAIN;
     uint64_t until_ns = skein_deadline_in(POLL_NS);
-    while (rc == 0 && is_marked && state_of(parent, child) == SEEDING_RUNNING &&
+    while (rc == 0 && is_after_marker && state_of(parent, child) == SEEDING_RUNNING &&
            skein_now_ns() < until_ns && skein_now_ns() < deadline_ns)
         rc = skein_sleep(skein_deadline_in(PAUSE_NS));
     wire_put_u8(reply, (uint8_t)state_of(parent, child));
@@ -362,12 +362,12 @@ seeding_serve(struct part_replica *parent, struct bytes request, struct wire_wri
 
 /* **Returns** the state of @node, or an error. */
 static int
-ask(struct seeding *seeding, uint32_t node, bool is_marked)
+ask(struct seeding *seeding, uint32_t node, bool is_after_marker)
 {
     const struct partition_map *map = seeding->map;
     struct wire_writer out = {0};
     wire_put_u32(&out, map->split.child.id);
-    wire_put_u8(&out, is_marked);
+    wire_put_u8(&out, is_after_marker);
     wire_put_u64(&out, seeding->source_incarnation);
     wire_put_raw(&out, seeding->clusters, partition_child_count(map) * sizeof seeding->clusters[0]);
     struct partition_call call = {
@@ -390,12 +390,12 @@ ask(struct seeding *seeding, uint32_t node, bool is_marked)
 }
 
 /*
- * Waits until @node watches for the marker entry or, with @is_marked, until it has written the
- * children's initial states. If the node fails to write them, the split is aborted, because the
+ * Waits until @node watches for the marker entry or, with @is_after_marker, until it has written
+ * the children's initial states. If the node fails to write them, the split is aborted, because the
  * node would have no space for snapshots either.
  */
 static int
-await_holder(struct seeding *seeding, uint32_t node, bool is_marked)
+await_holder(struct seeding *seeding, uint32_t node, bool is_after_marker)
 {
     for (uint64_t heard_ns = skein_now_ns();
          /* A holder that has not answered for so long gets snapshots instead. */
@@ -403,10 +403,10 @@ await_holder(struct seeding *seeding, uint32_t node, bool is_marked)
          heard_ns + timeouts_ns(partition_timeouts(seeding->parent->shard), TIMEOUT_ABANDON);) {
         if (!goes_on(seeding))
             return -SKEIN_ECANCELED;
-        int state = ask(seeding, node, is_marked);
+        int state = ask(seeding, node, is_after_marker);
         if (state == SEEDING_FAILED)
             return -SKEIN_EREFUSED;
-        if (state >= 0 && (state != SEEDING_RUNNING || !is_marked))
+        if (state >= 0 && (state != SEEDING_RUNNING || !is_after_marker))
             break;
         if (state >= 0)
             heard_ns = skein_now_ns();
@@ -416,13 +416,13 @@ await_holder(struct seeding *seeding, uint32_t node, bool is_marked)
 }
 
 static int
-await_holders(struct seeding *seeding, bool is_marked)
+await_holders(struct seeding *seeding, bool is_after_marker)
 {
     const struct partition *child = &seeding->map->split.child;
     int rc = 0;
     for (uint32_t i = 1; rc == 0 && i < child->holder_count; i++)
         if (can_seed(seeding->map, child->holders[i].node))
-            rc = await_holder(seeding, child->holders[i].node, is_marked);
+            rc = await_holder(seeding, child->holders[i].node, is_after_marker);
     return rc;
 }
 
@@ -449,7 +449,7 @@ seeding_run(struct seeding *seeding, char out_why[512])
     if (rc == 0)
         rc = await_holders(seeding, false);
     if (rc == 0)
-        rc = divide_mark(
+        rc = divide_put_marker(
             seeding->divide,
             timeouts_deadline(partition_timeouts(seeding->parent->shard), TIMEOUT_FAILOVER));
     /* Pass a read barrier, because a source that is no longer a member of the parent would wait for

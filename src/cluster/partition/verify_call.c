@@ -105,7 +105,7 @@ run_job(void *arg, struct replica *replica)
     if (request->action == VERIFY_REPLACE)
         digest_replace(replica, request->number, request->distrusted, request->distrusted_count);
     else if (request->action != VERIFY_RESULT)
-        digest_mark_odd(replica, request->action == VERIFY_MARK_ODD);
+        digest_flag_odd(replica, request->action == VERIFY_FLAG_ODD);
     job->reply.result = digest_result(replica, request->number);
     job->reply.is_answered = true;
 }

@@ -12,8 +12,8 @@
 enum verify_action {
     VERIFY_BEGIN,  /* `number` is the rate */
     VERIFY_RESULT, /* `number` is the digest's index, as for VERIFY_REPLACE */
-    VERIFY_MARK_ODD,
-    VERIFY_UNMARK,
+    VERIFY_FLAG_ODD,
+    VERIFY_UNFLAG,
     VERIFY_REPLACE,
     VERIFY_BEGIN_RANGE, /* like VERIFY_BEGIN; releases up to 0.5.0 do not answer */
     VERIFY_ACTION_END

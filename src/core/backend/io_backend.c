@@ -16,7 +16,7 @@
 #include "core/backend/uring.h"
 
 #define HELPER_COUNT_DEFAULT 2
-#define CLOSED_MARK 0x636c6f73u
+#define CLOSED_MARKER 0x636c6f73u
 
 static const char *const names[] = {
     [SKEIN_BACKEND_AUTO] = "auto",     [SKEIN_BACKEND_IO_URING] = "io_uring",
@@ -141,8 +141,8 @@ skein_backend_close(struct backend *backend)
 {
     if (!backend)
         return;
-    USAGE_REQUIRE(backend->closed_mark != CLOSED_MARK,
+    USAGE_REQUIRE(backend->closed_marker != CLOSED_MARKER,
                   "the backend is closed already; close it once, after its shard");
-    *(volatile uint32_t *)&backend->closed_mark = CLOSED_MARK;
+    *(volatile uint32_t *)&backend->closed_marker = CLOSED_MARKER;
     backend->ops->close(backend);
 }

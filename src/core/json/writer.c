@@ -430,10 +430,10 @@ skein_json_finish(struct skein_json *json, const char **out_text, size_t *out_by
 }
 
 void
-json_writer_rewind(struct skein_json *json, const struct skein_json *mark)
+json_writer_rewind(struct skein_json *json, const struct skein_json *savepoint)
 {
-    skein_assert(mark->bytes <= json->bytes);
-    struct skein_json rewound = *mark;
+    skein_assert(savepoint->bytes <= json->bytes);
+    struct skein_json rewound = *savepoint;
     rewound.data = json->data;
     rewound.capacity = json->capacity;
     *json = rewound;

@@ -7,10 +7,10 @@
 /* Internal additions to skein/json.h. */
 
 /*
- * json_writer_rewind - restore @json to @mark, which is an earlier copy of it. This also clears a
- * failure that has happened since.
+ * json_writer_rewind - restore @json to @savepoint, which is an earlier copy of it. This also
+ * clears a failure that has happened since.
  */
-void json_writer_rewind(struct skein_json *json, const struct skein_json *mark);
+void json_writer_rewind(struct skein_json *json, const struct skein_json *savepoint);
 
 /* json_writer_digits - the fewest significant digits that read back as the finite @value. */
 int json_writer_digits(double value);

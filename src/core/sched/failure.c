@@ -140,16 +140,16 @@ failure_find(int rc)
 }
 
 uint64_t
-failure_mark(void)
+failure_position(void)
 {
     return current() ? current()->recorded_count : 0;
 }
 
 int
-failure_outage_since(uint64_t mark)
+failure_outage_since(uint64_t position)
 {
     const struct entry *entry = current() ? current()->entries : NULL;
-    for (; entry && entry->number > mark; entry = entry->next)
+    for (; entry && entry->number > position; entry = entry->next)
         if (!(entry->failure.flags & FAILURE_ANSWER))
             return entry->failure.code;
     return 0;

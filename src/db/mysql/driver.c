@@ -234,9 +234,9 @@ prepare(struct skein_db *db, struct db_statement *base)
         return rc;
     if (failed)
         return fail_statement(my, statement->stmt);
-    if (mysql_stmt_param_count(statement->stmt) != statement->mark_count)
+    if (mysql_stmt_param_count(statement->stmt) != statement->placeholder_count)
         return db_fail(db, -SKEIN_EINVALID, "the server found %lu parameters instead of %zu",
-                       mysql_stmt_param_count(statement->stmt), statement->mark_count);
+                       mysql_stmt_param_count(statement->stmt), statement->placeholder_count);
     return 0;
 }
 

@@ -46,7 +46,7 @@ struct mariadb_statement {
     struct db_statement base;
     MYSQL_STMT *stmt;
     uint32_t *numbers; /* for each ? that the server sees, the index of its parameter */
-    size_t mark_count;
+    size_t placeholder_count;
 };
 
 static inline struct mariadb *
@@ -95,8 +95,8 @@ char *db_mysql_next_part(struct skein_db *db, struct mariadb_parts *parts);
 
 /* placeholders.c */
 /*
- * db_mysql_rewrite - replace each $N of the statement's text by ?, and set numbers, mark_count (the
- * number of ? placeholders) and param_count.
+ * db_mysql_rewrite - replace each $N of the statement's text by ?, and set numbers,
+ * placeholder_count and param_count.
  * **Returns** the new text, for mem_free; NULL if the text has both $N and ?.
  */
 char *db_mysql_rewrite(struct skein_db *db, struct mariadb_statement *statement);

@@ -14,8 +14,9 @@ db_mysql_rewrite(struct skein_db *db, struct mariadb_statement *statement)
         if (*from == '$' && (!db_parse_int(from + 1, bytes - 1, &number) || number > UINT16_MAX))
             number = 0;
         if (number > 0) {
-            mem_grow(&statement->numbers, &capacity, statement->mark_count, sizeof(uint32_t));
-            statement->numbers[statement->mark_count++] = (uint32_t)number - 1;
+            mem_grow(&statement->numbers, &capacity, statement->placeholder_count,
+                     sizeof(uint32_t));
+            statement->numbers[statement->placeholder_count++] = (uint32_t)number - 1;
             if ((size_t)number > statement->base.param_count)
                 statement->base.param_count = (size_t)number;
             *to++ = '?';
@@ -26,7 +27,7 @@ db_mysql_rewrite(struct skein_db *db, struct mariadb_statement *statement)
         from += bytes;
     }
     *to = 0;
-    if (plain_count == 0 || plain_count == statement->mark_count)
+    if (plain_count == 0 || plain_count == statement->placeholder_count)
         return text;
     mem_free(text);
     return NULL;

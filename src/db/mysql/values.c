@@ -14,8 +14,8 @@ db_mysql_bind_params(const struct mariadb_statement *statement, const struct ske
         [SKEIN_DB_REAL] = MYSQL_TYPE_DOUBLE,    [SKEIN_DB_TEXT] = MYSQL_TYPE_STRING,
         [SKEIN_DB_BLOB] = MYSQL_TYPE_LONG_BLOB,
     };
-    MYSQL_BIND *binds = mem_zalloc(statement->mark_count * sizeof(*binds));
-    for (size_t i = 0; i < statement->mark_count; i++) {
+    MYSQL_BIND *binds = mem_zalloc(statement->placeholder_count * sizeof(*binds));
+    for (size_t i = 0; i < statement->placeholder_count; i++) {
         const struct skein_db_value *value = &params[statement->numbers[i]];
         binds[i].buffer_type = types[value->type];
         if (value->type == SKEIN_DB_INT) {
@@ -36,7 +36,7 @@ db_mysql_execute_bytes(const struct mariadb_statement *statement,
 {
     /* Count the header. With parameters, the packet also has a bitmap of NULLs, a flag and the
      * parameters' types. */
-    size_t count = statement->mark_count,
+    size_t count = statement->placeholder_count,
            total = 10 + (count ? (count + 7) / 8 + 1 + 2 * count : 0);
     for (size_t i = 0; i < count; i++) {
         const struct skein_db_value *value = &params[statement->numbers[i]];

@@ -11,7 +11,7 @@
 #define DATE_BYTES 10 /* the length of a date such as 2026-11-20 */
 
 struct output {
-    struct skein_json *json, mark;
+    struct skein_json *json, savepoint;
     const char *key;
     bool is_single;
     bool has_row;
@@ -142,7 +142,7 @@ write_result(struct skein_db *db, struct skein_db_pool *pool, struct output *out
              struct db_request request, struct skein_db_error *out_error, uint64_t deadline_ns)
 {
     USAGE_NOT_NULL(out->json);
-    out->mark = *out->json;
+    out->savepoint = *out->json;
     request.on_row = write_row;
     request.arg = out;
     if (!out->is_single)
@@ -160,7 +160,7 @@ write_result(struct skein_db *db, struct skein_db_pool *pool, struct output *out
                             FAILURE_MAY_HAVE_ACTED, "database: %s", text);
     }
     if (rc < 0)
-        json_writer_rewind(out->json, &out->mark);
+        json_writer_rewind(out->json, &out->savepoint);
     return rc;
 }
 

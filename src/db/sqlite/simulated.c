@@ -264,7 +264,7 @@ index_lock(sqlite3_file *base, int first, int count, int flags)
 }
 
 static void
-index_barrier(sqlite3_file *base)
+index_memory_barrier(sqlite3_file *base)
 {
 }
 
@@ -303,7 +303,7 @@ vfs_open(sqlite3_vfs *vfs, const char *path, sqlite3_file *base, int flags, int 
                                                file_characteristics,
                                                index_map,
                                                index_lock,
-                                               index_barrier,
+                                               index_memory_barrier,
                                                index_unmap};
     struct file *file = memset(base, 0, sizeof(*file));
     uint32_t how = flags & SQLITE_OPEN_READWRITE ? SKEIN_FILE_RDWR : SKEIN_FILE_RDONLY;

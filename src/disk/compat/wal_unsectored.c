@@ -6,32 +6,32 @@
 #include "base/wire.h"
 #include "disk/wal/wal_carry.h"
 
-/* The mark of format 2 is a prefix of the later mark. */
-#define SHORT_MARK_BYTES 56u
+/* The summary of format 2 is a prefix of the later summary. */
+#define SHORT_SUMMARY_BYTES 56u
 
 static size_t
-mark_bytes(const struct wal_block *block)
+summary_bytes(const struct wal_block *block)
 {
     if (block->layout == WAL_LAYOUT_GROUPS)
-        return WAL_MARK_BYTES;
-    return block->layout == WAL_LAYOUT_MARK ? SHORT_MARK_BYTES : 0;
+        return WAL_SUMMARY_BYTES;
+    return block->layout == WAL_LAYOUT_SUMMARY ? SHORT_SUMMARY_BYTES : 0;
 }
 
 static size_t
 payload_bytes_max(const struct wal_block *block)
 {
-    return WAL_BLOCK_BYTES - WAL_BLOCK_HEAD_BYTES - mark_bytes(block);
+    return WAL_BLOCK_BYTES - WAL_BLOCK_HEAD_BYTES - summary_bytes(block);
 }
 
 void
 wal_unsectored_seal(uint8_t raw[WAL_BLOCK_BYTES], const struct wal_block *block)
 {
-    uint8_t mark[WAL_MARK_BYTES];
+    uint8_t summary[WAL_SUMMARY_BYTES];
     skein_assert(block->payload_bytes <= payload_bytes_max(block));
     wal_head_encode(raw, block);
-    wal_mark_encode(mark, &block->mark);
-    memcpy(raw + WAL_BLOCK_BYTES - mark_bytes(block), mark, mark_bytes(block));
-    raw[WAL_ALONE_AT] = block->layout == WAL_LAYOUT_GROUPS && block->mark.alone;
+    wal_summary_encode(summary, &block->summary);
+    memcpy(raw + WAL_BLOCK_BYTES - summary_bytes(block), summary, summary_bytes(block));
+    raw[WAL_ALONE_AT] = block->layout == WAL_LAYOUT_GROUPS && block->summary.alone;
     wire_store(raw, crc32c(0, raw + 4, WAL_BLOCK_BYTES - 4), 4);
 }
 
@@ -45,7 +45,7 @@ fault_of(const uint8_t *raw, const struct wal_block *block, struct wal_position 
     const char *fault = wal_block_fault(raw, block, at, generation, payload_bytes_max(block));
     if (fault || block->layout == WAL_LAYOUT_GROUPS)
         return fault;
-    if (block->mark.alone)
+    if (block->summary.alone)
         return "invalid block head";
     if (block->kind == WAL_BLOCK_CARRY && block->at.block != 1)
         return "the segment's opening state is not in its first block";
@@ -58,16 +58,16 @@ struct wal_judged
 wal_unsectored_judge(const uint8_t raw[WAL_BLOCK_BYTES], struct wal_position at,
                      uint64_t generation)
 {
-    uint8_t mark[WAL_MARK_BYTES] = {0};
+    uint8_t summary[WAL_SUMMARY_BYTES] = {0};
     struct wal_block block;
     if (wire_load(raw, 4) != crc32c(0, raw + 4, WAL_BLOCK_BYTES - 4))
         return (struct wal_judged){.verdict = WAL_VERDICT_BAD, .reason = "checksum does not match"};
     wal_head_decode(raw, &block);
     if (block.generation < generation)
         return (struct wal_judged){.verdict = WAL_VERDICT_BLANK};
-    memcpy(mark, raw + WAL_BLOCK_BYTES - mark_bytes(&block), mark_bytes(&block));
-    block.mark = wal_mark_decode(mark);
-    block.mark.alone = raw[WAL_ALONE_AT];
+    memcpy(summary, raw + WAL_BLOCK_BYTES - summary_bytes(&block), summary_bytes(&block));
+    block.summary = wal_summary_decode(summary);
+    block.summary.alone = raw[WAL_ALONE_AT];
     const char *fault = fault_of(raw, &block, at, generation);
     if (fault)
         return (struct wal_judged){.verdict = WAL_VERDICT_BAD, .reason = fault};

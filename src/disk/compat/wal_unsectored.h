@@ -21,13 +21,13 @@ size_t wal_unsectored_payload(const uint8_t raw[WAL_BLOCK_BYTES], const struct w
 
 /* ---- what all formats share (wal_block.c) ---- */
 
-#define WAL_ALONE_AT 44 /* the mark's `alone` is in the head */
+#define WAL_ALONE_AT 44 /* the summary's `alone` is in the head */
 
 /* wal_head_encode - also zero all that follows the payload. */
 void wal_head_encode(uint8_t raw[WAL_BLOCK_BYTES], const struct wal_block *block);
 void wal_head_decode(const uint8_t *raw, struct wal_block *block);
-void wal_mark_encode(uint8_t to[WAL_MARK_BYTES], const struct wal_mark *mark);
-struct wal_mark wal_mark_decode(const uint8_t from[WAL_MARK_BYTES]);
+void wal_summary_encode(uint8_t to[WAL_SUMMARY_BYTES], const struct wal_summary *summary);
+struct wal_summary wal_summary_decode(const uint8_t from[WAL_SUMMARY_BYTES]);
 /* wal_block_fault - why the block makes no sense at @at in this generation, or NULL. */
 const char *wal_block_fault(const uint8_t *raw, const struct wal_block *block,
                             struct wal_position at, uint64_t generation, size_t payload_bytes_max);

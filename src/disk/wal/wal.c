@@ -271,7 +271,7 @@ groups_take(struct wal *wal, struct wal_scan *scan)
     wal->totals.known_count = wal_groups_known_count(&wal->groups);
     for (size_t i = 0; i < wal->groups.count; i++) {
         struct wal_group *group = wal->groups.items[i];
-        struct wal_mark mark = wal_group_mark(group);
+        struct wal_summary summary = wal_group_summary(group);
         if (list_is_linked(&group->compact_link)) /* a repair has lost the frames before it */
             group->doubtful_index = group->compact_index;
         group->is_hold_inherited = wal->options.inherits_holds && group->pin_count > 0 &&
@@ -279,7 +279,7 @@ groups_take(struct wal *wal, struct wal_scan *scan)
         if (group->is_hold_inherited)
             group->held_index = group->doubtful_index ? group->doubtful_index : 1;
         wal_group_unpin_start(group, &wal->segments, group->state.start_index);
-        wal_raise_bounds(wal, &mark);
+        wal_raise_bounds(wal, &summary);
     }
 }
 

@@ -37,34 +37,34 @@ wal_state_decode(const uint8_t from[WAL_STATE_BYTES])
 }
 
 void
-wal_mark_encode(uint8_t to[WAL_MARK_BYTES], const struct wal_mark *mark)
+wal_summary_encode(uint8_t to[WAL_SUMMARY_BYTES], const struct wal_summary *summary)
 {
-    wal_state_encode(to, &mark->state);
-    wire_store(to + 40, mark->last_index, 8);
-    wire_store(to + 48, mark->last_term, 8);
-    wire_store(to + 56, mark->term_max, 8);
-    wire_store(to + 64, mark->index_max, 8);
-    wire_store(to + 72, mark->group, 4);
-    wire_store(to + 76, mark->group_count, 4);
+    wal_state_encode(to, &summary->state);
+    wire_store(to + 40, summary->last_index, 8);
+    wire_store(to + 48, summary->last_term, 8);
+    wire_store(to + 56, summary->term_max, 8);
+    wire_store(to + 64, summary->index_max, 8);
+    wire_store(to + 72, summary->group, 4);
+    wire_store(to + 76, summary->group_count, 4);
 }
 
-struct wal_mark
-wal_mark_decode(const uint8_t from[WAL_MARK_BYTES])
+struct wal_summary
+wal_summary_decode(const uint8_t from[WAL_SUMMARY_BYTES])
 {
-    struct wal_mark mark = {.state = wal_state_decode(from),
-                            .last_index = wire_load(from + 40, 8),
-                            .last_term = wire_load(from + 48, 8)};
-    mark.term_max = wire_load(from + 56, 8);
-    mark.index_max = wire_load(from + 64, 8);
-    mark.group = (uint32_t)wire_load(from + 72, 4);
-    mark.group_count = (uint32_t)wire_load(from + 76, 4);
-    return mark;
+    struct wal_summary summary = {.state = wal_state_decode(from),
+                                  .last_index = wire_load(from + 40, 8),
+                                  .last_term = wire_load(from + 48, 8)};
+    summary.term_max = wire_load(from + 56, 8);
+    summary.index_max = wire_load(from + 64, 8);
+    summary.group = (uint32_t)wire_load(from + 72, 4);
+    summary.group_count = (uint32_t)wire_load(from + 76, 4);
+    return summary;
 }
 
 static uint8_t *
 saved_at(uint8_t *raw)
 {
-    return raw + WAL_BLOCK_BYTES - WAL_MARK_BYTES - WAL_SAVED_BYTES;
+    return raw + WAL_BLOCK_BYTES - WAL_SUMMARY_BYTES - WAL_SAVED_BYTES;
 }
 
 /* The position seeds the checksum, so that a misplaced sector fails it. */
@@ -119,8 +119,8 @@ wal_block_seal(uint8_t raw[WAL_BLOCK_BYTES], const struct wal_block *block)
     }
     skein_assert(block->payload_bytes <= WAL_PAYLOAD_BYTES);
     wal_head_encode(raw, block);
-    wal_mark_encode(raw + WAL_BLOCK_BYTES - WAL_MARK_BYTES, &block->mark);
-    raw[WAL_ALONE_AT] = block->mark.alone;
+    wal_summary_encode(raw + WAL_BLOCK_BYTES - WAL_SUMMARY_BYTES, &block->summary);
+    raw[WAL_ALONE_AT] = block->summary.alone;
     sectors_seal(raw, block);
 }
 
@@ -149,7 +149,7 @@ field_fault(const uint8_t *raw, const struct wal_block *block, size_t payload_by
     if (raw[5] > WAL_LAYOUT_SECTORS || raw[WAL_ALONE_AT] > 1 || !is_zero(raw + 45, 3) ||
         block->payload_bytes > payload_bytes_max)
         return "invalid block head";
-    if (block->mark.group >= WAL_GROUPS_MAX || block->mark.group_count > WAL_GROUPS_MAX)
+    if (block->summary.group >= WAL_GROUPS_MAX || block->summary.group_count > WAL_GROUPS_MAX)
         return "a block names an invalid Raft group";
     if (block->count == 0 || block->count > WAL_BATCH_BLOCKS_MAX || block->number >= block->count)
         return "invalid batch length";
@@ -203,8 +203,8 @@ judge_sectors(struct wal_judged *judged, const uint8_t *raw, struct wal_position
     if (judged->head) {
         wal_head_decode(raw, &judged->block);
         if (blank + bad == 0) {
-            judged->block.mark = wal_mark_decode(raw + WAL_BLOCK_BYTES - WAL_MARK_BYTES);
-            judged->block.mark.alone = raw[WAL_ALONE_AT];
+            judged->block.summary = wal_summary_decode(raw + WAL_BLOCK_BYTES - WAL_SUMMARY_BYTES);
+            judged->block.summary.alone = raw[WAL_ALONE_AT];
         }
         judged->reason =
             judged->block.layout == WAL_LAYOUT_SECTORS
@@ -244,7 +244,7 @@ wal_block_payload(const uint8_t raw[WAL_BLOCK_BYTES], const struct wal_block *bl
     if (block->layout != WAL_LAYOUT_SECTORS)
         return wal_unsectored_payload(raw, block, to);
     memcpy(to, raw + WAL_BLOCK_HEAD_BYTES, count);
-    const uint8_t *saved = raw + WAL_BLOCK_BYTES - WAL_MARK_BYTES - WAL_SAVED_BYTES;
+    const uint8_t *saved = raw + WAL_BLOCK_BYTES - WAL_SUMMARY_BYTES - WAL_SAVED_BYTES;
     for (size_t i = 1; i < WAL_SECTORS; i++, saved += WAL_TAG_BYTES) {
         size_t at = i * WAL_SECTOR_BYTES - WAL_BLOCK_HEAD_BYTES;
         size_t left = at < count ? count - at : 0;

@@ -20,7 +20,7 @@
 
 #define WAL_BLOCK_BYTES 4096u
 #define WAL_BLOCK_HEAD_BYTES 48u
-#define WAL_MARK_BYTES 80u
+#define WAL_SUMMARY_BYTES 80u
 /* A disk writes a sector atomically. Every sector of a block except the first begins with a tag: a
  * checksum and the generation. The payload bytes that the tags displace are saved near the end of
  * the block. */
@@ -29,7 +29,7 @@
 #define WAL_TAG_BYTES 12u
 #define WAL_SAVED_BYTES ((WAL_SECTORS - 1) * WAL_TAG_BYTES)
 #define WAL_PAYLOAD_BYTES \
-    (WAL_BLOCK_BYTES - WAL_BLOCK_HEAD_BYTES - WAL_SAVED_BYTES - WAL_MARK_BYTES)
+    (WAL_BLOCK_BYTES - WAL_BLOCK_HEAD_BYTES - WAL_SAVED_BYTES - WAL_SUMMARY_BYTES)
 #define WAL_BATCH_BLOCKS_MAX 256u
 #define WAL_FORMAT_VERSION 4u
 #define WAL_FORMAT_VERSION_MIN 1u
@@ -53,7 +53,7 @@ struct wal_state {
 /* A summary of the log as of the end of a batch. Every block of the batch repeats it, so any one
  * intact block shows how far the log had come. It has the exact state of the group that wrote the
  * batch's last frame, and upper bounds for all other groups. */
-struct wal_mark {
+struct wal_summary {
     uint32_t group;
     uint32_t group_count; /* groups in the log; 0 in formats 1 and 2, which have only group 0 */
     bool alone;           /* no other group wrote since this segment's carry */
@@ -64,11 +64,11 @@ struct wal_mark {
     uint64_t index_max; /* no group has a higher index */
 };
 
-/* How a block is laid out: version 1 has no mark, 2 a mark of 56 bytes without groups, 3 one
+/* How a block is laid out: version 1 has no summary, 2 a summary of 56 bytes without groups, 3 one
  * checksum for all of the block; 4 has one for each sector. */
 enum wal_block_layout {
     WAL_LAYOUT_BARE = 0,
-    WAL_LAYOUT_MARK = 1,
+    WAL_LAYOUT_SUMMARY = 1,
     WAL_LAYOUT_GROUPS = 2,
     WAL_LAYOUT_SECTORS = 3
 };
@@ -85,7 +85,7 @@ struct wal_block {
     uint16_t number;            /* this block's position in the batch, from 0 */
     uint16_t count;             /* blocks in the batch */
     enum wal_block_layout layout;
-    struct wal_mark mark;
+    struct wal_summary summary;
 };
 
 /* wal_block_seal - complete a block whose payload is already in @raw: write the head, the padding,
@@ -104,7 +104,7 @@ struct wal_judged {
     enum wal_block_verdict verdict;
     bool head;              /* the first sector is valid, so the head fields of `block` are set */
     bool fresh;             /* some sector is of this generation */
-    struct wal_block block; /* its mark is set only if the verdict is GOOD */
+    struct wal_block block; /* its summary is set only if the verdict is GOOD */
     const char *reason;     /* a static explanation of the verdict BAD */
 };
 

@@ -30,7 +30,7 @@ block_of(uint64_t generation, enum wal_block_layout layout, uint16_t payload_byt
                               .number = 1,
                               .count = 3,
                               .layout = layout,
-                              .mark = {.last_index = 11 + generation}};
+                              .summary = {.last_index = 11 + generation}};
 }
 
 /* Bytes that belong to @seed, sealed. */
@@ -162,7 +162,7 @@ test_payload(void **state)
         block_make(raw, payload, count, &block);
         struct wal_judged judged = wal_block_judge(raw, place, NOW, true);
         assert_int_equal(judged.verdict, WAL_VERDICT_GOOD);
-        assert_int_equal(judged.block.mark.last_index, 11 + NOW);
+        assert_int_equal(judged.block.summary.last_index, 11 + NOW);
         assert_int_equal(wal_block_payload(raw, &judged.block, got), count);
         assert_memory_equal(got, payload, count);
     }
@@ -219,10 +219,10 @@ test_heads(void **state)
     (void)state;
     for (unsigned layout = WAL_LAYOUT_GROUPS; layout <= WAL_LAYOUT_SECTORS; layout++) {
         EXPECT_REASON(b.kind = (enum wal_block_kind)1, "a block has an unknown type");
-        EXPECT_REASON(b.mark.group = WAL_GROUPS_MAX - 1, "");
-        EXPECT_REASON(b.mark.group = WAL_GROUPS_MAX, "a block names an invalid Raft group");
-        EXPECT_REASON(b.mark.group_count = WAL_GROUPS_MAX, "");
-        EXPECT_REASON(b.mark.group_count = WAL_GROUPS_MAX + 1,
+        EXPECT_REASON(b.summary.group = WAL_GROUPS_MAX - 1, "");
+        EXPECT_REASON(b.summary.group = WAL_GROUPS_MAX, "a block names an invalid Raft group");
+        EXPECT_REASON(b.summary.group_count = WAL_GROUPS_MAX, "");
+        EXPECT_REASON(b.summary.group_count = WAL_GROUPS_MAX + 1,
                       "a block names an invalid Raft group");
         EXPECT_REASON(b.count = WAL_BATCH_BLOCKS_MAX, "");
         EXPECT_REASON(b.count = WAL_BATCH_BLOCKS_MAX + 1, "invalid batch length");
@@ -233,7 +233,7 @@ test_heads(void **state)
                       "the segment does not begin with its opening state");
         EXPECT_REASON(b.kind = WAL_BLOCK_CARRY, "");
     }
-    unsigned layout = WAL_LAYOUT_MARK;
+    unsigned layout = WAL_LAYOUT_SUMMARY;
     EXPECT_REASON(b.kind = WAL_BLOCK_CARRY,
                   "the segment's opening state is not in its first block");
     EXPECT_REASON((b.kind = WAL_BLOCK_CARRY, b.at.block = 1, b.number = 0),

@@ -10,21 +10,21 @@
 #define CARRY_LASTS 1u
 
 static void
-mark_store(uint8_t *to, const struct wal_mark *mark)
+summary_store(uint8_t *to, const struct wal_summary *summary)
 {
-    wal_state_encode(to, &mark->state);
-    wire_store(to + 40, mark->last_index, 8);
-    wire_store(to + 48, mark->last_term, 8);
-    wire_store(to + 56, mark->group, 4);
+    wal_state_encode(to, &summary->state);
+    wire_store(to + 40, summary->last_index, 8);
+    wire_store(to + 48, summary->last_term, 8);
+    wire_store(to + 56, summary->group, 4);
 }
 
-static struct wal_mark
-mark_load(const uint8_t *from)
+static struct wal_summary
+summary_load(const uint8_t *from)
 {
-    return (struct wal_mark){.state = wal_state_decode(from),
-                             .last_index = wire_load(from + 40, 8),
-                             .last_term = wire_load(from + 48, 8),
-                             .group = (uint32_t)wire_load(from + 56, 4)};
+    return (struct wal_summary){.state = wal_state_decode(from),
+                                .last_index = wire_load(from + 40, 8),
+                                .last_term = wire_load(from + 48, 8),
+                                .group = (uint32_t)wire_load(from + 56, 4)};
 }
 
 static void
@@ -34,7 +34,7 @@ head_store(uint8_t *to, const struct wal_carry *carry, uint64_t row_count, uint3
     wire_store(to, carry->continuing_bytes, 8);
     wire_store(to + 8, row_count, 4);
     wire_store(to + 12, flags, 4);
-    mark_store(to + 16, &carry->after);
+    summary_store(to + 16, &carry->after);
 }
 
 size_t
@@ -51,10 +51,10 @@ wal_carry_encode(uint8_t *to, const struct wal_carry *carry, const struct wal_gr
     for (size_t i = 0; i < groups->count; i++) {
         if (!groups->items[i]->known)
             continue;
-        struct wal_mark row = wal_group_mark(groups->items[i]);
+        struct wal_summary row = wal_group_summary(groups->items[i]);
         if (mutation_on(MUTATION_CARRY_FORGOTTEN))
             row.state.hard_state = (struct raft_hard_state){0};
-        mark_store(to, &row);
+        summary_store(to, &row);
         to += WAL_CARRY_ROW_BYTES;
     }
 }
@@ -65,7 +65,7 @@ wal_carry_decode(const uint8_t head[WAL_CARRY_HEAD_BYTES], struct wal_carry *out
     struct wal_carry carry = {.continuing_bytes = wire_load(head, 8),
                               .row_count = (uint32_t)wire_load(head + 8, 4),
                               .lasts = wire_load(head + 12, 4) & CARRY_LASTS,
-                              .after = mark_load(head + 16)};
+                              .after = summary_load(head + 16)};
     if (carry.row_count > WAL_GROUPS_MAX || carry.after.group >= WAL_GROUPS_MAX ||
         wire_load(head + 12, 4) > CARRY_LASTS)
         return -SKEIN_ECORRUPT;
@@ -73,8 +73,8 @@ wal_carry_decode(const uint8_t head[WAL_CARRY_HEAD_BYTES], struct wal_carry *out
     return 0;
 }
 
-struct wal_mark
+struct wal_summary
 wal_carry_row(const uint8_t row[WAL_CARRY_ROW_BYTES])
 {
-    return mark_load(row);
+    return summary_load(row);
 }

@@ -18,7 +18,7 @@
 
 struct wal_carry {
     uint64_t continuing_bytes; /* 0: no frame continues, and any incomplete frame is dropped */
-    struct wal_mark after;     /* the state of the continuing frame's group after that frame */
+    struct wal_summary after;  /* the state of the continuing frame's group after that frame */
     uint32_t row_count;
     bool lasts; /* the rows include each last entry, as they do since format 3 */
 };
@@ -32,6 +32,6 @@ void wal_carry_encode(uint8_t *to, const struct wal_carry *carry, const struct w
 int wal_carry_decode(const uint8_t head[WAL_CARRY_HEAD_BYTES],
                      struct wal_carry *out_carry) SKEIN_MUST_CHECK;
 /* wal_carry_row - decode the group, state and last entry of one row. */
-struct wal_mark wal_carry_row(const uint8_t row[WAL_CARRY_ROW_BYTES]);
+struct wal_summary wal_carry_row(const uint8_t row[WAL_CARRY_ROW_BYTES]);
 
 #endif

@@ -76,8 +76,8 @@ struct wal_frames {
 
     /* The tail of a frame whose beginning was removed with its segment. */
     uint64_t skip_bytes;
-    struct wal_mark skip_after; /* its group's state after that frame */
-    uint64_t void_bytes;        /* of frames that were never completed */
+    struct wal_summary skip_after; /* its group's state after that frame */
+    uint64_t void_bytes;           /* of frames that were never completed */
 
     const char *error; /* explains -SKEIN_ECORRUPT; a static string */
 };

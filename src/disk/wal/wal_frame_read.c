@@ -71,13 +71,13 @@ wal_frames_segment(struct wal_frames *frames, uint32_t number)
 }
 
 static void
-group_restore(struct wal_frames *frames, const struct wal_mark *mark)
+group_restore(struct wal_frames *frames, const struct wal_summary *summary)
 {
-    struct wal_group *group = wal_groups_get(frames->groups, mark->group);
+    struct wal_group *group = wal_groups_get(frames->groups, summary->group);
     group->known = true;
-    group->state = mark->state;
-    group->last_index = mark->last_index;
-    group->last_term = mark->last_term;
+    group->state = summary->state;
+    group->last_index = summary->last_index;
+    group->last_term = summary->last_term;
 }
 
 /* Initializes the groups from the carry of the oldest segment. */
@@ -87,11 +87,11 @@ carry_adopt(struct wal_frames *frames, const struct wal_carry *carry)
     const uint8_t *row = frames->carry + WAL_CARRY_HEAD_BYTES;
     uint32_t after = 0;
     for (uint32_t i = 0; i < carry->row_count; i++, row += WAL_CARRY_ROW_BYTES) {
-        struct wal_mark mark = wal_carry_row(row);
-        if (mark.group < after || mark.group >= WAL_GROUPS_MAX)
+        struct wal_summary summary = wal_carry_row(row);
+        if (summary.group < after || summary.group >= WAL_GROUPS_MAX)
             return fault(frames, "the Raft groups in the segment's opening state are out of order");
-        after = mark.group + 1;
-        group_restore(frames, &mark);
+        after = summary.group + 1;
+        group_restore(frames, &summary);
     }
     frames->skip_bytes = carry->continuing_bytes;
     sometimes_if(frames->skip_bytes > 0, "wal.oldest_segment_begins_mid_frame");
@@ -111,12 +111,12 @@ carry_compare(struct wal_frames *frames, const struct wal_carry *carry)
     for (size_t i = 0; i < frames->groups->count; i++) {
         if (!frames->groups->items[i]->known)
             continue;
-        struct wal_mark was = wal_group_mark(frames->groups->items[i]);
-        struct wal_mark mark = wal_carry_row(row);
+        struct wal_summary was = wal_group_summary(frames->groups->items[i]);
+        struct wal_summary summary = wal_carry_row(row);
         row += WAL_CARRY_ROW_BYTES;
-        if (mark.group != was.group || !wal_state_equal(&mark.state, &was.state) ||
+        if (summary.group != was.group || !wal_state_equal(&summary.state, &was.state) ||
             (carry->lasts &&
-             (mark.last_index != was.last_index || mark.last_term != was.last_term)))
+             (summary.last_index != was.last_index || summary.last_term != was.last_term)))
             return fault(frames, "the segment's opening state contradicts earlier segments");
     }
     return 0;

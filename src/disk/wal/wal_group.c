@@ -109,15 +109,15 @@ wal_groups_known_count(const struct wal_groups *groups)
     return count;
 }
 
-struct wal_mark
-wal_group_mark(const struct wal_group *group)
+struct wal_summary
+wal_group_summary(const struct wal_group *group)
 {
     const struct wal_state *state = &group->state;
     bool by_start = group->last_index < state->start_index;
-    return (struct wal_mark){.group = group->id,
-                             .state = *state,
-                             .last_index = by_start ? state->start_index : group->last_index,
-                             .last_term = by_start ? state->start_term : group->last_term};
+    return (struct wal_summary){.group = group->id,
+                                .state = *state,
+                                .last_index = by_start ? state->start_index : group->last_index,
+                                .last_term = by_start ? state->start_term : group->last_term};
 }
 
 /* Segment numbers are consecutive, so a number gives the position in the array. */

@@ -24,7 +24,7 @@ struct wal_group {
     uint32_t id;
     bool known; /* false before its first frame is encoded, and after it is forgotten */
     struct wal_state state;
-    uint64_t last_index; /* the log's last entry, or its start; see wal_mark */
+    uint64_t last_index; /* the log's last entry, or its start; see wal_summary */
     uint64_t last_term;
     struct wal_pin *pins; /* ascending by segment */
     size_t pin_count;
@@ -82,8 +82,8 @@ void wal_groups_deinit(struct wal_groups *groups);
 /* wal_groups_known_count - how many groups are `known`, and so appear in a carry. O(groups). */
 uint64_t wal_groups_known_count(const struct wal_groups *groups);
 
-/* wal_group_mark - the group's state and last entry. */
-struct wal_mark wal_group_mark(const struct wal_group *group);
+/* wal_group_summary - the group's state and last entry. */
+struct wal_summary wal_group_summary(const struct wal_group *group);
 
 /* wal_group_pin - pin @segment for a frame of @bytes with the entries @first to @index. */
 void wal_group_pin(struct wal_group *group, struct wal_segments *segments, uint32_t segment,

@@ -547,10 +547,10 @@ old_block(uint8_t *raw, uint32_t number, enum wal_block_kind kind, size_t payloa
                               .batch = 1,
                               .number = (uint16_t)(number - 1),
                               .count = 2,
-                              .layout = WAL_LAYOUT_MARK};
-    block.mark.state.hard_state.term = 4;
-    block.mark.last_index = 1;
-    block.mark.last_term = 4;
+                              .layout = WAL_LAYOUT_SUMMARY};
+    block.summary.state.hard_state.term = 4;
+    block.summary.last_index = 1;
+    block.summary.last_term = 4;
     wal_block_seal(raw, &block);
 }
 

@@ -51,9 +51,9 @@ survey_segments(const struct wal *wal, struct wal_inspect *inspect, struct wal_s
         segment->generation = header.generation;
         segment->good_blocks = survey->good_blocks - before.good_blocks;
         segment->bad_blocks = survey->bad_blocks - before.bad_blocks;
-        segment->group = survey->mark.group;
-        segment->last_index = survey->mark.last_index;
-        segment->last_term = survey->mark.last_term;
+        segment->group = survey->summary.group;
+        segment->last_index = survey->summary.last_index;
+        segment->last_term = survey->summary.last_term;
     }
     return 0;
 }
@@ -67,7 +67,7 @@ judge(struct wal_inspect *inspect, struct wal_scan *scan, const struct wal_surve
         inspect->verdict = inspect->log.torn_bytes ? WAL_INSPECT_TORN : WAL_INSPECT_INTACT;
     } else if (wal_scan_damaged(scan) && wal_survey_certain(survey)) {
         inspect->verdict = WAL_INSPECT_REPAIRABLE;
-        inspect->mark = survey->mark;
+        inspect->summary = survey->summary;
     } else {
         inspect->verdict = WAL_INSPECT_DAMAGED;
     }

@@ -29,9 +29,9 @@ struct wal_inspect {
     struct wal_inspect_segment *segments;
     size_t segment_count;
     enum wal_inspect_verdict verdict;
-    char why[512];           /* damaged: file, offset, what is wrong */
-    struct wal_mark mark;    /* if REPAIRABLE, the state that the log had acknowledged */
-    struct wal_recovery log; /* what can be read, up to the damage */
+    char why[512];              /* damaged: file, offset, what is wrong */
+    struct wal_summary summary; /* if REPAIRABLE, the state that the log had acknowledged */
+    struct wal_recovery log;    /* what can be read, up to the damage */
 };
 
 /*

@@ -61,8 +61,8 @@ wal_survey_block(struct wal_survey *survey, const uint8_t raw[WAL_BLOCK_BYTES],
             survey->generation_max = generation;
         survey->good_blocks++;
         survey->bad_after = survey->ended = false;
-        survey->unmarked = judged.block.layout == WAL_LAYOUT_BARE;
-        survey->mark = judged.block.mark;
+        survey->lacks_summary = judged.block.layout == WAL_LAYOUT_BARE;
+        survey->summary = judged.block.summary;
         survey->at = at;
         return;
     }
@@ -71,7 +71,8 @@ wal_survey_block(struct wal_survey *survey, const uint8_t raw[WAL_BLOCK_BYTES],
 bool
 wal_survey_certain(const struct wal_survey *survey)
 {
-    return survey->seen && !survey->bad_after && !survey->unmarked && survey->mark.group_count <= 1;
+    return survey->seen && !survey->bad_after && !survey->lacks_summary &&
+           survey->summary.group_count <= 1;
 }
 
 static int
@@ -152,14 +153,15 @@ quarantine_segments(struct wal *wal, uint32_t first, uint32_t last)
     return 0;
 }
 
-/* Reports to the owner what the log's only group had acknowledged, according to @mark. */
+/* Reports to the owner what the log's only group had acknowledged, according to @summary. */
 static int
-group_give_up(struct wal *wal, struct wal_scan *scan, const struct wal_mark *mark, const char *why)
+group_give_up(struct wal *wal, struct wal_scan *scan, const struct wal_summary *summary,
+              const char *why)
 {
-    struct wal_group *group = wal_groups_get(&scan->groups, mark->group);
-    const struct wal_state *state = &mark->state;
+    struct wal_group *group = wal_groups_get(&scan->groups, summary->group);
+    const struct wal_state *state = &summary->state;
     bool later_start = state->start_index > group->state.start_index;
-    bool by_start = mark->last_index < state->start_index;
+    bool by_start = summary->last_index < state->start_index;
     struct wal_state before = group->state;
     if (later_start)
         group->state.start_index = state->start_index;
@@ -168,11 +170,11 @@ group_give_up(struct wal *wal, struct wal_scan *scan, const struct wal_mark *mar
     if (!is_prefix_intact)
         return -SKEIN_ECORRUPT;
     struct wal_damage damage = {
-        .group = mark->group,
+        .group = summary->group,
         .hard_state = state->hard_state,
         .start_index = state->start_index,
-        .last_index = by_start ? state->start_index : mark->last_index,
-        .last_term = by_start ? state->start_term : mark->last_term,
+        .last_index = by_start ? state->start_index : summary->last_index,
+        .last_term = by_start ? state->start_term : summary->last_term,
         .why = why,
     };
     int rc = wal->options.on_damage(wal->options.owner, &damage);
@@ -206,13 +208,13 @@ wal_salvage(struct wal *wal, struct wal_scan *scan, struct wal_found *found, cha
         return -SKEIN_ECORRUPT;
     }
     wal_frames_end(&scan->frames);
-    rc = group_give_up(wal, scan, &survey.mark, out_why);
+    rc = group_give_up(wal, scan, &survey.summary, out_why);
     if (rc < 0)
         return rc;
     obs_log(OBS_WARN, "wal", "truncating a corrupt log",
             "segment=%u offset=%" PRIu64 " bad_blocks=%" PRIu64 " last_index=%" PRIu64,
             scan->suspect_at.segment, (uint64_t)scan->suspect_at.block * WAL_BLOCK_BYTES,
-            survey.bad_blocks, survey.mark.last_index);
+            survey.bad_blocks, survey.summary.last_index);
     if (!scan->frames.carried) {
         sometimes("wal.salvaged_nothing");
         scan_reset(scan);

@@ -7,20 +7,20 @@
 /*
  * Finding out what a corrupt log had acknowledged (docs/design/0007-repair.md).
  *
- * Every block has a struct wal_mark with the hard state, log start and last entry as of its batch.
- * If the last written block is intact, its mark covers everything that this node has acknowledged,
- * whatever is damaged before it. If that block is unreadable, it may have held a later vote or
- * entry, and the log is refused.
+ * Every block has a struct wal_summary with the hard state, log start and last entry as of its
+ * batch. If the last written block is intact, its summary covers everything that this node has
+ * acknowledged, whatever is damaged before it. If that block is unreadable, it may have held a
+ * later vote or entry, and the log is refused.
  */
 struct wal_survey {
     bool seen; /* an intact block was found */
     /* A corrupt block follows the last intact one, with no blank block in between. Corruption after
      * a blank block is harmless, because batches are written without gaps. */
     bool bad_after;
-    bool ended;    /* a blank block follows the last intact one */
-    bool unmarked; /* the last intact block has format 1, which has no mark */
-    struct wal_mark mark;
-    struct wal_position at; /* of the block with the mark */
+    bool ended;         /* a blank block follows the last intact one */
+    bool lacks_summary; /* the last intact block has format 1, which has no summary */
+    struct wal_summary summary;
+    struct wal_position at; /* of the block with the summary */
     uint64_t generation_max;
     uint64_t good_blocks, bad_blocks;
 };
@@ -34,7 +34,7 @@ void wal_survey_block(struct wal_survey *survey, const uint8_t raw[WAL_BLOCK_BYT
 int wal_survey_segment(const struct wal *wal, uint32_t number, struct wal_survey *survey,
                        uint32_t *out_version, struct wal_header *out_header,
                        uint64_t *out_bytes) SKEIN_MUST_CHECK;
-/* wal_survey_certain - whether the survey's mark covers all that the log has acknowledged. */
+/* wal_survey_certain - whether the survey's summary covers all that the log has acknowledged. */
 bool wal_survey_certain(const struct wal_survey *survey);
 
 /* wal_salvage - truncate the log at the corruption that @scan has found, if options.on_damage

@@ -88,7 +88,7 @@ frame_begin(struct wal *wal, struct wal_group *group, uint64_t bytes)
     /* The first byte goes into this batch, so the frame's home is the active segment. */
     skein_assert(wal->batch.block_count > 0 && wal->batch.payload_bytes < WAL_PAYLOAD_BYTES);
     wal->frame.group = group;
-    wal->frame.after = wal_group_mark(group);
+    wal->frame.after = wal_group_summary(group);
     wal->frame.left_bytes = bytes;
     wal->frame.home = wal->active.number;
     if (wal->totals.writer_count == 0 || wal->totals.last_group != group->id)
@@ -98,14 +98,14 @@ frame_begin(struct wal *wal, struct wal_group *group, uint64_t bytes)
 }
 
 void
-wal_raise_bounds(struct wal *wal, const struct wal_mark *mark)
+wal_raise_bounds(struct wal *wal, const struct wal_summary *summary)
 {
-    if (wal->totals.term_max < mark->state.hard_state.term)
-        wal->totals.term_max = mark->state.hard_state.term;
-    if (wal->totals.term_max < mark->last_term)
-        wal->totals.term_max = mark->last_term;
-    if (wal->totals.index_max < mark->last_index)
-        wal->totals.index_max = mark->last_index;
+    if (wal->totals.term_max < summary->state.hard_state.term)
+        wal->totals.term_max = summary->state.hard_state.term;
+    if (wal->totals.term_max < summary->last_term)
+        wal->totals.term_max = summary->last_term;
+    if (wal->totals.index_max < summary->last_index)
+        wal->totals.index_max = summary->last_index;
 }
 
 static void
@@ -137,9 +137,9 @@ frame_end(struct wal *wal, struct wal_effect effect)
 static void
 after_write(struct wal *wal, const struct wal_write *write)
 {
-    struct wal_mark *after = &wal->frame.after;
+    struct wal_summary *after = &wal->frame.after;
     if (write->forget)
-        *after = (struct wal_mark){.group = write->group};
+        *after = (struct wal_summary){.group = write->group};
     if (write->hard_state)
         after->state.hard_state = *write->hard_state;
     if (write->snapshot) {
@@ -236,8 +236,8 @@ wal_starts_put(struct wal *wal)
         wal->frame.after.state.start_index = group->compact_index;
         wal->frame.after.state.start_term = group->compact_term;
         /* A log start may lie past the last entry, and then counts as the group's last index. */
-        wal_raise_bounds(wal, &(struct wal_mark){.last_index = group->compact_index,
-                                                 .last_term = group->compact_term});
+        wal_raise_bounds(wal, &(struct wal_summary){.last_index = group->compact_index,
+                                                    .last_term = group->compact_term});
         wal_frame_start_head(head, group->id, group->compact_index, group->compact_term);
         rc = put(wal, head, sizeof(head));
         if (rc == 0)
@@ -357,28 +357,28 @@ put(struct wal *wal, const void *data, size_t count)
     return 0;
 }
 
-static struct wal_mark
-batch_mark(const struct wal *wal)
+static struct wal_summary
+batch_summary(const struct wal *wal)
 {
-    struct wal_mark mark = {0};
+    struct wal_summary summary = {0};
     if (wal->frame.left_bytes > 0)
-        mark = wal->frame.after;
+        summary = wal->frame.after;
     else if (wal->frame.group)
-        mark = wal_group_mark(wal->frame.group);
+        summary = wal_group_summary(wal->frame.group);
     else if (wal->groups.count > 0)
-        mark = wal_group_mark(wal->groups.items[0]);
+        summary = wal_group_summary(wal->groups.items[0]);
     bool is_new_group = wal->frame.left_bytes > 0 && !wal->frame.group->known;
-    mark.group_count = (uint32_t)wal->totals.known_count + is_new_group;
-    mark.alone = wal->totals.writer_count < 2;
-    mark.term_max = wal->totals.term_max;
-    mark.index_max = wal->totals.index_max;
-    return mark;
+    summary.group_count = (uint32_t)wal->totals.known_count + is_new_group;
+    summary.alone = wal->totals.writer_count < 2;
+    summary.term_max = wal->totals.term_max;
+    summary.index_max = wal->totals.index_max;
+    return summary;
 }
 
 static void
 batch_seal(struct wal *wal)
 {
-    struct wal_mark mark = batch_mark(wal);
+    struct wal_summary summary = batch_summary(wal);
     for (uint32_t i = 0; i < wal->batch.block_count; i++) {
         bool carry = i < wal->batch.carry_blocks;
         uint32_t bytes = WAL_PAYLOAD_BYTES;
@@ -396,7 +396,7 @@ batch_seal(struct wal *wal)
             .number = (uint16_t)i,
             .count = (uint16_t)wal->batch.block_count,
             .layout = WAL_LAYOUT_SECTORS,
-            .mark = mark,
+            .summary = summary,
         };
         wal_block_seal(block_at(wal, i), &block);
     }

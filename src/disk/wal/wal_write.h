@@ -6,10 +6,10 @@
 
 /* The frame that is being encoded. A long frame spans several batches, and even segments. */
 struct wal_frame_cursor {
-    struct wal_group *group; /* between frames, the group of the previous frame; may be NULL */
-    struct wal_mark after;   /* the group's state once this frame is complete */
-    uint64_t left_bytes;     /* 0 between frames */
-    uint32_t home;           /* the segment in which the frame begins */
+    struct wal_group *group;  /* between frames, the group of the previous frame; may be NULL */
+    struct wal_summary after; /* the group's state once this frame is complete */
+    uint64_t left_bytes;      /* 0 between frames */
+    uint32_t home;            /* the segment in which the frame begins */
 };
 
 /* The batch that is being filled. */
@@ -27,7 +27,7 @@ struct wal_batch {
     size_t effect_count, effect_capacity;
 };
 
-/* Figures over all groups, which every block records in its struct wal_mark. */
+/* Figures over all groups, which every block records in its struct wal_summary. */
 struct wal_totals {
     uint64_t known_count;         /* groups with wal_group.known */
     uint64_t term_max, index_max; /* the highest that any group has written */
@@ -54,8 +54,8 @@ int wal_moved_put(struct wal *wal, struct wal_group *group, const struct raft_en
                   size_t count, uint64_t *out_bytes) SKEIN_MUST_CHECK;
 /* wal_unpin_put - release @group's pin on @segment once all frames encoded so far are durable. */
 void wal_unpin_put(struct wal *wal, struct wal_group *group, uint32_t segment);
-/* wal_raise_bounds - raise the totals' term_max and index_max so that they cover @mark. */
-void wal_raise_bounds(struct wal *wal, const struct wal_mark *mark);
+/* wal_raise_bounds - raise the totals' term_max and index_max so that they cover @summary. */
+void wal_raise_bounds(struct wal *wal, const struct wal_summary *summary);
 /* wal_group_drop - free a group that is durably forgotten and has no queued writes. */
 void wal_group_drop(struct wal *wal, struct wal_group *group);
 /* wal_write_is_idle - whether every encoded frame is durable and has taken effect. */

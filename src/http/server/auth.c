@@ -44,14 +44,14 @@ credentials_of(const struct skein_http_exchange *x, const char *scheme)
     return rest && rest[0] == ' ' ? rest + strspn(rest, " ") : NULL;
 }
 
-/* Answers 401, unless `check` has recorded an outage since the position @mark in the request's
+/* Answers 401, unless `check` has recorded an outage since the position @position in the request's
  * failures. In that case the credentials may well be right, and 401 would make the client discard
  * them. */
 static int
 challenge(struct skein_http_exchange *x, const struct skein_http_auth_options *options,
-          const char *scheme, const char *suffix, uint64_t mark)
+          const char *scheme, const char *suffix, uint64_t position)
 {
-    int failed = failure_outage_since(mark);
+    int failed = failure_outage_since(position);
     if (failed < 0)
         return failed;
     const char *realm = options->realm ? options->realm : "restricted";
@@ -75,12 +75,12 @@ skein_http_bearer_auth(struct skein_http_exchange *x, void *auth_options)
 {
     OBJECT_CHECK(x);
     const struct skein_http_auth_options *options = auth_options;
-    uint64_t mark = failure_mark();
+    uint64_t position = failure_position();
     const char *token = credentials_of(x, "Bearer");
     if (token && (options->check ? options->check(x, NULL, token, options->arg)
                                  : is_secret(token, options->token)))
         return skein_http_next(x);
-    return challenge(x, options, "Bearer", token ? ", error=\"invalid_token\"" : "", mark);
+    return challenge(x, options, "Bearer", token ? ", error=\"invalid_token\"" : "", position);
 }
 
 /* Returns NULL unless @text is the base64 of a string without control characters. */
@@ -110,7 +110,7 @@ skein_http_basic_auth(struct skein_http_exchange *x, void *auth_options)
 {
     OBJECT_CHECK(x);
     const struct skein_http_auth_options *options = auth_options;
-    uint64_t mark = failure_mark();
+    uint64_t position = failure_position();
     const char *encoded = credentials_of(x, "Basic");
     char *user = encoded ? decode_base64(x, encoded) : NULL;
     char *colon = user ? strchr(user, ':') : NULL;
@@ -124,7 +124,7 @@ skein_http_basic_auth(struct skein_http_exchange *x, void *auth_options)
             return skein_http_next(x);
         }
     }
-    return challenge(x, options, "Basic", ", charset=\"UTF-8\"", mark);
+    return challenge(x, options, "Basic", ", charset=\"UTF-8\"", position);
 }
 
 const char *

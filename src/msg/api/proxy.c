@@ -25,7 +25,7 @@ static bool
 sends(const struct skein_msg_socket *socket)
 {
     return socket->pattern != SKEIN_MSG_PULL &&
-           (socket->pattern != SKEIN_MSG_SUB || socket->relays_filters);
+           (socket->pattern != SKEIN_MSG_SUB || socket->is_xpub_or_xsub);
 }
 
 /* These patterns keep state for each request, which a message cannot carry to another socket. */
@@ -110,7 +110,7 @@ forward_batch(const struct direction *direction, struct skein_msg *batch, int co
     struct skein_msg_socket *from = direction->from, *capture = direction->proxy->capture;
     bool has_topic = from->pattern == SKEIN_MSG_SUB, is_feed = carries_feed(direction);
     int result = 0;
-    from->relay.is_forwarding = true;
+    from->proxy_state.is_forwarding = true;
     for (int i = 0; i < count; i++) {
         int rc = is_feed ? count_failure(direction->to, msg_source_forward(from, &batch[i]))
                          : forward(direction->to, &batch[i], has_topic);
@@ -120,7 +120,7 @@ forward_batch(const struct direction *direction, struct skein_msg *batch, int co
         if (capture && (rc = forward(capture, &batch[i], has_topic)) < 0)
             result = rc;
     }
-    from->relay.is_forwarding = false;
+    from->proxy_state.is_forwarding = false;
     msg_sources_catch_up(from);
     return result;
 }
@@ -143,9 +143,9 @@ end_gathering(const struct direction *direction)
 {
     struct skein_msg_socket *sockets[] = {direction->from, direction->to};
     for (size_t i = 0; i < BASE_COUNT_OF(sockets); i++) {
-        skein_assert(sockets[i]->relay.gathering_count > 0);
-        sockets[i]->relay.gathering_count--;
-        if (sockets[i]->relay.is_about_to_close)
+        skein_assert(sockets[i]->proxy_state.gathering_count > 0);
+        sockets[i]->proxy_state.gathering_count--;
+        if (sockets[i]->proxy_state.is_about_to_close)
             skein_wake_all(&sockets[i]->changed);
     }
 }
@@ -156,10 +156,11 @@ static size_t
 pause_to_gather(const struct direction *direction, uint64_t until_ns)
 {
     struct skein_msg_socket *from = direction->from, *to = direction->to;
-    if (skein_cancelled() || from->relay.is_about_to_close || to->relay.is_about_to_close)
+    if (skein_cancelled() || from->proxy_state.is_about_to_close ||
+        to->proxy_state.is_about_to_close)
         return 0;
-    from->relay.gathering_count++;
-    to->relay.gathering_count++;
+    from->proxy_state.gathering_count++;
+    to->proxy_state.gathering_count++;
     (void)!skein_wait(&from->shared->gathering, until_ns);
     if (from->inbox.count == 0)
         end_gathering(direction);
@@ -169,14 +170,14 @@ pause_to_gather(const struct direction *direction, uint64_t until_ns)
 void
 msg_proxy_before_close(struct skein_msg_socket *socket, uint64_t deadline_ns)
 {
-    socket->relay.is_about_to_close = true;
-    if (socket->relay.gathering_count == 0)
+    socket->proxy_state.is_about_to_close = true;
+    if (socket->proxy_state.gathering_count == 0)
         return;
     deadline_ns = msg_min(deadline_ns, skein_deadline_in(GATHERED_WAIT_NS));
     skein_wake_all(&socket->shared->gathering);
     skein_yield();
     int rc = 0;
-    while (rc == 0 && socket->relay.gathering_count > 0)
+    while (rc == 0 && socket->proxy_state.gathering_count > 0)
         rc = msg_socket_wait(socket, &socket->changed, deadline_ns);
 }
 

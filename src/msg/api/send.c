@@ -49,7 +49,7 @@ dispatch(struct skein_msg_socket *socket, struct msg_outgoing *out, uint64_t dea
         return socket->options.raw ? msg_raw_route(socket, out->message, deadline_ns)
                                    : msg_router_send(socket, out, deadline_ns);
     case SKEIN_MSG_SUB:
-        return socket->relays_filters ? msg_xsub_send(socket, out) : -EOPNOTSUPP;
+        return socket->is_xpub_or_xsub ? msg_xsub_send(socket, out) : -EOPNOTSUPP;
     case SKEIN_MSG_BUS: {
         int rc = msg_broadcast_wait(socket, out, deadline_ns);
         if (rc == 0)

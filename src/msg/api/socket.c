@@ -221,7 +221,7 @@ adopt_options(struct skein_msg_socket *socket, enum skein_msg_pattern pattern,
               const struct skein_msg_options *filled)
 {
     socket->options = *filled;
-    socket->relays_filters = pattern == SKEIN_MSG_XPUB || pattern == SKEIN_MSG_XSUB;
+    socket->is_xpub_or_xsub = pattern == SKEIN_MSG_XPUB || pattern == SKEIN_MSG_XSUB;
     socket->pattern = pattern == SKEIN_MSG_XPUB   ? SKEIN_MSG_PUB
                       : pattern == SKEIN_MSG_XSUB ? SKEIN_MSG_SUB
                                                   : pattern;
@@ -269,7 +269,7 @@ skein_msg_open(struct skein_msg_socket **out_socket, enum skein_msg_pattern patt
     list_init(&socket->leftovers.queues);
     list_init(&socket->peers.handshaking);
     list_init(&socket->peers.draining);
-    list_init(&socket->relay.unsettled);
+    list_init(&socket->proxy_state.unsettled);
     list_init(&socket->pool.holders);
     skein_timer_init(&socket->pool.timer, msg_balance_resume, socket);
     msg_inbox_init(socket);
@@ -470,7 +470,7 @@ skein_msg_close(struct skein_msg_socket *socket, uint64_t deadline_ns,
     if (!socket)
         return 0;
     OWNER_CHECK(socket->shard);
-    USAGE_REQUIRE(!socket->relay.is_about_to_close,
+    USAGE_REQUIRE(!socket->proxy_state.is_about_to_close,
                   "the socket is already being closed; close it once");
     msg_proxy_before_close(socket, deadline_ns);
     socket->closing = true;

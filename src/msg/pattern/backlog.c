@@ -58,7 +58,8 @@ put_reconnected(struct msg_peer *peer)
 {
     uint8_t *body = msg_control_put(peer, CONTROL_FEED, FEED_RECONNECTED, FEED_AGE_BYTES);
     if (body)
-        frame_store(body, skein_now_ns() - peer->socket->relay.interrupted_ns, FEED_AGE_BYTES);
+        frame_store(body, skein_now_ns() - peer->socket->proxy_state.interrupted_ns,
+                    FEED_AGE_BYTES);
 }
 
 /* Tells a Skein subscriber what it has missed. A gap is sent as skipped sequence numbers. */

@@ -59,7 +59,7 @@ refuse_filter(struct msg_peer *peer, int error, struct skein_bytes filter)
 static uint64_t
 next_serial(struct skein_msg_socket *socket)
 {
-    const struct skein_msg_socket *xsub = socket->relay.upstream;
+    const struct skein_msg_socket *xsub = socket->proxy_state.upstream;
     return xsub && msg_sources_answer(xsub) ? ++socket->shared->serial : 0;
 }
 
@@ -68,7 +68,7 @@ await_settling(struct msg_peer *peer, uint64_t serial)
 {
     peer->feed.last_serial = serial;
     if (!list_is_linked(&peer->feed.link))
-        list_push_back(&peer->socket->relay.unsettled, &peer->feed.link);
+        list_push_back(&peer->socket->proxy_state.unsettled, &peer->feed.link);
 }
 
 /* **Returns** whether the peer should get the filter's last values. That is so for a new
@@ -93,8 +93,8 @@ subscribe(struct msg_peer *peer, enum topic_kind kind, struct skein_bytes filter
         msg_xpub_ask_again(socket, kind, filter);
         return false;
     }
-    bool is_unasked = socket->relays_filters && !socket->relay.upstream;
-    socket->relay.has_unasked |= is_unasked;
+    bool is_unasked = socket->is_xpub_or_xsub && !socket->proxy_state.upstream;
+    socket->proxy_state.has_unasked |= is_unasked;
     topic_renew(&socket->topics, item, rc == 1 ? serial : item->since,
                 is_unasked ? MSG_SERIAL_UNASKED : serial);
     if (peer->subscriber.subscriptions.count == 1 && rc == 1)
@@ -264,11 +264,11 @@ send_own_values(struct msg_peer *peer, uint64_t after, uint64_t until)
 void
 msg_publisher_settle(struct skein_msg_socket *socket, uint64_t serial)
 {
-    uint64_t previous = socket->relay.settled_serial;
+    uint64_t previous = socket->proxy_state.settled_serial;
     if (serial <= previous)
         return;
-    socket->relay.settled_serial = serial;
-    list_for_each_safe (link, &socket->relay.unsettled) {
+    socket->proxy_state.settled_serial = serial;
+    list_for_each_safe (link, &socket->proxy_state.unsettled) {
         struct msg_peer *peer = BASE_CONTAINER_OF(link, struct msg_peer, feed.link);
         struct msg_feed *feed = &peer->feed;
         if (socket->cache.count > 0)

@@ -191,7 +191,7 @@ msg_last_values_send(struct msg_search *search, struct msg_peer *peer)
         /* A forwarded value counts as an interruption of the feed, because its publisher may have
          * left. */
         if (search->found[i]->message.peer != 0)
-            peer->socket->relay.interrupted_ns = skein_now_ns();
+            peer->socket->proxy_state.interrupted_ns = skein_now_ns();
         if (msg_publisher_admits(peer, &search->found[i]->message))
             msg_backlog_add_value(peer, search->found[i], flags);
     }
@@ -204,7 +204,7 @@ msg_last_values_forget_uncovered(struct skein_msg_socket *socket, struct skein_m
                                  struct skein_bytes prefix)
 {
     struct msg_search search = {.socket = socket};
-    uint64_t serial = msg_sources_answer(sub) ? socket->relay.settled_serial : UINT64_MAX;
+    uint64_t serial = msg_sources_answer(sub) ? socket->proxy_state.settled_serial : UINT64_MAX;
     msg_last_values_find(&search, TOPIC_PREFIX, prefix, UINT64_MAX);
     for (size_t i = 0; i < search.count; i++) {
         struct msg_entry *entry = search.found[i];

@@ -274,8 +274,9 @@ msg_publisher_end_turn(const struct skein_msg_socket *socket, struct msg_gather 
 static size_t
 count_subscribers(struct skein_msg_socket *socket, const void *topic, size_t topic_bytes)
 {
-    const struct msg_relay *relay = &socket->relay;
-    topic_restrict(&socket->topics, 0, relay->upstream ? relay->settled_serial : UINT64_MAX);
+    const struct msg_proxy_state *proxy_state = &socket->proxy_state;
+    topic_restrict(&socket->topics, 0,
+                   proxy_state->upstream ? proxy_state->settled_serial : UINT64_MAX);
     size_t match_count = topic_match(&socket->topics, topic, topic_bytes), count = 0;
     for (size_t i = 0; i < match_count; i++)
         count += peer_of(socket->topics.matches[i])->state == PEER_READY;

@@ -33,9 +33,9 @@ msg_sources_answer(const struct skein_msg_socket *socket)
 static uint64_t
 forget(struct skein_msg_socket *socket, uint64_t key, uint64_t after_serial)
 {
-    struct skein_msg_socket *pub = socket->relay.downstream;
+    struct skein_msg_socket *pub = socket->proxy_state.downstream;
     if (!pub) {
-        socket->relay.has_forgotten = true;
+        socket->proxy_state.has_forgotten = true;
         return after_serial;
     }
     for (size_t i = 0; i < pub->peers.count; i++)
@@ -53,10 +53,10 @@ msg_source_forget(struct msg_peer *peer)
 static void
 note_interruption(const struct skein_msg_socket *socket, uint64_t age_ns)
 {
-    struct skein_msg_socket *pub = socket->relay.downstream;
+    struct skein_msg_socket *pub = socket->proxy_state.downstream;
     uint64_t now_ns = skein_now_ns();
     if (pub && age_ns <= now_ns)
-        pub->relay.interrupted_ns = msg_max(pub->relay.interrupted_ns, now_ns - age_ns);
+        pub->proxy_state.interrupted_ns = msg_max(pub->proxy_state.interrupted_ns, now_ns - age_ns);
 }
 
 /* Tells every subscriber of the gap or reconnect, because the topics of the missed publications are
@@ -64,14 +64,14 @@ note_interruption(const struct skein_msg_socket *socket, uint64_t age_ns)
 static void
 pass_on_missed(struct msg_peer *peer, const struct skein_msg *message)
 {
-    const struct skein_msg_socket *pub = peer->socket->relay.downstream;
+    const struct skein_msg_socket *pub = peer->socket->proxy_state.downstream;
     sometimes_if(message->gap_count > 0, "msg.proxy_passes_gap_on");
     msg_source_forget(peer);
     /* Iterate backwards, because a peer that fails is replaced by the array's last peer. */
     for (size_t i = pub->peers.count; i-- > 0;) {
         struct msg_peer *subscriber = pub->peers.ready[i];
         bool was_there = subscriber->feed.first_serial <= peer->source.reconnected_serial &&
-                         subscriber->ready_ns <= pub->relay.interrupted_ns;
+                         subscriber->ready_ns <= pub->proxy_state.interrupted_ns;
         struct msg_missed missed = {message->gap_count,
                                     (message->flags & SKEIN_MSG_RECONNECTED) && was_there};
         if (subscriber->subscriber.subscriptions.count > 0 &&
@@ -100,7 +100,7 @@ void
 msg_source_before_write(struct msg_peer *peer)
 {
     struct msg_source *source = &peer->source;
-    uint64_t serial = peer->socket->relay.serial;
+    uint64_t serial = peer->socket->proxy_state.serial;
     if (!answers(peer) || source->asked_serial != source->answered_serial ||
         source->asked_serial == serial)
         return;
@@ -125,9 +125,9 @@ advance(struct msg_peer *peer, uint64_t serial)
 static void
 settle(struct skein_msg_socket *socket)
 {
-    struct skein_msg_socket *xpub = socket->relay.downstream;
-    uint64_t serial = socket->relay.serial;
-    if (!xpub || xpub->relay.upstream != socket)
+    struct skein_msg_socket *xpub = socket->proxy_state.downstream;
+    uint64_t serial = socket->proxy_state.serial;
+    if (!xpub || xpub->proxy_state.upstream != socket)
         return;
     for (size_t i = 0; i < socket->peers.count; i++)
         if (answers(socket->peers.ready[i]))
@@ -138,15 +138,15 @@ settle(struct skein_msg_socket *socket)
 void
 msg_sources_catch_up(struct skein_msg_socket *socket)
 {
-    struct msg_relay *relay = &socket->relay;
-    if (!relay->has_news || relay->is_forwarding || !relay->downstream)
+    struct msg_proxy_state *proxy_state = &socket->proxy_state;
+    if (!proxy_state->has_news || proxy_state->is_forwarding || !proxy_state->downstream)
         return;
-    relay->has_news = false;
+    proxy_state->has_news = false;
     for (size_t i = 0; i < socket->peers.count; i++) {
         struct msg_peer *peer = socket->peers.ready[i];
         if (peer->traffic.recv_queue_bytes == 0)
             advance(peer, peer->source.answered_serial);
-        relay->has_news |= peer->source.forwarded_serial < peer->source.answered_serial;
+        proxy_state->has_news |= peer->source.forwarded_serial < peer->source.answered_serial;
     }
     settle(socket);
 }
@@ -168,9 +168,9 @@ msg_source_on_frame(struct msg_peer *peer, uint32_t flags, struct skein_bytes bo
     source->answered_serial = source->asked_serial;
     if (flags & FEED_STALE)
         source->stale_serial = source->asked_serial;
-    peer->socket->relay.has_news = true;
+    peer->socket->proxy_state.has_news = true;
     msg_sources_catch_up(peer->socket);
-    if (source->asked_serial < peer->socket->relay.serial)
+    if (source->asked_serial < peer->socket->proxy_state.serial)
         msg_peer_wake_writer(peer);
 }
 
@@ -199,7 +199,8 @@ static bool
 may_have_returned(const struct msg_peer *peer)
 {
     const struct skein_msg_socket *socket = peer->socket;
-    if (!peer->endpoint->place.listens || !(socket->relay.downstream || socket->relay.fetches))
+    if (!peer->endpoint->place.listens ||
+        !(socket->proxy_state.downstream || socket->proxy_state.fetches))
         return false;
     for (size_t i = 0; peer->extended && i < socket->peers.count; i++) {
         const struct msg_peer *other = socket->peers.ready[i];
@@ -208,7 +209,7 @@ may_have_returned(const struct msg_peer *peer)
             return true;
         }
     }
-    return socket->relay.has_lost_dialer;
+    return socket->proxy_state.has_lost_dialer;
 }
 
 void
@@ -222,7 +223,7 @@ msg_source_on_ready(struct msg_peer *peer)
         peer->next_flags |= SKEIN_MSG_RECONNECTED;
     if (peer->next_flags & SKEIN_MSG_RECONNECTED)
         msg_source_forget(peer);
-    if (socket->relay.fetches)
+    if (socket->proxy_state.fetches)
         announce(peer);
 }
 
@@ -235,11 +236,11 @@ msg_source_on_stop(struct msg_peer *peer)
     bool has_closed =
         peer->extended ? peer->control.answered_count > 0 : peer->error == -SKEIN_EEOF;
     note_interruption(peer->socket, 0);
-    peer->socket->relay.has_lost_dialer |= has_dialed;
+    peer->socket->proxy_state.has_lost_dialer |= has_dialed;
     peer->source.is_lost = !has_dialed || !has_closed;
     if (peer->source.is_lost)
         msg_source_forget(peer);
-    peer->socket->relay.has_news = true;
+    peer->socket->proxy_state.has_news = true;
 }
 
 /* ---- the proxy ---- */
@@ -266,12 +267,12 @@ audience_of(struct msg_peer *peer, const struct skein_msg *message)
 int
 msg_source_forward(struct skein_msg_socket *socket, struct skein_msg *message)
 {
-    struct skein_msg_socket *pub = socket->relay.downstream;
+    struct skein_msg_socket *pub = socket->proxy_state.downstream;
     struct msg_peer *peer = msg_peer_of(message);
     if (MSG_UNLIKELY(message->gap_count > 0 || (message->flags & SKEIN_MSG_RECONNECTED)))
         pass_on_missed(peer, message);
     struct msg_audience audience = audience_of(peer, message);
-    message->flags &= ~MSG_RELAY_FLAGS;
+    message->flags &= ~MSG_PROXY_FLAGS;
     if (pub->options.last_value_bytes_max > 0)
         audience.is_unreliable = msg_match(&socket->topics, message, 0, audience.until) == 0;
     struct msg_outgoing out;
@@ -298,27 +299,27 @@ msg_source_forward(struct skein_msg_socket *socket, struct skein_msg *message)
 void
 msg_sources_link(struct skein_msg_socket *socket, struct skein_msg_socket *pub)
 {
-    struct msg_relay *relay = &socket->relay;
-    relay->downstream = pub;
+    struct msg_proxy_state *proxy_state = &socket->proxy_state;
+    proxy_state->downstream = pub;
     note_interruption(socket, 0); /* a publisher may have been lost while no proxy ran */
-    if (relay->has_forgotten)
+    if (proxy_state->has_forgotten)
         forget(socket, 0, 0);
-    relay->has_forgotten = false;
+    proxy_state->has_forgotten = false;
     /* @pub may have a different cache than the previous proxy's. */
     for (size_t i = 0; i < socket->peers.count; i++)
         socket->peers.ready[i]->source.forgotten_serial = 0;
-    if (!socket->relays_filters || !pub->relays_filters)
+    if (!socket->is_xpub_or_xsub || !pub->is_xpub_or_xsub)
         return;
     /* A conflating socket uses no fetches, because a last value for one subscriber could replace a
      * publication for all subscribers. */
-    if (!relay->fetches && !socket->inbox.common.conflates) {
-        relay->fetches = true;
-        relay->serial = ++socket->shared->serial;
+    if (!proxy_state->fetches && !socket->inbox.common.conflates) {
+        proxy_state->fetches = true;
+        proxy_state->serial = ++socket->shared->serial;
         for (size_t i = socket->peers.count; i-- > 0;)
             announce(socket->peers.ready[i]);
     }
     msg_xpub_link(pub, socket);
-    relay->has_news = true;
+    proxy_state->has_news = true;
     msg_sources_catch_up(socket);
 }
 
@@ -327,7 +328,7 @@ msg_sources_link(struct skein_msg_socket *socket, struct skein_msg_socket *pub)
 static void
 flag_end_of_source(struct skein_msg_socket *socket)
 {
-    const struct skein_msg_socket *pub = socket->relay.downstream;
+    const struct skein_msg_socket *pub = socket->proxy_state.downstream;
     note_interruption(socket, 0);
     for (size_t i = pub->peers.count; !pub->closing && i-- > 0;) {
         struct msg_peer *subscriber = pub->peers.ready[i];
@@ -342,15 +343,15 @@ flag_end_of_source(struct skein_msg_socket *socket)
 void
 msg_sources_unlink(struct skein_msg_socket *socket)
 {
-    struct skein_msg_socket *pub = socket->relay.downstream;
+    struct skein_msg_socket *pub = socket->proxy_state.downstream;
     if (socket->closing) {
         forget(socket, 0, 0);
         flag_end_of_source(socket);
     }
-    socket->relay.downstream = NULL;
-    if (pub->relay.upstream != socket)
+    socket->proxy_state.downstream = NULL;
+    if (pub->proxy_state.upstream != socket)
         return;
-    pub->relay.upstream = NULL;
+    pub->proxy_state.upstream = NULL;
     if (socket->closing)
         msg_publisher_settle(pub, socket->shared->serial);
 }

@@ -51,9 +51,9 @@ msg_filters_send(struct msg_peer *peer)
 static uint64_t
 note_serial(struct skein_msg_socket *socket)
 {
-    if (socket->relay.fetches)
-        socket->relay.serial = socket->shared->serial;
-    return socket->relay.serial;
+    if (socket->proxy_state.fetches)
+        socket->proxy_state.serial = socket->shared->serial;
+    return socket->proxy_state.serial;
 }
 
 /* A filter is repeated only in the msg dialect. Repeating it serves only to get refusals and
@@ -108,7 +108,7 @@ skein_msg_subscribe(struct skein_msg_socket *socket, const void *filter, size_t 
     OWNER_CHECK(socket->shard);
     if (socket->pattern != SKEIN_MSG_SUB)
         return -EOPNOTSUPP;
-    socket->shared->serial += socket->relay.fetches;
+    socket->shared->serial += socket->proxy_state.fetches;
     int rc = msg_filters_add(socket, filter, filter_bytes);
     return rc < 0 ? rc : 0;
 }
@@ -130,11 +130,11 @@ skein_msg_unsubscribe(struct skein_msg_socket *socket, const void *filter, size_
     for (size_t i = socket->peers.count; i-- > 0;)
         if (prefix_is_unused || socket->peers.ready[i]->dialect == SKEIN_MSG_DIALECT_MSG)
             tell(socket->peers.ready[i], false, removed);
-    if (socket->relay.downstream)
-        msg_last_values_forget_uncovered(socket->relay.downstream, socket,
+    if (socket->proxy_state.downstream)
+        msg_last_values_forget_uncovered(socket->proxy_state.downstream, socket,
                                          skein_bytes_static(filter, removed.prefix_bytes));
     else
-        socket->relay.has_forgotten = true;
+        socket->proxy_state.has_forgotten = true;
     return 0;
 }
 

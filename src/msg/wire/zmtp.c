@@ -292,7 +292,7 @@ on_message(struct msg_peer *peer, const uint8_t *begin, size_t part_count)
         msg_publisher_on_filter(peer, first.data[0], TOPIC_PREFIX, first.data + 1, first.count - 1);
         return;
     }
-    if (peer->role == ROLE_PUBLISH && !peer->socket->relays_filters) {
+    if (peer->role == ROLE_PUBLISH && !peer->socket->is_xpub_or_xsub) {
         msg_peer_count_drop(peer, SKEIN_MSG_DROP_FILTERED, 1);
         return;
     }

@@ -31,13 +31,13 @@ fleet_init(struct fleet *fleet, const struct skein_sim_options *options, bool up
                             .is_done = !upgrades};
     for (size_t i = 0; i < BASE_COUNT_OF(fleet->nodes); i++)
         fleet->nodes[i].wants_old = upgrades;
-    table_machine_rehearse(upgrades ? &fleet->is_paused : NULL);
+    table_machine_prolong_migration(upgrades ? &fleet->is_paused : NULL);
 }
 
 void
 fleet_end(void)
 {
-    table_machine_rehearse(NULL);
+    table_machine_prolong_migration(NULL);
 }
 
 /* ---- a node ---- */

@@ -76,9 +76,9 @@ skein_table_load(struct skein_table *table, struct skein_source *source)
 }
 
 void
-table_machine_rehearse(const bool *is_paused)
+table_machine_prolong_migration(const bool *is_paused)
 {
-    migration_rehearse(is_paused);
+    migration_prolong(is_paused);
 }
 
 int
@@ -94,7 +94,7 @@ skein_table_migrate(struct skein_table *table, const struct skein_command *step,
         skein_table_cursor_open(frozen, step->count ? step->data : "", step->count);
     struct skein_bytes key = {0}, value;
     int rc = skein_table_cursor_next(cursor, &key, &value);
-    unsigned count_max = step->count == 0 && migration_is_rehearsed() ? 1 : MIGRATE_VISIT_COUNT;
+    unsigned count_max = step->count == 0 && migration_is_prolonged() ? 1 : MIGRATE_VISIT_COUNT;
     for (unsigned count = 0; rc == 0 && count < count_max; count++) {
         CALLBACK(visit(arg, key, value));
         rc = skein_table_cursor_next(cursor, &key, &value);

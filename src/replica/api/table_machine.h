@@ -20,7 +20,7 @@ void table_machine_complete(struct skein_machine_ops *ops, struct skein_machine_
 int table_machine_merge(void *table, struct skein_source *source) SKEIN_MUST_CHECK;
 uint64_t table_machine_count_bytes(void *table);
 
-/* table_machine_rehearse - migration_rehearse, for the simulation of a service. */
-void table_machine_rehearse(const bool *is_paused);
+/* table_machine_prolong_migration - migration_prolong, for the simulation of a service. */
+void table_machine_prolong_migration(const bool *is_paused);
 
 #endif

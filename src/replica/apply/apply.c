@@ -295,8 +295,8 @@ prepare_entry(struct replica *replica, const struct raft_entry *entry)
     }
     /* Record the entry in the crash log again. Preparing may have suspended, and all replicas of
      * the shard share one slot. */
-    if (replica->fatal.mark)
-        fatal_set_mark(replica, entry);
+    if (replica->fatal.slot)
+        fatal_set_slot(replica, entry);
     return replica->phase != REPLICA_FAILED;
 }
 

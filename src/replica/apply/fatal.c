@@ -240,28 +240,28 @@ fatal_is_proven(const struct suspect *suspect)
     return suspect->crash_count >= CRASH_COUNT_FATAL || suspect->death_count >= DEATH_COUNT_FATAL;
 }
 
-/* ---- the mark ---- */
+/* ---- the slot ---- */
 
 void
-fatal_set_mark(struct replica *replica, const struct raft_entry *entry)
+fatal_set_slot(struct replica *replica, const struct raft_entry *entry)
 {
-    volatile struct crash_entry *mark = crash_log_mark(replica->host->options.crash_log);
+    volatile struct crash_entry *slot = crash_log_slot(replica->host->options.crash_log);
     struct crash_entry place = running_place(replica, entry);
-    replica->fatal.mark = mark;
-    if (!mark)
+    replica->fatal.slot = slot;
+    if (!slot)
         return;
-    /* The index makes the mark valid, and a kill may come between any two stores. */
-    mark->index = 0;
-    mark->lineage = place.lineage;
-    mark->term = place.term;
-    mark->group = place.group;
-    mark->ordinal = 0;
-    mark->index = place.index;
+    /* The index makes the slot valid, and a kill may come between any two stores. */
+    slot->index = 0;
+    slot->lineage = place.lineage;
+    slot->term = place.term;
+    slot->group = place.group;
+    slot->ordinal = 0;
+    slot->index = place.index;
 }
 
 /* A machine that fails ends the process as surely as one that crashes. */
 void
-fatal_clear_mark(struct replica *replica)
+fatal_clear_slot(struct replica *replica)
 {
     const struct replica_options *options = &replica->host->options;
     char why[512] = "";
@@ -271,9 +271,9 @@ fatal_clear_mark(struct replica *replica)
     if (rc == -SKEIN_ENOMEM || rc == -ENOMEM)
         crash_note("the state machine ran out of memory");
     /* The entry is not to blame for a version that is too old, nor for a damaged table. */
-    if (replica->fatal.mark && (rc == 0 || rc == -SKEIN_EFORMAT || rc == -SKEIN_ECORRUPT))
-        replica->fatal.mark->index = 0;
-    replica->fatal.mark = NULL;
+    if (replica->fatal.slot && (rc == 0 || rc == -SKEIN_EFORMAT || rc == -SKEIN_ECORRUPT))
+        replica->fatal.slot->index = 0;
+    replica->fatal.slot = NULL;
 }
 
 /* ---- halting ---- */

@@ -41,8 +41,8 @@ void fatal_forget_passed(struct replica *replica);
 /* fatal_tick - of a replica with a halted_index. */
 void fatal_tick(struct replica *replica, uint64_t now_ns);
 
-void fatal_set_mark(struct replica *replica, const struct raft_entry *entry);
-void fatal_clear_mark(struct replica *replica);
+void fatal_set_slot(struct replica *replica, const struct raft_entry *entry);
+void fatal_clear_slot(struct replica *replica);
 
 static inline void
 fatal_enter(struct replica *replica, const struct raft_entry *entry)
@@ -52,7 +52,7 @@ fatal_enter(struct replica *replica, const struct raft_entry *entry)
     running->entry = entry;
     running->ordinal = 0;
     if (fatal_watches(replica, entry))
-        fatal_set_mark(replica, entry);
+        fatal_set_slot(replica, entry);
 }
 
 /* @waiter may be NULL. */
@@ -61,16 +61,16 @@ fatal_at_command(struct replica *replica, uint32_t ordinal, const struct request
 {
     replica->host->running.ordinal = ordinal;
     replica->host->running.request = waiter;
-    if (replica->fatal.mark)
-        replica->fatal.mark->ordinal = ordinal;
+    if (replica->fatal.slot)
+        replica->fatal.slot->ordinal = ordinal;
 }
 
 static inline void
 fatal_leave(struct replica *replica)
 {
     replica->host->running.request = NULL;
-    if (replica->fatal.mark || replica->phase == REPLICA_FAILED)
-        fatal_clear_mark(replica);
+    if (replica->fatal.slot || replica->phase == REPLICA_FAILED)
+        fatal_clear_slot(replica);
     replica->host->running.entry = NULL;
 }
 

@@ -171,7 +171,7 @@ note_checkpoint(struct replica *replica, uint64_t index)
     replica->checkpoint.index = index;
     replica->checkpoint.covered_log_bytes = replica->checkpoint.log_bytes;
     replica->room.covered_padded_bytes = replica->room.padded_bytes;
-    replica->checkpoint.mark_count = 0;
+    replica->checkpoint.sample_count = 0;
 }
 
 void

@@ -11,24 +11,24 @@
 #include "replica/state/replica.h"
 #include "replica/wire/entry.h"
 
-static _Thread_local const bool *rehearsal_is_paused;
+static _Thread_local const bool *prolonged_is_paused;
 
 void
-migration_rehearse(const bool *is_paused)
+migration_prolong(const bool *is_paused)
 {
-    rehearsal_is_paused = is_paused;
+    prolonged_is_paused = is_paused;
 }
 
 bool
-migration_is_rehearsed(void)
+migration_is_prolonged(void)
 {
-    return rehearsal_is_paused != NULL;
+    return prolonged_is_paused != NULL;
 }
 
 bool
 migration_is_paused(void)
 {
-    return rehearsal_is_paused && *rehearsal_is_paused;
+    return prolonged_is_paused && *prolonged_is_paused;
 }
 
 bool

@@ -19,11 +19,11 @@ bool migration_is_pending(const struct replica *replica);
 /* migration_step - @entry has set the edition, which was @before. Run the next step, if any. */
 void migration_step(struct replica *replica, const struct raft_entry *entry, uint16_t before);
 
-/* migration_rehearse - in this thread's simulated upgrade, make a small table's migration last as a
+/* migration_prolong - in this thread's simulated upgrade, make a small table's migration last as a
  * large one's does: its first step has one entry, and no other follows while *@is_paused. NULL ends
  * that. */
-void migration_rehearse(const bool *is_paused);
-bool migration_is_rehearsed(void);
+void migration_prolong(const bool *is_paused);
+bool migration_is_prolonged(void);
 bool migration_is_paused(void);
 
 #endif

@@ -111,7 +111,7 @@ join_pieces(struct table *table, bool removes, struct wire_writer *out)
 /* ---- reading ahead ---- */
 
 static void
-rehearse_delta(void *arg, struct table *view)
+dry_run_delta(void *arg, struct table *view)
 {
     const struct wire_writer *delta = arg;
     struct wire_reader in = wire_reader_of(delta->data, delta->count);
@@ -153,7 +153,7 @@ delta_read_ahead(struct replica *replica, struct bytes data)
     struct wire_writer delta = {0};
     join_pieces(replica->sessions->table, false, &delta);
     wire_put_raw(&delta, command.data + head_bytes, command.count - head_bytes);
-    upcoming_rehearse(replica, ops->table(replica->machine), rehearse_delta, &delta);
+    upcoming_dry_run(replica, ops->table(replica->machine), dry_run_delta, &delta);
     wire_writer_deinit(&delta);
 }
 

@@ -340,7 +340,7 @@ digest_result(struct replica *replica, uint64_t index)
 }
 
 void
-digest_mark_odd(struct replica *replica, bool is_odd)
+digest_flag_odd(struct replica *replica, bool is_odd)
 {
     if (is_odd && !quarantine_is_unfit(replica))
         replica_log(replica, OBS_ERROR,

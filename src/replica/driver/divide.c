@@ -274,7 +274,7 @@ divide_close(struct divide *divide)
 }
 
 int
-divide_mark(struct divide *divide, uint64_t deadline_ns)
+divide_put_marker(struct divide *divide, uint64_t deadline_ns)
 {
     struct bytes reply = {0};
     uint8_t tag[4];
@@ -672,7 +672,7 @@ read_owned_rows(const struct divide *divide, struct table *view, const struct pl
 }
 
 static void
-rehearse_sweep(void *arg, struct table *view)
+dry_run_sweep(void *arg, struct table *view)
 {
     const struct divide *divide = arg;
     struct table *changed = divide->watch.changed;
@@ -702,7 +702,7 @@ void
 divide_read_ahead(struct divide *divide)
 {
     if (divide->watch.table && !divide->has_ended && table_is_cold(divide->table))
-        table_rehearse(divide->table, rehearse_sweep, divide, true);
+        table_dry_run(divide->table, dry_run_sweep, divide, true);
 }
 
 bool

@@ -137,8 +137,8 @@ note_damage(struct rescue_report *report, const struct wal_inspect *log)
     if (log->verdict == WAL_INSPECT_INTACT || log->verdict == WAL_INSPECT_TORN)
         return;
     snprintf(report->damage, sizeof report->damage, "%s", log->why);
-    if (log->verdict == WAL_INSPECT_REPAIRABLE && log->mark.group < report->group_count)
-        report->groups[log->mark.group].promised_index = log->mark.last_index;
+    if (log->verdict == WAL_INSPECT_REPAIRABLE && log->summary.group < report->group_count)
+        report->groups[log->summary.group].promised_index = log->summary.last_index;
 }
 
 /* Of all groups; the machines hold it then. */

@@ -90,7 +90,7 @@ replica_destroy(struct replica *replica)
         replica->host->options.machine_ops->close(replica->machine);
     sessions_close(replica->sessions);
     mem_free(replica->quarantine.why);
-    wire_writer_deinit(&replica->reads.report.marks);
+    wire_writer_deinit(&replica->reads.report.usage_records);
     mem_free(replica->order.seen);
     mem_free(replica->dir);
     mem_free(replica);

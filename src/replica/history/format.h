@@ -26,7 +26,7 @@ struct history_chain {
 enum history_kind {
     HISTORY_ENTRIES = 1,
     HISTORY_BASE,
-    HISTORY_MARK,
+    HISTORY_WATERMARK,
     HISTORY_PIECE_BEGIN,
     HISTORY_PIECE_END
 };

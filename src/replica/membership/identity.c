@@ -172,5 +172,5 @@ identity_draw(struct identity *identity, const char *name, uint32_t node)
 void
 identity_make_witness(struct identity *identity)
 {
-    identity->incarnation = WITNESS_MARK << 24 | (identity->incarnation & 0xffffff);
+    identity->incarnation = WITNESS_TAG << 24 | (identity->incarnation & 0xffffff);
 }

@@ -11,7 +11,7 @@
 #include "replica/membership/roster.h"
 #include "skein/error.h"
 
-static const char tcp_mark[] = "/tcp=";
+static const char tcp_prefix[] = "/tcp=";
 
 int
 replica_relays_parse_place(const char *text, struct replica_relays *relays, uint32_t index,
@@ -22,8 +22,8 @@ replica_relays_parse_place(const char *text, struct replica_relays *relays, uint
     unsigned long port = 0;
     skein_assert(index < REPLICA_RELAYS_MAX);
     if (text[bytes]) {
-        bool is_marked = strncmp(text + bytes, tcp_mark, sizeof tcp_mark - 1) == 0;
-        const char *digits = is_marked ? text + bytes + sizeof tcp_mark - 1 : "";
+        bool has_tcp_prefix = strncmp(text + bytes, tcp_prefix, sizeof tcp_prefix - 1) == 0;
+        const char *digits = has_tcp_prefix ? text + bytes + sizeof tcp_prefix - 1 : "";
         if (digits[strspn(digits, "0123456789")] == '\0')
             port = strtoul(digits, NULL, 10);
         if (port == 0 || port > UINT16_MAX) {
@@ -42,7 +42,7 @@ replica_relays_format_place(const struct replica_relays *relays, uint32_t index,
 {
     size_t at = strlen(replica_place_format(&relays->list[index], out));
     if (relays->tcp_ports[index] != 0)
-        snprintf(out + at, REPLICA_RELAY_PLACE_BYTES - at, "%s%u", tcp_mark,
+        snprintf(out + at, REPLICA_RELAY_PLACE_BYTES - at, "%s%u", tcp_prefix,
                  relays->tcp_ports[index]);
     return out;
 }

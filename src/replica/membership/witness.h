@@ -8,16 +8,16 @@
  * Witnesses vote but hold no data (docs/design/0040-formation.md).
  *
  * A directory is a witness's for life, and its incarnation says so: the upper 24 of its 48 bits are
- * a fixed mark. Every place that learns a Raft id therefore learns the role too.
+ * a fixed tag. Every place that learns a Raft id therefore learns the role too.
  */
 
-#define WITNESS_MARK UINT64_C(0x574954)
+#define WITNESS_TAG UINT64_C(0x574954)
 
 /* witness_is - @id is a Raft id or an incarnation. */
 static inline bool
 witness_is(uint64_t id)
 {
-    return (id >> 24 & 0xffffff) == WITNESS_MARK;
+    return (id >> 24 & 0xffffff) == WITNESS_TAG;
 }
 
 /* witness_config_of - the first configuration, in which all of @ids vote. */

@@ -46,7 +46,7 @@ query(struct replica *replica, struct request *request, uint64_t now_ms)
     command.pause_owner = replica->host;
     command.deadline_ns = request->deadline_ns;
     command.locks = txn_held_locks(replica);
-    command.use_marks = read_report_marks(replica);
+    command.usage_records = read_report_usage(replica);
     replica->host->running.request = request;
     ops->query(replica->machine, &command, &replica->host->reply);
     replica->host->running.request = NULL;

@@ -134,7 +134,7 @@ forward_request(struct replica *replica, struct request *request, uint32_t leade
     request->refused_until_ns = 0;
     list_push_back(&replica->forwarded, &request->link);
     note_attempt(request, peer, item.id);
-    read_report_send_marks(replica);
+    read_report_send_usage(replica);
     replica->counters.forwarded++;
     audit_act(AUDIT_ACT_FORWARDS, replica, request, 0);
     return true;

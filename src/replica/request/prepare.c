@@ -52,13 +52,13 @@ upcoming_get(void)
 }
 
 void
-upcoming_rehearse(struct replica *replica, struct table *table,
-                  void (*pass)(void *arg, struct table *view), void *arg)
+upcoming_dry_run(struct replica *replica, struct table *table,
+                 void (*pass)(void *arg, struct table *view), void *arg)
 {
     struct preparation preparation = {
         .pulse = {on_progress}, .host = replica->host, .counted_ns = skein_now_ns()};
     table_pulse_set(&preparation.pulse);
-    table_rehearse(table, pass, arg, true);
+    table_dry_run(table, pass, arg, true);
     table_pulse_set(NULL);
 }
 

@@ -9,7 +9,7 @@
 #include "replica/state/replica.h"
 
 /* The rest of the limit is room for one query with many keys. */
-#define PILED_UP_BYTES (REPLICA_USE_MARKS_BYTES_MAX / 16)
+#define PILED_UP_BYTES (REPLICA_USAGE_BYTES_MAX / 16)
 
 static void
 send_report(struct replica *replica)
@@ -17,43 +17,43 @@ send_report(struct replica *replica)
     struct host *host = replica->host;
     struct read_report *report = &replica->reads.report;
     const struct peer *leader = host_peer(host, replica_raft_node(raft_leader(replica->raft)));
-    skein_assert(report->marks.count <= REPLICA_USE_MARKS_BYTES_MAX);
+    skein_assert(report->usage_records.count <= REPLICA_USAGE_BYTES_MAX);
     if (leader && leader->edition.log >= REPLICA_EDITION_READ_REPORTS) {
         struct wire_writer out = {0};
         struct envelope_read_report message = {
             .group = replica->group,
             .load_bytes = (uint32_t)amount_min(report->load_bytes, UINT32_MAX),
-            .marks = bytes_borrow(report->marks.data, report->marks.count)};
+            .usage_records = bytes_borrow(report->usage_records.data, report->usage_records.count)};
         memcpy(message.cluster, host->identity.map.cluster, sizeof message.cluster);
         envelope_put_read_report(&out, &message);
         (void)!outbox_send_writer(host, leader->node, &out);
         wire_writer_deinit(&out);
     }
-    wire_writer_deinit(&report->marks);
+    wire_writer_deinit(&report->usage_records);
     *report = (struct read_report){0};
 }
 
 struct wire_writer *
-read_report_marks(struct replica *replica)
+read_report_usage(struct replica *replica)
 {
     if (replica_is_leader(replica))
         return NULL;
-    if (replica->reads.report.marks.count >= PILED_UP_BYTES)
+    if (replica->reads.report.usage_records.count >= PILED_UP_BYTES)
         send_report(replica);
-    return &replica->reads.report.marks;
+    return &replica->reads.report.usage_records;
 }
 
 void
-read_report_send_marks(struct replica *replica)
+read_report_send_usage(struct replica *replica)
 {
-    if (replica->reads.report.marks.count > 0)
+    if (replica->reads.report.usage_records.count > 0)
         send_report(replica);
 }
 
 void
 read_report_tick(struct replica *replica)
 {
-    if (replica->reads.report.marks.count > 0 || replica->reads.report.load_bytes > 0)
+    if (replica->reads.report.usage_records.count > 0 || replica->reads.report.load_bytes > 0)
         send_report(replica);
 }
 
@@ -72,6 +72,6 @@ read_report_on_message(struct host *host, struct bytes message)
         return;
     sometimes("reads.reported");
     replica->load_now.bytes += report.load_bytes;
-    if (ops->take_use_marks && !replica->load && !replica_is_halted(replica))
-        ops->take_use_marks(replica->machine, report.marks);
+    if (ops->take_usage_records && !replica->load && !replica_is_halted(replica))
+        ops->take_usage_records(replica->machine, report.usage_records);
 }

@@ -14,13 +14,13 @@
 struct host;
 struct replica;
 
-/* read_report_marks - where the next query appends its use marks (replica_command.use_marks);
- * NULL on a leader. It first sends those that have piled up. */
-struct wire_writer *read_report_marks(struct replica *replica);
+/* read_report_usage - where the next query appends its usage records
+ * (replica_command.usage_records); NULL on a leader. It first sends those that have piled up. */
+struct wire_writer *read_report_usage(struct replica *replica);
 
-/* read_report_send_marks - call this before sending the leader a request. The marks then share its
- * packet, and precede a write that may cause an eviction. */
-void read_report_send_marks(struct replica *replica);
+/* read_report_send_usage - call this before sending the leader a request. The usage records then
+ * share its packet, and precede a write that may cause an eviction. */
+void read_report_send_usage(struct replica *replica);
 
 /* read_report_tick - send whatever is left. */
 void read_report_tick(struct replica *replica);

@@ -146,7 +146,7 @@ begin_round(struct replica *replica, uint64_t now_ns)
     batch->begun_ns = now_ns;
     batch->begun_boot_ns = skein_boot_ns();
     replica->reads.proof_wanted = false;
-    read_report_send_marks(replica);
+    read_report_send_usage(replica);
     if (raft_read_index(replica->raft, batch->context) < 0)
         put_back(replica, batch);
 }

@@ -255,7 +255,7 @@ cut(struct replica *replica, const struct raft_snapshot *snapshot, uint64_t log_
     replica_signal(replica);
     log_hold_update(replica);
     wal_compact(replica->host->wal, replica->log_group, snapshot->index, snapshot->term);
-    checkpoint_forget_marks(replica, from);
+    checkpoint_forget_samples(replica, from);
     if (!is_file) {
         drop_file(replica);
         return;

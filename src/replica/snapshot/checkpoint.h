@@ -51,7 +51,7 @@ uint64_t checkpoint_pace_remove_ns(struct checkpoint_pace *pace, uint64_t now_ns
  * which @bytes_at_index were logged. The result is at most @index + 1. */
 uint64_t checkpoint_keep_from(const struct replica *replica, uint64_t index,
                               uint64_t bytes_at_index);
-void checkpoint_forget_marks(struct replica *replica, uint64_t before);
+void checkpoint_forget_samples(struct replica *replica, uint64_t before);
 /* checkpoint_note_log - count @bytes of the entry at @index. */
 void checkpoint_note_log(struct replica *replica, uint64_t index, uint64_t bytes);
 

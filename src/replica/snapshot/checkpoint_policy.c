@@ -301,10 +301,10 @@ static uint64_t
 first_kept(const struct replica *replica, uint64_t index, uint64_t bytes_at_index, uint64_t keep)
 {
     uint64_t from = index + 1;
-    for (uint32_t i = replica->checkpoint.mark_count; i > 0; i--) {
-        const struct log_mark *mark = &replica->checkpoint.marks[i - 1];
-        if (mark->index <= index && mark->bytes + keep >= bytes_at_index)
-            from = mark->index;
+    for (uint32_t i = replica->checkpoint.sample_count; i > 0; i--) {
+        const struct log_sample *sample = &replica->checkpoint.samples[i - 1];
+        if (sample->index <= index && sample->bytes + keep >= bytes_at_index)
+            from = sample->index;
     }
     uint64_t wanted = snapshot_send_keeps(replica);
     return wanted < from ? wanted : from;
@@ -318,14 +318,15 @@ checkpoint_keep_from(const struct replica *replica, uint64_t index, uint64_t byt
 }
 
 void
-checkpoint_forget_marks(struct replica *replica, uint64_t before)
+checkpoint_forget_samples(struct replica *replica, uint64_t before)
 {
     uint32_t gone = 0;
-    while (gone < replica->checkpoint.mark_count && replica->checkpoint.marks[gone].index < before)
+    while (gone < replica->checkpoint.sample_count &&
+           replica->checkpoint.samples[gone].index < before)
         gone++;
-    replica->checkpoint.mark_count -= gone;
-    memmove(replica->checkpoint.marks, replica->checkpoint.marks + gone,
-            replica->checkpoint.mark_count * sizeof(replica->checkpoint.marks[0]));
+    replica->checkpoint.sample_count -= gone;
+    memmove(replica->checkpoint.samples, replica->checkpoint.samples + gone,
+            replica->checkpoint.sample_count * sizeof(replica->checkpoint.samples[0]));
 }
 
 /* Drops the entries that every member has from memory. Only a restart needs them, and it reads them
@@ -348,24 +349,25 @@ drop_replicated(struct replica *replica, uint64_t index)
     from = raft_drop_replicated(replica->raft, from);
     /* Keep the last recorded log position at or before the first entry, so that a checkpoint can
      * still keep that entry. */
-    while (replica->checkpoint.mark_count > 1 && replica->checkpoint.marks[1].index <= from)
-        checkpoint_forget_marks(replica, replica->checkpoint.marks[0].index + 1);
+    while (replica->checkpoint.sample_count > 1 && replica->checkpoint.samples[1].index <= from)
+        checkpoint_forget_samples(replica, replica->checkpoint.samples[0].index + 1);
 }
 
 void
 checkpoint_note_log(struct replica *replica, uint64_t index, uint64_t bytes)
 {
     uint64_t step =
-        share_of(replica->host, replica->host->options.keep_log_bytes) / (REPLICA_MARKS / 2) + 1;
-    uint64_t last = replica->checkpoint.mark_count
-                        ? replica->checkpoint.marks[replica->checkpoint.mark_count - 1].bytes
+        share_of(replica->host, replica->host->options.keep_log_bytes) / (REPLICA_LOG_SAMPLES / 2) +
+        1;
+    uint64_t last = replica->checkpoint.sample_count
+                        ? replica->checkpoint.samples[replica->checkpoint.sample_count - 1].bytes
                         : 0;
-    if (replica->checkpoint.mark_count == 0 || replica->checkpoint.log_bytes - last >= step) {
-        if (replica->checkpoint.mark_count == REPLICA_MARKS)
-            checkpoint_forget_marks(replica, replica->checkpoint.marks[1].index);
-        skein_assert(replica->checkpoint.mark_count < REPLICA_MARKS);
-        replica->checkpoint.marks[replica->checkpoint.mark_count++] =
-            (struct log_mark){.index = index, .bytes = replica->checkpoint.log_bytes};
+    if (replica->checkpoint.sample_count == 0 || replica->checkpoint.log_bytes - last >= step) {
+        if (replica->checkpoint.sample_count == REPLICA_LOG_SAMPLES)
+            checkpoint_forget_samples(replica, replica->checkpoint.samples[1].index);
+        skein_assert(replica->checkpoint.sample_count < REPLICA_LOG_SAMPLES);
+        replica->checkpoint.samples[replica->checkpoint.sample_count++] =
+            (struct log_sample){.index = index, .bytes = replica->checkpoint.log_bytes};
         drop_replicated(replica, index);
     }
     replica->checkpoint.log_bytes += bytes;
@@ -380,5 +382,5 @@ control_compact(struct replica *replica)
     from = sending < from ? sending : from;
     raft_drop_entries(replica->raft, from);
     log_hold_give_up(replica, replica->checkpoint.index);
-    checkpoint_forget_marks(replica, from);
+    checkpoint_forget_samples(replica, from);
 }

@@ -134,8 +134,8 @@ REPLICA_SCENARIO(log_is_kept, 1)
     uint64_t from = checkpoint_keep_from(replica, end, bytes);
     EXPECT(from < end && from > end - 30); /* an entry has some 350 bytes */
     EXPECT(checkpoint_keep_from(replica, end, bytes + 3000) == end + 1);
-    checkpoint_forget_marks(replica, end + 1);
-    EXPECT(replica->checkpoint.mark_count == 0);
+    checkpoint_forget_samples(replica, end + 1);
+    EXPECT(replica->checkpoint.sample_count == 0);
     EXPECT(checkpoint_keep_from(replica, end, bytes) == end + 1);
     EXPECT(!checkpoint_is_time(replica));
     EXPECT(checkpoint_interval_end_ns(replica) == SKEIN_NEVER);

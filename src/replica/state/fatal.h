@@ -27,7 +27,7 @@ struct suspect {
 struct replica_fatal {
     uint64_t watched_index;            /* entries up to here are marked and checked */
     uint64_t replayed_index;           /* the end of the log at the start */
-    volatile struct crash_entry *mark; /* NULL unless a watched entry is being applied */
+    volatile struct crash_entry *slot; /* NULL unless a watched entry is being applied */
     struct suspect *suspects;
     size_t count, capacity;
     uint64_t counted_death; /* crash_death.id */

@@ -70,7 +70,7 @@ struct read_time {
 
 /* What the leader has yet to hear of a follower's reads (request/read_report.h). */
 struct read_report {
-    struct wire_writer marks;
+    struct wire_writer usage_records;
     uint64_t load_bytes; /* as in struct group_load */
 };
 

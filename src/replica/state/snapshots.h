@@ -13,10 +13,10 @@
 
 /* ---- snapshot/checkpoint.h ---- */
 
-#define REPLICA_MARKS 128u
+#define REPLICA_LOG_SAMPLES 128u
 
 /* The total bytes logged up to an index. These samples convert keep_log_bytes to an index. */
-struct log_mark {
+struct log_sample {
     uint64_t index;
     uint64_t bytes;
 };
@@ -36,8 +36,8 @@ struct replica_checkpoint {
     uint64_t file_index;      /* of the newest checkpoint file; 0: there is none */
     uint64_t file_bytes;      /* the content size of the last file; 0: none yet */
     uint64_t log_bytes, covered_log_bytes; /* logged in all, and up to the last checkpoint */
-    struct log_mark marks[REPLICA_MARKS];
-    uint32_t mark_count;
+    struct log_sample samples[REPLICA_LOG_SAMPLES];
+    uint32_t sample_count;
     int failure; /* the error of the last attempt, or 0 */
     uint64_t failures;
     uint32_t stream_count; /* state_stream.h; each wakes `ended` when it lets go of the machine */

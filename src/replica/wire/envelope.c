@@ -576,8 +576,8 @@ envelope_put_read_report(struct wire_writer *out, const struct envelope_read_rep
     wire_put_raw(out, report->cluster, sizeof report->cluster);
     wire_put_u32(out, report->group);
     wire_put_u32(out, report->load_bytes);
-    wire_put_u32(out, (uint32_t)report->marks.count);
-    wire_put_raw(out, report->marks.data, report->marks.count);
+    wire_put_u32(out, (uint32_t)report->usage_records.count);
+    wire_put_raw(out, report->usage_records.data, report->usage_records.count);
 }
 
 int
@@ -588,12 +588,12 @@ envelope_get_read_report(struct bytes frame, struct envelope_read_report *out_re
     const uint8_t *cluster = wire_get_raw(&in, sizeof out_report->cluster);
     out_report->group = wire_get_u32(&in);
     out_report->load_bytes = wire_get_u32(&in);
-    uint32_t marks_bytes = wire_get_u32(&in);
-    const uint8_t *marks = wire_get_raw(&in, marks_bytes);
+    uint32_t usage_bytes = wire_get_u32(&in);
+    const uint8_t *usage_records = wire_get_raw(&in, usage_bytes);
     if (!wire_done(&in) || kind != ENVELOPE_READ_REPORT)
         return -SKEIN_EPROTO;
     memcpy(out_report->cluster, cluster, sizeof out_report->cluster);
-    out_report->marks = bytes_borrow(marks, marks_bytes);
+    out_report->usage_records = bytes_borrow(usage_records, usage_bytes);
     return 0;
 }
 

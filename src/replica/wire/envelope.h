@@ -291,11 +291,11 @@ int envelope_get_quarantine(struct bytes frame,
                             struct envelope_quarantine *out_message) SKEIN_MUST_CHECK;
 
 /* u8 kind | 16 cluster | u32 group | u32 load bytes | u32 bytes | usage records
- * (replica_command.use_marks) */
+ * (replica_command.usage_records) */
 struct envelope_read_report {
     uint8_t cluster[16];
     uint32_t group, load_bytes;
-    struct bytes marks; /* the usage records, as a view into the frame */
+    struct bytes usage_records; /* the usage records, as a view into the frame */
 };
 void envelope_put_read_report(struct wire_writer *out, const struct envelope_read_report *report);
 int envelope_get_read_report(struct bytes frame,

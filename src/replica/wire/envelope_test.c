@@ -453,7 +453,7 @@ test_read_report_sample(void **state)
     struct envelope_read_report report;
     struct wire_writer out = {0};
     assert_int_equal(envelope_get_read_report(bytes_borrow(sample, sizeof sample - 1), &report), 0);
-    assert_true(report.group == 2 && report.load_bytes == 1025 && report.marks.count == 4);
+    assert_true(report.group == 2 && report.load_bytes == 1025 && report.usage_records.count == 4);
     envelope_put_read_report(&out, &report);
     assert_int_equal(out.count, sizeof sample - 1);
     assert_memory_equal(out.data, sample, out.count);

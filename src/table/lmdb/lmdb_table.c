@@ -17,16 +17,16 @@
 static int
 level_get(const struct lmdb_level *level, struct bytes key, struct bytes *out_value)
 {
-    struct bytes mark;
+    struct bytes marker;
     int rc = level->puts->ops->get(level->puts, key.data, key.count, out_value);
     if (rc != -SKEIN_ENOTFOUND)
         return rc;
     if (level->hides)
         return -SKEIN_ENOTFOUND;
-    rc = level->removed->ops->get(level->removed, key.data, key.count, &mark);
+    rc = level->removed->ops->get(level->removed, key.data, key.count, &marker);
     if (rc == -SKEIN_ENOTFOUND)
         return 1;
-    bytes_unref(&mark);
+    bytes_unref(&marker);
     return -SKEIN_ENOTFOUND;
 }
 

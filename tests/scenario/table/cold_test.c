@@ -108,7 +108,7 @@ HOST_SCENARIO(only_unrehearsed_work_blocks)
     close_cold(table);
 }
 
-/* A rehearsal finds such rows in memory, and so fetches nothing for them. */
+/* A dry run finds such rows in memory, and so fetches nothing for them. */
 HOST_SCENARIO(removing_rows_that_were_just_written_never_blocks)
 {
     struct skein_table *table = open_cold();
@@ -127,7 +127,7 @@ HOST_SCENARIO(removing_rows_that_were_just_written_never_blocks)
     close_cold(table);
 }
 
-/* ---- a state machine that rehearses its commands ---- */
+/* ---- a state machine that makes dry runs of its commands ---- */
 
 static void
 apply_chain(void *table, const struct skein_command *command, struct skein_reply *reply)
@@ -136,7 +136,7 @@ apply_chain(void *table, const struct skein_command *command, struct skein_reply
 }
 
 static void
-rehearse_command(void *commands, struct skein_table *scratch, size_t index)
+dry_run_command(void *commands, struct skein_table *scratch, size_t index)
 {
     apply_chain(scratch, (const struct skein_command *)commands + index, NULL);
 }
@@ -146,7 +146,7 @@ read_ahead(void *table)
 {
     const struct skein_command *commands;
     size_t count = skein_command_upcoming(&commands);
-    skein_table_rehearse(table, rehearse_command, (void *)commands, count);
+    skein_table_rehearse(table, dry_run_command, (void *)commands, count);
     return 0;
 }
 

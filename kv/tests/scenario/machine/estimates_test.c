@@ -335,7 +335,7 @@ static bool
 is_tried(struct rig *rig, const char *commands, enum replica_preceding preceding)
 {
     write_all(rig, commands);
-    kv_shared_mark(&rig->batch, (struct kv_shared){.is_strict = true});
+    kv_shared_put_markers(&rig->batch, (struct kv_shared){.is_strict = true});
     struct bytes batch = rig_take_batch(rig).data;
     unsigned need = kv_machine_classify(rig->machine, batch, rig->edition, preceding);
     bytes_unref(&batch);

@@ -79,26 +79,26 @@ fill(struct rig *rig, const char *key, int count)
 static char tapped[16]; /* a letter for each call */
 
 static void
-tap_load(struct kv_machine_tap *tap, struct keyspace *keys, uint64_t *mark)
+tap_load(struct kv_machine_tap *tap, struct keyspace *keys, uint64_t *tap_word)
 {
     *strchr(tapped, '\0') = 'l';
 }
 
 static void
-tap_save(struct kv_machine_tap *tap, struct keyspace *keys, uint64_t mark)
+tap_save(struct kv_machine_tap *tap, struct keyspace *keys, uint64_t tap_word)
 {
     *strchr(tapped, '\0') = 's';
 }
 
 static void
-tap_applied(struct kv_machine_tap *tap, struct keyspace *keys, uint64_t *mark,
+tap_applied(struct kv_machine_tap *tap, struct keyspace *keys, uint64_t *tap_word,
             const struct replica_command *command, const struct bytes *reply)
 {
     *strchr(tapped, '\0') = 'w';
 }
 
 static uint64_t
-tap_query(struct kv_machine_tap *tap, struct keyspace *keys, uint64_t mark,
+tap_query(struct kv_machine_tap *tap, struct keyspace *keys, uint64_t tap_word,
           const struct replica_command *command)
 {
     *strchr(tapped, '\0') = 'q';

@@ -54,7 +54,7 @@ check_repeated_writes(struct table *overlay)
 {
     static const uint8_t filler[1 << 16];
     struct bytes value = bytes_copy(filler, sizeof filler);
-    table_overlay_mark(overlay);
+    table_overlay_savepoint(overlay);
     for (int i = 0; i < 2000; i++)
         EXPECT(overlay->ops->put(overlay, "a", 1, value) == 0);
     EXPECT(value.buf->refs > 1 && value.buf->refs < 1000);
@@ -63,12 +63,12 @@ check_repeated_writes(struct table *overlay)
     bytes_unref(&value);
 }
 
-/* What a mark still holds is freed when the overlay is closed. */
+/* What a savepoint still holds is freed when the overlay is closed. */
 static void
-check_open_mark(struct table *overlay)
+check_open_savepoint(struct table *overlay)
 {
     put(overlay, "a", "first");
-    table_overlay_mark(overlay);
+    table_overlay_savepoint(overlay);
     put(overlay, "a", "second");
     overlay->ops->clear(overlay);
     require_rows(overlay, "");
@@ -114,7 +114,7 @@ check_failed_undo(struct table *base)
 STORE_SCENARIO(overlays)
 {
     static void (*const checks[])(struct table *) = {check_merging, check_repeated_writes,
-                                                     check_open_mark};
+                                                     check_open_savepoint};
     struct table *base, *overlay;
     EXPECT(table_memtable_open(&base) == 0);
     put(base, "a", "old");

@@ -7,7 +7,7 @@
 #include <inttypes.h>
 
 #include "kv/machine/machine_internal.h"
-#include "kv/machine/rehearsal.h"
+#include "kv/machine/dry_run.h"
 #include "table/cold.h"
 #include "tests/scenario/fixture/store.h"
 
@@ -296,7 +296,7 @@ check_loading(struct rig *rig, const struct table_disk_ops *disk)
 }
 
 static void
-count_save(struct kv_machine_tap *tap, struct keyspace *keys, uint64_t mark)
+count_save(struct kv_machine_tap *tap, struct keyspace *keys, uint64_t tap_word)
 {
     calls.saves++;
 }
@@ -387,8 +387,8 @@ fetch_one_page(struct table_snapshot *snapshot)
     return 1;
 }
 
-/* A replica may begin to close whenever a rehearsal waits for the disk. */
-STORE_SCENARIO(check_closing_during_rehearsal)
+/* A replica may begin to close whenever a dry run waits for the disk. */
+STORE_SCENARIO(check_closing_during_dry_run)
 {
     static const struct table_cold_ops cold = {
         .disk = {.is_cold = is_cold, .warm_from = warm_nothing},
@@ -401,7 +401,7 @@ STORE_SCENARIO(check_closing_during_rehearsal)
     kv_machine_follow_slots(rig.machine, ask_owner, NULL);
     rig_write(&rig, "EVAL 'return 1' 0");
     struct replica_command command = rig_take_batch(&rig);
-    kv_rehearse(kv_machine_of(rig.machine), &(struct upcoming){UPCOMING_RESOLVE, &command.data, 1});
+    kv_dry_run(kv_machine_of(rig.machine), &(struct upcoming){UPCOMING_RESOLVE, &command.data, 1});
     EXPECT(calls.fetches == 1);
     bytes_unref(&command.data);
     close_rig(&rig);

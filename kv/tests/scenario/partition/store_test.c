@@ -414,7 +414,7 @@ PARTITION_SCENARIO(open_without_a_leader, {0})
 static uint32_t note_count;
 
 static void
-count_note(void *owner, uint32_t from, bool is_marked, struct bytes note)
+count_note(void *owner, uint32_t from, bool is_flagged, struct bytes note)
 {
     note_count++;
 }
@@ -422,7 +422,7 @@ count_note(void *owner, uint32_t from, bool is_marked, struct bytes note)
 static void
 hear(uint32_t from, uint8_t shortage)
 {
-    kv_relay_on_note(s.shards, from, false,
+    kv_notes_receive(s.shards, from, false,
                      bytes_borrow((uint8_t[10]){KV_NOTE_SHORTAGE, shortage}, 10));
     sleep_ms(1);
 }
@@ -432,7 +432,7 @@ static uint32_t
 short_node(uint8_t own)
 {
     uint32_t node = 0;
-    uint8_t shortage = kv_relay_shortage(s.shards, own, &node);
+    uint8_t shortage = kv_notes_shortage(s.shards, own, &node);
     EXPECT(shortage == (node ? KV_SHORT_OF_DISK : 0));
     return node;
 }
@@ -487,11 +487,11 @@ PARTITION_SCENARIO(marked_note_is_answered, {0})
 {
     open_store();
     own_hooks(2)->on_note = count_note;
-    for (uint32_t is_marked = 0; is_marked <= 1; is_marked++) {
+    for (uint32_t is_flagged = 0; is_flagged <= 1; is_flagged++) {
         note_count = 0;
-        kv_relay_on_note(s.shards, 2, is_marked, bytes_borrow("", 1));
+        kv_notes_receive(s.shards, 2, is_flagged, bytes_borrow("", 1));
         sleep_ms(100);
-        EXPECT_IS(note_count, is_marked);
+        EXPECT_IS(note_count, is_flagged);
     }
     close_part_replica();
     close_shards();

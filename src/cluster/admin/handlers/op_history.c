@@ -144,7 +144,7 @@ shipped_ms(const struct skein_admin *admin)
 void
 admin_read_history(struct admin_call *call)
 {
-    struct history_request request = {HISTORY_LIST_MARKED,
+    struct history_request request = {HISTORY_LIST_WATERMARKS,
                                       (uint32_t)admin_integer(call->args, "node"),
                                       (uint32_t)admin_integer(call->args, "partition"),
                                       .offset = (uint64_t)admin_integer(call->args, "offset"),
@@ -158,6 +158,6 @@ admin_read_history(struct admin_call *call)
         request.number = shipped_ms(call->admin);
     if (ask(call, &request, &call->bytes))
         call->content_type = "application/octet-stream";
-    if (request.action == HISTORY_LIST_MARKED)
+    if (request.action == HISTORY_LIST_WATERMARKS)
         admin_audit_log(call);
 }

@@ -24,7 +24,7 @@
 #define LOOK_NS (500 * MS_NS)
 /* The progress of a pass is saved this often. */
 #define SAVE_NS (5 * SECOND_NS)
-#define MARK_NS (5 * SECOND_NS)
+#define FLAG_NS (5 * SECOND_NS)
 /*
  * The pause after a replacement was refused. It is long because each attempt runs the can-stop
  * check, which wakes every Raft group.
@@ -33,14 +33,14 @@
 #define RETRY_NS_MIN (5 * SECOND_NS)
 #define RETRY_NS_MAX (24 * HOUR_NS)
 
-_Static_assert(4 * MARK_NS < DIGEST_ODD_NS, "a mark outlasts some lost renewals");
+_Static_assert(4 * FLAG_NS < DIGEST_ODD_NS, "a mark outlasts some lost renewals");
 
 struct verifier {
     struct skein_admin *admin;
     uint64_t started_ns;
     uint64_t term; /* the term in which `record` was read; 0 if `record` is invalid */
     struct verify_record record;
-    uint64_t saved_ns, next_mark_ns;
+    uint64_t saved_ns, next_flag_ns;
     uint64_t retry_ns;      /* no finding is checked again before this time */
     uint32_t attempt_count; /* the attempts since the findings last changed */
     uint32_t next_finding;
@@ -128,19 +128,19 @@ is_same(const struct verify_finding *a, const struct verify_finding *b)
  * whether this node still leads.
  */
 static bool
-keep_marking(void *arg)
+keep_flagging(void *arg)
 {
     struct verifier *verifier = arg;
     const struct verify_record *record = &verifier->record;
-    if (skein_now_ns() < verifier->next_mark_ns)
+    if (skein_now_ns() < verifier->next_flag_ns)
         return leads(verifier);
     for (uint32_t i = 0; i < record->finding_count && leads(verifier); i++) {
         const struct verify_finding *finding = &record->findings[i];
         if (finding->node && !(record->is_replacing && is_same(finding, &record->last_ordered)))
-            (void)tell(verifier, &(struct verify_request){VERIFY_MARK_ODD, finding->group},
+            (void)tell(verifier, &(struct verify_request){VERIFY_FLAG_ODD, finding->group},
                        finding->node);
     }
-    verifier->next_mark_ns = skein_deadline_in(MARK_NS);
+    verifier->next_flag_ns = skein_deadline_in(FLAG_NS);
     return leads(verifier);
 }
 
@@ -161,10 +161,10 @@ compare(struct verifier *verifier, uint32_t group)
 {
     struct comparison found = {verify_list_replicas(verifier->admin, group)};
     uint32_t all = (uint32_t)((UINT64_C(1) << found.replicas.count) - 1);
-    found.last = verify_compare(verifier->admin, &found.replicas, keep_marking, verifier);
+    found.last = verify_compare(verifier->admin, &found.replicas, keep_flagging, verifier);
     const struct verify_outcome first = found.last;
     if (first.odd || first.lacks_majority) {
-        found.last = verify_compare(verifier->admin, &found.replicas, keep_marking, verifier);
+        found.last = verify_compare(verifier->admin, &found.replicas, keep_flagging, verifier);
         found.odd = first.odd & found.last.odd;
         found.lacks_majority = first.lacks_majority && found.last.lacks_majority;
     }
@@ -197,7 +197,7 @@ remove_cured(struct verifier *verifier, const struct comparison *found)
             continue;
         record->findings[i] = record->findings[--record->finding_count];
         if (finding.node)
-            (void)tell(verifier, &(struct verify_request){VERIFY_UNMARK, finding.group},
+            (void)tell(verifier, &(struct verify_request){VERIFY_UNFLAG, finding.group},
                        finding.node);
         if (record->replaced_ms == 0 && finding.node && is_same(&finding, &record->last_ordered)) {
             record->replaced_ms = now_ms();
@@ -253,7 +253,7 @@ note_findings(struct verifier *verifier, const struct comparison *found)
         has_changed |= add_finding(
             verifier, (struct verify_finding){found->replicas.group, 0, VERIFY_NO_MAJORITY});
     if (has_changed)
-        verifier->retry_ns = verifier->next_mark_ns = verifier->attempt_count = 0;
+        verifier->retry_ns = verifier->next_flag_ns = verifier->attempt_count = 0;
     return has_changed;
 }
 
@@ -471,14 +471,14 @@ step(struct verifier *verifier)
     if (term != verifier->term) {
         verify_record_read(verifier->admin, &verifier->record);
         verifier->term = term;
-        verifier->next_mark_ns = 0;
+        verifier->next_flag_ns = 0;
         delay_resumption(verifier);
     }
     if (skein_now_ns() < verifier->resume_ns) {
-        (void)keep_marking(verifier);
+        (void)keep_flagging(verifier);
         return false;
     }
-    if (keep_marking(verifier))
+    if (keep_flagging(verifier))
         tend_findings(verifier);
     if (leads(verifier) && verifier->record.is_running)
         continue_pass(verifier);

@@ -304,10 +304,10 @@ mesh_send(struct partition_shard *shard, uint32_t node, const struct mesh_head *
 }
 
 void
-partition_note(struct partition_shard *shard, uint32_t node, bool is_marked, struct bytes first,
+partition_note(struct partition_shard *shard, uint32_t node, bool is_flagged, struct bytes first,
                struct bytes rest)
 {
-    struct mesh_head head = {MESH_NOTE, shard->node, 0, is_marked ? 0 : PARTITION_DIRECTORY};
+    struct mesh_head head = {MESH_NOTE, shard->node, 0, is_flagged ? 0 : PARTITION_DIRECTORY};
     (void)mesh_send(shard, node, &head, first, rest, false);
 }
 

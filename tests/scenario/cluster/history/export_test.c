@@ -13,17 +13,17 @@ ask(struct history_source *source, const struct history_request *request, struct
 {
     uint64_t now_ms = skein_wall_ns() / MS_NS;
     struct history_node nodes[] = {{1, .now_ms = now_ms}, {2, .now_ms = now_ms + ahead_ms}};
-    struct history_mark mark = {.time_ms = now_ms + ahead_ms, .node = 2};
+    struct history_watermark watermark = {.time_ms = now_ms + ahead_ms, .node = 2};
     struct history_file base = {{.kind = HISTORY_FILE_FIRST_BASE, .kept_ms = kept_ms}, .node = 2};
     uint32_t partition = 0;
-    EXPECT_IS(request->action, HISTORY_LIST_MARKED);
+    EXPECT_IS(request->action, HISTORY_LIST_WATERMARKS);
     history_survey_encode(reply, &(struct history_survey){.group_count = 1,
                                                           .partitions = &partition,
                                                           .partition_count = 1,
                                                           .nodes = nodes,
                                                           .node_count = 2,
-                                                          .marks = &mark,
-                                                          .mark_count = 1,
+                                                          .watermarks = &watermark,
+                                                          .watermark_count = 1,
                                                           .files = {&base, 1}});
     return 0;
 }

@@ -111,7 +111,7 @@ judge(enum harm harm, struct wal_position at)
                                             : "checksum");
         /* Without its last block, nothing tells what the log has promised. */
         EXPECT(found.verdict == (is_last ? WAL_INSPECT_DAMAGED : WAL_INSPECT_REPAIRABLE));
-        EXPECT(is_last || found.mark.last_index == ENTRY_COUNT);
+        EXPECT(is_last || found.summary.last_index == ENTRY_COUNT);
         EXPECT(found.segments[at.segment - 1].bad_blocks == (harm == FLIP || harm == MISPLACE));
     }
     wal_inspect_deinit(&found);
@@ -454,10 +454,11 @@ REPLICA_SCENARIO(covered_gap, 1)
     EXPECT(wal_frames_contiguous(&group) && group.entry_count == 2 && entries->index == 5);
 }
 
-/* What was promised is certain if the last intact block has a mark, and a blank one follows it. */
+/* What was promised is certain if the last intact block has a summary, and a blank one follows it.
+ */
 REPLICA_SCENARIO(surveys, 1)
 {
-    /* A letter for each block: g good, u good without a mark, b blank, x damaged. */
+    /* A letter for each block: g good, u good without a summary, b blank, x damaged. */
     static const char *const logs[] = {"+gb", "+gbx", "+xg", "-gx", "-gxb", "-ub", "-b"};
     uint8_t raw[WAL_BLOCK_BYTES];
     for (size_t i = 0; i < BASE_COUNT_OF(logs); i++) {
@@ -471,7 +472,7 @@ REPLICA_SCENARIO(surveys, 1)
                                             .batch = at,
                                             .count = 1,
                                             .layout =
-                                                kind == 'u' ? WAL_LAYOUT_BARE : WAL_LAYOUT_MARK};
+                                                kind == 'u' ? WAL_LAYOUT_BARE : WAL_LAYOUT_SUMMARY};
             memset(raw, kind == 'x', sizeof raw);
             if (kind == 'g' || kind == 'u')
                 wal_block_seal(raw, &block);
@@ -581,15 +582,15 @@ REPLICA_SCENARIO(lost_header_in_a_frame, 1)
 REPLICA_SCENARIO(partial_verdicts, 1)
 {
     struct wal_block block = {
-        WAL_BLOCK_DATA,      0, 5, {1, 2}, .batch = 2, .count = 1, .layout = WAL_LAYOUT_SECTORS,
-        .mark.last_index = 7};
+        WAL_BLOCK_DATA,         0, 5, {1, 2}, .batch = 2, .count = 1, .layout = WAL_LAYOUT_SECTORS,
+        .summary.last_index = 7};
     uint8_t raw[WAL_BLOCK_BYTES];
     wal_block_seal(raw, &block);
     memset(raw + WAL_SECTOR_BYTES, 0, WAL_SECTOR_BYTES);
     struct wal_judged judged = wal_block_judge(raw, block.at, 5, true);
     EXPECT(judged.verdict == WAL_VERDICT_TORN && judged.head);
-    EXPECT(judged.block.mark.last_index == 0);
-    block.layout = WAL_LAYOUT_MARK;
+    EXPECT(judged.block.summary.last_index == 0);
+    block.layout = WAL_LAYOUT_SUMMARY;
     wal_block_seal(raw, &block);
     judged = wal_block_judge(raw, block.at, 6, false);
     EXPECT(judged.verdict == WAL_VERDICT_BLANK && !judged.reason);

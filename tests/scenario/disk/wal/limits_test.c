@@ -190,10 +190,11 @@ REPLICA_SCENARIO(frames_across_segments, 1)
     for (size_t i = 0; i < 2 * BASE_COUNT_OF(lefts); i++) {
         const bool is_torn = i % 2;
         split_frame(lefts[i / 2]);
-        /* The mark already promises the frame that is in progress. */
-        struct wal_mark mark = log_unseal((struct wal_position){1, BLOCK_COUNT - 1}, raw).mark;
-        EXPECT(mark.group == 1 && mark.last_index == 2 && !mark.alone);
-        EXPECT(log_unseal((struct wal_position){2, 1}, raw).mark.alone);
+        /* The summary already promises the frame that is in progress. */
+        struct wal_summary summary =
+            log_unseal((struct wal_position){1, BLOCK_COUNT - 1}, raw).summary;
+        EXPECT(summary.group == 1 && summary.last_index == 2 && !summary.alone);
+        EXPECT(log_unseal((struct wal_position){2, 1}, raw).summary.alone);
         memset(raw, 0, sizeof raw);
         if (is_torn) {
             log_write_block((struct wal_position){2, 3}, raw);
@@ -214,30 +215,30 @@ REPLICA_SCENARIO(frames_across_segments, 1)
     }
 }
 
-static struct wal_mark
-last_mark(void)
+static struct wal_summary
+last_summary(void)
 {
     uint8_t raw[WAL_BLOCK_BYTES];
     const struct wal_position end = log_fixture.wal->end;
-    return log_unseal((struct wal_position){end.segment, end.block - 1}, raw).mark;
+    return log_unseal((struct wal_position){end.segment, end.block - 1}, raw).summary;
 }
 
-/* Each bound in a mark holds for hard states, snapshots and starts alike. */
-REPLICA_SCENARIO(marks, 1)
+/* Each bound in a summary holds for hard states, snapshots and starts alike. */
+REPLICA_SCENARIO(summaries, 1)
 {
     log_start(100);
     log_append(1, 2);
-    EXPECT(last_mark().alone);
+    EXPECT(last_summary().alone);
     write_now((struct wal_write){.hard_state = &(struct raft_hard_state){.term = 5}});
-    EXPECT(!last_mark().alone && last_mark().term_max == 5);
+    EXPECT(!last_summary().alone && last_summary().term_max == 5);
     write_now((struct wal_write){.snapshot = &(struct raft_snapshot){9, 6}});
-    EXPECT(last_mark().term_max == 6 && last_mark().state.start_term == 6);
+    EXPECT(last_summary().term_max == 6 && last_summary().state.start_term == 6);
     wal_compact(log_fixture.wal, 1, 20, 7);
     sleep_ms(2);
-    EXPECT(last_mark().group == 1 && last_mark().last_index == 20);
-    EXPECT(last_mark().index_max == 20 && last_mark().term_max == 7);
+    EXPECT(last_summary().group == 1 && last_summary().last_index == 20);
+    EXPECT(last_summary().index_max == 20 && last_summary().term_max == 7);
     write_now((struct wal_write){.group = 1, .forget = true});
-    EXPECT(last_mark().last_index == 0 && last_mark().state.hard_state.term == 0);
+    EXPECT(last_summary().last_index == 0 && last_summary().state.hard_state.term == 0);
     log_close();
 }
 
@@ -254,7 +255,7 @@ REPLICA_SCENARIO(void_entries, 1)
             write_now((struct wal_write){.group = 1, .forget = true});
             *model = (struct log_model){0};
             write_now((struct wal_write){.group = 1, .hard_state = NULL});
-            EXPECT(last_mark().last_index == 0);
+            EXPECT(last_summary().last_index == 0);
             model->is_known = true;
         } else if (way == 1) {
             write_now((struct wal_write){.group = 1, .snapshot = &(struct raft_snapshot){5, 1}});
@@ -269,7 +270,7 @@ REPLICA_SCENARIO(void_entries, 1)
         log_close();
         EXPECT(log_recover(&recovery) == 0);
         EXPECT(recovery.groups[1].entry_count == (way == 2 ? 7 : 0));
-        EXPECT(wal_group_mark(log_fixture.wal->groups.items[1]).last_index == model->last);
+        EXPECT(wal_group_summary(log_fixture.wal->groups.items[1]).last_index == model->last);
         log_expect_all(&recovery);
         wal_recovery_deinit(&recovery);
         log_compact(0, 1);

@@ -1,8 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Goal: the write-ahead log's statistics, its files and the marks in its blocks agree with what was
- * written, under random writes of many Raft groups. Scrubbing finds each kind of damage in time,
- * and a shared log survives an error at any step of a move (docs/design/0002, 0014).
+ * Goal: the write-ahead log's statistics, its files and the summaries in its blocks agree with what
+ * was written, under random writes of many Raft groups. Scrubbing finds each kind of damage in
+ * time, and a shared log survives an error at any step of a move (docs/design/0002, 0014).
  */
 #include "tests/scenario/fixture/log.h"
 
@@ -20,22 +20,22 @@ below(uint64_t limit)
 
 /* Repair trusts the last block: it must be exact for its group, and a bound for all others. */
 static void
-expect_mark(uint32_t group)
+expect_summary(uint32_t group)
 {
     uint8_t raw[WAL_BLOCK_BYTES];
     struct wal_position at = {log_fixture.wal->end.segment, log_fixture.wal->end.block - 1};
     uint64_t generation = log_fixture.wal->active.generation;
     log_read_block(at, raw);
     struct wal_judged judged = wal_block_judge(raw, at, generation, true);
-    const struct wal_mark *mark = &judged.block.mark;
-    const struct log_model *model = &log_fixture.groups[mark->group];
-    EXPECT(judged.verdict == WAL_VERDICT_GOOD && mark->group_count == log_known_count());
-    EXPECT(group == LOG_GROUP_COUNT || mark->group == group || log_stats().moved_bytes > 0);
-    EXPECT(!memcmp(&mark->state.hard_state, &model->hard_state, sizeof model->hard_state));
-    EXPECT(mark->last_index == model->last && mark->last_term == model->terms[model->last]);
-    EXPECT(mark->state.start_index == model->start);
+    const struct wal_summary *summary = &judged.block.summary;
+    const struct log_model *model = &log_fixture.groups[summary->group];
+    EXPECT(judged.verdict == WAL_VERDICT_GOOD && summary->group_count == log_known_count());
+    EXPECT(group == LOG_GROUP_COUNT || summary->group == group || log_stats().moved_bytes > 0);
+    EXPECT(!memcmp(&summary->state.hard_state, &model->hard_state, sizeof model->hard_state));
+    EXPECT(summary->last_index == model->last && summary->last_term == model->terms[model->last]);
+    EXPECT(summary->state.start_index == model->start);
     for (model = log_fixture.groups; model < log_fixture.groups + LOG_GROUP_COUNT; model++)
-        EXPECT(mark->term_max >= model->hard_state.term && mark->index_max >= model->last);
+        EXPECT(summary->term_max >= model->hard_state.term && summary->index_max >= model->last);
 }
 
 /* Each count that the log keeps equals a recount. */
@@ -106,7 +106,7 @@ random_step(void)
                                 1 + below(LOG_ENTRY_COUNT_MAX)) == 0);
         if (!log_fixture.wal->mover.move && log_fixture.wal->batch.block_count == 0 &&
             log_fixture.wal->segments.count < 4)
-            expect_mark(group);
+            expect_summary(group);
     } else if (dice < 90) {
         log_compact(group, dice % 2 ? model->last : index);
     } else if (dice < 94) {
@@ -130,7 +130,7 @@ REPLICA_SCENARIO(random_writes, 1)
         log_fixture.options.scrub_period_ns = life % 2 * 20 * MS_NS;
         log_open();
         if (log_known_count() > 0 && log_stats().segment_count < 4)
-            expect_mark(LOG_GROUP_COUNT);
+            expect_summary(LOG_GROUP_COUNT);
         for (uint32_t i = 0; i < 60; i++)
             random_step();
         log_append(0, 1);

@@ -237,7 +237,7 @@ REPLICA_SCENARIO(overtaken_by_a_snapshot, 3)
     EXPECT(leader->receive.term == status.raft.hard_state.term);
     /* The log before the snapshot no longer counts towards the next checkpoint. */
     EXPECT(leader->checkpoint.covered_log_bytes == leader->checkpoint.log_bytes);
-    EXPECT(leader->checkpoint.mark_count == 0);
+    EXPECT(leader->checkpoint.sample_count == 0);
 }
 
 /* ---- followers ---- */

@@ -91,8 +91,8 @@ fall_behind(struct test_cluster *cluster)
     test_write_ids(cluster, t.leader, 0, 10);
     fixture_checkpoint(cluster, t.leader);
     struct replica *leader = fixture_replica(cluster, t.leader);
-    EXPECT(leader->checkpoint.mark_count == 0 ||
-           leader->checkpoint.marks->index >= test_status(cluster, t.leader).raft.first_index);
+    EXPECT(leader->checkpoint.sample_count == 0 ||
+           leader->checkpoint.samples->index >= test_status(cluster, t.leader).raft.first_index);
     control_compact(leader);
 }
 

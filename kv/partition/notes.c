@@ -1,12 +1,12 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Notes between nodes about shortages (this file has nothing to do with NAT relays). A node that
+ * Notes between nodes about shortages. A node that
  * is short of memory or disk space, or has a memory limit, tells all others:
  *
  *   u8 KV_NOTE_SHORTAGE | u8 KV_SHORT_OF_ bits | u64 available bytes, or 0
  *
  * Leaders of releases up to 0.7.0 also repeat each published message as a note with the flag
- * is_marked, until the node answers that it follows their feeds:
+ * is_flagged, until the node answers that it follows their feeds:
  *
  *   u8 KV_NOTE_FOLLOWS
  */
@@ -59,7 +59,7 @@ room_in(const struct kv_node_report *report)
 }
 
 uint64_t
-kv_relay_room(struct kv_shards *shards, uint64_t own_bytes)
+kv_notes_room(struct kv_shards *shards, uint64_t own_bytes)
 {
     uint64_t now_ns = skein_now_ns(), least_bytes = UINT64_MAX;
     if (own_bytes != shards->reported_room_bytes)
@@ -75,7 +75,7 @@ kv_relay_room(struct kv_shards *shards, uint64_t own_bytes)
 }
 
 void
-kv_relay_on_note(void *owner, uint32_t from, bool is_marked, struct bytes note)
+kv_notes_receive(void *owner, uint32_t from, bool is_flagged, struct bytes note)
 {
     struct kv_shards *shards = owner;
     if (note.count > 0 && note.data[0] == KV_FANOUT_TAG) {
@@ -83,7 +83,7 @@ kv_relay_on_note(void *owner, uint32_t from, bool is_marked, struct bytes note)
             kv_fanout_on_frame(shards->of[0]->server, from, note);
         return;
     }
-    if (is_marked && shards->of[0]->partitions) {
+    if (is_flagged && shards->of[0]->partitions) {
         partition_note(shards->of[0]->partitions, from, false,
                        bytes_borrow(&(uint8_t){KV_NOTE_FOLLOWS}, 1), (struct bytes){0});
     } else if (note.count >= NOTE_BYTES && note.data[0] == KV_NOTE_SHORTAGE &&
@@ -106,7 +106,7 @@ root_has_keys(const struct partition_map *map)
 }
 
 uint8_t
-kv_relay_shortage(struct kv_shards *shards, uint8_t own, uint32_t *out_node)
+kv_notes_shortage(struct kv_shards *shards, uint8_t own, uint32_t *out_node)
 {
     struct partition_shard *partitions = shards->of[0]->partitions;
     uint64_t now_ns = skein_now_ns();
@@ -196,7 +196,7 @@ are_held_by(const struct owners *owners, uint32_t node)
 }
 
 struct kv_short_node
-kv_relay_find_short(struct kv_shards *shards, struct kv_slots slots)
+kv_notes_find_short(struct kv_shards *shards, struct kv_slots slots)
 {
     const struct kv_node_reports *reports = &shards->reports;
     const struct owners owners = owners_of(shards, slots);
@@ -212,7 +212,7 @@ kv_relay_find_short(struct kv_shards *shards, struct kv_slots slots)
 }
 
 uint64_t
-kv_relay_holders_room(void *owner, struct kv_slots slots)
+kv_notes_holders_room(void *owner, struct kv_slots slots)
 {
     const struct kv_shards *shards = owner;
     const struct kv_node_reports *reports = &shards->reports;

@@ -53,7 +53,7 @@ msg_xpub_on_filter(struct msg_peer *peer, bool add, enum topic_kind kind, const 
                    size_t count)
 {
     struct skein_msg_socket *socket = peer->socket;
-    if (!socket->relays_filters || socket->closing)
+    if (!socket->is_xpub_or_xsub || socket->closing)
         return;
     if (kind == TOPIC_DOTTED)
         count = topic_pattern_prefix(filter, count);
@@ -77,15 +77,15 @@ msg_xpub_on_filter(struct msg_peer *peer, bool add, enum topic_kind kind, const 
     msg_inbox_commit(socket, peer->lane, message);
     /* In a proxy the XSUB gets the change at once, so that both sockets see changes in the same
      * order. */
-    if (socket->relay.upstream && !apply(socket->relay.upstream, message) && add)
+    if (socket->proxy_state.upstream && !apply(socket->proxy_state.upstream, message) && add)
         msg_xpub_ask_again(socket, TOPIC_PREFIX, prefix);
 }
 
 void
 msg_xpub_ask_again(struct skein_msg_socket *socket, enum topic_kind kind, struct skein_bytes filter)
 {
-    if (socket->relay.upstream)
-        msg_filters_repeat(socket->relay.upstream, filter.data,
+    if (socket->proxy_state.upstream)
+        msg_filters_repeat(socket->proxy_state.upstream, filter.data,
                            kind == TOPIC_DOTTED ? topic_pattern_prefix(filter.data, filter.count)
                                                 : filter.count);
 }
@@ -110,15 +110,15 @@ void
 msg_xpub_link(struct skein_msg_socket *socket, struct skein_msg_socket *xsub)
 {
     const struct msg_lane *lane = &socket->inbox.common;
-    socket->relay.upstream = xsub;
+    socket->proxy_state.upstream = xsub;
     for (size_t i = 0; i < lane->count; i++) {
         struct skein_msg *message = msg_lane_at(lane, i);
         if (is_filter(message) && !(message->flags & MSG_APPLIED))
             apply(xsub, message);
     }
-    if (!socket->relay.has_unasked)
+    if (!socket->proxy_state.has_unasked)
         return;
-    socket->relay.has_unasked = false;
+    socket->proxy_state.has_unasked = false;
     uint64_t serial = ++socket->shared->serial;
     for (size_t i = 0; i < socket->peers.count; i++)
         ask_for_unasked(socket->peers.ready[i], serial);
@@ -158,8 +158,8 @@ void
 msg_xsub_on_refusal(struct skein_msg_socket *socket, enum msg_refusal reason,
                     struct skein_bytes prefix, const char *why)
 {
-    const struct skein_msg_socket *xpub = socket->relay.downstream;
-    if (!xpub || xpub->relay.upstream != socket)
+    const struct skein_msg_socket *xpub = socket->proxy_state.downstream;
+    if (!xpub || xpub->proxy_state.upstream != socket)
         return;
     struct upstream_refusal refusal = {.reason = reason, .prefix_bytes = prefix.count};
     snprintf(refusal.why, sizeof(refusal.why), "behind the proxy, %s", why);

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-#include "kv/machine/rehearsal.h"
+#include "kv/machine/dry_run.h"
 
 #include <string.h>
 
@@ -23,7 +23,7 @@
  * the quick time limit. */
 #define SCRIPT_STEPS_MAX (4 * KV_SCRIPT_QUICK_STEPS)
 
-struct rehearsal {
+struct dry_run {
     const struct upcoming *upcoming;
     bool is_aside;
     struct keyspace start;  /* the keyspace as of the snapshot */
@@ -49,39 +49,39 @@ struct rehearsal {
 };
 
 static bool
-writes(const struct rehearsal *rehearsal)
+writes(const struct dry_run *dry_run)
 {
-    return rehearsal->upcoming->kind != UPCOMING_QUERY;
+    return dry_run->upcoming->kind != UPCOMING_QUERY;
 }
 
 /* ---- steps ---- */
 
 static void
-begin_step(struct rehearsal *rehearsal)
+begin_step(struct dry_run *dry_run)
 {
-    skein_assert(rehearsal->keys.failure == 0);
-    rehearsal->before = rehearsal->keys;
-    if (!writes(rehearsal))
+    skein_assert(dry_run->keys.failure == 0);
+    dry_run->before = dry_run->keys;
+    if (!writes(dry_run))
         return;
-    table_overlay_limit(rehearsal->keys.table, rehearsal->pass.overlay_bytes_max);
-    table_overlay_mark(rehearsal->keys.table);
+    table_overlay_limit(dry_run->keys.table, dry_run->pass.overlay_bytes_max);
+    table_overlay_savepoint(dry_run->keys.table);
 }
 
 /* A step that has failed is undone, so that the next one finds a consistent state. **Returns**
  * whether it has succeeded. */
 static bool
-end_step(struct rehearsal *rehearsal)
+end_step(struct dry_run *dry_run)
 {
-    struct keyspace *keys = &rehearsal->keys;
+    struct keyspace *keys = &dry_run->keys;
     if (keys->failure == 0) {
-        if (writes(rehearsal))
+        if (writes(dry_run))
             table_overlay_keep(keys->table);
         return true;
     }
-    rehearsal->pass.is_over |= keys->failure != -SKEIN_EAGAIN && keys->failure != -SKEIN_ENOMEM;
-    if (writes(rehearsal) && table_overlay_undo(keys->table) < 0)
-        rehearsal->pass.is_over = true;
-    *keys = rehearsal->before;
+    dry_run->pass.is_over |= keys->failure != -SKEIN_EAGAIN && keys->failure != -SKEIN_ENOMEM;
+    if (writes(dry_run) && table_overlay_undo(keys->table) < 0)
+        dry_run->pass.is_over = true;
+    *keys = dry_run->before;
     return false;
 }
 
@@ -113,12 +113,12 @@ read_due(struct keyspace *keys, size_t head_bytes, uint64_t *left)
 /* Reads the keys that will expire in any of the batches. Expiry itself cannot find them, because it
  * stops at the first page that is not in memory. */
 static void
-read_expired(struct rehearsal *rehearsal)
+read_expired(struct dry_run *dry_run)
 {
-    struct keyspace *keys = &rehearsal->keys;
-    uint64_t key_count = rehearsal->upcoming->count * EXPIRE_COUNT_MAX;
-    uint64_t hash_count = rehearsal->upcoming->count * EXPIRE_FIELDS_MAX;
-    begin_step(rehearsal);
+    struct keyspace *keys = &dry_run->keys;
+    uint64_t key_count = dry_run->upcoming->count * EXPIRE_COUNT_MAX;
+    uint64_t hash_count = dry_run->upcoming->count * EXPIRE_FIELDS_MAX;
+    begin_step(dry_run);
     for (keys->db = 0; keys->db < KV_DB_COUNT; keys->db++) {
         if (keys->dbs[keys->db].expiring_count > 0)
             read_due(keys, kv_row_index_key(keys, 0, (struct kv_arg){0}), &key_count);
@@ -126,190 +126,190 @@ read_expired(struct rehearsal *rehearsal)
             read_due(keys, kv_row_fields_key(keys, 0, (struct kv_arg){0}), &hash_count);
     }
     keys->db = 0;
-    rehearsal->pass.expiry_has_missed = !end_step(rehearsal);
+    dry_run->pass.expiry_has_missed = !end_step(dry_run);
 }
 
 static void
-expire(struct rehearsal *rehearsal)
+expire(struct dry_run *dry_run)
 {
-    if (rehearsal->pass.expiry_has_missed || rehearsal->pass.is_over)
+    if (dry_run->pass.expiry_has_missed || dry_run->pass.is_over)
         return;
-    begin_step(rehearsal);
-    kv_keyspace_expire(&rehearsal->keys, EXPIRE_COUNT_MAX);
-    kv_fields_expire(&rehearsal->keys, EXPIRE_FIELDS_MAX);
-    rehearsal->pass.expiry_has_missed = !end_step(rehearsal);
+    begin_step(dry_run);
+    kv_keyspace_expire(&dry_run->keys, EXPIRE_COUNT_MAX);
+    kv_fields_expire(&dry_run->keys, EXPIRE_FIELDS_MAX);
+    dry_run->pass.expiry_has_missed = !end_step(dry_run);
 }
 
 static void
-collect(struct rehearsal *rehearsal)
+collect(struct dry_run *dry_run)
 {
-    struct keyspace *keys = &rehearsal->keys;
-    if (keys->garbage_count == 0 || rehearsal->pass.garbage_has_missed || rehearsal->pass.is_over)
+    struct keyspace *keys = &dry_run->keys;
+    if (keys->garbage_count == 0 || dry_run->pass.garbage_has_missed || dry_run->pass.is_over)
         return;
-    begin_step(rehearsal);
+    begin_step(dry_run);
     kv_keyspace_collect(keys, COLLECT_COUNT + 2 * keys->new_page_count);
-    rehearsal->pass.garbage_has_missed = !end_step(rehearsal);
+    dry_run->pass.garbage_has_missed = !end_step(dry_run);
 }
 
 /* ---- commands ---- */
 
 static void
-begin_script(struct rehearsal *rehearsal, const struct kv_exec *exec)
+begin_script(struct dry_run *dry_run, const struct kv_exec *exec)
 {
-    struct kv_scripting *scripting = &rehearsal->scripting;
+    struct kv_scripting *scripting = &dry_run->scripting;
     scripting->room_bytes = kv_budget_bytes(scripting->process_bytes_max, KV_BUDGET_SCRIPT_OUTPUT);
     kv_batch_begin(&scripting->writes, exec->limits);
 }
 
 static void
-run_command(struct rehearsal *rehearsal, struct kv_exec *exec, uint32_t argc)
+run_command(struct dry_run *dry_run, struct kv_exec *exec, uint32_t argc)
 {
-    const struct kv_arg *argv = rehearsal->argv;
+    const struct kv_arg *argv = dry_run->argv;
     const struct kv_command *command = kv_data_command_find(argv[0]);
     if (!command || command->edition > exec->edition || !kv_command_arity_ok(command, argc))
         return;
     kv_machine_running_name = argv[0].data;
     uint64_t expected_us = kv_command_expected_us(exec->keys, argv, argc);
-    if (exec->keys->failure || (rehearsal->is_aside && expected_us > ASIDE_US_MAX))
+    if (exec->keys->failure || (dry_run->is_aside && expected_us > ASIDE_US_MAX))
         return;
     if (expected_us > 0)
         table_pulse_beat(expected_us / 1000);
     if (command->script)
-        begin_script(rehearsal, exec);
-    rehearsal->reply.count = 0;
-    if (command->kind == KV_WRITE && !writes(rehearsal))
+        begin_script(dry_run, exec);
+    dry_run->reply.count = 0;
+    if (command->kind == KV_WRITE && !writes(dry_run))
         (void)kv_noop_holds(exec, command, argv, argc);
     else
         kv_exec_run(exec, command, argv, argc);
-    rehearsal->pass.expected_us += expected_us;
-    rehearsal->pass.is_over |= rehearsal->pass.expected_us > EXPECTED_US_MAX;
-    exec->keys->command_count += writes(rehearsal);
+    dry_run->pass.expected_us += expected_us;
+    dry_run->pass.is_over |= dry_run->pass.expected_us > EXPECTED_US_MAX;
+    exec->keys->command_count += writes(dry_run);
 }
 
 static void
-run_commands(struct rehearsal *rehearsal, struct kv_batch_reader *reader, struct kv_exec *exec)
+run_commands(struct dry_run *dry_run, struct kv_batch_reader *reader, struct kv_exec *exec)
 {
     uint32_t argc;
-    while (!exec->stopped && !rehearsal->pass.is_over &&
-           kv_batch_next(reader, &rehearsal->argv, &rehearsal->argv_capacity, &argc) == 0) {
-        size_t number = rehearsal->pass.command_count++;
-        if (number == rehearsal->done.count)
-            wire_put_u8(&rehearsal->done, false);
-        if (rehearsal->done.data[number])
+    while (!exec->stopped && !dry_run->pass.is_over &&
+           kv_batch_next(reader, &dry_run->argv, &dry_run->argv_capacity, &argc) == 0) {
+        size_t number = dry_run->pass.command_count++;
+        if (number == dry_run->done.count)
+            wire_put_u8(&dry_run->done, false);
+        if (dry_run->done.data[number])
             continue;
         exec->keys->db = reader->context.db;
         exec->resp3 = reader->context.resp3;
         exec->admin = reader->context.admin;
         exec->rules = reader->context.rules;
-        begin_step(rehearsal);
-        run_command(rehearsal, exec, argc);
-        bool has_succeeded = end_step(rehearsal);
+        begin_step(dry_run);
+        run_command(dry_run, exec, argc);
+        bool has_succeeded = end_step(dry_run);
         /* Queries never stop early, so that each query has the same number in every pass. */
-        exec->stopped &= has_succeeded && writes(rehearsal);
+        exec->stopped &= has_succeeded && writes(dry_run);
         /* A random read is repeated in every pass, because its choice depends on the reads before
          * it. */
-        rehearsal->done.data[number] =
-            has_succeeded && !writes(rehearsal) && exec->keys->drawn == rehearsal->before.drawn;
+        dry_run->done.data[number] =
+            has_succeeded && !writes(dry_run) && exec->keys->drawn == dry_run->before.drawn;
     }
 }
 
 /* Runs @batch as kv_machine_apply, kv_machine_query or the resolver would. */
 static void
-run_batch(struct rehearsal *rehearsal, struct bytes batch)
+run_batch(struct dry_run *dry_run, struct bytes batch)
 {
     static const enum kv_script_mode modes[] = {[UPCOMING_APPLY] = KV_SCRIPT_REPLAY,
                                                 [UPCOMING_QUERY] = KV_SCRIPT_QUERY,
                                                 [UPCOMING_RESOLVE] = KV_SCRIPT_RESOLVE};
-    const struct upcoming *upcoming = rehearsal->upcoming;
-    struct keyspace *keys = &rehearsal->keys;
+    const struct upcoming *upcoming = dry_run->upcoming;
+    struct keyspace *keys = &dry_run->keys;
     struct kv_batch_reader reader;
-    if (kv_batch_open(&reader, batch) < 0 || reader.edition > rehearsal->edition_max)
+    if (kv_batch_open(&reader, batch) < 0 || reader.edition > dry_run->edition_max)
         return;
     if (upcoming->kind == UPCOMING_RESOLVE &&
         kv_machine_resolver.is_needed(batch, upcoming->edition))
         reader.edition = kv_script_edition(reader.edition, upcoming->edition);
-    if (writes(rehearsal)) {
-        expire(rehearsal);
+    if (writes(dry_run)) {
+        expire(dry_run);
         kv_plain_before_write(keys, reader.edition);
     }
     enum kv_script_mode mode = modes[upcoming->kind];
     if (mode == KV_SCRIPT_RESOLVE && keys->plain.is_on)
         mode = KV_SCRIPT_REPLAY;
-    kv_scripting_begin(&rehearsal->scripting, mode, &rehearsal->command, false);
-    rehearsal->scripting.steps_max = SCRIPT_STEPS_MAX;
+    kv_scripting_begin(&dry_run->scripting, mode, &dry_run->command, false);
+    dry_run->scripting.steps_max = SCRIPT_STEPS_MAX;
     struct kv_exec exec = {.keys = keys,
                            .limits = &reader.limits,
                            .edition = reader.edition,
-                           .group_edition = (uint8_t)rehearsal->command.edition,
-                           .scripting = rehearsal->is_aside ? NULL : &rehearsal->scripting,
-                           .out = &rehearsal->reply,
+                           .group_edition = (uint8_t)dry_run->command.edition,
+                           .scripting = dry_run->is_aside ? NULL : &dry_run->scripting,
+                           .out = &dry_run->reply,
                            .out_bytes_max = reader.limits.reply_bytes_max};
     if (kv_room_is_limited(keys->room))
         kv_machine_limit_query(&exec, 0);
     keys->new_page_count = 0;
-    run_commands(rehearsal, &reader, &exec);
-    keys->time_ms = rehearsal->start.time_ms; /* KV_FETCH_AT changes the time */
-    if (writes(rehearsal))
-        collect(rehearsal);
+    run_commands(dry_run, &reader, &exec);
+    keys->time_ms = dry_run->start.time_ms; /* KV_FETCH_AT changes the time */
+    if (writes(dry_run))
+        collect(dry_run);
 }
 
 static void
 run_pass(void *arg, struct table *view)
 {
-    struct rehearsal *rehearsal = arg;
-    struct keyspace *keys = &rehearsal->keys;
-    *keys = rehearsal->start;
+    struct dry_run *dry_run = arg;
+    struct keyspace *keys = &dry_run->keys;
+    *keys = dry_run->start;
     keys->table = view;
-    rehearsal->pass = (struct pass){0};
-    rehearsal->scripting.run_count = rehearsal->script_run_count;
-    if (writes(rehearsal)) {
+    dry_run->pass = (struct pass){0};
+    dry_run->scripting.run_count = dry_run->script_run_count;
+    if (writes(dry_run)) {
         if (table_overlay_open(&keys->table, view) < 0)
             return;
         if (kv_room_is_limited(keys->room))
-            rehearsal->pass.overlay_bytes_max = kv_room_own(keys->room) / 2 + KV_ROOM_SMALL_BYTES;
-        read_expired(rehearsal);
+            dry_run->pass.overlay_bytes_max = kv_room_own(keys->room) / 2 + KV_ROOM_SMALL_BYTES;
+        read_expired(dry_run);
     }
-    for (size_t i = 0; i < rehearsal->upcoming->count && !rehearsal->pass.is_over; i++)
-        run_batch(rehearsal, rehearsal->upcoming->commands[i]);
+    for (size_t i = 0; i < dry_run->upcoming->count && !dry_run->pass.is_over; i++)
+        run_batch(dry_run, dry_run->upcoming->commands[i]);
     /* Fetch the next expiries too, because the log's timer and reads will ask for them next. */
-    if (!rehearsal->pass.is_over && !rehearsal->is_aside) {
+    if (!dry_run->pass.is_over && !dry_run->is_aside) {
         (void)kv_keyspace_next_expiry_ms(keys);
         (void)kv_fields_next_expiry_ms(keys);
     }
-    if (writes(rehearsal))
+    if (writes(dry_run))
         keys->table->ops->close(keys->table);
 }
 
 /* Borrows the machine's interpreter, with its compiled scripts. That is safe because only the
  * driver runs scripts. */
 static void
-borrow_scripting(struct rehearsal *rehearsal, const struct kv_scripting *own)
+borrow_scripting(struct dry_run *dry_run, const struct kv_scripting *own)
 {
-    rehearsal->script_run_count = own->run_count;
-    rehearsal->scripting = (struct kv_scripting){.vm = own->vm,
-                                                 .slots = own->slots,
-                                                 .now_ns = own->now_ns,
-                                                 .listener = &rehearsal->start.listener,
-                                                 .process_bytes_max = own->process_bytes_max,
-                                                 .pool = own->pool,
-                                                 .is_rehearsal = true};
+    dry_run->script_run_count = own->run_count;
+    dry_run->scripting = (struct kv_scripting){.vm = own->vm,
+                                               .slots = own->slots,
+                                               .now_ns = own->now_ns,
+                                               .listener = &dry_run->start.listener,
+                                               .process_bytes_max = own->process_bytes_max,
+                                               .pool = own->pool,
+                                               .is_dry_run = true};
     /* Look up the slots now, because their owner is freed if its replica begins to close while a
      * pass waits for the disk. */
     if (own->find_slots)
-        rehearsal->scripting.slots = own->find_slots(own->owner);
+        dry_run->scripting.slots = own->find_slots(own->owner);
 }
 
 static void
-rehearse(struct machine *machine, const struct upcoming *upcoming, bool is_aside)
+run_passes(struct machine *machine, const struct upcoming *upcoming, bool is_aside)
 {
     if (machine->keys.loading || machine->keys.failure || !table_is_cold(machine->keys.table))
         return;
-    struct rehearsal *rehearsal = mem_zalloc(sizeof(*rehearsal));
-    struct keyspace *start = &rehearsal->start;
-    rehearsal->upcoming = upcoming;
-    rehearsal->is_aside = is_aside;
-    rehearsal->edition_max = machine->edition_max;
-    rehearsal->command.edition = upcoming->kind == UPCOMING_APPLY ? 0 : upcoming->edition;
+    struct dry_run *dry_run = mem_zalloc(sizeof(*dry_run));
+    struct keyspace *start = &dry_run->start;
+    dry_run->upcoming = upcoming;
+    dry_run->is_aside = is_aside;
+    dry_run->edition_max = machine->edition_max;
+    dry_run->command.edition = upcoming->kind == UPCOMING_APPLY ? 0 : upcoming->edition;
     *start = machine->keys;
     start->scratch = mem_alloc(TABLE_KEY_BYTES_MAX);
     start->listener = (struct keyspace_listener){0};
@@ -317,34 +317,34 @@ rehearse(struct machine *machine, const struct upcoming *upcoming, bool is_aside
     start->usage = NULL;
     start->expires_soon = NULL;
     start->locks = NULL;
-    if (writes(rehearsal))
+    if (writes(dry_run))
         kv_keyspace_advance(start, upcoming->time_ms);
     else
         start->query_ms = upcoming->now_ms;
     if (!is_aside)
-        borrow_scripting(rehearsal, machine->scripting);
-    table_rehearse(machine->keys.table, run_pass, rehearsal, !is_aside);
+        borrow_scripting(dry_run, machine->scripting);
+    table_dry_run(machine->keys.table, run_pass, dry_run, !is_aside);
     if (!is_aside)
-        machine->scripting->vm = rehearsal->scripting.vm;
-    rehearsal->scripting.vm = NULL;
-    kv_scripting_deinit(&rehearsal->scripting);
-    wire_writer_deinit(&rehearsal->reply);
-    wire_writer_deinit(&rehearsal->done);
-    mem_free(rehearsal->argv);
+        machine->scripting->vm = dry_run->scripting.vm;
+    dry_run->scripting.vm = NULL;
+    kv_scripting_deinit(&dry_run->scripting);
+    wire_writer_deinit(&dry_run->reply);
+    wire_writer_deinit(&dry_run->done);
+    mem_free(dry_run->argv);
     mem_free(start->scratch);
-    mem_free(rehearsal);
+    mem_free(dry_run);
 }
 
 void
-kv_rehearse(struct machine *machine, const struct upcoming *upcoming)
+kv_dry_run(struct machine *machine, const struct upcoming *upcoming)
 {
-    rehearse(machine, upcoming, false);
+    run_passes(machine, upcoming, false);
 }
 
 void
-kv_rehearse_aside(struct machine *machine, struct bytes batch, uint64_t now_ms)
+kv_dry_run_aside(struct machine *machine, struct bytes batch, uint64_t now_ms)
 {
-    rehearse(machine, &(struct upcoming){UPCOMING_QUERY, &batch, 1, .now_ms = now_ms}, true);
+    run_passes(machine, &(struct upcoming){UPCOMING_QUERY, &batch, 1, .now_ms = now_ms}, true);
 }
 
 bool

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-#include "kv/server/barrier.h"
+#include "kv/server/shortcut_gate.h"
 
 #include "base/mem.h"
 #include "cluster/partition/node.h"
@@ -8,7 +8,7 @@
 #include "skein/shard.h"
 #include "skein/timer.h"
 
-/* A barrier costs a log entry in each partition, and fails as long as any is down. */
+/* Opening the gate costs a log entry in each partition, and fails as long as any is down. */
 #define PAUSE_NS UINT64_C(1000000000)
 
 static uint64_t
@@ -21,7 +21,7 @@ serial_of(struct kv_server *server)
 }
 
 static void
-barrier_main(void *arg)
+open_gate_main(void *arg)
 {
     struct kv_server *server = arg;
     uint64_t serial = serial_of(server);
@@ -40,33 +40,33 @@ barrier_main(void *arg)
         bytes_unref(&calls[i].call.reply);
     }
     if (is_passed)
-        server->barrier.serial = serial;
-    server->barrier.next_ns = skein_deadline_in(PAUSE_NS);
+        server->shortcuts.serial = serial;
+    server->shortcuts.next_ns = skein_deadline_in(PAUSE_NS);
     wire_writer_deinit(&batch);
     mem_free(calls);
 }
 
 bool
-kv_barrier_is_passed(struct kv_server *server)
+kv_shortcut_gate_is_open(struct kv_server *server)
 {
-    struct kv_barrier *barrier = &server->barrier;
-    if (barrier->serial == serial_of(server))
+    struct kv_shortcut_gate *shortcuts = &server->shortcuts;
+    if (shortcuts->serial == serial_of(server))
         return true;
-    if (skein_now_ns() >= barrier->next_ns &&
-        skein_spawn(&barrier->fiber, "barrier", barrier_main, server, SKEIN_STACK_SMALL) == 0)
-        barrier->next_ns = SKEIN_NEVER;
+    if (skein_now_ns() >= shortcuts->next_ns &&
+        skein_spawn(&shortcuts->fiber, "barrier", open_gate_main, server, SKEIN_STACK_SMALL) == 0)
+        shortcuts->next_ns = SKEIN_NEVER;
     return false;
 }
 
 void
-kv_barrier_init(struct kv_barrier *barrier)
+kv_shortcut_gate_init(struct kv_shortcut_gate *shortcuts)
 {
-    skein_scope_init(&barrier->fiber);
+    skein_scope_init(&shortcuts->fiber);
 }
 
 void
-kv_barrier_deinit(struct kv_barrier *barrier)
+kv_shortcut_gate_deinit(struct kv_shortcut_gate *shortcuts)
 {
-    skein_scope_cancel(&barrier->fiber);
-    skein_scope_join(&barrier->fiber);
+    skein_scope_cancel(&shortcuts->fiber);
+    skein_scope_join(&shortcuts->fiber);
 }

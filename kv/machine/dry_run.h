@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-#ifndef KV_REHEARSAL_H
-#define KV_REHEARSAL_H
+#ifndef KV_DRY_RUN_H
+#define KV_DRY_RUN_H
 
 #include "kv/machine/machine_internal.h"
 #include "replica/upcoming.h"
@@ -8,18 +8,18 @@
 /*
  * On a cold table, commands are first run on a scratch copy, only to bring the pages that they read
  * into memory (table/cold.h). That covers any command, script and upkeep without knowing its rows.
- * Such a dry run (kv_rehearse) changes nothing, reports nothing, and ignores its failures.
+ * Such a dry run (kv_dry_run) changes nothing, reports nothing, and ignores its failures.
  */
 
 /* kv_warm_named_keys - read the rows of the keys that these batches name. A dry run or a view
  * would find the keys of one command only one after another, and so would read their neighbours
  * ahead in vain. The table must be cold. Suspends. */
 void kv_warm_named_keys(struct machine *machine, const struct bytes *batches, size_t count);
-/* kv_rehearse - make a dry run of the batches that the driver is about to run. Suspends. */
-void kv_rehearse(struct machine *machine, const struct upcoming *upcoming);
-/* kv_rehearse_aside - fetch together the rows that the commands of @batch read first. Call it
+/* kv_dry_run - make a dry run of the batches that the driver is about to run. Suspends. */
+void kv_dry_run(struct machine *machine, const struct upcoming *upcoming);
+/* kv_dry_run_aside - fetch together the rows that the commands of @batch read first. Call it
  * before kv_machine_query_snapshot. Suspends. */
-void kv_rehearse_aside(struct machine *machine, struct bytes batch, uint64_t now_ms);
+void kv_dry_run_aside(struct machine *machine, struct bytes batch, uint64_t now_ms);
 
 /* kv_ask_or_assume - the answer to @question, or true if that needs the disk. It does not
  * suspend. The table must be cold. */
