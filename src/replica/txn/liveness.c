@@ -10,15 +10,10 @@
 #include "base/sometimes.h"
 #include "base/units.h"
 #include "replica/session/sessions.h"
+#include "replica/slow_line.h"
 #include "replica/txn/parts.h"
 #include "skein/error.h"
 #include "skein/shard.h"
-
-/* From this round trip on, the line may be a home's. At 500 kbit/s, the commands reach a leader and
- * then two followers at this rate. The usual time of a round covers their first bytes. */
-#define DISTANT_NS (5 * MS_NS)
-#define DISTANT_BYTES_PER_MS 16u
-#define DISTANT_FREE_BYTES 4096u
 
 static size_t
 find_silent(const struct txn_coordinator *coordinator, uint32_t partition)
@@ -77,15 +72,13 @@ txn_timeout_ms(struct txn_coordinator *coordinator, enum timeout kind)
     return (uint32_t)(timeouts_ns(timeouts, kind) / MS_NS);
 }
 
-/* A round that gave up earlier would only make the next attempt queue the same bytes again. */
 uint32_t
 txn_slow_line_ms(const struct txn *txn)
 {
     struct txn_coordinator *coordinator = txn->coordinator;
-    if (txn->command_bytes <= DISTANT_FREE_BYTES || !coordinator->timeouts ||
-        coordinator->timeouts(coordinator).round_trip_ns < DISTANT_NS)
+    if (txn->command_bytes <= SLOW_LINE_FREE_BYTES || !coordinator->timeouts)
         return 0;
-    uint64_t ms = (txn->command_bytes - DISTANT_FREE_BYTES) / DISTANT_BYTES_PER_MS;
+    uint64_t ms = slow_line_ms(coordinator->timeouts(coordinator), txn->command_bytes);
     return (uint32_t)amount_min(ms, amount_less(txn->deadline_ns, skein_now_ns()) / MS_NS);
 }
 

@@ -12,6 +12,7 @@
 #include "replica/inspect.h"
 #include "replica/locks/protocol.h"
 #include "replica/reconfig/steer.h"
+#include "replica/slow_line.h"
 #include "replica/timeouts.h"
 #include "skein/timer.h"
 
@@ -352,7 +353,8 @@ begin(struct partition_shard *shard, struct attempt *attempt, uint64_t now_ns, u
                                ? SECOND_NS + attempt->patience_ns
                                : attempt->patience_ns
                                      << (attempt->count < 16 ? attempt->count / 2 : 8);
-    patience_ns += call->call.command.count * PEER_PATH_NS_PER_BYTE;
+    patience_ns += call->call.command.count * PEER_PATH_NS_PER_BYTE +
+                   slow_line_ms(partition_timeouts(shard), call->call.command.count) * MS_NS;
     bool is_brief = delivery_is_repeatable(&attempt->delivery) && call->op != PARTITION_SERVE;
     attempt->until_ns =
         is_brief && patience_ns < deadline_ns - now_ns ? now_ns + patience_ns : deadline_ns;
