@@ -129,7 +129,10 @@ detour_target(struct replica *replica, uint32_t leader, uint64_t now_ns)
         detour->avoided = leader;
         detour->avoided_until_ns = now_ns + AVOIDED_TIMEOUTS * timeout_ns(replica);
     }
-    bool stays = detour->active && leader == detour->avoided && now_ns < detour->avoided_until_ns;
+    /* A detour that has not even given its token may be far slower than a leader that answers. */
+    const struct peer *peer = detour->active ? host_peer(replica->host, detour->node) : NULL;
+    bool stays =
+        peer && peer->token != 0 && leader == detour->avoided && now_ns < detour->avoided_until_ns;
     if ((elects && !may_guess(replica)) || (is_connected && !is_avoided && !stays)) {
         detour->active = false;
         return leader;

@@ -68,9 +68,40 @@ test_turns(void **state)
     assert_int_equal(target(0, 0, now_ns + TIMEOUT_NS), 4);
 }
 
+/* Lets the leader be mute for a moment, and returns the node that was chosen for the detour. */
+static struct peer *
+suspect_leader(uint64_t now_ns)
+{
+    struct path_evidence *evidence = &host_peer(&host, LEADER)->path;
+    *evidence =
+        (struct path_evidence){.unanswered_count = 100, .asked_ns = now_ns, .last_ns = now_ns};
+    uint32_t node = target(LEADER, 0, now_ns);
+    assert_int_not_equal(node, LEADER);
+    assert_int_equal(target(LEADER, 0, now_ns), node);
+    *evidence = (struct path_evidence){0};
+    return host_peer(&host, node);
+}
+
+static void
+test_stays_only_on_a_detour_that_answers(void **state)
+{
+    uint64_t now_ns = 100 * TIMEOUT_NS;
+    connected_mask = ~0u;
+    struct peer *peer = suspect_leader(now_ns);
+    assert_int_equal(target(LEADER, 0, now_ns), LEADER);
+    peer->token = 1; /* too late */
+    assert_int_equal(target(LEADER, 0, now_ns), LEADER);
+
+    peer = suspect_leader(now_ns);
+    peer->token = 1;
+    assert_int_equal(target(LEADER, 0, now_ns + 4 * TIMEOUT_NS - 1), peer->node);
+    assert_int_equal(target(LEADER, 0, now_ns + 4 * TIMEOUT_NS), LEADER);
+}
+
 int
 main(void)
 {
-    const struct CMUnitTest tests[] = {cmocka_unit_test(test_turns)};
+    const struct CMUnitTest tests[] = {cmocka_unit_test(test_turns),
+                                       cmocka_unit_test(test_stays_only_on_a_detour_that_answers)};
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
