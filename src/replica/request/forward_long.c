@@ -17,6 +17,7 @@
 #include "replica/send/outbox.h"
 #include "replica/state/replica.h"
 #include "replica/timeouts.h"
+#include "skein/error.h"
 #include "skein/shard.h"
 
 #define PIECE_BYTES ((size_t)4 << 20)
@@ -176,6 +177,11 @@ forward_long_on_piece(const struct request_attempt *attempt, struct bytes piece)
     struct long_reply *one = find(host, attempt->target, session, attempt->id);
     if (!one && offset == 0)
         one = add(host, attempt->target, session, attempt->id, wire_load(piece.data + 8, 8));
+    if (!one && offset == 0) { /* there is no room, and an inquiry cannot bring so long a reply */
+        struct delivery_event end = {DELIVERY_ON_END, attempt->id, -SKEIN_EUNKNOWN};
+        forward_step(attempt->request, end, (struct bytes){0});
+        return;
+    }
     if (!one || offset != one->done_bytes || count > one->total_bytes - offset)
         return;
     memcpy(one->buf->data + offset, piece.data + PIECE_HEAD_BYTES, count);

@@ -506,18 +506,19 @@ call_on_piece(struct partition_shard *shard, const struct mesh_head *head, struc
              at = wire_load(body.data + 16, 8), total = wire_load(body.data + 24, 8),
              count = body.count - 32;
     const struct partition_options *options = &shard->host->options;
-    if (at == 0 && options->hooks->has_room && !options->hooks->has_room(options->owner, total)) {
-        bool writes = attempt->call->call.kind == REPLICA_WRITE;
-        take_status(shard, attempt, id, writes ? -SKEIN_EUNKNOWN : -SKEIN_EBUSY, (struct bytes){0});
-        return;
-    }
     /* A repeated read can be answered twice, and the later reply then replaces the earlier. */
     if (at == 0 && total <= UINT32_MAX) {
+        bool fits = !options->hooks->has_room || options->hooks->has_room(options->owner, total);
         mem_free(attempt->pieces.buf);
-        attempt->pieces.buf = bytes_try_new(total);
+        attempt->pieces.buf = fits ? bytes_try_new(total) : NULL;
         attempt->pieces.tag = tag;
         attempt->pieces.received_bytes = 0;
         attempt->pieces.total_bytes = total;
+        if (!attempt->pieces.buf) {
+            int status = attempt->call->call.kind == REPLICA_WRITE ? -SKEIN_EUNKNOWN : -SKEIN_EBUSY;
+            take_status(shard, attempt, id, status, (struct bytes){0});
+            return;
+        }
     }
     if (!attempt->pieces.buf || tag != attempt->pieces.tag ||
         at != attempt->pieces.received_bytes || count > attempt->pieces.total_bytes - at)

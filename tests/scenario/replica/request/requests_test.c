@@ -237,10 +237,8 @@ REPLICA_SCENARIO(pieces_arrive, 2)
     static const struct {
         uint64_t offset, total_bytes, bytes;
         bool is_taken;
-    } rows[] = {{0, 30, 0},        {10, 30, 10},       {0, UINT64_C(1) << 32, 10},
-                {0, 30, 10, true}, {0, 30, 10},        {20, 30, 10},
-                {10, 30, 21},      {10, 30, 10, true}, {20, 30, 0},
-                {20, 30, 9, true}};
+    } rows[] = {{0, 30, 0},   {10, 30, 10},       {0, 30, 10, true}, {0, 30, 10},      {20, 30, 10},
+                {10, 30, 21}, {10, 30, 10, true}, {20, 30, 0},       {20, 30, 9, true}};
     const uint64_t *asked_count = &fixture.sent[2][ENVELOPE_FORWARD].count;
     uint8_t piece[16 + 30] = {[16] = 7};
     struct call call;
@@ -260,6 +258,14 @@ REPLICA_SCENARIO(pieces_arrive, 2)
     wire_store(piece, 29, 8);
     forward_long_on_piece(&request->attempt, bytes_borrow(piece, 16 + 1));
     EXPECT(has_replied(&call, 30, 7) && list_is_empty(&origin->host->forwarding.long_replies));
+
+    /* A reply that finds no room ends the write at once, and not at its deadline. */
+    begin(origin, REPLICA_WRITE, 1, &call);
+    request = LIST_ENTRY(origin->forwarded.next, struct request, link);
+    wire_store(piece, 0, 8);
+    wire_store(piece + 8, UINT64_C(1) << 32, 8);
+    forward_long_on_piece(&request->attempt, bytes_borrow(piece, 16 + 10));
+    EXPECT(call.is_done && call.status == -SKEIN_EUNKNOWN);
 }
 
 /* The leader sends ahead of what has arrived, by four pieces at most. */
