@@ -12,6 +12,7 @@
 #include "replica/inspect.h"
 #include "replica/locks/protocol.h"
 #include "replica/reconfig/steer.h"
+#include "replica/slow_line.h"
 #include "replica/timeouts.h"
 #include "skein/timer.h"
 
@@ -352,7 +353,8 @@ begin(struct partition_shard *shard, struct attempt *attempt, uint64_t now_ns, u
                                ? SECOND_NS + attempt->patience_ns
                                : attempt->patience_ns
                                      << (attempt->count < 16 ? attempt->count / 2 : 8);
-    patience_ns += call->call.command.count * PEER_PATH_NS_PER_BYTE;
+    patience_ns += call->call.command.count * PEER_PATH_NS_PER_BYTE +
+                   slow_line_ms(partition_timeouts(shard), call->call.command.count) * MS_NS;
     bool is_brief = delivery_is_repeatable(&attempt->delivery) && call->op != PARTITION_SERVE;
     attempt->until_ns =
         is_brief && patience_ns < deadline_ns - now_ns ? now_ns + patience_ns : deadline_ns;
@@ -504,18 +506,19 @@ call_on_piece(struct partition_shard *shard, const struct mesh_head *head, struc
              at = wire_load(body.data + 16, 8), total = wire_load(body.data + 24, 8),
              count = body.count - 32;
     const struct partition_options *options = &shard->host->options;
-    if (at == 0 && options->hooks->has_room && !options->hooks->has_room(options->owner, total)) {
-        bool writes = attempt->call->call.kind == REPLICA_WRITE;
-        take_status(shard, attempt, id, writes ? -SKEIN_EUNKNOWN : -SKEIN_EBUSY, (struct bytes){0});
-        return;
-    }
     /* A repeated read can be answered twice, and the later reply then replaces the earlier. */
     if (at == 0 && total <= UINT32_MAX) {
+        bool fits = !options->hooks->has_room || options->hooks->has_room(options->owner, total);
         mem_free(attempt->pieces.buf);
-        attempt->pieces.buf = bytes_try_new(total);
+        attempt->pieces.buf = fits ? bytes_try_new(total) : NULL;
         attempt->pieces.tag = tag;
         attempt->pieces.received_bytes = 0;
         attempt->pieces.total_bytes = total;
+        if (!attempt->pieces.buf) {
+            int status = attempt->call->call.kind == REPLICA_WRITE ? -SKEIN_EUNKNOWN : -SKEIN_EBUSY;
+            take_status(shard, attempt, id, status, (struct bytes){0});
+            return;
+        }
     }
     if (!attempt->pieces.buf || tag != attempt->pieces.tag ||
         at != attempt->pieces.received_bytes || count > attempt->pieces.total_bytes - at)
