@@ -28,8 +28,6 @@
 #include "skein/error.h"
 #include "skein/shard.h"
 
-#define BYTES_PER_MS 4096u /* a round gets 1 ms more per this many bytes of commands */
-#define DOUBLINGS_MAX 6u
 #define WHOLE_AFTER_CONFLICTS 6u
 #define STACK_CALL_COUNT 4u
 #define MANY_ROUNDS 32u
@@ -76,50 +74,11 @@ struct round {
     bool is_read;               /* the queries go as plain reads */
 };
 
-/* Returns a round's initial time limit while locks are held. Participants wait twice as long. */
-static uint32_t
-first_round_ms(const struct txn *txn)
-{
-    return txn_timeout_ms(txn->coordinator, TIMEOUT_ROUND);
-}
-
-/* Returns how long a round may take, which doubles with each earlier timeout. The doubling stops at
- * the deadline, because attempts can fail in quick succession. More time would gain nothing, and
- * would keep the keys locked for minutes if this node then crashed. */
-static uint32_t
-round_ms(const struct txn *txn)
-{
-    uint32_t ms = txn->patience_ms ? txn->patience_ms / 2 + 1 : first_round_ms(txn);
-    ms += (uint32_t)(txn->command_bytes / BYTES_PER_MS);
-    for (uint32_t i = 0; i < txn->timeout_count && i < DOUBLINGS_MAX; i++) {
-        ms *= 2;
-        if (skein_deadline_in(ms * MS_NS) >= txn->deadline_ns)
-            break;
-    }
-    return ms + txn_slow_line_ms(txn);
-}
-
-/* How long participants wait for the next request. Renewals make a longer wait unnecessary, unless
- * they have already failed this transaction, or wait behind its commands on a slow line. */
-static uint32_t
-asked_patience_ms(const struct txn *txn)
-{
-    bool is_renewed = txn->renews_locks && !txn->has_lost_locks;
-    return is_renewed ? 2 * first_round_ms(txn) + txn_slow_line_ms(txn) : 2 * round_ms(txn);
-}
-
 static void
 note_lost_locks(struct txn *txn)
 {
     txn->has_lost_locks = true;
     txn->timeout_count++;
-}
-
-static uint64_t
-round_deadline_ns(const struct txn *txn)
-{
-    uint64_t deadline_ns = skein_deadline_in(round_ms(txn) * MS_NS);
-    return deadline_ns < txn->deadline_ns ? deadline_ns : txn->deadline_ns;
 }
 
 static struct replica_call
@@ -149,7 +108,7 @@ call_of(struct txn *txn, const struct round *round, struct txn_part *part)
             txn_put_lock(&locks, part->locks[i]);
         request.generation = part->generation;
         request.step = ++part->step;
-        request.patience_ms = asked_patience_ms(txn);
+        request.patience_ms = txn_asked_patience_ms(txn);
         request.locks = txn_view(&locks);
         request.queries = txn_view(&part->queries);
         request.commands = part->stored;
@@ -249,7 +208,7 @@ judge_failure(struct txn *txn, struct txn_part *part)
         return part->status;
     /* Report a timeout if many rounds have used up the time: this partition is not at fault. */
     if (txn->round_count > MANY_ROUNDS &&
-        txn->round_begun_ns + first_round_ms(txn) * MS_NS > txn->deadline_ns)
+        txn->round_begun_ns + txn_first_round_ms(txn) * MS_NS > txn->deadline_ns)
         return -SKEIN_ETIMEDOUT;
     sometimes("txn.participant_silent");
     part->is_silent = true;
@@ -369,9 +328,9 @@ lock_in_parallel(struct txn *txn, struct bytes participants)
         return -SKEIN_ENOMEM;
     /* Renew the locks unless this is a final LOCK of the usual length, which ends well before the
      * participants time out. */
-    if (participants.count == 0 || round_ms(txn) > first_round_ms(txn))
+    if (participants.count == 0 || txn_round_ms(txn) > txn_first_round_ms(txn))
         txn_start_renewal(txn);
-    call_chosen(txn, &round, 0, txn->part_count, round_deadline_ns(txn));
+    call_chosen(txn, &round, 0, txn->part_count, txn_round_deadline_ns(txn));
     for_each_part (part, txn) {
         if (!part->is_chosen)
             continue;
@@ -401,7 +360,7 @@ lock_in_order(struct txn *txn, struct bytes participants)
         call_chosen(txn, &round, i, 1, deadline_ns);
         rc = judge_lock(txn, txn->parts[i]);
         if (txn->phase == TXN_PHASE_READING)
-            deadline_ns = round_deadline_ns(txn);
+            deadline_ns = txn_round_deadline_ns(txn);
         txn->phase = TXN_PHASE_LOCKING;
         txn_start_renewal(txn);
     }
@@ -496,35 +455,13 @@ txn_peek(struct txn *txn)
      * No locks are held, so waiting until the deadline blocks no other transaction. */
     bool may_be_slow = txn->phase == TXN_PHASE_READING && txn->timeout_count > 0;
     call_chosen(txn, &(struct round){.is_read = true}, 0, txn->part_count,
-                may_be_slow ? txn->deadline_ns : round_deadline_ns(txn));
+                may_be_slow ? txn->deadline_ns : txn_round_deadline_ns(txn));
     for_each_part (part, txn)
         if (part->is_chosen && part->status < 0)
             rc = worse(rc, judge_failure(txn, part));
     if (rc == 0)
         txn_allow(txn, skein_now_ns() - begun_ns);
     return rc;
-}
-
-void
-txn_allow(struct txn *txn, uint64_t took_ns)
-{
-    uint64_t patience_ms = 4 * (took_ns / MS_NS);
-    if (took_ns < first_round_ms(txn) * MS_NS / 2 || txn->deadline_ns >= SKEIN_NEVER - took_ns)
-        return;
-    txn->deadline_ns += took_ns;
-    if (patience_ms > txn->patience_ms && patience_ms <= UINT32_MAX >> DOUBLINGS_MAX)
-        txn->patience_ms = (uint32_t)patience_ms;
-}
-
-void
-txn_extend(struct txn *txn, uint64_t ns)
-{
-    uint64_t deadline_ns = skein_deadline_in(ns), patience_ms = ns / MS_NS;
-    if (deadline_ns > txn->deadline_ns)
-        txn->deadline_ns = deadline_ns;
-    if (patience_ms / 2 > first_round_ms(txn) && patience_ms > txn->patience_ms &&
-        patience_ms <= UINT32_MAX >> DOUBLINGS_MAX)
-        txn->patience_ms = (uint32_t)patience_ms;
 }
 
 /* Chooses every part for the next round, and appends the list of participants to @out. */
@@ -575,7 +512,7 @@ abort_all(struct txn *txn)
         part->is_chosen = part->may_hold;
     skein_shield(true);
     call_chosen(txn, &(struct round){{TXN_ABORT}}, 0, txn->part_count,
-                skein_deadline_in(first_round_ms(txn) * MS_NS));
+                skein_deadline_in(txn_first_round_ms(txn) * MS_NS));
     skein_shield(false);
     for_each_part (part, txn) {
         were_held &= !part->may_hold || (part->status == 0 && part->reply.verdict == TXN_HELD);
@@ -634,7 +571,7 @@ txn_commit(struct txn *txn)
     audit_act(AUDIT_ACT_DECIDES, NULL, txn, 0);
     struct wire_writer participants = {0};
     uint64_t deadline_ns =
-        skein_deadline_in((first_round_ms(txn) + txn->command_bytes / BYTES_PER_MS) * MS_NS);
+        skein_deadline_in((txn_first_round_ms(txn) + txn_commands_ms(txn)) * MS_NS);
     bool are_frozen = true, are_committed = true;
     deadline_ns = deadline_ns > txn->deadline_ns ? deadline_ns : txn->deadline_ns;
     choose_all(txn, true, &participants);

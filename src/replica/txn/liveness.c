@@ -5,12 +5,10 @@
  * participants that it is alive, so that they can recover soon after its death, however long its
  * work takes. Safety depends on neither mechanism.
  */
-#include "base/amount.h"
 #include "base/mem.h"
 #include "base/sometimes.h"
 #include "base/units.h"
 #include "replica/session/sessions.h"
-#include "replica/slow_line.h"
 #include "replica/txn/parts.h"
 #include "skein/error.h"
 #include "skein/shard.h"
@@ -70,16 +68,6 @@ txn_timeout_ms(struct txn_coordinator *coordinator, enum timeout kind)
     if (coordinator->timeouts)
         timeouts = coordinator->timeouts(coordinator);
     return (uint32_t)(timeouts_ns(timeouts, kind) / MS_NS);
-}
-
-uint32_t
-txn_slow_line_ms(const struct txn *txn)
-{
-    struct txn_coordinator *coordinator = txn->coordinator;
-    if (txn->command_bytes <= SLOW_LINE_FREE_BYTES || !coordinator->timeouts)
-        return 0;
-    uint64_t ms = slow_line_ms(coordinator->timeouts(coordinator), txn->command_bytes);
-    return (uint32_t)amount_min(ms, amount_less(txn->deadline_ns, skein_now_ns()) / MS_NS);
 }
 
 /* Returns the end of the pause between two lock renewals, or of one renewal. Both fit into the

@@ -26,8 +26,26 @@ void txn_set_silent(struct txn_coordinator *coordinator, uint32_t partition, boo
 void txn_start_renewal(struct txn *txn);
 void txn_stop_renewal(struct txn *txn);
 
-/* txn_slow_line_ms - the time that the commands may need on a slow line, up to the deadline. It is
- * 0 on a LAN. */
-uint32_t txn_slow_line_ms(const struct txn *txn);
+/* ---- patience.c ---- */
+
+/* txn_first_round_ms - a round's initial time limit while locks are held. Participants wait twice
+ * as long. */
+uint32_t txn_first_round_ms(const struct txn *txn);
+
+/* txn_round_ms - how long a round may take, which doubles with each earlier timeout. The doubling
+ * stops at the deadline, because attempts can fail in quick succession. More time would gain
+ * nothing, and would keep the keys locked for minutes if this node then crashed. */
+uint32_t txn_round_ms(const struct txn *txn);
+
+/* txn_asked_patience_ms - how long participants wait for the next request. Renewals make a longer
+ * wait unnecessary, unless they have already failed this transaction, or wait behind its commands
+ * on a slow line. */
+uint32_t txn_asked_patience_ms(const struct txn *txn);
+
+/* txn_round_deadline_ns - the end of a round that begins now. */
+uint64_t txn_round_deadline_ns(const struct txn *txn);
+
+/* txn_commands_ms - the time that a round gets for the size of the commands, even on a LAN. */
+uint32_t txn_commands_ms(const struct txn *txn);
 
 #endif

@@ -1,0 +1,82 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* How long a coordinator waits for a round, and how long it asks its participants to wait. */
+#include "base/amount.h"
+#include "base/units.h"
+#include "replica/slow_line.h"
+#include "replica/txn/parts.h"
+#include "skein/shard.h"
+
+#define BYTES_PER_MS 4096u /* a round gets 1 ms more per this many bytes of commands */
+#define DOUBLINGS_MAX 6u
+
+/* The time that the commands may need on a slow line, up to the deadline. It is 0 on a LAN. */
+static uint32_t
+transit_ms(const struct txn *txn)
+{
+    struct txn_coordinator *coordinator = txn->coordinator;
+    if (txn->command_bytes <= SLOW_LINE_FREE_BYTES || !coordinator->timeouts)
+        return 0;
+    uint64_t ms = slow_line_ms(coordinator->timeouts(coordinator), txn->command_bytes);
+    return (uint32_t)amount_min(ms, amount_less(txn->deadline_ns, skein_now_ns()) / MS_NS);
+}
+
+uint32_t
+txn_commands_ms(const struct txn *txn)
+{
+    return (uint32_t)(txn->command_bytes / BYTES_PER_MS);
+}
+
+uint32_t
+txn_first_round_ms(const struct txn *txn)
+{
+    return txn_timeout_ms(txn->coordinator, TIMEOUT_ROUND);
+}
+
+uint32_t
+txn_round_ms(const struct txn *txn)
+{
+    uint32_t ms = txn->patience_ms ? txn->patience_ms / 2 + 1 : txn_first_round_ms(txn);
+    ms += txn_commands_ms(txn);
+    for (uint32_t i = 0; i < txn->timeout_count && i < DOUBLINGS_MAX; i++) {
+        ms *= 2;
+        if (skein_deadline_in(ms * MS_NS) >= txn->deadline_ns)
+            break;
+    }
+    return ms + transit_ms(txn);
+}
+
+uint32_t
+txn_asked_patience_ms(const struct txn *txn)
+{
+    bool is_renewed = txn->renews_locks && !txn->has_lost_locks;
+    return is_renewed ? 2 * txn_first_round_ms(txn) + transit_ms(txn) : 2 * txn_round_ms(txn);
+}
+
+uint64_t
+txn_round_deadline_ns(const struct txn *txn)
+{
+    uint64_t deadline_ns = skein_deadline_in(txn_round_ms(txn) * MS_NS);
+    return deadline_ns < txn->deadline_ns ? deadline_ns : txn->deadline_ns;
+}
+
+void
+txn_allow(struct txn *txn, uint64_t took_ns)
+{
+    uint64_t patience_ms = 4 * (took_ns / MS_NS);
+    if (took_ns < txn_first_round_ms(txn) * MS_NS / 2 || txn->deadline_ns >= SKEIN_NEVER - took_ns)
+        return;
+    txn->deadline_ns += took_ns;
+    if (patience_ms > txn->patience_ms && patience_ms <= UINT32_MAX >> DOUBLINGS_MAX)
+        txn->patience_ms = (uint32_t)patience_ms;
+}
+
+void
+txn_extend(struct txn *txn, uint64_t ns)
+{
+    uint64_t deadline_ns = skein_deadline_in(ns), patience_ms = ns / MS_NS;
+    if (deadline_ns > txn->deadline_ns)
+        txn->deadline_ns = deadline_ns;
+    if (patience_ms / 2 > txn_first_round_ms(txn) && patience_ms > txn->patience_ms &&
+        patience_ms <= UINT32_MAX >> DOUBLINGS_MAX)
+        txn->patience_ms = (uint32_t)patience_ms;
+}
