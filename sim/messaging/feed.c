@@ -13,28 +13,37 @@ struct feed feed;
 
 /* ---- publishers ---- */
 
+/* Publishes once on each of @topics, and gives up on those that are left after @patience_ns. */
 static void
-publish(struct watched *pub, uint32_t topic, uint64_t patience_ns)
+publish_batch(struct watched *pub, const uint32_t *topics, size_t count, uint64_t patience_ns)
 {
-    uint8_t buffer[BODY_BYTES_MAX];
-    char text[TOPIC_BYTES];
+    char texts[BATCH_COUNT_MAX][TOPIC_BYTES];
     /* Without suspending, so that the model has the publications in their true order. */
     for (uint64_t until_ns = skein_deadline_in(patience_ns); skein_now_ns() < until_ns;) {
-        uint32_t id = feed.count + 1;
-        struct skein_msg message = body_make(id, buffer);
-        message.topic = topic_name(topic, text);
-        if (skein_msg_send_batch(pub->socket, &message, 1, SKEIN_MSG_NOW) == 1) {
-            note("%u publishes %u of %s", pub->port, id, text);
+        struct skein_msg *messages = batch_make(feed.count + 1, count);
+        for (size_t i = 0; i < count; i++)
+            messages[i].topic = topic_name(topics[i], texts[i]);
+        int rc = skein_msg_send_batch(pub->socket, messages, count, SKEIN_MSG_NOW);
+        for (int i = 0; i < rc; i++, count--) {
+            uint32_t id = feed.count + 1, topic = *topics++;
+            note("%u publishes %u of %s", pub->port, id, texts[i]);
             feed.log[id].topic = (uint16_t)topic;
             feed.log[id].socket_count = feed.socket_counts[topic % feed.publisher_count];
             feed.log[id].previous = feed.latest[topic];
             feed.latest[topic] = feed.count = id;
-            return;
         }
+        if (count == 0)
+            return;
         if (!nap(20 * MS_NS))
             return;
     }
     JUDGE(run.phase != PHASE_FINAL, "a publisher is still blocked");
+}
+
+static void
+publish(struct watched *pub, uint32_t topic, uint64_t patience_ns)
+{
+    publish_batch(pub, &topic, 1, patience_ns);
 }
 
 static int
@@ -50,9 +59,16 @@ publish_burst(struct watched *pub, const struct actor *actor)
     uint32_t own_count = feed.topic_count / feed.publisher_count;
     /* Some topics change often, and the others are known only by their last values. */
     uint32_t span = below(4) == 0 ? own_count : 3;
-    for (uint64_t count = 1 + below(below(8) == 0 ? 120 : 8); count > 0; count--)
-        if (feed.count < PUBLICATION_COUNT_MAX - 2 * TOPIC_COUNT_MAX)
-            publish(pub, (uint32_t)below(span) * feed.publisher_count + actor->number, 50 * MS_NS);
+    size_t left_count = 1 + below(below(8) == 0 ? 120 : 8);
+    for (size_t count; left_count > 0; left_count -= count) {
+        uint32_t topics[BATCH_COUNT_MAX];
+        count = batch_count(left_count);
+        if (feed.count + count > PUBLICATION_COUNT_MAX - 2 * TOPIC_COUNT_MAX)
+            return;
+        for (size_t i = 0; i < count; i++)
+            topics[i] = (uint32_t)below(span) * feed.publisher_count + actor->number;
+        publish_batch(pub, topics, count, 50 * MS_NS);
+    }
 }
 
 static void

@@ -116,6 +116,7 @@ run_seed(const struct skein_sim_options *options, struct skein_sim_result *out_r
     run.heartbeat_ns = draw(2) == 0 ? 0 : 400 * MS_NS;
     run.scenario = scenarios[options->seed / 2 % BASE_COUNT_OF(scenarios)];
     run.scenario->build();
+    run.has_batches = draw(3) > 0;
     return skein_sim_run(options, out_result);
 }
 

@@ -36,19 +36,19 @@ list_peer(void *arg, const struct skein_msg_peer_info *info)
 }
 
 static void
-send_to_all(struct watched *hub)
+send_to_all(struct watched *hub, size_t count)
 {
-    uint8_t buffer[BODY_BYTES_MAX];
     struct peer_list list = {.count = mesh.hub != SKEIN_MSG_ROUTER};
-    struct skein_msg message = body_make(++mesh.count, buffer);
-    message.tag = mesh.count;
+    struct skein_msg *messages = batch_make(mesh.count + 1, count);
+    mesh.count += (uint32_t)count;
     if (mesh.hub == SKEIN_MSG_ROUTER)
         skein_msg_peers_visit(hub->socket, list_peer, &list);
     for (size_t i = 0; i < list.count; i++) {
-        message.peer = list.peers[i];
-        int rc = skein_msg_send_batch(hub->socket, &message, 1, SKEIN_NEVER);
-        JUDGE(rc == 1 || mesh.hub == SKEIN_MSG_ROUTER || skein_cancelled(),
-              "sending failed with %s", skein_error_name(rc));
+        for (size_t j = 0; j < count; j++)
+            messages[j].peer = list.peers[i];
+        int rc = skein_msg_send_batch(hub->socket, messages, count, SKEIN_NEVER);
+        JUDGE(rc == (int)count || mesh.hub == SKEIN_MSG_ROUTER || skein_cancelled(),
+              "sending %zu messages returned %d", count, rc);
     }
 }
 
@@ -77,11 +77,15 @@ hub_main(struct actor *actor)
     JUDGE(skein_spawn(&hub.scope, "receive", hub_receive, &hub, SKEIN_STACK_LARGE) == 0 ||
               skein_cancelled(),
           "a fiber cannot start");
-    while (run.phase == PHASE_BUSY && nap(100 * MS_NS))
-        for (uint64_t count = below(20); count > 0 && mesh.count < MESSAGE_COUNT_MAX - 2; count--)
-            send_to_all(&hub);
+    while (run.phase == PHASE_BUSY && nap(100 * MS_NS)) {
+        for (size_t left_count = below(20), count; left_count > 0; left_count -= count) {
+            count = batch_count(left_count);
+            if (mesh.count + count <= MESSAGE_COUNT_MAX - 2)
+                send_to_all(&hub, count);
+        }
+    }
     if (await_phase(PHASE_FINAL)) {
-        send_to_all(&hub);
+        send_to_all(&hub, 1);
         mesh.final_id = mesh.count;
     }
     skein_sleep(SKEIN_NEVER);

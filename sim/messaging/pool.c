@@ -71,21 +71,25 @@ take_replies(struct watched *client, uint64_t deadline_ns)
 }
 
 static void
-send_job(struct watched *client)
+send_jobs(struct watched *client, size_t count)
 {
-    uint8_t buffer[BODY_BYTES_MAX];
-    struct job *job = &pool.jobs[pool.count];
-    struct skein_msg message = body_make(pool.count, buffer);
-    *job = (struct job){.is_final = run.phase == PHASE_FINAL};
-    message.tag = pool.count;
-    if (pool.has_deadlines && !job->is_final && below(2) == 0) {
-        uint64_t time_ns = 1 + below(600 * MS_NS);
-        message.deadline_ns = skein_deadline_in(time_ns);
-        job->deadline_ns = true_ns() + time_ns;
+    bool is_final = run.phase == PHASE_FINAL;
+    if (pool.count + count > JOB_COUNT_MAX - (is_final ? 0 : 64))
+        return;
+    struct skein_msg *messages = batch_make(pool.count, count);
+    for (size_t i = 0; i < count; i++) {
+        struct job *job = &pool.jobs[pool.count + i];
+        *job = (struct job){.is_final = is_final};
+        if (pool.has_deadlines && !is_final && below(2) == 0) {
+            uint64_t time_ns = 1 + below(600 * MS_NS);
+            messages[i].deadline_ns = skein_deadline_in(time_ns);
+            job->deadline_ns = true_ns() + time_ns;
+        }
     }
-    if (skein_msg_send_batch(client->socket, &message, 1, SKEIN_MSG_NOW) == 1) {
-        pool.count++;
-        pool.final_count += job->is_final;
+    int rc = skein_msg_send_batch(client->socket, messages, count, SKEIN_MSG_NOW);
+    if (rc > 0) {
+        pool.count += (uint32_t)rc;
+        pool.final_count += is_final ? (uint32_t)rc : 0;
     }
 }
 
@@ -103,9 +107,11 @@ client_main(struct actor *actor)
         attach(&client, pool.dealer, 0, false, 0);
     while (!skein_cancelled()) {
         bool sends = run.phase == PHASE_BUSY || (run.phase == PHASE_FINAL && pool.final_count < 20);
-        for (uint64_t count = sends ? below(12) : 0; count > 0; count--)
-            if (pool.count < JOB_COUNT_MAX - (run.phase == PHASE_BUSY ? 64 : 0))
-                send_job(&client);
+        for (size_t left_count = sends ? below(12) : 0, count; left_count > 0;
+             left_count -= count) {
+            count = batch_count(left_count);
+            send_jobs(&client, count);
+        }
         take_replies(&client, skein_deadline_in(1 + below((sends ? 150 : 900) * MS_NS)));
     }
     watched_close(&client);
@@ -134,6 +140,7 @@ work(struct watched *worker, const struct skein_msg *message)
 {
     uint32_t id = body_id(message->body, JOB_COUNT_MAX);
     struct job *job = &pool.jobs[id];
+    JUDGE(id < pool.count, "job %u arrived, although sending it had failed", id);
     JUDGE(!job->is_done, "job %u was done twice", id);
     JUDGE(job->deadline_ns == 0 || message->deadline_ns != 0, "job %u has lost its deadline", id);
     JUDGE(run.has_faults || job->deadline_ns == 0 ||

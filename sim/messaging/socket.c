@@ -24,6 +24,19 @@ body_make(uint32_t id, uint8_t buffer[BODY_BYTES_MAX])
     return skein_msg_of(buffer, count);
 }
 
+struct skein_msg *
+batch_make(uint32_t first_id, size_t count)
+{
+    static uint8_t buffers[BATCH_COUNT_MAX][BODY_BYTES_MAX];
+    static struct skein_msg messages[BATCH_COUNT_MAX];
+    skein_assert(count <= BATCH_COUNT_MAX);
+    for (uint32_t i = 0; i < count; i++) {
+        messages[i] = body_make(first_id + i, buffers[i]);
+        messages[i].tag = first_id + i;
+    }
+    return messages;
+}
+
 uint32_t
 body_id(struct skein_bytes body, uint32_t limit)
 {

@@ -20,6 +20,7 @@
 #define MACHINE_COUNT 5
 #define ACTOR_COUNT_MAX 24
 #define BODY_BYTES_MAX 5000
+#define BATCH_COUNT_MAX 20
 
 #define JUDGE(condition, ...) ((condition) ? (void)0 : skein_sim_fail(run.sim, __VA_ARGS__))
 
@@ -52,7 +53,7 @@ extern struct run {
     const struct scenario *scenario;
     struct prng prng; /* for the topology */
     FILE *trace;
-    bool has_faults;
+    bool has_faults, has_batches;
     uint64_t heartbeat_ns; /* 0 for the default */
     enum phase phase;
     struct actor actors[ACTOR_COUNT_MAX];
@@ -96,6 +97,9 @@ int attach(struct watched *watched, const struct actor *owner, unsigned offset, 
 
 /* body_make - a message whose size and bytes follow from @id, so that any mix-up shows. */
 struct skein_msg body_make(uint32_t id, uint8_t buffer[BODY_BYTES_MAX]);
+/* batch_make - @count such messages from @first_id on, each with its id as its tag. They last until
+ * the next call, so only one sender of a run may suspend while it sends them. */
+struct skein_msg *batch_make(uint32_t first_id, size_t count);
 /* body_id - check such a body. **Returns** its id, which is below @limit. */
 uint32_t body_id(struct skein_bytes body, uint32_t limit);
 
@@ -103,6 +107,16 @@ static inline uint64_t
 below(uint64_t limit)
 {
     return skein_random() % limit;
+}
+
+/* **Returns** how many of @left_count messages to pass to one call. */
+static inline size_t
+batch_count(size_t left_count)
+{
+    if (!run.has_batches)
+        return 1;
+    size_t count = 1 + below(BATCH_COUNT_MAX);
+    return count < left_count ? count : left_count;
 }
 
 /* The machines' monotonic clocks differ, but no seed lets their wall clocks jump. */
