@@ -24,6 +24,7 @@ publish_batch(struct watched *pub, const uint32_t *topics, size_t count, uint64_
         for (size_t i = 0; i < count; i++)
             messages[i].topic = topic_name(topics[i], texts[i]);
         int rc = skein_msg_send_batch(pub->socket, messages, count, SKEIN_MSG_NOW);
+        skein_assert(rc <= (int)count);
         for (int i = 0; i < rc; i++, count--) {
             uint32_t id = feed.count + 1, topic = *topics++;
             note("%u publishes %u of %s", pub->port, id, texts[i]);
@@ -61,7 +62,7 @@ publish_burst(struct watched *pub, const struct actor *actor)
     uint32_t span = below(4) == 0 ? own_count : 3;
     size_t left_count = 1 + below(below(8) == 0 ? 120 : 8);
     for (size_t count; left_count > 0; left_count -= count) {
-        uint32_t topics[BATCH_COUNT_MAX];
+        uint32_t topics[BATCH_COUNT_MAX] = {0};
         count = batch_count(left_count);
         if (feed.count + count > PUBLICATION_COUNT_MAX - 2 * TOPIC_COUNT_MAX)
             return;
