@@ -7,16 +7,26 @@
 #include "base/sometimes.h"
 #include "raft/inspect.h"
 #include "replica/membership/indexes.h"
+#include "replica/peer_table.h"
 #include "replica/snapshot/send.h"
 #include "replica/state/log.h"
 
 /* This much is held however small the state is, because the state may yet grow. */
 #define HELD_BYTES_MIN (UINT64_C(64) << 10)
+/* Enough for a transfer's questions, and for the windows of the snapshot and of the entries after
+ * it to double to their full size (base/link_window.h). */
+#define SLOW_START_ROUND_TRIPS 32u
 
 static struct wal_extent
 extent_at(const struct replica *replica, uint64_t index)
 {
     return wal_extent(replica->host->wal, replica->log_group, index, replica->checkpoint.index);
+}
+
+static bool
+has_entries_after(struct wal_extent extent, uint64_t index)
+{
+    return extent.first_index != 0 && extent.first_index <= index + 1;
 }
 
 uint64_t
@@ -32,8 +42,7 @@ log_hold_has_lost(const struct replica *replica, uint64_t index)
     raft_log_base(replica->raft, &base_index, &base_term);
     if (index >= base_index || index >= replica->checkpoint.index)
         return false;
-    uint64_t first_index = extent_at(replica, index).first_index;
-    return first_index == 0 || first_index > index + 1;
+    return !has_entries_after(extent_at(replica, index), index);
 }
 
 /* Whether the disk has the entries above @index, within @bytes_max. They pin the other Raft groups'
@@ -49,7 +58,7 @@ can_hold(const struct replica *replica, uint64_t index, uint64_t bytes_max)
      * has two groups for each. */
     uint64_t group_count = options->log ? (stats.group_count + 1) / 2 : stats.group_count;
     uint64_t slack_bytes = options->catchup_log_bytes + 2 * options->segment_bytes;
-    if (extent.first_index == 0 || extent.first_index > index + 1 || extent.after_bytes > bytes_max)
+    if (!has_entries_after(extent, index) || extent.after_bytes > bytes_max)
         return false;
     /* Small writes are padded to whole blocks, which must not cost a running transfer its log. */
     if (group_count == 1 && replica->hold.transfer_count > 0)
@@ -67,6 +76,24 @@ can_hold_for_absent(struct replica *replica)
     uint64_t state_bytes = state_stream_expected_bytes(replica);
     return can_hold(replica, replica->hold.index,
                     state_bytes ? state_bytes + HELD_BYTES_MIN : catchup_bytes);
+}
+
+/* However small the state is, a transfer leaves the follower several round trips behind, and so
+ * would the next one. Such a lag does not show that the follower is too slow, so only the disk's
+ * room limits the hold. */
+static bool
+can_hold_for_transfer(struct snapshot_send *send, uint64_t index)
+{
+    const struct replica *replica = send->replica;
+    uint64_t now_ns = skein_now_ns();
+    if (index >= send->lag_index) {
+        send->lag_index = replica->applied_index;
+        send->lag_since_ns = now_ns;
+    }
+    uint64_t round_trip_ns = peer_table_round_trip_ns(replica_peer_table(replica), send->node);
+    if (now_ns - send->lag_since_ns < SLOW_START_ROUND_TRIPS * round_trip_ns)
+        return has_entries_after(extent_at(replica, index), index);
+    return can_hold(replica, index, send->held_bytes_max);
 }
 
 static void
@@ -108,11 +135,11 @@ lowest_needed(struct replica *replica)
         advance(replica, is_known ? start : start - (start - replica->hold.index) * 3 / 4);
     uint64_t lowest = replica->hold.index < start ? replica->hold.index : start;
     for (uint32_t i = 0; i < replica->host->peer_count; i++) {
-        const struct snapshot_send *send = view_at(replica, i)->send;
+        struct snapshot_send *send = view_at(replica, i)->send;
         if (!send || send->done || send->held_bytes_max == 0)
             continue;
         uint64_t index = snapshot_send_position(send);
-        if (index < lowest && can_hold(replica, index, send->held_bytes_max))
+        if (can_hold_for_transfer(send, index) && index < lowest)
             lowest = index;
     }
     return lowest;

@@ -112,7 +112,9 @@ struct snapshot_send {
     uint64_t log_index;      /* without a snapshot, the entries above this are sent */
     uint64_t log_bytes;      /* the bytes that this group had logged up to the snapshot */
     uint64_t held_bytes_max; /* how much log the transfer may keep on disk; 0 if it holds none */
-    uint64_t succeeded_ns;   /* 0 unless the transfer has succeeded */
+    /* What this node had applied at a recent moment, by which the follower's lag is timed. */
+    uint64_t lag_index, lag_since_ns;
+    uint64_t succeeded_ns; /* 0 unless the transfer has succeeded */
     struct follower_log follower;
     struct snapshot_source source;
     struct snapshot_chunks chunks;

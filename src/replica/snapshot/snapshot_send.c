@@ -97,6 +97,7 @@ hold_log(struct snapshot_send *send, uint64_t index)
     uint64_t state_bytes = state_stream_expected_bytes(replica);
     uint64_t least = replica->host->options.catchup_log_bytes;
     send->log_index = index;
+    send->lag_index = 0;
     send->held_bytes_max =
         1 + log_hold_bytes_after(replica, index) + (state_bytes > least ? state_bytes : least);
     log_hold_update(replica);

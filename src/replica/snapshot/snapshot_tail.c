@@ -10,8 +10,10 @@
  * - Entries are sent again only if the follower has rejected an empty append that followed them.
  */
 #include <inttypes.h>
+#include <string.h>
 
 #include "base/amount.h"
+#include "base/mem.h"
 #include "base/sometimes.h"
 #include "raft/inspect.h"
 #include "replica/send/outbox.h"
@@ -120,6 +122,19 @@ known_term(const struct tail *tail, uint64_t index)
     return raft_entry_term(replica->raft, index);
 }
 
+/* Reads at most one segment's entries, from @from on and below @first_in_memory. */
+static int
+read_segment(struct tail *tail, uint64_t from, uint64_t first_in_memory,
+             struct wal_group_recovery *out_run)
+{
+    int rc = wal_read(tail->replica->host->wal, tail->replica->log_group, from, out_run);
+    while (rc == 0 && out_run->entry_count > 0 &&
+           out_run->entries[out_run->entry_count - 1].index >= first_in_memory)
+        bytes_unref(&out_run->entries[--out_run->entry_count].data);
+    tail->moved_ns = skein_now_ns(); /* time spent reading the disk is not the follower's silence */
+    return rc == 0 && out_run->entry_count == 0 ? -SKEIN_ENOTFOUND : rc;
+}
+
 /* Reads the next entries above @index, and the entry @index itself if its term is unknown. */
 static int
 read_run(struct tail *tail, uint64_t index, uint64_t first_in_memory)
@@ -131,12 +146,41 @@ read_run(struct tail *tail, uint64_t index, uint64_t first_in_memory)
     tail->index = index - skipped;
     tail->term = term;
     tail->accepted = tail->sent = skipped;
-    int rc = wal_read(tail->replica->host->wal, tail->replica->log_group, tail->index + 1, run);
-    while (rc == 0 && run->entry_count > 0 &&
-           run->entries[run->entry_count - 1].index >= first_in_memory)
-        bytes_unref(&run->entries[--run->entry_count].data);
-    tail->moved_ns = skein_now_ns(); /* time spent reading the disk is not the follower's silence */
-    return rc == 0 && run->entry_count == 0 ? -SKEIN_ENOTFOUND : rc;
+    return read_segment(tail, tail->index + 1, first_in_memory, run);
+}
+
+/* Adds the next segment's entries to the run, and drops the accepted ones. A segment may have
+ * little of this Raft group, so waiting for the follower after each would leave a long link idle.
+ */
+static int
+extend_run(struct tail *tail, uint64_t first_in_memory)
+{
+    struct wal_group_recovery *run = &tail->run, next = {0};
+    skein_assert(tail->accepted < tail->sent && tail->sent == run->entry_count);
+    uint64_t from = run->entries[run->entry_count - 1].index + 1;
+    if (from >= first_in_memory)
+        return 0;
+    int rc = read_segment(tail, from, first_in_memory, &next);
+    if (rc < 0) {
+        wal_group_recovery_deinit(&next);
+        return rc == -SKEIN_ENOTFOUND ? 0 : rc; /* read_run decides when they are due */
+    }
+    for (size_t i = 0; i < tail->accepted; i++) {
+        tail->index = run->entries[i].index;
+        tail->term = run->entries[i].term;
+        bytes_unref(&run->entries[i].data);
+    }
+    size_t kept = run->entry_count - tail->accepted;
+    struct raft_entry *entries = mem_alloc((kept + next.entry_count) * sizeof *entries);
+    memcpy(entries, run->entries + tail->accepted, kept * sizeof *entries);
+    memcpy(entries + kept, next.entries, next.entry_count * sizeof *entries);
+    mem_free(run->entries);
+    mem_free(next.entries);
+    run->entries = entries;
+    run->entry_count = kept + next.entry_count;
+    tail->accepted = 0;
+    tail->sent = kept;
+    return 0;
 }
 
 /* ---- sending ---- */
@@ -252,10 +296,13 @@ send_some(struct tail *tail, const struct raft_status *status, uint64_t now_ns)
         tail->sent = tail->accepted;
         link_flow_restart(&tail->flow);
     }
-    while (rc == 0 && tail->sent < tail->run.entry_count && follower->asked_index == 0 &&
-           !(tail->is_resending && tail->flow.count > 0) &&
-           (bytes = link_flow_next_bytes(&tail->flow, now_ns)) > 0)
+    while (rc == 0 && follower->asked_index == 0 && !(tail->is_resending && tail->flow.count > 0) &&
+           (bytes = link_flow_next_bytes(&tail->flow, now_ns)) > 0) {
+        /* Reading suspends, so the caller looks at the term and the answers again afterwards. */
+        if (tail->sent == tail->run.entry_count)
+            return tail->accepted < tail->sent ? extend_run(tail, status->first_index) : 0;
         send_one(tail, status->hard_state.commit, bytes);
+    }
     return rc;
 }
 

@@ -10,6 +10,7 @@
 #include "disk/read_ahead.h"
 #include "replica/control.h"
 #include "replica/history/folder.h"
+#include "replica/link/peer_entry.h"
 #include "replica/snapshot/backup.h"
 #include "skein/file.h"
 #include "table/size.h"
@@ -222,6 +223,43 @@ REPLICA_SCENARIO(stream_outgrown_by_the_log, 3)
     fixture_await(cluster, has_all, t.follower);
     EXPECT(logged_count("than the log can keep") == 1);
     EXPECT(test_status(cluster, t.follower).snapshots_installed == 1);
+}
+
+/* The stream stands still for a second, in which the log outgrows the state. The leader has
+ * measured a round trip of @trip_ms to the follower. */
+static void
+outgrow_at_distance(struct test_cluster *cluster, uint64_t trip_ms)
+{
+    begin_stream(cluster, true);
+    struct driver *driver = fixture_replica(cluster, t.leader)->host->driver;
+    struct peer_table *table =
+        peer_table_open(t.leader, "test", FIXTURE_TIMEOUT_MS * MS_NS, NULL, false);
+    peer_table_on_connected(table, t.follower, NULL, NULL);
+    sleep_ms(1);
+    for (int sample = 0; sample < 2; sample++)
+        peer_table_on_round_trip(table, t.follower, trip_ms * MS_NS);
+    replica_driver_use_peer_table(driver, table);
+    write_entries(40);
+    fixture_checkpoint(cluster, t.leader);
+    sleep_ms(1000);
+    EXPECT(peer_table_round_trip_ns(table, t.follower) == trip_ms * MS_NS);
+    t.silent_from = 0;
+    fixture_await(cluster, has_all, t.follower);
+    replica_driver_use_peer_table(driver, NULL);
+    peer_table_close(table);
+}
+
+/* Another stream would take as many round trips, and lose its log in the same way. */
+REPLICA_SCENARIO(outgrown_in_few_round_trips, 3)
+{
+    outgrow_at_distance(cluster, 400);
+    EXPECT(logged_count("another snapshot follows") == 0 && logged_count("streamed=1") == 1);
+}
+
+REPLICA_SCENARIO(outgrown_in_many_round_trips, 3)
+{
+    outgrow_at_distance(cluster, 20);
+    EXPECT(logged_count("than the log can keep") == 1);
 }
 
 REPLICA_SCENARIO(new_disk_loses_its_sender, 3)

@@ -514,6 +514,46 @@ REPLICA_SCENARIO(tail_from_disk, 3)
     EXPECT(logged_count("result=whole entries=20 ") == 1);
 }
 
+static bool
+holds_answers(uint32_t from, uint32_t to, struct bytes message)
+{
+    if (from != t.follower || fixture_raft_count(message, RAFT_APPEND_RESPONSE) == 0)
+        return passes(from, to, message);
+    EXPECT(held_count < BASE_COUNT_OF(held));
+    wire_put_raw(&held[held_count].message, message.data, message.count);
+    held[held_count++].due_ms = clock_ms() + TRIP_MS;
+    return false;
+}
+
+static void
+tune_small_segments(struct replica_options *options)
+{
+    tune(options);
+    options->segment_bytes = 64 << 10;
+}
+
+/* The entries lie in more than eight segments, which must not take a round trip each. */
+REPLICA_SCENARIO(tail_over_long_link, 3)
+{
+    fixture.tune = tune_small_segments;
+    write_meanwhile(cluster, 25);
+    fixture.passes = holds_answers;
+    held_count = 0;
+    fixture_await(cluster, has_installed, 1);
+    uint64_t begun_ms = clock_ms();
+    uint32_t delivered_count = 0;
+    for (; test_machine(cluster, t.follower)->total < 35; sleep_ms(1))
+        while (delivered_count < held_count && held[delivered_count].due_ms <= clock_ms())
+            fixture_inject(cluster, t.follower, t.leader, &held[delivered_count++].message);
+    EXPECT_IN(clock_ms() - begun_ms, TRIP_MS, 8 * TRIP_MS);
+    EXPECT_IN(t.append_bytes, 25 * ENTRY_BYTES, 26 * ENTRY_BYTES);
+    while (delivered_count < held_count)
+        wire_writer_deinit(&held[delivered_count++].message);
+    fixture.passes = passes;
+    fixture_await(cluster, fixture_has_caught_up, t.follower);
+    expect_installed_once(cluster, 35);
+}
+
 REPLICA_SCENARIO(tail_with_loss, 3)
 {
     write_meanwhile(cluster, 20);
