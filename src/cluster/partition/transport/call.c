@@ -12,6 +12,7 @@
 #include "replica/inspect.h"
 #include "replica/locks/protocol.h"
 #include "replica/reconfig/steer.h"
+#include "replica/slow_line.h"
 #include "replica/timeouts.h"
 #include "skein/timer.h"
 
@@ -23,7 +24,7 @@
 /* A hint's index expires after this long, because a replica that has restarted since that index
  * could not answer an inquiry. */
 #define HINT_NS (30 * SECOND_NS)
-/* A hint without an index is renewed sooner, because the partition's edition may rise. */
+/* A hint without an index expires sooner, because a higher log edition may provide one. */
 #define OLDER_HINT_NS SECOND_NS
 /* After this node's own replica has refused a read, it is not tried first for this long. */
 #define OWN_PAUSE_NS SECOND_NS
@@ -345,14 +346,15 @@ begin(struct partition_shard *shard, struct attempt *attempt, uint64_t now_ns, u
         attempt->is_local = true;
         return;
     }
-    /* A call that is safe to repeat goes elsewhere after this long, which doubles each time. The
-     * root holds a poll for up to a second. */
+    /* A call that is safe to repeat goes elsewhere after a timeout that doubles with every second
+     * attempt. A poll gets a second more, because the root holds it for up to that long. */
     attempt->patience_ns = timeouts_ns(partition_timeouts(shard), TIMEOUT_BARRIER);
     uint64_t patience_ns = call->op == PARTITION_POLL
                                ? SECOND_NS + attempt->patience_ns
                                : attempt->patience_ns
                                      << (attempt->count < 16 ? attempt->count / 2 : 8);
-    patience_ns += call->call.command.count * PEER_PATH_NS_PER_BYTE;
+    patience_ns += call->call.command.count * PEER_PATH_NS_PER_BYTE +
+                   slow_line_ms(partition_timeouts(shard), call->call.command.count) * MS_NS;
     bool is_brief = delivery_is_repeatable(&attempt->delivery) && call->op != PARTITION_SERVE;
     attempt->until_ns =
         is_brief && patience_ns < deadline_ns - now_ns ? now_ns + patience_ns : deadline_ns;
@@ -405,7 +407,7 @@ find_attempt(struct partition_shard *shard, const struct mesh_head *head, struct
     return status == 0 || head->from == attempt->node ? attempt : NULL;
 }
 
-/* Whether @status refuses only the form of the message, and the next one will have another. */
+/* If @status refuses only the form of the message, changes that form and returns true. */
 static bool
 change_form(struct partition_shard *shard, struct attempt *attempt, struct partition_hint *hint,
             int status, struct bytes body)
@@ -475,7 +477,7 @@ call_on_reply(struct partition_shard *shard, const struct mesh_head *head, struc
         hint->learned_ns = attempt->sent_ns;
     }
     if (status == 0 && leader != 0 && leader != head->from && head->from != shard->node)
-        shard->relay_node = head->from;
+        shard->detour_node = head->from;
     if (attempt->stages)
         note_stages(attempt, body.data + REPLY_STAGES_AT);
     take_status(shard, attempt, id, compat_reply_status(attempt->call, status),
@@ -504,18 +506,19 @@ call_on_piece(struct partition_shard *shard, const struct mesh_head *head, struc
              at = wire_load(body.data + 16, 8), total = wire_load(body.data + 24, 8),
              count = body.count - 32;
     const struct partition_options *options = &shard->host->options;
-    if (at == 0 && options->hooks->has_room && !options->hooks->has_room(options->owner, total)) {
-        bool writes = attempt->call->call.kind == REPLICA_WRITE;
-        take_status(shard, attempt, id, writes ? -SKEIN_EUNKNOWN : -SKEIN_EBUSY, (struct bytes){0});
-        return;
-    }
     /* A repeated read can be answered twice, and the later reply then replaces the earlier. */
     if (at == 0 && total <= UINT32_MAX) {
+        bool fits = !options->hooks->has_room || options->hooks->has_room(options->owner, total);
         mem_free(attempt->pieces.buf);
-        attempt->pieces.buf = bytes_try_new(total);
+        attempt->pieces.buf = fits ? bytes_try_new(total) : NULL;
         attempt->pieces.tag = tag;
         attempt->pieces.received_bytes = 0;
         attempt->pieces.total_bytes = total;
+        if (!attempt->pieces.buf) {
+            int status = attempt->call->call.kind == REPLICA_WRITE ? -SKEIN_EUNKNOWN : -SKEIN_EBUSY;
+            take_status(shard, attempt, id, status, (struct bytes){0});
+            return;
+        }
     }
     if (!attempt->pieces.buf || tag != attempt->pieces.tag ||
         at != attempt->pieces.received_bytes || count > attempt->pieces.total_bytes - at)
@@ -667,7 +670,7 @@ audit_calls(const struct partition_call *calls, uint32_t count, bool have_ended)
         if (have_ended && one->call.status < 0) {
             event.kind = audit_end_of(one->call.status);
         } else if (have_ended) {
-            event.kind = AUDIT_RELAY;
+            event.kind = AUDIT_PASS_ON;
             event.request.reply = audit_hash(one->call.reply.data, one->call.reply.count);
         }
         (void)audit_hook(&event);
