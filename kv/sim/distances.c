@@ -145,9 +145,6 @@ sim_distances_fit(struct sim_plan *plan)
         }
         plan->client_timeout_ns = 2 * plan->command_timeout_ns;
         plan->replica_count = 3; /* health reports fewer replicas as a problem */
-        /* A leader that may keep less log than clients write in a few round trips sends one
-         * snapshot after another to a distant follower, and tells its operator to allow more. */
-        plan->catchup_log_bytes = amount_max(plan->catchup_log_bytes, 64 << 10);
     } else {
         plan->command_timeout_ns = amount_max(plan->command_timeout_ns, command_ns);
         plan->client_timeout_ns = amount_max(plan->client_timeout_ns, command_ns);
