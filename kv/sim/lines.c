@@ -28,6 +28,9 @@
 #define LINE_PERCENT_MIN 40u
 /* The headers of a relay and of TCP can double the size of a heartbeat, but not more. */
 #define PATH_FACTOR_MAX 2u
+/* A relay over TCP adds a third layer of headers to each packet, and acknowledgements of its own.
+ */
+#define TCP_PERCENT 5u
 /* A restarted node needs this long for its handshakes through a relay on a slow line. */
 #define HANDSHAKES_NS (5 * SECOND_NS)
 #define HANDSHAKES_WRITE_NS_MAX (2 * SECOND_NS)
@@ -338,7 +341,8 @@ judge_bytes(struct sim_lines *lines)
     }
     sim_trace_text(&lines->cluster->world.trace, 0, "copy", "%" PRIu64 " %% were sent",
                    bytes * 100 / DATA_BYTES);
-    if (bytes * 100 > (uint64_t)DATA_BYTES * SENT_PERCENT_MAX)
+    uint64_t percent = SENT_PERCENT_MAX + (sim_routers_block_udp(lines->cluster) ? TCP_PERCENT : 0);
+    if (bytes * 100 > DATA_BYTES * percent)
         sim_violation(lines->cluster, SIM_LIVENESS, "%s of %u bytes sends %" PRIu64,
                       task_names[lines->task], DATA_BYTES, bytes);
 }

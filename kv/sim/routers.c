@@ -156,6 +156,12 @@ sim_routers_on_link(const struct sim_node *node, struct link_tcp_options *link)
     link->over_tcp = false;
 }
 
+bool
+sim_routers_block_udp(const struct sim_cluster *cluster)
+{
+    return cluster->routers && cluster->routers->udp_blocked;
+}
+
 uint32_t
 sim_routers_relay_host(const struct sim_cluster *cluster)
 {
