@@ -10,6 +10,7 @@
 #include "replica/log_timer.h"
 #include "replica/peer/loading.h"
 #include "replica/reconfig/join_wait.h"
+#include "replica/reconfig/hint.h"
 #include "replica/reconfig/keys.h"
 #include "replica/reconfig/members.h"
 #include "replica/recovery/scrub.h"
@@ -515,6 +516,7 @@ replica_open(struct replica **out_replica, const struct replica_options *options
     if (rc == 0)
         rc = start_link(host, out_why);
     if (rc == 0) {
+        hint_tick(host, skein_now_ns());
         members_sync_peers(host);
         rc = start_fibers(host, out_why);
     }

@@ -5,6 +5,9 @@
 
 #include "base/sometimes.h"
 #include "base/units.h"
+#include "raft/codec.h"
+#include "raft/inspect.h"
+#include "replica/membership/indexes.h"
 #include "replica/membership/member_change.h"
 #include "replica/reconfig/members.h"
 #include "replica/send/outbox.h"
@@ -75,15 +78,53 @@ hint_on_message(struct host *host, uint32_t from, struct bytes message)
         hint_offer(host, roster);
 }
 
+/* Adds to @nodes those that the newest unapplied member list in the log admits. The entry may be
+ * committed, and this node may even have applied it before a restart. */
+static void
+put_unapplied_members(const struct replica *first, struct roster *nodes)
+{
+    uint64_t index = first->raft ? raft_figures(first->raft).last_index : 0;
+    for (; index > first->applied_index; index--) {
+        const struct raft_entry *entry = raft_entry_at(first->raft, index);
+        struct raft_conf_change change;
+        struct roster listed;
+        if (!entry)
+            return;
+        if (!raft_entry_is_config(entry->type) ||
+            raft_decode_conf_change(entry->type, entry->data, &change) < 0 ||
+            !change.context.count || roster_decode(change.context, &listed) < 0)
+            continue;
+        const struct roster *applied = members_roster(first);
+        for (uint32_t i = 0; i < applied->count; i++)
+            roster_drop(&listed, roster_at(applied, i)->node);
+        roster_put_missing(nodes, &listed);
+        return;
+    }
+}
+
+static bool
+has_same_nodes(const struct roster *a, const struct roster *b)
+{
+    for (uint32_t i = 0; i < a->count; i++)
+        if (!roster_find(b, roster_at(a, i)->node))
+            return false;
+    return a->count == b->count;
+}
+
 void
 hint_tick(struct host *host, uint64_t now_ns)
 {
-    if (host->hint.nodes.count == 0 || now_ns < host->hint.until_ns)
+    const struct replica *first = host->groups[0];
+    uint32_t leader = leader_of(first);
+    if (leader && host->hint.nodes.count == 0)
         return;
-    uint32_t leader = leader_of(host->groups[0]);
-    if (roster_find(&host->hint.nodes, leader) &&
-        !roster_find(members_roster(host->groups[0]), leader))
+    struct roster nodes = {0};
+    if (now_ns < host->hint.until_ns ||
+        (roster_find(&host->hint.nodes, leader) && !roster_find(members_roster(first), leader)))
+        nodes = host->hint.nodes;
+    put_unapplied_members(first, &nodes);
+    if (has_same_nodes(&nodes, &host->hint.nodes))
         return;
-    host->hint.nodes.count = 0;
+    host->hint.nodes = nodes;
     members_sync_peers(host);
 }

@@ -27,7 +27,9 @@ void hint_answer(struct host *host, uint32_t to, bool applies);
 void hint_offer(struct host *host, struct roster roster);
 /* hint_on_message - handle an ENVELOPE_ROSTER. */
 void hint_on_message(struct host *host, uint32_t from, struct bytes message);
-/* hint_tick - forget expired hints, unless the current leader is known only through them. */
+/* hint_tick - forget expired hints, unless the current leader is known only through them. A node
+ * without a leader also takes an unapplied admission in its own log as a hint, because refusing
+ * that node would tell it that it was removed. */
 void hint_tick(struct host *host, uint64_t now_ns);
 
 #endif

@@ -365,6 +365,9 @@ is_forgotten(const struct replica *replica, uint64_t now_ns)
         others++;
         refused += has_dropped(replica->host, peer, now_ns - lonely_ns);
     }
+    /* The few peers that a joining node reaches may be just those that missed its admission. */
+    if (joins && refused <= raft_config_count(&replica->config, RAFT_VOTER) / 2)
+        return false;
     return refused > others / 2 || (!joins && is_dropped_learner(replica, now_ns - lonely_ns));
 }
 
