@@ -71,6 +71,21 @@ split(struct sim_operator *admin, const struct partition_map *map)
     count(admin, SIM_TASK_SPLIT, reply);
 }
 
+/* Whether moving the replica on @from to @to would put a second voter into the zone of @to. */
+static bool
+crowds_zone(struct partition_map *map, struct partition *one, uint32_t from, uint32_t to)
+{
+    const char *zone = partition_map_node(map, to)->zone;
+    for (uint32_t i = 0; i < one->holder_count; i++) {
+        const struct partition_holder *holder = &one->holders[i];
+        const struct partition_node *node = partition_map_node(map, holder->node);
+        if (holder->node != from && holder->role == PARTITION_VOTER && node &&
+            strcmp(node->zone, zone) == 0)
+            return partition_holder(one, from)->role == PARTITION_VOTER;
+    }
+    return false;
+}
+
 static void
 move(struct sim_operator *admin, struct partition_map *map)
 {
@@ -81,8 +96,11 @@ move(struct sim_operator *admin, struct partition_map *map)
         to = map->nodes[below(map->node_count)].peer.node;
     if (one->holder_count == 0)
         return;
-    operator_ask(admin, reply, "SKEIN MOVE %u %u %u", one->id,
-                 one->holders[below(one->holder_count)].node, to);
+    uint32_t from = one->holders[below(one->holder_count)].node;
+    bool crowds = crowds_zone(map, one, from, to);
+    operator_ask(admin, reply, "SKEIN MOVE %u %u %u", one->id, from, to);
+    if (crowds && strcmp(reply, "STARTED") == 0)
+        admin->crowding_nodes |= UINT64_C(1) << to;
     count(admin, SIM_TASK_MOVE, reply);
 }
 

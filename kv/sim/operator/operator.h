@@ -48,6 +48,8 @@ struct sim_operator {
     uint32_t lost_count;
     /* The operator waits for the partitions to settle before it stages a disaster. */
     bool holds_layout;
+    /* A bit for each node to which it has moved a voter although that zone had one already. */
+    uint64_t crowding_nodes;
     uint32_t detaching;        /* the data node that is being detached, or 0 */
     struct careless *careless; /* NULL unless the plan has careless operators */
     /* The state of operator_act. */

@@ -5,6 +5,7 @@
 
 #include "base/amount.h"
 #include "cluster/admin/health/health.h"
+#include "kv/sim/operator/operator.h"
 #include "kv/sim/oracle/oracle.h"
 #include "replica/peer_table.h"
 
@@ -84,6 +85,35 @@ has_zone_with_only_reader(const struct partition_map *map)
     return false;
 }
 
+/* The operator may also move a voter into a zone that has one, and the cluster obeys. Returns
+ * whether some zone has the majority of a partition, and such a move explains every case. */
+static bool
+are_zones_crowded_by_hand(const struct sim_operator *admin, const struct partition_map *map)
+{
+    bool is_crowded = false;
+    for (uint32_t i = 0; admin && i < map->count; i++) {
+        const struct partition *partition = &map->partitions[i];
+        uint32_t counts[ZONE_COUNT] = {0}, voter_count = 0;
+        uint64_t nodes[ZONE_COUNT] = {0};
+        for (uint32_t k = 0; k < partition->holder_count; k++) {
+            const struct partition_holder *holder = &partition->holders[k];
+            if (holder->role != PARTITION_VOTER)
+                continue;
+            voter_count++;
+            counts[holder->node % ZONE_COUNT]++;
+            nodes[holder->node % ZONE_COUNT] |= UINT64_C(1) << holder->node;
+        }
+        for (uint32_t zone = 0; voter_count >= ZONE_COUNT && zone < ZONE_COUNT; zone++) {
+            if (2 * counts[zone] <= voter_count)
+                continue;
+            if (!(nodes[zone] & admin->crowding_nodes))
+                return false;
+            is_crowded = true;
+        }
+    }
+    return is_crowded;
+}
+
 static uint32_t
 count_possible_voters(const struct partition_map *map)
 {
@@ -98,15 +128,17 @@ count_possible_voters(const struct partition_map *map)
 /* Whether the operator has chosen a layout that deserves the warning @code. For example, it may ask
  * for more replicas than there are nodes to hold them. */
 static bool
-is_due_to_layout(const struct partition_map *map, const char *code)
+is_due_to_layout(struct sim_node *node, const char *code)
 {
+    const struct partition_map *map = sim_node_map(node);
     if (!map)
         return false;
     if (strcmp(code, "missing_copies") == 0)
         return count_possible_voters(map) < map->policy.replica_count;
     if (strcmp(code, "no_redundancy") == 0)
         return count_possible_voters(map) < 3;
-    return strcmp(code, "zone_majority") == 0 && has_zone_with_only_reader(map);
+    return strcmp(code, "zone_majority") == 0 &&
+           (has_zone_with_only_reader(map) || are_zones_crowded_by_hand(node->cluster->admin, map));
 }
 
 static void
@@ -116,7 +148,7 @@ expect_ok(struct sim_node *node, const struct health *health)
         const json_t *problem = json_array_get(health->problems, i);
         const char *severity = json_string_value(json_object_get(problem, "severity"));
         const char *code = json_string_value(json_object_get(problem, "code"));
-        if (strcmp(severity, "notice") == 0 || is_due_to_layout(sim_node_map(node), code))
+        if (strcmp(severity, "notice") == 0 || is_due_to_layout(node, code))
             continue;
         sim_violation(node->cluster, SIM_LIVENESS,
                       "without any fault, node %u calls the cluster %s: %s", node->host->number,
