@@ -44,7 +44,8 @@ struct msg_input {
     /* The offset from `at` of the incomplete message's body, if that body can be read straight into
      * the application's buffer: nothing follows it, and it needs no decoding. Otherwise 0. */
     size_t body_offset;
-    /* This message has tried to get the application's buffer (peer/target.h). */
+    /* The reader has already tried to read the current message into the application's buffer
+     * (peer/target.h). */
     bool has_tried_target;
     size_t repeat_count; /* reads in a row that ended with a message of the same size */
     /* ZMTP: runs of complete parts that precede `at` in the current message. */
@@ -79,7 +80,8 @@ struct msg_control {
     bool peer_is_busy;
     /* The peer may be sent a final REFUSAL: it is Skein, and has sent none itself. */
     bool takes_last_word;
-    unsigned told_mask; /* a bit (1 << reason) for each kind of refusal that the peer was sent */
+    /* A bit (1 << reason) for each kind of refusal that has been sent to the peer. */
+    unsigned told_mask;
     int filter_error;   /* why the publisher last refused a subscription */
     bool status_due;    /* the writer sends a status frame first */
     bool farewell_sent; /* the socket is closing and nothing more will be queued */
@@ -89,9 +91,11 @@ struct msg_control {
     uint32_t filter_ack_count; /* how many of those changes are in effect */
     uint32_t denied_count;
     uint64_t heartbeat_ns;
-    uint64_t silent_ns;      /* for how long nothing was read */
-    uint64_t answered_count; /* read_count + 1 when the peer last asked for a status */
-    bool probing;            /* a probe is unanswered */
+    uint64_t silent_ns; /* for how long nothing was read */
+    /* The value of read_count when this side last answered a request for a status, plus 1; 0 if it
+     * has answered none. */
+    uint64_t answered_count;
+    bool probing; /* a probe is unanswered */
     /* The value of traffic.sent_count at the last heartbeat, at the last probe, and at the last
      * answered probe. */
     uint64_t idle_at_count, probe_at_count, caught_up_count;
@@ -101,7 +105,8 @@ struct msg_control {
     uint64_t last_write_count; /* messages in the last write */
 };
 
-/* The last TCP statistics that show whether the peer's machine is alive (peer/watch.c). */
+/* The latest sample of the kernel's TCP statistics, from which peer/watch.c decides whether the
+ * peer's machine is alive. */
 struct msg_watch {
     bool is_running, is_impossible;
     bool is_suspect; /* a segment was unanswered */
@@ -118,8 +123,8 @@ struct msg_zmtp {
     size_t scanned_bytes, part_count;
 };
 
-/* What a ROUTER remembers of a REQ's unanswered requests, so that a plain send, which has no
- * request to take the envelope from, can serve as the reply. */
+/* The envelope of a REQ's unanswered requests, as a ROUTER remembers it. The application can then
+ * reply with a plain send, which has no request to take the envelope from. */
 struct msg_asked {
     uint64_t count;
     bool is_known; /* all unanswered requests share the envelope below */
@@ -350,7 +355,8 @@ msg_peer_has_room(const struct msg_peer *peer, size_t bytes)
  * the additional writes. */
 #define MSG_BURST_BYTES_MAX ((size_t)14 << 20)
 
-/* msg_peer_count_burst - ask the sender to yield after each batch, even one that was dropped. */
+/* msg_peer_count_burst - count @bytes toward the current batch, and ask the sender to yield once
+ * the batch is full. Dropped messages count too. */
 static inline void
 msg_peer_count_burst(struct msg_peer *peer, size_t bytes)
 {

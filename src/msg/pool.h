@@ -18,7 +18,8 @@
 /* What a sender knows of one worker. */
 struct msg_worker {
     bool is_leaving;
-    /* The worker was sent a deadline, so each heartbeat tells it this side's time. */
+    /* This side's clock has been sent to the worker for converting deadlines, so each heartbeat
+     * sends it again. */
     bool needs_clock;
     uint64_t finished_count, skipped_count; /* as the worker has reported them */
     uint64_t reply_count;                   /* includes late and malformed replies */

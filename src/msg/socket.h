@@ -55,7 +55,8 @@ struct msg_lane {
 struct msg_inbox {
     size_t count;
     struct skein_list turns;
-    struct msg_lane common;  /* the lane of all peers, in the patterns that need one order */
+    /* The lane that all peers share, in patterns that keep all messages in a single order. */
+    struct msg_lane common;
     struct msg_store latest; /* conflation: an entry for each message of `common`, by topic */
     struct skein_waitq readable;
     struct skein_waitq drained; /* readers that wait for the socket's budget */
@@ -85,7 +86,9 @@ struct msg_peers {
     uint32_t serial;              /* the high half of the last id */
     size_t share_bytes; /* the part of the socket's send budget that is reserved for each peer */
     struct skein_list handshaking; /* connections that are not peers yet, oldest first */
-    size_t silent_count; /* the handshaking connections for which a PUB waits without a deadline */
+    /* How many handshaking connections have sent nothing yet, and are awaited by a PUB without a
+     * deadline. */
+    size_t silent_count;
     struct skein_list draining; /* former peers that are still being read */
     size_t metrics_count;
 };
@@ -95,7 +98,8 @@ struct msg_requests {
     struct msg_request **table; /* indexed by the low bits of a request's id; at most half full */
     size_t capacity;
     uint32_t last_id;
-    /* Requests with the socket's timeout, and so in the order of their deadlines. */
+    /* The requests that use the socket's default timeout. They are appended as they start, so the
+     * list is sorted by deadline. */
     struct skein_list usual;
     struct skein_list others; /* requests with a deadline of their own */
     struct skein_list unsent; /* requests that wait for a peer that has room */
@@ -132,7 +136,9 @@ struct msg_target {
     uint8_t *data; /* NULL if no buffer is waiting */
     size_t capacity;
     uint64_t received_count; /* the socket's count of received messages when the wait began */
-    bool is_overtaken;       /* a message waits outside the inbox, for a thread */
+    /* Another message already waits in the threads' inbox (thread/inbox.c), and must be received
+     * first. */
+    bool is_overtaken;
     bool is_withdrawn, is_filled;
     struct skein_msg *out_message;
     struct msg_peer *peer;      /* the peer that is reading into the buffer */

@@ -6,14 +6,17 @@
 #include "base/units.h"
 #include "replica/timeouts.h"
 
-/* From this round trip on, the line may be a home's. At 500 kbit/s, commands reach a leader and
- * then two followers at this rate. The usual timeouts cover their first bytes. */
+/* A network link with a round trip of at least SLOW_LINE_ROUND_TRIP_NS is assumed to be as slow as
+ * a home connection of 500 kbit/s. A command crosses such a link three times, to the leader and on
+ * to two followers, which leaves about SLOW_LINE_BYTES_PER_MS. The first SLOW_LINE_FREE_BYTES get
+ * no extra time, because the usual timeouts cover them. */
 #define SLOW_LINE_ROUND_TRIP_NS (5 * MS_NS)
 #define SLOW_LINE_BYTES_PER_MS 16u
 #define SLOW_LINE_FREE_BYTES 4096u
 
-/* slow_line_ms - the extra time that commands of @bytes may need on the slowest line. It is 0 on a
- * LAN. A caller that repeated them earlier would only queue the same bytes behind themselves. */
+/* slow_line_ms - the extra time to allow for sending @bytes of commands over a slow link. It is 0
+ * on a LAN. A caller should not retry sooner, because the retry would only queue behind the first
+ * copy. */
 static inline uint64_t
 slow_line_ms(struct timeouts timeouts, uint64_t bytes)
 {

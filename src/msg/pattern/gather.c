@@ -5,8 +5,8 @@
 
 #define PERIOD_WINDOW_COUNT 8
 #define FAILURE_COUNT_MAX 7
-/* Gathering needs at least this many messages per window. A sparser feed costs too little CPU time
- * to justify a delay. */
+/* The fiber pauses to gather messages only if at least this many arrive per window. A sparser feed
+ * costs too little CPU time to justify a delay. */
 #define WINDOW_COUNT_MIN 8
 #define SCALE 16
 
@@ -34,7 +34,9 @@ measure(struct msg_gather *gather, uint64_t window_ns, size_t batch_bytes, uint6
         return;
     gather->expected = gather->average = expected;
     if (gather->failure_count < FAILURE_COUNT_MAX)
-        gather->failure_count++; /* reset by the first window in which the rate holds */
+        /* Count the attempt as a failure in advance. check() resets the count as soon as a window
+         * shows that pausing has not reduced the message rate. */
+        gather->failure_count++;
 }
 
 static void

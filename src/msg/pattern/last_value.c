@@ -15,7 +15,7 @@
 #include "base/sometimes.h"
 #include "msg/pattern.h"
 
-/* ---- entries that subscribers wait for ---- */
+/* ---- entries that are queued for subscribers ---- */
 
 void
 msg_last_values_unref(struct skein_msg_socket *socket, struct msg_entry *entry)
@@ -37,7 +37,8 @@ msg_last_values_retire(struct skein_msg_socket *socket, struct msg_entry *entry)
         msg_entry_close(entry);
 }
 
-/* Drops the queued values of the peer whose last write is the oldest, until the rest fit. */
+/* Limits the memory of last values that are queued for subscribers. While they exceed the budget,
+ * it drops the queued values of the subscriber whose last write is the oldest. */
 void
 msg_last_values_enforce_budget(struct skein_msg_socket *socket)
 {
@@ -188,8 +189,8 @@ msg_last_values_send(struct msg_search *search, struct msg_peer *peer)
         qsort((void *)search->found, search->count, sizeof(struct msg_entry *), compare_age);
     for (size_t i = 0; i < search->count && peer->state == PEER_READY && !peer->socket->closing;
          i++) {
-        /* A forwarded value counts as an interruption of the feed, because its publisher may have
-         * left. */
+        /* The publisher of a forwarded value may have left already, so record an interruption of
+         * the feed. If a publisher reconnects later, this subscriber is then told of it too. */
         if (search->found[i]->message.peer != 0)
             peer->socket->proxy_state.interrupted_ns = skein_now_ns();
         if (msg_publisher_admits(peer, &search->found[i]->message))

@@ -32,7 +32,7 @@ struct leftover {
 
 /* ---- decoding this socket's own frames ---- */
 
-/* **Returns** how many messages start in the new piece. */
+/* Takes the next piece of the queue for decoding. **Returns** how many messages start in it. */
 static size_t
 take_piece(struct leftover *left)
 {
@@ -181,8 +181,8 @@ static bool
 is_worth_keeping(const struct msg_peer *peer)
 {
     enum skein_msg_pattern pattern = peer->socket->pattern;
-    /* A listening PAIR is excluded, because its next client may be somebody else. Raw requests are
-     * excluded, because their envelopes end with the connection. */
+    /* A listening PAIR keeps no leftovers, because its next client may be somebody else. Nor does a
+     * raw DEALER keep requests, because their envelopes are deleted when the connection ends. */
     return pattern == SKEIN_MSG_PUSH || (pattern == SKEIN_MSG_DEALER && !peer->keeps_envelopes) ||
            (pattern == SKEIN_MSG_PAIR && !peer->endpoint->place.listens);
 }

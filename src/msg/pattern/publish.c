@@ -11,8 +11,9 @@
 /* A publisher without subscribers yields after this many messages, so that new connections can be
  * accepted. */
 #define UNMATCHED_YIELD_COUNT 1024
-/* With fewer subscribers, gathering saves too little CPU time to justify its delay. A feed to a
- * proxy may gather anyway, because a proxy can have any number of subscribers. */
+/* A publisher pauses to gather messages (gather.h) only if it has this many subscribers. With
+ * fewer, the pause saves too little CPU time. A publisher that feeds a proxy may pause anyway,
+ * because a proxy can have any number of subscribers. */
 #define GATHER_PEER_COUNT_MIN 4
 
 static struct msg_peer *
@@ -145,7 +146,8 @@ all_have_room(const struct skein_msg_socket *socket, size_t match_count, size_t 
     return true;
 }
 
-/* Whether the publication is for the subscriptions of a proxy's unanswered fetch. */
+/* Whether @peer is a proxy that waits for the answer to a fetch (fetch.c), and the subscriptions
+ * that it made with that fetch are in the publication's @audience. */
 static inline bool
 is_for_fetch(const struct msg_peer *peer, const struct msg_audience *audience)
 {

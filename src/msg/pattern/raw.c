@@ -41,7 +41,8 @@ envelope_end(const struct skein_msg *message, uint32_t first)
     return 0;
 }
 
-/* Puts copies of @count parts, at least one, before those of a received message. */
+/* Inserts copies of the @count parts in @heads at the front of a received message. @count is at
+ * least 1. */
 static void
 prepend(struct msg_peer *peer, struct skein_msg *message, const struct skein_bytes *heads,
         size_t count)

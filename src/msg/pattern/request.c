@@ -143,7 +143,8 @@ on_own_deadline(void *arg)
     expire(request->socket, request);
 }
 
-/* A reply does not re-arm the timer, so this often finds that no request has expired. */
+/* Expires the requests that use the socket's timeout. The timer is not moved when a reply arrives,
+ * so it often fires although no request has expired. */
 static void
 on_usual_deadline(void *arg)
 {
@@ -207,8 +208,8 @@ may_keep(const struct skein_msg_socket *socket, size_t bytes)
            queued_bytes + sizeof(struct msg_entry) + bytes <= socket->options.send_bytes_max / 2;
 }
 
-/* Outcomes that are still in the inbox count toward the limit, or they could pile up without
- * bound. */
+/* Whether another request may start. Replies and timeouts that the application has not yet received
+ * count toward the limit, or they could pile up in the inbox without bound. */
 static bool
 may_open(const struct skein_msg_socket *socket)
 {

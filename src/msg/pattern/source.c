@@ -95,7 +95,8 @@ announce(struct msg_peer *peer)
     msg_peer_wake_writer(peer);
 }
 
-/* The writer fiber sends the fetch, so that all subscriptions since it last ran share one. */
+/* Sends a fetch if there are new subscriptions and no fetch is unanswered. This runs in the writer
+ * fiber, so that all subscriptions made since its last run share one fetch. */
 void
 msg_source_before_write(struct msg_peer *peer)
 {
@@ -108,8 +109,8 @@ msg_source_before_write(struct msg_peer *peer)
     msg_control_put(peer, CONTROL_FEED, FEED_FETCH, 0);
 }
 
-/* Records that everything before the answer to the fetch @serial has been forwarded. **Returns**
- * whether that is new. */
+/* Records that the proxy has forwarded all that the publisher sent before it answered the fetch
+ * @serial. **Returns** false if that was already recorded. */
 static bool
 advance(struct msg_peer *peer, uint64_t serial)
 {
@@ -174,9 +175,9 @@ msg_source_on_frame(struct msg_peer *peer, uint32_t flags, struct skein_bytes bo
         msg_peer_wake_writer(peer);
 }
 
-/* Stores the publisher's current serials in the message, because they may advance while the message
- * waits in the inbox. `tag` gets the upper serial, and route_bytes_or_id its distance from
- * answered_serial. */
+/* Stores in the message which subscriptions it is for, as a range of serials (fetch.c). That must
+ * happen on arrival, because the serials may advance while the message waits in the inbox. `tag`
+ * gets the upper end of the range, and route_bytes_or_id its distance from answered_serial. */
 void
 msg_source_stamp(const struct msg_peer *peer, struct skein_msg *message)
 {
@@ -227,8 +228,9 @@ msg_source_on_ready(struct msg_peer *peer)
         announce(peer);
 }
 
-/* The cached values stay valid if the publisher had dialed and has closed in good order, because it
- * publishes nothing more. After any other disconnect they may be outdated. */
+/* Deletes the cached values of a publisher whose connection has ended, because they may become
+ * outdated. They are kept only if the publisher had dialed and has closed in good order, because it
+ * then publishes nothing more. */
 void
 msg_source_on_stop(struct msg_peer *peer)
 {
@@ -305,7 +307,8 @@ msg_sources_link(struct skein_msg_socket *socket, struct skein_msg_socket *pub)
     if (proxy_state->has_forgotten)
         forget(socket, 0, 0);
     proxy_state->has_forgotten = false;
-    /* @pub may have a different cache than the previous proxy's. */
+    /* Reset how far each publisher's cached values were deleted, because those positions may refer
+     * to the cache of an earlier proxy's PUB. */
     for (size_t i = 0; i < socket->peers.count; i++)
         socket->peers.ready[i]->source.forgotten_serial = 0;
     if (!socket->is_xpub_or_xsub || !pub->is_xpub_or_xsub)
@@ -339,7 +342,8 @@ flag_end_of_source(struct skein_msg_socket *socket)
     }
 }
 
-/* Unless the XSUB closes, the next proxy goes on where this one has stopped. */
+/* Detaches the socket from its proxy. Unless the socket is closing, its state is kept, so that a
+ * later proxy continues where this one has stopped. */
 void
 msg_sources_unlink(struct skein_msg_socket *socket)
 {

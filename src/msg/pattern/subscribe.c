@@ -47,7 +47,8 @@ msg_filters_send(struct msg_peer *peer)
              filter_of(peer->socket, list->items[i]->pattern, list->items[i]->pattern_bytes));
 }
 
-/* The next fetch covers the subscription that is being passed on. **Returns** its serial. */
+/* At a proxy, makes the next fetch of last values (fetch.c) include the latest subscription.
+ * **Returns** the serial of that fetch. */
 static uint64_t
 note_serial(struct skein_msg_socket *socket)
 {
@@ -56,8 +57,8 @@ note_serial(struct skein_msg_socket *socket)
     return socket->proxy_state.serial;
 }
 
-/* A filter is repeated only in the msg dialect. Repeating it serves only to get refusals and
- * fetches, which no other dialect has. */
+/* Sends an existing filter again, so that publishers resend its last values or their refusal. Only
+ * Skein publishers can do either, so the others are skipped. */
 void
 msg_filters_repeat(struct skein_msg_socket *socket, const void *filter, size_t count)
 {

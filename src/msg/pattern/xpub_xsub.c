@@ -6,7 +6,8 @@
 #include "msg/pattern.h"
 #include "msg/stats.h"
 
-/* **Returns** whether this was the first subscription to @prefix, or the end of the last. */
+/* Adds or removes one subscription in the count for @prefix. **Returns** whether the count has
+ * risen from 0 or fallen to 0. */
 static bool
 count_prefix(struct skein_msg_socket *socket, bool add, struct skein_bytes prefix)
 {
@@ -31,7 +32,8 @@ is_filter(const struct skein_msg *message)
     return message->body.count > 0 && message->body.data[0] <= 1;
 }
 
-/* **Returns** whether the publishers were told of a new prefix. */
+/* Applies a subscription or cancellation message to @xsub. **Returns** whether it added a new
+ * prefix, which was then sent to the publishers. */
 static bool
 apply(struct skein_msg_socket *xsub, struct skein_msg *message)
 {

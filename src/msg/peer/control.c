@@ -31,7 +31,8 @@
 /* Closing a socket with unread input resets the connection and discards what the kernel has not
  * sent. So even a peer whose confirmation is not awaited gets this long to close its side first. */
 #define FAREWELL_NS (250 * MS_NS)
-/* A shorter round trip means a local peer, whose reset arrives before the write returns. */
+/* A peer with a round trip below this counts as local. If a local peer has closed its socket, the
+ * TCP reset arrives before a write to it returns. */
 #define REMOTE_RTT_NS (2 * MS_NS)
 /* A connection that its dialer has replaced is read until it has been silent for this long. What
  * arrives later is lost, which SKEIN_MSG_RECONNECTED on the new connection's first message
@@ -48,7 +49,7 @@ msg_control_put(struct msg_peer *peer, enum control_type type, uint32_t flags, s
     return frame + FRAME_DATA_HEADER_BYTES;
 }
 
-/* ---- settling a broken connection ---- */
+/* ---- counting the messages that a broken connection has lost ---- */
 
 static struct msg_ledger *
 find_ledger(struct skein_msg_socket *socket, uint64_t connection_id)
@@ -88,7 +89,8 @@ find_previous(const struct msg_peer *peer)
     return NULL;
 }
 
-/* A request or a survey has an outcome of its own, which says whether it arrived. */
+/* Whether the socket sends requests or surveys. Those need no confirmation of delivery, because the
+ * application gets a reply or a timeout for each. */
 static bool
 has_outcomes(const struct msg_peer *peer)
 {
@@ -96,9 +98,10 @@ has_outcomes(const struct msg_peer *peer)
 }
 
 /*
- * Other libraries do not report how many messages they have read. But an orderly end proves that
- * the peer has read everything, because a socket resets the connection if it is closed with unread
- * input, or gets more input afterwards.
+ * Counts the written messages as confirmed when a peer of another library ends the connection in
+ * good order. Such peers do not report how many messages they have read. But a kernel resets the
+ * connection if its socket is closed with unread input, or gets more input afterwards. So an end
+ * without a reset proves that the peer has read everything.
  */
 void
 msg_control_on_eof(struct msg_peer *peer)
@@ -127,8 +130,8 @@ msg_control_on_end(struct msg_peer *peer)
 {
     struct skein_msg_socket *socket = peer->socket;
     struct msg_control *control = &peer->control;
-    /* nng may reset a WebSocket that was closed in good order, so a reset does not indicate a
-     * loss. */
+    /* Count all messages as confirmed once this side has shut down an SP WebSocket. nng may reset
+     * such a connection even after an orderly close, so a reset does not indicate a loss. */
     if (peer->shut_down && peer->sp_websocket)
         control->confirmed_count = control->written_count;
     /* Each reply proves that a request has arrived, even before a STATUS frame confirms it. */
@@ -140,8 +143,8 @@ msg_control_on_end(struct msg_peer *peer)
                               ? peer->in_flight_count
                               : control->written_count - control->confirmed_count;
     socket->stats.unconfirmed_count += open_count;
-    /* Closing reports only the unanswered requests as unconfirmed, because a reply proves
-     * arrival. */
+    /* For a REQ, the close report lists at most the unanswered requests as unconfirmed, because a
+     * reply proves that its request has arrived. */
     uint64_t doubtful_count = open_count;
     if (socket->pattern == SKEIN_MSG_REQ)
         doubtful_count =
@@ -212,8 +215,8 @@ msg_control_settle_late(struct msg_peer *ended)
     }
 }
 
-/* Whether another replaced connection may be read to its end. Such connections count toward
- * peer_count_max, because a sender could keep them alive. */
+/* Whether the socket may keep reading one more old connection whose dialer has reconnected. Such
+ * connections count toward peer_count_max, because a sender could keep them alive. */
 static bool
 may_drain_another(struct skein_msg_socket *socket)
 {
@@ -258,8 +261,8 @@ on_reconnected(struct msg_peer *peer, uint64_t previous_id, uint64_t read_count)
 /*
  * Whether the peer may stop its heartbeats while it is busy. It is then watched only through TCP
  * (watch.c), which does not reveal a frozen process. That is not enough for requests, nor for an
- * application that has chosen a heartbeat timeout. Over QUIC heartbeats are harmless, because a
- * closed connection leaves no data in a kernel for them to destroy.
+ * application that has chosen a heartbeat timeout. Over QUIC the peer has no need to stop:
+ * heartbeats are a risk only over TCP, where they can make a closed socket discard its unsent data.
  */
 static bool
 accepts_busy(const struct msg_peer *peer)
@@ -513,10 +516,10 @@ msg_control_on_drained(struct msg_peer *peer)
     /* Do not close at once after a peer without the extensions has sent messages. More may be on
      * the way, and must be counted as unread. */
     bool done = peer->extended || control->written_count + peer->traffic.received_count == 0;
-    /* ZeroMQ and nng close their side when they have read everything. Closing ours before that
-     * loses messages: a heartbeat of theirs causes a reset, and on ipc:// libzmq stops reading.
-     * msg-rs does not notice the end of a connection, and nng does not answer that of a WebSocket,
-     * so they cannot be waited for. */
+    /* Wait without a deadline for a ZeroMQ or nng peer to close its side, which it does once it has
+     * read everything. Closing earlier loses messages: the peer's next heartbeat causes a reset,
+     * and on ipc:// libzmq stops reading. Do not wait for msg-rs, which does not notice the end of
+     * a connection, nor for nng over a WebSocket, where it does not answer the close. */
     bool awaited = peer->dialect != SKEIN_MSG_DIALECT_MSG && !peer->sp_websocket &&
                    !has_outcomes(peer) && control->confirmed_count < control->written_count;
     uint64_t deadline_ns = skein_deadline_in(FAREWELL_NS);
@@ -543,9 +546,9 @@ msg_control_start_heartbeats(struct msg_peer *peer)
         skein_timer_arm_periodic(&peer->timer, skein_deadline_in(period_ns), period_ns);
 }
 
-/* Announces that this side stops its heartbeats while it is behind. The sender may give up waiting
- * for a slow receiver and close. Its kernel then still delivers the rest, unless a heartbeat
- * provokes a reset. */
+/* Tells the sender that this side is behind with reading and stops its heartbeats. The sender may
+ * give up on a slow receiver and close its socket. Its kernel then still delivers the remaining
+ * data, but a heartbeat would make it reset the connection instead. */
 void
 msg_control_on_behind(struct msg_peer *peer)
 {
@@ -566,10 +569,10 @@ msg_control_on_pong(struct msg_peer *peer)
 }
 
 /*
- * A peer may have closed its socket while its kernel still holds messages for us. Any byte from us
- * then makes that kernel reset the connection and discard them. So a probe is sent only after a
- * whole period in which we were ready to read and nothing came. A PULL or a SUB does not even run
- * that small risk unless heartbeats were asked for; watch.c looks after its peers.
+ * Whether a probe may be sent, which requires that this side was reading for a whole heartbeat
+ * period and received nothing. A peer may have closed its socket while its kernel still holds
+ * messages for us, and any byte from us would make that kernel discard them. A PULL or a SUB probes
+ * only if the application has asked for heartbeats; otherwise watch.c checks its peers.
  */
 static bool
 is_safe_to_probe(struct msg_peer *peer)
@@ -587,9 +590,9 @@ is_safe_to_probe(struct msg_peer *peer)
 }
 
 /*
- * Other libraries answer a probe only when they have read everything before it, so the silence of a
- * slow consumer means nothing. **Returns** whether this peer had caught up and still owes an
- * answer.
+ * Probes an idle peer that lacks Skein's extensions. **Returns** whether its silence counts toward
+ * the heartbeat timeout. That holds only if a probe is unanswered and no message was sent since the
+ * last answered probe, because a slow consumer answers only after reading all earlier messages.
  */
 static bool
 probe(struct msg_peer *peer)
@@ -632,7 +635,8 @@ msg_control_on_timer(void *arg)
         return;
     }
     if (peer->shut_down) {
-        /* The peer's library will never confirm more. */
+        /* The peer has not closed its side in time. Its library sends no confirmations, so assume
+         * that the written messages have arrived. */
         control->confirmed_count = control->written_count;
         msg_peer_fail(peer, -SKEIN_ECLOSED, "the socket was closed");
         return;

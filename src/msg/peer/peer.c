@@ -19,7 +19,7 @@
 /* How long a connection beyond peer_count_max may take to send its first frame. That frame shows
  * whether the peer understands a REFUSAL. */
 #define SURPLUS_NS SECOND_NS
-/* What an unread subscription takes in the inbox of an XPUB, with a filter of the usual size. */
+/* The memory that one unread subscription message uses in an XPUB's inbox, for a typical filter. */
 #define UNREAD_SUBSCRIPTION_BYTES ((uint64_t)256)
 
 /* ---- the table ---- */

@@ -96,9 +96,9 @@ is_steady(const struct msg_peer *peer)
            !msg_target_is_expected(peer->socket);
 }
 
-/* Bytes that are read beyond a message may have to be copied to the next message's buffer. So the
- * read ends just after a bulk message, far enough to include the next header. **Returns** as
- * make_room. */
+/* Prepares the buffer for a bulk message. The read is limited to end just after that message, with
+ * enough for the next header, because bytes beyond it may have to be copied to another buffer.
+ * **Returns** as make_room. */
 static size_t
 make_room_for_bulk(struct msg_peer *peer)
 {
@@ -117,7 +117,8 @@ make_room_for_bulk(struct msg_peer *peer)
     return msg_min((size_t)(input->limit - input->at), wanted) - count;
 }
 
-/* **Returns** how many bytes to read at input->end; 0 if the peer has failed. */
+/* Prepares the receive buffer for the next read. **Returns** how many bytes to read at input->end;
+ * 0 if the peer has failed. */
 static size_t
 make_room(struct msg_peer *peer)
 {
@@ -249,9 +250,10 @@ pause_on(struct msg_peer *peer, struct skein_waitq *queue, uint64_t deadline_ns)
 }
 
 /*
- * Reservations may fill three quarters of the budget. One peer at a time may go beyond, because a
- * ZMTP message announces its parts one by one, and peers that all wait for more would deadlock.
- * **Returns** whether the message has its reservation; false after waiting.
+ * Reserves part of the socket's receive budget for the large message that is arriving. Reservations
+ * may fill three quarters of the budget, and one peer at a time may exceed that. Otherwise ZMTP
+ * peers, which reserve part by part, could all wait for more space and deadlock. **Returns** true
+ * if reading may continue; false after a wait, in which case the caller tries again.
  */
 static bool
 reserve(struct msg_peer *peer)
@@ -357,10 +359,11 @@ read_inproc(struct msg_peer *peer)
 }
 
 /*
- * A ROUTER's throttled DEALER may be a worker that waits to send a result before it takes the next
- * job, and then both sides would wait forever. So when no write has completed for a while, reading
- * resumes until the send queue has grown by another quarter of the budget, plus as much as it grew
- * during the pause. Without the latter, the application's next job could end the reading at once.
+ * Pauses reading from a peer whose send queue is full, but not forever. The peer may be a worker
+ * that must send a result before it reads the next job, and then both sides would deadlock. So when
+ * no write has completed for a while, the queue's limit is raised and reading resumes. The new
+ * limit is the queue's size plus a quarter of the budget, plus as much as the queue grew during the
+ * pause. Without the last term, the application's next job could stop the reading at once.
  *
  * The wait doubles each time, so the queue of a client that never reads grows only with the
  * logarithm of the time. A completed write shows that the peer is not stuck, and limits the next

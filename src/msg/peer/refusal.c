@@ -50,7 +50,8 @@ is_news(struct msg_recent_refusals *recent, enum msg_refusal reason)
     return news;
 }
 
-/* @filter is NULL unless a subscription was refused. **Returns** whether there was an event. */
+/* Reports a refusal to the application. @filter is NULL unless a subscription was refused.
+ * **Returns** whether an event was raised, which happens at most once a second for each reason. */
 static bool
 report(struct msg_peer *peer, const char *verb, enum msg_refusal reason,
        const struct skein_bytes *filter, const char *why)
@@ -130,7 +131,8 @@ msg_refuse_subscription(struct msg_peer *peer, enum msg_refusal reason, struct s
     peer->socket->stats.denied_count++;
     peer->control.denied_count++;
     report(peer, "refused", reason, &filter, why);
-    /* Every refused subscription is sent, so that a proxy can pass each on to its subscriber. */
+    /* Tell the peer of each refused subscription, not just one per second, so that a proxy can pass
+     * each refusal on to its subscriber. */
     tell(peer, reason | FLAG_SUBSCRIPTION, why, filter);
     msg_control_send_status(peer);
 }

@@ -14,8 +14,8 @@
 static bool
 has_other_message(const struct skein_msg_socket *socket)
 {
-    /* A worker of a pool always counts as having another message, because it must check each
-     * message before the application gets it. */
+    /* Always return true for a worker of a pool, which rules out reading into the application's
+     * buffer. A worker must check each message before the application gets it. */
     return socket->inbox.count > 0 || socket->target.is_overtaken || socket->pool.is_worker ||
            socket->stats.traffic.received_count != socket->target.received_count;
 }

@@ -18,8 +18,8 @@
 
 #define PULSE_NS SECOND_NS
 #define PULSE_COUNT_MAX 127
-/* At least this many segments must be unanswered, because a single segment may still be on its
- * way. */
+/* The peer's machine counts as gone only if at least this many TCP retransmissions or probes are
+ * unanswered, because the answer to a single one may still be on its way. */
 #define UNANSWERED_COUNT_MIN 2
 
 static const enum skein_socket_option_name keepalive_names[] = {
@@ -72,7 +72,9 @@ has_vanished(struct msg_peer *peer, int handle)
     if (health.segment_count != watch->segment_count || !expects_pulse)
         watch->pulse_ns = now_ns;
     if (health.segment_count != watch->segment_count) {
-        /* A keepalive is the one segment that arrives without being data or an acknowledgement. */
+        /* A segment has arrived since the last sample. If the kernel has seen neither data nor an
+         * acknowledgement in that time (quiet_ns), the segment was a keepalive, which shows that
+         * the peer's keepalives reach this side. */
         watch->has_pulse |= expects_pulse && quiet_ns > elapsed_ns + PULSE_NS / 10;
         watch->segment_count = health.segment_count;
         return 0;

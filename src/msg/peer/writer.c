@@ -9,7 +9,8 @@
 #include "msg/transport/inproc.h"
 
 #define WRITE_PIECE_COUNT_MAX MSG_INPROC_PIECE_COUNT_MAX
-/* Budgets are released after each write, so a write is not much larger than this. */
+/* The approximate size limit of one write. Senders get their queue budget back only when a write
+ * completes, so a larger write would block them for longer. */
 #define WRITE_BYTES_MAX ((size_t)512 << 10)
 #define RETRY_NS (10 * MS_NS)
 
@@ -104,7 +105,8 @@ writer_main(void *arg)
         if (peer->queue.bytes > 0)
             write_batch(peer);
     }
-    /* The end of a backlog may have been handled without a write. */
+    /* Wake the senders that wait for space, because the backlog may have emptied without a
+     * write. */
     msg_wake_all(&peer->socket->room);
     msg_send_queue_clear(&peer->queue); /* free the queue's memory while the peer is idle */
     if (peer->socket->closing)

@@ -31,7 +31,8 @@ struct msg_store {
     size_t bucket_count;
 };
 
-/* msg_entry_open - a copy of @message that references large counted parts; NULL without memory. */
+/* msg_entry_open - copy @message into a new entry. Large parts in reference-counted buffers are
+ * shared instead of copied. **Returns** NULL without memory. */
 struct msg_entry *msg_entry_open(const struct skein_msg *message);
 /* msg_entry_open_cached - like msg_entry_open, for a cache entry, which outlasts the delivery. It
  * copies the buffers that the application has lent, because the cache might never give them

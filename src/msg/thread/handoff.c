@@ -20,7 +20,8 @@ struct handoff_chunk {
     /* Keeps the consumer's field above and the producer's fields below in separate cache lines. */
     char padding[MEM_LINE_BYTES];
     size_t record_count, used_bytes, capacity_bytes;
-    /* The latest identity, which messages of the same peer share. */
+    /* The identity that was last copied into this chunk. Further messages from the same peer point
+     * to it instead of copying it again. */
     const struct skein_identity *identity;
     uint64_t identity_peer;
     /* Set if the chunk's only record has lent bytes; otherwise zero. */

@@ -83,8 +83,9 @@ hand_over(struct skein_msgt *socket, bool *out_sleep)
     window->is_worker = socket->core->pool.is_worker;
     window->open &= !window->is_worker;
     window->has_left = msg_socket_has_left(socket->core);
-    /* A program that polls calls recv only when a message is ready, so it never asks for more in
-     * advance. Its messages therefore count as finished as soon as they are taken. */
+    /* Decide whether the messages that the threads have taken count as finished work. Normally they
+     * do once a thread asks for more. A program that polls calls recv only when a message is ready,
+     * so its messages count as finished as soon as they are taken. */
     bool has_returned =
         window->has_returned || pump->lamp.exists || window->waiter_count > pump->queue.count;
     window->has_returned = false;
@@ -154,8 +155,8 @@ wake_for_return(void *arg)
         skein_wake_all(&socket->core->inbox.readable);
 }
 
-/* The timeout applies only once the pump has caught up. Before that, the socket may have messages
- * although the threads' inbox is empty. */
+/* Waits for a message in the threads' inbox. The timeout applies only once the receive pump has
+ * found the socket empty, because until then a message may be about to reach the inbox. */
 static int
 await_message(struct skein_msgt *socket, int timeout_ms)
 {

@@ -66,9 +66,10 @@ spill_find(struct skein_msgt *socket, const struct skein_msg *message)
 
 /* ---- on the shard ---- */
 
-/* A reply may follow its routing id to a new connection, but only to one with the same
- * authenticated identity. The check is made here, and the identity is then cleared, because the
- * core socket would mistake this copy of it for a pointer into one of its peers. */
+/* Keeps a reply from reaching another client that has taken over the requester's routing id: if the
+ * id's present holder has a different authenticated identity, the id is removed from the reply. The
+ * reply's identity is then cleared, because the core socket would mistake this copy for a pointer
+ * into one of its peers. */
 static void
 forget_identity(struct skein_msgt *socket, struct skein_msg *reply)
 {

@@ -54,12 +54,13 @@ struct msgt_window {
     size_t count_max;
     size_t taken_count; /* the messages that the threads have taken since period_ns */
     uint64_t period_ns;
-    /* Whether the pump reads ahead. Otherwise it takes a message only for a waiting thread. It
-     * never reads ahead for a socket that conflates or is a worker, before the first
-     * skein_msgt_recv, or during a proxy. */
+    /* Whether the pump reads ahead. If not, it takes a message only for a waiting thread. This is
+     * false before the first skein_msgt_recv, while a proxy runs, and for a socket that conflates
+     * or is a worker. */
     bool open;
     bool conflates;
-    /* The socket is a pool's worker, whose senders must know what the threads have really taken. */
+    /* The socket is a worker of a pool. It does not read ahead, because it reports to its senders
+     * which messages the threads have taken. */
     bool is_worker;
     bool has_returned;   /* a thread has asked for more since the pump last looked */
     bool has_left;       /* the socket has left its pool, and nothing more will come */

@@ -15,14 +15,16 @@
 #define PROTOCOL "msg"
 #define DRAIN_NS_DEFAULT UINT64_C(5000000000)
 #define IDLE_NS_MIN (30 * SECOND_NS)
-/* The connections that are allowed beyond peer_count_max. They are being refused, or are ending. */
+/* How many QUIC connections may exist beyond peer_count_max. This leaves space for connections that
+ * are being refused or are closing. */
 #define SURPLUS_COUNT 1024
 
 struct endpoint {
     struct skein_quic *quic;
     uint64_t drain_ns;
     struct skein_msg_socket *socket;
-    const struct skein_msg_place *place; /* used only for comparison */
+    /* Identifies the listener when a rejected connection is reported. */
+    const struct skein_msg_place *place;
 };
 
 /* The connection as a stream. msg-rs opens its stream only with its first message, so an accepted

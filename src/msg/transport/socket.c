@@ -56,8 +56,9 @@ net_options_of(const struct skein_msg_place *place)
     return options;
 }
 
-/* Peers that have no heartbeats are probed by the kernel, unless the user has set that up. The
- * probes start early so that peer/watch.c sees them go unanswered. */
+/* Enables TCP keepalives, to detect the death of peers that send no heartbeats. It changes nothing
+ * if the user has already enabled them. The probes start early, so that peer/watch.c soon sees them
+ * go unanswered. */
 static void
 keep_alive(const struct skein_msg_socket *socket, int handle)
 {

@@ -18,7 +18,8 @@
 /* In a byte stream, a peer may put any number of messages into one WebSocket message. */
 #define STREAM_MESSAGE_BYTES ((size_t)64 << 20)
 
-/* The transport underneath, and its view of the endpoint. */
+/* The tcp or tls transport that carries the WebSocket, and the endpoint's address without its
+ * path. */
 struct lower {
     const struct skein_msg_transport *transport;
     struct skein_msg_place place;
@@ -33,7 +34,8 @@ struct ws_listener {
     struct skein_http_server *server;
 };
 
-/* Where the HTTP handler, which runs in the fiber of `prepare`, leaves the connection. */
+/* A fiber-local pointer through which the HTTP handler `upgrade` returns the accepted WebSocket to
+ * `prepare`. Both run in the same fiber. */
 static const struct skein_local accepted = {NULL};
 
 static int
@@ -60,8 +62,9 @@ check(const char *scheme, const struct skein_msg_place *place, char out_why[SKEI
     return rc == 0 && lower.transport->check ? lower.transport->check(&lower.place, out_why) : rc;
 }
 
-/* The messaging socket has its own heartbeats and write budgets. It also has a size limit, but sees
- * an SP message only once that has arrived whole, so the WebSocket needs a limit too. */
+/* Returns the WebSocket's options. Pings and write timeouts are off, because the messaging socket
+ * has its own heartbeats and write budgets. The WebSocket does need a size limit, because the
+ * socket can check an SP message's size only once the whole message has arrived. */
 static struct skein_ws_options
 options_with(const struct skein_msg_place *place, const char *const *protocols, bool is_sp)
 {

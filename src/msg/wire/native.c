@@ -16,8 +16,9 @@
 #define OFFER_ID UINT32_C(0x534b4e31) /* "SKN1" */
 #define OFFER_FILTER "MSG.SKEIN.1"
 #define OFFER_PREFIX_FILTER "MSG.SKEIN.1.prefix"
-/* A flag in the offer's sequence number: the subscriber reads FRAME_FLAG_IN_BODY and
- * FRAME_FLAG_EMPTY. Its HELLO would say that too late, because it follows the filters. */
+/* A flag in the offer's sequence number: the subscriber understands FRAME_FLAG_IN_BODY and
+ * FRAME_FLAG_EMPTY. The HELLO has the same flag, but arrives after the subscriptions, when the
+ * publisher may already be sending. */
 #define OFFER_TAKES_SHAPES 1u
 /* A proxy announces itself by cancelling this filter. Other publishers ignore that, so it can be
  * sent before the proxy knows whether its publisher answers fetches. */
@@ -149,7 +150,8 @@ changes_audience(const struct msg_peer *peer, const struct msg_outgoing *out)
     return peer->feed.is_proxy && out->id != peer->feed.audience;
 }
 
-/* Unlike other control frames, it does not fail the peer when there is no memory. */
+/* Queues a FEED frame that tells a proxy which subscriptions the following publications are for.
+ * Without memory it returns an error, whereas other control frames fail the peer. */
 static __attribute__((noinline)) int
 put_audience(struct msg_peer *peer, uint32_t audience)
 {
@@ -192,7 +194,8 @@ put_unusual(struct msg_peer *peer, struct msg_outgoing *out)
         if (!joined.buf)
             return -SKEIN_ENOMEM;
         flags |= peer->extended ? FRAME_FLAG_PARTS : 0;
-        /* The cached copy was made for a peer that joins parts differently. */
+        /* Drop the cached compressed body. It may have been made for a peer that joins the parts
+         * differently. */
         msg_unref(&out->compressed);
         out->compress_tried = false;
     }
@@ -214,15 +217,17 @@ put_unusual(struct msg_peer *peer, struct msg_outgoing *out)
     int rc = put_frame(peer, out, flags, &body);
     msg_unref(&joined);
     if (flags & FRAME_FLAG_TRACE) {
-        /* Drop the cached copy, because the next peer may not accept a trace context. */
+        /* Drop the cached compressed body, because it includes the trace context, which the next
+         * peer may not accept. */
         msg_unref(&out->compressed);
         out->compress_tried = false;
     }
     return rc;
 }
 
-/* Whether the message is one frame without flags, whose body is copied. A body of four bytes may be
- * mistaken for a health check. */
+/* Whether the message can take the fast path: a single frame without flags, with a body small
+ * enough to copy. A body of four bytes is excluded, because it might be mistaken for a health
+ * check. */
 static inline bool
 is_plain(const struct skein_msg *message)
 {
@@ -230,7 +235,8 @@ is_plain(const struct skein_msg *message)
            message->body.count < SKEIN_MSG_NO_COPY_BYTES && message->body.count != 4;
 }
 
-/* msg_peer_append, for messages that the caller has found to fit the chunk. */
+/* Does the accounting of msg_peer_append, for messages that the caller writes directly into the
+ * send queue's current chunk after checking that they fit. */
 static inline void
 count_appended(struct msg_peer *peer, size_t bytes, size_t message_count)
 {
@@ -240,7 +246,8 @@ count_appended(struct msg_peer *peer, size_t bytes, size_t message_count)
     msg_peer_count_queued(peer, bytes);
 }
 
-/* The usual message fits the queue's chunk, and needs no call but those that copy it. */
+/* The fast path copies a plain message straight into the send queue's current chunk. All other
+ * cases go through put_unusual. */
 int
 msg_native_put(struct msg_peer *peer, struct msg_outgoing *out)
 {
@@ -346,8 +353,9 @@ msg_native_greet(struct msg_peer *peer)
     else
         put_filter(peer, false, filter, strlen(filter), OFFER_TAKES_SHAPES);
     msg_peer_wake_writer(peer);
-    /* A server needs the HELLO before the first request, to recognize a repeated request or to know
-     * the routing id, so wait for its answer. */
+    /* A REQ that resends or has a routing id becomes ready only when the server has answered the
+     * offer. The server needs this side's HELLO before the first request, to recognize repeated
+     * requests or to learn the routing id. */
     bool needs_hello = socket->options.resend || msg_peer_own_routing_id(peer).count > 0;
     return asks && needs_hello ? peer->error : msg_peer_ready(peer);
 }
@@ -670,7 +678,8 @@ take_run_as(struct msg_peer *peer, enum msg_role role, uint64_t now_us)
     socket->inbox.count += count;
 }
 
-/* Each role gets a loop of its own, without the tests for the others. */
+/* Passes the role as a constant, so that the compiler makes a separate loop for each role, without
+ * checks of the role inside it. */
 static __attribute__((noinline)) void
 take_run(struct msg_peer *peer, uint64_t now_us)
 {

@@ -4,7 +4,7 @@
 #include "msg/pattern.h"
 #include "msg/peer/control.h"
 
-/* Beyond message_bytes_max and the parts: an envelope or a topic. */
+/* How far a received message may exceed message_bytes_max, to allow for its envelope or topic. */
 #define ENVELOPE_BYTES_MAX ((size_t)66 << 10)
 #define PING_CONTEXT_BYTES_MAX 16
 
@@ -47,7 +47,8 @@ struct part {
     unsigned flags;
 };
 
-/* Takes the next frame that is no command from bytes that have been scanned. */
+/* Returns the next message part at *@at and advances past it, skipping command frames. The bytes
+ * must already be known to hold valid frames. */
 static struct part
 next_part(const struct msg_peer *peer, const uint8_t **at)
 {
@@ -89,7 +90,8 @@ msg_zmtp_route_split(const struct msg_peer *peer, const uint8_t *route, size_t r
     return count;
 }
 
-/* A route has the layout of received frames, which keep the room that encryption needed. */
+/* Encodes @parts as a route, in the layout of received frames. On an encrypted connection, each
+ * frame therefore has unused space for the CURVE overhead before its payload. */
 struct skein_bytes
 msg_zmtp_route_join(const struct msg_peer *peer, const struct skein_bytes *parts, size_t count)
 {
@@ -106,7 +108,8 @@ msg_zmtp_route_join(const struct msg_peer *peer, const struct skein_bytes *parts
     return route;
 }
 
-/* **Returns** the number of frames that precede the body. */
+/* Fills @out_frames with the envelope or topic frames that precede the body. **Returns** their
+ * number. */
 static size_t
 list_envelope(const struct msg_peer *peer, const struct msg_outgoing *out, uint8_t id[4],
               struct skein_bytes *out_frames)
@@ -139,7 +142,9 @@ msg_zmtp_put(struct msg_peer *peer, const struct msg_outgoing *out)
         bytes += frame_bytes(peer, envelope[i].count);
     for (uint32_t i = 0; i < message->part_count; i++)
         bytes += frame_bytes(peer, message->parts[i].count);
-    bool sealed = peer->zmtp->encrypted; /* in place, so it needs a copy */
+    /* Encryption works in place, so the parts must be copied into the queue and cannot be
+     * shared. */
+    bool sealed = peer->zmtp->encrypted;
     uint8_t *at;
     if (simple || sealed)
         at = msg_peer_append(peer, bytes, simple ? &message->body : &nothing, true);
@@ -211,7 +216,8 @@ static void
 on_command(struct msg_peer *peer, struct skein_bytes command)
 {
     if (take_name(&command, "PING")) {
-        /* A peer that does not read gets no more answers; queued data proves that we are alive. */
+        /* Send no PONG if the peer's send queue is full. The queued data will show the peer that
+         * this side is alive. */
         if (command.count < 2 || !msg_peer_has_room(peer, MSG_FRAMING_BYTES))
             return;
         size_t count = msg_min(command.count - 2, PING_CONTEXT_BYTES_MAX);
@@ -229,8 +235,8 @@ on_command(struct msg_peer *peer, struct skein_bytes command)
     }
 }
 
-/* Skips the envelope up to its empty delimiter. **Returns** how many parts that were; 0 if there is
- * no delimiter, or no body after it. */
+/* Skips the envelope, including its empty delimiter. **Returns** the number of skipped parts; 0 if
+ * there is no delimiter, or no body after it. */
 static size_t
 skip_envelope(const struct msg_peer *peer, const uint8_t **at, size_t part_count)
 {
@@ -331,8 +337,8 @@ on_message(struct msg_peer *peer, const uint8_t *begin, size_t part_count)
     }
 }
 
-/* Decrypts a frame and gives its header the true flags, so that later passes need no key.
- * **Returns** the flags, or the error with which the peer has failed. */
+/* Decrypts a frame in place, and writes the decrypted flags into its header, so that it can later
+ * be parsed without the key. **Returns** the flags, or the error with which the peer has failed. */
 static int
 open_frame(struct msg_peer *peer, uint8_t *at, const struct frame *frame)
 {
@@ -355,8 +361,10 @@ has_body(const struct msg_peer *peer, size_t part_count)
     return part_count > (peer->role == ROLE_SUBSCRIBE ? 1 : 0);
 }
 
-/* ZMTP does not announce the size of a message, so the parts that are complete stay where they are
- * while the next one may need another buffer. Envelope, topic and body always share the first. */
+/* Sets the complete parts of an unfinished message aside as a "run", so that they need not be
+ * copied if the next part requires another buffer. ZMTP does not announce a message's total size,
+ * so the buffer cannot be sized in advance. The first run always includes envelope, topic and
+ * body. */
 static void
 end_run(struct msg_peer *peer)
 {
@@ -383,8 +391,9 @@ body_offset_of(const struct msg_peer *peer, const struct frame *frame)
     return zmtp->scanned_bytes + frame->header_bytes;
 }
 
-/* The parts of a message stay in the input until the last one is there. Commands may come between
- * them. **Returns** whether a frame was complete. */
+/* Parses the next frame, and delivers the message if that frame is its last part. Earlier parts
+ * stay in the input until then, and commands may come between them. **Returns** whether a complete
+ * frame was handled. */
 static bool
 scan_frame(struct msg_peer *peer)
 {

@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Answers to the reads whose index is applied, and what is noted of any answer. */
+/* Answers reads once their read index has been applied, and counts the load of finished
+ * requests. */
 #include "replica/request/answer.h"
 
 #include "base/mem.h"
@@ -19,8 +20,8 @@
 #include "replica/txn/participant.h"
 #include "skein/shard.h"
 
-/* Replies to reads that one turn makes: the heartbeats of a leader that copies for seconds come too
- * late. */
+/* The limits on the reply bytes and the duration of one turn of answering reads. Without them, a
+ * leader could copy replies for seconds, and its heartbeats would come too late. */
 #define TURN_REPLY_BYTES ((uint64_t)16 << 20)
 #define TURN_READ_NS UINT64_C(20000000)
 
@@ -30,7 +31,8 @@ struct read_turn {
     bool is_over;
 };
 
-/* False if the machine gave up, and wants the long work announced first. */
+/* Runs the read on the state machine. Returns false if the machine gave up because the read is
+ * long. The read is then repeated after the peers have been told that this node will be busy. */
 static bool
 query(struct replica *replica, struct request *request, uint64_t now_ms)
 {
@@ -61,7 +63,8 @@ bool
 apply_parked_read(struct replica *replica, struct request *request)
 {
     struct wire_writer *out = &replica->host->reply;
-    /* Long work must be announced first, which a new round of reads does. */
+    /* A long read is requeued instead of answered here. The peers must first be told that this node
+     * will be busy, and only the normal path of reads does that. */
     bool answered = request->resolve_need != RESOLVE_LONG &&
                     request->generation == fence_generation(replica) &&
                     query(replica, request, replica_now_ms(replica));
@@ -74,8 +77,8 @@ apply_parked_read(struct replica *replica, struct request *request)
     return !has_failed;
 }
 
-/* Moves the reads that wait for log time to a batch of their own. That goes to the front, which the
- * caller's loop has passed. */
+/* Moves the reads that must wait for log time to advance into a new batch. The new batch goes to
+ * the front of the list, so that the caller's loop over the batches does not reach it again. */
 static void
 hold_for_log_time(struct replica *replica, struct read_batch *batch, uint64_t now_ms)
 {
@@ -117,8 +120,10 @@ answer_batch(struct replica *replica, struct read_batch *batch, struct read_turn
         struct request *request = LIST_ENTRY(batch->requests.next, struct request, link);
         skein_assert(request->kind == REPLICA_READ && request->state == REQUEST_READING);
         request->timing.committed_ns = now_ns;
-        /* An empty query only waits for this node to catch up. A read's generation must not be
-         * compared earlier: recovery/aside_barrier.c takes this refusal for a passed barrier. */
+        /* Refuse a read that was routed by an outdated partition map. An empty query is exempt,
+         * because it only waits for this node to catch up. Do not move this check before the read
+         * barrier: recovery/aside_barrier.c treats the refusal as proof that the barrier has
+         * passed. */
         if (request->generation != generation && request->command.count > 0 &&
             !mutation_on(MUTATION_STALE_MAP)) {
             request_finish(replica, request, -SKEIN_EMOVED, NULL, 0);
@@ -127,7 +132,8 @@ answer_batch(struct replica *replica, struct read_batch *batch, struct read_turn
         uint64_t blocker = replica->sessions->locks.held_count && !request->is_barrier
                                ? txn_read_blocker(replica, request->command)
                                : 0;
-        /* The leader sees the lock's release first, and keeps its waiters from starving. */
+        /* A follower passes a read that is blocked by a lock on to the leader. The leader learns
+         * first of the lock's release, and keeps waiting reads from starving. */
         if (blocker && request->prefers_local) {
             sometimes("reads.follower_meets_lock");
             request_requeue(replica, request);
@@ -180,7 +186,8 @@ apply_reads(struct replica *replica)
     }
     if (replica->reads.more || (answered && !list_is_empty(&replica->queue)))
         replica_signal(replica);
-    /* The turns of many Raft groups add up in one round of the driver. */
+    /* Count this turn as busy time, because one round of the driver may run such a turn for each of
+     * many Raft groups. */
     if (replica->reads.more)
         busy_expect(replica->host, (skein_now_ns() - turn.begun_ns) / 1000000);
 }
@@ -190,7 +197,8 @@ balance_note(struct replica *replica, const struct request *request, size_t repl
 {
     bool led = request->state == REQUEST_PROPOSED || request->state == REQUEST_READING;
     uint64_t bytes = BALANCE_REQUEST_BYTES + request->command.count + reply_bytes;
-    /* Moving the leader would not move this load, but splitting the partition spreads it. */
+    /* Report the load of a read that this follower has answered to the leader. Moving the
+     * leadership would not shift that load, but splitting the partition would spread it. */
     if (led && request->prefers_local && replica->host->options.is_partition)
         replica->reads.report.load_bytes += bytes;
     if (!led || reads_is_local(request) || !replica_is_leader(replica))

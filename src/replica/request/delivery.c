@@ -21,9 +21,9 @@ awaits_result(const struct delivery *delivery)
 }
 
 /*
- * Ends the delivery. By rule 4, a definite error becomes -SKEIN_EUNKNOWN if an attempt may still be
- * applied. Two errors are not definite: a cancellation says nothing about the outcome, and
- * -SKEIN_EREPEATED means that the write was applied.
+ * Ends the delivery. An error that means "not applied" becomes -SKEIN_EUNKNOWN if an attempt may
+ * still be applied (rule 4 in replica/delivery.h). Two errors are kept as they are: a cancellation
+ * says nothing about the outcome, and -SKEIN_EREPEATED means that the write was applied.
  */
 static enum delivery_action
 finish(struct delivery *delivery, int status)
@@ -45,7 +45,8 @@ end(struct delivery *delivery, int status)
     return finish(delivery, status);
 }
 
-/* Rule 1: a plain write gets here only if its attempt is inert, refused or void. */
+/* Asks for another attempt. A write that must not be applied twice gets here only if its last
+ * attempt is known to have had no effect (rule 1 in replica/delivery.h). */
 static enum delivery_action
 send_again(struct delivery *delivery, int status)
 {
@@ -75,7 +76,8 @@ distrust(struct delivery *delivery, enum delivery_event_type type)
         delivery->state = DELIVERY_INQUIRING;
         return DELIVERY_INQUIRE;
     }
-    /* A node on a detour reports the unknown outcome at once, because the origin can inquire. */
+    /* A node that only passes on another node's write reports the unknown outcome at once, because
+     * the write's origin can ask the Raft group what became of it. */
     if (type == DELIVERY_ON_GONE || delivery->is_reply_lost || delivery->form == DELIVERY_DETOURED)
         return end(delivery, -SKEIN_EUNKNOWN);
     return DELIVERY_WAIT;
@@ -154,8 +156,9 @@ delivery_step(struct delivery *delivery, struct delivery_event event)
     case DELIVERY_ON_REDIRECT:
         return send_again(delivery, event.status);
     case DELIVERY_ON_BROKEN:
-        /* A blind write keeps waiting, because it cannot inquire, and its reply may still come on
-         * the next connection. */
+        /* Treat the reply as lost, except for a write that can be neither repeated nor looked up
+         * (DELIVERY_BLIND). That write keeps waiting, because its reply may still come on the next
+         * connection. */
         if (delivery_is_repeatable(delivery) || delivery->form != DELIVERY_BLIND)
             delivery->is_reply_lost = true;
         return DELIVERY_WAIT;

@@ -43,8 +43,8 @@ detour_is_mute(const struct replica *replica, uint32_t node, uint64_t now_ns)
     return peer_path_is_silent(&path, now_ns);
 }
 
-/* Returns whether a bad choice of detour costs only time, because an inquiry can settle a write
- * that is lost on the way. */
+/* Returns whether this node may try a detour that it is not sure works. It may if the outcome of a
+ * lost write can be looked up with an inquiry, because a bad choice then costs only time. */
 static bool
 may_guess(const struct replica *replica)
 {
@@ -71,7 +71,8 @@ is_available(const struct replica *replica, const struct peer *peer, uint64_t no
      * other. */
     if (may_guess(replica) && replica->host->options.is_partition)
         return is_connected_to(replica, peer->node);
-    /* Followers send each other only their status, so allow for the gap between two of those. */
+    /* Followers send each other only periodic status messages, so use the longer timeout of
+     * detour_is_heard, which allows for the interval between them. */
     if (may_guess(replica) || detour_goes_through(replica, peer->node))
         return detour_is_heard(replica, peer, now_ns);
     return now_ns - peer->heard_ns < timeout_ns(replica) && is_connected_to(replica, peer->node);
@@ -129,7 +130,8 @@ detour_target(struct replica *replica, uint32_t leader, uint64_t now_ns)
         detour->avoided = leader;
         detour->avoided_until_ns = now_ns + AVOIDED_TIMEOUTS * timeout_ns(replica);
     }
-    /* A detour that has not even given its token may be far slower than a leader that answers. */
+    /* Keep avoiding a recently mute leader only if the detour's node has already answered with its
+     * token. A node that has not answered at all may be far slower than the recovered leader. */
     const struct peer *peer = detour->active ? host_peer(replica->host, detour->node) : NULL;
     bool stays =
         peer && peer->token != 0 && leader == detour->avoided && now_ns < detour->avoided_until_ns;

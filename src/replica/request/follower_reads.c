@@ -13,11 +13,14 @@
 #include "replica/state/trusted_time.h"
 #include "skein/shard.h"
 
-/* Two healthy disks finish the sync of one entry within about this time of each other. */
+/* The shortest time that a follower waits to apply a read index before it forwards the read. It may
+ * lag by this much merely because its disk has synced an entry later than another healthy disk. */
 #define PATIENCE_NS_MIN MS_NS
-/* A node that has stepped down drops questions silently, and shows it by sending no heartbeats. */
+/* A follower stops waiting for a read index after this many missed heartbeats. A leader that has
+ * stepped down drops such requests without a reply, and only the missing heartbeats reveal that. */
 #define MISSED_HEARTBEATS_MAX 2u
-/* The leader's clock seems late by the delay of its report, so this allows for a long link. */
+/* How far a follower's clock may differ from the leader's if it is to answer reads. The limit
+ * allows for a distant leader, whose clock seems late by the transit time of its report. */
 #define SKEW_MS_MAX 200
 
 static bool
@@ -35,7 +38,8 @@ has_usable_state(const struct replica *replica)
     return !replica->load && !replica->repairing && !replica_is_halted(replica);
 }
 
-/* A query takes the time that a key has left from the clock of the node that answers it. */
+/* Whether this node's clock is close to the leader's. A follower may answer reads only then,
+ * because a query computes a key's remaining time to live from the answering node's clock. */
 static bool
 shares_clock(struct host *host, const struct peer *leader)
 {
@@ -44,8 +48,9 @@ shares_clock(struct host *host, const struct peer *leader)
     return ahead_ms >= -SKEW_MS_MAX && ahead_ms <= SKEW_MS_MAX;
 }
 
-/* Only a forwarded request can take a detour. A leader of an earlier release takes no reports, and
- * would evict the keys that are read here. */
+/* Whether this follower can ask the leader for a read index and answer reads itself. That needs a
+ * direct path, because only forwarded requests can take a detour. The leader must also accept read
+ * reports (read_report.h), or it would evict the keys that are read here as unused. */
 static bool
 can_ask_leader(struct replica *replica, uint64_t now_ns)
 {
@@ -91,7 +96,8 @@ may_get_index(struct replica *replica, const struct read_batch *batch, uint64_t 
            can_ask_leader(replica, now_ns);
 }
 
-/* Forwarding would take about as long as the question did, so it is worth waiting that long. */
+/* Whether to keep waiting for this follower to apply the batch's read index. It waits as long as
+ * getting the index took, because forwarding the reads would take about that long too. */
 static bool
 may_catch_up(struct replica *replica, struct read_batch *batch, uint64_t now_ns)
 {

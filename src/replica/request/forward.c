@@ -47,8 +47,9 @@ kind_of(const struct request *request)
     return request->in_session ? ENVELOPE_SESSION_WRITE : ENVELOPE_WRITE;
 }
 
-/* Adds @item to the peer's next message. It packs texts only if the peer's token is known, because
- * the peer ignores a message without a token and would not cache its texts. */
+/* Adds @item to the peer's next message. Script texts may be replaced by digests (replica/texts.h)
+ * only if the peer's token is known, because the peer ignores a message without a token and would
+ * not cache the texts in it. */
 static void
 add_item(struct peer *peer, const struct request *request, struct envelope_forward *item)
 {
@@ -108,7 +109,9 @@ forward_request(struct replica *replica, struct request *request, uint32_t leade
     else
         return true;
     item.trace = timing_forward(request, now_ns);
-    item.wants_stages = true; /* releases up to 0.7.0 report them only if asked */
+    /* Ask for the leader's timing of each stage, which releases up to 0.7.0 send only on
+     * request. */
+    item.wants_stages = true;
     if (request->kind == REPLICA_WRITE && !request->keeps_stamp)
         request->stamp = order_stamp_of(order_origin_of(replica), order_term(replica));
     if (peer->forwards.count > 0 &&
@@ -118,8 +121,9 @@ forward_request(struct replica *replica, struct request *request, uint32_t leade
         request_finish(replica, request, -SKEIN_EBUSY, NULL, 0);
         return true;
     }
-    /* Number the write only if this process is its origin, because an inquiry must raise the
-     * stamp's serial, which only the origin can do. The caller may be waiting on another shard. */
+    /* Give the write a number, by which an inquiry can look up its outcome, only if this process is
+     * its origin. An inquiry must raise the serial in the origin's order stamp, which no other
+     * process can do. The caller may be waiting on another shard of this process. */
     struct order_origin *origin = order_origin_of(replica);
     if (!delivery_is_repeatable(&request->delivery) && request->stamp.origin == origin->id &&
         request->stamp.number == 0 && (request->inquiry.index = outcome_index(replica)) != 0)
@@ -243,9 +247,9 @@ take_reply(const struct request_attempt *attempt, const struct envelope_reply *r
         is_target_unfit = true;
     } else if (reply->outcome == ENVELOPE_STALE && !request->keeps_stamp) {
         /*
-         * Only the origin may retry a stale write, because only it knows whether the caller still
-         * waits. A node on a detour passes the refusal back. If a new stamp would be the same, the
-         * refusal came from a deposed leader.
+         * Retry a write that was refused as stale only at its origin, which alone knows whether the
+         * caller still waits. A node on a detour passes the refusal back instead. If the retry
+         * would get the same stamp, the refusal came from a deposed leader, so avoid that target.
          */
         event.type = DELIVERY_ON_REDIRECT;
         is_target_unfit =
@@ -350,7 +354,8 @@ forward_retry_reads(struct replica *replica, uint32_t leader)
 void
 forward_lost(struct replica *replica, uint32_t node)
 {
-    /* A link whose queue is full counts as lost too, and would refuse each new attempt at once. */
+    /* A link is also reported as lost when its queue is full. If it is still connected, delay the
+     * retries, because it would refuse each of them at once. */
     bool may_be_full = replica->host->link->ops->connected(replica->host->link, node);
     list_for_each_safe (link, &replica->forwarded) {
         struct request *request = LIST_ENTRY(link, struct request, link);
@@ -363,8 +368,9 @@ forward_lost(struct replica *replica, uint32_t node)
     }
 }
 
-/* The next connection may reach a new process, which would reject the old token and leave the
- * attempt's outcome unknown. An attempt without a token has no effect, and is simply sent again. */
+/* The token is forgotten when a new process may have replaced the peer. That process would reject
+ * the old token, which leaves the attempt's outcome unknown. In contrast, an attempt without a
+ * token has no effect, and is simply sent again. */
 void
 forward_forget_token(struct host *host, struct peer *peer)
 {

@@ -28,7 +28,8 @@ void forward_report(struct request *request, enum delivery_event_type type);
 void forward_retry_reads(struct replica *replica, uint32_t leader);
 /* forward_lost - the link to @node broke. Reads are resent, and writes are reviewed later. */
 void forward_lost(struct replica *replica, uint32_t node);
-/* forward_forget_token - send @peer no token until it has named one again. */
+/* forward_forget_token - forget @peer's token. Until the peer has replied with its current token,
+ * attempts carry none and are not executed. */
 void forward_forget_token(struct host *host, struct peer *peer);
 
 /* ---- forward_watch.c: a reply is overdue ---- */
@@ -50,7 +51,7 @@ void inquiry_begin(struct request *write);
 void inquiry_end(struct request *request);
 
 /* ---- forward_serve.c: this node leads, or is believed to ---- */
-/* The status that each outcome stands for. */
+/* The status code that corresponds to each `enum envelope_outcome` in a reply. */
 extern const int forward_statuses[ENVELOPE_OUTCOME_END];
 void forward_answer(struct host *host, struct request *request, int status, const void *reply,
                     size_t reply_bytes);

@@ -22,8 +22,8 @@
 
 #define PIECE_BYTES ((size_t)4 << 20)
 #define PIECE_HEAD_BYTES 16u
-/* The limit on bytes sent ahead. It equals the limit for appends in flight, which is more than TCP
- * sends in a round trip. */
+/* The most bytes of a reply that the leader sends beyond what the origin has confirmed. It equals
+ * the limit for appends in flight, and is more than TCP sends in one round trip. */
 #define AHEAD_BYTES_MAX (UINT64_C(16) << 20)
 /* A host accepts another long reply only while those that it keeps total at most this size. */
 #define KEPT_BYTES_MAX (UINT64_C(1) << 30)
@@ -177,7 +177,9 @@ forward_long_on_piece(const struct request_attempt *attempt, struct bytes piece)
     struct long_reply *one = find(host, attempt->target, session, attempt->id);
     if (!one && offset == 0)
         one = add(host, attempt->target, session, attempt->id, wire_load(piece.data + 8, 8));
-    if (!one && offset == 0) { /* there is no room, and an inquiry cannot bring so long a reply */
+    if (!one && offset == 0) {
+        /* There is no memory for the reply, and an inquiry could not return such a long reply
+         * either. */
         struct delivery_event end = {DELIVERY_ON_END, attempt->id, -SKEIN_EUNKNOWN};
         forward_step(attempt->request, end, (struct bytes){0});
         return;

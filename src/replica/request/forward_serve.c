@@ -187,8 +187,8 @@ forward_on_request(struct host *host, uint32_t from, struct bytes message)
         host->counters.undecodable_dropped++;
     if (rc < 0 || !peer)
         return;
-    /* The session begins even if the message has a token from before this node's restart, or the
-     * origin would never get a new token. The message itself is refused below. */
+    /* Create the session before checking the token. Otherwise an origin that still has a token from
+     * before this node's restart would never get a new one. Its message is refused below. */
     struct session *session = session_of(peer, items.session);
     if (session->token != items.token) {
         say_token(host, peer, items.session, items.token, session->token);

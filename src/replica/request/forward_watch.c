@@ -58,8 +58,9 @@ probe(struct host *host, uint32_t node, uint64_t now_ns)
     peer_path_probe(&path, now_ns);
 }
 
-/* Returns the delivery event that describes how far the request's target is suspected. @route is
- * the node that a new request would go to, or 0. */
+/* Decides whether the request's target may still reply, and returns DELIVERY_ON_TICK (keep
+ * waiting), DELIVERY_ON_SUSPECTED or DELIVERY_ON_GONE. @route is the node that a new request would
+ * go to, or 0. */
 static enum delivery_event_type
 weigh(const struct request *request, uint32_t route, uint64_t now_ns)
 {
@@ -78,13 +79,16 @@ weigh(const struct request *request, uint32_t route, uint64_t now_ns)
         (is_mute || (led_ns >= options->tick_ns && now_ns >= sent_ns + options->tick_ns))) {
         bool is_overdue = is_down || led_ns >= options->election_ticks * options->tick_ns;
         sometimes("forward.target_deposed");
-        /* A former leader still applies the entries that it has proposed, and answers for them.
-         * That takes long if its disk is slow, which may be just why it has handed over. */
+        /* Do not give up on a former leader that is still heard from, because it replies once it
+         * has applied the entries that it proposed. That can take long if its disk is slow, which
+         * may be the very reason why it has handed over. */
         bool may_answer = !is_mute && target && target->token == request->attempt.token &&
                           detour_is_heard(replica, target, now_ns);
         return is_overdue && !may_answer ? DELIVERY_ON_GONE : DELIVERY_ON_SUSPECTED;
     }
-    /* If this node is itself a detour, the write's origin may have a route that this node lacks. */
+    /* Give up on a mute target only if there may be another route. That is assumed for a write that
+     * this node passes on for another node, because the origin may have a route that this node
+     * lacks. */
     bool has_detour = (route != 0 && route != node) || request->delivery.form == DELIVERY_DETOURED;
     uint64_t grace_ns =
         peer_path_grace_ns(options, request->command.count, request->delivery.suspicion_count);
@@ -180,7 +184,8 @@ on_answer(void *arg, int status, struct bytes answer, const struct trace_stages 
     forward_step(write, event, reply);
 }
 
-/* The limit on pending bytes does not apply, because the writes in doubt may have used it up. */
+/* An inquiry is queued without checking pending_bytes_max, because the writes that need inquiries
+ * may themselves have used up that limit. */
 void
 inquiry_begin(struct request *write)
 {

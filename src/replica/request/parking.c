@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Requests that wait for a lock (replica/txn/participant.h). They keep the state REQUEST_QUEUED, so
- * they end at their deadline as not applied. */
+/* Parks the requests that wait for a transaction's lock (replica/txn/participant.h). They keep the
+ * state REQUEST_QUEUED, so a request that reaches its deadline here is reported as not applied. */
 #include "base/sometimes.h"
 #include "replica/request/answer.h"
 #include "replica/request/parking.h"
@@ -97,8 +97,9 @@ note_oldest(struct replica *replica, struct request *request, uint64_t blocker)
     if (request->wait.overtaken_count < OVERTAKEN_MAX && !buggify("load.parked_request_starves"))
         return;
     parking->starved_order = request->wait.order;
-    /* If the locks in its way do not change for this long, their holder is stuck, and holding
-     * others back would not help. */
+    /* Hold new transactions back for a limited time, which restarts whenever the blocking
+     * transaction changes. If it does not change for that long, it is stuck, and holding others
+     * back would not help. */
     if (is_overtaken)
         parking->starved_until_ns = timeouts_deadline(replica_timeouts(replica), TIMEOUT_LOCKS);
 }
@@ -156,8 +157,9 @@ move_behind(struct replica *replica, struct skein_list *release, uint64_t holder
     return release;
 }
 
-/* Holds back a new transaction's LOCK for a starving request. A LOCK without TXN_WAIT is refused
- * instead of parked, because the starving request may be waiting for that transaction. */
+/* Delays a new transaction's LOCK, so that a starving request gets its turn first. A LOCK without
+ * TXN_WAIT is refused instead of parked, because the starving request may be waiting for that
+ * transaction. */
 static void
 hold_back(struct replica *replica, struct request *request, const struct txn_request *lock)
 {
@@ -182,8 +184,9 @@ txn_arrange_queue(struct replica *replica)
         if (!decode(replica, request, &decoded))
             continue;
         if (decoded.op == TXN_COMMIT || decoded.op == TXN_ABORT) {
-            /* Setting `blocker` flags this release as handled, so that it does not pull further
-             * requests along if it stays queued. */
+            /* Queue the writes that wait for this transaction right after its COMMIT or ABORT. Do
+             * that only once, even if the request stays queued; a nonzero `blocker` records that it
+             * is done. */
             if (request->wait.blocker == 0)
                 next = move_behind(replica, link, decoded.id.random)->next;
             request->wait.blocker = decoded.id.random;

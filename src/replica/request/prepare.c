@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* A state machine on disk reads ahead for the commands that it is about to get. */
+/* Tells the state machine which commands it is about to get, so that a machine whose data is on
+ * disk can read their pages ahead. */
 #include "base/amount.h"
 #include "base/mem.h"
 #include "base/units.h"
@@ -29,10 +30,12 @@ struct preparation {
     struct table_pulse pulse;
     struct upcoming upcoming;
     struct host *host;
-    uint64_t counted_ns; /* the time up to here has counted as busy */
+    /* The time before this instant has already been reported to busy_expect. */
+    uint64_t counted_ns;
 };
 
-/* Only progress renews the notice, so a leader whose disk hangs is still replaced. */
+/* Tells the peers again that this node is busy. This is called only when reading ahead makes
+ * progress, so a leader whose disk hangs is still replaced. */
 static void
 on_progress(struct table_pulse *pulse, uint64_t expected_ms)
 {
@@ -88,7 +91,8 @@ prepare_machine(struct replica *replica, enum upcoming_kind kind, uint64_t entry
     return wants_persist;
 }
 
-/* The references are needed: whoever asked may give up while the machine reads. */
+/* Passes the collected commands to the machine, and then releases them. The list holds its own
+ * references, because a request's caller may give up while the machine reads from disk. */
 static void
 prepare(struct replica *replica, enum upcoming_kind kind, uint64_t entry_ms)
 {
@@ -105,8 +109,9 @@ prepare(struct replica *replica, enum upcoming_kind kind, uint64_t entry_ms)
     ahead->count = 0;
 }
 
-/* A parked read is answered in the middle of the entry that releases its lock, where nothing may
- * suspend. The pages that were read ahead for it before it was parked may be gone by then. */
+/* Reads ahead again for the reads that wait for a lock, because their pages may have been evicted
+ * since they were parked. They are answered in the middle of applying the entry that releases the
+ * lock, where nothing may suspend. */
 static void
 add_parked_reads(struct replica *replica)
 {
@@ -126,7 +131,8 @@ may_answer_parked(const struct replica *replica, struct bytes command)
            request.op != TXN_LOCK;
 }
 
-/* **Returns** the entry's time. */
+/* Adds the entry's commands to the list for reading ahead. **Returns** the entry's log time, or
+ * 0. */
 static uint64_t
 add_entry(struct replica *replica, const struct raft_entry *entry)
 {
@@ -171,8 +177,9 @@ persist_prepare_entry(struct replica *replica, const struct raft_entry *entry)
 {
     if (!replica->host->options.machine_ops->prepare)
         return;
-    /* The entry has left the caches since it was logged, and each length in it is needed to find
-     * the next one. */
+    /* Prefetch the entry, which has left the CPU caches since it was logged. Parsing would
+     * otherwise miss the cache for one command after another, because each length locates the next
+     * command. */
     size_t bytes = entry->data.count;
     mem_prefetch(entry->data.data, bytes < PREFETCH_BYTES_MAX ? bytes : PREFETCH_BYTES_MAX);
     prepare(replica, UPCOMING_APPLY, add_entry(replica, entry));

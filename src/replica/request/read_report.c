@@ -8,7 +8,8 @@
 #include "replica/send/outbox.h"
 #include "replica/state/replica.h"
 
-/* The rest of the limit is room for one query with many keys. */
+/* Usage records are sent once they reach this size. That is far below their limit, so that the next
+ * query still has space even if it reads many keys. */
 #define PILED_UP_BYTES (REPLICA_USAGE_BYTES_MAX / 16)
 
 static void

@@ -14,15 +14,16 @@
 struct host;
 struct replica;
 
-/* read_report_usage - where the next query appends its usage records
- * (replica_command.usage_records); NULL on a leader. It first sends those that have piled up. */
+/* read_report_usage - the buffer in which the next query records the keys that it uses
+ * (replica_command.usage_records); NULL on a leader. If many records have piled up, it sends them
+ * first. */
 struct wire_writer *read_report_usage(struct replica *replica);
 
 /* read_report_send_usage - call this before sending the leader a request. The usage records then
  * share its packet, and precede a write that may cause an eviction. */
 void read_report_send_usage(struct replica *replica);
 
-/* read_report_tick - send whatever is left. */
+/* read_report_tick - send the usage records and the load that have not been reported yet. */
 void read_report_tick(struct replica *replica);
 
 /* read_report_on_message - take an ENVELOPE_READ_REPORT. */

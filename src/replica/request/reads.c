@@ -10,11 +10,13 @@
  * A linearizable read with prefers_local takes the route of FOLLOWER while that is quick
  * (follower_reads.h).
  *
+ * A "round" is one ReadIndex exchange, in which a quorum confirms that the leader still leads.
+ *
  * A transaction's first reads are unconfirmed: the leader answers them at its commit index, and
  * the transaction's next request takes the place of the round (docs/design/0049-transactions.md).
  *
- * A round that a node began at t and that was confirmed with an index shows, as soon as that index
- * is applied, that the node's state holds everything that was committed before t.
+ * Suppose that a node begins a round at time t and gets a read index. Once it has applied that
+ * index, its state includes everything that was committed before t.
  */
 #include "base/mem.h"
 #include "base/mutation.h"
@@ -30,7 +32,8 @@
 #include "skein/error.h"
 #include "skein/timer.h"
 
-/* A follower's question takes two round trips, and each may take nearly an election timeout. */
+/* How often a follower repeats its request for a read index before it gives up. The request takes
+ * two round trips, and each may take nearly an election timeout. */
 #define REPEAT_COUNT_MAX 3u
 
 static struct read_batch *
@@ -53,7 +56,8 @@ batch_drop(struct replica *replica, struct read_batch *batch)
     mem_free(batch);
 }
 
-/* Nobody to ask now: the next tick looks again. */
+/* Returns the batch's reads to the queue, because no leader can be asked for a read index now. The
+ * next tick tries again. */
 static void
 put_back(struct replica *replica, struct read_batch *batch)
 {
@@ -106,8 +110,9 @@ reads_answered(struct replica *replica, const struct read_batch *batch, uint32_t
                             batch->begun_ns, skein_now_ns());
 }
 
-/* One round runs at a time, and the reads that come meanwhile share the next. But a forwarded read
- * would have left at once, so a distant follower must not hold it for a whole round trip. */
+/* Whether new reads should wait for the @running round to end, so that they share the next round.
+ * If the reads could be forwarded instead, they wait only briefly, because forwarding would have
+ * sent them at once and a distant follower's round takes long. */
 static bool
 awaits_round(struct replica *replica, const struct read_batch *running, bool replaces_forwarding,
              uint64_t now_ns)
@@ -117,7 +122,8 @@ awaits_round(struct replica *replica, const struct read_batch *running, bool rep
     return now_ns - running->begun_ns < replica->host->options.tick_ns;
 }
 
-/* One round for all reads that wait; a leader's for those of other nodes, too. */
+/* Starts one ReadIndex round for all queued reads that need it. On a leader, those include the
+ * reads that other nodes have forwarded. */
 static void
 begin_round(struct replica *replica, uint64_t now_ns)
 {
@@ -168,7 +174,8 @@ reads_prove(struct replica *replica, uint64_t since_boot_ns, uint64_t now_ns)
     return false;
 }
 
-/* The clock is read here, behind the request: a pause before this makes the lease run out. */
+/* Answers lease reads without a round, if the leader's lease is valid. The clock must be read after
+ * the requests have arrived, so that any earlier pause of this process counts against the lease. */
 static void
 read_by_lease(struct replica *replica)
 {
@@ -198,7 +205,9 @@ read_by_lease(struct replica *replica)
     apply_reads(replica);
 }
 
-/* Until a leader has applied an entry of its own term, these too wait for a round. */
+/* Answers a transaction's unconfirmed reads at the commit index, without a round. Until the leader
+ * has applied an entry of its own term, that index may be outdated, so they take a round like other
+ * reads. */
 static void
 read_unconfirmed(struct replica *replica)
 {
@@ -237,7 +246,8 @@ read_stale(struct replica *replica)
         sometimes_if(age_ns > request->stale_ns, "reads.too_stale");
         if (age_ns > request->stale_ns)
             continue;
-        /* The next ones find a newer proof. */
+        /* Once half of the allowed staleness is used up, start a round in the background, so that
+         * later stale reads need not wait for it. */
         replica->reads.proof_wanted |= age_ns > request->stale_ns / 2;
         if (!batch)
             batch = batch_new(replica);
@@ -251,7 +261,8 @@ read_stale(struct replica *replica)
     apply_reads(replica);
 }
 
-/* A known bug (base/mutation.h): what is applied here may be old. */
+/* A deliberate bug that the simulator must detect (base/mutation.h): it answers reads from the
+ * local state without a round, so they may be stale. */
 static void
 read_own_state(struct replica *replica)
 {
@@ -305,9 +316,9 @@ reads_drop(struct replica *replica)
 }
 
 /*
- * A leader asks again with each heartbeat; what a follower asked may be lost permanently. It may
- * also be only slow, so the question is repeated with its context, and an answer to any copy
- * counts.
+ * Repeats a follower's unanswered requests for a read index, which may have been lost. A leader
+ * needs no such retry, because each heartbeat repeats its round. A request may also be merely slow,
+ * so it is repeated with the same context, and an answer to any copy counts.
  */
 void
 reads_tick(struct replica *replica, uint64_t now_ns)

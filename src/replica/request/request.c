@@ -27,8 +27,9 @@ cost(const struct request *request)
     return request->command.count + REPLICA_REQUEST_BYTES;
 }
 
-/* Whether the request is harmless after a later write of its origin. A transaction is ordered by
- * its locks, and an inquiry changes nothing. */
+/* Whether the request may safely be applied after a later write from the same origin. That holds
+ * for a transaction's requests, which its locks keep in order, and for an inquiry, which changes
+ * nothing. */
 static bool
 may_come_late(const struct request *request)
 {
@@ -100,7 +101,8 @@ request_finish(struct replica *replica, struct request *request, int status, con
         return;
     }
     request->status = status;
-    /* Copying a large reply into fresh pages would cost more than making it did. */
+    /* Hand a large reply's buffer over to the request, because copying it into newly allocated
+     * pages would cost more than producing the reply did. */
     struct wire_writer *made = &replica->host->reply;
     if (status == 0 && reply_bytes >= SPARE_LARGE_BYTES && request->kind == REPLICA_READ &&
         reply == made->data && reply_bytes == made->count)
@@ -166,7 +168,8 @@ is_in_order(struct replica *replica, const struct request *request, uint64_t ter
     return is_latest && request->stamp.term == term;
 }
 
-/* Each write is checked once in a term, so that later writes in the queue cannot make it stale. */
+/* Each queued write is checked only once per term. A second check could refuse it as stale merely
+ * because a later write from its origin has been admitted since. */
 void
 request_admit_writes(struct replica *replica)
 {
@@ -178,9 +181,9 @@ request_admit_writes(struct replica *replica)
         request->admitted_term = own.term;
         if (!request->keeps_stamp) {
             /*
-             * A local write needs no check, because its caller removes it from the queue on giving
-             * up. It still gets a stamp, because it can be abandoned once it is in the log, where
-             * reads do not see it yet.
+             * A local write cannot be stale here, because its caller removes it from the queue on
+             * giving up. It still gets a stamp, because the caller may also give up later, when the
+             * write is in the log but not yet visible to reads (replica/order.h).
              */
             request->stamp = own;
             if (own.serial > 0)
@@ -191,8 +194,9 @@ request_admit_writes(struct replica *replica)
     }
 }
 
-/* Returns the status for ending @request now. A forwarded request gets @queued_status too, because
- * its delivery turns that into -SKEIN_EUNKNOWN where necessary. */
+/* Returns the status with which @request ends if it is given up now. That is normally
+ * @queued_status, but the outcome of a proposed write is unknown. For a forwarded request, the
+ * delivery later turns the status into -SKEIN_EUNKNOWN where necessary. */
 static int
 latest_status(const struct request *request, int queued_status)
 {
@@ -271,8 +275,9 @@ request_expire(struct replica *replica, uint64_t now_ns)
     list_for_each_safe (link, &replica->parking.parked) {
         struct request *request = LIST_ENTRY(link, struct request, link);
         bool is_lock = request->in_session && txn_is_request(request->command);
-        /* A write from the partitions' mesh is refused early only if it is in a session. Its
-         * attempts are so short that a refusal one tick late would miss their deadline. */
+        /* A write that came over the partitions' mesh (on_done is set) counts as forwarded only if
+         * it is in a session. Its attempts have such short deadlines that a refusal one tick late
+         * would miss them. */
         bool is_forwarded = request->origin != 0 || (request->on_done && request->in_session);
         if (is_forwarded && request->kind == REPLICA_WRITE && !is_lock &&
             request->wait.until_ns <= now_ns)
@@ -477,7 +482,8 @@ replica_submit_any(struct replica_call *calls, uint32_t count, uint64_t deadline
             continue;
         calls[i].status = await(&requests[i], rc, &calls[i].reply);
         calls[i].is_doubtful |= delivery_is_doubtful(&requests[i].delivery);
-        /* Only one wait reports a cancellation, which ends the remaining calls too. */
+        /* A fiber's cancellation is reported to only one wait, so remember it and give up the
+         * remaining calls too. */
         if (calls[i].status == -SKEIN_ECANCELED)
             rc = -SKEIN_ECANCELED;
     }

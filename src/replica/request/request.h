@@ -37,8 +37,8 @@ enum request_state {
     REQUEST_DONE
 };
 
-/* Whether the leader must resolve a write (replica/propose/resolve.h). A read can be
- * RESOLVE_LONG too. */
+/* Whether the leader must run a write first and log its effects, as it does for a script
+ * (replica/propose/resolve.h). RESOLVE_LONG means long work, and is used for reads too. */
 enum resolve_need { RESOLVE_UNKNOWN, RESOLVE_NO, RESOLVE_YES, RESOLVE_LONG };
 
 /* A write's state in replica/propose/sequence.h. SEQUENCE_FREE means that the write is not a
@@ -71,7 +71,8 @@ struct request {
     bool is_barrier;     /* a read barrier, which does not query the state machine */
     bool is_unconfirmed; /* as in replica_call */
     bool prefers_local;  /* as in replica_call; cleared when the request is requeued */
-    /* The request came with a stamp, because its caller waits elsewhere and may have given up. */
+    /* The request arrived with an order stamp (replica/order.h), which must not be replaced. Its
+     * caller waits on another node or shard, and may have given up. */
     bool keeps_stamp;
     uint32_t generation; /* of the partition's key range (replica/fence.h) */
     enum resolve_need resolve_need;
@@ -142,15 +143,16 @@ void request_requeue(struct replica *replica, struct request *request);
 /* request_repeat - requeue a repeatable request that was proposed here and may have been
  * executed. */
 void request_repeat(struct replica *replica, struct request *request);
-/* request_finish_all - end all requests with @queued_status, but writes in flight as unknown. */
+/* request_finish_all - end all requests with @queued_status. Writes that may still be applied end
+ * with -SKEIN_EUNKNOWN instead. */
 void request_finish_all(struct replica *replica, int queued_status);
-/* request_admit_writes - on a leader: refuse the queued writes that may have been abandoned and
- * overtaken (replica/order.h). The others must enter the log in the order of the queue. */
+/* request_admit_writes - on a leader: refuse each queued write whose caller may have given up on it
+ * and sent later writes (replica/order.h). The others must enter the log in queue order. */
 void request_admit_writes(struct replica *replica);
 /* request_send_away - refuse the queued requests, because this node was removed. */
 void request_send_away(struct replica *replica);
-/* request_expire - end the remote requests whose deadline has passed, and those that their origin
- * has a better chance to deliver. */
+/* request_expire - end the remote requests whose deadline has passed. If this replica has lost its
+ * leadership or its leader, also return writes to their origin, which can ask other nodes. */
 void request_expire(struct replica *replica, uint64_t now_ns);
 
 #endif

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Requests as the simulator's judge sees them (replica/audit.h). */
+/* Reports the life cycle of requests to the simulator's correctness checker (replica/audit.h). */
 #include "base/audit_act.h"
 #include "replica/audit.h"
 #include "replica/fence.h"
@@ -8,8 +8,8 @@
 #include "replica/state/replica.h"
 #include "replica/txn/participant.h"
 
-/* A session may be unable to keep a longer reply, and the repetition would then change the result.
- */
+/* The simulator may repeat a finished write in a session only if its reply is at most this long. A
+ * session may be unable to keep a longer reply, so the repetition could get a different result. */
 #define REPEATED_REPLY_BYTES_MAX 1024u
 
 static void
@@ -101,7 +101,8 @@ audit_execute(struct replica *replica, uint32_t ordinal, struct bytes command, s
     if (body.count != command.count)
         split_head(&call);
     struct audit_event event = {AUDIT_EXECUTE, audit_replica_of(replica), audit_request_of(&call)};
-    /* Only the waiter knows the command that the leader may have replaced. */
+    /* Describe the waiting request if there is one. It has the client's original command, which the
+     * leader may have replaced in the log. */
     if (waiter)
         event = event_of(waiter, AUDIT_EXECUTE);
     event.ordinal = ordinal;

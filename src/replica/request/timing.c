@@ -50,7 +50,8 @@ timing_synced(struct replica *replica, uint64_t index, uint64_t now_ns)
 {
     list_for_each (link, &replica->proposals) {
         struct proposal *proposal = LIST_ENTRY(link, struct proposal, link);
-        /* If the followers were faster, this node's own sync has delayed nothing. */
+        /* Record no sync time for an entry that is already committed: the followers were faster, so
+         * this node's own sync did not delay it. */
         if (proposal->index <= index && !proposal->synced_ns && !proposal->committed_ns)
             proposal->synced_ns = now_ns;
     }
@@ -93,7 +94,8 @@ split_local(const struct request *request, uint64_t sent_ns, uint64_t end_ns,
             struct trace_stages *stages)
 {
     const struct request_timing *timing = &request->timing;
-    /* A script runs before its entry is written (resolve.c), which is not the disk's time. */
+    /* Count the time that a script ran before its entry was written (resolve.c) as applying, and
+     * not as syncing. */
     uint64_t ran_ns = within(timing->leader_us[TRACE_APPLY] * UINT64_C(1000), 0, end_ns - sent_ns);
     sent_ns += ran_ns;
     uint64_t committed_ns =

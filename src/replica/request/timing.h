@@ -6,11 +6,11 @@
 #include "replica/wire/envelope.h"
 
 /*
- * Where a request's time goes, for SLOWLOG and for traces.
+ * Measures how long a request spends in each stage, for SLOWLOG and for traces.
  *
- * The times are mostly those that its proposal records anyway, so they are always kept. A leader
- * returns its stages with the reply to a forwarded request. Spans are made afterwards from the same
- * times, and only for a request whose trace is sampled.
+ * The timestamps are kept for every request, because its proposal records most of them anyway. A
+ * leader returns its stages with the reply to a forwarded request. Spans are made afterwards from
+ * the same times, and only for a request whose trace is sampled.
  */
 
 struct request;

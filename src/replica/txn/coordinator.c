@@ -34,7 +34,8 @@
 /* A large request exists in three copies: encoded, wrapped for its session, and in a log entry. */
 #define REQUEST_COPY_COUNT 3u
 #define PAUSE_NS (5 * MS_NS)
-/* Limits the commits that wait to be forgotten at one partition. Recovery drops any others. */
+/* Limits, for each partition, the list of committed transactions that it will be told to forget.
+ * The records of transactions that do not fit in the list are removed by recovery instead. */
 #define FINISHED_BYTES_MAX (4096u * TXN_ID_BYTES)
 
 struct txn_finished {
@@ -216,8 +217,9 @@ judge_failure(struct txn *txn, struct txn_part *part)
     return -SKEIN_EAGAIN;
 }
 
-/* Remembers a conflict briefly, so that similar transactions wait at once instead of failing first.
- * The lowest hash stands for all locks of the part. */
+/* Remembers a conflict briefly, so that transactions that want the same locks wait for them at once
+ * instead of failing first. The conflict is recorded under the hash of the part's first lock
+ * only. */
 static void
 note_hot(struct txn *txn, const struct txn_part *part)
 {
@@ -268,7 +270,10 @@ judge_lock(struct txn *txn, struct txn_part *part)
             txn->blocked_hash = part->reply.blocked_hash;
         note_hot(txn, part);
         return -SKEIN_EAGAIN;
-    default: /* recovery has ended this transaction, or raised the floor to end another one */
+    default:
+        /* Recovery has ended this transaction, or its id is too old for the participant's floor,
+         * which recovery raised to end another transaction. The next attempt gets an id above the
+         * floor. */
         if (part->reply.floor > txn->coordinator->timestamp)
             txn->coordinator->timestamp = part->reply.floor;
         if (part->step > 1)
@@ -340,8 +345,9 @@ lock_in_parallel(struct txn *txn, struct bytes participants)
     return rc;
 }
 
-/* Locks the chosen parts in turn (invariant 4). The first wait blocks nobody and may last until the
- * deadline. Later waits happen while locks are held, so they share the time of one round. */
+/* Locks the chosen parts one after another in the order of their ids, which avoids deadlock
+ * (invariant 4). The first wait may last until the deadline, because no lock is held yet. Later
+ * waits block other transactions, so together they may take only the time of one round. */
 static int
 lock_in_order(struct txn *txn, struct bytes participants)
 {
@@ -535,8 +541,9 @@ txn_release(struct txn *txn)
     return 0;
 }
 
-/* Runs one round of COMMIT, and returns whether a part needs another. Once any participant has
- * committed, a frozen participant is forced to follow, as recovery would force it. */
+/* Runs one round of COMMIT, and returns whether a part needs another round. A participant refuses
+ * COMMIT if recovery has frozen the transaction there. Once any other participant has committed,
+ * the next round forces it to commit, as recovery would. */
 static bool
 commit_chosen(struct txn *txn, struct round *round, uint64_t deadline_ns)
 {
@@ -613,8 +620,8 @@ static void
 draw_id(struct txn *txn)
 {
     struct txn_coordinator *coordinator = txn->coordinator;
-    /* Use wall time, which keeps the timestamp above most participants' floors. A wrong clock only
-     * costs an attempt. */
+    /* Base the id on wall time, because a participant refuses LOCKs whose id is not above its
+     * floor, and wall time usually is. A wrong clock only costs one more attempt. */
     uint64_t wall_us = skein_wall_ns() / 1000;
     if (!coordinator->is_seeded)
         prng_init(&coordinator->prng, skein_random());

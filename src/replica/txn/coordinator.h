@@ -52,7 +52,8 @@ struct txn_coordinator {
     uint64_t timestamp;
     struct prng prng; /* for ids, because entropy costs a system call */
     bool is_seeded;
-    /* For each partition, the commits that the partition may now forget. */
+    /* For each partition, the ids of transactions that have committed everywhere. The next request
+     * tells the partition that it may delete their records. */
     struct txn_finished *finished;
     size_t finished_count, finished_capacity;
     uint32_t *silent; /* the partitions that have not answered their last call */
@@ -176,7 +177,8 @@ void txn_extend(struct txn *txn, uint64_t ns);
 struct txn_part *txn_part(struct txn *txn, uint32_t partition, uint32_t generation);
 /* txn_part_is_late - whether @part may have received the last LOCK but has not answered in time. */
 bool txn_part_is_late(const struct txn_part *part);
-/* txn_part_is_older - whether @part's last round failed because its edition has no transactions. */
+/* txn_part_is_older - whether @part's last round failed because that partition's log edition is too
+ * old to support transactions. */
 bool txn_part_is_older(const struct txn_part *part);
 /* txn_want - add a lock on txn_key_hash of a key, or on TXN_ALL, to the next round that locks. */
 void txn_want(struct txn_part *part, uint64_t hash, bool is_exclusive);

@@ -70,8 +70,8 @@ txn_timeout_ms(struct txn_coordinator *coordinator, enum timeout kind)
     return (uint32_t)(timeouts_ns(timeouts, kind) / MS_NS);
 }
 
-/* Returns the end of the pause between two lock renewals, or of one renewal. Both fit into the
- * participants' timeout of two rounds. */
+/* Returns the deadline for the pause between two lock renewals, and also for a renewal itself. A
+ * pause and a renewal together fit into the two rounds for which participants wait. */
 static uint64_t
 renewal_deadline(const struct txn *txn)
 {

@@ -21,8 +21,8 @@ void txn_note_granted(struct txn_part *part);
 /* ---- liveness.c ---- */
 
 void txn_set_silent(struct txn_coordinator *coordinator, uint32_t partition, bool is_silent);
-/* txn_start_renewal - keep recovery away from the attempt's records, until txn_stop_renewal. Both
- * may be called twice, and the latter suspends. */
+/* txn_start_renewal - renew the attempt's locks periodically until txn_stop_renewal, so that
+ * recovery does not abort it. Both functions are idempotent, and txn_stop_renewal suspends. */
 void txn_start_renewal(struct txn *txn);
 void txn_stop_renewal(struct txn *txn);
 
@@ -32,20 +32,22 @@ void txn_stop_renewal(struct txn *txn);
  * as long. */
 uint32_t txn_first_round_ms(const struct txn *txn);
 
-/* txn_round_ms - how long a round may take, which doubles with each earlier timeout. The doubling
- * stops at the deadline, because attempts can fail in quick succession. More time would gain
- * nothing, and would keep the keys locked for minutes if this node then crashed. */
+/* txn_round_ms - how long a round may take. The time doubles with each earlier timeout, but only
+ * until it reaches the transaction's deadline. Attempts can fail in quick succession, and without
+ * that limit the keys would stay locked for minutes if this node then crashed. */
 uint32_t txn_round_ms(const struct txn *txn);
 
-/* txn_asked_patience_ms - how long participants wait for the next request. Renewals make a longer
- * wait unnecessary, unless they have already failed this transaction, or wait behind its commands
- * on a slow line. */
+/* txn_asked_patience_ms - how long participants should wait for the next request before they start
+ * recovery. A transaction that renews its locks asks only for the initial timeout, plus the time
+ * that its commands may delay a renewal on a slow link. Without renewals, or after losing its
+ * locks, it asks for twice txn_round_ms. */
 uint32_t txn_asked_patience_ms(const struct txn *txn);
 
 /* txn_round_deadline_ns - the end of a round that begins now. */
 uint64_t txn_round_deadline_ns(const struct txn *txn);
 
-/* txn_commands_ms - the time that a round gets for the size of the commands, even on a LAN. */
+/* txn_commands_ms - the extra time that a round gets in proportion to the size of the transaction's
+ * commands. It applies on any network, including a LAN. */
 uint32_t txn_commands_ms(const struct txn *txn);
 
 #endif

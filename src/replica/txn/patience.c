@@ -9,7 +9,8 @@
 #define BYTES_PER_MS 4096u /* a round gets 1 ms more per this many bytes of commands */
 #define DOUBLINGS_MAX 6u
 
-/* The time that the commands may need on a slow line, up to the deadline. It is 0 on a LAN. */
+/* Returns the extra time that sending the transaction's commands may take on a slow network link,
+ * but at most the time left until the deadline. It is 0 on a LAN. */
 static uint32_t
 transit_ms(const struct txn *txn)
 {

@@ -91,7 +91,8 @@ txn_hold_snapshot(struct txn_coordinator *coordinator, const struct txn_snapshot
 {
     struct hold hold = {snapshot, mem_zalloc(snapshot->count * sizeof *hold.is_older)};
     bool renews = snapshot->attempt > LOCK_DOUBLINGS_MAX;
-    /* With `has_lost_locks`, participants wait for `patience_ms` although the locks are renewed. */
+    /* Set `has_lost_locks` together with renewals, so that participants still wait for the full
+     * `patience_ms`. Renewals alone would shorten their timeout (txn_asked_patience_ms). */
     const struct txn fresh = {
         .coordinator = coordinator,
         .deadline_ns = deadline_ns,
