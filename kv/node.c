@@ -109,7 +109,9 @@ open_server(struct kv_node *node, char out_why[512])
     uint32_t group_count =
         options->route_keys && node->replicas.root ? replica_group_count(node->replicas.root) : 1;
     struct kv_server_options server = options->server;
-    skein_assert(!options->replica.machine_config); /* it was on the stack of kv_node_open */
+    /* The machine's configuration lived on the stack of kv_node_open, so no pointer to it may
+     * remain. */
+    skein_assert(!options->replica.machine_config);
     server.replica = node->replicas.root;
     server.node = options->replica.node;
     server.is_member = node->replicas.root != NULL;

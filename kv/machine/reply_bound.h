@@ -35,7 +35,8 @@ struct kv_returns {
     uint64_t string_count, element_count;
 };
 
-/* kv_bound_add - count a command of a valid arity, which takes @bytes in its batch. */
+/* kv_bound_add - add one command's share to @writes and @returns. Its arity must be valid, and
+ * @bytes is its size in the batch. */
 void kv_bound_add(struct kv_pending_writes *writes, struct kv_returns *returns,
                   const struct kv_command *command, const struct kv_arg *argv, uint32_t argc,
                   size_t bytes);
@@ -43,7 +44,8 @@ void kv_bound_add(struct kv_pending_writes *writes, struct kv_returns *returns,
  * other command. */
 bool kv_bound_add_plain(struct kv_pending_writes *writes, struct kv_returns *returns,
                         struct kv_arg name, uint32_t argc, size_t bytes);
-/* kv_bound_by_longest - the bound if every value is as long as the longest. It reads no key. */
+/* kv_bound_by_longest - a bound on the size of the replies, assuming that every value is as long as
+ * the longest value in @keys. It reads no key. */
 uint64_t kv_bound_by_longest(const struct keyspace *keys, const struct kv_pending_writes *writes,
                              const struct kv_returns *returns);
 /* kv_bound_by_keys - a tighter bound, from the keys that @batch names. @writes must include the

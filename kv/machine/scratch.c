@@ -48,8 +48,8 @@ kv_scratch_open(struct kv_scratch *scratch, const char *dir, uint32_t count, cha
             break;
         if ((rc = open_one_of(count, machine, own, out_why)) < 0)
             return rc;
-        /* Clear the table first, because a table that is filled after a clear writes its data to
-         * disk in parts, whenever it is asked to release memory. */
+        /* Clear the new table, although it is empty. A table that is filled after a clear can write
+         * its data to disk in parts, whenever it is asked to release memory. */
         struct table *table = kv_machine_keys(*machine)->table;
         table->ops->clear(table);
     }

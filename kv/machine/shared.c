@@ -9,13 +9,15 @@
 #include "kv/machine/types/object.h"
 #include "kv/machine/takes.h"
 
-/* A u64 and KV_INTERNAL_SHARED, so that every marked batch ends with that byte. */
+/* The argument of the growth limit marker is a u64 followed by the byte KV_INTERNAL_SHARED, so that
+ * every batch with markers ends with that byte. */
 #define LIMIT_BYTES 9u
-/* What a reply adds to each element. */
+/* The protocol overhead of each element in a reply. */
 #define FRAME_BYTES 16u
-/* kv_command_expected_us counts at least one for each element, but nothing for so few. */
+/* kv_command_expected_us serves as an estimate of a reply's elements, because it counts at least
+ * one microsecond for each. It ignores up to this many elements, so they are added to it. */
 #define UNCOUNTED_ELEMENTS 500u
-/* All pages of so small a collection are looked at. */
+/* A collection within either of these limits is measured exactly instead of being sampled. */
 #define MEASURED_ELEMENTS_MAX 64u
 #define MEASURED_PAGES_MAX 16u
 
@@ -51,7 +53,8 @@ kv_shared_note(struct kv_shared *markers, const struct kv_arg *argv, uint32_t ar
         markers->growth_bytes_max = wire_load(argv[1].data, 8);
 }
 
-/* The last byte spares most batches the reading. */
+/* Opens @reader if @batch may have markers. Such a batch ends with the byte KV_INTERNAL_SHARED, so
+ * most batches are ruled out without being parsed. */
 static bool
 open_if_has_markers(struct kv_batch_reader *reader, struct bytes batch)
 {
@@ -73,7 +76,8 @@ kv_shared_markers_of(struct bytes batch)
     return markers;
 }
 
-/* Other replies may take room before the batch is applied, so it gets only a part. */
+/* The batch may use only a part of the available memory, because other replies may take some of it
+ * before the batch is applied. */
 uint64_t
 kv_shared_reply_bytes_max(struct keyspace *keys, const struct kv_limits *limits)
 {
@@ -102,8 +106,10 @@ element_bytes(struct kv_object *object, uint64_t rank)
     return bytes;
 }
 
-/* About the bytes of @element_count elements of a collection with pages. A record often has one
- * large field among small ones, which a sample would miss. A stream's entries come last. */
+/* Estimates the size of @element_count elements of a collection with pages. A small collection is
+ * measured whole, because it often has one large field among small ones, which a sample would miss.
+ * Otherwise the middle element is the sample. In a stream the last element is, because a stream's
+ * entries come last in its tree. */
 static uint64_t
 paged_bytes(struct kv_object *object, uint64_t element_count)
 {
@@ -135,7 +141,7 @@ value_bytes(struct keyspace *keys, struct kv_arg key, uint64_t element_count)
     return bytes;
 }
 
-/* Of HGET and HMGET. */
+/* Estimates the size of the reply to HGET or HMGET from the requested fields. */
 static uint64_t
 field_bytes(struct keyspace *keys, const struct kv_arg *argv, uint32_t argc)
 {
@@ -194,7 +200,8 @@ kv_shared_may_overflow(struct keyspace *keys, struct bytes batch)
             continue;
         keys->db = reader.context.db;
         bool is_measured = kv_takes_add(&takes, keys->db, command, argv, argc);
-        /* It may also return the longest value that the batch has written. */
+        /* A command may also return a value that this batch has written, so add the longest such
+         * value. */
         if (!kv_command_replies_briefly(command, argv, argc)) {
             bytes += written_bytes;
             if (!is_measured)

@@ -16,16 +16,17 @@ struct kv_machine_tap {
     void (*on_load)(struct kv_machine_tap *tap, struct keyspace *keys, uint64_t *tap_word);
     /* The state is about to become a snapshot or a checkpoint. */
     void (*on_save)(struct kv_machine_tap *tap, struct keyspace *keys, uint64_t tap_word);
-    /* @reply: NULL where nobody waits for it. */
+    /* The machine has applied @command. @reply is NULL if no client waits for it on this node. */
     void (*on_applied)(struct kv_machine_tap *tap, struct keyspace *keys, uint64_t *tap_word,
                        const struct replica_command *command, const struct bytes *reply);
-    /* Its result is passed to on_answer. A long read suspends between the two. */
+    /* Called before a read runs. Its result is passed to on_answer as @expected. A long read
+     * suspends between the two calls. */
     uint64_t (*on_query)(struct kv_machine_tap *tap, struct keyspace *keys, uint64_t tap_word,
                          const struct replica_command *command);
     void (*on_answer)(struct kv_machine_tap *tap, struct keyspace *keys, uint64_t expected,
                       const struct replica_command *command, struct bytes reply);
-    /* A transaction's coordinator, and no machine, has executed @batch (kv/server/txn/execute.c).
-     */
+    /* A transaction's coordinator has executed @batch itself, outside any machine
+     * (kv/server/txn/execute.c). */
     void (*on_coordinated)(struct kv_machine_tap *tap, struct bytes batch, struct bytes reply);
 };
 

@@ -76,7 +76,8 @@ kv_keyspace_extend(struct keyspace *keys, struct wire_writer *buffer, size_t byt
 
 /* ---- which batches are tried ---- */
 
-/* A small change copies the whole string if a checkpoint holds it, or if the table is on disk. */
+/* Whether @command may copy a whole string. Even a small change does that if a checkpoint still
+ * refers to the string, or if the table is on disk. */
 static bool
 may_copy_string(const struct kv_command *command)
 {
@@ -118,9 +119,9 @@ pending_bytes(const struct kv_command *command, const struct kv_arg *argv, uint3
     return count * (PENDING_BYTES + 2 * argv[3].count);
 }
 
-/* Whether there is memory to copy every string. However many writes are in flight, they copy each
- * string only once. A trial is then best avoided, because it copies a string that is renamed, which
- * applying the entry seldom does. */
+/* Whether there is enough memory to copy every string. Then no trial is needed for copies, because
+ * the writes in flight, however many, copy each string only once. Skipping the trial also saves
+ * memory: a trial copies a string that is renamed, while applying the entry seldom does. */
 static bool
 has_room_for_all_copies(struct keyspace *keys)
 {
@@ -235,7 +236,8 @@ was_written(const struct bound *bound, struct kv_arg key)
     return false;
 }
 
-/* The number of members, or with @measures the memory of the value. */
+/* Returns the memory that @key's value takes if @measures is set, and otherwise its number of
+ * members. */
 static uint64_t
 size_of(struct keyspace *keys, struct kv_arg key, bool measures)
 {

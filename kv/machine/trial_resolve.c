@@ -27,8 +27,8 @@ is_multi(struct kv_batch_reader reader)
     return reader.context.in_multi;
 }
 
-/* Internal commands, whose names have one byte, are not counted, because they may accompany a
- * single command. */
+/* Whether the batch has more than one client command. Internal commands, whose names have one byte,
+ * are not counted, because even a single client command may come with some. */
 static bool
 has_several_commands(struct kv_batch_reader reader)
 {
@@ -182,9 +182,9 @@ kv_trial_on_applied(struct machine *machine, uint64_t index)
     struct kv_room *room = machine->keys.room;
     if (machine->promise.bytes && index >= machine->promise.index)
         kv_trial_promise(machine, 0, 0);
-    /* Free deleted data now if memory is short. It is normally freed in the background, and the
-     * leader may have admitted the next entry only after that. A replica that catches up or replays
-     * its log reaches that entry sooner. */
+    /* If memory is short, free deleted data now instead of in the background. The leader may have
+     * admitted the next entry only after it had freed that data, and a replica that catches up or
+     * replays its log would reach that entry before the background work is done. */
     while (room->process_bytes_max && kv_room_is_limited(room) && kv_machine_reclaim(machine, 1) &&
            kv_room_own(room) < room->process_bytes_max / 2)
         (void)kv_machine_reclaim(machine, KV_RECLAIM_NODES);

@@ -13,7 +13,8 @@ struct kv_watcher {
     void (*after_batch)(struct kv_watcher *watcher);
 };
 
-/* kv_machine_watch - **Ownership**: borrows @watcher until the machine is closed. */
+/* kv_machine_watch - make @machine call @watcher. **Ownership**: borrows @watcher until the machine
+ * is closed. */
 void kv_machine_watch(void *machine, struct kv_watcher *watcher);
 
 #endif

@@ -17,7 +17,8 @@
 #include "skein/timer.h"
 
 #define CHUNK_BYTES ((size_t)32 << 10)
-/* A chunk of this size takes no further entry, so that its last entry rarely makes it grow. */
+/* No new log entry is started in a chunk that has reached this size. The remaining quarter usually
+ * holds the rest of the last entry, so the chunk is rarely reallocated. */
 #define CHUNK_FULL_BYTES (CHUNK_BYTES / 4 * 3)
 #define RECORD_HEAD_BYTES 10u
 /* Changed keys are recorded only for this long after the last request for them. That is safe,
@@ -163,7 +164,8 @@ append(struct kv_part_replica *part_replica, const struct kv_feed_record *record
     }
 }
 
-/* Skips a record for lack of memory. Followers see the gap, and ask another replica. */
+/* Skips a record for lack of memory. The nodes that follow this feed see the gap, and ask another
+ * replica. */
 static void
 leave_out(struct kv_part_replica *part_replica, const struct kv_feed_record *record)
 {
@@ -203,9 +205,10 @@ kv_feed_expect_subscribers(void *owner)
         atomic_store(&shards->has_had_subscribers, true);
 }
 
-/* A single node need not record events before its first subscriber, because a follower begins at
- * the end of the feed and so cannot ask for them. They are still recorded as missing, so that a
- * mistake here would show as a gap. */
+/* Whether a keyspace event can be left unrecorded. That is so in a cluster of one node that has
+ * never had a subscriber, because the first subscriber starts at the end of the feed and cannot ask
+ * for earlier events. The event is still noted as missing, so that a mistake here would show as a
+ * gap. */
 static bool
 skips_event(struct kv_part_replica *part_replica)
 {
@@ -259,8 +262,9 @@ begin_at(struct kv_part_replica *part_replica, struct kv_feed_position position)
         part_replica->feed.lacked[i] = position;
 }
 
-/* At this point the replica has read the snapshot's generation, but does not count the snapshot as
- * applied yet. */
+/* Restarts the feed at the snapshot that is being loaded. The position uses the loading index,
+ * because the replica has already read the snapshot's generation, but has not yet advanced its
+ * applied index. */
 static void
 on_load(void *owner)
 {
@@ -399,7 +403,8 @@ kv_feed_serve(struct kv_part_replica *part_replica, struct wire_reader *in,
     bool is_barrier = request.flags & KV_FEED_BARRIER;
     if (in->failed || request.reply_bytes > KV_FEED_REPLY_BYTES_MAX)
         return -SKEIN_EINVALID;
-    /* The request may come from a node that is not yet in this shard's map. */
+    /* Start recording keyspace events for a subscriber. This shard may believe that its node is
+     * alone, because the requesting node is not in its map yet. */
     if (request.flags & KV_FEED_SUBSCRIBED)
         kv_feed_expect_subscribers(part_replica->shard->shards);
     /* Only the leader serves a read barrier that asks for changed keys. Otherwise each replica that

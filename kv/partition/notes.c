@@ -112,7 +112,8 @@ kv_notes_shortage(struct kv_shards *shards, uint8_t own, uint32_t *out_node)
     uint64_t now_ns = skein_now_ns();
     if (!partitions || !partition_shard_map(partitions))
         return 0;
-    /* No write waits for a learner's shortage, just as in a cluster without partitions. */
+    /* A node that is only a learner reports neither a shortage nor a memory limit. Writes must not
+     * wait for a learner, just as in a cluster without partitions. */
     const struct partition_map *map = partition_shard_map(partitions);
     const struct partition_node *self = partition_map_node(map, shards->options.replica.node);
     uint64_t room_bytes = shards->reported_room_bytes;

@@ -317,8 +317,9 @@ struct visit {
     struct kv_survey *survey;
 };
 
-/* A replica that has just become dormant may still take a checkpoint, so a survey is reused only
- * for as long as the shard had been dormant before it. */
+/* Whether the shard's last survey can be reused, because its replicas have been dormant. A replica
+ * that has just become dormant may still take a checkpoint. So a survey that is N seconds old is
+ * reused only if the shard had already been dormant for N seconds before it. */
 static bool
 has_fresh_stats(const struct kv_shard *shard)
 {
@@ -403,8 +404,8 @@ struct notice {
     uint64_t ms;
 };
 
-/* The replicas of a shard announce long work together, so any one replica can make the
- * announcement. */
+/* Warns the peers that this shard will be busy. The warning of any one replica covers all replicas
+ * of the shard. */
 static int64_t
 announce(void *arg)
 {

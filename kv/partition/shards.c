@@ -15,8 +15,9 @@
 
 /* ---- hooks ---- */
 
-/* Keeps the spare copy of the function libraries current. The copy lacks libraries that were
- * loaded under an older version, or while the root had no leader. */
+/* Saves the root's spare copy of the function libraries once each time that this node becomes the
+ * root's leader. Until then the copy may lack libraries that were loaded under an older version, or
+ * while the root had no leader. */
 static void
 keep_spare_functions(void *arg)
 {
@@ -218,7 +219,9 @@ kv_shards_close(struct kv_shards *shards, struct node_replicas *replicas, uint64
 {
     if (!shards)
         return;
-    if (shards->machine.room) /* the root's machines still use machine.room */
+    /* Remove the callback into `shards`, because the root's machines go on using machine.room after
+     * `shards` is freed. */
+    if (shards->machine.room)
         shards->machine.room->holders_room = NULL;
     skein_scope_cancel(&shards->scope);
     skein_scope_join(&shards->scope);

@@ -136,8 +136,8 @@ void kv_part_replicas_survey(struct kv_shards *shards, struct kv_survey *survey)
 /* kv_part_replicas_visit - call @visit for each partition replica, except for the root's Raft
  * groups. It is a callback for kv_server_options. */
 void kv_part_replicas_visit(void *shards, kv_visit_part_replica_fn *visit, void *arg);
-/* kv_part_replicas_expect_work - replica_expect_work for all shards, which share the heap.
- * Suspends. */
+/* kv_part_replicas_expect_work - call replica_expect_work on every shard, to warn the peers of a
+ * stall of about @ms. All shards share the heap, so work on it can stall them all. Suspends. */
 void kv_part_replicas_expect_work(struct kv_shards *shards, uint64_t ms);
 void kv_part_replicas_adopt_root(struct kv_shard *shard, struct replica *root);
 void kv_part_replicas_release_root(struct kv_shard *shard);

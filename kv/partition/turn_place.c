@@ -10,22 +10,28 @@
 #include "resp/resp.h"
 #include "skein/timer.h"
 
-/* A transaction takes as long as about so many turns, so fewer are not worth its locks. */
+/* A transaction takes about as long as this many turns. So a pipeline becomes a transaction only
+ * after the order among partitions has cut at least this many of its turns short. */
 #define BULK_CUTS_MIN 3u
-/* It takes the CPU time of far more, when turns share their commits with other clients. */
+/* The higher threshold that applies while other clients are active. Turns then share their commits
+ * with those clients, so a transaction costs the CPU time of far more turns. */
 #define BULK_CUTS_AMONG_CLIENTS 32u
-/* A shorter bulk turn does not promise that the next window needs one too. */
+/* Only a bulk turn with at least this many entries predicts that the next window of input will need
+ * a bulk turn too. */
 #define BULK_ENTRIES_MIN 8u
-/* After so many entries in a row that need no order, the pipeline goes on without locks. */
+/* A bulk turn ends after this many consecutive entries that need no order among partitions. The
+ * pipeline then continues in ordinary turns, which take no locks. */
 #define BULK_UNORDERED_MAX 32u
-/* Ten times as long as a fetch takes at 100 MB/s, and at most a second in all. */
+/* How long bulk turns pause after a command on a long string: ten times as long as fetching the
+ * string would take at 100 MB/s, but at most a second. */
 #define PAUSE_NS_PER_BYTE 100u
 #define PAUSE_STRING_BYTES_MAX 10000000u
-/* No command for another partition runs beside such an entry. */
+/* A turn that has an entry with one of these traits takes no commands for other partitions. */
 #define ORDERED_TRAITS (KV_TRAIT_SCRIPT | KV_TRAIT_MULTI)
 
-/* The verdict on a unit, unless it is 1 + the number of the batch that takes it. */
-enum { TURN_IS_FULL = 0, TURN_IS_CUT = -1 /* by the order among partitions */ };
+/* The results of placing a command or a MULTI in a turn. A positive result is 1 + the index of the
+ * batch that takes it. */
+enum { TURN_IS_FULL = 0, TURN_IS_CUT = -1 /* to keep the order among partitions */ };
 
 static struct kv_slots
 slots_of(const struct kv_turn_unit *unit)
@@ -33,7 +39,7 @@ slots_of(const struct kv_turn_unit *unit)
     return unit->command ? kv_route(unit->command, unit->argv, unit->argc) : unit->multi->slots;
 }
 
-/* NULL if the unit is for several partitions. */
+/* The partition that owns all keys of @unit, or NULL if they are in several partitions. */
 static const struct kv_part *
 part_of(const struct kv_conn *conn, const struct kv_turn_unit *unit)
 {
@@ -45,8 +51,9 @@ part_of(const struct kv_conn *conn, const struct kv_turn_unit *unit)
     return kv_layout_find(layout, slots_of(unit));
 }
 
-/* A message often announces the writes before it, which other partitions must then have. A script
- * may use their keys, and a MULTI may do either. */
+/* Whether @unit must run after all earlier commands, even those for other partitions. A published
+ * message must, because it often announces the writes before it. A script may use the keys of those
+ * writes, and a MULTI may do either. */
 static bool
 follows_all(const struct kv_conn *conn, const struct kv_turn_unit *unit)
 {
@@ -56,7 +63,8 @@ follows_all(const struct kv_conn *conn, const struct kv_turn_unit *unit)
 
 /* ---- transactions ---- */
 
-/* A guard or a redirection concerns a single command. */
+/* Several commands cannot share a transaction if the client uses WATCH or wants redirections,
+ * because WATCH's guard and a redirection each apply to a single command. */
 bool
 kv_turn_may_transact(const struct kv_conn *conn, const struct kv_turn *turn)
 {
@@ -72,7 +80,8 @@ kv_turn_suits_bulk(const struct kv_command *command)
             command->reach != KV_REACH_SORTED && command->reach != KV_REACH_PRODUCT);
 }
 
-/* A unit that needs a silent partition would make the others wait for it. */
+/* Whether @unit may need a partition that has stopped answering. Such a unit is kept out of shared
+ * transactions, because all their other commands would have to wait with it. */
 static bool
 may_need_silent(const struct kv_conn *conn, const struct kv_turn_unit *unit,
                 const struct kv_part *part)
@@ -92,7 +101,8 @@ may_need_silent(const struct kv_conn *conn, const struct kv_turn_unit *unit,
     return false;
 }
 
-/* Scripts, and small commands that the coordinator would execute anyway. */
+/* Whether @unit may join a turn that runs as one transaction across partitions. Scripts may, and so
+ * may small writes that a transaction's coordinator would have to execute anyway. */
 static bool
 joins_spanning(const struct kv_conn *conn, const struct kv_turn *turn,
                const struct kv_turn_unit *unit, const struct kv_part *part)
@@ -129,9 +139,10 @@ joins_bulk(const struct kv_conn *conn, const struct kv_turn *turn, const struct 
            long_string_bytes(conn, turn, unit) == 0;
 }
 
-/* Whether the rest of the window, if it goes on as it has begun, would take so many turns that a
- * transaction is cheaper. A unit without a @part needs one anyway, but can share it with other
- * clients if its keys are contended. */
+/* Whether one transaction is cheaper than the turns that the rest of the input would take. Their
+ * number is extrapolated from how often turns were cut in the input parsed so far. If @part is
+ * NULL, the command spans partitions and needs a transaction anyway, so a bulk turn is avoided only
+ * under contention, when the command does better to share a transaction with other clients. */
 static bool
 bulk_pays(const struct kv_conn *conn, const struct kv_part *part)
 {
@@ -148,7 +159,8 @@ bulk_pays(const struct kv_conn *conn, const struct kv_part *part)
     return left_bytes * history->cut_count >= cuts_min * history->parsed_bytes;
 }
 
-/* The order has ended a turn before @unit, or it needs a transaction anyway. */
+/* Whether to start a bulk turn with @unit. This is asked when a turn had to end before @unit to
+ * keep the order among partitions, or when @unit needs a transaction anyway. */
 static bool
 begins_bulk(const struct kv_conn *conn, const struct kv_turn *turn, const struct kv_turn_unit *unit,
             const struct kv_part *part)
@@ -157,7 +169,7 @@ begins_bulk(const struct kv_conn *conn, const struct kv_turn *turn, const struct
     bool writes = unit->command ? unit->command->kind == KV_WRITE : unit->multi->write;
     return turn->entries_max == KV_TURN_FIRST_TRY &&
            (bulk_pays(conn, part) || buggify("pipeline.is_bulk")) &&
-           (writes || conn->reads.level != REPLICA_STALE) && /* that needs no leader */
+           (writes || conn->reads.level != REPLICA_STALE) && /* a stale read needs no leader */
            conn->input.begin < conn->input.end &&
            skein_coarse_now_ns() >= history->bulk_paused_until_ns &&
            kv_server_has(conn->server, KV_FEATURE_SHARED_BATCHES) &&
@@ -173,7 +185,7 @@ kv_turn_end_window(struct kv_turn_history *history)
     history->had_bulk = false;
 }
 
-/* The cuts so far no longer count towards a bulk turn. */
+/* Resets the count of turns that were cut short, so that they no longer lead to a bulk turn. */
 static void
 forget_cuts(struct kv_turn_history *history)
 {
@@ -181,8 +193,9 @@ forget_cuts(struct kv_turn_history *history)
     kv_turn_end_window(history);
 }
 
-/* Later commands may use a long string without showing its length, so bulk turns pause for about
- * as long as if one had fetched it in vain. */
+/* Suspends bulk turns after a command has revealed a long string, because later commands may use
+ * that string without revealing its length. The pause is about as long as the pause after a bulk
+ * turn that has fetched the string in vain. */
 static void
 pause_bulk(struct kv_turn_history *history, uint64_t string_bytes)
 {
@@ -194,8 +207,9 @@ pause_bulk(struct kv_turn_history *history, uint64_t string_bytes)
     forget_cuts(history);
 }
 
-/* Messages keep their order only within a partition, so each must use the one that it would use
- * without the bulk turn. */
+/* Tells the coordinator to publish the messages that follow in the partition of @slots. Messages
+ * keep their order only within a partition, so each must use the same partition as it would outside
+ * a bulk turn. */
 static void
 direct_messages(struct wire_writer *batch, struct kv_slots slots)
 {
@@ -205,7 +219,8 @@ direct_messages(struct wire_writer *batch, struct kv_slots slots)
     kv_batch_add(batch, (const struct kv_arg[]){{&name, 1}, {slot, sizeof(slot)}}, 2);
 }
 
-/* The few entries before a bulk turn become part of it, which saves them a commit of their own. */
+/* Turns the open turn into a bulk turn if it has only a few entries and @unit would start a bulk
+ * turn. Those entries then need no commit of their own. Returns whether it did so. */
 static bool
 extend_to_bulk(struct kv_conn *conn, struct kv_turn *turn, const struct kv_turn_unit *unit)
 {
@@ -254,7 +269,9 @@ place_in_bulk(struct kv_conn *conn, struct kv_turn *turn, const struct kv_turn_u
                : TURN_IS_CUT;
 }
 
-/* A message follows all earlier commands if the only late ones are in its own partition. */
+/* Whether @unit is a published message that can join the late phase of partition @index. It then
+ * still runs after all earlier commands, provided that no other partition has a batch in the late
+ * phase. */
 static bool
 may_be_late_message(const struct kv_conn *conn, const struct kv_turn *turn,
                     const struct kv_turn_unit *unit, size_t index)
@@ -334,7 +351,8 @@ place(struct kv_conn *conn, struct kv_turn *turn, const struct kv_turn_unit *uni
     int rc = kv_turn_end(conn, turn);
     if (rc < 0)
         return rc;
-    /* The layout changes only while this fiber is suspended, so from here on it stays. */
+    /* Look up the partition only now. The layout may have changed while kv_turn_end was suspended,
+     * but cannot change during the rest of this function. */
     const struct kv_part *part = part_of(conn, unit);
     bool spans = !part && joins_spanning(conn, turn, unit, part);
     bool is_alone = !part && !spans;
@@ -368,7 +386,8 @@ kv_turn_place_among_partitions(struct kv_conn *conn, struct kv_turn *turn,
     if (turn->kind != KV_TURN_BULK)
         return at;
     struct wire_writer *batch = &conn->server->turn.batches[at - 1].data;
-    /* A coordinator must know the origin before it hands any command to a partition. */
+    /* Tag the batch with the tracking client's id at its very start, because the coordinator must
+     * know which client is writing before it hands any command to a partition. */
     if (conn->tracker && turn->count == 0)
         kv_tracking_tag(conn, batch);
     if (!unit->command || unit->command->script || unit->command->publishes)

@@ -110,7 +110,8 @@ struct rdb_writer {
 
 /* rdb_goes_on - flush if enough bytes have collected. Returns false once the writer has stopped. */
 bool rdb_goes_on(struct rdb_writer *writer);
-/* rdb_writer_take - account for the bytes in `out`, which were sent, and empty it. */
+/* rdb_writer_take - add the bytes in `out` to the checksum, and empty `out`. Call it after sending
+ * them. */
 void rdb_writer_take(struct rdb_writer *writer);
 
 /* A file is a head, libraries, databases and an end. Several keyspaces may add to one database. */

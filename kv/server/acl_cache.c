@@ -49,7 +49,8 @@ version(struct kv_acl_cache *base)
     return root_access_version(cache_of(base)->root);
 }
 
-/* A member without a registry has not formed its cluster yet. */
+/* The role of a client that has not logged in. A member without a registry has not formed its
+ * cluster yet, and grants the admin role. Any other node without a registry grants no role. */
 static enum skein_role
 anonymous_role(struct kv_acl_cache *base)
 {
@@ -112,9 +113,10 @@ catch_up(struct kv_acl_cache *base, uint64_t deadline_ns)
     return rc;
 }
 
-/* Waits until the cached users are known to be current. Once the node could serve commands, it
- * waits only for one answer, and only once. A cluster without users must still be served by a node
- * that lags behind a known leader, or whose partitions work without the root. */
+/* Waits until the cached users are known to be current. Once the node is otherwise able to serve
+ * commands, the wait is limited to one TIMEOUT_ANSWER, and is never repeated. Otherwise even a
+ * cluster without users would get no service from a node that lags behind its leader, or whose
+ * partitions work while the root is down. */
 static int
 settle(struct kv_acl_cache *base, uint64_t deadline_ns)
 {
@@ -158,8 +160,8 @@ follow(void *arg)
             (void)catch_up(&cache->base,
                            timeouts_deadline(kv_server_timeouts(cache->server), TIMEOUT_ANSWER));
         cache->base.is_settled |= root->is_current;
-        /* Check tokens every second: expiry changes no record, and a subscriber sends no
-         * command. */
+        /* Check the clients' tokens once a second. Nothing else would notice an expired token,
+         * because expiry changes no record, and a subscriber sends no commands. */
         kv_access_follow(cache->server, ++ticks % (SECOND_NS / LOOK_NS) == 0);
         struct table *registry = view(&cache->base).registry;
         if (registry && version(&cache->base) != saved_version) {

@@ -155,9 +155,10 @@ would_overtake(const struct kv_place *place, const struct sequencer_round *round
     const struct kv_waiter *waiter = place->waiter;
     struct kv_queue *queue = place->queue;
     bool has_supply = *kv_supply_for(&queue->supply, waiter) > 0;
-    /* If the queue has nothing for its waiters yet, an earlier write may refill the key, so holding
-     * the attempt normally costs nothing. The attempt is not held if the round is settled, or if
-     * the attempt may be meant for another key or for an idle stream entry. */
+    /* If the key has nothing to pop yet, the attempt is normally still held, because an earlier
+     * write may refill the key, and holding it costs nothing otherwise. It is released if no
+     * earlier write is pending (is_settled), or if it may be meant for another key or for an idle
+     * stream entry. */
     if (!has_supply && (round->is_settled || waiter->place_count > 1 || waiter->claims))
         return false;
     for (struct skein_list *link = place->link.prev; link != &queue->places; link = link->prev) {

@@ -238,8 +238,8 @@ recent_census(struct kv_server *server)
             skein_spawn(&server->scope, "census", census_main, census, SKEIN_STACK_SMALL) < 0)
             census_main(census);
     }
-    /* A hung node delays clients by up to this timeout each second, until it is known to be
-     * silent. */
+    /* Wait only briefly for the answers. A census is taken up to once a second, and a hung node
+     * makes each one last this whole timeout, until the node is known to be silent. */
     await_end(census, timeouts_ns(kv_server_timeouts(server), TIMEOUT_EXCHANGE));
     return census;
 }

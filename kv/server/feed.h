@@ -26,8 +26,9 @@
  *             (u32 partition | position) ...
  *   reply     u8 KV_FEED_MORE or 0 | (u32 place in the request | u32 bytes | reply as above) ...
  *
- * A partition with no bytes must be asked alone. The reply to a poll leaves out those that have not
- * advanced, and the reader's next poll ends it. -SKEIN_ENOTFOUND asks for the whole filter.
+ * If a partition's part of the reply is empty, that partition needs a separate request. The reply
+ * to a poll leaves out the partitions that have not advanced. A reader's new poll ends its previous
+ * poll. The status -SKEIN_ENOTFOUND asks the reader to send its whole filter.
  */
 
 /* How long a replica holds a request for which it has no records. This is shorter than a closing

@@ -144,8 +144,8 @@ kv_functions_replenish(struct partition_shard *shard, struct replica *replica,
         /* Nothing is flushed, because the replica may have the last copy of a library. */
         struct replica_call restore =
             call_replica(replica, limits, payload_of(&dump), "replace", deadline_ns);
-        /* A refusal counts as success, because retrying would keep the partition's keys unavailable
-         * as well. */
+        /* If the replica refuses the libraries, log that but report success. Retrying would keep
+         * the partition's keys unavailable, in addition to its functions. */
         bool is_refused =
             restore.status == -SKEIN_ETOOBIG || kv_reply_error_code(restore.reply) != KV_NO_ERROR;
         rc = is_refused ? 0 : restore.status;

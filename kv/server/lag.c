@@ -83,8 +83,10 @@ barrier_main(void *arg)
     skein_wake_all(&watch->barrier_ended);
 }
 
-/* The replica has been behind since its barrier began at @barrier_ns. Counting from then keeps
- * the manual's 30 s even between distant nodes, where noticing the lag takes several seconds. */
+/* Lets the blocked clients retry, and closes the subscribers if the replica has lagged for too
+ * long. The lag counts from @barrier_ns, when the barrier began, and not from when it was noticed.
+ * Noticing takes several seconds between distant nodes, which would break the manual's promise of
+ * 30 s. */
 static void
 serve_clients(struct watch *watch, uint64_t barrier_ns)
 {

@@ -173,7 +173,8 @@ apply_update(struct kv_pubsub_remote *remote, uint32_t node, struct bytes update
     return APPLIED;
 }
 
-/* A copy must outlast a heartbeat that is delayed by waiting for a dead node. */
+/* How long a copy stays valid without an update. This includes the timeout of a request, because
+ * the sender's next heartbeat is late if the sender is waiting for a dead node. */
 static uint64_t
 life_ns_of(const struct kv_server *server)
 {

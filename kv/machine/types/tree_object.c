@@ -146,7 +146,8 @@ kv_object_writable_root(struct kv_object *object)
     return object->buffer.data;
 }
 
-/* As kv_keyspace_update, for a row whose root is in place and whose expiries stay. */
+/* Like kv_keyspace_update, but rewrites only the header inside the existing row. The root page must
+ * already be in that row, and the expiry times must be unchanged. */
 static void
 update_in_row(struct kv_object *object, struct kv_arg head)
 {

@@ -17,7 +17,8 @@ compare(struct kv_arg a, struct kv_arg b)
         if (order)
             return order;
         at = common;
-    } else if (at > 0) { /* the last word overlaps bytes that are equal */
+    } else if (at > 0) {
+        /* Compare the last eight bytes. They overlap bytes that are known to be equal. */
         uint64_t x = wire_load(a.data + common - 8, 8), y = wire_load(b.data + common - 8, 8);
         if (x != y)
             return __builtin_bswap64(x) < __builtin_bswap64(y) ? -1 : 1;
@@ -96,8 +97,9 @@ descend(struct tree_cursor *cursor, const struct tree_entry *link)
     *level = (struct tree_level){.number = link ? page_link_child(link) : 0};
     if (link && ((cursor->to_write && peek_page(object, level)) ||
                  kv_page_load(object, level->number, &level->page))) {
-        /* Prefetch only a copied page near the leaves. The table prefetches a page that it lends,
-         * and the few pages higher up stay cached. */
+        /* Prefetch only a page near the leaves that was loaded with kv_page_load. The table itself
+         * prefetches a page that it returns from `peek`, and the few pages higher up stay in the
+         * CPU cache. */
         if (!level->in_place && cursor->depth + 1 >= object->height)
             mem_prefetch(level->page.data,
                          level->page.count < TREE_PAGE_BYTES ? level->page.count : TREE_PAGE_BYTES);
@@ -238,8 +240,9 @@ is_below(const uint8_t *entry, const uint8_t *end, struct kv_arg key, uint64_t h
     return head_at(entry + at) < kv_load_big_endian(key.data + at, 8);
 }
 
-/* Returns the offset of a link that is the first or is below the key, given that the page
- * has an intact first link that ends at @second. Adds the entries before it to *@rank, if given. */
+/* Skips quickly over the links whose keys are below @key, and returns the offset of the last such
+ * link, or 0 if there is none. The page's first link must be intact and end at offset @second. If
+ * @rank is given, the number of entries before the returned link is added to it. */
 static inline __attribute__((always_inline)) size_t
 skip_links(struct kv_arg page, size_t second, struct kv_arg key, uint64_t head, uint64_t *rank)
 {
@@ -274,7 +277,7 @@ skip_entries(struct kv_arg page, struct kv_arg key, uint64_t head, uint64_t *ran
         size_t step = 2 + (sizes & 0xff) + (sizes >> 8);
         if (sizes & 0x8080)
             break;
-        do { /* as in skip_links */
+        do { /* assume entries of equal size, as skip_links does */
             if (!is_below(page.data + at, end, key, head))
                 return at;
             at += step;

@@ -76,7 +76,7 @@ find_cut(struct kv_arg page, bool is_leaf, enum cut cut, struct kv_arg *out_key)
     size_t total = 0, index = 0, part_min = is_leaf ? 1 : 2, end;
     if (page.count <= TREE_PAGE_BYTES)
         return 0;
-    /* A cut at the front only needs to know that both parts get enough entries. */
+    /* For a cut at the front, stop counting entries once both parts are known to get enough. */
     size_t total_max = cut == CUT_AFTER_FIRST ? 2 * part_min : SIZE_MAX;
     for (size_t at = 0; total < total_max && (at = page_read(page, at, &entry));)
         total++;
@@ -392,8 +392,9 @@ separator_bytes_max(struct kv_arg leaf, struct kv_arg key)
     return bytes;
 }
 
-/* Whether there is working memory for splice_copies (trial.h). Large elements that begin alike have
- * separators of their own length, so a branch can be several times as large as any of them. */
+/* Whether there is enough working memory for the page copies that splice_copies makes (trial.h).
+ * Branches count too: large elements with a long common prefix need separator keys about as long as
+ * themselves, so a branch can be several times as large as any element. */
 static bool
 has_room_for_copies(const struct tree_cursor *cursor, const struct tree_entry *entry, bool adds)
 {

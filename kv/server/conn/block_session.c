@@ -52,8 +52,8 @@ kv_block_session_return(struct kv_blocked *blocked, const struct kv_block_sessio
 bool
 kv_block_may_learn_outcome(struct kv_server *server, uint16_t slot, uint64_t begun_ns)
 {
-    /* With slow disks, even a planned change of leader leaves the partition leaderless for
-     * seconds. */
+    /* Allow a whole failover timeout for a leader to appear. With slow disks, even a planned change
+     * of leader leaves the partition leaderless for seconds. */
     uint64_t election_end_ns = timeouts_deadline(kv_server_timeouts(server), TIMEOUT_FAILOVER);
     while (!server->stopping && skein_now_ns() < begun_ns + DOUBT_NS &&
            skein_sleep(skein_deadline_in(DOUBT_PAUSE_NS)) == 0) {
@@ -109,8 +109,8 @@ kv_block_session_settle(struct kv_server *server, struct kv_slots slots,
     return was_applied ? 0 : -SKEIN_ECANCELED;
 }
 
-/* A follower forwards the repeated attempt to the leader, and supplies the reply if the leader
- * lacks it. */
+/* Asks every replica in turn, because a follower may still hold a reply that the leader lacks. A
+ * follower forwards the repeated attempt to the leader, and then supplies the reply itself. */
 int
 kv_block_session_recover(struct kv_server *server, uint16_t slot, struct replica_call *attempt)
 {

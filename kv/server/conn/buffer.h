@@ -30,34 +30,41 @@ struct kv_buffers {
 
 /* The most input that is executed together, unless round trips between the nodes are long. */
 #define KV_WINDOW_BYTES_MIN ((size_t)64 << 10)
-/* TCP keeps two thirds of its send buffer in flight, and buffers are powers of two. This size
- * nearly fills a whole number of round trips, where 8 MiB would leave the last one half empty. */
+/* The largest window. TCP keeps two thirds of its send buffer in flight per round trip, and buffer
+ * sizes are powers of two. So 10 MiB nearly fills a whole number of round trips, whereas 8 MiB
+ * would leave the last round trip half empty. */
 #define KV_WINDOW_BYTES_MAX ((size_t)10 << 20)
-/* Less input is no part of a stream. */
+/* A client counts as streaming its commands, and its window is adapted, only if at least this much
+ * input is waiting. */
 #define KV_STREAM_BYTES_MIN (KV_WINDOW_BYTES_MIN / 4)
 
 struct kv_conn_input {
     uint8_t *data;
     size_t begin, end, capacity; /* begin to end has not been parsed yet */
     struct wire_writer ahead;    /* received while the connection was busy; it follows `data` */
-    size_t ahead_begin;          /* the bytes before it have been taken */
-    struct skein_scope *reader;  /* of the fiber that reads ahead; NULL: there is none */
-    uint64_t round_trip_ns;      /* the time that the smallest window has taken */
-    uint8_t window_shift;        /* the window is KV_WINDOW_BYTES_MIN, doubled so often */
+    size_t ahead_begin;          /* the offset of the first byte of `ahead` not yet consumed */
+    struct skein_scope *reader;  /* the scope of the fiber that reads ahead, or NULL */
+    uint64_t round_trip_ns;      /* how long a window of the minimum size took to execute */
+    uint8_t window_shift;        /* the window is KV_WINDOW_BYTES_MIN << window_shift */
     bool is_wide;                /* the last receive has brought more than the smallest window */
-    bool is_held_up;             /* its commands wait for something else than their commit */
+    /* The connection waits for something other than a commit, as in a blocking command, so it may
+     * read further ahead. */
+    bool is_held_up;
 };
 
 /* conn_input_receive - wait for input, and append as much as the window allows. Suspends. Returns
  * as skein_stream_read, or -SKEIN_ENOMEM at the limit of all connections together. */
 ssize_t conn_input_receive(struct kv_conn *conn, uint64_t deadline_ns) SKEIN_MUST_CHECK;
-/* conn_input_adapt - executing @bytes of a stream of input has taken @took_ns. */
+/* conn_input_adapt - adjust the window, given that executing @bytes of streamed input took
+ * @took_ns. */
 void conn_input_adapt(struct kv_conn *conn, size_t bytes, uint64_t took_ns);
-/* conn_input_read_ahead - read on in another fiber, until conn_input_stop_reading, which suspends
- * and must precede the next receive. */
+/* conn_input_read_ahead - keep reading input in another fiber while the connection is busy.
+ * conn_input_stop_reading ends that fiber. It suspends, and must be called before the next
+ * receive. */
 void conn_input_read_ahead(struct kv_conn *conn, bool is_held_up);
 void conn_input_stop_reading(struct kv_conn *conn);
-/* conn_input_fill_ahead - the work of such a fiber. False if the stream has ended or failed. */
+/* conn_input_fill_ahead - the loop of a fiber that reads ahead into `ahead`. Returns false if the
+ * stream has ended or failed. */
 bool conn_input_fill_ahead(struct kv_conn *conn);
 /* conn_input_shrink - give back the memory that an idle connection does not need. */
 void conn_input_shrink(struct kv_conn *conn);
@@ -79,14 +86,18 @@ struct kv_conn_output {
 
 /* The unsent replies, and the fiber that writes them. Zeroed memory has neither. */
 struct kv_conn_sender {
-    struct kv_unsent *first, *last; /* without the piece that is being written */
-    size_t unsent_bytes;            /* with it; 0 exactly if the fiber does not run */
-    size_t peak_bytes;              /* of those, since the connection was last idle */
-    uint64_t progress_ns;           /* when the client last took some, or the fiber began */
+    struct kv_unsent *first, *last; /* the queue, without the piece that is being written */
+    /* The bytes in the queue and in the piece that is being written. It is 0 if and only if the
+     * fiber is not running. */
+    size_t unsent_bytes;
+    size_t peak_bytes;    /* the peak of unsent_bytes since the client was last idle */
+    uint64_t progress_ns; /* when a write last made progress, or the fiber began */
     struct skein_scope scope;
     struct skein_waitq progress;
     int failure;
-    bool is_paced; /* the kernel holds little of it, so that slow progress shows */
+    /* The kernel's buffer for unsent bytes was made small, so that even a slow client's progress is
+     * noticed. */
+    bool is_paced;
 };
 
 /* conn_buffer_out - where replies are appended; a pending single reply is first copied there. */
@@ -95,23 +106,26 @@ struct wire_writer *conn_buffer_out(struct kv_conn *conn);
 void conn_buffer_put(struct kv_conn *conn, const uint8_t *data, size_t count);
 /* conn_buffer_reply - the same for a reply of the replica. **Ownership**: takes @reply. */
 void conn_buffer_reply(struct kv_conn *conn, struct bytes reply);
-/* conn_buffer_count_reply - kv_stats_count_reply, of the reply that was appended when @reply_start
- * bytes were pending. */
+/* conn_buffer_count_reply - count the latest reply in the statistics (kv_stats_count_reply). It
+ * begins at offset @reply_start of the pending replies. */
 void conn_buffer_count_reply(struct kv_conn *conn, const struct kv_command *command,
                              size_t reply_start, bool rejected);
 /* conn_buffer_speak - switch between RESP2 and RESP3, starting with the next reply. */
 void conn_buffer_speak(struct kv_conn *conn, bool resp3);
-/* conn_buffer_set_replies - it applies to the replies that are appended from now on. */
+/* conn_buffer_set_replies - set the CLIENT REPLY mode for the replies that are appended from now
+ * on. */
 void conn_buffer_set_replies(struct kv_conn *conn, enum kv_replies replies);
 /* conn_buffer_unmute - what was appended from byte @begin on is a push, which CLIENT REPLY does not
  * suppress. */
 void conn_buffer_unmute(struct kv_conn *conn, size_t begin);
 /* conn_buffer_finish - give the pending replies their final form. The caller takes them. */
 void conn_buffer_finish(struct kv_conn *conn);
-/* conn_buffer_command - a buffer of at least @bytes for commands on their way to the replica, with
- * one reference: the last that conn_buffer_command_done kept, when it fits. NULL: no memory. */
+/* conn_buffer_command - get a buffer of at least @bytes for commands on their way to the replica.
+ * It reuses a buffer that conn_buffer_command_done has kept, if that is large enough. Returns the
+ * buffer with one reference, or NULL if there is no memory. */
 struct bytes_buf *conn_buffer_command(struct kv_conn *conn, size_t bytes) SKEIN_MUST_CHECK;
-/* conn_buffer_command_done - as bytes_unref; a small buffer that nobody else has is kept. */
+/* conn_buffer_command_done - release @command like bytes_unref, but keep its buffer for reuse if it
+ * is small and has no other reference. */
 void conn_buffer_command_done(struct kv_conn *conn, struct bytes *command);
 void conn_buffer_deinit(struct kv_conn *conn);
 
@@ -120,8 +134,8 @@ void conn_buffer_deinit(struct kv_conn *conn);
 /* conn_output_send - hand the pending replies to the sender. It waits only while the client is
  * catching up, or while the server's budget for replies is used up. */
 int conn_output_send(struct kv_conn *conn) SKEIN_MUST_CHECK;
-/* conn_output_drain - wait until the sender has ended, whatever it returns. conn_output_flush - the
- * same after a send. */
+/* conn_output_drain - wait until the fiber that sends replies has ended. It has ended even if the
+ * result is an error. conn_output_flush - call conn_output_send, and then wait in the same way. */
 int conn_output_drain(struct kv_conn *conn) SKEIN_MUST_CHECK;
 int conn_output_flush(struct kv_conn *conn) SKEIN_MUST_CHECK;
 /* conn_output_is_done_soon - whether the sender ends within a few milliseconds. */

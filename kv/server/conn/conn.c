@@ -166,7 +166,7 @@ asks_function_stats(const struct kv_conn *conn, const struct kv_command *command
            kv_local_is(&conn->parser.argv[1], "stats");
 }
 
-/* Whether the server makes or changes the reply (kv/server/monitor.h), which a turn cannot do. */
+/* Whether the server builds or changes the reply (kv/server/monitor.h), which rules out a turn. */
 static bool
 is_watched(const struct kv_conn *conn, const struct kv_command *command)
 {
@@ -233,7 +233,8 @@ await_own_invalidations(struct kv_conn *conn)
     wire_writer_deinit(written);
 }
 
-/* A tracking client's PING is not passive, because it waits for the client's invalidations. */
+/* A passive command does not end the turn. A tracking client's PING does, to await
+ * invalidations. */
 static bool
 is_passive(const struct kv_conn *conn, const struct kv_command *command)
 {
@@ -256,7 +257,8 @@ may_pass_turn(const struct kv_conn *conn, const struct kv_turn *turn,
     return is_passive(conn, command);
 }
 
-/* A MULTI that is not part of a pipeline joins no turn, so it is measured and traced as EXEC. */
+/* Whether @command is an EXEC whose transaction shares a turn with other pipelined commands. A
+ * MULTI outside a pipeline runs on its own, so that it is measured and traced as EXEC. */
 static bool
 exec_joins_turn(const struct kv_conn *conn, const struct kv_turn *turn,
                 const struct kv_command *command)
@@ -383,7 +385,8 @@ ask_nodes(struct kv_conn *conn, const struct kv_command *command)
     return kv_conn_script(conn, command);
 }
 
-/* An admin may use all data, and the anonymous role does not limit transactions. */
+/* Whether the permission check can be skipped, as for an admin's data and transaction commands. An
+ * admin may use all data, and the anonymous role does not limit transactions. */
 static bool
 needs_no_permit(const struct kv_conn *conn, const struct kv_command *command)
 {
@@ -664,7 +667,7 @@ kv_conn_serve_migration(struct kv_conn *conn)
     bool had_company = false;
     int rc = 0;
     skein_assert(conn->migration.plain_count > 0 && conn->active_ns > 0);
-    /* Otherwise a new map would not reach the blocked connection. */
+    /* A new partition map reaches a blocked connection only through the list of clients. */
     skein_assert(list_is_linked(&conn->link));
     while (rc == 0 && !migration->is_over && !conn->closing) {
         ssize_t n = conn_input_receive(conn, skein_coarse_now_ns() + KV_MIGRATION_IDLE_NS);

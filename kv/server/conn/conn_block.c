@@ -130,8 +130,9 @@ kv_conn_may_block(const struct kv_command *command, const struct kv_arg *argv, u
     return command->blocks != KV_BLOCKS_NEVER;
 }
 
-/* Whether the CLAIM option would take a released entry, which counts as idle since 1970 by log
- * time. The test leaves a wide margin for the leader's clock, because otherwise the client could be
+/* Whether the CLAIM option would take an entry that XNACK has released. Such an entry counts as
+ * idle since 1970 by the leader's clock, so the minimum idle time is compared with the present
+ * time. Halving that time allows for a leader whose clock is behind. Otherwise the client could be
  * woken endlessly for attempts that find nothing. */
 static bool
 claims_released(const struct kv_arg *argv, uint32_t argc)
@@ -343,7 +344,9 @@ submit_once(struct kv_block *block, struct bytes *out_reply)
     return rc == -SKEIN_EREPEATED ? -SKEIN_EUNKNOWN : rc;
 }
 
-/* A transaction knows its reply before the commit, so it needs no session to recover it. */
+/* Submits an attempt. A write within one partition uses a session. A write across partitions runs
+ * as a transaction, which knows its reply before the commit, and so needs no session to recover
+ * it. */
 static int
 submit(struct kv_block *block, struct bytes *out_reply)
 {
@@ -504,8 +507,8 @@ wait_end_ns(const struct kv_block *block)
     return earlier(block->deadline_ns, earlier(block->retry_ns, block->handover_ns));
 }
 
-/* The connection's own fiber asks for the turn. That saves a fiber, whose stacks are scarce before
- * Linux 6.13. */
+/* Asks for the turn on the connection's own fiber, until the state changes or the wait ends. That
+ * saves starting a fiber, which matters because fiber stacks are scarce before Linux 6.13. */
 static void
 ask_until_change(struct asking *asking)
 {
@@ -660,10 +663,10 @@ lacks_leader(const struct kv_conn *conn, uint16_t slot)
     return status.leader_node == 0;
 }
 
-/* Whether an attempt is waiting for a partition without a leader. An attempt normally continues
- * after the end of the input, because a session keeps only short replies, and a transaction has
- * no session. But without a leader the client has probably given up, and a later pop would lose
- * the element. */
+/* Whether an attempt is waiting for a partition without a leader. If so, it is cancelled when the
+ * client's input ends: the client has probably given up, and a later pop would lose the element.
+ * Any other attempt continues, because cancelling it could lose its reply. A session keeps only
+ * short replies, and a transaction has no session. */
 static bool
 is_stranded(const struct kv_block *block)
 {

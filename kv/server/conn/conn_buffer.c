@@ -6,7 +6,7 @@
 #include "kv/server/conn.h"
 #include "resp/resp3.h"
 
-/* A buffer of commands is at least so big, and not kept when it is bigger. */
+/* The minimum size of a buffer for commands. Only buffers of this size are kept for reuse. */
 #define COMMAND_BYTES ((size_t)1024)
 
 void
@@ -74,7 +74,8 @@ conn_buffer_put(struct kv_conn *conn, const uint8_t *data, size_t count)
 void
 conn_buffer_reply(struct kv_conn *conn, struct bytes reply)
 {
-    /* Muting and converting need a copy, and could no longer give a large one up. */
+    /* Copy a large reply now if it will have to be muted or converted to RESP3. Both need a copy,
+     * and only conn_buffer_put can cope with a lack of memory for it. */
     bool is_copied = reply.count >= SPARE_LARGE_BYTES &&
                      (conn->output.mode != KV_REPLIES_ON ||
                       (conn->resp3 && kv_resp3_null(reply.data, reply.count, 0) < reply.count));

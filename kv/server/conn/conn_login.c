@@ -82,8 +82,9 @@ kv_access_find(const struct kv_server *server, struct kv_arg name, struct kv_acc
         *out_account = preset_account(arg_of(listed->name), listed->preset);
         return true;
     }
-    /* Command-line flags can only restrict access, so no record can make a node with passwords
-     * open to everyone. */
+    /* If this node was started with passwords, the user "default" always needs one, whatever its
+     * replicated record says. Command-line flags can only restrict access, and no record overrides
+     * them. */
     bool may_be_open = !server->access.has_passwords;
     if (find_record(server, "", name, out_account)) {
         out_account->needs_no_password &= may_be_open || !is_default(name);
@@ -305,7 +306,8 @@ refuse_login_at_witness(struct kv_conn *conn, struct kv_arg name)
     kv_conn_count_refusal(conn);
 }
 
-/* A witness cannot tell whether "default" has a password, only that the cluster is not open. */
+/* Whether this node is a witness in a cluster that requires a login. A witness knows that much, but
+ * not whether the user "default" has a password. */
 static bool
 is_witness_of_closed_cluster(const struct kv_server *server)
 {

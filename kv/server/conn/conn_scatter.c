@@ -115,9 +115,9 @@ parse_cursor(struct kv_arg arg)
     return value;
 }
 
-/* A step of SCAN starts over after a split, and the whole scan starts over if the cursor is
- * below scan_base. A cursor that is too large is left to the machine, which ends the scan or
- * refuses it. */
+/* Divides one step of SCAN. After a split, the pieces so far are discarded and the step starts
+ * over. A cursor below scan_base restarts the whole scan. A cursor that is too large is passed
+ * unchanged to the machine, which ends the scan or refuses the cursor. */
 static int
 divide_scan(struct kv_scatter_gather *scatter)
 {

@@ -199,8 +199,9 @@ submit_once(struct kv_conn *conn, struct kv_slots slots, uint64_t id, uint64_t s
     const struct replica_call blank = {.kind = REPLICA_WRITE, .session = id, .sequence = sequence};
     struct replica_call call = blank;
     int rc = -SKEIN_EINVALID;
-    /* Trying the batch's other form is safe, because a write with a sequence number that is already
-     * used applies nothing. */
+    /* -SKEIN_EINVALID can mean that this sequence number was first used with another encoding of
+     * the batch, so try the other encoding. That is safe, because a write with a used sequence
+     * number applies nothing. */
     for (uint32_t form = 0; rc == -SKEIN_EINVALID && kv_compat_session_form(conn, &out, form);
          form++) {
         call = blank;
@@ -234,7 +235,8 @@ once(struct kv_conn *conn, const struct kv_arg *argv, uint32_t argc)
     argv += 2;
     argc -= 2;
     const struct kv_command *command = find_write(conn, argv, argc);
-    /* A script is not told of a shortage here, because a retry must have the same bytes. */
+    /* Unlike elsewhere, a script's batch does not record a shortage of memory or disk, because a
+     * retry in a session must have the same bytes as the first attempt. */
     if (!command ||
         (!kv_conn_has_room(conn, NULL, command, argv, argc) &&
          kv_conn_refuse_growth(conn, &(struct kv_write_target){command, argv, argc}, false)))

@@ -14,7 +14,9 @@ kv_turn_has_room(const struct kv_conn *conn, const struct kv_turn *turn,
                  const struct kv_turn_unit *unit, uint32_t at)
 {
     const struct kv_command *command = unit->command;
-    /* The scripts of a batch share the time that the leader gives it without warning its peers. */
+    /* A turn with scripts gets no more than the usual number of commands, even if it is wide. All
+     * scripts of a batch share one short time limit, beyond which the leader has to warn its
+     * peers. */
     if (turn->traits & KV_TRAIT_WIDE && turn->count >= KV_CONN_BATCH_COMMANDS &&
         (turn->traits & KV_TRAIT_SCRIPT || (command ? command->script : unit->multi->has_script)))
         return false;

@@ -17,7 +17,9 @@
 
 #define OK_REPLY "+OK\r\n"
 #define OK_BYTES (sizeof OK_REPLY - 1)
-/* Longer replies get fresh pages from the kernel, which costs more than making and sending them. */
+/* After a turn whose reads averaged LONG_READ_BYTES or more, the next turn is limited to about
+ * TURN_REPLY_BYTES of replies. A larger buffer would need fresh pages from the kernel, which costs
+ * more than building and sending the replies. */
 #define TURN_REPLY_BYTES ((size_t)8 << 20)
 #define LONG_READ_BYTES ((size_t)64 << 10)
 
@@ -26,7 +28,7 @@ kv_turn_command_of(const struct kv_turn_entry *entry)
 {
     if (entry->multi_count == 0)
         return &kv_data_commands[entry->row];
-    static __thread const struct kv_command *exec; /* each transaction's reply needs it */
+    static __thread const struct kv_command *exec; /* cached, as every MULTI's reply needs it */
     if (!exec)
         exec = kv_command_find((struct kv_arg){(const uint8_t *)"exec", 4});
     return exec;
@@ -69,7 +71,8 @@ take_local_replies(struct kv_turn_end *ending)
         out->count = first_at;
         return;
     }
-    /* The few replies before the turn are copied instead. */
+    /* The local replies are large, so take over the whole buffer, and copy back only the few
+     * replies that precede the turn. */
     ending->local = *out;
     *out = (struct wire_writer){0};
     wire_put_raw(out, ending->local.data, first_at);
@@ -136,8 +139,8 @@ take_batches(struct kv_turn_end *ending, const struct kv_turn_summary *summary)
 
 /* ---- replying ---- */
 
-/* Whether an error is among @replies, or within one of them. Strings are passed by their length,
- * so the time does not depend on what they hold. */
+/* Whether @replies contain an error, also inside an array. Bulk strings are skipped by their
+ * length, so the time does not depend on their content. */
 static bool
 may_hold_error(struct bytes replies)
 {
@@ -164,7 +167,8 @@ may_hold_error(struct bytes replies)
     return false;
 }
 
-/* Most replies are short and no errors, and so need only a copy. */
+/* The fast path for a short reply that is not an error: moves the first of @replies to @out.
+ * Returns false for any other reply. */
 static bool
 put_short(struct wire_writer *out, struct bytes *replies)
 {
@@ -177,7 +181,8 @@ put_short(struct wire_writer *out, struct bytes *replies)
     return true;
 }
 
-/* Equal replies need not be put in order. */
+/* Whether every command of the turn was answered with +OK. The replies of the batches then need not
+ * be merged into the commands' order. */
 static bool
 are_all_ok(const struct kv_turn *turn, const struct kv_call *calls)
 {
@@ -193,8 +198,9 @@ are_all_ok(const struct kv_turn *turn, const struct kv_call *calls)
     return bytes == turn->count * OK_BYTES;
 }
 
-/* Whether entry @place found no room because the replies of a batch share their limits, and
- * can be repeated because no write has followed it. */
+/* Whether the read at entry @place should be repeated in a smaller turn. That is so if its reply
+ * did not fit because the batch's replies share one limit, and if no later write of the turn could
+ * change its result. */
 static bool
 was_crowded_out(const struct kv_turn_end *ending, uint32_t place, struct bytes replies)
 {
@@ -221,7 +227,7 @@ has_lost_reply(struct bytes replies)
     return false;
 }
 
-/* False if the entry is to be repeated instead. */
+/* Appends the reply of entry @place. Returns false if the entry must be repeated instead. */
 static bool
 put_reply(struct kv_turn_end *ending, uint32_t place)
 {
@@ -234,7 +240,8 @@ put_reply(struct kv_turn_end *ending, uint32_t place)
         return true;
     size_t reply_start = conn_buffer_pending(conn);
     struct bytes own = bytes_borrow(call->reply.data, call->reply.count);
-    /* A MULTI that is alone may have been discarded. */
+    /* Find where this entry's replies end. A MULTI that is the turn's only entry takes the whole
+     * reply, which may be a notice that it was discarded. */
     if (entry->multi_count == 0 || ending->turn->count > 1)
         own.count = kv_replies_bytes(own, entry->multi_count ? entry->multi_count : 1);
     if (call->status < 0 || own.count == 0 || (ending->has_lost_replies && has_lost_reply(own))) {
@@ -257,7 +264,7 @@ put_reply(struct kv_turn_end *ending, uint32_t place)
     return true;
 }
 
-/* The replies of the local commands after entry @place. */
+/* Appends the replies of the local commands between entry @place and the next entry. */
 static void
 put_local_replies(const struct kv_turn_end *ending, uint32_t place)
 {
@@ -318,7 +325,8 @@ put_replies(struct kv_turn_end *ending)
     } else {
         return put_each_reply(ending);
     }
-    /* Long replies go first, because appending to them would copy them. */
+    /* Send long replies before the local replies are appended, because appending would copy
+     * them. */
     int rc = send_if_long(conn);
     if (rc < 0 || ending->local.count == 0)
         return rc;
@@ -326,9 +334,11 @@ put_replies(struct kv_turn_end *ending)
     return send_if_long(conn);
 }
 
-/* In an outage each turn of a pipeline takes a whole timeout. The client then needs the errors so
- * far, and only a write shows that it has given up, so that the rest need not be tried for minutes.
- * A tracking client gets no reply to a write before its invalidations. */
+/* Sends the pending replies in the middle of a pipeline if they have waited for a command timeout.
+ * In an outage each turn takes a whole timeout, and the client needs the errors so far. Also, only
+ * writing to the socket reveals that the client has gone, which saves trying its other commands for
+ * minutes. A tracking client that has written is excepted, because it must get its invalidations
+ * before the replies. */
 static int
 send_if_late(struct kv_conn *conn)
 {
@@ -379,7 +389,8 @@ kv_turn_end(struct kv_conn *conn, struct kv_turn *turn)
     if (turn->entries != turn->first_entries)
         mem_free(turn->entries);
     wire_writer_deinit(&ending.local);
-    /* What was too much for one piece of a divided batch would be too much for the next. */
+    /* If this turn was itself a repetition and had to be divided again, keep the lower entry limit
+     * for the turns that follow, because they would probably be refused too. */
     if (ending.repeated && turn->entries_max != KV_TURN_FIRST_TRY &&
         ending.repeated_entries_max < turn->count)
         turn->entries_max = ending.repeated_entries_max;

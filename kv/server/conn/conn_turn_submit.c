@@ -8,9 +8,11 @@
 #include "skein/shard.h"
 #include "skein/timer.h"
 
-/* Writes are tried as reads after so many turns without a change, so few tries can be in vain. */
+/* After this many consecutive turns whose writes changed nothing, a connection first tries its
+ * writes as reads, which need no log entry. The threshold keeps failed tries rare. */
 #define NOOP_TURNS_MIN 8u
-/* A refusal that has taken so long is not risked again: its entries are repeated one by one. */
+/* If a batch took longer than this to be refused, its entries are repeated one at a time, so that a
+ * smaller batch cannot waste as much time again. */
 #define SLOW_REFUSAL_NS UINT64_C(900000000)
 
 /* ---- calling ---- */
@@ -94,7 +96,9 @@ kv_turn_may_spare_entries(const struct kv_turn_end *ending, const struct replica
     case KV_TXN_PRUNING:
     case KV_TXN_LOCKED:
         return true;
-    case -SKEIN_EBUSY: /* a queue may have room for less, or another client's key was locked */
+    /* A smaller batch may fit in the full queue. In a batch combined with other clients' commands,
+     * the cause may be a lock on another client's key. */
+    case -SKEIN_EBUSY:
         return ending->turn->traits & KV_TRAIT_WIDE || ending->plan.route == KV_ROUTE_COMBINED;
     default:
         return false;

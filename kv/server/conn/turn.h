@@ -53,7 +53,9 @@ struct kv_turn_batches {
      * of each partition's batch, or 0. */
     uint8_t batch_of_part[KV_PHASE_COUNT][SKEIN_PARTITION_COUNT_MAX + KV_GROUPS_MAX];
     struct kv_turn_order order;
-    uint64_t contended_until_ns; /* set when a short bulk turn meets a conflict */
+    /* Until this time, bulk turns are used only for long pipelines, because a short bulk turn has
+     * met a conflict. */
+    uint64_t contended_until_ns;
 };
 
 struct kv_turn_entry {
@@ -94,7 +96,9 @@ struct kv_turn_history {
     bool had_bulk, follows_bulk;
     uint32_t cut_count;  /* turns that were ended early to keep the order among partitions */
     size_t parsed_bytes; /* the bytes parsed in this window since cut_count was last 0 */
-    uint64_t bulk_paused_until_ns; /* set after a bulk turn had to be repeated */
+    /* No bulk turn starts before this time. It is set after a bulk turn had to be repeated, or
+     * after a command on a long string. */
+    uint64_t bulk_paused_until_ns;
     /* The entry limit of the next turn, if the last turn has read long values. Otherwise 0. */
     uint16_t entries_max;
 };

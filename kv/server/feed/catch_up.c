@@ -178,7 +178,8 @@ await_streams(struct wait *wait)
     }
 }
 
-/* A barrier that fails here empties all caches by itself (follower.c). */
+/* Waits for the barrier of a layout without a partition map. If that barrier fails, follower.c
+ * empties all client caches, so no failure is handled here. */
 static void
 await_fixed(struct wait *wait)
 {
@@ -192,7 +193,8 @@ await_fixed(struct wait *wait)
     wait->has_missed = tickets->served < wait->ticket;
 }
 
-/* A data node has neither replicas nor streams before its first map. */
+/* Waits for the first partition map, because until then a data node has neither replicas nor
+ * streams from which a subscriber could get messages. */
 static void
 await_map(const struct wait *wait)
 {

@@ -98,7 +98,8 @@ slot_of(const struct feed_fetch *fetch, struct feed_stream *stream)
     return fetch->is_barrier ? &stream->route.barrier : &stream->route.poll;
 }
 
-/* A request that has been replaced still delivers its records, but decides nothing else. */
+/* Whether @fetch is still the current request for @stream. A request that has been replaced still
+ * delivers its records, but does not decide how the stream is requested next. */
 static bool
 is_in_charge(const struct feed_fetch *fetch, struct feed_stream *stream)
 {

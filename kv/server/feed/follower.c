@@ -74,8 +74,8 @@ static void
 narrow(struct kv_follower *follower)
 {
     follower->narrow_ns = SKEIN_NEVER;
-    /* Keep the filter, because visiting so many topics would stall the shard, and would probably
-     * give the same filter. */
+    /* With this many subscriptions, keep a filter that passes everything. Visiting all their topics
+     * would stall the shard, and would probably give the same filter. */
     if (follower->filter.passes_all &&
         subscription_count(follower->server) > KV_FEED_FILTER_CHANNELS_MAX)
         return;
@@ -227,7 +227,8 @@ close_if_cut_off(struct kv_follower *follower, bool was_idle)
         follower->wants_all_slots = true;
         follower->narrow_ns = follower->stream_count ? now_ns + IDLE_NS : SKEIN_NEVER;
     }
-    /* This node may never join the cluster, so its subscribers should move to another node. */
+    /* Close the subscribers of a node that is still joining or forming its cluster. It may never
+     * succeed, so they should move to another node. */
     if (was_idle && server->pubsub.client_count &&
         (own.phase == REPLICA_JOINING || own.phase == REPLICA_FORMING))
         kv_pubsub_report_gap(server);

@@ -55,7 +55,9 @@ feed_stream_add(struct kv_follower *follower, uint32_t id, struct kv_slots slots
     return stream;
 }
 
-/* A child has a higher number than its parent, and takes over the slots from its first_slot on. */
+/* The stream of the partition that owns @slot: the stream with the highest first_slot that is not
+ * above @slot. In a tie the higher partition number wins, because a child has a higher number than
+ * its parent, and takes over the slots from its first_slot on. */
 static struct feed_stream *
 owner_of(const struct kv_follower *follower, uint32_t slot)
 {
@@ -124,8 +126,9 @@ feed_adopt_map(struct kv_follower *follower)
     for (const struct partition *one = map->partitions; one < map->partitions + map->count; one++) {
         skein_assert(one->id < follower->stream_count && follower->streams[one->id]);
         struct feed_stream *stream = follower->streams[one->id];
-        /* Besides this split, the node has missed an aborted split or a recovery, and cannot tell
-         * when that happened. */
+        /* If a new partition's generation differs from the one derived above, this node has also
+         * missed an aborted split or a recovery. It cannot tell where the stream begins, so it
+         * reports a gap. */
         if (known_count && one->id >= known_count && stream->generation != one->generation) {
             stream->parent = NULL;
             stream->position.generation = FEED_UNKNOWN;
@@ -170,8 +173,8 @@ deliver(const struct feed_stream *stream, uint32_t generation, const struct kv_f
     bool is_change = record->kind == KV_FEED_CHANGE || record->kind == KV_FEED_CHANGE_OF_ALL;
     skein_assert(generation <= stream->generation);
     bool is_event = record->kind > KV_FEED_CHANGE_OF_ALL;
-    /* Report a gap, because the key may now belong to a child whose stream has skipped the records
-     * that follow. */
+    /* A message or event from before traced_since is reported as a gap instead of being delivered.
+     * Its key may now belong to a child whose stream has skipped the records that follow. */
     if (!is_change && generation < stream->traced_since)
         kv_pubsub_report_gap(stream->follower->server);
     else if (!is_event || owned(stream, generation, record->text))
@@ -236,7 +239,8 @@ feed_stream_take(struct feed_stream *stream, const struct feed_reply *reply, boo
     /* The request is outdated, because the clients now need records that it did not ask for. */
     if (feed_interest(server) & ~reply->interest || reply->version < stream->version_min)
         return FEED_BEHIND;
-    /* The request began after the stream's present position, so the reply may skip entries. */
+    /* The request asked for records from a position beyond the stream's present one, so the reply
+     * may skip entries. */
     if (kv_feed_precedes(stream->position, reply->asked) && kv_feed_precedes(stream->position, end))
         return FEED_BEHIND;
     if (server->pubsub.client_count &&

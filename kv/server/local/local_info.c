@@ -466,7 +466,8 @@ skein_groups(struct wire_writer *text, const struct view *view)
         put_replica(text, "group", i, kv_server_group(view->server, i));
 }
 
-/* A script cannot suspend, so it sees only the root. */
+/* Visits this node's partition replicas, unless INFO was called by a script. The visit suspends,
+ * which a script cannot do, so a script sees only the root's figures. */
 static void
 visit_part_replicas(const struct view *view, kv_visit_part_replica_fn *visit, void *arg)
 {
@@ -632,7 +633,8 @@ add_part_replica_counts(void *arg, uint32_t id, struct replica *replica)
     counts->sum->log_write_bytes += status.log_write_bytes;
 }
 
-/* A total can be below its base, because a replica that moves away takes its counts along. */
+/* Reads the counters, and subtracts their values at the last CONFIG RESETSTAT. The result is
+ * clamped at 0, because a total falls when a replica moves to another node. */
 static void
 count_since_reset(struct view *view)
 {

@@ -15,7 +15,9 @@
 #include "skein/timer.h"
 
 #define COMPILE_STEPS_MAX 40000000
-/* Nobody waits for this node meanwhile. A text that takes longer is checked only when it is run. */
+/* The time limit for compiling in SCRIPT LOAD. It is short, because the shard is blocked and the
+ * peers are not told to wait. A script that takes longer is accepted, and checked only when it
+ * runs. */
 #define COMPILE_NS_MAX UINT64_C(200000000)
 #define NOSCRIPT "NOSCRIPT No matching script. Please use EVAL."
 
@@ -37,12 +39,14 @@ kv_conn_script(struct kv_conn *conn, const struct kv_command *command)
     struct kv_scripts *scripts = &conn->server->scripts.cache;
     struct kv_arg *argv = conn->parser.argv;
     char digest[KV_SHA1_DIGITS + 1];
-    /* A witness cannot judge the client, and its replica refuses the command only as it is. */
+    /* On a witness, leave the command unchanged. A witness cannot check the client's permissions,
+     * and relies on its replica to refuse the original command. */
     if (conn->server->options.is_witness)
         return command;
     if (conn->multi.open && command->local == kv_local_script && kv_local_is(&argv[1], "load"))
         load_early(conn);
-    /* FUNCTION goes through the log, where it would wait for the function that it is to stop. */
+    /* Run FUNCTION KILL as the local command SCRIPT KILL. FUNCTION commands go through the log,
+     * where this one would wait behind the function that it is meant to stop. */
     if (command->manages_functions && !conn->multi.open && conn->parser.argc == 2 &&
         kv_local_is(&argv[1], "kill")) {
         argv[0] = (struct kv_arg){(const uint8_t *)"script", 6};
@@ -90,7 +94,8 @@ struct fetch {
     struct bytes text;
 };
 
-/* The result is a copy, because a buffer's references are counted on one shard. */
+/* Runs on shard 0. The text is returned as a copy, because a buffer's reference count may be used
+ * by only one shard. */
 static int64_t
 fetch_on_main(void *arg)
 {
@@ -115,7 +120,8 @@ kv_conn_fetch_script(struct kv_conn *conn, const struct kv_command *command)
     struct fetch fetch = {server->worker.main, conn->parser.argv[1],
                           command->local == kv_local_evalsha};
     char digest[KV_SHA1_DIGITS + 1];
-    /* After a recall, the script may have been flushed. */
+    /* Discard the text if shard 0 has recalled the migrated connections meanwhile, because a SCRIPT
+     * FLUSH may have been the cause. */
     bool is_found = fetch.given.count <= KV_LUA_TEXT_BYTES_MAX &&
                     skein_call(0, fetch_on_main, &fetch, SKEIN_NEVER) == 0 && fetch.text.buf &&
                     atomic_load(server->worker.recalls) == conn->migration.current->recall_count;
@@ -126,7 +132,9 @@ kv_conn_fetch_script(struct kv_conn *conn, const struct kv_command *command)
     return is_found;
 }
 
-/* XINFO STREAM key [FULL [COUNT count]], with the argument of KV_REDIS_VERSION_ALL_FIELDS. */
+/* If the command is XINFO STREAM key [FULL [COUNT count]], adds it to @batch with an extra argument
+ * that asks for all fields (see KV_REDIS_VERSION_ALL_FIELDS). Returns false if it has added
+ * nothing. */
 static bool
 add_with_all_fields(struct wire_writer *batch, const struct kv_context *context,
                     const struct kv_arg *argv, uint32_t argc)
