@@ -15,12 +15,14 @@
 #include "kv/sim/transactions/transactions.h"
 
 #define PHASE_SECONDS 30
-/* A normal run has some 5000 events a second, whereas a storm of messages has millions. */
+/* The budget of events per simulated second, which detects storms of messages. A normal run has
+ * about 5000 events a second, and a storm has millions. */
 #define EVENTS_PER_SECOND_MAX 60000
 /* The time allowed for elections, timeouts of commands in flight and reconnects, before a client
  * must make progress. */
 #define SETTLE_NS (15 * SECOND_NS)
-/* One seed in this many keeps its minority broken for the whole liveness phase. */
+/* In one seed in this many, the liveness phase runs its full length with a minority of nodes still
+ * faulty, instead of ending once the clients have recovered. */
 #define LONG_LIVENESS_EVERY 16
 /* With an operator, one seed in this many has hardly any fault but stale leaders. */
 #define STALE_LEADERS_EVERY 7
@@ -38,8 +40,8 @@ pick(struct prng *random, const uint64_t *values, size_t count)
     return values[prng_below(random, count)];
 }
 
-/* Some seeds have storms of elections, some have trouble with disks, some with the network, some
- * with all. */
+/* Draws how likely each kind of fault is. Some seeds get mostly elections, some disk faults, some
+ * network faults, and some a mix of all. */
 static void
 draw_weights(struct sim_plan *plan, struct prng *random)
 {
@@ -56,8 +58,9 @@ draw_weights(struct sim_plan *plan, struct prng *random)
     size_t flavour = (size_t)prng_below(random, BASE_COUNT_OF(flavours));
     memcpy(plan->weights, flavours[flavour], sizeof(flavours[flavour]));
     if (flavour == BASE_COUNT_OF(flavours) - 1) {
-        /* Leaders change before they finish their work, and keep no log before their checkpoints.
-         * So a node that returns with a longer log of its own gets a snapshot. */
+        /* This mix tests snapshots that replace a longer log. Leaders change before they have
+         * committed their entries, and keep no log before their checkpoints. So a node that returns
+         * with a longer log of its own is sent a snapshot. */
         plan->fault_gap_ns_max = prng_range(random, 150, 800) * MS_NS;
         plan->checkpoint_log_bytes = 256;
         plan->keep_log_bytes = 0;
@@ -142,8 +145,8 @@ draw_features(struct sim_plan *plan, const struct sim_run_options *options)
     plan->partitions |= options->partitions;
 }
 
-/* Draws the careless operators from a separate random stream. In a run without faults, whatever
- * goes wrong is the work of the operators. */
+/* Draws the plan for a run with operators who make mistakes, from a separate random stream. Half of
+ * these runs have no faults, so that only the operators can cause what goes wrong. */
 static void
 draw_careless(struct sim_plan *plan)
 {
@@ -185,8 +188,8 @@ leave_time_for_operator(struct sim_plan *plan)
 {
     plan->fault_gap_ns_max *= plan->partitions ? 3 : 2;
     plan->aimed_write_per_mille /= 3;
-    /* Space the faults further apart, because the races that fault points provoke need a cluster
-     * that mostly serves. */
+    /* With many fault points armed, make other faults rarer still. Fault points provoke races,
+     * which occur only while the cluster is serving requests. */
     if (plan->buggify_per_mille > 500) {
         plan->fault_gap_ns_max *= 3;
         plan->aimed_write_per_mille = 0;
@@ -204,12 +207,14 @@ leave_time_for_operator(struct sim_plan *plan)
         plan->catchup_log_bytes = 64 << 10;
 }
 
-/* Settings come last, so that they prevail over all that depends on them. */
+/* Applies the command line's options to the drawn plan. The settings are applied first to a copy,
+ * from which other parts of the plan are derived. They are applied again at the end, so that they
+ * override those derived values. */
 static void
 apply_options(struct sim_plan *plan, const struct sim_run_options *options)
 {
-    /* A feature that the options ask for takes precedence over a gentle run, which would leave it
-     * out. */
+    /* Cancel a gentle run (one without failures) if the options ask for a feature, because a gentle
+     * run would turn that feature off. */
     plan->gentle &= !sim_settings_exclude_gentle(&options->settings) && !options->members;
     struct sim_plan set = *plan;
     sim_settings_apply(&options->settings, &set);
@@ -231,9 +236,11 @@ apply_options(struct sim_plan *plan, const struct sim_run_options *options)
         plan->safety_ns = options->seconds ? options->seconds * SECOND_NS : plan->safety_ns;
         plan->node_count = plan->founder_count = options->node_count ? options->node_count : 3;
     }
-    if (set.gentle) /* jobs exceed 1 MiB, and in one seed of eight 8 MiB */
+    /* Let jobs exceed 1 MiB, and in one seed of eight let them exceed 8 MiB. */
+    if (set.gentle)
         plan->job_bytes_max = plan->seed % 8 ? 1100 << 10 : 8300 << 10;
-    if (set.gentle && plan->seed % 2) /* no commit is then slower than the timeout */
+    /* In odd seeds, make the timeout so long that even the slowest commit meets it. */
+    if (set.gentle && plan->seed % 2)
         plan->command_timeout_ns = 20 * SECOND_NS;
     if (set.large)
         sim_large_draw(plan);
@@ -319,7 +326,8 @@ draw_plan(struct sim_plan *plan, const struct sim_run_options *options, struct p
 }
 
 /* Draws the Raft groups from a separate random stream, so that a run with one group is unaffected.
- * The first group decides the members, and the others follow it (docs/design/0014). */
+ * The first group decides which nodes are members, and the other groups adopt its choice
+ * (docs/design/0014). */
 static void
 draw_groups(struct sim_plan *plan, const struct sim_run_options *options)
 {
@@ -359,8 +367,9 @@ open_cluster(struct sim_cluster *cluster, const struct sim_run_options *options)
     cluster->world.log = options->log;
     cluster->world.shuffle = options->shuffle;
     uint64_t team_count = (cluster->plan.client_count + SIM_TEAM_CLIENTS - 1) / SIM_TEAM_CLIENTS;
-    /* Careless operators need more events. A policy of one replica makes 32 partitions, and a later
-     * policy of a copy on every node makes 200 replicas of them. */
+    /* Allow more events where careless operators change the partitioning. If they ask for one
+     * replica the cluster makes 32 partitions, and if they then ask for a copy on every node those
+     * get 200 replicas. */
     uint64_t layout_factor = cluster->plan.careless && cluster->plan.partitions ? 3 : 1;
     cluster->world.event_count_max =
         EVENTS_PER_SECOND_MAX * team_count * layout_factor *
@@ -404,8 +413,9 @@ run_until(struct sim_cluster *cluster, uint64_t until_ns)
                       cluster->world.event_count_max);
 }
 
-/* A large run lasts as long as its operator's tasks, and a run with copies as long as its copy.
- * Both have their own limits. */
+/* Runs the safety phase, which normally has a fixed length. With plan->large it lasts until the
+ * operator's tasks are done, and with plan->copies until the data has been copied. The tasks and
+ * the copy have their own time limits. */
 static void
 run_safety(struct sim_cluster *cluster)
 {
@@ -437,9 +447,9 @@ retry_if_out_of_memory(struct sim_node *node, uint32_t group)
     replica->fatal.retry_ns = 0;
 }
 
-/* The store halts permanently only where injected lack of memory has failed one entry twice. Once
- * the fault is healed an operator says retry-entry, as the manual asks. Halts after kills get no
- * help. */
+/* Acts as an operator who runs retry-entry after the faults are healed, as the manual advises. This
+ * is needed only for a replica that has halted permanently, because injected lack of memory failed
+ * the same entry twice. A replica that halted after kills must resume without help. */
 static void
 retry_halted_replicas(struct sim_cluster *cluster)
 {
@@ -466,8 +476,8 @@ run_healed(struct sim_cluster *cluster, uint64_t healed_ns, bool may_end_early)
     }
 }
 
-/* Heals all nodes, because no single majority serves every partition, or suffices for an operator's
- * task. */
+/* Runs the liveness phase with all nodes healed, and not only a majority. No single majority serves
+ * every partition, or suffices for an operator's task. */
 static void
 run_calm(struct sim_cluster *cluster)
 {
@@ -488,8 +498,8 @@ run_liveness(struct sim_cluster *cluster)
                          cluster->plan.distant;
     uint32_t majority = UINT32_MAX;
     sim_faults_stop(cluster);
-    /* The majority is unknown while the members change, a bootstrap needs all founders, and nodes
-     * behind routers need their relay. */
+    /* Heal all nodes where a majority is not enough: while the members change it is unknown which
+     * nodes form one, a bootstrap needs all founders, and nodes behind routers need their relay. */
     uint32_t founders = (1u << cluster->plan.founder_count) - 1;
     if (cluster->members || cluster->plan.replaces || cluster->plan.witness ||
         sim_routers_is_only_relay(&cluster->nodes[0]) ||
@@ -539,7 +549,8 @@ run_convergence(struct sim_cluster *cluster)
                       "the members did not come to the same state after all was healed");
     if (cluster->verdict == SIM_PASSED)
         sim_oracle_ownership(cluster);
-    /* Check every state once more, now that all are at the same index. */
+    /* Run a little longer, so that the replicas' states are checked once more now that all are at
+     * the same index. */
     run_until(cluster, cluster->world.now_ns + 200 * MS_NS);
 }
 

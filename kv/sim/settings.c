@@ -17,7 +17,9 @@ enum kind {
     KIND_NUMBER, /* a number that is multiplied by `unit` */
     KIND_SHAPE,  /* one of shapes[] */
     KIND_SWITCH,
-    KIND_WEIGHT /* a fault's weight; these follow the table's rows, by enum sim_fault */
+    /* The weight of a kind of fault. Such settings have no row in the table. Their number is the
+     * number of rows plus their enum sim_fault. */
+    KIND_WEIGHT
 };
 
 struct row {
@@ -25,7 +27,9 @@ struct row {
     enum kind kind;
     size_t offset, bytes; /* the field's place in struct sim_plan */
     uint64_t min, max;    /* in the units that users write; per mille for a rate */
-    uint64_t unit;        /* for a rate, the value of "on", per mille */
+    /* For a number, the factor that converts it to the plan's unit. For a rate, the value per mille
+     * that "on" stands for. */
+    uint64_t unit;
     const char *help;
 };
 
@@ -342,21 +346,23 @@ sim_settings_apply(const struct sim_settings *settings, struct sim_plan *plan)
     }
     plan->history &= !plan->careless;
     plan->upkeep |= plan->history;
-    /* The tasks of upkeep.c destroy disks, and are safe only while nobody else is at work. */
+    /* Careless operators exclude the tasks of upkeep.c, which destroy disks and so are safe only
+     * while no other operator is at work. */
     if (plan->careless) {
         plan->members = true;
         plan->upkeep = plan->discovery = plan->upgrade = false;
         memset(plan->task_per_mille, 0, sizeof plan->task_per_mille);
     }
-    /* These runs cannot have routers, because careless operators and the final inspection of the
-     * API name the nodes by their addresses. */
+    /* Routers need QUIC. They are also left out with careless operators and with the final
+     * inspection of the API, because both reach the nodes by their addresses. */
     char libraries[SKEIN_QUIC_LIBRARIES_BYTES];
     bool has_quic = sim_discovery_is_built() && skein_quic_libraries(libraries)[0];
     plan->routers &= has_quic && !plan->careless && !plan->api;
     plan->quic &= has_quic;
     plan->keys |= plan->routers || plan->quic;
     plan->discovery &= !plan->routers && !plan->quic;
-    /* These features need the real link. Partitions and gossip share its port, and only real
+    /* These features need the product's own link over simulated sockets, instead of the simulator's
+     * delivery of whole messages. Partitions and gossip share that link's port, and only its
      * connections negotiate versions. */
     bool needs_tcp = plan->partitions || plan->discovery || plan->careless || plan->history ||
                      plan->routers || plan->quic || (plan->distant && plan->calm);

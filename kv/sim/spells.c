@@ -11,13 +11,14 @@
 #define SPELLS_SEED UINT64_C(0x7370656c6c73)
 #define STEP_NS (50 * MS_NS)
 #define FORMED_NS (5 * SECOND_NS)
-/* A sync can outlast the first two attempts at a call to a partition, as it can on a network
- * volume. */
+/* The longest delay of a sync. It is long enough for the first two attempts at a call to a
+ * partition to time out, as can happen on a network volume. */
 #define SYNC_DELAY_NS_MAX (1000 * MS_NS)
-/* The latency stays low enough to connect, because clients give up on a connection that takes 100
+/* The highest latency of a slow link. It must let clients connect, and they give up after 100
  * ms. */
 #define LATENCY_NS_MAX (40 * MS_NS)
-/* A follower is left behind for the rest of the faults, which is longer than any judge waits. */
+/* How long before the end of the faults a follower is cut off from new entries. This exceeds every
+ * timeout of the judges. */
 #define STRANDED_NS (14 * SECOND_NS)
 
 /* ---- the plan ---- */
@@ -30,7 +31,8 @@ sim_spells_draw(struct sim_plan *plan, bool may_be_gentle)
     plan->gentle = prng_chance(&random, 1, 6) && may_be_gentle;
     plan->stranded = prng_chance(&random, 1, 2);
     plan->spells = prng_chance(&random, 1, 4);
-    /* Each piece of a stream is an event, so small pieces make large jobs expensive. */
+    /* Use smaller jobs where streams arrive in small pieces, because each piece costs the simulator
+     * an event. */
     plan->job_bytes_max = plan->piece_bytes_max < 4096 ? 20 << 10 : 80 << 10;
 }
 
@@ -128,8 +130,9 @@ transfer(struct sim_cluster *cluster)
         (void)sim_faults_begin_transfer(leader, group);
 }
 
-/* The follower still reaches the others, so its clients can write. Its replica gets no entries,
- * because its link to the leader is cut, or does not apply them, because its disk hangs. */
+/* Leaves one follower behind, while its clients can still write through the other nodes. Either its
+ * link to the leader is cut, so that it gets no entries, or its disk hangs, so that it does not
+ * apply them. */
 static void
 strand_follower(struct sim_cluster *cluster)
 {

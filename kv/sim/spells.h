@@ -5,9 +5,10 @@
 #include "base/prng.h"
 #include "sim/world/world.h"
 
-/* Spells are troubles that last for many timeouts, whereas most faults end within one: slow disks,
- * slow links, a series of planned transfers, and a follower that is left behind. They have a random
- * stream of their own, so spells=off does not change the rest of a run. */
+/* A spell is a disturbance that lasts for many timeouts, whereas most faults end within one
+ * timeout. The spells are slow disks, slow links, a series of planned leadership transfers, and a
+ * follower that is left behind. They have a random stream of their own, so spells=off does not
+ * change the rest of a run. */
 
 struct sim_cluster;
 struct sim_plan;
@@ -32,7 +33,8 @@ struct sim_spells {
 /* sim_spells_draw - draw the plan's spells and the sizes of its jobs. Call it before the settings
  * are applied. */
 void sim_spells_draw(struct sim_plan *plan, bool may_be_gentle);
-/* sim_spells_make_gentle - take from @plan all that makes a node or a link fail. */
+/* sim_spells_make_gentle - remove from @plan every fault that makes a node or a link fail, and turn
+ * spells on. */
 void sim_spells_make_gentle(struct sim_plan *plan);
 void sim_spells_start(struct sim_cluster *cluster);
 void sim_spells_stop(struct sim_cluster *cluster);

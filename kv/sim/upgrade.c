@@ -6,8 +6,10 @@
 
 #define GAP_MS_MAX 4000
 
-/* A partition that only upgraded nodes hold raises its edition, and a move to an older node then
- * waits for that node's upgrade. So with partitions, the upgrade ends before the faults do. */
+/* The longest pause between the upgrades of two nodes. With partitions it is short enough for all
+ * upgrades to end before the faults do. Otherwise a move could be stuck: a partition that only
+ * upgraded nodes hold raises its edition, and can then move to an older node only after that node's
+ * upgrade. */
 static uint64_t
 gap_ms_max(const struct sim_plan *plan)
 {

@@ -283,8 +283,8 @@ ensure_connected(struct sim_client *client)
 {
     if (client->connection)
         return 0;
-    /* Take the nodes in turn, because a client that always met the broken node would prove
-     * nothing. */
+    /* Connect to the nodes in turn. With a random choice, a client could keep picking a faulty
+     * node, and its lack of progress would prove nothing. */
     client->node = 1 + client->node % client->cluster->plan.node_count;
     struct skein_addr addr = sim_group_addr(client->cluster, client->node, client->group);
     int rc = kv_client_connect(&client->connection, &addr, skein_deadline_in(400 * MS_NS));
@@ -380,8 +380,10 @@ recorded_turn(struct sim_client *client)
         execute(client, count);
 }
 
-/* Only recorded writes count for sim_oracle_all_wrote. A distant client has few turns, and may draw
- * none of those by chance, so it takes only recorded turns once half of its time is over. */
+/* Whether the client must now send only commands that are recorded in the history.
+ * sim_oracle_all_wrote requires a recorded write of each client after the faults, and a distant
+ * client has so few turns that it may draw none by chance. So a client without one is forced once
+ * half of the allowed time is over. */
 static bool
 owes_a_write(const struct sim_client *client)
 {
@@ -497,7 +499,8 @@ clients_main(void *arg)
 {
     struct sim_cluster *cluster = arg;
     struct skein_scope scope;
-    /* These clients alone would overload the slowest lines. They check the copy afterwards. */
+    /* Start the clients only after the test's copy over slow links has ended, because their traffic
+     * alone would overload the slowest links. They then check the copied data. */
     while (sim_lines_is_copying(cluster))
         (void)!skein_sleep(skein_deadline_in(100 * MS_NS));
     skein_scope_init(&scope);

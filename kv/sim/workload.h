@@ -11,9 +11,9 @@
 #define PIPELINE_MAX 8
 #define WORKLOAD_ARGC_MAX 5
 #define WORKLOAD_VALUE_BYTES_MAX 4096
-/* Once the next epoch begins, the keys of an epoch are only read. That keeps operations with
- * unknown outcomes from piling up on one key, because the checker's cost grows with their
- * number. */
+/* A run is divided into epochs, each of which writes to fresh keys and only reads the older keys.
+ * An epoch ends after this time or this many unknown outcomes. That keeps operations with unknown
+ * outcomes from piling up on one key, because the checker's cost grows with their number. */
 #define WORKLOAD_EPOCH_NS (6 * SECOND_NS)
 #define WORKLOAD_EPOCH_UNKNOWN_MAX 12
 /* The time that a write in a session gets, as a multiple of a client's timeout. */
@@ -25,7 +25,9 @@
 
 struct workload_op {
     enum skein_linear_kind kind;
-    bool recorded;  /* it is in the history; otherwise it is noise on keys that expire */
+    /* The operation is recorded in the history. Otherwise it is unchecked background load on keys
+     * that expire. */
+    bool recorded;
     bool wants_old; /* SET .. GET */
     size_t number;  /* the operation's number in the history */
     uint64_t begun_ns;
@@ -73,8 +75,10 @@ enum workload_outcome { WORKLOAD_DONE, WORKLOAD_REFUSED, WORKLOAD_UNKNOWN };
 
 /* Kinds of errors that are not the command's fault, and may be gone at the next attempt. */
 enum workload_error {
-    WORKLOAD_OUTAGE = 1,     /* any command may get it during a fault */
-    WORKLOAD_DETOUR = 2,     /* only generated commands cause it: redirects, sessions, UNBLOCK */
+    WORKLOAD_OUTAGE = 1, /* any command may get it during a fault */
+    /* Only the randomly generated commands can cause such an error, by redirects, sessions or
+     * UNBLOCK. */
+    WORKLOAD_DETOUR = 2,
     WORKLOAD_SIDE_EFFECT = 4 /* from an earlier error, a shortage or another workload's users */
 };
 
@@ -121,8 +125,8 @@ struct kv_client *workload_connect_at(const struct sim_cluster *cluster, uint32_
                                       enum replica_level level, uint64_t stale_ms);
 void workload_close(struct kv_client **connection);
 
-/* workload_group_of - the Raft group that has @key for clients of the first port, by the newest
- * layout. */
+/* workload_group_of - the Raft group that serves @key to clients of a node's first port, according
+ * to the newest layout that any node has. */
 uint32_t workload_group_of(const struct sim_cluster *cluster, const char *key);
 
 /* Fibers with connections of their own, which run while the cluster (arg) has faults. */

@@ -97,7 +97,8 @@ workload_error_kind(struct bytes text)
     return 0;
 }
 
-/* Keys in several partitions must cause no error that a single key could not get. */
+/* Reports an unexpected error in a run with transactions. A command with keys in several partitions
+ * may fail only with errors that a command with a single key could also get. */
 static void
 check_error(struct workload_call *call, const struct kv_reply *reply)
 {
@@ -106,8 +107,8 @@ check_error(struct workload_call *call, const struct kv_reply *reply)
                     workload_error_kind(reply->text) & (WORKLOAD_OUTAGE | WORKLOAD_SIDE_EFFECT);
     if (is_known || !sim_transactions_are_on(client->cluster))
         return;
-    /* CROSSSLOT is allowed until transactions are available. A founder that has been down from the
-     * start keeps the edition from rising. */
+    /* CROSSSLOT is allowed until all nodes have an edition with transactions. That can take long,
+     * because a founder that has been down from the start keeps the edition from rising. */
     if (client->cluster->transactions->are_due || !is_error(reply, "CROSSSLOT"))
         sim_violation(client->cluster, SIM_SAFETY, "client %u got the error %.*s", client->number,
                       (int)reply->text.count, (const char *)reply->text.data);
@@ -129,8 +130,8 @@ judge(struct workload_call *call)
     sim_trace_text(&client->cluster->world.trace, client->number, "client.error", "%.*s",
                    (int)text.count, (const char *)text.data);
     call->broken = true;
-    /* A node that is down keeps the edition from rising, and each newer command then waits in vain,
-     * so avoid those commands for a while. */
+    /* NOTYET means that the command needs a newer edition, which cannot take effect while a node is
+     * down. Avoid such commands for a while, because each would wait in vain. */
     if (is_error(&call->reply, "NOTYET"))
         client->plain_until_ns = skein_deadline_in(PLAIN_NS);
     return is_error(&call->reply, "UNKNOWN") ? WORKLOAD_UNKNOWN : WORKLOAD_REFUSED;
@@ -149,7 +150,8 @@ workload_receive(struct workload_call *call)
         if (!call->broken)
             check_error(call, &call->reply);
     }
-    /* A client that gives up sooner than the node never sees its NOTYET. */
+    /* Avoid the commands of newer editions for a while after a timeout too. The node may have been
+     * waiting for the edition to rise, and the client gave up before the NOTYET reply. */
     if (call->broken && skein_now_ns() >= deadline_ns && sim_edition_is_held_back(client->cluster))
         client->plain_until_ns = skein_deadline_in(PLAIN_NS);
     return call->broken ? WORKLOAD_UNKNOWN : judge(call);

@@ -22,7 +22,8 @@
 #define CONSUMER_COUNT 3u
 #define WORDS_MAX 12
 #define NAME_BYTES 40
-/* This exceeds the framing that a reply or a command has around the job. */
+/* How far a job's size may lie from a threshold. This exceeds the framing around the job in a
+ * command or reply, so the sizes with framing also fall on both sides. */
 #define MARGIN_BYTES 200u
 #define LOOK_NS (500 * MS_NS)
 #define SLEEP_NS_MAX (6 * SECOND_NS)
@@ -31,16 +32,13 @@
  * largest size. */
 #define LARGEST_COUNT 4u
 
-static const size_t thresholds[] = {TEXT_BYTES_MIN,
-                                    1024, /* a short reply in the outcome records */
-                                    4096, /* a block of the log */
-                                    REPLICA_LONG_REPLY_BYTES,
-                                    KV_ROOM_SMALL_BYTES,
-                                    SESSIONS_REPLY_BYTES_MAX,
-                                    SPARE_LARGE_BYTES,
-                                    OUTCOME_REPLY_BYTES_MAX, /* and a forwarding message */
-                                    4 << 20,                 /* a piece of a long reply */
-                                    8 << 20 /* all long replies among the outcome records */};
+static const size_t thresholds[] = {TEXT_BYTES_MIN, 1024, /* a short reply in the outcome records */
+                                    4096,                 /* a block of the log */
+                                    REPLICA_LONG_REPLY_BYTES, KV_ROOM_SMALL_BYTES,
+                                    SESSIONS_REPLY_BYTES_MAX, SPARE_LARGE_BYTES,
+                                    /* Also the limit of a forwarded message. */
+                                    OUTCOME_REPLY_BYTES_MAX, 4 << 20, /* a piece of a long reply */
+                                    8 << 20 /* the total of long replies in the outcome records */};
 
 /* In these commands, "K" stands for the queue, "D" for a key with the same hash tag, "F" for a key
  * with another tag, and "J" for the job. */

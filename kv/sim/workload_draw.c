@@ -118,7 +118,8 @@ draw_on_register(struct sim_client *client, struct workload_op *op)
         op->kind = SKEIN_LINEAR_CAS;
         put_arg(op, "IFEQ");
         put_arg(op, client->seen);
-        /* Draw no further IFEQ until the next read. `seen` stays, because the command uses it. */
+        /* Draw no further IFEQ until the next read. Clear only the key, because this command's
+         * arguments still point to the value in `seen`. */
         client->seen_key[0] = '\0';
         return;
     }

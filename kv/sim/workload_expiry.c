@@ -77,8 +77,9 @@ show(struct watcher *self, int64_t time_ms)
     self->shown_by = self->form;
 }
 
-/* A leader with a slow disk applies entries after its followers. Its reads wait until it has
- * applied what it knows to be committed, so they find at least the state of @replica. */
+/* Whether a read at the leader @leading would see at least the state of @replica. A leader with a
+ * slow disk may apply entries later than its followers, but its reads wait until it has applied all
+ * that it knows to be committed. */
 static bool
 is_awaited_by(const struct replica *leading, const struct replica *replica)
 {
@@ -87,9 +88,10 @@ is_awaited_by(const struct replica *leading, const struct replica *replica)
            replica->applied_index <= raft_figures(leading->raft).commit;
 }
 
-/* Whether a plain read could still find the key. This inspects the replicas, so that no second
- * request has to arrive in time. While the key is locked, the transaction that has seen it expire
- * may still be committed. */
+/* Whether a plain read could still find the key, although a reply has shown it as expired. This
+ * inspects the replicas directly, because a second request might arrive too late to tell. It
+ * returns false while the key is locked, because the transaction that saw the key expire may yet
+ * commit. */
 static bool
 could_come_back(const struct watcher *self)
 {
@@ -108,7 +110,8 @@ could_come_back(const struct watcher *self)
             return false;
         if (replica && replica->raft && raft_term(replica->raft) > raft_term(leading->raft))
             return false;
-        /* A witness applies no commands, so its log time stays behind its index. */
+        /* Find the replica with the newest state. Skip witnesses, which apply no commands, so that
+         * their log time lags behind their applied index. */
         if (replica && !sim_node_is_witness(node) &&
             replica->applied_index > newest->applied_index && is_awaited_by(leading, replica))
             newest = replica;
@@ -137,7 +140,9 @@ see_time_left(struct watcher *self, const struct kv_reply *reply)
            "has gained time");
 }
 
-/* The TIME of a read is only its node's estimate, which promises nothing. */
+/* Checks a script's reply, which holds the key's remaining time and the script's TIME. Only the
+ * TIME of a script that writes binds later replies. In a read-only script, TIME is merely the
+ * node's estimate. */
 static void
 see_script(struct watcher *self)
 {
@@ -187,8 +192,8 @@ step(struct watcher *self)
     }
 }
 
-/* Repeats SETNX, as a client that waits for a lock does, until its connection starts to try that
- * write as a read. */
+/* Repeats SETNX, as a client that waits for a lock does. After several writes that changed nothing,
+ * the server first tries the connection's writes as reads, and this tests that path. */
 static void
 spin(struct watcher *self)
 {
@@ -221,8 +226,10 @@ step_clock(struct sim_node *node)
         node->cluster->clock_ahead_ns = node->host->wall_offset_ns;
 }
 
-/* Busy partitions have almost the same log time, and random clock faults seldom meet a deadline. So
- * the clock of another partition's leader leaps past the deadline, and the others follow later. */
+/* Makes two partitions disagree on whether the key has expired. The clock of another partition's
+ * leader is set past the key's deadline, and the other clocks are advanced only after a few steps.
+ * This seldom happens by chance, because busy partitions have almost the same log time, and random
+ * clock faults seldom coincide with a deadline. */
 static void
 leap(struct watcher *self)
 {
@@ -266,7 +273,7 @@ take_turn(struct watcher *self, uint32_t number)
     for (uint32_t i = 0; i < 2; i++)
         self->connections[i] = workload_connect_at(
             cluster, 0, (enum replica_level)transactions_below(REPLICA_STALE), 0);
-    /* sim_deadlines_on_applied counts the evictions of such keys. */
+    /* The key begins with "due:", so that sim_deadlines_on_applied counts its evictions. */
     snprintf(self->key, TEXT_BYTES, "due:watched:%u", number);
     snprintf(ttl, sizeof(ttl), "%u", ttl_ms);
     self->eviction_count = cluster->transactions->eviction_count;

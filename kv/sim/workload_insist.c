@@ -27,7 +27,8 @@ static const char *const scripts[] = {
     [SCRIPT] = "return redis.call('INCR', KEYS[1])",
     [PAIR] = "redis.call('INCR', KEYS[2]) return redis.call('INCR', KEYS[1])",
     [ROAMING] = "redis.call('INCR', ARGV[1]) return redis.call('INCR', KEYS[1])",
-    /* Copies of this write may take different paths. */
+    /* This script uses an undeclared key only at even counts, so two copies of the same write may
+     * take different paths through the server. */
     [FICKLE] = "local n = redis.call('INCR', KEYS[1]) "
                "if n % 2 == 0 then redis.call('INCR', ARGV[1]) end return n",
 };
@@ -105,8 +106,9 @@ expect(const struct insister *self, uint32_t sequence, bool is_so, const char *w
                       self->session, self->writes[sequence - 1].kind, what);
 }
 
-/* @least is the number of answered increments of the write's key when it was first sent, or 0 for a
- * later copy. */
+/* Checks the latest reply, which answers the write @sequence. A counter's new value must exceed
+ * @least. That is the number of increments of the key that were answered before the write was first
+ * sent, or 0 if the write is being repeated later. */
 static void
 judge(struct insister *self, uint32_t sequence, int64_t least)
 {
@@ -144,7 +146,8 @@ send_copies(struct insister *self, uint32_t sequence, uint32_t count, int64_t le
         if (kv_client_flush(*connection, skein_deadline_in(sim_stretch_ns(&self->cluster->plan,
                                                                           PATIENCE_NS))) < 0)
             workload_close(connection);
-        /* Pause at random, so that the next copy can meet this copy at any of its steps. */
+        /* Pause for a random time, so that the next copy of the write can arrive at any stage of
+         * this copy's processing. */
         if (i + 1 < count && transactions_below(2))
             (void)!skein_sleep(skein_deadline_in(skein_random() % (10 * MS_NS)));
     }

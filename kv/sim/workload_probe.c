@@ -1,10 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
  * A client that looks for stale answers where they are most likely. It writes at a Raft group's
- * leader, and at once asks a node that is deposed without knowing it, or that lags. It asks at
- * every level and in every form, also with writes that a connection may answer as reads. The judge
- * (sim/world/judge.h) checks the replicas; this client checks what the server has made of their
- * answers.
+ * leader, and at once reads from a lagging node, or from a deposed leader that still believes that
+ * it leads. It uses every read level and every form of read, including writes that the server may
+ * answer as reads. The judge (sim/world/judge.h) checks the replicas' answers, whereas this client
+ * checks the replies that the server builds from them.
  */
 #include <inttypes.h>
 #include <stdio.h>
@@ -34,8 +34,9 @@ struct counter {
     uint32_t answer_count;
 };
 
-/* A connection that is kept open. It is warm once it tries writes as reads, and a node that is cut
- * off could not warm a new connection. */
+/* A connection to one node. It is "warm" once the server tries its writes as reads, which takes
+ * several writes that change nothing. It is kept open, because those writes would fail at a node
+ * that is already cut off. */
 struct line {
     struct kv_client *connection;
     enum replica_level level;
@@ -98,7 +99,8 @@ read_in_pipeline(struct prober *self, struct line *line)
     return line->connection && self->reply.type != KV_REPLY_ERROR;
 }
 
-/* The counter's value is the reply, or its first element. */
+/* Reads the counter with the commands that @form selects. On success, the value is in self->reply,
+ * or in its first element. */
 static bool
 read_in_form(struct prober *self, struct line *line, enum form form)
 {
@@ -148,7 +150,8 @@ check_read(struct prober *self, uint32_t node, const struct counter *counter)
                       form, replica_level_name(line->level), node, text, self->key, least);
 }
 
-/* The level of a connection's reads must not apply to its writes. */
+/* Checks that a write which the server first tries as a read never sees stale data, whatever the
+ * connection's read level. A member is added at node @writer, and SREM at @node must find it. */
 static void
 check_skipped_write(struct prober *self, uint32_t writer, uint32_t node)
 {

@@ -29,7 +29,8 @@ static const char script[] = "local n = redis.call('INCR', KEYS[1]) "
 enum style { BY_PATTERN, BY_CHANNEL, BY_SHARD_CHANNEL, STYLE_COUNT };
 
 struct heard {
-    /* The most that the first value received may be, or UINT64_MAX without a subscription. */
+    /* An upper bound on the first value that may arrive after subscribing, since a higher one means
+     * a lost message. It is UINT64_MAX while there is no subscription. */
     uint64_t first_max;
     uint64_t last, event_count;
     bool has_expired;
@@ -44,8 +45,8 @@ struct subscriber {
     struct heard channels[SIM_CHANNELS];
 };
 
-/* No node is known to send events if the plan has the clients that send every command, because they
- * change that setting. */
+/* Whether @node is known to send keyspace events. With plan->commands none is, because the clients
+ * that send every command also change that setting. */
 bool
 sim_node_sends_events(const struct sim_plan *plan, uint32_t node)
 {
@@ -192,8 +193,8 @@ listen_until_closed(struct subscriber *subscriber)
     uint64_t until_ns = SKEIN_NEVER;
     if (!subscribe(subscriber))
         return;
-    /* A dense run pauses less, because it is short, and most mistakes in a filter show just after
-     * it has changed. */
+    /* A dense run changes its subscriptions more often, because the run is short, and most bugs in
+     * a node's filter of channels show just after a change. */
     uint64_t pause_ns = cluster->plan.dense ? PING_NS / SIM_DENSE_DIVISOR : PING_NS;
     while (skein_sleep(skein_deadline_in(pause_ns)) == 0 && ask(subscriber, &ARG("PING"), 1)) {
         /* Now and then the subscriber reconnects, so that subscriptions also begin under all
@@ -246,7 +247,8 @@ workload_pubsub_listen(void *arg)
         if (sim_node_is_witness(&cluster->nodes[node - 1]) ||
             kv_client_connect(&subscriber.connection, &addr, skein_deadline_in(400 * MS_NS)) < 0)
             continue;
-        /* A node with this many clients migrates the next subscriber to another shard. */
+        /* Sometimes connect a crowd of idle subscribers, because a node with that many clients
+         * migrates the next subscriber to another shard. */
         struct kv_client *crowd[CROWD_COUNT];
         uint32_t count = 0, wanted_count = skein_random() % 3 == 0 ? CROWD_COUNT : 0;
         while (count < wanted_count && join_crowd(&crowd[count], &addr))

@@ -1,11 +1,12 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * The workers of a job queue, with a connection each, on alternating nodes. They block one after
- * another, and one command brings a job for each. Then some call scripts that are long enough to
- * travel by digest (replica/texts.h).
+ * Tests the workers of a job queue, which each have a connection, to alternating nodes. They block
+ * one after another, and one command then pushes a job for each. Afterwards they call scripts that
+ * are so long that nodes send each other only the text's digest (replica/texts.h).
  *
- * No job may reach two workers, and each call must run its own script. The order of the workers is
- * judged only in a calm run, because a node that is slow may lose its turn.
+ * No job may reach two workers, and each call must run its own script. That workers are served in
+ * the order in which they blocked is checked only in a calm run, because a slow node may lose its
+ * turn.
  */
 #include <stdio.h>
 #include <stdlib.h>
@@ -18,7 +19,8 @@
 #define WORKER_COUNT 5u
 #define SCRIPT_COUNT 3u
 #define PAUSE_NS_MAX (2 * SECOND_NS)
-/* Without faults, a worker has its place in the queue of waiters after this long. */
+/* The pause between two workers' blocking commands. Without faults, it is long enough for the first
+ * worker to have joined the queue of waiters. */
 #define APART_NS (100 * MS_NS)
 #define PATIENCE_NS (400 * MS_NS)
 #define WORDS_MAX 16
@@ -83,7 +85,8 @@ hand_out_jobs(struct workers *self)
 {
     struct sim_cluster *cluster = self->cluster;
     const struct form *form = &forms[transactions_below(BASE_COUNT_OF(forms))];
-    /* A worker at a distant node may take its place after a worker that came later. */
+    /* Check the order of the workers only without faults and long distances, because a worker at a
+     * distant node may join the queue after one that blocked later. */
     bool is_judged = oracle_is_calm(cluster) && !cluster->plan.distant;
     /* A witness serves no worker, and neither does a data node that is not attached. */
     bool serves_all =
@@ -114,7 +117,8 @@ hand_out_jobs(struct workers *self)
     }
 }
 
-/* All script texts have the same length, so only the reply shows which script has run. */
+/* Calls one of several scripts, and checks by the reply that the right one has run. All their texts
+ * have the same length, so the nodes cannot tell them apart by length. */
 static void
 call_script(struct workers *self, struct kv_client **connection)
 {

@@ -84,8 +84,8 @@ add_sent(struct drawing *drawing, uint64_t at_us, uint32_t from, uint32_t to, ui
         drawing->node_max = to;
 }
 
-/* Where nodes talk over connections, the trace has only segments of streams, and shows them only
- * when they arrive. */
+/* Adds a segment of a stream, for runs in which nodes talk over connections. The trace records only
+ * a segment's arrival, so that time is also used as the time of sending. */
 static void
 add_segment(struct drawing *drawing, uint64_t at_us, uint32_t from, uint32_t to)
 {

@@ -21,12 +21,14 @@
 struct sim_draw_options {
     uint64_t seed;
     const char *verdict; /* "passed", or the failure */
-    const char *figures; /* the summary, which follows the number of nodes */
+    /* The run's summary, which the page shows after the number of nodes. */
+    const char *figures;
     /* The machines that get a line. NULL means the nodes that report their Raft state. */
     const char *const *names;
     uint32_t name_count;
-    bool (*is_message)(const char *event);    /* may be NULL */
-    const char *(*name_fault)(uint32_t kind); /* for faults that are given as a bit; may be NULL */
+    bool (*is_message)(const char *event); /* may be NULL */
+    /* Names a fault that the trace gives as a bit mask. @kind is the bit's number. May be NULL. */
+    const char *(*name_fault)(uint32_t kind);
 };
 
 /* sim_draw_trace - read a run's @trace from its beginning, and write the page to @page. The caller

@@ -13,7 +13,9 @@
 struct seed {
     struct sim_trial trial;
     uint64_t first_number;
-    uint32_t begun_count; /* the seeds of a batch that have begun; any failure is the last seed's */
+    /* How many seeds of the batch have begun. A failure ends the batch, so it belongs to the last
+     * of them. */
+    uint32_t begun_count;
     uint32_t names_ends[SIM_BATCH_COUNT_MAX]; /* coverage.names_bytes after each seed */
     char flags[SIM_TRIAL_TEXT_BYTES];
     struct sim_coverage coverage;
@@ -146,7 +148,8 @@ count_seeds(const struct hunt *hunt, const struct sim_trial *trial)
     return count > 0 ? count : 1;
 }
 
-/* Seeds that are running when the time is up go on, because one of them may be hanging. */
+/* Prepares the next job, or returns false once the time is up. Seeds that are still running then
+ * are not killed, because one of them may be about to reveal a hang. */
 static bool
 next_seed(void *owner, struct sim_job *job)
 {

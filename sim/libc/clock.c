@@ -240,8 +240,9 @@ HOOK(int, pselect, int count, fd_set *reads, fd_set *writes, fd_set *errors,
 
 /* ---- waits for another thread ---- */
 
-/* Without real threads, nothing can end a wait on a condition or the like before its deadline, so
- * the wait is a sleep. */
+/* Returns the current simulated process if it may not start real threads, and otherwise NULL. In
+ * such a process no other thread can end a timed wait on a condition variable or semaphore, so the
+ * wait is simulated as a sleep. */
 static struct sim_process *
 lone_process(void)
 {
@@ -249,7 +250,8 @@ lone_process(void)
     return process && !(process->allowed & SKEIN_SIM_ALLOW_THREADS) ? process : NULL;
 }
 
-/* An early return is a spurious wakeup, which callers expect. */
+/* Sleeps until @deadline with @mutex unlocked. If a signal interrupts the sleep it returns 0, which
+ * callers must already expect as a spurious wakeup. */
 static int
 wait_on_condition(struct sim_process *process, pthread_mutex_t *mutex, clockid_t clock,
                   const struct timespec *deadline)

@@ -20,8 +20,8 @@
 #define STUCK "would block all shards", "use skein/sync.h", SKEIN_SIM_ALLOW_THREADS
 #define BLOCKING(instead) "waits for a real signal", "use " instead, 0
 
-/* Each of these functions takes at most six integers or pointers, which the calling conventions
- * pass alike. */
+/* The hooks below all share one signature of six words. That works because each replaced function
+ * takes at most six integers or pointers, which the calling conventions pass in the same way. */
 typedef intptr_t word;
 #define WORDS word a, word b, word c, word d, word e, word f
 
@@ -48,15 +48,16 @@ streams_to_file(word path, word mode)
            !is_printing(path);
 }
 
-/* In the simulator a Skein handle is not a real descriptor, so this also catches write and fsync on
- * handles. */
+/* Whether @fd is anything but a standard stream. Skein's handles count too: in the simulator they
+ * are not real descriptors, so calling write or fsync on one must be reported. */
 static bool
 is_file(word fd)
 {
     return (int)fd > STDERR_FILENO;
 }
 
-/* A write to a socket or pipe that was allowed needs no second permission. */
+/* Either permission allows a write to a descriptor, because the descriptor may be a file, or a
+ * socket or pipe that the program was allowed to open. */
 #define DESCRIPTORS(instead) \
     "writes to a real descriptor", "use " instead, SKEIN_SIM_ALLOW_FILES | SKEIN_SIM_ALLOW_SOCKETS
 
@@ -174,8 +175,9 @@ ESCAPES(DEFINE)
 PROGRAM_ESCAPES(DEFINE)
 DEFINE(pthread_create, true, THREADS)
 
-/* Whoever could end one of these waits runs on the same thread, so a wait that blocks would hang
- * the run. */
+/* Defines the hook of a blocking wait. It tries without blocking, and reports the call if that
+ * fails. The code that could end the wait runs on the same thread, so blocking would hang the
+ * run. */
 #define DEFINE_WAIT(name, type, attempt)         \
     HOOK(int, name, type *object)                \
     {                                            \

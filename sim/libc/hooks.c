@@ -38,8 +38,9 @@ collect_hooks(void)
     (void)backtrace(&(void *){NULL}, 1); /* the first call loads the unwinder */
 }
 
-/* An executable at a fixed address offers its own stub for a function whose address it takes. That
- * stub must be skipped, because it would lead back to the replacement. */
+/* Finds the original function @name. If an executable that is not position-independent takes a
+ * function's address, dlsym returns the executable's stub for it. That stub is skipped, because it
+ * would lead back to the replacement. */
 static void *
 find_original(const char *name)
 {
@@ -118,7 +119,8 @@ sim_hooks_install(void)
         for (size_t i = 0; i < hook_count; i++)
             if (!*sorted[i]->original)
                 *sorted[i]->original = find_original(sorted[i]->name);
-        (void)dlerror(); /* a C program lacks the C++ functions */
+        /* Clear the error of a failed lookup, such as that of a C++ function in a C program. */
+        (void)dlerror();
         dl_iterate_phdr(watch_object, NULL);
     }
     pthread_mutex_unlock(&lock);

@@ -33,7 +33,8 @@ EXITING(_exit, SIM_END_QUICK_EXIT)
 EXITING(_Exit, SIM_END_QUICK_EXIT)
 EXITING(quick_exit, SIM_END_QUICK_EXIT)
 
-/* The original functions call exit from within the C library, where that call is not replaced. */
+/* Prints the message of err, errx or error. Those functions are reimplemented here because the
+ * originals call exit from within the C library, where the simulator cannot intercept it. */
 __attribute__((format(printf, 2, 0))) static void
 complain(int error, const char *format, va_list arguments)
 {
@@ -92,7 +93,8 @@ HOOK(int, pthread_key_create, pthread_key_t *out_key, void (*destructor)(void *v
     return rc;
 }
 
-/* A program's key is deleted only when its process ends. */
+/* A simulated program's call does nothing, because the simulator deletes all of the program's keys
+ * when its process ends. */
 HOOK(int, pthread_key_delete, pthread_key_t key)
 {
     return current_program() ? 0 : real_pthread_key_delete(key);
@@ -184,7 +186,8 @@ HOOK(int, gethostname, char *out, size_t bytes)
 
 /* ---- printing ---- */
 
-/* std::cout and std::cerr keep the streams that the real process began with. */
+/* Maps the real stdout or stderr to the simulated program's own stream. This is needed for
+ * std::cout and std::cerr, which keep writing to the streams that the real process began with. */
 static FILE *
 own_stream(FILE *file)
 {
@@ -227,7 +230,8 @@ HOOK(void *, __tls_get_addr, const struct sim_tls_index *index)
     return block ? block + index->offset : real___tls_get_addr(index);
 }
 
-/* AddressSanitizer learns of a copy's variables once, although the constructors run many times. */
+/* Passes a call on to AddressSanitizer only during a program's first start. Its global variables
+ * must be registered only once, although its constructors run again at each restart. */
 #define FIRST_START_ONLY(name)                                 \
     HOOK(void, name, uintptr_t a, uintptr_t b, uintptr_t c)    \
     {                                                          \

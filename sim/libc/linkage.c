@@ -66,7 +66,8 @@ sim_object_contains(const struct sim_object *object, uintptr_t address)
     return find_loaded(object, address) != NULL;
 }
 
-/* The loader makes most addresses of the dynamic section absolute, but not on every system. */
+/* Returns the value of the dynamic section's entry @tag, or 0. An address is made absolute here if
+ * it is still relative, because not every system's loader does that. */
 static uintptr_t
 dynamic_value(const struct sim_object *object, int64_t tag, bool is_address)
 {

@@ -38,8 +38,12 @@ const ElfW(Phdr) * sim_object_segment(const struct sim_object *object, uint32_t 
 bool sim_object_contains(const struct sim_object *object, uintptr_t address);
 
 enum sim_library_kind {
-    SIM_LIBRARY_OTHER,   /* each machine has a copy, and its calls are watched */
-    SIM_LIBRARY_HELPER,  /* like OTHER, but Skein calls the unwatched original */
+    /* Each machine has its own copy, which is watched: its calls to the C library go through the
+     * simulator's hooks. */
+    SIM_LIBRARY_OTHER,
+    /* Like OTHER, but Skein also uses the library, and calls the shared original, which is not
+     * watched. */
+    SIM_LIBRARY_HELPER,
     SIM_LIBRARY_RUNTIME, /* shared, and watched: the C++ runtime */
     SIM_LIBRARY_SKEIN,   /* shared, and only a few of its calls are watched */
     SIM_LIBRARY_SYSTEM,  /* shared, and not watched */

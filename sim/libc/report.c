@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Names the calls that leave a simulation, with their callers. */
+/* Reports calls to the C library that reach the real world from a simulation, and names their
+ * callers. */
 #include <dlfcn.h>
 #include <errno.h>
 #include <execinfo.h>
@@ -50,7 +51,8 @@ is_first_warning(const char *name)
     return false;
 }
 
-/* The C and C++ runtimes have no frame pointers, so this needs the unwinder. */
+/* Records @call with its backtrace, to be reported after the turn. The backtrace comes from the
+ * unwinder, because the C and C++ runtimes have no frame pointers to follow. */
 static void
 note_call(struct sim_process *process, const struct sim_call *call)
 {
@@ -65,7 +67,8 @@ note_call(struct sim_process *process, const struct sim_call *call)
     errno = saved_errno;
 }
 
-/* nghttp2 reads the clock for Skein, in order to limit the rate of resets. */
+/* Whether @call comes from nghttp2, and so deserves no warning. Skein itself uses that library,
+ * which reads the clock to limit the rate of stream resets. */
 static bool
 is_for_skein(const struct sim_call *call)
 {

@@ -48,7 +48,8 @@ static void
 publish_burst(struct watched *pub, const struct actor *actor)
 {
     uint32_t own_count = feed.topic_count / feed.publisher_count;
-    /* Some topics change often, and the others are known only by their last values. */
+    /* Most bursts use only three topics. The others seldom change, so new subscribers learn them
+     * mostly from the cache of last values. */
     uint32_t span = below(4) == 0 ? own_count : 3;
     for (uint64_t count = 1 + below(below(8) == 0 ? 120 : 8); count > 0; count--)
         if (feed.count < PUBLICATION_COUNT_MAX - 2 * TOPIC_COUNT_MAX)
@@ -83,8 +84,9 @@ publisher_main(struct actor *actor)
         publish(&pub, topic, 5 * SECOND_NS);
         skein_sleep(skein_deadline_in(20 * MS_NS));
     }
-    /* A gap flag arrives only with a later message, so each letter's topics get one more
-     * publication, in a gathering window of its own. */
+    /* Publish once more under each of the three topic letters, because a subscriber learns of a gap
+     * only from a later message. The pauses keep a proxy from gathering these messages into one
+     * batch. */
     for (uint32_t i = 0; feed.may_overflow_at_end && i < 3; i++)
         if (skein_sleep(skein_deadline_in(300 * MS_NS)) == 0)
             publish(&pub, actor->number + i * feed.publisher_count, 5 * SECOND_NS);
@@ -120,7 +122,8 @@ proxy_main(struct actor *actor)
         options.on_event = on_link_event;
         watched_open(&xsub, SKEIN_MSG_XSUB, actor, &options);
         watched_open(&xpub, SKEIN_MSG_XPUB, actor, &actor->options);
-        /* Only a long gathering window collects several messages of these sparse feeds. */
+        /* Either gather no messages or gather them for a long time, because messages are so rare
+         * here that a short window would never collect several. */
         uint64_t gather_ns = below(2) * 90 * MS_NS;
         feed.may_overflow_at_end |= gather_ns > 0 && !feed.is_lossless;
         JUDGE(skein_msg_set(xpub.socket, SKEIN_MSG_GATHER_NS, gather_ns, NULL) == 0,
@@ -132,7 +135,8 @@ proxy_main(struct actor *actor)
         for (uint32_t i = 0; !actor->partner && i < feed.publisher_count; i++)
             if (feed.publishers[i]->listens)
                 attach(&xsub, feed.publishers[i], 1, false, 0);
-        /* A program may also run its proxy in slices, to do something else in between. */
+        /* With churn, stop and restart the proxy at random deadlines, as a program does that has
+         * other work to do in between. */
         int rc;
         do {
             note("%u starts its proxy", actor->port);

@@ -19,11 +19,13 @@ extern struct feed {
     bool has_churn;      /* publishers and proxies come and go */
     bool has_own_caches; /* the proxies have their own caches of last values */
     bool may_drop_values;
-    /* A proxy gathers for so long that one window can overflow a small queue downstream. */
+    /* Even the final publications may be lost, because a proxy gathers messages for so long that
+     * one batch can overflow a small queue downstream. */
     bool may_overflow_at_end;
     struct actor *publishers[PUBLISHER_COUNT_MAX], *proxies[PROXY_COUNT_MAX];
     bool caches_all[PUBLISHER_COUNT_MAX];
-    /* The sockets that each dialling publisher has had. Only a crash adds one. */
+    /* How many sockets each publisher that dials has opened so far. It opens another only after a
+     * crash. */
     uint16_t socket_counts[PUBLISHER_COUNT_MAX];
 
     uint32_t link_count; /* links from proxies to their publishers, counted when they are made */
@@ -31,7 +33,8 @@ extern struct feed {
     bool is_disturbed;   /* one of those links has ended */
     uint32_t count;      /* the number of publications */
     uint32_t latest[TOPIC_COUNT_MAX];
-    /* The publisher's earlier publications were lost with its socket. */
+    /* For each publisher, the number of publications when it opened its current socket. Its cache
+     * holds only later ones, because the earlier ones were lost with the old socket. */
     uint32_t cached_after[PUBLISHER_COUNT_MAX];
     struct {
         uint16_t topic, socket_count;
@@ -43,17 +46,20 @@ extern struct feed {
 /* What one subscriber socket has asked for and received. */
 struct reception {
     bool has_flags; /* the socket speaks the msg dialect, which has gap flags */
-    bool is_exact;  /* its path to the publishers was complete when it subscribed */
+    /* All links between publishers and proxies were up when the socket first subscribed. */
+    bool is_exact;
     uint32_t filter_count;
     uint32_t flag_count; /* messages that were flagged with a gap or a reconnect */
     uint32_t flagged_at; /* the number of publications when the last flagged message came */
     struct {
         bool is_wanted, is_acknowledged;
-        /* The topic's latest publication at each moment. */
+        /* The topic's latest publication when the socket subscribed, and when the subscription was
+         * acknowledged. */
         uint32_t at_subscribing, at_acknowledgement;
-        uint32_t overlap_count, repeat_count; /* further filters, and repeated values */
-        uint32_t last;                        /* the last publication received */
-        uint32_t flag_count;                  /* the socket's flag_count at that time */
+        /* How many further filters match the topic, and how often a value has arrived twice. */
+        uint32_t overlap_count, repeat_count;
+        uint32_t last;       /* the last publication received */
+        uint32_t flag_count; /* the socket's flag_count at that time */
     } topics[TOPIC_COUNT_MAX];
     uint32_t last_by_publisher[PUBLISHER_COUNT_MAX];
 };

@@ -87,7 +87,8 @@ judge_next(struct reception *reception, uint32_t id, uint32_t topic)
         return;
     }
     JUDGE(id >= last, "topic %u went back from %u to %u", topic, last, id);
-    /* Each filter gets the last value, also after a reconnect. */
+    /* A value may repeat once for each further filter that matches its topic, because every filter
+     * is sent the last value. That happens again after each reconnect. */
     if (id == last && !is_flagged)
         JUDGE(reception->topics[topic].repeat_count++ <
                   reception->topics[topic].overlap_count * (1 + reception->flag_count),
@@ -113,16 +114,18 @@ reception_judge(struct reception *reception, const struct skein_msg *message)
     reception->flag_count += is_flagged;
     if (is_flagged)
         reception->flagged_at = feed.count;
-    /* A publisher that has crashed dials with a new socket. That is a second publisher, with or
-     * without a proxy, and two publishers have no order. */
+    /* Check the order only among publications from the same socket. A publisher that has crashed
+     * dials with a new socket, which counts as a second publisher with or without a proxy, and no
+     * order is promised between two publishers. */
     uint32_t last = reception->topics[topic].last;
     if (last == 0)
         judge_first(reception, id, topic);
     else if (feed.log[id].socket_count == feed.log[last].socket_count)
         judge_next(reception, id, topic);
-    else /* the second publisher gives each filter its own last value */
+    else /* the new socket sends each filter the last value again */
         reception->topics[topic].repeat_count = 0;
-    /* Last values come oldest first, so one publisher's topics are in order among each other. */
+    /* In the undisturbed case, one publisher's messages must be in order even across topics,
+     * because cached last values are also sent oldest first. */
     if (reception->has_flags && reception->filter_count == 1 && !feed.has_own_caches &&
         reception->is_exact && is_undisturbed() && reception->flag_count == 0)
         JUDGE(id > reception->last_by_publisher[publisher], "publication %u came after %u", id,

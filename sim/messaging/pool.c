@@ -12,8 +12,8 @@
 
 #define JOB_COUNT_MAX 4096
 #define WORKER_COUNT_MAX 4
-/* A deadline that travels with a job is late by the latency of each hop, and the clocks run at
- * different rates. */
+/* How far a worker's view of a job's deadline may differ from the client's. Each hop delays the
+ * deadline by its latency, and the machines' clocks run at different rates. */
 #define DEADLINE_SLACK_NS (30 * MS_NS)
 
 static struct pool {
@@ -223,8 +223,9 @@ pool_build(void)
     for (uint32_t i = 0, count = 2 + (uint32_t)draw(WORKER_COUNT_MAX - 1); i < count; i++) {
         struct actor *worker = actor_add(worker_main, 2 + i);
         worker->partner = pool.dealer;
-        /* A REQ that dials may send before it hears that a worker leaves, unless it has a limit on
-         * outstanding requests. */
+        /* A worker may listen for a REQ client only if outstanding requests are limited. Otherwise
+         * the client, which then dials, may send a job before it hears that the worker is
+         * leaving. */
         worker->listens = draw(2) == 0 && (pool.client != SKEIN_MSG_REQ || pool.outstanding_max);
     }
 }

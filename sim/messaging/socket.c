@@ -1,6 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Sockets and messages for the actors, and the judge of the time in which a dead peer is noticed.
- */
+/* The actors' sockets and messages, and a check that each socket notices a dead peer in time. */
 #include <inttypes.h>
 #include <string.h>
 
@@ -57,8 +56,10 @@ machine_of(const char *address)
     return 0;
 }
 
-/* A full receive queue stops reading until half of it is taken. Neither heartbeats nor the end of
- * the stream pass meanwhile, and the simulator's TCP cannot be asked in their place. */
+/* Whether the socket has stopped reading from this peer because its receive queue is full. It
+ * resumes only once half of the queue is taken. Until then it cannot notice a dead peer: it sees
+ * neither heartbeats nor the end of the stream, and the simulator's TCP cannot be asked for the
+ * connection's state. */
 static bool
 is_stopped_by_full_queue(const struct watched *watched, const struct skein_msg_peer_info *info)
 {
@@ -66,8 +67,9 @@ is_stopped_by_full_queue(const struct watched *watched, const struct skein_msg_p
     return peer->paused && info->traffic.recv_queue_bytes > peer->recv_bytes_max / 2;
 }
 
-/* A silent Skein peer must be given up after three heartbeats, or at most four. Behind a backlog,
- * that takes as long as with the default heartbeat, and only a vanished process counts. */
+/* Checks that the socket drops a Skein peer whose process has stopped running. That should take
+ * three heartbeat periods, and may take four. If the socket had unread messages meanwhile, the
+ * default heartbeat period applies instead of the configured one. */
 static void
 judge_peer(void *arg, const struct skein_msg_peer_info *info)
 {

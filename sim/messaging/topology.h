@@ -105,8 +105,8 @@ below(uint64_t limit)
     return skein_random() % limit;
 }
 
-/* The wall clock is the true time. The machines' monotonic clocks differ, but no seed lets their
- * wall clocks jump. */
+/* A time that can be compared between machines. This is the wall clock, which no seed here lets
+ * jump, whereas the machines' monotonic clocks differ. */
 static inline uint64_t
 true_ns(void)
 {

@@ -154,9 +154,9 @@ sim_elf_isolate(struct sim_elf *elf, struct sim_elf_functions *out_constructors,
     }
 }
 
-/* A symbol version may share its text with the library's name, as a library's first version does.
- * That is harmless: the text changes in the library and in its users alike, and the loader does not
- * compute its hash again. */
+/* This also renames a symbol version that shares its string with the library's name, as a library's
+ * first version does. That is harmless, because the string changes in the library and in its users
+ * alike, and the loader does not recompute the version's hash. */
 void
 sim_elf_rename(struct sim_elf *elf, const char *name, uint32_t serial)
 {

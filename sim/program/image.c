@@ -72,8 +72,9 @@ refuse(struct sim_image *image, const char *path, const char *format, ...)
 
 /* ---- loading ---- */
 
-/* The loader would look for $ORIGIN beside the copy, so the file's own search path is tried here.
- */
+/* Looks for the library @name in the run path of the file at @path. This cannot be left to the
+ * loader, which would resolve $ORIGIN relative to the copy in memory and not to the original
+ * file. */
 static bool
 search_runpath(const struct sim_elf *elf, const char *path, const char *name, char out[PATH_MAX])
 {
@@ -213,7 +214,9 @@ tls_of_thread(const struct copy *copy)
     return __tls_get_addr(&(struct sim_tls_index){copy->tls_module, 0});
 }
 
-/* Memory passes between the program and the shared libraries, so all must have one allocator. */
+/* Whether @name is malloc, new or a related function. A program's own definitions of these are
+ * ignored, because memory passes between it and the shared libraries, so all must use one
+ * allocator. */
 static bool
 is_allocator(const char *name)
 {
@@ -226,9 +229,9 @@ is_allocator(const char *name)
            strncmp(name, "_Zdl", 4) == 0 || strncmp(name, "_Zda", 4) == 0;
 }
 
-/* Prefers the program's own definition of a symbol, as an executable would. The loader has
- * preferred the test's definitions and the C library's, but the test may have its own copy of a
- * library such as protobuf. */
+/* Binds a reference to the program's own definition of the symbol, as in an executable. The loader
+ * has instead bound it to the test's or the C library's definition, which is wrong if, for example,
+ * the test has its own copy of protobuf. */
 static uintptr_t
 choose_definition(void *arg, const struct sim_reference *reference)
 {
@@ -254,7 +257,9 @@ choose_definition(void *arg, const struct sim_reference *reference)
     return sim_hooks_choose(SIM_LIBRARY_COPY, reference);
 }
 
-/* The gaps between a program's variables may be poisoned, so this must not become a memcpy. */
+/* Copies a program's variables without sanitizer checks. The pointers are volatile so that the loop
+ * does not become a memcpy, which would trip over the gaps that AddressSanitizer has poisoned
+ * between the variables. */
 __attribute__((no_sanitize("address", "thread"))) static void
 copy_words(volatile uintptr_t *to, const volatile uintptr_t *from, size_t bytes)
 {
@@ -303,7 +308,7 @@ load_image(struct sim_image *image, const char *path)
         sim_object_rebind(&copy_at(image, i)->object, choose_definition, image);
         save_regions(copy_at(image, i));
     }
-    (void)dlerror(); /* weak references have no definition */
+    (void)dlerror(); /* clear the errors from weak references without a definition */
     return true;
 }
 

@@ -76,8 +76,8 @@ uint64_t
 sim_process_sleep(struct sim_process *process, uint64_t ns)
 {
     struct sim_life *life = &process->life;
-    /* The workload really suspends here. It is not a program under test, and may poll the run's
-     * state between sleeps. */
+    /* In the test's workload, suspend only the calling fiber instead of blocking the machine. The
+     * workload is not a program under test, and may poll the run's state between sleeps. */
     if (!process->is_node && shard_current && shard_current->running) {
         uint64_t until_ns = skein_deadline_in(ns + 1);
         (void)skein_sleep(until_ns);

@@ -37,8 +37,8 @@ struct sim_life {
     struct sim_command command; /* a program may change its arguments */
     struct sim_array variables; /* of char *, as `environ` */
     struct sim_array exit_handlers, keys, devices;
-    /* While main's own code runs, this holds the shard that is hidden from it. Otherwise it is
-     * NULL. */
+    /* While the program's main runs outside Skein's runtime, there is no current shard, so that
+     * main looks like a plain thread. The shard is saved here meanwhile. Otherwise this is NULL. */
     struct skein_shard *hidden_shard;
     jmp_buf *way_out; /* where to jump to stop code that runs on no fiber */
     enum sim_end_kind end;
@@ -48,7 +48,8 @@ struct sim_life {
     struct skein_waitq signalled;
     struct sigaction actions[NSIG];
 
-    uint64_t read_ns; /* the clock has shown this time read_count times */
+    /* The time of the latest clock reading, which read_count counts repetitions of. */
+    uint64_t read_ns;
     uint32_t read_count;
     struct random_data generator;
     int32_t generator_state[32];

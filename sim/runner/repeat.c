@@ -11,7 +11,8 @@
 
 #include "core/backend.h"
 
-#define SHIFT_COUNT 320 /* blocks of this many sizes use up the heap's free space */
+/* A repetition allocates blocks of this many sizes, to use up the heap's free blocks. */
+#define SHIFT_COUNT 320
 
 struct sim_recording *
 sim_repeat_open(void)
@@ -31,8 +32,9 @@ sim_repeat_close(struct sim_recording *recording)
         munmap(recording, sizeof(*recording));
 }
 
-/* Shifts the heap's addresses for a repetition. A forked child has its parent's addresses, but a
- * replay from the shell will have different ones. */
+/* Makes later allocations get other addresses than in the first run, to reveal programs that depend
+ * on addresses. Both forked runs would otherwise have the same addresses, whereas a replay from the
+ * shell has different ones. */
 static void
 shift_addresses(void)
 {

@@ -188,7 +188,8 @@ struct pool {
     bool has_warned; /* it has warned of a job that passed, but was not deterministic */
 };
 
-/* A job that ran out of processor time is not repeated, because it would only do that again. */
+/* Decides whether to run a job a second time, to check that it is deterministic. A job that ran out
+ * of processor time is not repeated, because it would only do so again. */
 static bool
 is_repeated(struct pool *pool, const struct child *child)
 {

@@ -150,7 +150,7 @@ list_folder(struct place *place, const char *folder, struct place_files *out_fil
     return end_call(place, fate, deadline_ns);
 }
 
-/* As with rclone, a lost reply looks like an empty file. */
+/* If the reply is lost, the read succeeds and returns an empty file, as it does with rclone. */
 static int
 read_file(struct place *place, const char *name, struct wire_writer *out, uint64_t deadline_ns)
 {

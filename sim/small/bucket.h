@@ -6,9 +6,10 @@
 
 /*
  * An object store in memory. Each call takes some time. A faulty call fails, loses its reply, or
- * hangs until its deadline. A write that has hung may take effect much later, after newer writes.
- * The store may also answer "not found" for a while, like a gateway whose store is down, and list
- * late. A fiber that is cancelled stands for a killed process: it begins nothing more.
+ * hangs until its deadline. A write that has failed may still take effect much later, after newer
+ * writes. The store may also answer "not found" for a while, like a gateway whose store is down,
+ * and its listings may lack the newest files. A cancelled fiber stands for a killed process, so its
+ * further calls have no effect.
  */
 
 struct sim_object {
@@ -21,10 +22,11 @@ struct sim_object {
 struct sim_bucket {
     struct place place; /* the owner sets `say` and `patience_ns` */
     struct place truth; /* lists and reads at once, and without faults */
-    /* The content of a local file. **Ownership**: the caller's. */
+    /* Returns the content of the local file @path, for an upload. The caller owns the result. */
     struct bytes (*load)(const char *path);
     uint32_t fault_per_mille;
-    /* The share of calls without a fault that still arrive or list late. */
+    /* How often a call is late, in addition to fault_per_mille. A late write takes effect after a
+     * delay, and with lists_late a late listing lacks the newest files. */
     uint32_t late_per_mille;
     bool lists_late;          /* a faulty listing may succeed without the newest files */
     uint32_t hidden_count;    /* files that such listings have left out; the owner may reset it */

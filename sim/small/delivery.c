@@ -26,9 +26,11 @@ enum fate { IN_FLIGHT, EXECUTED, WITHOUT_EFFECT };
 struct attempt {
     enum delivery_form form;
     enum fate fate;
-    bool is_taken; /* a target has looked at it, and gives no second reply */
+    bool is_taken; /* a target has processed it, and will not reply again */
     bool is_asked_about;
-    struct delivery_event reply, answer; /* both are in flight, unless their attempt is 0 */
+    /* The reply to the attempt, and the answer to an inquiry about it. Each is in flight if its
+     * `attempt` field is not 0. */
+    struct delivery_event reply, answer;
 };
 
 struct model {
@@ -111,9 +113,10 @@ take_attempt(struct model *model, uint32_t id)
     bool is_open = attempt->fate == IN_FLIGHT && attempt->form != DELIVERY_INERT;
     attempt->is_taken = true;
     if (is_open && fails(model, 5)) {
-        reply.status = -SKEIN_EUNKNOWN; /* the attempt stays in some log */
+        reply.status = -SKEIN_EUNKNOWN; /* the attempt may still be committed later */
     } else if (is_open && !fails(model, 2)) {
-        /* A session keeps only short replies. */
+        /* A repeated write in a session may get an error instead of its first reply, because
+         * sessions keep only short replies. */
         if (model->delivery.kind == DELIVERY_IN_SESSION && has_fate(model, EXECUTED) &&
             small_one_in(2))
             reply.status = -SKEIN_EREPEATED;
@@ -128,8 +131,9 @@ take_attempt(struct model *model, uint32_t id)
     attempt->reply = reply;
 }
 
-/* An inquiry keeps its write from being applied later, whatever it answers. An inquiry that fails
- * may not have got that far. */
+/* A target processes an inquiry about attempt @id. After a successful inquiry, the write can no
+ * longer be applied, whatever the answer is. An inquiry that fails may or may not have had that
+ * effect. */
 static void
 take_inquiry(struct model *model, uint32_t id)
 {
@@ -156,14 +160,16 @@ send_attempt(struct model *model)
     if (model->delivery.kind == DELIVERY_ONCE && !small_one_in(4))
         form = small_one_in(8) ? DELIVERY_DETOURED : DELIVERY_NUMBERED;
     model->attempts[++model->attempt_count] = (struct attempt){form};
-    /* A plain write's earlier attempts are all settled. */
+    /* A write without a session is sent again only when all its earlier attempts are known to have
+     * failed, so they no longer excuse an unknown outcome. */
     if (model->delivery.kind == DELIVERY_ONCE)
         model->has_excuse = false;
     (void)step(model,
                (struct delivery_event){DELIVERY_ON_SENT, model->attempt_count, .form = form});
 }
 
-/* Without the reply, only an inquiry can settle an attempt. */
+/* Notes that the last attempt's reply may never tell its outcome. Only an inquiry could then find
+ * that out, so an unknown outcome is excused if the attempt's form allows no inquiry. */
 static void
 doubt(struct model *model)
 {
@@ -205,7 +211,8 @@ give_answer(struct model *model, uint32_t id)
     (void)step(model, answer);
 }
 
-/* Without faults the evidence is true: a reply is reported missing only if it will never come. */
+/* Gives the state machine a tick, or a sign that its target or the reply is lost. During the faults
+ * these signs are random. Afterwards, a reply is reported missing only if it will never come. */
 static void
 give_evidence(struct model *model)
 {

@@ -1,10 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * The world `guard`: an operator asks for random changes of members, while nodes fail, lose their
- * disks or their links, move, get other keys and are reserved for stops. The leader's guard gets
- * the evidence that status messages would bring. Whatever it allows is judged by the truth, against
- * the promises of docs/design/0008-members-at-run-time.md. A mask has the bit of each node's
- * number.
+ * The world `guard` tests the leader's check of membership changes. An operator asks for random
+ * changes, while nodes fail, lose their disks or their links, move, get other keys and are reserved
+ * for stops. The guard sees only what status messages would tell it. Each change that it allows is
+ * judged by the nodes' true state, against the promises of docs/design/0008-members-at-run-time.md.
+ * In a mask, bit n stands for node n.
  */
 #include "replica/reconfig/guard.h"
 
@@ -18,7 +18,9 @@
 #define NODE_COUNT 6u
 #define LEADER 1u
 #define ROUND_COUNT 100u
-#define ROUND_NS (5 * SECOND_NS) /* after which all earlier evidence is out of date */
+/* The length of a round, which is so long that the status messages of earlier rounds have
+ * expired. */
+#define ROUND_NS (5 * SECOND_NS)
 
 #define mask_for_each(node, mask)                           \
     for (uint32_t node = 1; (node) <= NODE_COUNT; (node)++) \
@@ -31,7 +33,7 @@ struct members {
 };
 
 struct model {
-    struct replica_link link; /* first */
+    struct replica_link link; /* must be the first field */
     struct replica_keys own_keys;
     struct replica *replica;
     struct members listed, running; /* what the log says, and what the nodes were started with */
@@ -197,8 +199,10 @@ is_misplaced(const struct model *model, const struct members *target, uint32_t n
     return count(target->mask) > 1 && target->places[node] != model->running.places[node];
 }
 
-/* A node at a wrong address keeps up because it dials the others. That is good enough for the
- * nodes of @excused_mask, as long as their listed address stays. */
+/* Returns the nodes that would stay up to date under @target: those that run, have their data, and
+ * are listed with the right key and address. A node at a wrong address can still keep up by
+ * dialling the others. It counts if it is in @excused_mask and @target does not change its listed
+ * address. */
 static uint32_t
 find_current(const struct model *model, const struct members *target, uint32_t excused_mask)
 {
@@ -239,7 +243,8 @@ find_harm_to_absent(const struct model *model, const struct members *target)
     return NULL;
 }
 
-/* New nodes and learners get the benefit of the doubt, because the change can wait for them. */
+/* Returns the harm that a change to @target would do, or NULL. New nodes are assumed to work, and a
+ * learner's wrong address is excused, because the change can wait for those nodes. */
 static const char *
 find_harm_in_target(const struct model *model, const struct members *target)
 {
@@ -267,8 +272,9 @@ find_harm_in_step(const struct model *model, const struct members *target, uint3
     return harm ? harm : find_harm_to_absent(model, target);
 }
 
-/* The guard may be more careful than the truth requires only when a member leaves, because it does
- * not know everybody whom the others have met. */
+/* Checks that the guard objects to every harmful change and allows every harmless one. It may
+ * refuse a harmless change only if a member leaves, because it does not know all the members that
+ * the other nodes have met. */
 static void
 judge(const struct model *model, const struct members *target, bool objects, const char *harm,
       const char *why)
@@ -278,7 +284,8 @@ judge(const struct model *model, const struct members *target, bool objects, con
         small_fail(SMALL_STUCK, "the guard refuses a harmless change: %s", why);
 }
 
-/* The answers to can-stop and the health verdict rest on this count. */
+/* Checks the computed number of failures that the voters survive, against a search of all cases.
+ * The answers of can-stop and the health verdict depend on that number. */
 static void
 check_spare_count(const struct model *model)
 {
@@ -396,12 +403,14 @@ try_change(struct model *model, const struct members *target)
     const struct raft_config next = describe_config(model, target, outgoing_mask);
     objects = guard_objects_to_step(model->replica, &asked, &next, &roster, why);
     judge(model, target, objects, find_harm_in_step(model, target, outgoing_mask), why);
-    /* A change that takes the leader's vote would be completed by its successor. */
+    /* Adopt an allowed change only if the leader remains a voter. Otherwise another leader would
+     * complete the change, and this model has only one. */
     if (!objects && has(target->voter_mask, LEADER))
         model->listed = *target;
 }
 
-/* The guard reads a replica's tables, and neither steps its core nor calls its state machine. */
+/* Opens an offline replica to act as the leader. That suffices because the guard only reads a
+ * replica's tables, and neither steps its Raft core nor calls its state machine. */
 static void
 open_leader(struct model *model)
 {

@@ -110,7 +110,8 @@ past_chain_close(struct past_chain *chain)
     mem_free(chain->entries);
 }
 
-/* The commands of one millisecond share an entry (replica/wire/entry.h). */
+/* Appends @command to the chain's log and applies it. Commands of the same millisecond share a log
+ * entry (replica/wire/entry.h). */
 struct history_write_id
 past_chain_append(struct past_chain *chain, struct bytes command, bool in_session)
 {
@@ -160,7 +161,7 @@ past_chain_add_base(struct past_chain *chain)
     if (entry->base.count > 0)
         return;
     small_trace(chain->id.partition, "base", chain->count, chain->time_ms, 0);
-    entry->time_ms = chain->time_ms; /* a commit may have moved it on */
+    entry->time_ms = chain->time_ms; /* a transaction's commit may have advanced the time */
     checkpoint_describe(replica, &info);
     info.snapshot.term = 1;
     info.snapshot.config = raft_config_of(&member, 1);
@@ -201,7 +202,8 @@ put_entries(struct wire_writer *piece, const struct past_chain *chain, size_t fi
     wire_writer_deinit(&body);
 }
 
-/* Blocks may overlap, as those that were fetched from different nodes do. */
+/* Writes a chain's bases, entries and watermark into @pieces. Some blocks of entries overlap, as
+ * blocks that were fetched from different nodes do. */
 static void
 put_chain(struct wire_writer pieces[PAST_PIECE_COUNT], const struct past_chain *chain,
           uint64_t until_ms)

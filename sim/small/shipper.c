@@ -17,7 +17,9 @@
 #define KEEP_MS (12 * MINUTE_MS)
 #define BASE_EVERY_MS (4 * MINUTE_MS)
 #define BASE_AGE_MS_MAX (3 * MINUTE_MS) /* the greatest age of the nodes' newest base */
-#define LOOK_MS_MAX (5 * MINUTE_MS)     /* between two listings of a shipper without faults */
+/* The longest time that the shipper waits between two listings of the bucket, if there are no
+ * faults. */
+#define LOOK_MS_MAX (5 * MINUTE_MS)
 #define LIFE_COUNT_MAX 40
 
 #define EXPECT(condition) small_require(condition, "the shipper breaks %s", #condition)
@@ -54,7 +56,8 @@ now_ms(void)
     return (SIM_WALL_START + world.sim->now_ns) / MS_NS;
 }
 
-/* A piece may expire only when both the cluster's clock and the shipper's clock say so. */
+/* The oldest time that the bucket must still be able to restore. It is computed from the earlier of
+ * the cluster's clock and the shipper's clock, because a piece may expire only when both say so. */
 static uint64_t
 oldest_kept_ms(void)
 {
@@ -79,8 +82,8 @@ id_of(uint8_t timeline)
 
 /* ---- judging by the pieces' contents ---- */
 
-/* Returns NULL unless @object is a stored piece that is not empty. A cursor is told apart by being
- * longer. */
+/* Returns the content of the piece @object, or NULL if it is absent, still in flight, empty or not
+ * a piece. The cursor file is recognized by being longer than a piece. */
 static const struct content *
 content_of(const struct sim_object *object)
 {
@@ -89,8 +92,8 @@ content_of(const struct sim_object *object)
     return is_piece ? (const void *)object->content.data : NULL;
 }
 
-/* The latest time that the pieces reach, starting from the backups that are not later than
- * @from_ms. It is 0 if there is no such backup. */
+/* The latest time that can be restored by starting from a backup no later than @from_ms and
+ * following the stored pieces without a gap. It is 0 if there is no such backup. */
 static uint64_t
 reach_from(uint8_t timeline, uint64_t from_ms)
 {
@@ -197,7 +200,7 @@ export_piece(struct ship_cluster *cluster, struct history_export *export)
         world.may_begin = true;
         return -SKEIN_ESTALE;
     }
-    /* The only node with the next entries is restarting. */
+    /* Simulate a temporary gap, in which the only node that has the next entries is restarting. */
     export->is_gap_unproven = after && now_ms() < world.absent_until_ms;
     if (export->is_gap_unproven)
         return -SKEIN_ESTALE;
@@ -243,8 +246,9 @@ tell_progress(struct ship_cluster *cluster, struct ship_progress *progress)
     EXPECT(progress->until_ms == world.files[0].until_ms);
     skein_assert(world.reported_count < BASE_COUNT_OF(world.reported));
     world.reported[world.reported_count++] = world.files[0];
-    /* A log begins before its chain's first backup if a clock is ahead, or if an old cursor has
-     * arrived late. The shipper does not claim those earlier times. */
+    /* If this piece of log begins before its chain's first backup, require only its end to be
+     * restorable, because the shipper does not claim the earlier times. That happens if a clock is
+     * ahead, or if a write of an old cursor has arrived late. */
     if (world.files[0].from_ms < world.chain_from_ms)
         world.reported[world.reported_count - 1].from_ms = progress->until_ms;
     check_reported(world.reported_count - 1);
@@ -278,7 +282,8 @@ say(struct place *place, enum place_priority priority, const char *text)
 
 /* ---- judging what a restore would choose ---- */
 
-/* **Returns** whether the bucket claims that time. If so, its pieces must have it. */
+/* **Returns** whether the inventory claims that @time_ms can be restored. If so, this checks that
+ * the pieces which a restore would choose really reach that time. */
 static bool
 restores(const struct ship_inventory *inventory, uint8_t timeline, uint64_t time_ms,
          const char *key)
@@ -292,7 +297,8 @@ restores(const struct ship_inventory *inventory, uint8_t timeline, uint64_t time
     }
     struct ship_piece *pieces = ship_choice_pieces(&choice, &count);
     uint64_t reach_ms = 0;
-    /* A replay takes the logs in any order. */
+    /* Go through the pieces a second time if necessary, because a replay accepts the logs in any
+     * order. */
     for (size_t i = 0; i < count || (i < 2 * count && reach_ms < choice.time_ms); i++) {
         const struct ship_text name = ship_piece_path(choice.timeline->id, &pieces[i % count]);
         const struct content *stored = content_of(sim_bucket_find(&world.bucket, name.text));
@@ -308,7 +314,8 @@ restores(const struct ship_inventory *inventory, uint8_t timeline, uint64_t time
     return true;
 }
 
-/* A file system that has crashed may also leave an empty file. */
+/* Loses the file @name. It is either removed or left empty, as a crash of a file system may leave
+ * it. */
 static void
 lose(const char *name)
 {
@@ -393,7 +400,8 @@ check_end(void)
     ship_inventory_deinit(&inventory);
 }
 
-/* The oldest time that was kept at the last listing needs one earlier backup, and nothing more. */
+/* Checks that expired pieces have been removed. The bucket needs only one backup before the oldest
+ * time that it had to keep at the shipper's last listing, and nothing older than that backup. */
 static void
 check_oldest_pieces(void)
 {
@@ -437,7 +445,9 @@ check_expiry(void)
     ship_inventory_deinit(&inventory);
 }
 
-/* A shipper sees an empty bucket, as 0.6.0 did after "not found", and then the files are back. */
+/* Checks that the history stays restorable if the numbering of pieces restarts. All files are
+ * hidden for a while, so that the shipper sees an empty bucket, as 0.6.0 did after a "not found".
+ * Then the files reappear. */
 static void
 check_restarted_numbering(void)
 {
@@ -466,7 +476,8 @@ check_restarted_numbering(void)
     check_expiry();
 }
 
-/* The first backup begins after its piece ends. No shipper may report a time before that. */
+/* Checks a first backup from a node whose clock is ahead, so that the backup's time is later than
+ * the end of its piece. The shipper must report nothing as shipped until that time has come. */
 static void
 check_late_backup(void)
 {
@@ -505,7 +516,8 @@ shipper_main(void *arg)
     found_cluster();
     if (small_one_in(3))
         *wall_offset_ns = ((int64_t)small_draw(0, 2 * KEEP_MS) - (int64_t)KEEP_MS) * (int64_t)MS_NS;
-    /* Numbers are used twice where shippers follow each other quickly while the store is late. */
+    /* Half of the seeds restart the shipper often while the store applies writes late, because two
+     * shippers then give the same number to different pieces. */
     bool is_restless = small_one_in(2);
     uint32_t life_count = is_restless || small_one_in(16) ? LIFE_COUNT_MAX : 10;
     for (uint32_t left = life_count; left > 0; left--) {

@@ -26,7 +26,8 @@ const struct small_world small_worlds[] = {
 static struct {
     struct sim_world world;
     struct small_result *result;
-    uint64_t armed_mask; /* the armed fault points, by a hash of their names */
+    /* A fault point is armed if the bit that its name hashes to is set. */
+    uint64_t armed_mask;
 } run;
 
 uint64_t

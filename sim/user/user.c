@@ -83,7 +83,8 @@ on_node_exit(struct sim_host *host, int result)
         snprintf(node->last_error, sizeof(node->last_error), "%s",
                  node->process->output.last_error);
     }
-    /* Once the faults are healed, a failure is the program's own. */
+    /* Remember an error of node_main for the report, but only after the faults have ended, when no
+     * injected fault can have caused it. */
     if (result != 0 && sim->calm && !has_main && !node->orders.is_stopping)
         sim->last_exit = (struct user_exit){host->number, result};
     restart_later(node);
@@ -302,8 +303,9 @@ explain_loopback(struct skein_sim *sim)
              first, port);
 }
 
-/* A node that cannot start, as with a bad option, is restarted without end, and all that the user
- * would see is a workload that does not end. */
+/* Adds the last error of a node_main to the report of a run that did not end. A node that cannot
+ * start, for example because of a bad option, is restarted forever, and the user would otherwise
+ * see only a workload that hangs. */
 static void
 explain_exits(struct skein_sim *sim)
 {

@@ -17,7 +17,7 @@ struct user_node {
     struct sim_host *host;
     struct sim_event restart_event;
     bool is_disk_protected;
-    uint64_t delayed_until_ns; /* a fault may hold its work up until then */
+    uint64_t delayed_until_ns; /* until this time, a fault may be delaying the node's work */
     struct sim_process *process;
     char *command;          /* the command of the node's next start; NULL means node_main */
     int status;             /* the exit status of its last process, as a shell would show it */
@@ -115,13 +115,15 @@ const char *user_setting_name(uint32_t number);
 bool user_setting_is_on(const struct skein_sim_options *options, uint32_t number);
 
 void user_faults_start(struct skein_sim *sim);
-/* user_faults_note_delay - a fault holds up work that @node has begun by now. */
+/* user_faults_note_delay - record that a fault may delay the work that @node has begun so far. */
 void user_faults_note_delay(struct user_node *node);
-/* user_faults_strike - the next fault comes at once, and is for @node. */
+/* user_faults_strike - inject the next fault at once, and aim it at @node. */
 void user_faults_strike(struct user_node *node);
-/* user_faults_on_file_op - a power loss may strike within a statement of SQLite. */
+/* user_faults_on_file_op - sometimes cut the power after a file operation that did not suspend, so
+ * that a power loss can also strike in the middle of an SQLite statement. */
 void user_faults_on_file_op(struct sim_process *process, const struct backend_op *op);
-/* user_faults_keep_orders - put back what the test has asked for, after a fault has changed it. */
+/* user_faults_keep_orders - restore the full disk or the pause that the test has asked for, in case
+ * a random fault has ended it. */
 void user_faults_keep_orders(struct user_node *node);
 /* user_faults_end - heal all faults. */
 void user_faults_end(struct skein_sim *sim);

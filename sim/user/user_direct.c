@@ -45,7 +45,7 @@ kill_node(struct user_node *node, bool power_loss)
         sim_process_doom(node->process, power_loss ? SIM_END_POWER_LOSS : SIM_END_CRASH, 0);
     else if (is_up(node))
         node->process->crash(node->process, power_loss);
-    else if (power_loss) /* the kernel still had what the dead process had not synced */
+    else if (power_loss) /* a power loss also loses what the dead process had not synced */
         sim_disk_process_died(node->host->disk, true);
     mem_arena_set_current(arena);
 }
@@ -151,7 +151,8 @@ skein_sim_signal(struct skein_sim *sim, uint32_t node, int number)
         sim_process_signal(begin_fault(sim, node, "gets a signal")->process, number);
 }
 
-/* A start that is due at this instant counts, so that the answer follows the test's last call. */
+/* A node whose restart is due at this instant counts as up, so that the answer is true right after
+ * skein_sim_restart. */
 bool
 skein_sim_is_up(const struct skein_sim *sim, uint32_t node)
 {

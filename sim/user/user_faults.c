@@ -253,8 +253,9 @@ user_faults_start(struct skein_sim *sim)
                      sim->world.now_ns + sim_draw(&sim->world, 1, sim->options.fault_gap_ns_max));
 }
 
-/* File operations that do not suspend run ahead of the world's time, where no scheduled fault could
- * reach them. */
+/* Sometimes cuts the power after a write or sync, if the next fault is due by the machine's own
+ * time. File operations that do not suspend advance that time within one turn, so a scheduled fault
+ * could never strike between two of them. */
 void
 user_faults_on_file_op(struct sim_process *process, const struct backend_op *op)
 {

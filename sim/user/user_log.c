@@ -18,7 +18,8 @@ write_line(void *owner, const char *line, uint64_t line_bytes)
     struct skein_sim *sim = world->owner;
     uint64_t seconds = world->now_ns / SECOND_NS, rest_ns = world->now_ns % SECOND_NS;
     int bytes = (int)line_bytes - 1;
-    /* Lines stay out of the hash, so that the level of logging does not change it. */
+    /* Write the line to the trace file but not into the trace's hash, so that the log level does
+     * not change the hash. */
     if (world->trace.file && !watch_is_reporting(world->watch))
         fprintf(world->trace.file, "%" PRIu64 ".%09" PRIu64 " %" PRIu32 " log %.*s\n", seconds,
                 rest_ns, host->number, bytes, line);

@@ -14,8 +14,9 @@
 #define SECONDS_MAX 10000000
 #define SHRINK_STEP_MS 100u
 #define SHRUNK_TEXT_BYTES 512u
-/* Simulations that use only the released interface repeat fewer of their seeds and may have longer
- * turns, so that they keep their speed and their verdicts. */
+/* How often a passing seed is repeated to check determinism, and how much processor time one turn
+ * of a machine may take. The laxer _RELEASED values apply to simulations without a skein_sim_setup,
+ * so that tests written for earlier releases neither slow down nor begin to fail. */
 #define REPEAT_EVERY 16u
 #define REPEAT_EVERY_RELEASED 64u
 #define TURN_SECONDS_MAX 10u
@@ -168,7 +169,7 @@ struct command {
     FILE *trace;          /* for --html */
 };
 
-/* Each setting begins with a comma. */
+/* Writes the settings that shrinking has changed into @out, with a comma before each. */
 static void
 list_shrunk(const struct seed *seed, char out[SHRUNK_TEXT_BYTES])
 {
@@ -267,7 +268,8 @@ on_end(void *owner, const struct sim_job *job)
     return job->status != EX_USAGE && !command->flags->stops;
 }
 
-/* Like shrink and hunt, it returns 0, the status of a seed that has failed, or -errno. */
+/* Runs the range of seeds that the flags name. Like shrink and hunt, it returns 0, the status of a
+ * seed that has failed, or -errno. */
 static int
 sweep(const struct skein_sim_program *program, const struct flags *flags)
 {
@@ -399,7 +401,9 @@ run_trial(const void *program, int argc, char **argv, char out_why[SIM_HUNT_WHY_
     return status;
 }
 
-/* A hunt changes how often faults happen, but adds no kind that the program need not survive. */
+/* Lists the settings from which a hunt chooses, each of which makes one kind of fault more
+ * frequent. Only the kinds in @faults are listed, because the program need not survive the
+ * others. */
 static void
 list_weights(uint32_t faults, char *out, size_t capacity)
 {
@@ -473,7 +477,8 @@ skein_sim_main_with(const struct skein_sim_program *program, const struct skein_
                named.command, help);
         return 0;
     }
-    /* What is loaded and replaced here is inherited by the processes of all seeds. */
+    /* Load the programs and install the hooks before forking, so that the processes of all seeds
+     * inherit them. */
     if (setup && !user_setup_check(setup, &named.options, why)) {
         fprintf(stderr, "%s: %s\n", named.command, why);
         return EX_USAGE;

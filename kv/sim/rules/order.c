@@ -5,9 +5,9 @@
 #include "kv/sim/rules/record.h"
 #include "sim/world/raft_judge.h"
 
-/* Checks the four rules of replica/order.h, its barriers, and what replica/outcome.h builds on
- * them. It also checks which writes may precede a script in its entry
- * (replica/propose/resolve.h). */
+/* Checks the four rules and the barriers of replica/order.h, and the inquiries of replica/outcome.h
+ * that rely on those rules. It also checks which writes may precede a script in the script's log
+ * entry (replica/propose/resolve.h). */
 
 static uint64_t
 stamp_hash(struct order_stamp stamp)
@@ -24,7 +24,8 @@ order_on_queued(const struct rules_act *act)
                   request->stamp.origin ? stamp_hash(request->stamp) : 0);
 }
 
-/* Rule 1. **Returns** whether the write has come with a stamp. */
+/* Checks rule 1 of replica/order.h: a node must not change the stamp of a write that it passes on.
+ * **Returns** whether the write arrived with a stamp. */
 static bool
 check_unchanged(const struct rules_act *act, const struct request *request)
 {
@@ -42,8 +43,9 @@ note_sent(const struct rules_act *act, struct order_stamp stamp)
                           act->log->index + 1);
 }
 
-/* The answer covers only the entries after the inquiry's index, so the write must not be earlier.
- */
+/* Checks an inquiry, which asks whether an earlier write was applied. Its serial must exceed the
+ * write's, so that the write cannot be appended later. The answer covers only the entries after the
+ * inquiry's index, so that index must precede every entry that could hold the write. */
 static void
 check_inquiry(const struct rules_act *act, const struct request *request)
 {
@@ -60,8 +62,10 @@ check_inquiry(const struct rules_act *act, const struct request *request)
         rules_broken(act, "an inquiry skips index %" PRIu64 ", which could hold its write", index);
 }
 
-/* A write in a session is skipped if it is a retry, and the scratch copy executes neither a
- * transaction's request nor a write with metadata. */
+/* Whether the leader cannot predict this request's effect by running it on its scratch copy of the
+ * state. That is so for a write in a session, which is skipped if it is a retry. It is also so for
+ * a transaction's request and for a write with metadata, which the scratch copy does not
+ * execute. */
 static bool
 has_unforeseen_effect(const struct request *request)
 {
@@ -74,8 +78,9 @@ has_unforeseen_effect(const struct request *request)
     return session == TXN_SESSION || (sequence != SESSIONS_OPEN && sequence != SESSIONS_CLOSE);
 }
 
-/* The leader logs a script's effects, so the script must run on the state that they will meet. The
- * scratch copy can foresee that state only across plain writes that this leader has proposed. */
+/* Checks that the leader runs a script only if it can predict the effect of every entry that it has
+ * not applied yet. The log holds the script's effects, so the script must run on the same state to
+ * which they will be applied. Only plain writes that this leader has proposed are predictable. */
 static void
 check_resolved(const struct rules_act *act, const struct request *request)
 {
@@ -93,8 +98,9 @@ check_resolved(const struct rules_act *act, const struct request *request)
         rules_raise(act, own, UNFORESEEN);
 }
 
-/* Rule 4. A replica that has missed a recovery forwards to the log that has replaced its own, and
- * learns that log's term from the refusal. The term of an earlier log never counts. */
+/* Whether @term has had an elected leader, as rule 4 of replica/order.h requires of a stamp. Later
+ * logs of the partition count too: a replica that has missed a recovery forwards to the log that
+ * has replaced its own, and learns that log's term from the refusal. Earlier logs never count. */
 static bool
 has_had_leader(const struct rules_act *act, uint64_t term)
 {
@@ -106,8 +112,8 @@ has_had_leader(const struct rules_act *act, uint64_t term)
     return false;
 }
 
-/* Checks that a retry waits for a reply or a tick. A busy loop harms no client in the simulator,
- * but would occupy a real core. */
+/* Checks that a request is not forwarded in a busy loop, because each retry must wait for a reply
+ * or a tick. Such a loop harms no client in the simulator, but would occupy a real core. */
 static void
 check_pace(const struct rules_act *act, const struct request *request)
 {
@@ -171,7 +177,9 @@ order_on_doubt(const struct rules_act *act)
         rules_broken(act, "it keeps the serial of a write whose outcome is unknown");
 }
 
-/* A child's generation shuts out the writes that were sent to its parent. */
+/* Whether @partition, or a partition that it was split from, has proposed a write with @origin's
+ * current serial or a higher one. A parent counts because its child has a new generation, and so
+ * refuses all writes that were sent to the parent. */
 static bool
 has_seen_serial(const struct rules_act *act, uint64_t partition, const struct order_origin *origin)
 {

@@ -4,15 +4,16 @@
 #include "kv/sim/rules/record.h"
 #include "kv/sim/rules/rules.h"
 
-/* A simulated state is so small that a checkpoint reads it in one instant. So this fiber plays a
- * slow reader, whose data must not be changed by writes in place, flushes or the heap's compaction.
- * It also holds values without a snapshot, because nothing moves while a snapshot is open. */
+/* Checks that data does not change while a slow reader holds it, despite writes in place, flushes
+ * and heap compaction. Checkpoints do not test this, because they read a small simulated state in
+ * one instant. The reader sometimes holds single values instead of a snapshot, because the table
+ * moves no data while a snapshot is open. */
 
 #define PAUSE_NS_MAX SECOND_NS
 #define HOLD_NS_MAX (400 * MS_NS)
 #define VALUE_COUNT 32u
 
-/* **Returns** 0 if a fault has kept it from reading everything. */
+/* Hashes all keys and values of @snapshot. **Returns** 0 if a fault interrupts the scan. */
 static uint64_t
 hash_snapshot(struct table *table, struct table_snapshot *snapshot)
 {
@@ -44,8 +45,8 @@ values_stay(struct table *table)
 {
     struct bytes key, value, held[VALUE_COUNT] = {0};
     uint64_t before = 0, after = 0;
-    /* Each slot of `held` keeps the longest value that it meets, because for a short value a reader
-     * gets only a copy. */
+    /* Hold references to the longest values. A short value would prove nothing, because the table
+     * gives its reader a copy instead of a reference. */
     struct table_cursor *cursor = table->ops->cursor_open(table, NULL, "", 0);
     for (size_t i = 0; table->ops->cursor_next(cursor, &key, &value) == 0; i++) {
         struct bytes *place = &held[i % VALUE_COUNT];

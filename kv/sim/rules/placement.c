@@ -2,7 +2,8 @@
 #include "replica/reconfig/reservations.h"
 #include "kv/sim/rules/record.h"
 
-/* Each new partition map and each new configuration is compared with the one before. */
+/* Checks where replicas are placed, by comparing each new partition map and each new Raft
+ * configuration with the one before. */
 
 /* ---- the map ---- */
 
@@ -140,8 +141,9 @@ placement_on_applied(const struct rules_act *act)
         follow_map(act);
 }
 
-/* Whether @node is reserved for a stop and is to remain a voter. A change may count on a reserved
- * node whose vote it is about to take away. */
+/* Whether @node is reserved for a planned stop and remains a voter after the change of members. The
+ * change must not rely on such a node for a quorum. It may rely on a reserved node whose vote it is
+ * about to take away. */
 static bool
 is_reserved(const struct replica *replica, uint32_t node)
 {

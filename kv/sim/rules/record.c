@@ -211,7 +211,8 @@ static const struct {
     [AUDIT_ACT_RECONFIGURES] = {placement_on_reconfigure},
 };
 
-/* A judge reads the node's tables, which must neither fail nor count toward the node's faults. */
+/* Runs the judges of an action with fault injection suspended. They read the node's tables, and
+ * those reads must neither fail nor bring the node's next injected fault closer. */
 static void
 judge_unharmed(enum audit_act_kind kind, const struct rules_act *act, struct sim_host *host)
 {
@@ -237,8 +238,8 @@ on_act(const struct audit_act *given)
     skein_assert(given->kind < BASE_COUNT_OF(judges));
     if (given->kind == AUDIT_ACT_NONE || host->dying)
         return act.now_ns;
-    /* The operator's machine runs tools and the nodes that it has restored, so its replicas get no
-     * log here. Only the judges that need no log see their actions. */
+    /* Track logs only for the cluster's nodes. The operator's machine runs tools and nodes restored
+     * from backups, and only the judges that need no log see the actions of those replicas. */
     bool is_node = act.node <= current.cluster->plan.node_count;
     if (is_node && act.replica && act.replica->raft)
         act.log = get_log(&current, act.replica);

@@ -29,23 +29,27 @@ struct rules_log {
  * Each comment below lists the key's parts and, after a colon, the fact's meaning. */
 enum rules_fact {
     FACT_ENTRY,      /* log, index: a hash of the entry */
-    FACT_EFFECT,     /* log, index: a hash of the counters after it */
-    FACT_APPLIED_NS, /* log, index: when it was first applied */
+    FACT_EFFECT,     /* log, index: a hash of the counters after that entry */
+    FACT_APPLIED_NS, /* log, index: when that entry was first applied */
     FACT_STATE,      /* log, index: a hash of the whole state */
-    FACT_LOADED,     /* log, Raft id, process: the index of the state that it has last loaded */
-    FACT_RUN_END,    /* log, node, run of history files: the last index */
+    FACT_LOADED,  /* log, Raft id, process: the index of the state that the replica loaded last */
+    FACT_RUN_END, /* log, node, run of history files: the last index */
 
-    FACT_QUEUED_NS,  /* request: when it was queued */
-    FACT_BARRIER_NS, /* log, node: when the latest barrier that it has passed began */
+    FACT_QUEUED_NS, /* request: when it was queued */
+    /* log, node: the start time of the last read barrier that the node has passed */
+    FACT_BARRIER_NS,
 
     FACT_STAMP,          /* request: a hash of the stamp with which it has arrived */
     FACT_SERIAL,         /* log, term, origin: the highest serial that was proposed */
     FACT_CARRIED_SERIAL, /* partition, origin: the highest serial proposed in any term */
     FACT_FORWARD_COUNT,  /* request, its start time, second: how often it was forwarded */
-    FACT_SENT_BEFORE,    /* log, origin, number: the next index to apply when it was first seen */
-    FACT_FORESIGHT,      /* log, term, index: whether its leader can know its effect beforehand */
+    /* log, origin, attempt number: the log's next index to apply when that attempt at a write was
+     * first seen */
+    FACT_SENT_BEFORE,
+    /* log, term, index: whether the leader can predict that entry's effect before applying it */
+    FACT_FORESIGHT,
 
-    FACT_RECORD_NUMBER, /* log, number: the transaction that has got it */
+    FACT_RECORD_NUMBER, /* log, record number: the transaction that was given that number */
     FACT_FIRST_STEP,    /* log, number: the record was made by a transaction's first LOCK */
     FACT_PREPARED,      /* transaction, partition, record number: it was prepared */
     FACT_FROZEN,        /* transaction, partition: the index of the first FREEZE */
@@ -54,12 +58,19 @@ enum rules_fact {
     FACT_DECIDED,       /* transaction: its coordinator has sent COMMIT */
     FACT_DOOMED,        /* transaction: one participant can never commit it */
 
-    FACT_MEMBER_UNTIL, /* log, node: the last change of members that has found it among them */
+    /* log, node: the index of the last configuration change just before which the node was a
+     * member */
+    FACT_MEMBER_UNTIL,
 
-    FACT_PARENT,         /* child: one more than its parent's number */
-    FACT_OWED,           /* child, aspect of splits.c: a hash, as of the parent's fence */
-    FACT_GOT,            /* child, aspect: the same hash, of what the child has */
-    FACT_FENCED_SESSIONS /* first child, a hash of the parent's sessions since its fence */
+    FACT_PARENT, /* child partition: its parent's number plus 1 */
+    /* child partition, enum aspect of splits.c: a hash of what the child must inherit, taken when
+     * the parent applies the split's fence */
+    FACT_OWED,
+    /* child partition, aspect: the same hash, taken of the state that the child really has */
+    FACT_GOT,
+    /* first child, a checksum of sessions: the parent's sessions have had that checksum at some
+     * time since the fence */
+    FACT_FENCED_SESSIONS
 };
 #define RULES_ANYWHERE UINT64_MAX
 
@@ -91,7 +102,8 @@ struct rules_act {
 
 uint64_t rules_hash(uint64_t hash, uint64_t word);
 uint64_t rules_hash_bytes(uint64_t hash, struct bytes data);
-/* rules_log_key - the key of @replica's log, even if that has no rules_log. */
+/* rules_log_key - the hash that identifies @replica's log. It also works for a log that has no
+ * struct rules_log. */
 uint64_t rules_log_key(const struct replica *replica);
 /* rules_log_of - the newest log of @partition, or NULL. */
 const struct rules_log *rules_log_of(const struct rules *rules, uint32_t partition);
@@ -133,7 +145,8 @@ rules_judge placement_on_reconfigure;
 /* These two judges see only the first replica to apply an entry, and see act->log as it was before
  * that entry. */
 rules_judge splits_on_applied, placement_on_applied;
-/* This judge sees the map in which the split is still pending. */
+/* This judge runs when a split commits. act->rules->map is still the previous map, in which the
+ * split is pending. */
 rules_judge splits_on_commit;
 
 #endif

@@ -4,9 +4,10 @@
 #include "kv/sim/rules/record.h"
 
 /*
- * When the parent applies its fence, this judge notes what each child is owed. When a child gets
- * the fence's generation, it notes what the child has. The map may commit the split only if the two
- * are equal. The judge finds a key's rows by itself, and not through replica/divide.h.
+ * Checks that each child of a split starts with exactly its share of the parent's state. When the
+ * parent applies the split's fence, this judge hashes each child's share. When a child reaches the
+ * fence's generation, the judge hashes the child's real state. The map may commit the split only if
+ * the hashes are equal. The judge finds a key's rows by itself, and not through replica/divide.h.
  */
 
 enum aspect { KEYS, PAGES, INDEXES, SHARED_ROWS, COUNTERS, EDITION, SESSIONS, LOG_TIME };
@@ -31,7 +32,9 @@ slots_of_child(struct partition_map *map, uint32_t place)
     return partition_range_slots(range);
 }
 
-/* The rows of the first space have no number in their prefix (kv/machine/keyspace). */
+/* Whether the key in @row hashes to one of @slots. The key follows the row's prefix and
+ * @middle_bytes further bytes. The prefix is a single byte in the first key space, and also holds
+ * the space's number in all others (kv/machine/keyspace). */
 static bool
 is_in(struct partition_slots slots, struct bytes row, size_t middle_bytes)
 {
@@ -111,8 +114,9 @@ static void
 on_fenced_parent(const struct rules_act *act, bool is_fence)
 {
     const struct partition_map *map = act->rules->map;
-    /* Record each later state of the sessions too. They still open and close, and the split's last
-     * delta may copy them at any time. */
+    /* Record every state of the parent's sessions from the fence on, because a child may inherit
+     * any of them. Sessions still open and close after the fence, and the split's last delta may
+     * copy them at any time. */
     rules_set(
         act,
         KEY(FACT_FENCED_SESSIONS, map->split.child.id, sessions_checksum(act->replica->sessions)),

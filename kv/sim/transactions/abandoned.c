@@ -11,7 +11,8 @@
 #include "kv/sim/transactions/transactions.h"
 
 #define KEY_COUNT 2u
-#define WRITE_COUNT 64u /* writes per connection, each a character from FIRST_TAG on */
+/* The number of writes per connection. Write number n appends the character FIRST_TAG + n. */
+#define WRITE_COUNT 64u
 #define FIRST_TAG '0'
 #define GAP_NS_MAX (400 * MS_NS)
 #define PATIENCE_NS (5 * SECOND_NS)
@@ -50,7 +51,8 @@ check(struct writer *writer, const char *key)
     }
 }
 
-/* All writers share the script's first key, so that another node may coordinate it. */
+/* Appends @number to @key, sometimes with a script. The script's first key is one that all writers
+ * share, so that a node other than the client's may coordinate the transaction. */
 static bool
 append(struct writer *writer, const char *key, uint32_t number)
 {

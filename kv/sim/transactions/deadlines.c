@@ -1,7 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* A transaction happens at one time. A few keys are always set, renewed and read together, shortly
- * before or after they expire. Every transaction must therefore get the same reply for each of
- * them. A script also stores its time, and must never find a later time stored. */
+/* Checks that a transaction sees the same time in all partitions. A few keys are always set,
+ * renewed and read together, shortly before or after they expire, so each transaction must get the
+ * same reply for all of them. A script also stores its current time, and must never find that an
+ * earlier script has stored a later time. */
 #include <stdio.h>
 
 #include "kv/machine/exec.h"
@@ -12,7 +13,8 @@
 
 static const char *const keys[KEY_COUNT] = {"due:red", "due:green", "due:blue"};
 
-/* The keys are not always declared, so that some come in later rounds. */
+/* Runs one command on each of the three keys. Callers sometimes declare only one key, so that the
+ * transaction discovers the others as it runs. */
 static const char each_script[] =
     "local replies = {} for i, key in ipairs{'due:red', 'due:green', 'due:blue'} do "
     "replies[i] = redis.call(ARGV[1], key, unpack(ARGV, 2)) end return replies";

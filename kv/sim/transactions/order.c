@@ -1,11 +1,13 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * The order of a pipeline (kv/server/conn/turn_order.h). A writer creates new keys with every kind
- * of command that has a rule of its own. The order in which the replicas first apply them is
- * checked against those rules, so a step that passes another is found however briefly it leads.
+ * Checks the order in which a pipeline's commands take effect (kv/server/conn/turn_order.h). A
+ * writer creates new keys with every kind of command that has its own ordering rule. The order in
+ * which replicas first apply the commands is checked against those rules, so even the briefest
+ * reordering is found.
  *
- * A transaction's parts are applied at different times, and only its locks hide that. So for some
- * pipelines a reader on any node also looks for the keys, from the last to the first.
+ * The parts of a transaction are applied at different times, and only its locks hide that from
+ * readers. So for some pipelines, a reader on any node also looks for the keys, from the last to
+ * the first.
  */
 #include <stdio.h>
 #include <string.h>
@@ -23,9 +25,11 @@
 enum kind { DATA, JOB, SCRIPT, MULTI, MSET, MESSAGE };
 
 struct step {
-    char key[KEY_BYTES]; /* no key contains another */
+    /* No key is a substring of another, so a search for it in a batch finds only this step. */
+    char key[KEY_BYTES];
     enum kind kind;
-    bool has_interlude; /* a read or a local command precedes it, which changes how it is batched */
+    /* A read or a local command is sent before this step, which changes how the step is batched. */
+    bool has_interlude;
     bool conflicts_with_all; /* it follows all earlier steps, and precedes all later ones */
     bool is_acknowledged, is_in_transaction;
     uint32_t passed_by; /* a bit for each later step that was found or applied before this step */
@@ -187,7 +191,8 @@ receive_step(struct kv_client *writer, struct step *step, uint64_t deadline_ns)
         struct kv_reply reply = {0};
         if (kv_client_receive(writer, &reply, deadline_ns) < 0)
             return false;
-        /* If the MULTI itself fails, its command runs singly. */
+        /* The step is ordered against all others only if MULTI was accepted. Otherwise its INCR
+         * runs as an ordinary command. */
         step->conflicts_with_all |= left == 3 && reply.type == KV_REPLY_SIMPLE;
         step->is_acknowledged = left == 1 && reply.type != KV_REPLY_ERROR;
         kv_reply_deinit(&reply);
@@ -207,7 +212,8 @@ write_all(struct order_pipeline *pipeline, struct kv_client *writer)
     pipeline->is_answered = true;
 }
 
-/* The reason why @b must not overtake @a, or NULL. Partitions only split, so keys that share a
+/* Returns the reason why step @b must not overtake the earlier step @a, or NULL if it may. A
+ * @layout from after the pipeline is good enough: partitions only split, so keys that share a
  * partition now have always shared one. */
 static const char *
 find_rule(const struct step *a, const struct step *b, const struct kv_layout *layout)
@@ -278,7 +284,8 @@ run_pipeline(struct order_pipeline *pipeline, struct sim_cluster *cluster, uint3
     kv_client_close(writer);
 }
 
-/* Most kinds of steps end a server's turn, so half of the pipelines have only data and jobs. */
+/* Draws a pipeline. Half of the pipelines have only DATA and JOB steps, so that the server submits
+ * many steps together. Most other kinds make it submit what it has collected so far. */
 static void
 draw_pipeline(struct order_pipeline *pipeline, uint32_t *number)
 {

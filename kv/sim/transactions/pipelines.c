@@ -1,9 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Deep pipelines of commands, transactions, scripts, messages and local commands, which the client
- * writes whole before it reads. They increment counters in keys of their own, so each reply shows
- * whether it is in its place, and whether every earlier increment was applied as often as its reply
- * has said. A subscriber checks the order of the messages.
+ * A client sends deep pipelines of commands, transactions, scripts, messages and local commands,
+ * and reads no reply until it has sent the whole pipeline. The commands increment counters that
+ * only this pipeline uses. Each reply therefore shows whether it belongs to its command, and
+ * whether the earlier increments were applied exactly as their replies said. A subscriber checks
+ * the order of the messages.
  */
 #include <inttypes.h>
 #include <stdio.h>
@@ -14,7 +15,8 @@
 #define KEY_COUNT 8u
 #define KEY_BYTES 32
 #define USUAL_LENGTH_MAX 120u
-#define LENGTH_MAX 1200u /* more than a turn holds before its window has grown */
+/* More commands than a new connection submits at once, before its window has grown. */
+#define LENGTH_MAX 1200u
 #define DEEP_ONE_IN 16u
 #define PADDING_BYTES 6000u
 #define GAP_NS_MAX (4000 * MS_NS)
@@ -29,9 +31,9 @@ enum kind {
     WATCHED, /* a MULTI after a WATCH; at odd positions the key is changed in between */
     SCRIPT,
     ROAMING, /* a script with a key that it has not declared */
-    FAILING, /* a script that fails after its write, which stays */
+    FAILING, /* a script that fails after a write, which is not undone */
     MSET,    /* an MSET, and an MGET of the same keys */
-    PUSH,    /* a push, which waits for earlier writes, and so delays later ones too */
+    PUSH,    /* an RPUSH, which waits for earlier writes and so delays later ones too */
     PUBLISH,
     ECHO,
     SELECT,
@@ -61,7 +63,9 @@ struct pipeline {
     char channel[KEY_BYTES];
     struct kv_reply reply;
     struct unit units[LENGTH_MAX];
-    struct counter counters[2][2 * KEY_COUNT]; /* the second half counts the pushes */
+    /* Indexed by database and key. The keys from KEY_COUNT on are lists, whose pushes are
+     * counted. */
+    struct counter counters[2][2 * KEY_COUNT];
 };
 
 static void
@@ -169,7 +173,8 @@ number_in(const struct kv_reply *reply)
     return reply->type == KV_REPLY_INTEGER ? reply->integer : strtoll(text, NULL, 10);
 }
 
-/* @reply answers an increment of the unit's key @n, or a read of that key if @step is 0. */
+/* Checks @reply against the counter of the unit's key @n, and updates the counter. @step is 1 if
+ * the command was an increment, and 0 if it was a read. */
 static void
 count(struct pipeline *pipeline, uint32_t n, const struct kv_reply *reply, int64_t step)
 {
@@ -187,7 +192,8 @@ count(struct pipeline *pipeline, uint32_t n, const struct kv_reply *reply, int64
     counter->seen = number_in(reply);
 }
 
-/* The last reply holds the results of two increments, or one error for both. */
+/* Checks the latest reply, which holds the results of two increments or one error for both. Returns
+ * whether the increments have run. */
 static bool
 count_both(struct pipeline *pipeline, size_t element_count)
 {
@@ -228,7 +234,7 @@ check_watched(struct pipeline *pipeline)
     if (!receive(pipeline) || reply->type != KV_REPLY_SIMPLE || !receive(pipeline) ||
         !receive(pipeline))
         return false;
-    if (reply->type == KV_REPLY_NULL) /* a split may abort the EXEC too */
+    if (reply->type == KV_REPLY_NULL) /* EXEC was aborted, which a split may also cause */
         return true;
     bool has_run = reply->type == KV_REPLY_ARRAY && reply->element_count == 1;
     expect(pipeline, has_run || reply->type == KV_REPLY_ERROR, "got another's reply");
@@ -368,7 +374,8 @@ run_pipeline(struct pipeline *pipeline)
     uint32_t db = 0;
     if (pipeline->padding_bytes)
         kinds |= 1u << ECHO;
-    /* A WATCH keeps its neighbours from sharing a transaction, so it must be rare. */
+    /* Often leave WATCH out, because it keeps the commands around it from being combined into one
+     * transaction. */
     if (kinds != 1u << WATCHED && transactions_below(2))
         kinds &= ~(1u << WATCHED);
     snprintf(pipeline->channel, sizeof(pipeline->channel), "pipe:%u", pipeline->number);

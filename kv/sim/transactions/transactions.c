@@ -91,8 +91,9 @@ sim_transactions_are_over(struct sim_cluster *cluster, bool reports)
         for (uint32_t i = 0; i < count; i++) {
             struct txn_status status;
             txn_status(replicas[i].replica, &status);
-            /* A member that was removed while it was away keeps its last state. It has no leader,
-             * unless its own log had not admitted it yet. */
+            /* Ignore a member that was removed while it was away, because it keeps its last state
+             * forever. It usually has no leader. If its own log had not admitted it yet, it may
+             * have one, and is_left_out recognizes it. */
             if ((!status.lock_count && !status.record_count && !status.parked_count) ||
                 !replica_leader(replicas[i].replica) || is_left_out(cluster, node + 1))
                 continue;

@@ -41,8 +41,9 @@ struct jobs {
 };
 
 struct order {
-    struct kv_machine_tap
-        tap; /* the tap of all nodes, unless they use that of kv/sim/commands/reference.c */
+    /* The hook through which all nodes report applied commands, unless they use the hook of
+     * kv/sim/commands/reference.c. */
+    struct kv_machine_tap tap;
     struct sim_cluster *cluster;
     struct order_pipeline *pipeline; /* the pipeline in flight, or NULL */
 };
@@ -52,7 +53,7 @@ struct wide {
     uint32_t generation;        /* the generation of the keys in database 0 */
     uint32_t unknown_counts[3]; /* writes with an unknown outcome, for each register */
     uint32_t value_count;
-    bool flushes_all; /* nobody needs the other keys any more */
+    bool flushes_all; /* FLUSHALL is allowed, because all other workloads have ended */
 };
 
 /* The state of one key space: the whole cluster's, or without an operator each Raft group's. */
@@ -62,16 +63,17 @@ struct sim_transactions {
     struct wide wide;
     struct order order; /* only in the first key space */
     bool has_tokens;
-    /* Every node has been seen with the edition of transactions. The first key space holds this for
-     * all. */
+    /* Transactions must work by now, because every node has been seen with an edition that supports
+     * them. Only the first key space holds this flag. */
     bool are_due;
-    uint32_t flusher_count; /* clients between transactions_await_flush and its end */
+    uint32_t flusher_count; /* clients that await or run the final FLUSHALL */
     uint64_t answered_count;
     /* Evictions of the keys of deadlines.c by any replica. Only the first key space counts them. */
     uint64_t eviction_count;
 };
 
-/* sim_transactions_open, sim_transactions_close - call these outside every machine. */
+/* sim_transactions_open, sim_transactions_close - call these from the simulator itself, and not on
+ * a simulated machine. */
 void sim_transactions_open(struct sim_cluster *cluster);
 void sim_transactions_close(struct sim_cluster *cluster);
 /* sim_transactions_check - check the histories, once the run has ended. */
@@ -98,7 +100,7 @@ void sim_order_on_start(struct sim_cluster *cluster, struct kv_node_options *opt
 /* sim_delivery_attach - give the coordinator of @server the fault points of delivery.c. */
 void sim_delivery_attach(struct kv_server *server);
 
-/* These run on a client that is connected. */
+/* The following functions take a client that is connected, unless they say otherwise. */
 
 /* transactions_turn - run a few transactions without a pause. */
 void transactions_turn(struct sim_client *client);
@@ -106,9 +108,9 @@ void transactions_turn(struct sim_client *client);
  * repeated. */
 bool transactions_audit(struct sim_client *client);
 
-/* transactions_await_flush - call this without a connection, after the client's last read. If it
- * returns true, nobody needs any key, and the caller must then call transactions_flush, which runs
- * a few turns with FLUSHALL. */
+/* transactions_await_flush - in some seeds, wait until all workloads have ended and no longer need
+ * their keys. Call it without a connection, after the client's last read. If it returns true, the
+ * caller must call transactions_flush, which runs a few turns with FLUSHALL. */
 bool transactions_await_flush(struct sim_client *client);
 void transactions_flush(struct sim_client *client);
 
@@ -134,8 +136,9 @@ int64_t transactions_ask(struct kv_client *client, const char *const *words);
 void flicker_main(void *arg);
 void churn_main(void *arg);
 
-/* transactions_pause_ns - @ns, or more in a large run, whose log must grow more slowly than its
- * copies proceed. */
+/* transactions_pause_ns - the pause between a client's writes, which is normally @ns. It is longer
+ * with plan.large, where the log must grow more slowly than the state can be copied to other
+ * nodes. */
 static inline uint64_t
 transactions_pause_ns(const struct sim_cluster *cluster, uint64_t ns)
 {

@@ -42,7 +42,8 @@ struct transcript_words {
 struct transcript;
 
 struct transcript_verb {
-    const char *name; /* NULL ends a table; a leading "." stands for a connection's letter */
+    /* NULL ends a table. A leading "." in the name matches the letter that names a connection. */
+    const char *name;
     uint32_t word_count_min;
     void (*run)(struct transcript *transcript, const struct transcript_words *words);
 };
@@ -71,8 +72,11 @@ struct transcript {
     uint32_t line; /* the line of the statement in progress */
     uint64_t within_ns;
     struct wire_writer reply; /* the statement's reply, as one line */
-    size_t body_at;           /* only "~" and "!" match the part of the reply before this offset */
-    bool is_error;            /* the reply fails a statement that has no "=>" */
+    /* Where the reply's body begins. The text before it is matched only by the expectations "~" and
+     * "!". */
+    size_t body_at;
+    /* The reply is an error, so the statement fails unless it expects a reply with "=>". */
+    bool is_error;
     struct transcript_connection connections[TRANSCRIPT_LETTER_COUNT + TRANSCRIPT_WORKERS_MAX];
     size_t worker_count; /* the workers' connections follow those that are named by letters */
     struct transcript_machine machines[TRANSCRIPT_MACHINE_COUNT];
@@ -124,8 +128,8 @@ bool transcript_talk_together(struct transcript *transcript, const struct transc
  * false. */
 bool transcript_connect(struct transcript *transcript, struct transcript_connection *connection,
                         uint32_t node, uint16_t port);
-/* transcript_open_tls - trust the file $trust, and show the file $certificate if that is set.
- * Returns NULL if $trust is not set. */
+/* transcript_open_tls - open a TLS client that trusts the file named by the variable $trust, and
+ * presents the certificate in $certificate if that is set. Returns NULL if $trust is not set. */
 struct skein_tls *transcript_open_tls(struct transcript *transcript);
 /* transcript_receive - receive more bytes. **Returns** as skein_stream_read. */
 ssize_t transcript_receive(struct transcript_connection *connection, uint64_t deadline_ns);

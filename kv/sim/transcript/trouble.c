@@ -77,8 +77,8 @@ set_router(struct transcript *transcript, const struct transcript_words *words)
     sim_nat_block_udp(net, sim_nat_router_of(net, number), strcmp(words->at[2], "blocks") == 0);
 }
 
-/* The words are NODE KBIT_PER_SECOND. The reply is the longest wait in the uplink's queue since the
- * last such statement. */
+/* Limits the bandwidth of a node's uplink. The arguments are NODE KBIT_PER_SECOND. The reply is the
+ * longest wait in the uplink's queue since the last such statement. */
 static void
 set_line(struct transcript *transcript, const struct transcript_words *words)
 {
@@ -262,7 +262,8 @@ copy_file(struct sim_disk *from, const char *path, struct sim_disk *to)
     return rc;
 }
 
-/* The words are NODE PATH NODE. A folder is copied with all that is below it. */
+/* Copies a file, or a folder with all its contents, from one node's disk to another's. The
+ * arguments are FROM_NODE PATH TO_NODE. */
 static void
 copy(struct transcript *transcript, const struct transcript_words *words)
 {
@@ -279,7 +280,8 @@ copy(struct transcript *transcript, const struct transcript_words *words)
     mem_arena_set_current(arena);
 }
 
-/* The words are NODE PATH TEXT. It flips a bit wherever that file of LMDB has the text. */
+/* Corrupts an LMDB file by flipping a bit in each occurrence of a text. The arguments are NODE PATH
+ * TEXT. */
 static void
 rot(struct transcript *transcript, const struct transcript_words *words)
 {
@@ -304,8 +306,8 @@ rot(struct transcript *transcript, const struct transcript_words *words)
     mem_arena_set_current(arena);
 }
 
-/* Shows what the machine has used. All figures except the memory count from the previous such
- * statement. */
+/* Reports the machine's use of resources. The memory is the current amount, and all other figures
+ * cover the time since the previous "usage" statement. */
 static void
 show_usage(struct transcript *transcript, const struct transcript_words *words)
 {
@@ -335,8 +337,8 @@ leave_fibers(struct transcript *transcript, const struct transcript_words *words
     shard->fiber_count_max = shard->fiber_count + (uint32_t)strtoul(words->at[2], NULL, 10);
 }
 
-/* The words are NODE FLAG... It starts and stops the node, with room for one more fiber each time,
- * until that succeeds. */
+/* Tests how a node copes with running out of fibers. It starts and stops the node repeatedly, with
+ * a limit of one more fiber each time, until that succeeds. The arguments are NODE FLAG... */
 static void
 cramp(struct transcript *transcript, const struct transcript_words *words)
 {
