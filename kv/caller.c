@@ -90,15 +90,15 @@ connect_node(void *arg, const struct redis_node *node, struct redis_wire *wire,
     caller->refused_count = rc == -ECONNREFUSED || rc == -EACCES ? caller->refused_count + 1 : 0;
     if (redis->stats.command_count == 0 && caller->refused_count >= redis->node_count) {
         caller->refusal = rc;
-        /* This error is not retried. */
+        /* All nodes have refused. Fail with a code that the Redis client does not retry. */
         return redis_fail(reply, -SKEIN_EIDENTITY, "%s", skein_error_text(rc));
     }
     /* Whatever went wrong with this node, the next one may work. */
     if (rc < 0)
         return redis_fail(reply, rc == -SKEIN_ECANCELED ? rc : -SKEIN_ECLOSED, "%s",
                           skein_error_text(rc));
-    /* The silence timeout doubles each time that all nodes have been tried, because then the
-     * command itself must be slow. */
+    /* Double the time to wait for a reply each time that all nodes have been tried. If no node has
+     * answered in time, the command itself is probably slow. */
     redis->options.silence_ns = backoff_doubled(
         silence_ns(caller), caller->connect_count++ / (uint32_t)redis->node_count, SKEIN_NEVER);
     return caller->has_level ? set_level(caller, wire, reply, deadline_ns) : 0;
@@ -110,7 +110,8 @@ kv_caller_open(struct kv_caller **out_caller, const struct skein_addr *addrs, ui
 {
     struct skein_redis_options options = SKEIN_REDIS_OPTIONS_INIT;
     skein_assert(count >= 1 && count <= KV_CALLER_NODES_MAX);
-    /* This is only the upper limit. connect_node sets a shorter one that suits the distance. */
+    /* This is only the upper limit. connect_node sets a shorter one from the measured round-trip
+     * time. */
     options.connect_ns = CONNECT_NS_MAX + timeout_for(TIMEOUT_COMMIT, 0, CONNECT_NS_MAX);
     options.retry_ns = SKEIN_NEVER;
     struct kv_caller *caller = mem_zalloc(sizeof(*caller));

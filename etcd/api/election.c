@@ -1,7 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
  * The services Lock and Election. A candidate creates the key NAME/LEASE, and has won when no key
- * under NAME/ is older. Client libraries build their own locks the same way, so the two mix.
+ * under NAME/ is older. Client libraries build their own locks the same way, so their locks and
+ * these exclude each other.
  */
 #include <inttypes.h>
 #include <stdio.h>
@@ -30,7 +31,9 @@ struct contest {
     struct etcd_keys keys; /* the range of all candidates' keys */
     struct etcd_span key;  /* the caller's own key */
     int64_t lease, create_revision;
-    bool is_pending; /* no earlier call can have won with this key */
+    /* True if this call created the key or had to wait, so that no earlier call can have won with
+     * the key. Only then may a caller that gives up delete it. */
+    bool is_pending;
 };
 
 static void
@@ -51,7 +54,7 @@ open_contest(struct contest *contest, ProtobufCBinaryData name, int64_t lease)
     *contest = (struct contest){.lease = lease};
     struct etcd_buffer *bytes = &contest->bytes;
     etcd_put_raw(bytes, name.data, name.len);
-    etcd_put_raw(bytes, "0", 1); /* "0" is the byte after the slash */
+    etcd_put_raw(bytes, "0", 1); /* "NAME0" ends the range of the prefix "NAME/" */
     etcd_put_raw(bytes, name.data, name.len);
     etcd_put_raw(bytes, suffix, strlen(suffix));
     if (bytes->failed)
@@ -160,7 +163,7 @@ enter(struct etcd_call *call, struct contest *contest, ProtobufCBinaryData value
 
 /* ---- waiting for one's turn ---- */
 
-/* The newest key that is older than the caller's, or zeros. */
+/* Returns the candidate just ahead of the caller in the queue, or a zeroed struct if none is. */
 static struct etcd_change
 find_predecessor(struct etcd_store *store, const struct contest *contest)
 {

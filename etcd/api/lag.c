@@ -9,14 +9,17 @@
 #include "skein/log.h"
 
 #define PAUSE_NS (2000 * MS_NS)
-/* These are multiples of the peer timeout. A read barrier must outlast an election, and a query
- * needs time for a detour through a third node. */
+/* The timeouts of the read barrier and of the query to the leader, as multiples of the peer
+ * timeout. The barrier must outlast an election, and the query needs time for a detour through a
+ * third node. */
 #define BARRIER_TIMEOUTS 5u
 #define ANSWER_TIMEOUTS 2u
-/* One failure is not enough, because a leader may have been elected just after it. */
+/* The node counts as left behind after this many failed checks in a row. One is not enough, because
+ * a read barrier also fails during an election that ends just afterwards. */
 #define FAILURES_MIN 2u
 
-/* The query is empty, and takes a detour if the leader cannot be reached directly. */
+/* Tests whether the leader answers an empty query. If the leader cannot be reached directly, the
+ * query takes a detour through a third node. */
 static bool
 leader_answers(struct etcd_server *server)
 {

@@ -97,8 +97,8 @@ etcd_handle_alarm(struct etcd_call *call, void *message)
     return error ? error : etcd_call_send(call, 0);
 }
 
-/* There is nothing to defragment. This only waits for the sweep, so that a script that then
- * reads the size sees the effect of its compaction. */
+/* There is nothing to defragment. The call only waits until the compacted history has been deleted,
+ * so that a script that then reads the database size sees the effect of its compaction. */
 enum etcd_error
 etcd_handle_defragment(struct etcd_call *call, void *message)
 {

@@ -83,8 +83,8 @@ enum etcd_error
 etcd_server_store(struct etcd_server *server, enum etcd_freshness freshness,
                   struct etcd_store **out_store)
 {
-    /* Catch up if this node has not yet applied a write that it has answered, because the leader's
-     * reply can arrive first. */
+    /* The leader's reply to a write can arrive before this node has applied the write. To let the
+     * client read its own write, the node must then catch up first. */
     bool is_behind =
         freshness == ETCD_OWN_WRITES && server->meta->revision < server->answered_revision;
     void *machine = NULL;

@@ -15,7 +15,7 @@
 /* The state that the calls of one node share, and their access to the replicated state. */
 
 struct etcd_limits {
-    uint64_t quota_bytes, history_bytes; /* the leader's values apply */
+    uint64_t quota_bytes, history_bytes; /* only the leader's settings of these two count */
     uint64_t request_bytes, txn_op_count;
     uint64_t progress_ns, token_ns; /* token_ns may be SKEIN_NEVER */
 };
@@ -25,9 +25,11 @@ struct etcd_server {
     const struct etcd_limits *limits;
     bool has_tls; /* the client port uses TLS */
     struct skein_scope scope;
-    const struct etcd_meta *meta; /* for reports; zeros until the store was first read */
-    int64_t answered_revision;    /* the newest revision in any reply to this node's writes */
-    bool is_leaderless; /* there has been no leader for so long that streams with `hasleader` end */
+    /* The store's counters, for use in responses. They are zero until the store is first read. */
+    const struct etcd_meta *meta;
+    int64_t answered_revision; /* the newest revision in any reply to this node's writes */
+    /* The node has known no leader for a while, so it ends the streams that require one. */
+    bool is_leaderless;
     bool is_left_behind; /* this node lags, so calls that wait for its state end (lag.c) */
     bool is_ready, is_stopping;
     bool is_leaving; /* this node's removal is planned, so it is not offered to clients */
@@ -50,8 +52,9 @@ void etcd_server_stop(struct etcd_server *server);
 /* etcd_error_of - translate the result of a call on the node. */
 enum etcd_error etcd_error_of(int rc);
 
-/* etcd_server_ready - wait until this node has caught up once, and the state is this cluster's.
- * Before that it could show a replay of its log, or a restored state with its old revision. */
+/* etcd_server_ready - wait until this node has caught up once since its start, and the state
+ * carries this cluster's id. An earlier read could see a half-replayed log, or a restored backup
+ * whose revision has not been raised yet. */
 enum etcd_error etcd_server_ready(struct etcd_server *server);
 
 enum etcd_freshness {
@@ -73,7 +76,7 @@ struct etcd_reply {
 /* etcd_server_write - replicate @command, from etcd_command_begin, and free it. */
 enum etcd_error etcd_server_write(struct etcd_server *server, struct etcd_buffer *command,
                                   struct etcd_reply *out_reply);
-/* etcd_server_write_own - replicate a command of the node itself. */
+/* etcd_server_write_own - replicate a command that the node issues itself, without a user. */
 enum etcd_error etcd_server_write_own(struct etcd_server *server, enum etcd_command kind,
                                       const ProtobufCMessage *message);
 

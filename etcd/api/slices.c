@@ -6,16 +6,18 @@
 #include "etcd/state/history.h"
 #include "skein/memory.h"
 
-/* A slice ends with the revision in which it reaches one of these. */
+/* A slice that reaches one of these limits ends after its current revision. */
 #define SLICE_BYTES ((size_t)60 << 10)
 #define SLICE_CHANGE_COUNT 4096
-/* A walk that finds few of its keys in this many changes turns to the index. */
+/* A walk over the history gives up and uses the index instead, if fewer than PROBE_MATCH_COUNT_MIN
+ * of its first PROBE_COUNT changes concern the watched keys. */
 #define PROBE_COUNT 256
 #define PROBE_MATCH_COUNT_MIN 16
 
 enum event_field { TYPE = 1, KV, PREV_KV };
 
-/* As in etcd, this is the pair before the revision, even if that changes the key several times. */
+/* Returns the key and value for an event's prev_kv. As in etcd, that is the state before the whole
+ * revision, even if the revision changes the key several times. */
 static struct etcd_record
 get_previous(struct etcd_store *store, struct etcd_change change)
 {
@@ -50,7 +52,8 @@ add_event(struct etcd_slice *slice, struct etcd_store *store, const struct etcd_
     slice->event_count++;
 }
 
-/* Reads every change. With @may_give_up, it returns false if hardly any is of @keys. */
+/* Fills the slice by reading every change in the history. With @may_give_up, it stops early and
+ * returns false if hardly any of the changes concern @keys. */
 static bool
 fill_by_walk(struct etcd_slice *slice, struct etcd_store *store, struct etcd_keys keys,
              bool may_give_up)
@@ -80,7 +83,8 @@ fill_by_walk(struct etcd_slice *slice, struct etcd_store *store, struct etcd_key
     return !gives_up;
 }
 
-/* Returns the revision up to which the slice is complete now, which is at most @last. */
+/* Adds the changes at @positions to the slice, until the slice is full or has reached the revision
+ * @last. Returns the revision up to which the slice is then complete. */
 static int64_t
 add_events_at(struct etcd_slice *slice, struct etcd_store *store,
               const struct etcd_buffer *positions, int64_t last)
@@ -96,7 +100,8 @@ add_events_at(struct etcd_slice *slice, struct etcd_store *store,
     return last;
 }
 
-/* Uses as many blocks in a row as exist and help. Returns false if the first does not. */
+/* Fills the slice from consecutive blocks of the index. It stops at a block that is missing, or for
+ * which reading the history is cheaper. Returns false if it could use no block. */
 static bool
 fill_by_index(struct etcd_slice *slice, struct etcd_index *index, struct etcd_store *store,
               struct etcd_keys keys)
@@ -153,12 +158,13 @@ slot_of(struct etcd_slices *slices, const struct etcd_interest *interest, unsign
     return &slices->recent[(hash >> 48) % ETCD_COUNT_OF(slices->recent)];
 }
 
-/* A dry run suspends, so it must not use the shared index. */
+/* The input of a dry run that reads a slice's rows into memory. The run must not use the shared
+ * index, because other fibers may change the index while the run is suspended. */
 struct dry_run {
     struct etcd_slice empty;
     struct etcd_keys keys;
     bool is_indexed;
-    struct etcd_buffer positions; /* that the index has selected */
+    struct etcd_buffer positions; /* the changes to read, if is_indexed is set */
     size_t index_bytes_max;
 };
 
@@ -213,7 +219,8 @@ etcd_slice_get(struct etcd_slices *slices, struct etcd_store *store,
                const struct etcd_interest *interest, unsigned flags, int64_t first, int64_t last)
 {
     assert(first >= store->meta.floor && first <= last && last <= store->meta.revision);
-    /* A state that was repaired may have had another history. */
+    /* Drop the caches if the state has been replaced, as by a repair, because the new state may
+     * have a different history. */
     if (slices->reset_count != slices->interests->reset_count) {
         slices->reset_count = slices->interests->reset_count;
         etcd_slices_clear(slices);
@@ -223,7 +230,7 @@ etcd_slice_get(struct etcd_slices *slices, struct etcd_store *store,
     if (slice->interest_id == interest->id && slice->flags == flags && slice->first == first &&
         slice->last <= last && !slice->events.is_short)
         return slice;
-    /* The slices are only a cache, which must leave room for the responses. */
+    /* Drop the cached slices when their memory pool fills up, because responses need that pool. */
     if (slices->pool->used_bytes > slices->pool->bytes_max / 4)
         etcd_slices_clear(slices);
     etcd_buffer_deinit(&slice->events);

@@ -24,7 +24,7 @@ struct ticker {
     struct etcd_server *server;
     int64_t clock_ms;    /* a reading of the lease clock */
     uint64_t counted_ns; /* the local time up to which clock_ms has counted */
-    /* Samples of the state; `settled` is at least SETTLE_NS old. */
+    /* Two earlier copies of the store's `meta`. `settled` is at least SETTLE_NS old. */
     struct etcd_meta recent, settled;
     uint64_t sampled_ns;
     int64_t change_count; /* the store's count at the previous step */
@@ -85,7 +85,8 @@ plan(struct ticker *ticker, struct etcd_store *store, uint64_t now_ns, Skeinetcd
             etcd_lease_first_due(store) != 0);
 }
 
-/* A follower's tick only frees history. Returns whether there is any to free. */
+/* Plans the tick of a follower that is short of memory. Such a tick only frees history. Returns
+ * whether the tick is needed. */
 static bool
 plan_relief(struct ticker *ticker, struct etcd_store *store, Skeinetcd__Tick *tick)
 {
@@ -143,7 +144,8 @@ free_caches(struct ticker *ticker)
     ticker->index_look_ns = skein_now_ns();
 }
 
-/* Count only when ready, because a node that replays its log passes through old terms. */
+/* Counts leader changes for the metrics. It does so only once the node is ready, because a node
+ * that replays its log passes through old terms. */
 static void
 count_leaders(struct etcd_server *server, uint64_t term)
 {

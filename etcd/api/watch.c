@@ -3,8 +3,8 @@
  * The service Watch. One fiber has all watches of a stream, and sends all its responses.
  *
  * Every event of a watch before its `next` revision has been sent, or is being sent. A watch is
- * either in its stream's `ready` queue, or it sleeps, and then has no unsent event at all. So when
- * no ready watch is at or below a revision, the stream may report progress up to that revision.
+ * either in its stream's `ready` queue, or asleep with no unsent events. So the stream may report
+ * progress up to a revision once every ready watch has a `next` above that revision.
  */
 #include <assert.h>
 
@@ -257,7 +257,8 @@ slice_flags(const struct watch *watch, const struct etcd_meta *meta)
     return watch->flags;
 }
 
-/* Sends one slice, up to @ceiling, and then puts the watch to sleep or at the end of the queue. */
+/* Sends the watch's next slice of events, up to the revision @ceiling. The watch then sleeps if it
+ * has caught up, and otherwise goes to the end of the ready queue. */
 static enum etcd_error
 serve(struct stream *stream, struct watch *watch, int64_t ceiling)
 {
@@ -311,7 +312,7 @@ serve_round(struct stream *stream, int64_t ceiling)
     enum etcd_error error = ETCD_OK;
     for (size_t count = stream->ready_count; count > 0 && !error; count--) {
         error = serve(stream, TAILQ_FIRST(&stream->ready), ceiling);
-        /* This simulates a slow client, which holds up its stream in the same way. */
+        /* Sometimes pause, to simulate a slow client whose stream blocks in a send. */
         if (SKEIN_BUGGIFY("watch.send_is_slow"))
             (void)!skein_sleep(skein_deadline_in(skein_random() % (100 * MS_NS)));
         if (skein_should_yield())
@@ -343,7 +344,8 @@ answer_progress(struct stream *stream)
         if ((error = serve_round(stream, revision)) || (error = etcd_call_check(stream->call)))
             return error;
     }
-    /* Report nothing if a watch starts later, because its client would resume from too early. */
+    /* Report no progress if any watch starts after this revision. The client would take the
+     * reported revision as its resume point, and then get events from before its start. */
     for (size_t i = 0; i < stream->watch_count; i++)
         if (watches_of(stream)[i]->start > revision)
             return ETCD_OK;
@@ -403,9 +405,9 @@ unused_id(struct stream *stream)
     return stream->next_id++;
 }
 
-/* Tries to catch up with the leader, so that a watch that starts now does not get a write that
- * another node has already answered. This is best effort, because etcd does not promise it and
- * needs no leader for a watch. */
+/* Tries to catch up with the leader, so that a watch without a start revision does not report a
+ * write that was acknowledged before the watch was created. This is best effort, because etcd does
+ * not promise it and needs no leader for a watch. */
 static void
 try_to_catch_up(struct etcd_server *server)
 {

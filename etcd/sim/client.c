@@ -9,7 +9,8 @@
 #include "etcd/proto/lease.pb-c.h"
 #include "skein/fiber.h"
 
-/* A few such values fill a piece of a range, or a slice of events. */
+/* The size of a large value. It is chosen so that a few of them make the server split a range
+ * response or a watch's events into several parts. */
 #define LARGE_VALUE_BYTES 31000
 
 static int
@@ -268,16 +269,16 @@ send_txn(struct exchange *x, const struct model_txn *txn)
     compare->key = etcd_binary_of(keys[txn->compare.key]);
     compare->target = (int)txn->compare.target;
     compare->result = (int)txn->compare.result;
-    /* The union's cases have the same order as the compare targets, and all operands share its
-     * storage. */
+    /* Set the operand for any compare target. The union's cases are in the same order as the
+     * targets, and `version` shares its storage with the other operands. */
     compare->target_union_case =
         ETCDSERVERPB__COMPARE__TARGET_UNION_VERSION + (int)txn->compare.target;
     compare->version = txn->compare.operand;
     for (size_t branch = 0; branch < 2; branch++)
         for (size_t i = 0; i < txn->op_counts[branch]; i++)
             ops[branch][i] = encode_op(x, &txn->ops[branch][i]);
-    /* Sometimes flag one read as serializable. The branch's other operations must keep the
-     * transaction linearizable. */
+    /* Sometimes flag a branch's first read as serializable. This checks that the server still
+     * treats the transaction as linearizable, as the branch's other operations require. */
     for (size_t branch = 0; branch < 2; branch++)
         if (txn->op_counts[branch] > 1 && txn->ops[branch][0].kind == MODEL_GET)
             ops[branch][0]->request_range->serializable = client_one_in(2);
@@ -290,7 +291,8 @@ send_txn(struct exchange *x, const struct model_txn *txn)
     model_say(&x->request->answer, response->succeeded ? " then" : " else");
     for (size_t i = 0; i < response->n_responses; i++)
         say_response(x,
-                     response->responses[i]->response_range); /* or another member of the union */
+                     /* Stands for any member of the union. */
+                     response->responses[i]->response_range);
 }
 
 /* ---- the service Lease ---- */

@@ -45,7 +45,7 @@ extern const struct skein_rpc_codec client_codec;
 void client_pause(int64_t ms_max);
 /* client_see - note that @revision exists. */
 void client_see(struct clients *clients, int64_t revision);
-/* client_keys - the key and the range_end of the keys @first to @last. */
+/* client_keys - convert the model's keys @first to @last to a request's key and range_end. */
 void client_keys(int64_t first, int64_t last, ProtobufCBinaryData *out_key,
                  ProtobufCBinaryData *out_end);
 /* client_pair - decode @pair, which may be NULL. Bytes that no client wrote fail the run. */
@@ -56,7 +56,7 @@ const struct request *client_send(struct clients *clients, uint32_t node,
 
 /* ---- watcher.c: fibers that take a struct clients ---- */
 
-/* watcher_record_history - fill the record's revisions. */
+/* watcher_record_history - watch all keys, and store each revision's changes in the record. */
 void watcher_record_history(void *clients);
 /* watcher_run_random - record the deliveries of several watches on one stream. */
 void watcher_run_random(void *clients);

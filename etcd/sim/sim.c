@@ -76,7 +76,7 @@ write_flags(const struct skein_sim_options *options, uint32_t number, struct mod
         model_say(out, "%s%u=10.0.0.%u:2380", i > 1 ? "," : "", i, i);
 }
 
-/* The only node whose disk may rot or be replaced. */
+/* Returns the only node whose disk the simulator may corrupt or replace. */
 static uint32_t
 victim_of(const struct skein_sim_options *options)
 {
@@ -106,7 +106,7 @@ node_main(struct skein_sim *sim, uint32_t number, void *arg)
     }
     if (run->options.trace)
         fprintf(run->options.trace, "node %u has stopped: %s\n", number, why);
-    return rc; /* the machine starts the node again */
+    return rc; /* the simulator restarts the node */
 }
 
 static int

@@ -22,7 +22,7 @@ struct stream {
     bool is_history;
 };
 
-/* ---- requests: after a failure, receiving fails too ---- */
+/* ---- requests (send errors are ignored, because the next receive fails too) ---- */
 
 static void
 create(struct stream *stream, int64_t id)
@@ -72,8 +72,8 @@ extend_history(struct clients *clients, const struct delivery *delivery)
         model_change(next, delivery->events[i]);
 }
 
-/* Records @events as all events of the revision @through. If the server splits a revision, it
- * therefore appears as a repeated revision. */
+/* Records @events as the complete events of the revision @through. A server that wrongly splits a
+ * revision over two responses thus fails the check that revisions increase. */
 static void
 deliver(struct stream *stream, struct watch *watch, int64_t through, Mvccpb__Event **events,
         size_t count)

@@ -35,7 +35,8 @@ draw_op(struct clients *clients, int64_t first, int64_t last, int64_t lease)
 static void
 draw_txn(struct clients *clients, struct model_txn *txn, int64_t lease)
 {
-    /* A branch must not write a key twice. Its operations are not in the order of their keys. */
+    /* Each operation of a branch gets its own range of keys, because a branch must not write a key
+     * twice. The ranges are deliberately not in key order. */
     static const int64_t ranges[MODEL_BRANCH_COUNT_MAX][2] = {{3, 5}, {0, 2}, {6, 7}};
     const struct record *record = clients->record;
     int64_t key = client_draw(0, MODEL_KEY_COUNT - 1), target = client_draw(0, 2);
@@ -193,8 +194,8 @@ draw_repetition(struct clients *clients)
 {
     const struct record *record = clients->record;
     const struct request *old = &record->requests[skein_random() % record->request_count];
-    /* Repeat only a grant that has succeeded, because the model treats a lease that is not found as
-     * ended. */
+    /* Do not renew a lease whose grant has not succeeded. The answer could be "not found", which
+     * the model would take to mean that the lease has ended. */
     if (old->kind == REQUEST_GRANT && old->outcome != OUTCOME_DONE)
         return draw_update(clients);
     /* Repeat a grant as a renewal, because a second grant would legitimately revive a lease that
@@ -283,8 +284,8 @@ workload_run(struct skein_sim *sim, uint32_t node_count, uint32_t stretch, struc
     skein_scope_join(&writers);
     come_to_rest(&clients);
     skein_scope_join(&watchers);
-    /* Record the history again, because an abandoned write may have been applied after the previous
-     * recording ended. */
+    /* Record the rest of the history, because a write whose client timed out may have been applied
+     * after the previous recording ended. */
     watcher_record_history(&clients);
     for (uint32_t i = 0; i < node_count; i++)
         skein_rpc_channel_close(clients.channels[i]);

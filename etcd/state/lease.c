@@ -29,7 +29,8 @@ etcd_lease_get(struct etcd_store *store, int64_t id, struct etcd_lease *out_leas
 int64_t
 etcd_lease_remaining_s(const struct etcd_store *store, const struct etcd_lease *lease)
 {
-    /* Some time has always passed since the renewal, even if the clock has not moved. */
+    /* Subtract the margin that write_lease added, and one more millisecond, because some time has
+     * always passed since the renewal even if the lease clock has not moved. */
     int64_t remaining_ms = lease->deadline_ms - ETCD_CLOCK_STEP_MS_MAX - store->meta.clock_ms - 1;
     return remaining_ms > 0 ? remaining_ms / 1000 : 0;
 }
@@ -37,7 +38,8 @@ etcd_lease_remaining_s(const struct etcd_store *store, const struct etcd_lease *
 static void
 write_lease(struct etcd_store *store, int64_t id, int64_t ttl_s, int64_t remaining_s)
 {
-    /* The next tick also counts time from before this command, which the lease must not lose. */
+    /* Add one clock step as a margin. The next tick advances the lease clock partly by time that
+     * passed before this command, and that must not shorten the lease. */
     int64_t deadline_ms = store->meta.clock_ms + ETCD_CLOCK_STEP_MS_MAX + remaining_s * 1000;
     etcd_put_numbers(&store->value, (int64_t[]){ttl_s, deadline_ms}, 2);
     etcd_row_put_value(store, etcd_row_numbered(ETCD_ROW_LEASE, id));
@@ -64,7 +66,8 @@ etcd_lease_first_due(struct etcd_store *store)
     return id;
 }
 
-/* A revocation cannot go on after a miss, so a dry run first asks for all its rows. */
+/* In a dry run, requests all rows that revoking the lease @id will read, so that they are fetched
+ * from disk together. The revocation itself would stop at the first row that is not in memory. */
 static void
 read_rows_of(struct etcd_store *store, int64_t id)
 {
@@ -126,7 +129,7 @@ etcd_apply_grant(struct etcd_context *context, const void *message)
     const Etcdserverpb__LeaseGrantRequest *request = message;
     struct etcd_lease lease;
     if (request->id == 0)
-        return ETCD_MALFORMED; /* the node has chosen one */
+        return ETCD_MALFORMED; /* the proposing node must have chosen an id */
     if (request->ttl > ETCD_TTL_S_MAX)
         return ETCD_TTL_TOO_LARGE;
     if (etcd_lease_get(context->store, request->id, &lease))

@@ -10,7 +10,7 @@
 #define ETCD_TTL_S_MAX INT64_C(9000000000)
 /* The most by which one tick advances the lease clock. */
 #define ETCD_CLOCK_STEP_MS_MAX 400
-/* What a lease counts toward the quota. */
+/* The number of bytes that each lease counts against the storage quota. */
 #define ETCD_LEASE_COST_BYTES 96
 
 struct etcd_lease {

@@ -110,7 +110,8 @@ etcd_command_apply(struct etcd_store *store, struct etcd_span command, int64_t t
         error = etcd_decode(&context.arena, commands[kind].type, command, &message);
     if (!error)
         error = commands[kind].apply(&context, message);
-    /* The other nodes have enough memory and execute the command, so this node cannot continue. */
+    /* Running out of memory is fatal for this node. Other nodes may have executed the command, so
+     * continuing without it would make this node's state diverge. */
     if (context.arena.failed)
         etcd_store_fail(store, -SKEIN_ENOMEM);
     etcd_context_deinit(&context);
@@ -124,8 +125,9 @@ etcd_command_apply(struct etcd_store *store, struct etcd_span command, int64_t t
     return error;
 }
 
-/* Limits the size of a reply here, because skein_reply_put cannot fail. A node estimated each
- * response before it proposed the command, but the state may have grown since. */
+/* Returns a pool that limits the size of a reply to a command of the log entry @index. The limit is
+ * enforced here because skein_reply_put cannot fail. The proposing node has estimated the reply's
+ * size, but the state may have grown since. */
 static struct etcd_pool
 pool_for_reply(struct etcd_store *store, uint64_t index)
 {
@@ -145,8 +147,8 @@ apply(void *machine, const struct skein_command *command, struct skein_reply *re
     struct etcd_store *store = machine;
     struct etcd_pool pool = pool_for_reply(store, command->index);
     struct etcd_buffer out = {.pool = &pool};
-    /* No rule depends on the edition yet. This call tells the library that the state machine is
-     * aware of editions. */
+    /* The result is ignored, because no command's behaviour depends on the edition yet. The call
+     * itself tells the library that this state machine is aware of editions. */
     (void)skein_command_edition();
     enum etcd_error error =
         etcd_command_apply(store, (struct etcd_span){command->data, command->count},

@@ -25,7 +25,7 @@ etcd_store_snapshot(const struct etcd_store *store, struct etcd_store *out_snaps
 struct dry_run {
     etcd_step_fn *step;
     const void *arg;
-    struct etcd_meta first, meta; /* before all steps, and before the next */
+    struct etcd_meta first, meta; /* the state before the first step, and before the next step */
 };
 
 static void
@@ -217,8 +217,8 @@ key_of(struct etcd_store *store, const struct etcd_row *row)
     size_t name_bytes = row->name.count;
     if (name_bytes == 0)
         return (struct etcd_span){row->head, row->head_bytes};
-    /* Cut like this, an overlong name still equals no stored one, and keeps its place among them.
-     */
+    /* Truncate an overlong name to one byte more than the limit. It then still matches no stored
+     * name, and sorts among the stored names as the full name would. */
     if (name_bytes > ETCD_KEY_BYTES_MAX)
         name_bytes = ETCD_KEY_BYTES_MAX + 1;
     store->key.count = 0;

@@ -8,26 +8,27 @@
 /*
  * The replicated state, as rows of a table (docs/design/0070-etcd.md), or a snapshot of it.
  *
- * A storage error is latched in `failure`, and from then on every row seems absent. So check
+ * The first storage error is kept in `failure`, and from then on every row seems absent. So check
  * etcd_store_error before using a result. The node does that after each command.
  */
 
-/* It is stored field by field, so new fields go at the end. */
+/* The store's counters and settings. They are saved in this order, so new fields go at the end. */
 struct etcd_meta {
-    int64_t cluster_id, time_ms; /* of the last command */
+    int64_t cluster_id, time_ms; /* time_ms is the log time of the last command */
     int64_t revision;
     int64_t compacted; /* new reads and watches may not begin below this */
     int64_t floor;     /* the history is complete from here on; at most `compacted` */
     int64_t sweep_revision, sweep_step; /* the next change for etcd_history_sweep */
     int64_t origin; /* the revision of the last import or restore, which has no events */
     int64_t is_importing;
-    int64_t key_count, lease_count, change_count; /* the last is of all time */
-    int64_t live_bytes;                           /* of current pairs and leases */
-    int64_t history_bytes;                        /* of replaced pairs and deletions */
+    int64_t key_count, lease_count, change_count; /* change_count never decreases */
+    int64_t live_bytes;                           /* the size of the current pairs and leases */
+    int64_t history_bytes;                        /* the size of old versions and deletions */
     int64_t quota_bytes;
-    int64_t wanted_bytes; /* by the last write that the quota refused, until there is such room */
-    int64_t alarms;       /* a bit for each AlarmType that an operator has raised */
-    int64_t clock_ms;     /* the lease clock */
+    /* The bytes that the last write refused by the quota needed. It returns to 0 once they fit. */
+    int64_t wanted_bytes;
+    int64_t alarms;   /* a bit for each AlarmType that an operator has raised */
+    int64_t clock_ms; /* the lease clock */
     int64_t auth_enabled, auth_revision;
 };
 
@@ -42,19 +43,20 @@ struct etcd_observer {
 struct etcd_store {
     struct skein_table *table;
     struct etcd_meta meta;
-    uint32_t step_count; /* changes so far of the revision that is being made */
+    uint32_t step_count; /* the number of changes so far in the unfinished revision */
     int failure;
-    bool is_snapshot; /* its reads may suspend */
+    bool is_snapshot; /* this is a read-only snapshot, whose reads may suspend */
     bool is_on_disk;
     bool is_dry_run, has_missed;
     uint32_t read_count;
     struct etcd_observer observer;
-    /* The large replies of one log entry may take bytes_max together; 0: any amount. */
+    /* Tracks the total size of the large replies to the log entry `index`. `bytes_max` limits that
+     * total, and 0 means no limit. */
     struct {
         size_t bytes_max, bytes;
         uint64_t index;
     } replies;
-    struct etcd_buffer key, value; /* of the row that is being looked up or written */
+    struct etcd_buffer key, value; /* buffers for the row that is being read or written */
 };
 
 enum etcd_row_kind {
@@ -107,11 +109,13 @@ enum etcd_error etcd_store_error(const struct etcd_store *store, enum etcd_error
 typedef void etcd_step_fn(struct etcd_store *scratch, const void *arg, size_t index);
 void etcd_store_dry_run(struct etcd_store *store, etcd_step_fn *step, const void *arg,
                         size_t count);
-/* etcd_store_skip_miss - in a dry run, go on after a row that was not in memory, so that the next
- * ones are fetched with it. What follows must not depend on that row. */
+/* etcd_store_skip_miss - in a dry run, clear the failure from a row that was not in memory, so that
+ * the run can request more rows and all are fetched together. The caller must not depend on the
+ * missing row. */
 void etcd_store_skip_miss(struct etcd_store *store);
 
-/* etcd_store_pace - in a snapshot, yield now and then, and fail if the call was given up. */
+/* etcd_store_pace - in a snapshot, yield now and then, and fail the store if the fiber is
+ * cancelled. */
 void etcd_store_pace(struct etcd_store *store);
 
 /* `meta` is written to its row only before the table is saved or persisted. */
@@ -120,7 +124,7 @@ void etcd_store_read_meta(struct etcd_store *store);
 
 /* etcd_store_admit - ETCD_NO_SPACE unless the live data may grow by @bytes. */
 enum etcd_error etcd_store_admit(struct etcd_store *store, int64_t bytes);
-/* etcd_store_raise - skip to @revision, and make all before it unavailable. */
+/* etcd_store_raise - jump forward to @revision, and treat all earlier revisions as compacted. */
 void etcd_store_raise(struct etcd_store *store, int64_t revision);
 
 /* etcd_row_get - if it returns true, release @out_value with skein_bytes_unref. */
@@ -130,7 +134,7 @@ void etcd_row_put(struct etcd_store *store, struct etcd_row row, struct etcd_spa
 void etcd_row_put_value(struct etcd_store *store, struct etcd_row row);
 bool etcd_row_remove(struct etcd_store *store, struct etcd_row row);
 
-/* Values that begin with varints. Malformed ones fail the store. */
+/* These write and read a sequence of varints. Malformed input sets the store's failure. */
 void etcd_put_numbers(struct etcd_buffer *out, const int64_t *numbers, size_t count);
 bool etcd_take_numbers(struct etcd_store *store, struct etcd_span *in, int64_t *out_numbers,
                        size_t count);
@@ -141,7 +145,8 @@ etcd_span_of_bytes(struct skein_bytes bytes)
     return (struct etcd_span){bytes.data, bytes.count};
 }
 
-/* A walk over rows in order. Except in a snapshot, it must seek after a change or a suspension. */
+/* An iterator over rows in key order. Unless the store is a snapshot, the caller must call
+ * etcd_rows_seek after changing the table or suspending. */
 struct etcd_rows {
     struct etcd_store *store;
     struct skein_table_cursor *cursor;
@@ -149,7 +154,8 @@ struct etcd_rows {
     struct etcd_span key, value; /* of the current row; the key is without the prefix */
 };
 
-/* etcd_rows_open - walk the rows that begin with the head of @prefix, from its name on. */
+/* etcd_rows_open - iterate over the rows whose keys begin with prefix.head, starting at
+ * prefix.name. */
 void etcd_rows_open(struct etcd_rows *rows, struct etcd_store *store, struct etcd_row prefix);
 void etcd_rows_seek(struct etcd_rows *rows, struct etcd_row row);
 bool etcd_rows_next(struct etcd_rows *rows);

@@ -10,7 +10,7 @@
 #define RESTORE_REVISIONS INT64_C(1000000000)
 #define RESTORE_REVISIONS_PER_MS 1000
 #define EXPIRY_COUNT_MAX 1000
-/* It leaves room to count on. */
+/* The highest revision or version that may be imported. Later increments then cannot overflow. */
 #define IMPORTED_NUMBER_MAX (INT64_MAX / 2)
 
 enum etcd_error
@@ -183,7 +183,8 @@ etcd_apply_import(struct etcd_context *context, const void *message)
     }
     for (size_t i = 0; i < request->n_kvs; i++) {
         const Mvccpb__KeyValue *pair = request->kvs[i];
-        /* Several keys may have one revision, so each gets a step of its own. */
+        /* A change's position is a revision and a step. Several imported keys may share a revision,
+         * so the running change_count serves as a unique step. */
         struct etcd_change change = {.at = {pair->mod_revision, meta->change_count},
                                      .create_revision = pair->create_revision,
                                      .version = pair->version,

@@ -71,7 +71,7 @@ static const struct {
     [ETCD_TOO_COSTLY] = {SKEIN_RPC_RESOURCE_EXHAUSTED,
                          "skein-etcd: the request was not executed, because its changes or its "
                          "response exceed what this node's memory limit allows; divide it"},
-    /* Clients repeat a read after this code, and resume their watches. */
+    /* The code is UNAVAILABLE so that clients retry their reads and resume their watches. */
     [ETCD_MEMORY_IN_USE] = {SKEIN_RPC_UNAVAILABLE,
                             "skein-etcd: other calls use this node's memory; try again"},
     [ETCD_WITNESS] = {SKEIN_RPC_UNAVAILABLE,

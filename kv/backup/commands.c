@@ -125,7 +125,8 @@ kv_commands_of_small(struct keyspace *keys, struct kv_arg key, struct kv_command
     return is_small;
 }
 
-/* The last part comes first, so that the string is allocated once. */
+/* Writes a large string with a series of SETRANGE commands. The last part is sent first, so that
+ * the server allocates the full length only once. */
 static void
 put_parts(struct builder *builder, struct kv_arg string)
 {
@@ -279,8 +280,8 @@ put_placeholders(struct builder *builder, const struct placeholders *placeholder
     return next;
 }
 
-/* Placeholders before the first real entry are trimmed and not deleted, because XSETID cannot
- * reset the highest deleted id to 0-0. */
+/* Removes the placeholder entries. Those before the first real entry are removed with XTRIM,
+ * because XDEL would raise the stream's highest deleted id, which XSETID cannot reset to 0-0. */
 static void
 remove_placeholders(struct builder *builder, struct kv_stream *stream,
                     const struct placeholders *placeholders)
@@ -438,7 +439,8 @@ put_stream(struct builder *builder, struct keyspace *keys)
     struct placeholders placeholders = find_placeholders(&stream);
     put_entries(builder, &stream, &placeholders);
     struct stream_range range = kv_stream_groups(&stream);
-    /* The counters are raised temporarily to cover the placeholders and the groups' read counts. */
+    /* Raise the stream's last id and entry count to their maxima for now, so that they are not
+     * below any placeholder or any group's read count. The true values are set at the end. */
     if (placeholders.count > 0 || range.count > 0)
         put_counters(builder, &stream, STREAM_ID_MAX, INT64_MAX);
     kv_tree_at(&cursor, &stream.object, range.first);

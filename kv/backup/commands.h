@@ -17,10 +17,10 @@ struct kv_command_sink {
     bool leaves_expiry;        /* kv_commands_of_large: the caller sets the key's expiry */
 };
 
-/* An undo signs the commands with which it overwrites keys, so that the next undo does not take
- * them for a mistake. The signature is the spelling of the name, as in "sET", which a server
- * ignores and the log keeps. So it is in the same entry as the write, even if the tool is killed.
- */
+/* kv_command_is_signed - whether a command was sent by the tool that undoes mistaken writes. The
+ * tool signs its commands so that a later undo does not take them for mistakes. The signature is
+ * the letter case of the name, as in "sET", which a server ignores but the log keeps. It is thus
+ * logged atomically with the write, even if the tool is killed. */
 static inline bool
 kv_command_is_signed(struct kv_arg name)
 {

@@ -26,7 +26,8 @@ struct kv_export {
     /* Receives the next bytes of the file, and may suspend. While a partition is being fetched, it
      * is called with zero bytes about once a second. An error ends the export. */
     int (*write)(struct kv_export *export, const void *data, size_t count);
-    bool is_stale; /* take each partition as its best replica has it, without a leader or a lock */
+    /* Read each partition from its most up-to-date replica, without needing a leader or a lock. */
+    bool is_stale;
 };
 
 /* kv_export_run - write the whole file. Suspends. **Returns** 0, or an error with @out_why. What
@@ -41,8 +42,8 @@ int kv_export_backup(struct partition_shard *shard, uint64_t timeout_ns, struct 
 
 extern const struct transfer_source_ops kv_source_ops;
 
-/* The parts that a source can write. The registry is never combined with another part, and comes
- * from the root's first Raft group. */
+/* The kinds of data that a node can be asked to export. The registry is always requested alone, and
+ * comes from the root's first Raft group. */
 enum kv_source_part {
     KV_SOURCE_KEYS = 1,
     KV_SOURCE_FUNCTIONS = 2,

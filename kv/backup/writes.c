@@ -33,7 +33,8 @@ struct watching {
     bool is_reported;           /* whether the visitor is told of that command's writes */
     uint32_t position;          /* the position of the batch's next command */
 
-    /* The write that is running. Its earlier state is in `view`, or else in `only_before`. */
+    /* The write that is being applied. The state before it is in `view`, or in `only_before` if the
+     * write touches a single key and no view was opened. */
     bool is_open;
     struct kv_write write;
     const char *running_name;
@@ -205,8 +206,9 @@ end_write(struct watching *watching)
     kv_keyspace_deinit(&watching->view);
 }
 
-/* @only_key is the only key that the write can touch, or NULL. A view would also work for a
- * single key, but the table would then copy a large value for each small change. */
+/* Saves the state before a write. If the write can touch only one key, @only_key is that key, and
+ * otherwise NULL. Saving just that key's checksum avoids opening a view, which would make the table
+ * copy a large value for each small change. */
 static void
 begin_write(struct watching *watching, const struct kv_arg *only_key, uint8_t db, bool is_multi)
 {
@@ -248,8 +250,8 @@ name_of(const struct kv_command *command, const struct kv_arg *argv)
         return "script";
     if (!is_internal(argv[0], KV_INTERNAL_INSTALL))
         return command->name;
-    /* The name is generic, because a transaction's coordinator has run the commands, and the log
-     * has only their results. */
+    /* A transaction's write is reported only as "del" or "write". The original command is unknown,
+     * because the coordinator ran it and the log has only its result. */
     return is_internal(argv[1], KV_INSTALL_DELETE) ? "del" : "write";
 }
 

@@ -68,7 +68,8 @@ struct kv_write_visitor {
     /* Optional. @by_slot has the final keyspace of each slot. A failure fills @out_why. */
     int (*on_end)(struct kv_write_visitor *visitor, struct keyspace *const *by_slot,
                   char out_why[512]);
-    /* Results: all writes in the `seen` span were reported, except in the gap (struct replay). */
+    /* Set by the replay: the time span whose writes were all reported, and a gap within that span
+     * whose writes may be missing (see struct replay). */
     uint64_t seen_from_ms, seen_until_ms, gap_from_ms, gap_until_ms;
 };
 

@@ -49,7 +49,7 @@ enum kv_reach {
     KV_REACH_CURSOR,   /* as many as COUNT says */
     KV_REACH_KEYSPACE, /* all keys */
     KV_REACH_EXPIRED,  /* the expired keys that are not counted yet */
-    KV_REACH_ANY_KEY,  /* keys, until one is neither expired nor hidden from the user */
+    KV_REACH_ANY_KEY,  /* keys until it finds an unexpired key that the user may see */
     KV_REACH_PRODUCT,  /* the lengths of two strings, multiplied */
     KV_REACH_SKETCHES, /* the registers of each key */
     KV_REACH_UNREAD,   /* the entries of streams after the given ids */
@@ -111,7 +111,8 @@ enum kv_blocks {
     KV_BLOCKS_GROUP, /* as KV_BLOCKS_READ, but only one consumer of each group gets the entry */
 };
 
-/* What a LOCAL command needs that a witness lacks (kv/server/conn/conn_witness.c). */
+/* What a LOCAL command needs from its node. A witness, which votes but stores no data, lacks these
+ * things (kv/server/conn/conn_witness.c). */
 enum kv_needs {
     KV_NEEDS_NOTHING,
     KV_NEEDS_DATA,
@@ -165,7 +166,7 @@ struct kv_command {
     bool brief;      /* short reply, except for some SETs (kv_command_replies_briefly) */
     uint8_t revised; /* the last edition that changed its behaviour (kv/compat/commands.h), or 0 */
     bool has_new_options;   /* a later edition has added syntax to the command */
-    bool script;            /* it runs Lua, or replaces such a command (kv/machine/scripting.h) */
+    bool script;            /* it runs Lua, or carries a script's effects (scripting.h) */
     bool publishes;         /* it publishes a message (kv/machine/publish.h) */
     bool internal;          /* only nodes use it, and it runs even where nobody waits for a reply */
     bool lists_keys;        /* its reply names keys that are not among its arguments */
@@ -173,9 +174,9 @@ struct kv_command {
     bool manages_functions; /* the command is FUNCTION */
     bool of_patterns;       /* it subscribes to patterns, or unsubscribes from them */
     bool wakes;             /* it can make data available to a blocked client */
-    /* The next five fields are for LOCAL commands. A passive command does not end its pipeline's
-     * turn: it never suspends, and neither sees the data nor changes how earlier replies are
-     * sent. */
+    /* The next five fields are for LOCAL commands. A passive command can be answered without first
+     * submitting the commands that were pipelined before it. It never suspends, does not read the
+     * data, and does not change how earlier replies are sent. */
     bool passive;
     bool any_shard;                  /* it needs nothing that only shard 0 has */
     bool for_subscribers;            /* a subscriber may send it in RESP2 */

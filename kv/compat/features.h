@@ -49,10 +49,10 @@ bool kv_conn_refuse_without(struct kv_conn *conn, enum kv_feature feature);
 /* kv_replica_has - whether one Raft group has @feature, as of its last applied entry. */
 bool kv_replica_has(const struct replica *replica, enum kv_feature feature);
 
-/* kv_compat_session_form - encode a session's @batch in its first form (@form 0) or its next
- * form, or return false if there is no further form. Several forms exist because the checksum of
- * 0.3.0 covers the user's rules, and a write may be sent before an upgrade and retried after it.
- * Suspends. */
+/* kv_compat_session_form - prepare a session's @batch for the first attempt (@form 0), or switch it
+ * to another edition for a further attempt. Returns false if no edition is left to try. A retried
+ * write must have the checksum of the original, which may have been sent before an upgrade, and
+ * release 0.3.0 includes the user's rules in that checksum. Suspends. */
 bool kv_compat_session_form(struct kv_conn *conn, struct wire_writer *batch, uint32_t form);
 
 /* kv_compat_start_versions - unless @part is known to record key versions already, turn @batch into

@@ -36,7 +36,8 @@ name_command(void *arg, const struct command_summary *summary)
         snprintf(record->command, sizeof record->command, "%s", summary->name);
 }
 
-/* The job runs outside the driver, so it must name its command for a crash record itself. */
+/* Fills in a crash record with the job's command. The driver does this for other commands, but a
+ * job runs in its own fiber. */
 static void
 describe_job(const void *subject, struct crash_record *record)
 {
@@ -60,7 +61,8 @@ query(struct job *job)
     return rc;
 }
 
-/* After a fence the replica may already have dropped keys that the read is about. */
+/* Runs the read. It fails with -SKEIN_EMOVED if the partition's key range has changed since the
+ * read was routed, because the replica may already have dropped the requested keys. */
 static void
 run_job(void *arg)
 {
@@ -91,7 +93,8 @@ await_freshness(const struct replica_call *call, uint64_t deadline_ns)
     kv_batch_begin(&out, &reader.limits);
     empty.command = bytes_copy(out.data, out.count);
     wire_writer_deinit(&out);
-    /* REPLICA_FOLLOWER is linearizable too, and is answered by the local replica. */
+    /* Submit an empty read, which returns once the local replica is fresh enough. REPLICA_FOLLOWER
+     * makes the local replica answer, and is still linearizable. */
     empty.level = call->level == REPLICA_STALE ? REPLICA_STALE : REPLICA_FOLLOWER;
     empty.prefers_local = false;
     replica_submit_all(&empty, 1, deadline_ns);
@@ -127,7 +130,8 @@ run_aside(void (*run)(void *job), struct job *job)
     return rc;
 }
 
-/* A short read that only needed data from the disk must not wait behind the long reads. */
+/* Fetches the read's data from the disk, and returns whether the read is short once that data is in
+ * memory. Such a read must not queue behind the long reads. */
 static bool
 proves_short(const struct replica_call *call)
 {

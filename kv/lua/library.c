@@ -102,7 +102,8 @@ take_flags(lua_State *state, int index)
     return flags;
 }
 
-/* Turns the one table of named arguments into the fields of a record, on the stack. */
+/* Handles redis.register_function{...} with named arguments: replaces the table on the stack by its
+ * values, in the order of enum field. */
 static void
 scatter_arguments(lua_State *state)
 {
@@ -161,7 +162,8 @@ vm_register_function(lua_State *state)
     return 0;
 }
 
-/* KEYS and ARGV belong to EVAL. */
+/* Clears the globals KEYS and ARGV, which only EVAL scripts have, so that a library cannot see
+ * those of an earlier script. */
 static void
 clear_arguments(lua_State *state)
 {
@@ -178,7 +180,8 @@ push_library(lua_State *state, struct kv_arg code)
 {
     struct kv_lua *vm = vm_of(state);
     size_t skipped = vm_first_line(code).count;
-    /* A silent run is a dry run, which must not change the library's local variables. */
+    /* A dry run (is_silent) uses a separate copy of the library, so that it does not change the
+     * local variables of the real copy. */
     enum vm_slot cache = vm->run->is_silent ? VM_DRY_RUN_CACHE : VM_CACHE;
     clear_arguments(state);
     vm_cache_find(state, cache, code);

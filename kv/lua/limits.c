@@ -6,8 +6,8 @@
  *   abandoned   Lua is left wherever it is, and its state is dropped (vm_abandon). This is for a
  *               lack of memory, for an error that Lua cannot catch, and for preempted code.
  *
- * Preemption (core/sched/preempt.h) covers what neither hook nor charges see: one instruction or
- * one call of stock Lua that takes long, such as a look-up among strings with the same hash.
+ * Preemption (core/sched/preempt.h) stops work during which neither the hook nor vm_charge runs: a
+ * single slow instruction or call of stock Lua, such as a look-up among strings with the same hash.
  *
  * Invariant: while preemption is allowed, nothing calls malloc or anything outside the interpreter.
  */
@@ -18,13 +18,14 @@
 #include "kv/command/command.h"
 #include "kv/lua/vm_internal.h"
 
-/* The frames of on_own_stack, which never returns. */
+/* The stack space that on_own_stack still occupies after a normal run, because it never returns. */
 #define STACK_ENTRY_BYTES 2048
 #define HOOK_STEPS 100
 #define CLOCK_STEPS 4096u
 #define ARGUMENT_STEP_BYTES 4u
 #define CACHE_BYTES_MAX ((size_t)4 << 20)
-/* Of an error from outside a script's own code, which may quote any part of its text. */
+/* The size limit of an error message that arises outside a script's own code. Such a message may
+ * quote any part of the script's text. */
 #define ERROR_BYTES_MAX ((size_t)64 << 10)
 
 #define PAUSE_NS UINT64_C(10000000)
@@ -59,7 +60,8 @@ on_panic(lua_State *state)
     vm_abandon(vm_of(state), "the interpreter failed");
 }
 
-/* Sets abort_reason if the time is up, or if the script is killed during the pause that is due. */
+/* Checks the run's deadline, and lets other fibers run if a pause is due. Sets abort_reason if the
+ * deadline has passed, or if the script is killed during the pause. */
 static void
 read_clock(struct kv_lua *vm)
 {
@@ -71,7 +73,7 @@ read_clock(struct kv_lua *vm)
         vm->abort_reason = "it ran for too long";
         run->late = true;
     }
-    /* vm_enter makes the pause, on the fiber's own stack. */
+    /* To pause, switch back to run_entry, which calls run->pause on the fiber's own stack. */
     if (run->pause && !vm->abort_reason &&
         (now_ns >= vm->pause_ns || run->steps >= vm->pause_steps))
         context_switch(&vm->entry->own, &vm->entry->caller, false);
@@ -93,7 +95,7 @@ vm_on_preemption(void *owner)
 {
     struct kv_lua *vm = owner;
     vm_abandon_if_late(vm);
-    vm->preempt->has_checked = false; /* the next tick may find the same instruction */
+    vm->preempt->has_checked = false; /* so that the next tick preempts a stuck script again */
 }
 
 static void
@@ -166,7 +168,7 @@ kv_lua_close(struct kv_lua *vm)
     mem_free(vm);
 }
 
-/* The run that happens to need a new state pays no steps for it. */
+/* Creates the Lua state. The steps that this takes are not charged to the current run. */
 static void
 open_state(struct kv_lua *vm)
 {
@@ -215,7 +217,7 @@ begin_run(struct kv_lua *vm, struct kv_lua_run *run)
     vm->calls_resp3 = vm->loading = false;
     vm->name = (struct kv_arg){0};
     vm->json = vm_json_defaults;
-    struct prng mixer; /* consecutive runs have consecutive seeds */
+    struct prng mixer; /* scrambles the seed, because runs have consecutive seeds */
     prng_init(&mixer, run->seed);
     vm->random = prng_next(&mixer);
     vm_heap_begin(vm);
@@ -273,14 +275,15 @@ vm_enter(struct kv_lua *vm, struct kv_lua_run *run, lua_CFunction body, void *ar
     skein_assert(!vm->preempt || !vm->preempt->handler);
     run->aborted |= vm->abort_reason != NULL;
     bool ok = entry.state == ENTRY_RETURNED && !vm->abort_reason;
-    /* First, so that there is memory for the reply. */
+    /* Free an abandoned interpreter before building the reply, which may need its memory. */
     if (entry.state == ENTRY_ABANDONED)
         drop_state(vm);
     if (!ok) {
         run->out->count = begin;
         reply_failure(vm, entry.error);
     }
-    /* This is quicker than collecting the garbage, and also frees what libraries have kept. */
+    /* Drop an interpreter that has grown large. That is quicker than collecting its garbage, and
+     * also frees the data that function libraries still reference. */
     if (vm->cached_bytes > CACHE_BYTES_MAX || vm_heap_is_large(vm))
         drop_state(vm);
     vm_heap_end(vm);

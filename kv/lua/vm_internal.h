@@ -21,12 +21,12 @@
  * all together. */
 #define VM_STACK_BYTES ((size_t)2 << 20)
 
-/* Fixed places in the registry. */
+/* Fixed indexes in Lua's registry. */
 enum vm_slot {
     VM_GLOBALS = 1,   /* the table behind the read-only _G */
-    VM_READ_ONLY,     /* each read-only proxy to the table behind it */
-    VM_CACHE,         /* script text to its function, and library code to its functions */
-    VM_DRY_RUN_CACHE, /* library code to the copies of its functions that dry runs call */
+    VM_READ_ONLY,     /* maps each read-only proxy to the table behind it */
+    VM_CACHE,         /* maps script text or library code to its compiled functions */
+    VM_DRY_RUN_CACHE, /* maps library code to separate copies of its functions, for dry runs */
     VM_LOADING        /* the functions of the library being loaded, or nil */
 };
 
@@ -38,9 +38,10 @@ struct vm_json_settings {
 
 struct vm_heap {
     struct skein_list blocks;
-    size_t bytes, block_count; /* as Lua has asked for them */
+    size_t bytes, block_count; /* the totals of Lua's live allocations */
     struct kv_lua_pool *pool;  /* NULL: the node has no memory limit */
-    /* The footprint that the current run may have without the pool, and by its grants. */
+    /* The current run may use free_bytes of memory without asking the pool, plus the granted_bytes
+     * that it has reserved from the pool. */
     size_t free_bytes, granted_bytes;
 };
 
@@ -59,7 +60,7 @@ struct kv_lua {
     struct vm_entry *entry;
     struct preempt *preempt; /* may be NULL */
     uint64_t begun_ns;
-    uint64_t pause_ns, pause_steps; /* the next pause is due at either */
+    uint64_t pause_ns, pause_steps; /* the next pause is due at this time or step count */
     uint64_t clock_steps;           /* the clock is read again at this step */
     bool calls_resp3;               /* redis.setresp(3) */
     bool loading;                   /* a library's top level is running */
@@ -72,9 +73,10 @@ struct kv_lua {
 
 struct kv_lua *vm_of(lua_State *state);
 
-/* vm_abandon - end the run at once, for @reason unless it has one already. */
+/* vm_abandon - end the run at once. @reason becomes its abort_reason, unless one is already set. */
 _Noreturn void vm_abandon(struct kv_lua *vm, const char *reason);
-/* vm_abandon_if_late - vm_check_time, where no Lua error may be raised. */
+/* vm_abandon_if_late - like vm_check_time, but abandon the run instead of raising a Lua error. Use
+ * it where no Lua error may be raised. */
 void vm_abandon_if_late(struct kv_lua *vm);
 void vm_on_preemption(void *vm);
 
@@ -96,20 +98,21 @@ vm_forbid_preemption(struct kv_lua *vm)
  * @buffer. Both abandon the run if there is no memory. */
 void *vm_allocate(void *vm, void *data, size_t old_bytes, size_t bytes);
 void vm_reserve(struct kv_lua *vm, struct wire_writer *buffer, size_t count);
-/* vm_heap_begin, vm_heap_end - around each run. */
+/* vm_heap_begin, vm_heap_end - call these before and after each run. */
 void vm_heap_begin(struct kv_lua *vm);
 void vm_heap_end(struct kv_lua *vm);
-/* vm_heap_is_large - whether it is more than an idle interpreter may keep. */
+/* vm_heap_is_large - whether the heap is larger than an idle interpreter may keep. */
 bool vm_heap_is_large(const struct kv_lua *vm);
 /* vm_heap_free - free every block, whatever state Lua is in. */
 void vm_heap_free(struct kv_lua *vm);
 
 /* vm_charge - account for @steps of work. Raises an error once the run has hit a limit. */
 void vm_charge(lua_State *state, uint64_t steps);
-/* vm_charge_arguments - for reading every string among the arguments, as a conversion to a number
- * does. One long string can be given thousands of times. */
+/* vm_charge_arguments - charge steps for the length of every string argument. Converting a string
+ * to a number reads all of it, and one long string can be passed thousands of times. */
 void vm_charge_arguments(lua_State *state);
-/* vm_check_time - vm_charge, after work that no steps measure. */
+/* vm_check_time - read the clock, and raise an error if the run has hit a limit. Call it after work
+ * that is not charged as steps. */
 void vm_check_time(lua_State *state);
 /* vm_put - append to vm->text, and charge for it. vm_push_text pops everything from @begin on into
  * a Lua string. */
@@ -140,7 +143,8 @@ struct kv_arg vm_next_word(struct kv_arg *line, const char *separators);
 bool vm_is(struct kv_arg arg, const char *text);
 /* vm_flag - the kv_lua_flag of that name, or 0. */
 uint32_t vm_flag(struct kv_arg name);
-/* vm_obey_flags - of a function, or of a script that declares any. Fails if it may not run. */
+/* vm_obey_flags - apply the flags that a function or script declares, such as no-writes, to the
+ * current run. Raises an error if it may not run with those flags. */
 void vm_obey_flags(lua_State *state, uint32_t flags);
 
 /* sandbox.c: create the globals. */

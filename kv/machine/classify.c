@@ -112,8 +112,8 @@ may_overflow_by_bound(struct machine *machine, struct bytes batch)
                                   kv_bound_by_keys(&machine->keys, &machine->pending, batch));
 }
 
-/* Returns the answer of @guard. If that would need the disk, it assumes true, because a needless
- * trial run costs less than blocking: a trial's data is read ahead. */
+/* Returns the answer of @guard, or true if answering would have to read the disk. A needless trial
+ * run costs less than blocking here, because a trial's data is read ahead. */
 static bool
 ask(struct machine *machine, bool (*guard)(struct machine *, struct bytes), struct bytes batch)
 {
@@ -140,8 +140,9 @@ may_exceed_limits(struct machine *machine, struct bytes batch, const struct trai
                traits->markers.is_strict ? may_overflow_by_bound : may_overflow_by_estimate, batch);
 }
 
-/* The guards for memory and time judge the applied state. That is close enough for a strict batch
- * only if no pending write has put a large value under one of its keys. */
+/* Returns whether a strict batch needs a trial run because the guards cannot be trusted for it. The
+ * guards for memory and time see only the applied state, and so miss any large value that a pending
+ * write puts under one of the batch's keys. */
 static bool
 is_uncertain(const struct machine *machine, const struct traits *traits)
 {
@@ -164,7 +165,8 @@ kv_machine_classify(void *opaque, struct bytes batch, uint16_t edition,
         machine->pending =
             (struct kv_pending_writes){.is_unknown = preceding == REPLICA_AFTER_UNKNOWN};
     if (!survey(batch, &machine->pending, &traits)) {
-        /* The batch may stand for the commit of a transaction. */
+        /* A command that is not a valid batch may be a transaction's commit, with unknown
+         * writes. */
         machine->pending.is_unknown = true;
         return 0;
     }

@@ -16,11 +16,11 @@
 /* A pass of a dry run ends once its commands' estimated times add up to more than this. A leader
  * refuses a batch that takes longer than a script may, and the factor allows for overestimates. */
 #define EXPECTED_US_MAX (2 * KV_LUA_TIME_NS_MAX / 1000)
-/* A read that is estimated to take longer gets no dry run, because its view reads ahead by
- * itself. */
+/* A read outside the driver gets no dry run if its estimated time exceeds this, because the table
+ * view on which it runs reads ahead by itself. */
 #define ASIDE_US_MAX 2000u
-/* This is enough for a script to visit some 100,000 keys. The script's time in Lua is bounded by
- * the quick time limit. */
+/* The step limit of a script in a dry run, which is enough to visit some 100,000 keys. The script's
+ * time in Lua is limited separately, by KV_SCRIPT_QUICK_NS. */
 #define SCRIPT_STEPS_MAX (4 * KV_SCRIPT_QUICK_STEPS)
 
 struct dry_run {
@@ -41,8 +41,8 @@ struct dry_run {
     struct pass {
         uint64_t overlay_bytes_max, expected_us;
         size_t command_count;
-        /* Whether expiry or garbage collection has needed a page that is not in memory. They would
-         * then miss the same pages in each further batch. */
+        /* Set once expiry or garbage collection has needed a page that is not in memory. That work
+         * is then skipped for the rest of the pass, because it would miss the same page again. */
         bool expiry_has_missed, garbage_has_missed;
         bool is_over;
     } pass;
@@ -204,10 +204,11 @@ run_commands(struct dry_run *dry_run, struct kv_batch_reader *reader, struct kv_
         begin_step(dry_run);
         run_command(dry_run, exec, argc);
         bool has_succeeded = end_step(dry_run);
-        /* Queries never stop early, so that each query has the same number in every pass. */
+        /* Only a successful step of a write batch may stop the batch. A query always runs to its
+         * end, so that its commands have the same indexes in `done` in every pass. */
         exec->stopped &= has_succeeded && writes(dry_run);
-        /* A random read is repeated in every pass, because its choice depends on the reads before
-         * it. */
+        /* Later passes skip a read that has succeeded, unless it has used random numbers. Which
+         * numbers such a read gets depends on the reads before it. */
         dry_run->done.data[number] =
             has_succeeded && !writes(dry_run) && exec->keys->drawn == dry_run->before.drawn;
     }

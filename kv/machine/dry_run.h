@@ -11,9 +11,9 @@
  * Such a dry run (kv_dry_run) changes nothing, reports nothing, and ignores its failures.
  */
 
-/* kv_warm_named_keys - read the rows of the keys that these batches name. A dry run or a view
- * would find the keys of one command only one after another, and so would read their neighbours
- * ahead in vain. The table must be cold. Suspends. */
+/* kv_warm_named_keys - fetch the rows of all keys that these batches name, together. Without this,
+ * a dry run or a view would discover a command's keys one at a time, and would needlessly read
+ * ahead around each. The table must be cold. Suspends. */
 void kv_warm_named_keys(struct machine *machine, const struct bytes *batches, size_t count);
 /* kv_dry_run - make a dry run of the batches that the driver is about to run. Suspends. */
 void kv_dry_run(struct machine *machine, const struct upcoming *upcoming);

@@ -13,7 +13,8 @@
  *   KV_INTERNAL_EVICT   u8 policy, key ...    ->  the number of keys removed
  */
 
-/* These numbers are in the log. The odd ones choose only among keys with an expiry. */
+/* These numbers are stored in the log. The VOLATILE policies, which have the odd numbers, evict
+ * only keys with an expiry. */
 enum kv_evict_policy {
     KV_EVICT_NONE,
     KV_EVICT_VOLATILE_LRU,
@@ -32,14 +33,14 @@ const char *kv_evict_policy_name(enum kv_evict_policy policy);
 
 /* kv_usage_track - record on this node what @policy needs to know about the use of keys. */
 void kv_usage_track(struct keyspace *keys, enum kv_evict_policy policy);
-/* kv_usage_touch - @key is being used. keys->usage is not NULL. */
+/* kv_usage_touch - record a use of @key. keys->usage must not be NULL. */
 void kv_usage_touch(struct keyspace *keys, struct kv_arg key);
-/* kv_usage_record - from now on, also append a record of each use to @usage_records; NULL ends
- * that. A mark is the low 32 bits of the key's hash. keys->usage is not NULL. */
+/* kv_usage_record - from now on, also append the low 32 bits of each used key's hash to
+ * @usage_records. Pass NULL to stop. keys->usage must not be NULL. */
 void kv_usage_record(struct keyspace *keys, struct wire_writer *usage_records);
 /* kv_usage_take_records - count the uses that another node has recorded. */
 void kv_usage_take_records(struct keyspace *keys, struct bytes usage_records);
-/* kv_usage_worth - higher for a key that was used more recently, or more often. */
+/* kv_usage_worth - a score that is higher for a key that was used more recently, or more often. */
 uint64_t kv_usage_worth(const struct keyspace *keys, const struct keyspace_item *item);
 
 #endif

@@ -12,36 +12,37 @@
 #include "kv/machine/types/object.h"
 
 /*
- * What a command of the machine works on while it is executed: the keys, the limits, the reply.
+ * The context in which the state machine executes a command: the keys, the limits and the reply.
  *
- * **Replies.** Where nobody waits, out is NULL and every kv_exec_* reply below does nothing. A
- * command whose reply would pass reply_bytes_max sets too_large, and the machine puts an error in
- * its place. Whether a *write* takes place may not hang on a reply that only some members build:
- * those that return a value ask kv_exec_return_fits first, which counts alike on every member,
- * against a budget of its own. Scripts that write have a third, on the leader. So a batch's reply
- * is at most three times reply_bytes_max, and a few bytes for each command.
+ * **Replies.** On a member where no client waits, `out` is NULL and the kv_exec_* reply functions
+ * do nothing. A command whose reply would exceed reply_bytes_max sets too_large, and the machine
+ * replaces the reply by an error. Whether a *write* takes place must not depend on a reply that
+ * only some members build. A write that returns a value therefore calls kv_exec_return_fits first,
+ * which keeps a separate budget that is the same on every member. Scripts that write have a third
+ * budget, on the leader. So a batch's reply is at most three times reply_bytes_max, plus a few
+ * bytes for each command.
  */
 
 struct kv_exec {
     struct keyspace *keys;
     const struct kv_limits *limits;
-    uint8_t edition;         /* of the batch: what its commands may be (kv/command/edition.h) */
-    uint8_t group_edition;   /* in force; 0 while the log is applied */
-    uint64_t term;           /* of Raft, in a query */
-    struct wire_writer *out; /* NULL: nobody waits */
-    size_t out_bytes_max;    /* out->count stays below */
-    uint64_t returned_bytes; /* by the writes of this batch */
+    uint8_t edition;         /* the batch's edition, which limits its commands (edition.h) */
+    uint8_t group_edition;   /* the Raft group's edition; 0 while the log is applied */
+    uint64_t term;           /* the Raft term; set only in a query */
+    struct wire_writer *out; /* the reply, or NULL if no client waits for it here */
+    size_t out_bytes_max;    /* the limit on out->count */
+    uint64_t returned_bytes; /* the bytes that this batch's writes have returned so far */
     bool too_large;
-    bool lacks_room; /* out_bytes_max is what this node's memory allows a query */
+    bool lacks_room; /* this node's free memory is what limits the query's reply */
     bool stopped;    /* the rest of the batch is not executed */
     const struct kv_command *command;
     bool resp3;     /* replies may use maps, sets and doubles; nulls are converted by the server */
-    bool admin;     /* its client is one */
-    uint8_t lack;   /* as in struct kv_context */
-    bool is_traced; /* likewise */
-    struct kv_arg rules;            /* of its client, as in struct kv_context */
+    bool admin;     /* the client is an admin */
+    uint8_t lack;   /* enum kv_lack: what the cluster was short of when a script was sent */
+    bool is_traced; /* the script's commands are traced */
+    struct kv_arg rules;            /* the client's access rules (struct kv_context) */
     struct kv_scripting *scripting; /* NULL within a script */
-    uint64_t waiter; /* the client of this command can wait; 0: blocking commands do not block */
+    uint64_t waiter; /* the id of a client that can wait, or 0 if the command must not block */
 };
 
 /* kv_exec_run - execute one command of a valid arity in the database exec->keys->db. */
@@ -69,8 +70,8 @@ void kv_exec_double(struct kv_exec *exec, double value);
 void kv_exec_number(struct kv_exec *exec, const char *text, size_t count); /* a formatted double */
 /* kv_exec_replying - is a reply still being built? If not, a read can stop. */
 bool kv_exec_replying(const struct kv_exec *exec);
-/* kv_exec_position and kv_exec_array_at - put the head of an array before elements already replied.
- */
+/* kv_exec_position returns the current offset in the reply. kv_exec_array_at inserts an array
+ * header at such an offset, for replies whose length is known only after their elements. */
 size_t kv_exec_position(const struct kv_exec *exec);
 void kv_exec_array_at(struct kv_exec *exec, size_t reply_start, uint64_t count);
 void kv_exec_set_at(struct kv_exec *exec, size_t reply_start, uint64_t count);
@@ -78,20 +79,21 @@ void kv_exec_set_at(struct kv_exec *exec, size_t reply_start, uint64_t count);
 void kv_exec_help(struct kv_exec *exec, const char *const *lines);
 /* kv_exec_room - bytes that may still be added to the reply. */
 size_t kv_exec_room(const struct kv_exec *exec);
-/* kv_exec_reply_too_large - the error that stands for a reply. */
+/* kv_exec_reply_too_large - append the error that replaces an oversized reply. */
 void kv_exec_reply_too_large(struct kv_exec *exec);
-/* kv_exec_return_fits - may this write return @count bytes? false: the error has been replied;
- * change nothing. */
+/* kv_exec_return_fits - whether this write may return @count more bytes. If not, an error has been
+ * replied, and the caller must change nothing. */
 bool kv_exec_return_fits(struct kv_exec *exec, size_t count);
 
-/* kv_exec_sizes_ok - the limits on what is written; false: the error has been replied. */
+/* kv_exec_sizes_ok - check a key and a value against the size limits. Returns false after replying
+ * with an error. */
 bool kv_exec_sizes_ok(struct kv_exec *exec, struct kv_arg key, uint64_t value_bytes);
-/* kv_exec_is - the option's name, any case. @name: lower case. */
+/* kv_exec_is - whether @arg equals @name, ignoring case. @name must be in lower case. */
 bool kv_exec_is(struct kv_arg arg, const char *name);
 /* kv_exec_parse_integer - Redis' strict form: no plus, no leading zeros or spaces, no "-0". */
 bool kv_exec_parse_integer(struct kv_arg arg, int64_t *out_value);
-/* kv_exec_integer_arg - the same; false: "ERR value is not an integer or out of range" has been
- * replied. */
+/* kv_exec_integer_arg - like kv_exec_parse_integer, but on failure it also replies "ERR value is
+ * not an integer or out of range". */
 bool kv_exec_integer_arg(struct kv_exec *exec, struct kv_arg arg, int64_t *out_value);
 /* kv_exec_range_arg - an integer from @min to @max. @error replaces the usual errors, if given. */
 bool kv_exec_range_arg(struct kv_exec *exec, struct kv_arg arg, int64_t min, int64_t max,
@@ -104,7 +106,8 @@ bool kv_exec_double_arg(struct kv_exec *exec, struct kv_arg arg, double *out_val
 /* kv_exec_format_double - the shortest text that reads back as @value. Returns its length. */
 #define KV_DOUBLE_BYTES_MAX 40
 size_t kv_exec_format_double(double value, char out[KV_DOUBLE_BYTES_MAX]);
-/* kv_exec_add_decimal - INCRBYFLOAT's sum, in @text. @invalid is the error if @old is no number. */
+/* kv_exec_add_decimal - add @by to @old as INCRBYFLOAT does, and write the sum to @text. @invalid
+ * is the error to reply if @old is not a number. */
 #define KV_DECIMAL_BYTES_MAX 40
 bool kv_exec_add_decimal(struct kv_exec *exec, const struct kv_arg *old, struct kv_arg by,
                          const char *invalid, uint8_t text[KV_DECIMAL_BYTES_MAX],
@@ -134,47 +137,48 @@ bool kv_exec_elements_ok(struct kv_exec *exec, const struct kv_arg *argv, uint32
  */
 #define KV_BLOCKED '!'
 #define KV_BLOCKED_BYTES 9u
-/* The waiter of an XREAD that has blocked, and has those ids. As in Redis, a key that has got
- * another type since then only has no entries. Releases up to 0.4.0 reply WRONGTYPE. */
+/* The value of kv_exec.waiter when a blocked XREAD runs again with the ids that it has saved. As in
+ * Redis, a key whose type has changed meanwhile then counts as an empty stream. Releases up to
+ * 0.4.0 reply WRONGTYPE instead. */
 #define KV_WAITER_RESUMED UINT64_MAX
 bool kv_exec_block(struct kv_exec *exec, enum kv_type type, const struct kv_arg *keys,
                    uint32_t key_count, struct kv_arg group, bool claims, uint64_t timeout_ms);
 /* kv_exec_timeout_arg - a timeout in seconds, with a fraction. */
 bool kv_exec_timeout_arg(struct kv_exec *exec, struct kv_arg arg, uint64_t *out_ms);
 
-/* LCS fills a table with two bytes for each cell. */
+/* The most cells that the LCS command's table may have. Each cell takes two bytes. */
 #define KV_LCS_CELLS_MAX (UINT64_C(1) << 25)
 
 void kv_exec_syntax_error(struct kv_exec *exec);
 void kv_exec_invalid_expire(struct kv_exec *exec);
 
-/* Where an expiry comes from: EX, PX, EXAT, PXAT. */
+/* An expiry option of a command: EX, PX, EXAT or PXAT. */
 struct kv_expiry_arg {
     bool given;
     bool in_seconds;
     bool is_absolute;
     struct kv_arg amount;
 };
-/* kv_exec_expiry - the expiry of SET and its like, which must be positive; false: the error has
- * been replied. */
+/* kv_exec_expiry - convert the expiry option of SET or a similar command to an absolute time. The
+ * amount must be positive. Returns false after replying with an error. */
 bool kv_exec_expiry(struct kv_exec *exec, const struct kv_expiry_arg *arg, int64_t *out_expiry_ms);
-/* kv_exec_is_past - at or before log time: the key is gone at once. */
+/* kv_exec_is_past - whether @expiry_ms is at or before log time, so that a key expires at once. */
 bool kv_exec_is_past(const struct kv_exec *exec, int64_t expiry_ms);
 
 /* The names of internal commands (kv/machine/exec/command_data.c). */
 enum {
     KV_INTERNAL_GUARD,
-    /* u64 id: the next command's client can wait. With a further argument: it has stopped waiting.
-     * There is no reply. */
+    /* Takes a u64 client id, and says that the client of the next command can block. With a second
+     * argument, it says that this client has stopped waiting. There is no reply. */
     KV_INTERNAL_WAITER,
     KV_INTERNAL_EVICT,
     KV_INTERNAL_VICTIMS, /* evict.h */
-    KV_INTERNAL_EFFECTS, /* of a script (scripting.h) */
-    KV_INTERNAL_META,    /* name [value]: put or remove a row that is no key */
+    KV_INTERNAL_EFFECTS, /* the writes and the reply of a script (scripting.h) */
+    KV_INTERNAL_META,    /* name [value]: put or remove a metadata row */
     KV_INTERNAL_PUBLISH, /* kv/machine/publish.h */
-    /* u16 first slot, u16 last slot, u64 hash: remove some keys of other slots, from that hash on.
-     * The reply is the u64 hash at which to go on, or 0 at the end. From edition 8 a u8 may follow
-     * the request, and makes it take so many steps. */
+    /* Takes u16 first slot, u16 last slot, u64 hash. It removes some of the keys outside those
+     * slots, starting at that hash. The reply is the u64 hash at which to continue, or 0 at the
+     * end. From edition 8 on, an optional u8 at the end says how many such steps to take. */
     KV_INTERNAL_PRUNE,
     /* In a query: the edition in force in this Raft group, as an integer. Earlier releases reply
      * that the command is unknown. */
@@ -185,21 +189,23 @@ enum {
     KV_INTERNAL_FETCH, /* txn_commands.h, as are the next two */
     KV_INTERNAL_INSTALL,
     KV_INTERNAL_TRY,
-    /* It changes nothing, and has no reply. It ends a batch whose commands share it only to save
-     * commits (shared.h). With a u16 slot, it tells a transaction's coordinator that the messages
-     * of the next commands go through that slot's partition. */
+    /* A marker that changes nothing and has no reply. At the end of a batch, it says that the
+     * commands are independent and were batched only to save commits (shared.h). With a u16 slot,
+     * it tells a transaction's coordinator that the messages of the next commands go through that
+     * slot's partition. */
     KV_INTERNAL_SHARED,
     KV_INTERNAL_WEIGH, /* txn_commands.h */
 };
 #define KV_PRUNE_BYTES 12u
 
 /*
- * A command that only nodes put into a batch, by a name of one zero byte (exec_watch.c):
+ * The operations of KV_INTERNAL_GUARD, which implements WATCH (exec_watch.c). Only nodes put this
+ * command into a batch, and its name is one zero byte:
  *
  *   KV_GUARD_DIGEST key ...          an array of the keys' digests
  *   KV_GUARD_LOOK   key digest ...   :1 while each key is as it was, else :0
  *   KV_GUARD_STOP   key digest ...   the same, and :0 is the last reply of the batch: nothing
- *                                    behind it is executed
+ *                                    after it is executed
  */
 #define KV_GUARD_DIGEST 1
 #define KV_GUARD_LOOK 2

@@ -45,7 +45,8 @@
  * than REPEATED_SIZE_MIN elements do not count. */
 #define REPEATED_MAX (UINT64_C(1) << 20)
 #define REPEATED_SIZE_MIN 8u
-/* A batch is not timed if its costly commands or its visited elements stay within these limits. */
+/* A batch needs no timed trial run on the leader if it has at most this many costly commands, or
+ * visits at most this many elements. */
 #define UNTIMED_COMMANDS_MAX 16u
 #define UNTIMED_ELEMENTS_MAX (UINT64_C(1) << 22)
 
@@ -79,8 +80,8 @@ size_of(struct keyspace *keys, struct kv_arg key)
     return size;
 }
 
-/* The number of ranks, from which negative ranks count back. It may differ from @size, because a
- * large sorted set has two rows for each member. */
+/* Returns the number of elements against which negative ranks are resolved. It may differ from
+ * @size, the number of rows, because a large sorted set has two rows for each member. */
 static uint64_t
 rank_count(struct keyspace *keys, struct kv_arg key, uint64_t size)
 {
@@ -172,8 +173,9 @@ size_of_all(struct keyspace *keys, const struct kv_arg *argv, struct kv_key_rang
     return size;
 }
 
-/* An intersection looks up the members of its smallest key in the others, and a difference those of
- * its first. */
+/* Estimates the elements that a command on whole collections visits. That is usually all of them,
+ * but an intersection only looks up the members of its smallest key in the other keys, and a
+ * difference only those of its first key. */
 static uint64_t
 whole_elements(struct keyspace *keys, const struct kv_command *command, const struct kv_arg *argv,
                struct kv_key_range range)
@@ -326,7 +328,8 @@ pending_rows(struct keyspace *keys, const struct kv_arg *argv, uint32_t argc,
                                                              : count;
 }
 
-/* The number of elements that SORT visits. With STORE a set is sorted in any case. */
+/* The number of elements that SORT visits. A BY pattern without "*" turns sorting off, so that
+ * LIMIT bounds the work. That does not hold with STORE, which sorts a set in any case. */
 static uint64_t
 sorted_elements(const struct kv_arg *argv, uint32_t argc, struct kv_key_range range, uint64_t size)
 {
@@ -391,7 +394,8 @@ elements_of(struct keyspace *keys, const struct kv_command *command, enum kv_rea
         return keys->dbs[keys->db].key_count * pattern_factor(argv, argc);
     case KV_REACH_EXPIRED:
         return kv_keyspace_expired_bound(keys, true);
-    case KV_REACH_ANY_KEY: /* the keys lie in random order */
+    /* Keys are in hash order, so expect the number of expired keys per live key. */
+    case KV_REACH_ANY_KEY:
         size = kv_keyspace_expired_bound(keys, false);
         return size / (keys->dbs[keys->db].key_count - size + 1);
     case KV_REACH_PRODUCT:
@@ -597,7 +601,8 @@ kv_batch_may_take_long(struct keyspace *keys, struct bytes batch)
         return false;
     if (!keys)
         return true;
-    /* A table in memory moves a string at no cost, whereas a trial run would copy it. */
+    /* Skip the trial run if nearly all costly commands are RENAME or MOVE on a table in memory.
+     * That table moves a string at no cost, whereas a trial run would copy it. */
     if (work.costly_count - work.move_count <= UNTIMED_COMMANDS_MAX && !keys->table->ops->disk &&
         !keys->table->ops->preserve && !kv_trial_is_needed(keys, batch))
         return false;
@@ -610,7 +615,8 @@ kv_batch_may_take_long(struct keyspace *keys, struct bytes batch)
 
 /* ---- machines ---- */
 
-/* Scripts and internal commands use state that a copy of the keyspace does not have. */
+/* Returns whether the command must run on the machine itself, in the driver's fiber. Scripts and
+ * most internal commands do, because they use state that a copy of the keyspace lacks. */
 static bool
 needs_the_driver(struct kv_arg name)
 {
@@ -680,7 +686,8 @@ has_driver_command(struct machine *machine, struct bytes batch)
     return is_so;
 }
 
-/* On a cold table, a few hundred elements can mean as many disk reads, which is already slow. */
+/* On a table whose data is not all in memory, any batch with a nonzero estimate counts as long,
+ * because even a few hundred elements can mean as many disk reads. */
 static bool
 is_long_when_cold(struct machine *machine, struct bytes batch)
 {

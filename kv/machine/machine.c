@@ -150,7 +150,8 @@ kv_machine_limit_query(struct kv_exec *exec, size_t start)
         exec->out_bytes_max = start + bytes;
 }
 
-/* A read has changed nothing, so it can fail alone. Its reply began at the offset @reply_start. */
+/* Replaces the reply of a read that ran out of memory, from the offset @reply_start on, by an
+ * error. The keyspace's failure can be cleared, because a read has changed nothing. */
 static __attribute__((noinline)) void
 refuse_read(struct kv_exec *exec, size_t reply_start)
 {
@@ -267,8 +268,8 @@ kv_machine_apply(void *opaque, const struct replica_command *command, struct wir
         machine->keys.hit_count = hit_count;
         machine->keys.miss_count = miss_count;
     }
-    /* A fork that intercepts commands skips this, because no command sees garbage, and a fork frees
-     * none. */
+    /* Collect some garbage. The leader's fork skips this when it runs scripts or a trial, because
+     * garbage is invisible to commands and removing it from a fork frees no memory. */
     if (!machine->intercepts)
         kv_keyspace_collect(&machine->keys, COLLECT_COUNT + 2 * machine->keys.new_page_count);
     machine->keys.locks = NULL;
@@ -368,7 +369,7 @@ kv_machine_is_snapshot(const uint8_t *data, size_t count, bool is_all)
     if (fields_bytes > SNAPSHOT_FIELDS_BYTES_MAX)
         return false;
     (void)wire_get_raw(&in, fields_bytes);
-    /* The framing of table/table_stream.h must be valid in the bytes that are available. */
+    /* Check the framing of the rows (table/table_stream.h), as far as the given bytes go. */
     uint64_t entry_count = 0;
     for (uint64_t left; (left = wire_get_u32(&in)) > 0 && !in.failed;) {
         for (; left > 0; entry_count++) {
@@ -463,7 +464,8 @@ dry_run_checks(void *context, struct table *view)
     mem_free(keys.scratch);
 }
 
-/* Each row of the index is checked against its key, which may have left memory by now. */
+/* Checks the collected index rows against their keys. On a cold table, a dry run first fetches
+ * those keys together, because they may have left memory since they were loaded. */
 static int
 check_deferred(struct loading *loading)
 {

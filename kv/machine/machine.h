@@ -14,8 +14,8 @@
  * The built-in machine: binary-safe keys to values with expiry, in one ordered table
  * (kv/machine/keyspace/keyspace.h).
  *
- * A key is absent from the moment log time reaches its expiry. apply removes what has expired, a
- * bounded number each time, in the order of the 'x' keys: the same on every member.
+ * A key is absent from the moment log time reaches its expiry. Applying a batch removes a bounded
+ * number of expired keys, in the order of the expiry index, so every member removes the same keys.
  */
 
 struct kv_room;

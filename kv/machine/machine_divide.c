@@ -1,8 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * The store's rows in a split (replica/divide.h). Keys and their index entries go by the key's
- * slot, pages go with their key, and every child gets the libraries and the list of garbage. The
- * fields:
+ * Distributes the store's rows when a partition splits (replica/divide.h). A key, its index entries
+ * and its pages go to the child that owns the key's slot. Every child gets the function libraries
+ * and the list of garbage, and also the parent's counters, which are encoded as these fields:
  *
  *   u8 has the plain layout | u64 log time | u64 command count | as kv_keyspace_save
  */
@@ -83,8 +83,9 @@ db_with(struct keyspace_db dbs[KV_DB_COUNT], uint64_t space)
     return NULL;
 }
 
-/* The child takes the parent's fields, but counts its own rows. Those counts follow their spaces
- * through SWAPDB and FLUSHDB. */
+/* Starts to fill a split's child. The child takes the parent's counters from @fields, but keeps its
+ * own row counts. Those are matched to databases by space number, because SWAPDB or FLUSHDB may
+ * have changed which space a database uses. */
 static void
 begin(void *machine, struct bytes fields, bool clears)
 {

@@ -109,14 +109,14 @@ bool kv_trial_covers(const struct kv_trial *trial, const struct kv_command *comm
 void kv_trial_enter(const struct kv_trial *trial, struct keyspace *keys);
 bool kv_trial_leave(struct kv_trial *trial, struct keyspace *keys,
                     const struct kv_batch_reader *reader);
-/* kv_trial_goes_on - whether the rest of the batch still matters. */
+/* kv_trial_goes_on - whether the trial should continue with the batch's next command. */
 bool kv_trial_goes_on(const struct kv_trial *trial);
 /* kv_trial_refuse_all - append the reply to a batch that stays out of the log. */
 void kv_trial_refuse_all(const struct kv_trial *trial, struct bytes batch, struct wire_writer *out);
 /* kv_trial_rewrite - append @batch, with an error in place of each refused command. */
 void kv_trial_rewrite(const struct kv_trial *trial, struct bytes batch, struct wire_writer *out);
-/* kv_trial_promise - reserve @bytes of memory for the entry @index, and settle the previous
- * reservation. */
+/* kv_trial_promise - reserve @bytes of memory for the entry @index, in place of the machine's
+ * previous reservation. */
 void kv_trial_promise(struct machine *machine, uint64_t index, uint64_t bytes);
 void kv_trial_forget_lost_entry(struct machine *machine);
 /* kv_trial_on_applied - call this after each batch of the entry @index, if keys.room is set. */
@@ -134,9 +134,9 @@ bool kv_machine_prepare(void *opaque, const struct bytes *commands, size_t count
 /* kv_machine_is_long_batch - whether kv_machine_prepare leaves the batch to
  * kv_machine_prepare_long. */
 bool kv_machine_is_long_batch(const struct machine *machine, const struct kv_batch_reader *reader);
-/* kv_machine_prepare_long - read the next few commands of a batch, and prefetch their keys. With
- * more commands, keys would leave the cache before they are used. **Returns** the last result of
- * kv_batch_next. */
+/* kv_machine_prepare_long - read the next few commands of a batch, and prefetch their keys. It
+ * reads at most KV_PREPARED_COMMANDS, because further keys would leave the CPU cache before they
+ * are used. **Returns** the last result of kv_batch_next. */
 int kv_machine_prepare_long(struct machine *machine, struct kv_batch_reader *reader);
 #define KV_PREPARED_COMMANDS 32u
 

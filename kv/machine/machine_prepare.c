@@ -10,8 +10,9 @@
 #define PREFETCH_KEY_BYTES_MAX 64u
 /* A key is not prefetched again if it is among this many preceding keys. */
 #define RECENT_KEYS 3u
-/* A batch this long has enough keys of its own to overlap their cache misses. They are fetched just
- * before it runs, because the keys of a whole entry of such batches do not fit in the cache. */
+/* A batch with at least this many commands is prefetched by itself, just before it runs. It has
+ * enough keys to overlap their cache misses, and the keys of a whole log entry of such batches
+ * would not fit in the CPU cache. */
 #define LONG_BATCH_COMMANDS 8u
 
 static void

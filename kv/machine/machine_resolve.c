@@ -17,8 +17,9 @@
 #include "skein/error.h"
 #include "table/overlay.h"
 
-/* If fewer scripts than this use up the quick time budget, a pipeline of such scripts might use up
- * the long budget too. */
+/* If a pipeline uses up the quick time limit before this many of its scripts have finished, the
+ * scripts count as long. They are then run singly, because together they might exceed the long time
+ * limit too. */
 #define SHORT_SCRIPTS_MIN 64u
 #define REPLAYED_BYTES_MAX ((size_t)1 << 20)
 #define KEPT_BYTES_MAX ((size_t)1 << 20)
@@ -68,7 +69,9 @@ begin(void *opaque)
     struct machine *machine = kv_machine_of(opaque);
     skein_assert(!machine->fork);
     const struct kv_promise before = machine->promise;
-    kv_trial_promise(machine, 0, 0); /* the whole log is applied, or will be in the fork */
+    /* Release the earlier memory reservation. Its entry is applied, or will be replayed on the
+     * fork. */
+    kv_trial_promise(machine, 0, 0);
     machine->pending.is_unknown =
         true; /* this entry may have writes that were classified earlier */
     struct kv_fork *fork = machine->fork = mem_alloc(sizeof(*fork));
@@ -143,8 +146,9 @@ try_command(struct kv_fork *fork, struct kv_exec *outer, const struct kv_command
     outer->stopped |= !kv_trial_goes_on(&fork->trial);
 }
 
-/* Runs a command other than a script, if the trial needs more from it than plain applying gives. A
- * timed batch builds the replies of its reads, because a read without a reply skips its work. */
+/* Runs a command other than a script, if the trial must limit its memory or measure its time.
+ * Returns false if the caller should simply apply the command instead. A timed batch builds the
+ * replies of its reads, because a read without a reply skips its work. */
 static bool
 try_if_needed(struct kv_fork *fork, struct kv_exec *exec, const struct kv_command *command,
               const struct kv_batch_reader *reader, uint32_t argc)
@@ -237,8 +241,8 @@ kv_machine_replace(struct machine *machine, struct kv_exec *exec,
     fork->scripts.finished_count += !scripting->ran_out;
     fork->scripts.in_multi |= reader->context.in_multi;
     fork->scripts.is_crowded |= scripting->is_full && taken > 0;
-    /* A FUNCTION command is undone after any error, but a script is undone only when it reaches a
-     * limit. */
+    /* Discard the whole MULTI if one of its scripts has reached a limit, which is the only reason
+     * to undo a script. counts_keys excludes FUNCTION, which is undone after any error. */
     exec->stopped = fork->scripts.is_discarded =
         scripting->undo && reader->context.in_multi && command->counts_keys;
     exec->stopped |= !kv_trial_goes_on(&fork->trial);
@@ -329,13 +333,14 @@ admit(struct kv_fork *fork, const struct replica_command *command, struct wire_w
             (struct kv_promise){table_overlay_bytes(fork->machine.keys.table), command->index};
     /* A rewritten batch may have a later edition, so the state after it is not known exactly. */
     bool is_exact = fork->trial.refused.count == 0 && !fork->machine.keys.failure;
-    /* The work of a timed batch is not counted in fork->steps. */
+    /* A timed batch also ends the entry, because its work is not counted in fork->steps. */
     is_exact &= !fork->trial.end_ns;
     return is_exact && fork->steps < KV_SCRIPT_QUICK_STEPS ? REPLICA_RESOLVED
                                                            : REPLICA_RESOLVED_LAST;
 }
 
-/* Admits a long batch without running it, if it surely fits. The fork is then out of date. */
+/* Admits a long batch to the log without a trial run, if an upper bound shows that its memory use
+ * fits. The fork then lacks the batch's writes, so no other batch may follow in this entry. */
 static bool
 admit_by_bound(struct kv_fork *fork, const struct replica_command *command, uint64_t expected_ms)
 {
@@ -352,8 +357,9 @@ admit_by_bound(struct kv_fork *fork, const struct replica_command *command, uint
     return true;
 }
 
-/* Whether the whole batch must be refused for lack of memory. Refusing a single command needs an
- * error that is logged as a script's effect, which a cluster cannot do in its first second. */
+/* Whether the whole batch must be refused for lack of memory. To refuse just one command, the
+ * leader logs an error as a script's effect in its place. A new cluster cannot do that until its
+ * edition has risen, in about its first second. */
 static bool
 lacks_room(const struct kv_fork *fork, const struct replica_command *command)
 {
@@ -364,8 +370,8 @@ lacks_room(const struct kv_fork *fork, const struct replica_command *command)
             !kv_compat_may_hold_effects((uint8_t)command->edition));
 }
 
-/* Sets the batch's time limit. If a pipeline exceeds it, its commands are sent again separately,
- * which older nodes may not support. */
+/* Sets the batch's time limit. This needs KV_EDITION_TIMED, because a pipeline that exceeds the
+ * limit must be sent again as separate commands, which older nodes may not support. */
 static void
 limit_time(struct kv_fork *fork, const struct replica_command *command, bool is_long)
 {
@@ -493,7 +499,8 @@ gave_up(void *opaque)
     return kv_machine_of(opaque)->scripting->ran_out;
 }
 
-/* A batch in a session has one command. */
+/* Finds the checksum that a session's batch had when the client sent it. Such a batch has one
+ * command. If that is a script's effects, the original checksum is stored in their header. */
 static bool
 original_checksum(struct bytes batch, uint32_t *out_checksum)
 {

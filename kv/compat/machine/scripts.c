@@ -14,8 +14,8 @@ kv_script_edition(uint8_t batch_edition, uint16_t group_edition)
     return edition < KV_EDITION ? (uint8_t)edition : KV_EDITION;
 }
 
-/* The node that marked the batch may apply the entry that raised the edition before the leader or
- * after it, so the higher of their editions counts. */
+/* Both editions are checked, because the node that built the batch and the leader apply the entry
+ * that raises the edition at different times, and either may be first. */
 bool
 kv_compat_resolves(uint8_t batch_edition, uint16_t group_edition)
 {
@@ -23,7 +23,9 @@ kv_compat_resolves(uint8_t batch_edition, uint16_t group_edition)
            (batch_edition >= KV_EDITION_SCRIPT && group_edition >= KV_EDITION_TYPES);
 }
 
-/* An option that came before 0.4.0 remains the syntax error that it has always been. */
+/* A call that needs a later edition is refused if its command is too new, or if it uses an option
+ * from release 0.4.0 or later. An older option is let through, so that the command gives the same
+ * syntax error as in earlier releases. */
 bool
 kv_compat_script_may_call(const struct kv_exec *exec, const struct kv_command *command,
                           const struct kv_arg *argv, uint32_t argc)

@@ -48,9 +48,10 @@ kv_server_edition_comes(const struct kv_server *server, uint32_t edition)
     return !root || replica_edition_comes(root, edition);
 }
 
-/* Without a map, a node that has just started must first apply its log. Meanwhile a map may
- * arrive or another fiber may finish this check, so the result is based on the groups' editions
- * after the wait. */
+/* Returns whether some Raft group is known to have an edition too old for transactions. A node
+ * without a partition map first catches up with its log, because it may have just started. The
+ * editions are read again after that wait, during which a map may arrive or another fiber may
+ * finish this check. */
 static bool
 lacks_txn(struct kv_server *server)
 {
@@ -73,8 +74,8 @@ begin_wait(struct kv_server *server)
     server->edition.is_root_raised = is_raised;
 }
 
-/* If in doubt this returns true, which is safe because a partition refuses a transaction that it
- * cannot read. */
+/* Returns whether transactions may be used. If the partitions' editions are unknown, it returns
+ * true. That is safe, because a partition refuses a transaction that it cannot read. */
 bool
 kv_server_transacts(struct kv_server *server)
 {
@@ -123,8 +124,9 @@ take_edition(void *server, struct bytes answer)
         learn(server, answer.data[0]);
 }
 
-/* Repeats @calls as stale reads, and **returns** the lowest edition. The replica that answers
- * may lag, so its answer does not show that its partition lacks anything. */
+/* Asks the partitions that did not answer again, with stale reads that any replica can serve.
+ * **Returns** the minimum of @lowest and their editions. A replica may lag, so its answer is only a
+ * lower bound on its partition's edition. */
 static uint32_t
 ask_survivors(struct kv_server *server, struct kv_call *calls, uint32_t count, uint32_t lowest)
 {
@@ -194,9 +196,9 @@ kv_server_follow_editions(struct kv_server *server)
 {
     if (server->worker.main || server->edition.is_followed)
         return;
-    /* Clear a flag that dates from when the cluster was new, until the partitions are asked
-     * again. This also applies to a stopping server, which no longer asks but still finishes
-     * commands. */
+    /* Clear lacks_txn if all local Raft groups support transactions by now, because the flag may
+     * date from when the cluster was new. Asking the partitions sets it again if necessary. A
+     * stopping server needs this too: it no longer asks, but still finishes commands. */
     server->edition.lacks_txn &= lowest_of_groups(server, UINT32_MAX) < KV_EDITION_TXN_TIME;
     if (server->stopping)
         return;

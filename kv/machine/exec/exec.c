@@ -13,7 +13,7 @@
 #include "kv/machine/long_work.h"
 #include "kv/machine/repeats.h"
 
-/* What stands around a bulk string. */
+/* An upper bound on the bytes that RESP puts before and after a bulk string. */
 #define BULK_FRAME_BYTES 32
 
 static __attribute__((noinline)) bool
@@ -21,7 +21,7 @@ is_refused_for_repeats(struct kv_exec *exec, const struct kv_arg *argv, uint32_t
 {
     const struct kv_command *command = exec->command;
     bool is_bounded;
-    if (exec->edition >= KV_EDITION_BOUNDED) /* a read that yields stalls nobody */
+    if (exec->edition >= KV_EDITION_BOUNDED) /* a read that can yield needs no limit */
         is_bounded = !kv_command_skips_repeats(command, argv) && !exec->keys->may_yield;
     else
         is_bounded = exec->edition >= KV_EDITION_REPEATS && command->kind == KV_WRITE;
@@ -84,8 +84,9 @@ kv_exec_integer(struct kv_exec *exec, int64_t value)
         kv_reply_integer(exec->out, value);
 }
 
-/* False if a read fails for want of memory. Within a script that every replica executes, the
- * failure would reach the state. */
+/* Grows a read's reply buffer, and returns false if memory is short. Other commands always get
+ * true, and so does a read within a script that every replica executes, because a failure on one
+ * node would make the replicas diverge. */
 static __attribute__((noinline)) bool
 grow_reply(struct kv_exec *exec, size_t count)
 {
@@ -100,7 +101,7 @@ grow_reply(struct kv_exec *exec, size_t count)
 void
 kv_exec_bulk(struct kv_exec *exec, const void *data, size_t count)
 {
-    /* What a write returns was admitted by kv_exec_return_fits. */
+    /* Only a read's size is checked here. A write has already passed kv_exec_return_fits. */
     if (!exec->out || exec->too_large)
         return;
     if (exec->command->kind == KV_READ && kv_exec_room(exec) < count + BULK_FRAME_BYTES) {

@@ -12,11 +12,11 @@
 #include "kv/machine/repeats.h"
 #include "kv/machine/trial.h"
 
-/* What a member of a result takes beside its name, in pages that are not full. */
+/* The estimated memory of a result's member beyond its name, allowing for partly filled pages. */
 #define MEMBER_BYTES 32u
-/* A difference that needs fewer lookups is not worth a copy of its sources. */
+/* A difference that needs more lookups than this may first merge the sets to subtract into one. */
 #define LOOKUPS_MAX (UINT64_C(1) << 16)
-/* So many sources stay open for lookups. The others are opened for each member. */
+/* At most this many sources stay open for lookups. The others are reopened for each member. */
 #define PROBES_MAX 16u
 
 enum operation { UNION, INTERSECTION, DIFFERENCE };
@@ -37,17 +37,17 @@ struct probe {
 
 struct combination {
     struct kv_exec *exec;
-    enum kv_type type; /* of the result */
+    enum kv_type type; /* the type of the result */
     enum operation operation;
     enum aggregate aggregate;
     bool stores, counts, with_scores;
-    int64_t limit; /* of a count; 0: none */
+    int64_t limit; /* stop counting at this number; 0 means no limit */
     struct source *sources;
     uint32_t source_count;
     struct kv_object *result; /* NULL if the members are only counted */
     uint64_t count;
-    struct kv_object *excluded; /* of a difference: the members of all later sources, or NULL */
-    struct probe *probes;       /* of the sources from the second on */
+    struct kv_object *excluded; /* for a difference, the union of the sets to subtract, or NULL */
+    struct probe *probes;       /* open cursors for lookups in the sources after the first */
     uint32_t probe_count;
     bool may_stream, streams; /* members go to the reply instead of the result */
 };
@@ -61,7 +61,8 @@ find_sources(struct combination *job, const struct kv_arg *argv, uint32_t first,
     if (!kv_keyspace_reserve(job->exec->keys, count * sizeof(*job->sources)))
         return false;
     job->sources = mem_alloc(count * sizeof(*job->sources));
-    /* A difference is empty if its first key comes again, so that is no mere repeat. */
+    /* Repeated keys are skipped, except for a repeat of the first key of a difference, which makes
+     * the result empty. */
     uint32_t kept = job->operation == DIFFERENCE, i;
     bool *repeats = NULL;
     if (kv_command_skips_repeats(job->exec->command, argv))
@@ -147,7 +148,9 @@ aggregate(enum aggregate how, double a, double b)
     return (how == MIN ? b < a : b > a) ? b : a;
 }
 
-/* A part of one set has the order of that set, unless it is small and begins with integers. */
+/* Appends @member straight to the reply if possible, and returns whether it did. A subset of one
+ * set already arrives in its final order. The exception is a small result that begins with
+ * integers, which may be ordered differently and so is collected first. */
 static bool
 stream(struct combination *job, struct kv_arg member)
 {
@@ -175,7 +178,7 @@ add(struct combination *job, struct kv_arg member, double score)
         is_new = kv_zset_add(job->result, member, score, &old);
         if (!is_new)
             (void)kv_zset_put(job->result, member, aggregate(job->aggregate, old, score));
-    } else if (job->count <= job->sources[0].size) { /* it is from the first source */
+    } else if (job->count <= job->sources[0].size) { /* members of the first source are distinct */
         kv_set_add_new(job->result, member);
     } else {
         is_new = kv_map_put(job->result, member, (struct kv_arg){0});
@@ -235,7 +238,8 @@ visit_sources(struct combination *job)
     mem_free(job->probes);
 }
 
-/* Looking up each member of a large set in many small ones would take the product of the sizes. */
+/* Returns whether a difference should first merge all the sets that it subtracts. Otherwise, each
+ * member of a large first set would be looked up in each of many small sets. */
 static bool
 should_unite_rest(const struct combination *job)
 {

@@ -273,7 +273,8 @@ function_restore(struct kv_script_host *host, const struct kv_arg *argv, uint32_
     return ok && succeed(host);
 }
 
-/* Replies of FUNCTION are built with an exec that writes to @out. */
+/* Returns a copy of the host's exec whose replies go to @out, for use with the kv_exec_*
+ * helpers. */
 static struct kv_exec
 replier(const struct kv_script_host *host, struct wire_writer *out)
 {

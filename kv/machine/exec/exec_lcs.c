@@ -9,7 +9,7 @@ struct lcs {
     struct kv_arg a, b;
     bool only_length, indexes, with_lengths;
     int64_t length_min;
-    uint16_t *table; /* the length for the first i bytes of a and the first j of b */
+    uint16_t *table; /* cell (i, j): the LCS length of a's first i and b's first j bytes */
 };
 
 static uint16_t *
@@ -18,7 +18,8 @@ cell(const struct lcs *lcs, size_t i, size_t j)
     return &lcs->table[i * (lcs->b.count + 1) + j];
 }
 
-/* In a batch that writes it cannot pause, so the inner loop reads nothing through @lcs. */
+/* Fills the table. The inner loop uses only local variables for speed, because in a batch that
+ * writes, this function cannot yield to other fibers. */
 static void
 fill(const struct lcs *lcs, struct keyspace *keys)
 {
@@ -50,7 +51,8 @@ reply_match(struct kv_exec *exec, const struct lcs *lcs, size_t i, size_t j, siz
         kv_exec_integer(exec, (int64_t)length);
 }
 
-/* Walks back from the ends of both strings, and fills @common. Returns the matches it replied. */
+/* Walks back from the ends of both strings, and fills @common. Returns the number of matches that
+ * it has appended to the reply. */
 static uint64_t
 trace(struct kv_exec *exec, const struct lcs *lcs, uint8_t *common, size_t left)
 {

@@ -40,7 +40,7 @@ KV_EXEC_COMMAND(llen)
     kv_exec_size(exec, argv[1], KV_LIST);
 }
 
-/* false: @index, which counts from the end if negative, is outside the list. */
+/* Converts @index, which counts from the end if negative. Returns false if it is out of range. */
 static bool
 rank_of(const struct kv_object *list, int64_t index, uint64_t *out_rank)
 {

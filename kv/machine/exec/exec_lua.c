@@ -138,7 +138,7 @@ execute(struct kv_script_host *host, const struct kv_command *command, const str
     host->run.steps += steps;
     if (scripting->mode == KV_SCRIPT_COORDINATOR) {
         host->run.aborted |= keys->failure != 0;
-        /* Waiting for keys has moved the deadline. */
+        /* Reload the deadline, which was extended by any time spent waiting for keys. */
         host->run.deadline_ns = run_deadline_ns(scripting);
     }
     if (records)
@@ -153,8 +153,9 @@ kv_script_host_write(struct kv_script_host *host, const struct kv_arg *argv, uin
     execute(host, kv_data_command_find(argv[0]), argv, argc, false);
 }
 
-/* Just after a split this node may not know the machine's slots, but the batch was routed to it by
- * the declared keys. */
+/* Returns whether all keys of the command belong to this Raft group. Just after a split, the
+ * group's slots may be unknown. The slots of the script's declared keys then count as owned,
+ * because the batch was routed here by those keys. */
 static bool
 is_in_group(const struct kv_script_host *host, const struct kv_command *command,
             const struct kv_arg *argv, uint32_t argc)
@@ -201,7 +202,9 @@ is_callable(const struct kv_script_host *host, const struct kv_command *command)
                                 host->exec->rules.count > 0);
 }
 
-/* The server filters the names of channels for a connection, but knows no script's user. */
+/* Checks a script's command against the user's rules. Listing channels needs the right to see all
+ * of them, because the server cannot filter the list by user for a script, as it does for a
+ * connection. */
 static struct kv_verdict
 judge(const struct kv_script_host *host, const struct kv_request *given)
 {
@@ -390,7 +393,8 @@ reply_deadline_ns(const struct kv_scripting *scripting, uint64_t now_ns)
     return timeout_ns - (timeout_ns - now_ns) / KV_SCRIPT_REPLY_DIVISOR;
 }
 
-/* The time that other fibers take does not count against the script's own limit. */
+/* Lets other fibers run, and returns whether the script was killed meanwhile. The pause does not
+ * count against the script's time limit. */
 static bool
 on_pause(struct kv_lua_run *run)
 {
@@ -451,8 +455,9 @@ kv_script_host_open(struct kv_script_host *host, struct kv_exec *exec)
     return true;
 }
 
-/* A query changes nothing, and the fork takes a script's changes back. So if the table had no
- * memory for a command of the script, the machine is still intact. */
+/* Turns an out-of-memory failure during a script into an error reply, instead of a failure of the
+ * whole machine. That is safe for a query, which changes nothing, and on the leader's fork, where
+ * the script's changes are undone. */
 static void
 contain_lack_of_memory(struct kv_script_host *host)
 {
@@ -479,8 +484,8 @@ kv_script_host_close(struct kv_script_host *host)
     scripting->ran_out |= host->run.steps > host->run.steps_max || host->run.late;
     scripting->is_full = host->run.is_full;
     scripting->undo |= host->run.aborted;
-    /* Alter the reply if a script has itself returned the "key is elsewhere" error. That script has
-     * run, so its batch must not be repeated. */
+    /* A script may itself return the internal "key is elsewhere" error, which would cause its batch
+     * to be sent again although the script has run. Change one letter to prevent that. */
     if (!scripting->is_elsewhere &&
         kv_reply_is_elsewhere(bytes_borrow(host->result.data, host->result.count)))
         host->result.data[strlen("-ERR ")] = 's';
@@ -530,7 +535,8 @@ kv_exec_cmd_eval(struct kv_exec *exec, const struct kv_arg *argv, uint32_t argc)
     kv_script_host_close(&host);
 }
 
-/* The arguments are a head, the script's reply and the script's writes. */
+/* Applies the logged effects of a script that the leader has run. The arguments are a header, the
+ * script's reply and the script's writes. */
 void
 kv_exec_cmd_effects(struct kv_exec *exec, const struct kv_arg *argv, uint32_t argc)
 {

@@ -7,7 +7,8 @@
 #include "kv/machine/exec/steps.h"
 #include "kv/machine/trial.h"
 
-/* With GET, a short command can copy one long value for every element. */
+/* The most that SORT with STORE may write. Without a limit, its GET option could copy one long
+ * value for every element. */
 #define STORED_BYTES_MAX ((uint64_t)256 << 20)
 
 struct sort {
@@ -142,7 +143,7 @@ load_items(struct sort *sort, struct kv_object *object, size_t first, size_t cou
     const char *error = NULL;
     uint64_t size = kv_object_size(object);
     bool backward = sort->unsorted && sort->descending && object->type != KV_SET;
-    /* qsort takes two pointers for each item. */
+    /* Reserve memory for the items, and for the two pointers per item that qsort allocates. */
     if (!kv_keyspace_reserve(sort->exec->keys, count * (sizeof(struct item) + 2 * sizeof(void *))))
         return false;
     sort->items = mem_alloc(count * sizeof(*sort->items));
@@ -178,7 +179,8 @@ emit(struct sort *sort, size_t first, size_t count, struct kv_object *list)
             kv_list_push(list, KV_RIGHT, (struct kv_arg){value.data, value.count});
             continue;
         }
-        /* SORT is a write even without STORE, so its reply counts on every member. */
+        /* Count the reply's size even on members that build no reply. SORT is a write even without
+         * STORE, so all members must reach the limit at the same point. */
         returned_bytes += value.count + 8;
         if (returned_bytes > exec->limits->reply_bytes_max)
             exec->too_large = true;

@@ -38,7 +38,8 @@ struct claim {
     uint64_t claimed;
 };
 
-/* Returns false if the entry was deleted from the stream, which also ends its being pending. */
+/* Claims the entry @id if it is eligible. Returns false if the entry has been deleted from the
+ * stream, in which case it is also removed from the pending list. */
 static bool
 claim_entry(struct claim *claim, struct stream_id id)
 {
@@ -160,7 +161,7 @@ KV_EXEC_COMMAND(xclaim)
     kv_stream_close(&claim.stream, NULL);
 }
 
-/* Moves @id to the first pending entry from there on; false, and 0-0, if there is none. */
+/* Sets @id to the first pending id at or after it. If there is none, sets 0-0 and returns false. */
 static bool
 next_pending(struct claim *claim, struct stream_id *id)
 {
@@ -170,7 +171,8 @@ next_pending(struct claim *claim, struct stream_id *id)
     return rows.count > 0;
 }
 
-/* The reply's first element is known last, so the claimed entries are collected apart. */
+/* Claims up to @count entries from @id on, for XAUTOCLAIM. The entries are collected in separate
+ * buffers, because the reply must begin with the next cursor, which is known only at the end. */
 static void
 claim_from(struct claim *claim, struct stream_id id, uint64_t count)
 {

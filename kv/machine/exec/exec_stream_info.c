@@ -317,7 +317,8 @@ info_stream(struct kv_exec *exec, struct kv_stream *stream, const struct kv_arg 
             uint32_t argc)
 {
     int64_t count = FULL_COUNT;
-    /* kv/command/version.h */
+    /* The server asks for all fields by appending an argument of one zero byte
+     * (kv/command/version.h). */
     bool all_fields = exec->edition >= KV_EDITION_RETRIES && argc > 3 &&
                       kv_exec_same(argv[argc - 1], (struct kv_arg){(const uint8_t *)"", 1});
     argc -= all_fields;

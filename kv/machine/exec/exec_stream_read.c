@@ -6,15 +6,17 @@
 #include "kv/machine/trial.h"
 
 #define NOGROUP_HINT " in XREADGROUP with GROUP option"
-/* How often, at most, a blocked CLAIM looks for entries that were delivered while it waited. */
+/* The shortest interval at which a blocked XREADGROUP with CLAIM polls for entries that were
+ * delivered to other consumers while it waited. */
 #define CLAIM_LOOK_MS_MIN 250
-/* Entries are read in runs, because each change to the stream invalidates the cursors. */
+/* Entries are read in groups of this many before they are recorded as pending, because each change
+ * to the stream invalidates the cursors. */
 #define RUN_COUNT 32u
 
 struct read {
     bool in_group, no_ack;
     int64_t timeout_ms;  /* -1: it does not block */
-    int64_t idle_ms_min; /* of CLAIM; -1: not given */
+    int64_t idle_ms_min; /* the argument of CLAIM, or -1 without that option */
     uint64_t count;
     const struct kv_arg *group; /* followed by the consumer */
     const struct kv_arg *keys, *ids;
@@ -165,8 +167,8 @@ reply_key(struct kv_exec *exec, struct kv_arg key)
     kv_exec_arg(exec, key);
 }
 
-/* Returns its id. With CLAIM, an entry also says how long it was idle and how often it was
- * delivered before. */
+/* Appends the entry at @cursor to the reply, and returns its id. With CLAIM, the reply also says
+ * how long the entry was idle and how often it was delivered before. */
 static struct stream_id
 reply_delivery(struct kv_exec *exec, const struct read *read, struct kv_stream *stream,
                struct tree_cursor *cursor, uint64_t idle_ms, int64_t delivery_count)
@@ -188,8 +190,8 @@ reply_delivery(struct kv_exec *exec, const struct read *read, struct kv_stream *
 struct idle {
     struct stream_pending *entries;
     size_t count, capacity;
-    uint64_t
-        next_ms; /* until another entry, of any stream so far, may have been idle long enough */
+    /* The time until another entry may become claimable, over all streams examined so far. */
+    uint64_t next_ms;
 };
 
 static uint64_t
@@ -199,7 +201,8 @@ idle_ms_of(const struct kv_stream *stream, const struct stream_pending *pending)
     return now_ms > then_ms ? now_ms - then_ms : 0;
 }
 
-/* The longest idle comes first. An entry that was deleted from the stream stays where it is. */
+/* Collects the pending entries that have been idle long enough to claim, the longest idle first. An
+ * entry that was deleted from the stream is skipped, and stays in the pending list. */
 static void
 find_idle(const struct read *read, struct kv_stream *stream, const struct stream_group *group,
           struct idle *idle)
@@ -228,7 +231,7 @@ find_idle(const struct read *read, struct kv_stream *stream, const struct stream
             idle->entries[idle->count++] = idle->entries[i];
 }
 
-/* Returns how many it has delivered. */
+/* Delivers the @idle entries to @consumer, and returns how many it has delivered. */
 static uint64_t
 deliver_idle(struct kv_exec *exec, const struct read *read, struct kv_stream *stream,
              const struct stream_group *group, const struct stream_consumer *consumer,
@@ -262,8 +265,8 @@ advance_group(struct kv_stream *stream, struct stream_group *group, struct strea
     group->last_id = id;
 }
 
-/* Delivers the @idle entries and the last @left of the stream, or some of them. Returns how many.
- */
+/* Delivers the @idle entries and then the stream's last @left entries, until COUNT or the reply's
+ * size limit is reached. Returns the number delivered. */
 static uint64_t
 deliver_new(struct kv_exec *exec, const struct read *read, struct kv_stream *stream,
             struct stream_group *group, struct stream_consumer *consumer, const struct idle *idle,
@@ -278,7 +281,8 @@ deliver_new(struct kv_exec *exec, const struct read *read, struct kv_stream *str
     for (uint32_t taken = RUN_COUNT; taken == RUN_COUNT;) {
         struct stream_id run[RUN_COUNT];
         struct tree_cursor cursor;
-        /* Pending entries come earlier in the tree, so ranks are stable only from its end. */
+        /* Find the position by counting from the end of the tree, because the pending rows that
+         * this loop adds come before the stream's entries and shift their ranks. */
         kv_tree_at(&cursor, &stream->object, stream->object.count - left);
         for (taken = 0;
              taken < RUN_COUNT && left > 0 && count < read->count && kv_exec_may_deliver(exec);
@@ -356,7 +360,8 @@ deliver_again(struct kv_exec *exec, const struct read *read, struct kv_stream *s
     return count;
 }
 
-/* Both return whether the stream is part of the reply. */
+/* This function and read_alone each read one stream, and return whether they added it to the
+ * reply. */
 static bool
 read_in_group(struct kv_exec *exec, const struct read *read, struct kv_stream *stream,
               const struct stream_id *after, struct idle *idle)
@@ -413,7 +418,8 @@ serve(struct kv_exec *exec, const struct read *read, const struct stream_id *aft
         kv_stream_close(&stream, NULL);
     }
     mem_free(idle.entries);
-    /* A released entry has been idle since 1970. */
+    /* An entry that XNACK has released counts as delivered at time 0, so CLAIM takes it unless the
+     * minimum idle time exceeds the current time. */
     bool claims_released =
         read->idle_ms_min >= 0 && (uint64_t)read->idle_ms_min <= exec->keys->time_ms;
     if (served > 0) {

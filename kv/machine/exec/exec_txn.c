@@ -15,7 +15,8 @@
 #include "kv/machine/txn_commands.h"
 #include "replica/locks/locks.h"
 
-/* This name cannot collide with the rows of a function library (kv/machine/libraries.h). */
+/* The metadata row that holds the partition's version. Its name cannot collide with the rows of a
+ * function library (kv/machine/libraries.h). */
 static const struct kv_arg partition_version_row = {(const uint8_t *)"t", 1};
 
 static uint64_t
@@ -24,8 +25,8 @@ fold(uint64_t sum, uint64_t value)
     return kv_keyspace_mix(sum ^ value) + 1;
 }
 
-/* Only a query's limit may depend on this node's memory. Applying the log must give the same result
- * on every node. */
+/* Returns the size limit of a fetch. Only in a query may it depend on this node's memory, because
+ * applying the log must give the same result on every node. */
 static uint64_t
 fetch_bytes_max(const struct keyspace *keys)
 {
@@ -248,7 +249,8 @@ KV_EXEC_COMMAND(fetch)
     wire_put_u64(&out, exec->term);
     bytes_unref(&partition_version);
     run_fetch(keys, op, argv + 2, argc - 2, &out, &rest);
-    /* A validation is never refused, however long the replies before it are. */
+    /* Only a fetch of data can be refused as too large. A fetch of versions, which validates a
+     * transaction, is answered however long the earlier replies are. */
     bool has_data = op != KV_FETCH_VERSIONS && op != KV_FETCH_DB_VERSION && rest.count > 0;
     if (has_data && exec->out->count + rest.count > fetch_bytes_max(keys)) {
         kv_exec_error(exec, KV_FETCH_TOO_BIG);
@@ -301,7 +303,8 @@ install_value(struct keyspace *keys, const struct kv_arg *argv)
                            entry.expiry_ms);
         return;
     }
-    /* Read the old row even if the key has expired since, because the key's lock has kept it. */
+    /* If the value keeps its pages, take their id from the old row. That row exists even if the key
+     * has expired meanwhile, because a locked key is not removed. */
     uint64_t id = !keeps_pages ? ++keys->object_count
                   : kv_row_read_key(keys, argv[0], &old)
                       ? kv_tree_id(old.type, (struct kv_arg){old.value, old.value_bytes})

@@ -190,7 +190,7 @@ move_in_field_index(struct keyspace *keys, struct kv_arg key, uint64_t old_ms, u
     }
 }
 
-/* Whether a key may own rows beside its own and its entry in the index of expiries. */
+/* Whether any key may have pages or expiring fields, whose rows must be removed with the key. */
 static bool
 may_own_rows(const struct keyspace *keys)
 {
@@ -382,7 +382,8 @@ kv_keyspace_set_expiry(struct keyspace *keys, struct kv_arg key, struct keyspace
 void
 kv_keyspace_adopt(struct keyspace *keys, struct kv_arg key, const struct keyspace_entry *entry)
 {
-    /* A row that is borrowed from LMDB is read-only. */
+    /* Reuse the entry's buffer as the new row only if nothing else refers to it. A row that is
+     * borrowed from LMDB (BYTES_OWNED) is read-only, and so cannot be reused. */
     const struct bytes_buf *buf = entry->held.buf;
     bool is_own = kv_row_is_reusable(keys, entry) && buf && buf->refs == 1 &&
                   buf->capacity_bytes != BYTES_OWNED;

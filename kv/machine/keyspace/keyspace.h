@@ -20,7 +20,7 @@
  *   'h' space(5) expiry(8) key                       a hash, by the first expiry of its fields
  *   'p' object(6) page(6)                            a page of a large collection (tree.h)
  *   'g' prefix                                       rows with this prefix are garbage
- *   'f' name                                         a row that is no key (kv_keyspace_meta_put)
+ *   'f' name                                         a metadata row (kv_keyspace_meta_put)
  *
  * A database is a *space* of rows, so SWAPDB and FLUSHDB only change which space it uses. The
  * functions below work on the database `db`.
@@ -28,21 +28,20 @@
  * All state is in the table or in plain fields, so a copy of the struct with an overlay as its
  * table is a valid fork.
  *
- * **Why the hash stands before the key.** SCAN's cursor is a number that clients keep as a double,
- * and it has to name a place in the keyspace that stays where it is while keys come and go, on
- * every member, without memory of the scan. In the order of the keys' own bytes no number can (keys
- * share long beginnings, ranks shift). In the order of a fixed 48-bit hash the hash itself can: a
- * step returns all keys with hashes in [cursor, next cursor), so a full SCAN returns every key that
- * was there throughout, across leader changes, however long the common beginnings are. Keys with
- * one hash are returned in one step. The hash also makes the first bytes of a table key
- * distinguish, so lookups compare few keys. Price: KEYS and SCAN are in no useful order, as in
- * Redis.
+ * **Why the hash precedes the key.** SCAN's cursor is a number that clients may keep as a double.
+ * It must name the same position on every member while keys come and go, without any state on the
+ * server. If rows were sorted by key, no number could do that, because keys share long prefixes and
+ * ranks shift. Rows are therefore sorted by a fixed 48-bit hash, which serves as the cursor. A step
+ * returns all keys with hashes in [cursor, next cursor), so keys with the same hash come in one
+ * step. A full SCAN thus returns every key that existed throughout, even across leader changes. The
+ * hash also makes table keys differ in their first bytes, so lookups compare few keys. The price is
+ * that KEYS and SCAN return keys in no useful order, as in Redis.
  *
- * **Failure.** When the table fails (memory is out, a checksum does not match) the keyspace is not
- * what the log says any more. The first code stays in failure, every call goes on without a crash,
- * and nothing they say counts: the machine reports it before anybody is answered. An error as a
- * reply would not do: a member that skipped a committed write would differ from the others. Only a
- * read or a trial (trial.h) recovers from a lack of memory.
+ * **Failure.** When the table fails, for lack of memory or on a checksum mismatch, the keyspace no
+ * longer matches the log. The first error code is kept in `failure`. Later calls do not crash, but
+ * their results are meaningless, and the machine reports the failure before any client is answered.
+ * An error reply would not be enough, because a member that skipped a committed write would differ
+ * from the others. Only a read or a trial (trial.h) recovers from a lack of memory.
  *
  * **Time.** A key whose expiry is not after log time is absent for every function below, whether or
  * not it has been removed. Invariant: the 'x' entries are exactly the expiries of the 'k' entries.
@@ -148,9 +147,10 @@ struct keyspace {
     /* The bytes of values that were written, or read to their end. Scripts are charged steps for
      * them. */
     uint64_t worked_bytes;
-    /* The part of that work which was avoided. The frozen interpreter is still charged for it. */
+    /* The part of worked_bytes that was not really copied, because a row was reused. Only the
+     * script interpreter of release 0.1.0 is still charged for it. */
     uint64_t spared_bytes;
-    bool may_yield;          /* this is a view, for one long read */
+    bool may_yield;          /* set in the view of a long read, which may yield */
     uint64_t unpaused_ns;    /* the estimated work since the view last yielded */
     uint64_t new_page_count; /* pages created in the current batch */
     uint8_t *scratch;        /* table keys are put together here */
@@ -263,14 +263,15 @@ struct keyspace_edit {
     size_t count;
     uint64_t expiry_ms;
     uint8_t *row;      /* this field and the next are private */
-    size_t head_bytes; /* 0 unless the row is the table's own */
+    size_t head_bytes; /* nonzero only if the row is edited in place in the table */
 };
 /* kv_keyspace_edit - make the string that was read as @old (zeroed if it was absent) writable, and
  * pad it with zeros to at least @bytes. This releases @old. The keyspace must not be used until
  * kv_keyspace_commit. Returns false if the keyspace has failed. */
 bool kv_keyspace_edit(struct keyspace *keys, struct kv_arg key, struct keyspace_entry *old,
                       size_t bytes, struct keyspace_edit *out_edit);
-/* kv_keyspace_write - permit changing @count bytes from @offset on. Returns edit->data. */
+/* kv_keyspace_write - call this before changing @count bytes at @offset of the edited string.
+ * Returns a writable pointer to edit->data. */
 uint8_t *kv_keyspace_write(struct keyspace *keys, const struct keyspace_edit *edit, size_t offset,
                            size_t count);
 void kv_keyspace_commit(struct keyspace *keys, struct kv_arg key, const struct keyspace_edit *edit);
@@ -300,9 +301,10 @@ void kv_keyspace_meta_each(struct keyspace *keys, struct kv_arg prefix, kv_meta_
 /* kv_keyspace_count - the number of unexpired keys. It takes amortised O(1), because each expiry is
  * counted only once. */
 uint64_t kv_keyspace_count(struct keyspace *keys);
-/* kv_keyspace_learn - keep what a @copy of @keys has found out about expired keys, so that the next
- * copy need not walk them again. It takes the copy's hints for RANDOMKEY. With @may_walk, it also
- * counts the expired keys wherever the copy had to walk them, which can take as long. */
+/* kv_keyspace_learn - carry the caches about expired keys over from a @copy of @keys, so that the
+ * next copy need not walk those keys again. It always takes the copy's hints for RANDOMKEY. With
+ * @may_walk, it also recounts the expired keys in each database where the copy had to walk them,
+ * which can take as long as it took the copy. */
 void kv_keyspace_learn(struct keyspace *keys, const struct keyspace *copy, bool may_walk);
 /* kv_keyspace_expired_bound - an upper bound on the keys that have expired but are not removed yet.
  * It takes constant time, and is exact if they are few. With @uncounted, it bounds only those that

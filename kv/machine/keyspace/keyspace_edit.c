@@ -39,8 +39,9 @@ kv_row_edit(struct keyspace *keys, struct kv_arg key, struct keyspace_entry *ent
     enum kv_type type = entry->type;
     uint8_t *row;
     skein_assert(kv_row_is_reusable(keys, entry) && value_bytes >= entry->value_bytes);
-    /* Count the bytes as if they had been copied, because the step count of the frozen interpreter
-     * (that of earlier releases) must not depend on the store. */
+    /* Count the bytes as if they had been copied. Scripts in the interpreter of release 0.1.0 are
+     * charged steps for them, and must get the same count whether or not the table edits in
+     * place. */
     keys->worked_bytes += value_bytes;
     keys->spared_bytes += entry->value_bytes;
     kv_keyspace_entry_deinit(entry);

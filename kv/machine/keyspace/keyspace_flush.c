@@ -175,9 +175,9 @@ collect_row(struct keyspace *keys, size_t key_bytes)
     bytes_unref(&stored);
 }
 
-/* Removes up to @count_max pages of one collection, and returns how many. One search finds a run of
- * them. Each search resumes where the last ended, because an overlay would otherwise step over the
- * removed rows again. */
+/* Removes up to @count_max pages of one collection, and returns how many. The pages are found and
+ * removed in groups. Each search resumes where the last one ended, because an overlay table would
+ * otherwise have to skip all the removed rows again. */
 static uint64_t
 collect_pages(struct keyspace *keys, struct kv_arg prefix, uint64_t count_max)
 {

@@ -4,8 +4,8 @@
 
 #include "kv/machine/keyspace/rows.h"
 
-/* The most expired keys that a bounded cursor skips in one step. The value is fixed as part of
- * store edition 8. */
+/* The most expired keys that a bounded cursor skips in one step. The value must not change, because
+ * it is part of the behaviour of edition 8. */
 #define SKIP_COUNT_MAX 64u
 #define FEW_EXPIRED 1024u
 
@@ -183,8 +183,8 @@ count_expired(struct keyspace *keys, uint64_t count_max)
 uint64_t
 kv_keyspace_count(struct keyspace *keys)
 {
-    /* The limit grows until either the expired or the unexpired keys can be counted within it. It
-     * never costs more than half a walk of the index. */
+    /* Retry with a growing limit until either the expired or the unexpired keys can be counted
+     * within it. The failed attempts together cost at most half a walk of the index. */
     for (uint64_t count_max = FEW_EXPIRED; !count_expired(keys, count_max);) {
         keys->walked_dbs |= 1u << keys->db;
         count_max =

@@ -5,9 +5,9 @@
 #include "kv/machine/keyspace/keyspace.h"
 #include "table/cold.h"
 
-/* kv_keyspace_cursor_names_only - the caller uses only the items' hashes and keys, and whether
- * their type is KV_NONE. A key's expiry is part of its value, so large values can be left on the
- * disk only while no key has expired. */
+/* kv_keyspace_cursor_names_only - let @cursor skip reading large values from the disk. The caller
+ * may then use only each item's hash and key, and whether its type is KV_NONE. Values are still
+ * read if any key has expired, because a key's expiry is stored with its value. */
 static inline void
 kv_keyspace_cursor_names_only(struct keyspace_cursor *cursor)
 {

@@ -8,7 +8,8 @@
 /* The rows of the keyspace's table (keyspace.h), for the files that implement it. */
 
 /* The first byte of a row's key. In spaces other than 0, keys and the index use the next letter. */
-/* A one-byte key that flags a split's child, whose indexes need not match its keys yet. */
+/* This one-byte key exists while a split fills a new partition, whose indexes need not match its
+ * keys until then. */
 #define ROW_UNFINISHED 'e'
 #define ROW_META 'f'
 #define ROW_GARBAGE 'g'
@@ -60,8 +61,8 @@ kv_row_get(struct keyspace *keys, const uint8_t *key, size_t key_bytes, struct b
     return rc == 0;
 }
 
-/* The keyspace's maximum row lengths are never below this, which covers pages that grow in
- * place. */
+/* The initial value of string_bytes_max and page_bytes_max. Rows up to this length, including pages
+ * that grow in place, therefore need not update those maxima. */
 #define ROW_SHORT_BYTES 1536u
 /* kv_row_note_length - raise the keyspace's maxima for a row whose key begins with @kind. */
 void kv_row_note_length(struct keyspace *keys, uint8_t kind, struct bytes value);
@@ -132,8 +133,9 @@ kv_row_head_bytes(const struct keyspace *keys)
 /* kv_row_put_head - write a row's head: the expiry, the key version and the type. */
 void kv_row_put_head(const struct keyspace *keys, uint8_t *row, enum kv_type type,
                      uint64_t expiry_ms);
-/* kv_row_is_reusable - whether @entry is too large to copy, and has the same head format as a newly
- * written row. */
+/* kv_row_is_reusable - whether the row of @entry can be edited in place. The table must support
+ * that, and the row must be large enough to make it worthwhile and have the same head format as a
+ * newly written row. */
 bool kv_row_is_reusable(const struct keyspace *keys, const struct keyspace_entry *entry);
 /* kv_row_edit - make the reusable row of @entry writable, with a value of @value_bytes and a new
  * head. This releases @entry. Returns NULL if the keyspace has failed. */

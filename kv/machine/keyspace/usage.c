@@ -11,8 +11,8 @@
 #define SLOTS_MIN 4096u
 #define SLOTS_PER_KEY 2
 #define RECORD_BYTES 4u
-/* A frequency is a logarithmic counter in the low byte (Morris 1978), which loses one per minute.
- * The minute of its last use is above it. */
+/* For LFU, a slot's low byte is a logarithmic counter of uses (Morris 1978), which decreases by one
+ * per minute. The upper three bytes hold the minute of the last use. */
 #define COUNTER_NEW 5u
 #define COUNTER_FACTOR 10u
 
@@ -40,7 +40,8 @@ kv_usage_track(struct keyspace *keys, enum kv_evict_policy policy)
     keys->usage->slot_count = SLOTS_MIN;
 }
 
-/* Each key's new slot is its old one or the copy of that. */
+/* Doubles the array, and copies the old slots into the new half. Each key thus keeps its value,
+ * whichever half its hash now selects. */
 static void
 grow(struct keyspace *keys)
 {
