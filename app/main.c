@@ -82,8 +82,8 @@ print_help(FILE *to)
             "\nskein COMMAND -h shows the common options, and skein help COMMAND all of them.\n");
 }
 
-/* Turns success into failure if the output could not be written. That failure has its own exit
- * status. */
+/* **Returns** @status, or FLAGS_EXIT_OUTPUT if the command succeeded but its standard output could
+ * not be written. */
 static int
 finish(const char *name, int status)
 {

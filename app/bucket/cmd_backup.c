@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The command skein backup. Its actions work on the bucket's files, and call skein snapshot and
- * skein cluster. */
+/* The command skein backup. Its actions either work on the files in the bucket, or run skein
+ * snapshot or skein cluster. */
 #include <inttypes.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -298,7 +298,8 @@ enum {
     FETCHES = 2,
     PRINTS_BACKUP = 4,
     LISTS = 8,
-    ONLY_SCRIPT = 16, /* this form of the action exists only under the name skein-backup */
+    /* The action is available only when the command runs as the script skein-backup. */
+    ONLY_SCRIPT = 16,
 };
 
 static const struct action {
@@ -322,8 +323,8 @@ static const struct action {
     {"erase", NULL, LISTS, erase},
 };
 
-/* The argument means a backup in the bucket only if it has the form of a saved backup's name and
- * no local file has that name. */
+/* Whether the action works on a local file instead of on the bucket. The argument names a backup in
+ * the bucket only if it looks like a saved backup's name and no local file has that name. */
 static bool
 names_file(const struct job *job)
 {

@@ -14,7 +14,8 @@
 #define NOT_ARRIVED (-1)
 #define BASE_UNREADABLE (-2)
 
-/* **Returns** whether pieces are missing. */
+/* Prints the periods of each timeline, and whether each can be restored. **Returns** whether pieces
+ * are missing. */
 static bool
 print_times(FILE *to, const struct ship_inventory *inventory)
 {
@@ -63,7 +64,8 @@ bucket_times(struct bucket *bucket)
     return status;
 }
 
-/* Checks a download, because rclone treats an unreadable object as an empty folder and succeeds. */
+/* Whether the file at @path was downloaded completely. The exit status of rclone does not prove
+ * that, because rclone treats an unreadable object as an empty folder and succeeds. */
 bool
 bucket_has_arrived(struct bucket *bucket, const char *path, const char *name, int64_t bytes)
 {
@@ -117,10 +119,11 @@ unpack(struct bucket *bucket, const struct ship_timeline *timeline, const struct
     return piece->kind == SHIP_LOG ? BUCKET_EXIT_DAMAGED : BASE_UNREADABLE;
 }
 
-/* Whether the restore can do without @piece, which is encrypted with another key. The logs after
- * the chosen moment are needed only to end the transactions that were open then, and the replay
- * fails if it needs a missing log. So the old key suffices to restore the last seconds before a
- * change of keys. */
+/* Whether the restore can skip @piece, which could not be decrypted. It can if the piece begins
+ * after the chosen moment and has another encryption key than the base backup. Such later logs are
+ * needed only to end the transactions that were open at that moment, and the replay fails if it
+ * needs a missing log. So the old key suffices to restore the last seconds before a change of
+ * keys. */
 static bool
 is_dispensable(const struct ship_choice *choice, const struct ship_piece *piece)
 {
@@ -197,8 +200,9 @@ download(struct bucket *bucket, const struct ship_choice *choice, size_t *out_co
     return status;
 }
 
-/* Chooses an older base backup that does not need this encryption key. The backup that was made for
- * a new key may cover times that the old key can restore too. */
+/* Falls back to an older base backup, whose restore does not need the encryption key of the current
+ * choice. This helps after a change of keys, when the old key can still restore some of the times
+ * that the new key's first backup covers. */
 static bool
 choose_other_key(struct ship_choice *choice)
 {
@@ -252,7 +256,8 @@ replay(struct bucket *bucket, const struct bucket_restore *restore, size_t piece
 {
     const struct bucket_text folder = pieces_folder(bucket);
     struct bucket_text at = bucket_text("%s", restore->at);
-    /* Pass an absolute time, because "10 minutes ago" has moved during the download. */
+    /* Pass an absolute time, because a relative time such as "10 minutes ago" would mean a later
+     * moment now than before the download. */
     if (restore->moment.kind == MOMENT_TIME)
         at = bucket_text("@%" PRIu64 ".%03" PRIu64, restore->time_ms / 1000,
                          restore->time_ms % 1000);

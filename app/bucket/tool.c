@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Runs another program to its end. */
+/* Runs another program and waits for it to exit. */
 #include "app/bucket/tool.h"
 
 #include <ctype.h>
@@ -215,8 +215,8 @@ serve_stream(void *arg, size_t stream)
         return collect(run, SKEIN_CHILD_STDOUT, tool->output);
     if (stream == SKEIN_CHILD_STDERR)
         return collect(run, SKEIN_CHILD_STDERR, tool->errors);
-    /* Errors are ignored here, because the exit status tells whether the program missed its
-     * input. */
+    /* Ignore errors in writing the input, because a program that needed the input reports that
+     * through its exit status. */
     if (tool->input.count > 0) {
         (void)!skein_child_write(run->child, tool->input.data, tool->input.count, run->deadline_ns);
         skein_child_end_input(run->child);

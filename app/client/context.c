@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The administrator's folder as a command's context: it supplies what no flag or variable says. */
+/* A command can use a folder of skein setup as its context. The folder then supplies the addresses
+ * and credentials that no flag or environment variable has set. */
 #include <dirent.h>
 #include <fnmatch.h>
 #include <stdio.h>
@@ -13,13 +14,15 @@
 
 #define ASK_NS UINT64_C(1000000000)
 
-/* A process runs one command, and its options point into this. */
+/* The command's options point into this struct. It can be static, because a process runs only one
+ * command. */
 static struct {
     struct folder folder;
     struct folder_text authority, password, certificate, key;
 } context;
 
-/* Another user's files, as in /tmp, must not redirect a command unasked. */
+/* Whether the file @name belongs to the current user. Otherwise the folder is ignored, so that
+ * files which another user has put in a place such as /tmp cannot redirect the command. */
 static bool
 is_own(const char *command, const struct nodes *nodes, const char *name)
 {
@@ -34,8 +37,8 @@ is_own(const char *command, const struct nodes *nodes, const char *name)
     return false;
 }
 
-/* Whether the current directory is meant as the context. An incomplete folder of skein setup is, so
- * that the command fails instead of reaching whatever listens on the default ports. */
+/* Whether to use the current directory as the context. Even an incomplete folder of skein setup is
+ * used, so that the command fails instead of reaching whatever listens on the default ports. */
 static bool
 is_in_folder(const char *command, const struct nodes *nodes)
 {
@@ -47,7 +50,8 @@ is_in_folder(const char *command, const struct nodes *nodes)
         return false;
     if (access(FOLDER_SETTINGS, F_OK) == 0)
         return is_own(command, nodes, FOLDER_SETTINGS);
-    /* It may have been made by hand, or have these names by chance. */
+    /* Only warn, because the directory may have been made by hand, or its files may have the names
+     * of setup files by chance. */
     if (count > 1)
         fprintf(stderr,
                 "skein %s: the current directory lacks %s, so it is not used as a folder of "
@@ -81,7 +85,9 @@ supply_credentials(struct nodes *nodes)
     nodes->asks_members = nodes->is_default;
 }
 
-/* A folder of 0.6.0 has no certificate of its own, but any client's opens the port. */
+/* Finds the file name of a client certificate for the command. A folder made by release 0.6.0 has
+ * no certificate for the administrator, so any client's certificate is used, which the nodes accept
+ * too. */
 static struct folder_text
 find_certificate(const struct folder *folder)
 {
@@ -122,7 +128,7 @@ nodes_use_context(const char *command, struct nodes *nodes)
     nodes->has_sought_context = true;
     if (!dir && !is_in_folder(command, nodes))
         return 0;
-    /* A command that was told where to connect works beside a broken folder too. */
+    /* A broken folder in the current directory is no error if --connect was given. */
     if (!folder_open(&context.folder, command, dir ? dir : "."))
         return dir || nodes->is_default ? FLAGS_EXIT_USAGE : 0;
     if (nodes->is_default) {
@@ -131,7 +137,7 @@ nodes_use_context(const char *command, struct nodes *nodes)
         skein_assert(rc == 0); /* folder_open has checked the hosts and the ports */
         nodes->is_default = nodes->has_sought_context = true;
     } else if (!dir && !names_only_machines(nodes)) {
-        return 0; /* the password is for this cluster alone */
+        return 0; /* do not send the folder's password to other machines */
     }
     nodes->folder = &context.folder;
     if (nodes->path != NODES_QUIC)

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Asking nodes, on whichever path --connect names. */
+/* Sends requests to the nodes, over the protocol that --connect names: RESP, HTTP or QUIC. */
 #include <errno.h>
 #include <stdio.h>
 
@@ -7,7 +7,8 @@
 #include "skein/shard.h"
 
 #define ASK_NS (2000 * MS_NS)
-/* A node that forwards an order waits for the leader, and for a removal to end. */
+/* The timeout of a forwarded request. It is long, because the forwarding node waits for the leader,
+ * and for the removal of a member to finish. */
 #define FORWARD_NS (15000 * MS_NS)
 
 bool
@@ -25,7 +26,8 @@ cluster_miss_leader(struct cluster *cluster, uint32_t at)
         cluster->route = CLUSTER_ROUTE_FORWARDED;
 }
 
-/* Older releases cannot forward, and a user's rules may allow a subcommand but not SKEIN API. */
+/* Whether the node has refused to forward the request. Older releases cannot forward, and a user's
+ * access rules may allow a subcommand but not SKEIN API, the command that is forwarded. */
 static bool
 refuses_to_forward(const struct manage_result *result)
 {
@@ -43,7 +45,7 @@ cluster_ask(struct cluster *cluster, uint32_t at, const char *operation, json_t 
     uint64_t deadline_ns =
         manage_send_within(at, &request, out_result, lan_ns, cluster->deadline_ns);
     json_t *answer = manage_take_json(out_result, deadline_ns);
-    if (out_result->status == -SKEIN_EUNKNOWN) /* as manage_ask reports it */
+    if (out_result->status == -SKEIN_EUNKNOWN) /* manage_ask maps this error likewise */
         out_result->status = -SKEIN_ETIMEDOUT;
     if (!refuses_to_forward(out_result))
         return answer;
@@ -56,7 +58,8 @@ cluster_keeps_waiting(struct cluster *cluster, unsigned kinds)
 {
     manage_follow(&cluster->wait, kinds);
     uint64_t until_ns = cluster->wait.deadline_ns, timeout_ns = cluster->options.timeout_ns;
-    /* Between distant nodes, the steps that report no progress take longer than the default. */
+    /* Extend the default timeout if the nodes are far apart, because steps that report no progress
+     * may then outlast it. */
     if (!flags_was_given("timeout-ms") && skein_deadline_in(timeout_ns / 2) > until_ns)
         until_ns += patience_ask_ns(cluster->leader_at, timeout_ns) - timeout_ns;
     if (until_ns > cluster->deadline_ns)
@@ -80,8 +83,9 @@ cluster_members(struct cluster *cluster, uint32_t at)
     return cluster_ask(cluster, at, "list-members", NULL, &result, 0);
 }
 
-/* A leader in --connect is preferred, because a subcommand needs fewer rights than SKEIN API and
- * works with every release. So each round begins with the direct route. */
+/* Asks the tour's current node, and has it forward the request only if no node in --connect leads.
+ * Each attempt tries the direct route first, because a SKEIN subcommand needs fewer rights than the
+ * forwarding command SKEIN API, and works with every release. */
 static json_t *
 ask_or_forward(struct cluster *cluster, const struct tour *tour, struct manage_result *out_result)
 {
@@ -96,14 +100,16 @@ ask_or_forward(struct cluster *cluster, const struct tour *tour, struct manage_r
     cluster_miss_leader(cluster, tour->at);
     if (cluster->route != CLUSTER_ROUTE_FORWARDED)
         return NULL;
-    /* During an election the node would hold the order, while a listed node may win. */
+    /* Forward only if the node reaches a leader now. During an election it would hold the request,
+     * although a node in --connect may win and could be asked directly. */
     json_t *view = cluster_members(cluster, tour->at);
     int64_t leader = admin_integer(view, "leader");
     bool reaches_leader = leader && leader == admin_integer(view, "node");
     json_decref(view);
     if (reaches_leader)
         return cluster_ask(cluster, tour->at, operation, cluster->args, out_result, FORWARD_NS);
-    if (leader) /* its release may be too old to take a forwarded order */
+    /* The leader may be too old to accept a forwarded request, so connect to it directly. */
+    if (leader)
         (void)cluster_add_leader(cluster, tour->at);
     return NULL;
 }
@@ -112,7 +118,7 @@ json_t *
 cluster_ask_leader(struct cluster *cluster, struct manage_result *out_result)
 {
     const struct nodes *nodes = &cluster->options.nodes;
-    char last_word[sizeof(out_result->why)] = ""; /* of a node that has answered */
+    char last_word[sizeof(out_result->why)] = ""; /* the last error that a node has sent */
     struct tour tour = tour_begin(nodes, 0, cluster->deadline_ns);
     bool denied;
     do {

@@ -9,14 +9,13 @@
 #include "replica/membership/member_change.h"
 #include "skein/partition.h"
 
-/*
- * skein cluster: what its files share. An action is an operation of cluster/admin/operations.c,
- * and prints from its result, whose fields cluster/admin/openapi.c lists. The caller of a function
- * that returns JSON owns it.
- */
+/* The declarations that the files of skein cluster share. An action runs an operation of
+ * cluster/admin/operations.c and prints its result, whose fields are listed in
+ * cluster/admin/openapi.c. The caller of a function that returns JSON owns that JSON. */
 
-/* Longer than a node's own limit for an order, so that its explanation arrives. Like the other
- * limits of these files, it is for a LAN and grows with the distance (app/manage/patience.h). */
+/* The timeout of a request that changes the cluster. It is longer than the node's own timeout, so
+ * that the node's error message still arrives. Like the other timeouts of skein cluster, it suits a
+ * LAN and grows with the network latency (app/manage/patience.h). */
 #define CLUSTER_ORDER_NS (15000 * MS_NS)
 
 enum cluster_policy {
@@ -32,28 +31,30 @@ struct cluster_options {
     struct nodes nodes;
     uint64_t timeout_ns;
     bool wait, force, json;
-    const char *data_dir;     /* recover, init */
-    const char *cluster_name; /* init, as the next two */
+    const char *data_dir; /* for the actions recover and init */
+    /* This field and the next two are for init. */
+    const char *cluster_name;
     uint32_t node, group_count;
     bool accept_loss;
     uint64_t valid_s; /* invite */
     bool learner;
-    bool reserve; /* can-stop, as the next */
+    bool reserve; /* this field and the next are for can-stop */
     uint64_t reserve_s;
     uint64_t policy[CLUSTER_POLICY_COUNT]; /* rebalance: the value plus one; 0 if not given */
     bool no_wait;
-    const char *lost; /* restore and recover, as the next two */
+    const char *lost; /* this field and the next two are for restore and recover */
     bool yes;
     uint32_t attempt;
     bool removes_replaced; /* restore and set-aside */
     uint64_t free_bytes;   /* set-aside */
 };
 
-/* How an order gets from a client port to the leader. HTTP and QUIC always forward. */
+/* How a request that is sent to a client port reaches the leader. Over HTTP and QUIC, the nodes
+ * always forward it. */
 enum cluster_route {
     CLUSTER_ROUTE_DIRECT,    /* as a SKEIN subcommand, to the node in --connect that leads */
-    CLUSTER_ROUTE_FORWARDED, /* as SKEIN API, which any node forwards, since that node is missing */
-    CLUSTER_ROUTE_REFERRED   /* to the address that a node names, since it will not forward */
+    CLUSTER_ROUTE_FORWARDED, /* as SKEIN API, which any node forwards, if no listed node leads */
+    CLUSTER_ROUTE_REFERRED   /* to the leader's address, from a node that refuses to forward */
 };
 
 struct cluster {
@@ -61,17 +62,18 @@ struct cluster {
     const char *action;
     const struct admin_operation *operation; /* NULL for init and recover */
     json_t *args;
-    const char *argument; /* the first, or NULL */
+    const char *argument; /* the action's first argument, or NULL */
     uint64_t deadline_ns;
     enum cluster_route route;
-    uint32_t leader_at;  /* who answered, in options.nodes */
-    bool reached;        /* somebody answered */
+    uint32_t leader_at;  /* the index in options.nodes of the node that answered */
+    bool reached;        /* some node has answered */
     bool may_have_begun; /* an earlier attempt may have started the change */
-    bool is_map_denied;  /* to this login, by the last cluster_fetch_map */
+    bool is_map_denied;  /* the last cluster_fetch_map was denied to this login */
     char note[384];
     struct tell tell;
-    struct progress_wait wait;     /* moves deadline_ns, unless --timeout-ms is given */
-    struct skein_signals *signals; /* restart */
+    /* Postpones deadline_ns while there is progress, unless --timeout-ms is given. */
+    struct progress_wait wait;
+    struct skein_signals *signals; /* only for the action restart */
 };
 
 /* ---- ask.c ---- */
@@ -79,14 +81,15 @@ struct cluster {
 /* cluster_ask - manage_ask_within, until the action's deadline. A @lan_ns of 0 is two seconds. */
 json_t *cluster_ask(struct cluster *cluster, uint32_t at, const char *operation, json_t *args,
                     struct manage_result *out_result, uint64_t lan_ns);
-/* cluster_forwards - whether the nodes pass orders on to the leaders. */
+/* cluster_forwards - whether the nodes forward our requests to the leaders. */
 bool cluster_forwards(const struct cluster *cluster);
-/* cluster_miss_leader - node @at answers, but a leader is not in --connect, so change the route. */
+/* cluster_miss_leader - switch to a route that reaches a leader which is not in --connect. @at is a
+ * node that answers. */
 void cluster_miss_leader(struct cluster *cluster, uint32_t at);
-/* cluster_keeps_waiting - show the long work of @kinds, and move the deadline if there has been
- * progress. **Returns** whether time is left. */
+/* cluster_keeps_waiting - show the progress of the cluster's long-running tasks of @kinds, and
+ * postpone the deadline if they have advanced. **Returns** whether time is left. */
 bool cluster_keeps_waiting(struct cluster *cluster, unsigned kinds);
-/* cluster_tell - print what the action waits for, if that is due. */
+/* cluster_tell - print @note, which says what the action waits for. Notes are rate-limited. */
 void cluster_tell(struct cluster *cluster, const char *note);
 /* cluster_members - the result of list-members at node @at, or NULL. */
 json_t *cluster_members(struct cluster *cluster, uint32_t at);
@@ -96,20 +99,21 @@ json_t *cluster_members(struct cluster *cluster, uint32_t at);
 /* cluster_ask_leader - ask every node for the action's operation until one leads. If none does, it
  * prints why, and the status is negative. */
 json_t *cluster_ask_leader(struct cluster *cluster, struct manage_result *out_result);
-/* cluster_refused - print why the cluster does not do it. **Returns** the exit status. */
+/* cluster_refused - print why the cluster has refused the action. **Returns** the exit status. */
 int cluster_refused(const struct cluster *cluster, const struct manage_result *result);
-/* cluster_failed - the same for an action that has begun, with cluster->note. */
+/* cluster_failed - print cluster->note as the reason for a failure. **Returns** the exit status. */
 int cluster_failed(const struct cluster *cluster);
 
 /* ---- referral.c ---- */
 
-/* cluster_add_leader - append the leader that node @at names to the nodes. **Returns** 0;
- * -SKEIN_ENOLEADER if it knows none yet; -SKEIN_ENOTFOUND if it gives no new address that works. */
+/* cluster_add_leader - ask node @at for the leader's address, and append it to options.nodes.
+ * **Returns** 0; -SKEIN_ENOLEADER if the node knows no leader yet; -SKEIN_ENOTFOUND if it gives no
+ * new address that works. */
 int cluster_add_leader(struct cluster *cluster, uint32_t at);
-/* cluster_is_witness - whether node @at says so. */
+/* cluster_is_witness - whether node @at reports that it is a witness. */
 bool cluster_is_witness(struct cluster *cluster, uint32_t at);
-/* cluster_leave_witness - if --connect has only a witness, put the leader in its place. **Returns**
- * false if that fails, and the action is more than a witness can answer. */
+/* cluster_leave_witness - if the only node in --connect is a witness, replace it with the leader.
+ * **Returns** false if that fails and the action is not a read, so a witness cannot serve it. */
 bool cluster_leave_witness(struct cluster *cluster);
 
 /* ---- the actions, which return the exit status ---- */
@@ -123,19 +127,22 @@ cluster_action_fn cluster_release_stop, cluster_restart;
 cluster_action_fn cluster_rebuild, cluster_inspect, cluster_set_aside; /* see rebuild.h */
 cluster_action_fn cluster_remove_replaced;
 
-/* cluster_make_parent - the directory above a new node's, if only that is missing. */
+/* cluster_make_parent - create the parent of @data_dir, if no higher directory is missing too. */
 void cluster_make_parent(const char *data_dir);
 
-/* A restore or a recovery from the folder gives this variable to its step on the founder. For a
- * restore it has the mark that set-aside has written. */
+/* A restore or recovery in a folder of skein setup sets this environment variable for the command
+ * that it runs on the founding node. In a restore, the value is the marker that skein cluster
+ * set-aside has written into the data directory. */
 #define CLUSTER_REBUILD_VARIABLE "SKEIN_REBUILD"
-/* cluster_claim_directory - lock @dir, if it is still set aside for @mark, and note that it gets
- * the backup. **Returns** a handle to close, or a negative code after printing why. */
+/* cluster_claim_directory - lock @dir for the restore with the marker @mark, and record in @dir
+ * that it receives the backup. It fails if another restore or a node has taken @dir meanwhile.
+ * **Returns** a handle to close, or a negative code after printing why. */
 int cluster_claim_directory(const char *dir, const char *mark) SKEIN_MUST_CHECK;
 
-/* cluster_ask_can_stop - ask once for the node in `args`, and reserve if the options say so.
- * **Returns** 0 for yes, with the reason in cluster->note if that was to reserve and does not; with
- * cluster->note, -SKEIN_EAGAIN for no, or -SKEIN_EREFUSED if asking again is useless. */
+/* cluster_ask_can_stop - ask once whether the node in `args` can stop safely, and reserve its stop
+ * if the options say so. **Returns** 0 if it can stop; -SKEIN_EAGAIN if not; -SKEIN_EREFUSED if
+ * asking again is useless. cluster->note gets the reason for an error. With 0, a note says why the
+ * requested reservation was not made. */
 int cluster_ask_can_stop(struct cluster *cluster) SKEIN_MUST_CHECK;
 
 /* ---- spare.c; these block ---- */
@@ -143,40 +150,47 @@ int cluster_ask_can_stop(struct cluster *cluster) SKEIN_MUST_CHECK;
 uint64_t cluster_free_bytes(const char *dir);
 /* cluster_spare_bytes - what deleting the older checkpoints and the history in @dir would free. */
 uint64_t cluster_spare_bytes(const char *dir);
-/* cluster_give_up_spare - delete those that were set aside, until @free_bytes are free. */
+/* cluster_give_up_spare - delete the older checkpoints and the history that were set aside in @dir,
+ * until @free_bytes are free. */
 void cluster_give_up_spare(const char *dir, uint64_t free_bytes);
 
 /* ---- names.c ---- */
 
-/* cluster_resolve_names - replace the machines' names among an action and its arguments, @words.
- * **Returns** false after printing a mistake. */
+/* cluster_resolve_names - resolve the machine names in @words, which are an action and its
+ * arguments, in place. **Returns** false after printing an error. */
 bool cluster_resolve_names(const struct folder *folder, char **words, int count);
-/* cluster_update_folder - after an action has succeeded, outside nodes_run. */
+/* cluster_update_folder - update the setup folder after an action has succeeded. Call it outside
+ * nodes_run. */
 void cluster_update_folder(const struct cluster *cluster);
 
 /* ---- map.c, rebalance.c, replicas.c ---- */
 
-/* cluster_fetch_map - list-partitions, if possible from a node that reaches the root.
- * **Returns** 0; with cluster->note, -SKEIN_EREFUSED or why no node answers. */
+/* cluster_fetch_map - fetch the result of list-partitions, if possible from a node that reaches the
+ * root Raft group. **Returns** 0; -SKEIN_EREFUSED; or the error for which no node answers. An error
+ * is explained in cluster->note. */
 int cluster_fetch_map(struct cluster *cluster, json_t **out_map) SKEIN_MUST_CHECK;
-/* cluster_await_current_map - the same, once the root has a leader. NULL after printing why not. */
+/* cluster_await_current_map - fetch the map once the root Raft group has a leader. **Returns** NULL
+ * after printing an error. */
 json_t *cluster_await_current_map(struct cluster *cluster);
 /* cluster_map_lacks_voters - whether a partition has fewer voters than --replicas. */
 bool cluster_map_lacks_voters(const json_t *map);
 /* cluster_lists_node - whether the array @name of @partition, such as "voters", has @node. */
 bool cluster_lists_node(const json_t *partition, const char *name, uint64_t node);
 bool cluster_replica_is_listed(const json_t *replica);
-/* The replicas that one node should have, those of the root included. */
+/* Counts of the replicas that one node should have, including those of the root Raft group. */
 struct cluster_tally {
     unsigned count, current_count, unknown_count, quarantined_count;
     uint64_t lag_entries;
 };
 struct cluster_tally cluster_tally_replicas(const json_t *map, int64_t node);
-/* cluster_find_retry_action - for "retry-entry [GROUP]". NULL, with a message, if it is misused. */
+/* cluster_find_retry_action - the function that runs "retry-entry [GROUP]". **Returns** NULL, after
+ * printing a message, if the arguments are wrong. */
 cluster_action_fn *cluster_find_retry_action(struct cluster *cluster, char **arguments, int count);
-/* cluster_show_fatal_entries - what recovering the partition in `args`, or all, would leave out. */
+/* cluster_show_fatal_entries - print the fatal log entries that a recovery would leave out, for the
+ * partition in `args` or for all partitions. */
 void cluster_show_fatal_entries(struct cluster *cluster);
-/* cluster_print_replicas - a table of @all replicas, or of those that are not current. */
+/* cluster_print_replicas - print a table of the replicas that are not current, or with @all of
+ * every replica. */
 void cluster_print_replicas(const json_t *map, bool all);
 /* cluster_show_partition - print the replicas of the action's partition, if a node reports them.
  * **Returns** false, with cluster->note, if there is no such partition. */
@@ -184,11 +198,11 @@ bool cluster_show_partition(struct cluster *cluster);
 
 /* ---- show.c ---- */
 
-/* cluster_print_json - an object, with a line for each element of its arrays. */
+/* cluster_print_json - print @object, with a line for each element of its arrays. */
 void cluster_print_json(json_t *object);
-/* cluster_print_string - as JSON. */
+/* cluster_print_string - print @text as a JSON string. */
 void cluster_print_string(const char *text);
-/* cluster_print_result - how an action ended. */
+/* cluster_print_result - print how an action ended. A failure is printed only with --json. */
 void cluster_print_result(const struct cluster *cluster, const char *result, const char *note);
 
 static inline bool

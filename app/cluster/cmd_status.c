@@ -27,7 +27,7 @@ struct status_options {
 struct status {
     struct status_options options;
     bool has_leader;
-    /* From the first node that is in a cluster. */
+    /* The cluster id and the address of the first listed node that belongs to a cluster. */
     char cluster[40], cluster_addr[NET_ADDR_TEXT_BYTES];
     bool split;
     char waiting[192]; /* what a node says it waits for */
@@ -124,7 +124,8 @@ ask_api(uint32_t at, json_t *node, uint64_t deadline_ns)
     return 0;
 }
 
-/* A --timeout-ms that was given is a fixed limit. The default is for a LAN (patience.h). */
+/* The timeout of one request. An explicit --timeout-ms sets the fixed deadline_ns. The default sets
+ * lan_ns, which grows with the network latency (patience.h). */
 struct limit {
     uint64_t lan_ns, deadline_ns;
 };
@@ -217,8 +218,8 @@ print_json(const struct status *status, json_t *nodes)
         json_object_set(all, "nodes_without_udp",
                         json_object_get(status->verdict, "nodes_without_udp"));
     }
-    /* Remove other uses of the key "node", because scripts find a node's number by searching for
-     * it. */
+    /* Remove the key "node" from the problems, and rename it in the tasks, because scripts search
+     * the output for that key to find the nodes' numbers. */
     json_t *problems = json_object_get(all, "problems");
     for (size_t i = 0; i < json_array_size(problems); i++)
         json_object_del(json_array_get(problems, i), "node");
@@ -447,10 +448,12 @@ look(struct status *status, json_t *nodes, int results[NODES_MAX])
     for (uint32_t i = 0; informant == NODES_MAX && i < json_array_size(nodes); i++)
         if (results[i] == 0)
             informant = i;
-    /* There is no verdict from a node of an older version, or for a user who may only run INFO. */
+    /* The verdict stays NULL if the node runs an older version, or if the user may only run
+     * INFO. */
     if (informant < NODES_MAX && !status->split)
         status->verdict = ask_informant(status, informant, "get-cluster", VERDICT_NS);
-    /* Only a cluster with relays lists its links. Its leader's client port may be behind a NAT. */
+    /* If the cluster uses relays, accept a leader that is not in --connect, because its client port
+     * may be behind a NAT. Only such a cluster lists its links. */
     if (json_array_size(json_object_get(status->verdict, "links")) > 0)
         status->has_leader |= admin_integer(status->verdict, "leader") != 0;
     if (status->verdict && !is_unavailable(status))

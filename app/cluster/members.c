@@ -1,12 +1,12 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* A change of the members, and following it through changes of the leader. */
+/* Starts a membership change and waits for it, also across changes of the leader. */
 #include <stdio.h>
 
 #include "app/cluster/cluster.h"
 #include "skein/shard.h"
 
 #define PAUSE_NS (50 * MS_NS)
-/* A leader that is to leave has handed over by then, or tries no more. */
+/* Within this time, a leader that is being removed has handed over its leadership or given up. */
 #define HAND_OVER_NS (1000 * MS_NS)
 #define AS_WANTED "the membership is as requested"
 
@@ -17,8 +17,9 @@ finish(struct cluster *cluster, const char *result, const char *note, int status
     return status;
 }
 
-/* With --discover, the leader begins to promote a spare as soon as a removal is complete, and that
- * change hides the outcome of ours. The member list in @view still tells. */
+/* Whether the action is a removal and its nodes are gone from the member list in @view. The
+ * reported change cannot always show that: with --discover, the leader begins to promote a spare
+ * right after a removal, and then reports that change instead of ours. */
 static bool
 has_removed(const struct cluster *cluster, const json_t *view)
 {
@@ -36,7 +37,7 @@ has_removed(const struct cluster *cluster, const json_t *view)
 
 enum progress { CHANGE_RUNNING, CHANGE_DONE, CHANGE_FAILED, CHANGE_LOST };
 
-/* How the change @id stands in @view, with cluster->note. */
+/* **Returns** the state of the change @id according to @view, and describes it in cluster->note. */
 static enum progress
 judge(struct cluster *cluster, const json_t *view, const char *id)
 {
@@ -56,7 +57,8 @@ judge(struct cluster *cluster, const json_t *view, const char *id)
         return CHANGE_LOST;
     const char *note = admin_text(change, "note");
     cluster_tell(cluster, note);
-    /* A note may change without progress, but then the leader ends the change. */
+    /* Count a new note as progress. If the notes keep changing without real progress, the leader
+     * itself ends the change. */
     if (strcmp(cluster->note, note) != 0)
         progress_wait_advance(&cluster->wait);
     snprintf(cluster->note, sizeof(cluster->note), "%s", note);
@@ -71,7 +73,8 @@ await(struct cluster *cluster, const char *id)
     while (
         cluster_keeps_waiting(cluster, PROGRESS_CATCHING_UP | PROGRESS_OF(PROGRESS_CHECKPOINT))) {
         json_t *view = cluster_members(cluster, cluster->leader_at);
-        /* The node may be gone, and with it the change. The next leader knows. */
+        /* If the leader does not answer, the change may have been lost with it. The caller then
+         * asks the next leader. */
         enum progress progress = view ? judge(cluster, view, id) : CHANGE_LOST;
         json_decref(view);
         if (progress != CHANGE_RUNNING)
@@ -84,8 +87,8 @@ await(struct cluster *cluster, const char *id)
     return CHANGE_FAILED;
 }
 
-/* A leader that is to go hands over first, and the change is lost with its office: true when that
- * has happened to the one just begun, and the next leader has to be asked. */
+/* Whether the change @id, which has just begun, was lost and must be sent to the next leader. A
+ * leader that is being removed hands over its leadership first, which aborts the change. */
 static bool
 left_behind(struct cluster *cluster, const char *id)
 {
@@ -105,7 +108,7 @@ left_behind(struct cluster *cluster, const char *id)
     return false;
 }
 
-/* The partitions in which a node of the action may still vote. */
+/* Counts the partitions in which any node that the action names may still vote. */
 static unsigned
 count_votes(const struct cluster *cluster, const json_t *map)
 {
@@ -138,7 +141,8 @@ has_current_copy(const struct replica_peers *peers, const json_t *map, const jso
     return false;
 }
 
-/* The partitions that no node of the action has yet. A settled map gives them no more. */
+/* Counts the partitions of which the action's nodes have no current replica yet. The count is 0
+ * once the map has settled, because the nodes then get no more replicas. */
 static unsigned
 count_awaited_copies(const struct cluster *cluster, const json_t *map)
 {
@@ -153,9 +157,9 @@ count_awaited_copies(const struct cluster *cluster, const json_t *map)
     return count;
 }
 
-/* The root has its new members. Copying partitions may take hours, so only a demotion waits for
- * that: it has not happened while the nodes vote anywhere, or are no whole copy.
- * **Returns** the exit status. */
+/* Finishes the action after the root Raft group has its new members. Copying partitions may take
+ * hours, so only a demotion waits for it. A demotion is complete once its nodes vote in no
+ * partition and have all their copies. **Returns** the exit status. */
 static int
 finish_partitions(struct cluster *cluster)
 {
@@ -191,13 +195,13 @@ finish_partitions(struct cluster *cluster)
     return cluster_failed(cluster);
 }
 
-/* The leader has not begun the change. **Returns** the exit status. */
+/* Ends the action when no leader has accepted the change. **Returns** the exit status. */
 static int
 end_unbegun(struct cluster *cluster, const struct manage_result *result)
 {
     if (result->status < 0)
         return finish(cluster, "failed", skein_error_text(result->status), 1);
-    /* An earlier attempt has removed the node. */
+    /* If an earlier attempt may have begun the removal, "not found" means that it succeeded. */
     if (cluster->may_have_begun && strcmp(result->code, "not_found") == 0 &&
         strcmp(cluster->action, "remove") == 0)
         return finish(cluster, "done", AS_WANTED, 0);
@@ -215,7 +219,8 @@ cluster_change_members(struct cluster *cluster)
             return end_unbegun(cluster, &result);
         snprintf(id, sizeof(id), "%s", admin_text(change, "id"));
         snprintf(cluster->note, sizeof(cluster->note), "%s", admin_text(change, "note"));
-        /* Over HTTP and QUIC the result may be the end, and the node that gave it may now exit. */
+        /* Over HTTP and QUIC, the reply may already say that the change is done. Do not poll then,
+         * because the node that replied may have been removed and be exiting. */
         bool is_done = cluster_field_is(change, "state", "done");
         json_decref(change);
         if (cluster->options.wait)

@@ -98,7 +98,8 @@ read_progress(const struct cluster *cluster, const json_t *map)
         progress.dropping_count += cluster_field_is(partition, "state", "dropping");
         progress.catching_up_count += cluster_field_is(partition, "state", "catching-up");
     }
-    /* A service need not have a client port, and then no node ever reports one. */
+    /* A node that has never reported is recognized by its missing client address. That works only
+     * if some node has such an address, because a service need not have a client port. */
     bool has_clients = false;
     cluster_for_each (host, map, "nodes")
         has_clients |= admin_text(host, "client")[0] != '\0';
@@ -236,8 +237,9 @@ conclude(struct cluster *cluster, const struct progress *now, const struct progr
     return finish(cluster, "done");
 }
 
-/* Counts the steps that show progress. A new epoch alone does not count, because the map also
- * changes when a split keeps failing. */
+/* Reports progress to cluster->wait, which postpones the timeout. A new epoch of the map counts
+ * only while replicas move and nothing splits, because the map also changes when a split keeps
+ * failing. */
 static void
 count_steps(struct cluster *cluster, const json_t *map, const struct progress *now)
 {
@@ -273,8 +275,8 @@ await(struct cluster *cluster, const struct progress *before)
             return finish_with(cluster, "done",
                                "the partition serves again, and its other replicas are "
                                "quarantined; now drain the nodes that are lost");
-        /* A settled map does not prove success: it also settles when a replica has no destination
-         * until a node returns. */
+        /* A drain is not complete while its node is still draining, even if the map has settled.
+         * The map also settles when a replica has nowhere to move until another node returns. */
         if (settled && !now.subject.is_draining && !is_action(cluster, "recover-partition"))
             return conclude(cluster, &now, before);
         /* Fail for lack of space only if no partition was split. After a split, a node may just be

@@ -8,7 +8,8 @@
 #include "app/folder/revision.h"
 #include "base/mem.h"
 
-/* A command's exit status is no evidence, so each machine is looked at again. */
+/* Stops the nodes of the old cluster. Each machine is inspected afterwards, because the exit status
+ * of the stop command does not prove that its node has stopped. */
 static bool
 stop_old_nodes(struct rebuild *rebuild)
 {
@@ -16,7 +17,7 @@ stop_old_nodes(struct rebuild *rebuild)
         if (site->is_kept)
             continue;
         printf("stopping %s\n", site->machine.host);
-        /* A new machine may not have the unit yet. */
+        /* Ignore a failure on an unused machine, which may not have the systemd unit yet. */
         if (!site_do(rebuild, site, REMOTE_STOP) && admin_is_true(site->facts, "used"))
             return false;
     }
@@ -31,7 +32,8 @@ stop_old_nodes(struct rebuild *rebuild)
     return true;
 }
 
-/* Halfway through a rotation the list has the old key, of which a new cluster knows nothing. */
+/* Updates the machine's public key in the folder's list if a key rotation is in progress. The list
+ * then still has the old key, which a new cluster would not know. */
 static bool
 update_key(const struct folder *folder, struct site *site)
 {
@@ -42,7 +44,8 @@ update_key(const struct folder *folder, struct site *site)
     return folder_public_key(folder, machine->node, "node.key", machine->key);
 }
 
-/* The lost machines leave the list, and those that were awaited become founding members. */
+/* Rewrites the folder's list of machines, and copies the files to the machines. Lost machines leave
+ * the list, and machines that were still waiting to join become founding members. */
 static bool
 hand_out_files(struct rebuild *rebuild)
 {
@@ -66,7 +69,8 @@ static bool
 set_aside(struct rebuild *rebuild)
 {
     struct folder_text marker = {""};
-    /* Without a marker, the partitions stay. Once a cluster is founded, they may be its own. */
+    /* Only a restore that has not founded its cluster yet passes a marker. Without a marker,
+     * set-aside leaves the partitions in place, which may already belong to the new cluster. */
     if (rebuild->backup && !rebuild->is_founded)
         marker = folder_format("%s-%u", rebuild->backup_id, rebuild->cluster->options.attempt);
     rebuild_for_each (site, rebuild)
@@ -103,7 +107,7 @@ restore_founder(const struct rebuild *rebuild)
         &command, "",
         folder_format(CLUSTER_REBUILD_VARIABLE "=%s", remote_quote(rebuild->marker.text).text)
             .text);
-    /* The room was measured on the data's disk. */
+    /* Put temporary files in the data directory, because free space was checked on that disk. */
     folder_append(&command, " ",
                   folder_format("TMPDIR=%s skein snapshot restore - --data %s --node %u", dir.text,
                                 dir.text, site->machine.node)
@@ -119,8 +123,9 @@ restore_founder(const struct rebuild *rebuild)
     return site_run(rebuild, site, (struct shell){command.text, rebuild->backup, &advice});
 }
 
-/* A shell would misread, or even run, a file that is written for systemd. So it gets the variables
- * quoted, and as input, because they may be secret. **Returns** a file to close, or -1. */
+/* Writes the node's environment file as quoted shell commands into an in-memory file. A shell would
+ * misread, or even execute, the original, which is written for systemd. The result is passed as
+ * standard input, because the values may be secret. **Returns** a file to close, or -1. */
 static int
 export_variables(const struct folder *folder, uint32_t node)
 {
@@ -143,7 +148,8 @@ export_variables(const struct folder *folder, uint32_t node)
     return file;
 }
 
-/* Its report is shown, because it names the writes of a fatal entry that are left out. */
+/* Runs the recovery on the founding machine. The operator sees its output, because that names any
+ * writes of a fatal log entry that the recovery leaves out. */
 static bool
 recover_founder(const struct rebuild *rebuild)
 {
@@ -156,7 +162,8 @@ recover_founder(const struct rebuild *rebuild)
     printf("recovering on %s\n", site->machine.host);
     if (folder->kind == FOLDER_STORE)
         return site_run(rebuild, site, (struct shell){command.text});
-    /* A service's state machine may need its options, which it reads once it is given any. */
+    /* Pass the node's environment variables, because a service's state machine may need its
+     * options. The program reads them only if it gets at least one option, here --node. */
     command = folder_format("eval \"$(cat)\" && %s recover %s --accept-loss --node %u",
                             folder->program, dir.text, site->machine.node);
     int variables = export_variables(folder, site->machine.node);
@@ -170,8 +177,9 @@ recover_founder(const struct rebuild *rebuild)
     return ok;
 }
 
-/* A restore empties all directories first, so that no old node is left once a new cluster exists. A
- * recovery does so last, so that a repetition still has all survivors to choose from. */
+/* Founds the new cluster. A restore empties all directories first, so that no old node is left once
+ * the new cluster exists. A recovery empties the other directories last, so that a repeated run can
+ * still choose among all survivors. */
 static bool
 found(struct rebuild *rebuild)
 {
@@ -212,8 +220,9 @@ start_and_admit(struct rebuild *rebuild)
     struct folder_list set = {"cluster set --wait"};
     if (!start(rebuild, rebuild->founder))
         return false;
-    /* Later, the empty replicas of the new machines would be quarantined. A partition that cannot
-     * be recovered must not keep those machines out, and is reported at the end. */
+    /* Recover the partitions before the other machines join, because their empty replicas would
+     * otherwise be quarantined. Ignore a failure here, so that it does not keep those machines out.
+     * The second attempt below reports it. */
     if (only_founder_has_partitions(rebuild))
         (void)recover_partitions(rebuild);
     rebuild_for_each (site, rebuild) {
@@ -222,16 +231,19 @@ start_and_admit(struct rebuild *rebuild)
         if (!site->is_data_node)
             folder_append(&set, " ", remote_quote(folder_entry(&site->machine).text).text);
     }
-    /* Setting the members of a complete cluster would undo what the operator has changed since. */
+    /* Do not set the members if an earlier run has completed the cluster, because that would undo
+     * the operator's changes since then. */
     bool is_complete = rebuild->has_majority;
     rebuild_for_each (site, rebuild)
         is_complete &= site->is_kept && admin_is_true(site->facts, "running") &&
                        (site->is_data_node || admin_is_true(site->facts, "admitted"));
-    /* A partition is recovered from its best replica, so all survivors must be back by then. */
+    /* Recover the partitions last, when all survivors are back, so that each partition is recovered
+     * from its most advanced replica. */
     return (is_complete || rebuild_run_here(rebuild, set.text)) && recover_partitions(rebuild);
 }
 
-/* With a wrong DATA, every step succeeds, and the old cluster serves again. */
+/* Checks that a node runs in the founder's data directory. If the folder's DATA setting names the
+ * wrong directory, every earlier step succeeds, but the old cluster serves again. */
 static bool
 founder_runs(struct rebuild *rebuild)
 {
@@ -243,7 +255,8 @@ founder_runs(struct rebuild *rebuild)
                        site->dir.text, site->machine.host));
 }
 
-/* Another operator's restore may have overtaken this one at any step. */
+/* Checks that the new cluster has the data of our backup, because another operator's restore may
+ * have overtaken this one at any step. */
 static bool
 has_own_backup(struct rebuild *rebuild)
 {
@@ -296,7 +309,7 @@ run(struct rebuild *rebuild)
     if (!rebuild_check(rebuild) || !rebuild_choose(rebuild) || !rebuild_ask(rebuild))
         return folder_say(folder, "nothing was changed");
     bool was_founded = rebuild->is_founded;
-    /* Until its node has stopped, a survivor's log may still grow. */
+    /* Choose the founder again after the nodes have stopped, because their logs may have grown. */
     if (!stop_old_nodes(rebuild) || !rebuild_choose(rebuild) || rebuild->is_founded != was_founded)
         return folder_say(
             folder,

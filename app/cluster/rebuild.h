@@ -6,19 +6,19 @@
 #include "app/folder/remote.h"
 
 /*
- * skein cluster restore and recover, in the administrator's folder. Both found a new cluster on one
- * machine, from a backup or from its own data, and let the others join it.
+ * The commands skein cluster restore and recover, run in a folder of skein setup. Both start a new
+ * cluster on one machine, the founder, from a backup or from its own data. The others then join it.
  *
  *   survey -> plan -> ask -> stop -> survey -> plan -> copy -> found -> start -> admit
  *
  * Invariants:
- * - No directory changes until each machine was seen without an old node, or was named as lost.
- * - A directory's last state is deleted only on the operator's order. Its history and its spare
- *   checkpoints go if the disk needs that.
- * - A backup is written only into a directory that has its marker, and "done" is said only of a
- * cluster whose founder has that marker. So two restores at once cannot pass for each other.
- * - The progress is on the machines, and not in the folder. So a repetition from any copy of it
- *   finds the new cluster, and touches no directory that belongs to it.
+ * - No directory changes until the old node on each machine was seen stopped, or was named as lost.
+ * - A directory's last state is deleted only if the operator asks for that. Its history and its
+ *   older checkpoints are deleted if the disk lacks space.
+ * - A restore writes its backup only into a directory that has its marker, and reports "done" only
+ *   if the founder has that marker. So two concurrent restores cannot be confused.
+ * - Progress is recorded on the machines, and not in the folder. So a repeated run, from any copy
+ *   of the folder, finds the new cluster and leaves its directories alone.
  *
  * Errors are reported as in folder.h.
  */
@@ -29,10 +29,11 @@
 /* A backup that has yet to be chosen and fetched. */
 struct rebuild;
 struct rebuild_source {
-    /* Write the file `backup`. If `backup_id` is set, an earlier run has chosen that one. Otherwise
-     * it may set an id that begins with `request`, for a repetition to get. */
+    /* Writes the backup to the path rebuild->backup. If rebuild->backup_id is set, an earlier run
+     * has chosen that backup. Otherwise the function may set an id that begins with `request`, so
+     * that a repeated run gets the same backup. */
     bool (*provide)(struct rebuild_source *source, struct rebuild *rebuild);
-    char request[9]; /* is equal when the command is repeated */
+    char request[9]; /* a checksum of the request, so a repeated command has the same value */
 };
 
 /* rebuild_from - cluster_rebuild with a @source, which may be NULL. */
@@ -47,7 +48,7 @@ struct site {
     bool is_data_node;
     json_t *facts;    /* from skein cluster inspect */
     bool serves;      /* its node had a majority when the command began */
-    bool has_new_key; /* some node knows it by another key than the folder's list */
+    bool has_new_key; /* some node lists another key for this machine than the folder does */
     bool is_kept;     /* its directory belongs to the new cluster already */
 };
 
@@ -61,14 +62,15 @@ struct rebuild {
     const char *backup;      /* NULL for a recovery */
     struct rebuild_source *source;
     uint64_t backup_bytes;
-    uint64_t backup_ms; /* the moment that it has; 0 if only the file can tell */
+    uint64_t backup_ms; /* the time of the backup's state; 0 if only the file can tell */
     char backup_id[33];
     bool is_rdb, was_partitioned;
     struct folder_text marker;
-    json_t *view, *fingerprints; /* of a cluster that has a majority; either may be NULL */
-    bool has_majority;           /* of some cluster, when the command began */
+    /* Replies of a running cluster that has a majority. Either may be NULL. */
+    json_t *view, *fingerprints;
+    bool has_majority; /* some cluster had a majority when the command began */
     struct site *founder;
-    bool is_founded; /* by an earlier run */
+    bool is_founded; /* an earlier run has founded the new cluster */
 };
 
 #define rebuild_for_each(one, rebuild) \
@@ -76,43 +78,46 @@ struct rebuild {
 
 /* ---- rebuild_site.c ---- */
 
-/* site_do - one of the operator's commands. */
+/* site_do - run @command for the machine, as configured with "skein setup commands". */
 bool site_do(const struct rebuild *rebuild, const struct site *site, enum remote_command command);
 /* site_run - run @shell's command on the machine. */
 bool site_run(const struct rebuild *rebuild, const struct site *site, struct shell shell);
-/* site_survey - renew its facts. */
+/* site_survey - inspect the machine again, and update site->facts. */
 bool site_survey(const struct rebuild *rebuild, struct site *site);
-/* site_revision - of the files of @node that lie on the machine, or "". */
+/* site_revision - the revision of @node's configuration files on the machine, or "". */
 struct folder_text site_revision(const struct rebuild *rebuild, const struct site *site,
                                  uint32_t node);
-/* rebuild_run_here - run this program with @arguments, which a shell reads. */
+/* rebuild_run_here - run this program locally with @arguments, which a shell parses. */
 bool rebuild_run_here(const struct rebuild *rebuild, const char *arguments);
 
 /* ---- rebuild_backup.c: these change nothing ---- */
 
-/* rebuild_check_backup - get it from the source, if there is one, and identify and verify it. */
+/* rebuild_check_backup - fetch the backup if there is a source, then identify and verify it. */
 bool rebuild_check_backup(struct rebuild *rebuild);
 /* rebuild_find_restored - a member of the cluster that was founded from this backup, or NULL. */
 struct site *rebuild_find_restored(struct rebuild *rebuild);
-/* rebuild_attempt_of - the attempt at this backup for which it was emptied, or 0. */
+/* rebuild_attempt_of - the --attempt number with which a restore of this backup emptied @site, or 0
+ * if none did. */
 unsigned long rebuild_attempt_of(const struct rebuild *rebuild, const struct site *site);
-/* rebuild_wanted_bytes - the free space with which its node runs well; 0 if it gets no data. */
+/* rebuild_wanted_bytes - the free disk space that the restored node on @site needs to run well, or
+ * 0 if that node gets no data. */
 uint64_t rebuild_wanted_bytes(const struct rebuild *rebuild, const struct site *site);
-/* rebuild_check_space - whether the backup can be loaded there. */
+/* rebuild_check_space - whether @site has enough disk space to load the backup. */
 bool rebuild_check_space(const struct rebuild *rebuild, const struct site *site);
-/* rebuild_print_backup - its date and size, what will differ, and what happens to the old files. */
+/* rebuild_print_backup - print the backup's date and size, what the restore will change, and what
+ * happens to the old files. */
 void rebuild_print_backup(struct rebuild *rebuild);
 
 /* ---- rebuild_plan.c: these change nothing ---- */
 
 /* rebuild_check - find the sites, and check them, the folder and the backup. */
 bool rebuild_check(struct rebuild *rebuild);
-/* rebuild_choose - from the facts, the founder and the directories that are kept. */
+/* rebuild_choose - use the sites' facts to choose the founder, and the directories to keep. */
 bool rebuild_choose(struct rebuild *rebuild);
 /* rebuild_ask - show the plan. **Returns** whether the operator agrees. */
 bool rebuild_ask(struct rebuild *rebuild);
 bool rebuild_is_confirmed(const struct rebuild *rebuild);
-/* rebuild_list_sites - without looking at them. */
+/* rebuild_list_sites - fill `sites` and `lost` from the folder, without contacting any machine. */
 void rebuild_list_sites(struct rebuild *rebuild);
 
 #endif

@@ -14,7 +14,8 @@
 #include "skein/file.h"
 
 #define PIECE_BYTES ((size_t)1 << 20)
-/* The backup's temporary copy shrinks in steps while it is restored (app/snapshot/pipe.c). */
+/* The disk space that loading needs beyond the backup's size. The backup's temporary copy is freed
+ * only in steps while it is restored (app/snapshot/pipe.c). */
 #define LOAD_SLACK_BYTES (UINT64_C(8) << 20)
 /* A running node needs this many times the size of its data: for its last checkpoint, the
  * checkpoint that is being written, a log that may be as large, and the reserve below which it
@@ -24,7 +25,7 @@
  * and not as a new restore. */
 #define REPETITION_SECONDS 3600
 
-/* ---- the markers: BACKUP-ATTEMPT, and then the ids of the clusters that it was to replace ---- */
+/* ---- a restore's marker: BACKUP_ID-ATTEMPT, then the ids of the clusters it replaces ---- */
 
 static const char *
 marker_of(const struct site *site)
@@ -72,8 +73,8 @@ rebuild_find_restored(struct rebuild *rebuild)
     return NULL;
 }
 
-/* Whether an earlier restore is finished and must not be resumed. Its markers are still on the
- * nodes months later, and must not bring back that old state. */
+/* Whether an earlier restore is finished and must not be resumed. Its markers stay on the nodes for
+ * months, and resuming it then would bring back an outdated state. */
 static bool
 is_over(struct rebuild *rebuild)
 {
@@ -172,8 +173,9 @@ available_bytes(const struct rebuild *rebuild, const struct site *site)
     return fact_bytes(site, "free_bytes") + fact_bytes(site, removes ? "old_bytes" : "spare_bytes");
 }
 
-/* The disk space that loading the backup needs. A checkpoint grows only as fast as the temporary
- * copy shrinks, but other formats and stores need space for both. */
+/* The disk space that loading the backup needs. A restored checkpoint grows only as fast as the
+ * backup's temporary copy shrinks. An RDB file or an LMDB store needs space for both the copy and
+ * the result. */
 static uint64_t
 loading_bytes(const struct rebuild *rebuild, const struct site *site)
 {

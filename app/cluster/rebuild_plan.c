@@ -14,8 +14,9 @@
 
 /* ---- the machines ---- */
 
-/* A name that the folder lacks is no mistake, because an earlier run has taken it off the list. If
- * it is misspelt, the machine that was meant is asked, and does not answer. */
+/* Whether --lost names @host. Names that the folder does not list are accepted, because an earlier
+ * run may have removed them from it. A misspelt name is still noticed, because the machine that was
+ * meant is then contacted and does not answer. */
 static bool
 is_lost(const struct rebuild *rebuild, const char *host)
 {
@@ -64,14 +65,15 @@ find_sites(struct rebuild *rebuild)
         else if (!is_current(rebuild, site, site->machine.node) ||
                  (backs_up && !is_current(rebuild, site, FOLDER_BACKUPS)))
             return false;
-        if (backs_up) /* a mistake there is named, but must not hold up an emergency */
+        /* Report errors in the backup settings, but do not let them block an emergency restore. */
+        if (backs_up)
             (void)backups_check(folder);
     }
     return ok;
 }
 
-/* A node that answers may know of machines that the folder does not, or prove the operator wrong.
- */
+/* Checks the plan against the @view of a node that answers. Such a node may know members that the
+ * folder lacks, or may itself have been wrongly named in --lost. */
 static bool
 agrees_with_node(struct rebuild *rebuild, const char *host, const json_t *view)
 {
@@ -108,7 +110,8 @@ agrees_with_nodes(struct rebuild *rebuild)
         struct manage_result result;
         json_t *view = manage_ask_within(at, "get-cluster", NULL, &result, ASK_NS, SKEIN_NEVER);
         ok = !view || agrees_with_node(rebuild, nodes->hosts[at], view);
-        /* A node may still name a leader that is gone. An admin's read needs a majority. */
+        /* Confirm the majority with get-access, a read that succeeds only with a majority. A leader
+         * in the view is no proof, because a node may still name a leader that is gone. */
         if (admin_integer(view, "leader")) {
             json_t *proof = manage_ask_within(at, "get-access", NULL, &result, ASK_NS, SKEIN_NEVER);
             rebuild->has_majority |= proof != NULL;
@@ -176,7 +179,7 @@ choose_for_restore(struct rebuild *rebuild)
                "no machine is left for the data; add some with: skein setup add --offline HOST...");
 }
 
-/* Whether it has data, of a cluster that no recovery has succeeded yet. */
+/* Whether @site has data, and its cluster has not been replaced by an earlier recovery. */
 static bool
 is_survivor(struct rebuild *rebuild, const struct site *site)
 {
@@ -187,7 +190,8 @@ is_survivor(struct rebuild *rebuild, const struct site *site)
     return admin_is_true(site->facts, "admitted") || admin_integer(site->facts, "last_index") > 0;
 }
 
-/* The lost ones count by their names, because an earlier run may have taken them off the list. */
+/* Counts the old cluster's members. Lost machines are counted from --lost, because an earlier run
+ * may have removed them from the folder's list. */
 static uint32_t
 count_members(struct rebuild *rebuild)
 {
@@ -201,7 +205,7 @@ count_members(struct rebuild *rebuild)
     return count;
 }
 
-/* As in an election (Raft section 5.4.1). */
+/* Whether the log of @a is more up to date than that of @b, by the rule of Raft section 5.4.1. */
 static bool
 is_ahead(const struct site *a, const struct site *b)
 {
@@ -210,8 +214,8 @@ is_ahead(const struct site *a, const struct site *b)
                  : admin_integer(a->facts, "last_index") > admin_integer(b->facts, "last_index");
 }
 
-/* Whether the founder's recovery is outdated: since it was interrupted, the cluster of @site has
- * gone on without it, or could have. */
+/* Whether the founder's interrupted recovery is outdated, because the cluster of @site has accepted
+ * writes without the founder since then, or could have. */
 static bool
 has_gone_on(struct rebuild *rebuild, const struct site *site)
 {
@@ -224,7 +228,8 @@ has_gone_on(struct rebuild *rebuild, const struct site *site)
         return true;
     if (is_same && admin_integer(founder->facts, "last_index") > 0)
         return !admin_is_true(site->facts, "witness") && is_ahead(site, founder);
-    /* Two logs that cannot be compared leave the decision to the operator. */
+    /* The two logs cannot be compared. If the site's cluster could have accepted writes, leave the
+     * decision to the operator, who can give --force. */
     rebuild_for_each (other, rebuild)
         member_count += admin_is_true(other->facts, "admitted") &&
                         strcmp(cluster_of(other), cluster_of(site)) == 0;
@@ -271,8 +276,8 @@ choose_for_recovery(struct rebuild *rebuild)
     }
     if (!rebuild->founder)
         return folder_say(folder, "no machine has any data; use: skein backup restore");
-    /* One that has run and has no majority now is recovered anew, with all that it has got since.
-     */
+    /* Keep an earlier recovery only if its cluster has a majority or was never started. Otherwise
+     * recover that cluster again, with all the writes that it has accepted since. */
     rebuild->is_founded =
         recovered && (rebuild->has_majority || !admin_is_true(recovered->facts, "started"));
     if (recovered && !may_resume(rebuild))
@@ -298,12 +303,14 @@ rebuild_choose(struct rebuild *rebuild)
     if (!(rebuild->backup ? choose_for_restore(rebuild) : choose_for_recovery(rebuild)))
         return false;
     skein_assert(rebuild->founder);
-    /* Data nodes have no identity, but were emptied before anything was founded. */
+    /* Keep the directories that already belong to the new cluster. Data nodes store no cluster id
+     * to compare, but they were emptied before the cluster was founded. */
     rebuild_for_each (site, rebuild) {
         site->is_kept =
             rebuild->is_founded &&
             (site->is_data_node || strcmp(cluster_of(site), cluster_of(rebuild->founder)) == 0);
-        /* One of the two has missed a restore, and nothing tells which has the newer writes. */
+        /* This site and the founder are in different clusters, so one of them has missed a restore.
+         * Refuse, because nothing shows which has the newer writes. */
         if (rebuild->backup && rebuild->is_founded && !site->is_kept &&
             admin_is_true(site->facts, "admitted"))
             return refuse_two_clusters(rebuild, site);

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* skein cluster recover-partition all: one order for each partition that has no leader. The node
- * that gets an order checks it again, so a partition that was only electing is left alone. */
+/* skein cluster recover-partition all sends one recovery request for each partition that has no
+ * leader. The node that gets a request checks the partition again, so a partition that was only in
+ * an election is left alone. */
 #include <inttypes.h>
 #include <stdio.h>
 
@@ -10,7 +11,8 @@
 #include "skein/shard.h"
 
 #define PAUSE_NS (200 * MS_NS)
-/* Each order first waits seconds for the nodes that are down, so several are given at once. */
+/* The number of concurrent requests. Each request first waits seconds for the nodes that are
+ * down. */
 #define WORKER_COUNT 16
 
 struct lost_partition {
@@ -25,7 +27,8 @@ struct recovery {
     struct lost_partition lost[SKEIN_PARTITION_COUNT_MAX];
 };
 
-/* A leader that has just died is still named. A replica is current only if a majority answers. */
+/* Whether the partition serves requests. The map still names a leader that has just died, so a
+ * replica must also be "current", which it is only if a majority answers. */
 static bool
 serves(const json_t *map, const json_t *partition)
 {
@@ -39,7 +42,8 @@ serves(const json_t *map, const json_t *partition)
     return false;
 }
 
-/* An order without a reply may have been executed, so it is awaited, but never repeated. */
+/* Whether the recovery request was certainly refused. A request without a reply may have been
+ * executed, so the command waits for that partition, but never repeats the request. */
 static bool
 was_refused(const struct lost_partition *lost)
 {
@@ -148,7 +152,7 @@ recover(struct recovery *recovery)
 {
     struct skein_scope workers;
     skein_scope_init(&workers);
-    /* This fiber works too, so a failure to start another only costs time. */
+    /* Ignore a failure to spawn a worker. This fiber sends requests too, so only time is lost. */
     for (uint32_t i = 1; i < WORKER_COUNT && i < recovery->count; i++)
         (void)!skein_spawn(&workers, "recover", give_orders, recovery, SKEIN_STACK_LARGE);
     give_orders(recovery);

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Going on to the leader from a node that forwards no order. A witness never does, because it knows
- * no users and so cannot judge the caller.
+ * Finds the leader's address through a node that does not forward requests. A witness never
+ * forwards, because it knows no users and so cannot authorize the caller.
  *
  * The address that a node names is only a hint. Behind a tunnel or a NAT it may lead to another
  * cluster, so the node that answers there must have the same cluster id.
@@ -21,7 +21,8 @@ struct referral {
     char address[512]; /* as --connect takes it; empty if it is not known */
 };
 
-/* Half of the time is left for the action itself. */
+/* The deadline after @timeout_ns, capped so that half of the remaining time is left for the action
+ * itself. */
 static uint64_t
 deadline_in(const struct cluster *cluster, uint64_t timeout_ns)
 {
@@ -30,7 +31,8 @@ deadline_in(const struct cluster *cluster, uint64_t timeout_ns)
     return now_ns + (timeout_ns < half_ns ? timeout_ns : half_ns);
 }
 
-/* Unlike manage_ask, this leaves it to the action to report a missing right. */
+/* Asks one node. Unlike manage_ask, it prints nothing if permission is denied, because the action
+ * reports that later. */
 static json_t *
 ask(struct cluster *cluster, uint32_t at, const char *operation, struct manage_result *out_result)
 {
@@ -50,7 +52,8 @@ ask_client_port(struct cluster *cluster, uint32_t at)
         return referral;
     nodes_text(info, "cluster_id", referral.cluster_id, sizeof(referral.cluster_id));
     nodes_text(info, "leader_addr", referral.address, SKEIN_DNS_NAME_BYTES + 8);
-    /* If that is a plaintext port like this node's, the TLS ports are probably alike too. */
+    /* With TLS, the leader's address may name its plaintext port. If that is the same number as
+     * this node's plaintext port, assume that the TLS ports are the same too. */
     char *port = strrchr(referral.address, ':');
     if (port && nodes->access.tls && strtoul(port + 1, NULL, 10) == nodes_number(info, "tcp_port"))
         snprintf(port, sizeof(":65535"), ":%u", nodes->list[at].port);
@@ -66,7 +69,8 @@ ask_referral(struct cluster *cluster, uint32_t at)
     struct manage_result result;
     if (path == NODES_RESP)
         return ask_client_port(cluster, at);
-    if (path == NODES_QUIC) /* every caller has a key, which a witness cannot check */
+    /* Over QUIC a caller logs in with a key, which a witness cannot check. */
+    if (path == NODES_QUIC)
         return referral;
     json_t *view = ask(cluster, at, "get-cluster", &result);
     snprintf(referral.cluster_id, sizeof(referral.cluster_id), "%s", admin_text(view, "id"));
@@ -99,7 +103,7 @@ bool
 cluster_is_witness(struct cluster *cluster, uint32_t at)
 {
     struct manage_result result;
-    /* Over HTTP and QUIC, the list of members would be the leader's. */
+    /* Over HTTP and QUIC, use get-cluster, because the leader would answer list-members. */
     bool is_resp = cluster->options.nodes.path == NODES_RESP;
     json_t *view = ask(cluster, at, is_resp ? "list-members" : "get-cluster", &result);
     bool is_witness = result.status == NODES_EWITNESS || strcmp(result.code, "witness") == 0;

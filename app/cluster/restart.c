@@ -3,10 +3,10 @@
  * skein cluster restart: a rolling restart with the operator's own command.
  *
  * For each node: reserve its stop, run the command, and wait until it is back.
- * - The command runs only under the node's sole reservation, which this run has made. Another
- *   operator's restart would end both, and ours would stop the node while they go on to the next.
- * - The command's exit status is no evidence. The node must have a new process, be caught up,
- *   and let a client log in.
+ * - The command runs only while this run holds the node's only reservation. With two reservations,
+ *   another operator's restart would end both, and we would stop the node during their next step.
+ * - The command's exit status does not prove a restart. The node must have a new process, be caught
+ *   up, and let a client log in.
  * - Nothing is remembered between runs. A node that a failed run has left down goes first, because
  *   no other may stop until it is back.
  */
@@ -23,12 +23,14 @@
 
 #define PAUSE_NS (200 * MS_NS)
 #define LOOK_NS (5 * SECOND_NS)
-/* Another run sees that its node is back only while nobody has reserved that node again. */
+/* How long to wait before reserving a node that another run had reserved. That run can see that the
+ * node is back only while the node is not reserved. */
 #define YIELD_NS (2 * SECOND_NS)
-/* A command that has failed may yet take effect, as a reboot does that cuts off ssh. */
+/* How long to keep the reservation after the command has failed. The command may still take effect,
+ * as when a reboot cuts off ssh. */
 #define LINGER_NS (5 * SECOND_NS)
-/* The last report of a node that has just stopped would pass for that of a new process below this.
- */
+/* Without a reservation, a node must have been up this long before it is restarted. Otherwise the
+ * low uptime in the old process's last report could be mistaken for that of a new process. */
 #define UPTIME_S_MIN 10
 
 bool
@@ -51,7 +53,7 @@ take_signal(struct restart *restart, uint64_t deadline_ns)
         skein_signals_next(restart->cluster->signals, &signal, deadline_ns) == 0;
 }
 
-/* --timeout-ms counts only time without progress, because a large node loads for long. */
+/* --timeout-ms limits only the time without progress, because a large node takes long to load. */
 static void
 begin_wait(struct restart *restart)
 {
@@ -59,12 +61,14 @@ begin_wait(struct restart *restart)
     restart->cluster->deadline_ns = restart->wait.deadline_ns;
 }
 
-/* Tells what cluster->note says we wait for. **Returns** false if it is time to give up. */
+/* Prints what we are waiting for (cluster->note), and pauses. **Returns** false if it is time to
+ * give up. */
 static bool
 may_go_on(struct restart *restart, uint64_t quiet_until_ns)
 {
     struct cluster *cluster = restart->cluster;
-    /* A node cannot stop while another catches up, so before the command any node's work counts. */
+    /* Before the command runs, any node's catching up counts as progress, because no node may stop
+     * until that ends. Afterwards only the restarted node counts. */
     bool is_at_work = progress_wait_follow(&restart->wait, restart->view, PROGRESS_CATCHING_UP,
                                            restart->begun_ns ? restart->node : 0);
     cluster->deadline_ns = restart->wait.deadline_ns;
@@ -81,7 +85,7 @@ may_go_on(struct restart *restart, uint64_t quiet_until_ns)
 
 /* ---- what the cluster says ---- */
 
-/* With a @node of 0, about any node. */
+/* Whether @view reports the problem @code for @node. A @node of 0 matches any node. */
 static bool
 has_problem(const json_t *view, const char *code, int64_t node)
 {
@@ -92,7 +96,8 @@ has_problem(const json_t *view, const char *code, int64_t node)
     return false;
 }
 
-/* Only a node with a leader and with the map knows the reservations. */
+/* Fetches restart->view from a node that knows a leader and has the partition map, because only
+ * such a node knows the reservations. */
 static bool
 look(struct restart *restart)
 {
@@ -161,8 +166,9 @@ list_remaining(const struct restart *restart)
     return remaining;
 }
 
-/* The host of the node's peer address, which is empty behind a relay. Only the partition map has
- * that of a data node. **Returns** whether the command can run with it. */
+/* Finds the host in the node's peer address, which is empty for a node behind a relay. A data
+ * node's address is only in the partition map. **Returns** false if the command cannot run for lack
+ * of a host. */
 static bool
 find_host(struct restart *restart, struct folder_text *out_host)
 {
@@ -174,7 +180,8 @@ find_host(struct restart *restart, struct folder_text *out_host)
                 address = admin_text(host, "address");
     const char *colon = strrchr(address, ':');
     *out_host = folder_format("%.*s", colon ? (int)(colon - address) : 0, address);
-    /* A folder's own command logs in to the host, while the user's may need only $NODE. */
+    /* The setup folder's default command needs a host to log in to, but a command that the user
+     * gave may need only $NODE. */
     bool needs_no_host =
         strcmp(address, REPLICA_PLACE_RELAY) == 0 && !restart->checks.command.text[0];
     json_decref(map);
@@ -266,8 +273,9 @@ run_command(struct restart *restart, const char *host)
                                              restart->node, shell.why.text);
 }
 
-/* The leader ends a reservation once the node has another process and has caught up. A reservation
- * can also expire, or be missing beside older nodes, so the node's uptime must agree. */
+/* Whether the node has restarted and caught up. The leader ends the reservation at that point. But
+ * a reservation can also expire, or be missing in a cluster with older nodes, so the uptime must
+ * show a restart too. */
 static bool
 is_back(struct restart *restart)
 {
@@ -304,7 +312,8 @@ await_return(struct restart *restart)
     return ok;
 }
 
-/* The reservation would hold up a repetition. A node that is down counts as lost without it. */
+/* Releases the reservation after a failure, because it would block a repeated run. That is safe for
+ * a node that is down, which counts as unavailable even without a reservation. */
 static void
 release(struct restart *restart, uint64_t linger_until_ns)
 {
@@ -368,7 +377,8 @@ knows_wanted(struct restart *restart)
         if (!may_go_on(restart, quiet_until_ns))
             return false;
     }
-    nodes_tolerate_denials(); /* a node with bad files is repaired by this very command */
+    /* Go on if a node refuses our login, because this restart may repair that node's files. */
+    nodes_tolerate_denials();
     for (size_t i = 0; i < json_array_size(wanted); i++) {
         int64_t node = json_integer_value(json_array_get(wanted, i));
         if (!served_node(restart->view, node))

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* What keeps a rolling restart from spreading bad files, or outdated ones, over the cluster. */
+/* The checks that keep a rolling restart from spreading bad or outdated files over the cluster. */
 #include <inttypes.h>
 #include <stdio.h>
 #include <unistd.h>
@@ -26,7 +26,8 @@ output_of(const struct restart *restart)
 
 /* ---- the files ---- */
 
-/* An outdated copy of the folder would overwrite the only key with which the node can return. */
+/* Checks that the folder has the node's current key. An outdated copy of the folder would overwrite
+ * that key on the machine, and the node could not rejoin. */
 static bool
 has_key(struct restart *restart, uint32_t node)
 {
@@ -57,8 +58,9 @@ has_keys(struct restart *restart, const char *list)
     return true;
 }
 
-/* A script may copy the files although its command line does not say so. So the command is trusted
- * only if it is a single one that restarts or reboots, as "ssh $HOST systemctl restart $UNIT". */
+/* Whether the restart command may copy the folder's files to the machines. A script can do so
+ * without showing it, so the answer is no only for a single command that restarts or reboots, such
+ * as "ssh $HOST systemctl restart $UNIT". */
 static bool
 may_copy(const struct restart *restart)
 {
@@ -128,7 +130,8 @@ check_and_show_files(struct restart *restart)
                                  "are correct, give --force");
 }
 
-/* Another restart from this folder holds the lock only for a moment. */
+/* Records the revisions of the files in the folder. It retries the folder's lock, because another
+ * restart holds that lock only for a moment. */
 static bool
 record_revisions(struct restart *restart)
 {
@@ -168,8 +171,8 @@ choose_command(struct restart *restart)
 
 /* ---- logins ---- */
 
-/* **Returns** the number of the node that accepts our own login at this place of --connect, or 0.
- */
+/* **Returns** the number of the node at index @at of --connect, or 0 if that node does not answer
+ * or refuses our login. */
 static int64_t
 ask_number(uint32_t at, struct manage_result *out_result)
 {
@@ -179,7 +182,8 @@ ask_number(uint32_t at, struct manage_result *out_result)
     return node;
 }
 
-/* A witness has no applications. */
+/* The folder's machine for @node, or NULL if there is none or the node is a witness, to which no
+ * applications connect. */
 static const struct folder_machine *
 machine_with_clients(const struct restart *restart, int64_t node)
 {
@@ -189,8 +193,9 @@ machine_with_clients(const struct restart *restart, int64_t node)
     return folder_find_node(&folder_of(restart)->machines, (uint32_t)node);
 }
 
-/* The operator may have closed the application's account. If any node accepts it, though, all must,
- * or each repetition of a failed restart would break one more. */
+/* Finds out which logins to test after each restart. The application's login is tested only if some
+ * node accepts it now, because the operator may have closed that account. Then every node must
+ * accept it, or each repetition of a failed restart would break one more node. */
 static void
 find_logins(struct restart *restart)
 {
@@ -203,7 +208,8 @@ find_logins(struct restart *restart)
         const struct folder_machine *machine =
             nodes->folder ? folder_find_host(&nodes->folder->machines, nodes->hosts[at]) : NULL;
         int64_t answered = ask_number(at, &result);
-        /* A machine that this workstation cannot reach at all is no fault of its files. */
+        /* Do not test a machine that runs but that this workstation cannot reach, because that
+         * failure is not caused by the machine's files. */
         bool is_refused = result.status == -EACCES;
         checks->node_at[at] = answered;
         if (!machine || !(answered || is_refused ||

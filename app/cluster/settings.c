@@ -7,7 +7,8 @@
 #include "skein/shard.h"
 
 #define PAUSE_NS (100 * MS_NS)
-/* A node reports each second, so one that takes this long has refused the value. */
+/* How long to wait for the nodes to apply a setting. Each node reports every second, so a node that
+ * has not confirmed the value by then has refused it. */
 #define APPLY_NS (10000 * MS_NS)
 #define LIST_BYTES 96
 
@@ -66,7 +67,8 @@ cluster_show_settings(struct cluster *cluster)
     return 0;
 }
 
-/* Whether every node that can has applied what was @stored. It sets cluster->note. */
+/* Whether the @stored setting is in effect on every node that is able to apply it now. It describes
+ * the state in cluster->note. */
 static bool
 is_applied(struct cluster *cluster, const json_t *stored)
 {

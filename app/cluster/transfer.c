@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Who leads. With several groups each has a leader of its own, and all of them are handed over. */
+/* Transfers leadership. If there are several Raft groups, each has its own leader, and all of them
+ * are transferred. */
 #include <inttypes.h>
 #include <stdio.h>
 #include <string.h>
@@ -10,33 +11,33 @@
 #include "skein/shard.h"
 
 #define PAUSE_NS (50 * MS_NS)
-/* An heir that was not ready may be by then. */
+/* Repeat the request after this time, because the successor may not have been ready at first. */
 #define AGAIN_NS (1000 * MS_NS)
 
-/* What was asked for: @node is to lead all groups, or none. */
+/* The requested outcome: `node` is to lead all Raft groups if `all` is set, and otherwise none. */
 struct goal {
     uint64_t node;
     bool all;
 };
 
-/* What the nodes say of it now. */
+/* What the nodes currently report about the goal. */
 struct view {
-    uint64_t leader;   /* of the first group; 0: none says that it is */
-    bool knows_leader; /* any node names one */
+    uint64_t leader;   /* the first Raft group's leader; 0 if no node claims to be it */
+    bool knows_leader; /* some node names a leader */
     uint64_t groups;
     bool fulfilled;
-    bool denied; /* by the node in question, who knows best */
+    bool denied; /* the goal's node reports that the goal is not met, which overrides the others */
     bool reached;
-    bool is_member; /* somebody lists the node in question */
+    bool is_member; /* some node lists the goal's node as a member */
     bool is_witness;
-    /* Who has to hand over, in options.nodes. */
+    /* The nodes that must hand over leadership, as indexes into options.nodes. */
     uint32_t leading[NODES_MAX], leading_count;
-    uint64_t open_count;   /* the groups that have another leader than is wanted */
+    uint64_t open_count;   /* the Raft groups whose leader has yet to change */
     uint64_t listed_count; /* those of them that the nodes in `leading` lead */
     uint32_t informant;    /* the last node that has answered */
 };
 
-/* One node's answer. */
+/* Merges @members, which is the answer of node @at, into @view. */
 static void
 look_at(const json_t *members, uint32_t at, const struct goal *goal, struct view *view)
 {
@@ -50,14 +51,15 @@ look_at(const json_t *members, uint32_t at, const struct goal *goal, struct view
         own += number == node ? leads : 0;
         led_by_node += number == goal->node ? leads : 0;
     }
-    /* A node from before there were groups does not say how many. */
+    /* A release without multiple Raft groups reports no count, which means one group. */
     view->groups = (uint64_t)admin_integer(members, "groups");
     view->groups += view->groups == 0;
     view->reached = true;
     view->informant = at;
     view->knows_leader |= admin_integer(members, "leader") != 0;
     view->open_count = goal->all ? led - led_by_node : led_by_node;
-    /* Several data nodes may have passed on the leader's answer, and one order is enough. */
+    /* Several data nodes may have passed on the same leader's answer. List that leader only once,
+     * because one request is enough. */
     bool is_repeated = node && node == view->leader;
     if (node && node == (uint64_t)admin_integer(members, "leader"))
         view->leader = node;
@@ -91,7 +93,8 @@ look(struct cluster *cluster, const struct goal *goal)
     return view;
 }
 
-/* A witness shows the members, but passes no order on: those listed before it are tried. */
+/* Sends the transfer request to node @at. A witness lists the members but forwards no requests, so
+ * if @at is a witness or does not answer, the nodes before it in --connect are tried. */
 static json_t *
 order(struct cluster *cluster, uint32_t at, json_t *args, struct manage_result *out_result)
 {
@@ -105,7 +108,8 @@ order(struct cluster *cluster, uint32_t at, json_t *args, struct manage_result *
     return answer;
 }
 
-/* Returns how many nodes have begun, or -SKEIN_EREFUSED when one said why not. */
+/* Asks the leading nodes to hand over. Returns how many have begun, or -SKEIN_EREFUSED if a node
+ * has refused. */
 static int
 begin(struct cluster *cluster, const struct goal *goal, const struct view *view)
 {
@@ -131,8 +135,8 @@ begin(struct cluster *cluster, const struct goal *goal, const struct view *view)
 
 struct map_view {
     unsigned count, led_count;
-    unsigned open_count; /* that do not have a wanted leader yet */
-    unsigned sole_count; /* in which no other node votes */
+    unsigned open_count; /* the partitions whose leader has yet to change */
+    unsigned sole_count; /* the partitions in which the goal's node is the only voter */
 };
 
 static struct map_view
@@ -153,14 +157,15 @@ look_at_map(const json_t *map, const struct goal *goal)
     return now;
 }
 
-/* Only the API's form can name a node that does not lead the root. **Returns** 0; with
+/* Asks the cluster to move the partitions' leaders. It uses the management API, because the plain
+ * subcommand cannot name a node that does not lead the root Raft group. **Returns** 0; with
  * cluster->note, -SKEIN_EREFUSED, -SKEIN_EFORMAT for a node of an older version, or -SKEIN_EAGAIN
- * if no node has confirmed the order. */
+ * if no node has confirmed the request. */
 static int
 steer_partitions(struct cluster *cluster, const struct goal *goal)
 {
     struct manage_result result;
-    /* The order may be repeated, so a lost answer must not use up all the time. */
+    /* Limit this attempt, so that time is left to repeat the request if its answer is lost. */
     uint64_t until_ns = skein_deadline_in(patience_ns(CLUSTER_ORDER_NS));
     json_t *answer =
         manage_get(cluster->operation->name, json_pack("{s:I}", "node", (json_int_t)goal->node),
@@ -180,7 +185,8 @@ steer_partitions(struct cluster *cluster, const struct goal *goal)
     return result.status >= 400 ? -SKEIN_EREFUSED : 0;
 }
 
-/* The root's Raft groups are as wanted, or the node is a data node. **Returns** the exit status. */
+/* Moves the partitions' leaders. It is called once the root's Raft groups have the wanted leaders,
+ * or at once for a data node. **Returns** the exit status. */
 static int
 finish_partitions(struct cluster *cluster, const struct goal *goal)
 {
@@ -193,7 +199,9 @@ finish_partitions(struct cluster *cluster, const struct goal *goal)
         now = look_at_map(map, goal);
         json_decref(map);
         if (now.count > 0 && now.open_count == 0) {
-            /* Elections may have led here, and would be undone while the map prefers others. */
+            /* Send the request once even if the leaders are already right. Elections may have
+             * chosen them by chance, and the cluster would move them back while the map prefers
+             * other nodes. */
             if (again_ns == 0 && steer_partitions(cluster, goal) == -SKEIN_EAGAIN)
                 continue;
             snprintf(cluster->note, sizeof(cluster->note),
@@ -216,7 +224,8 @@ finish_partitions(struct cluster *cluster, const struct goal *goal)
             continue;
         if (rc == -SKEIN_EREFUSED)
             return cluster_failed(cluster);
-        if (rc == -SKEIN_EFORMAT) { /* the script of a rolling upgrade must go on */
+        /* Report success on an older version, so that a rolling upgrade script continues. */
+        if (rc == -SKEIN_EFORMAT) {
             cluster_print_result(cluster, "done", cluster->note);
             return 0;
         }
@@ -270,7 +279,8 @@ failed(struct cluster *cluster, const struct view *view)
     return cluster_failed(cluster);
 }
 
-/* Whether a witness, which has no map, knows from the others that there is one. */
+/* Whether the node that was asked is a witness in a partitioned cluster. A witness has no partition
+ * map, but learns from the other nodes that one exists. */
 static bool
 hides_partitions(struct cluster *cluster)
 {
@@ -286,12 +296,12 @@ hides_partitions(struct cluster *cluster)
     return is_partial;
 }
 
-/* What the partition map says. All is false until a node has answered. */
+/* What the partition map says. All fields are false until a node has answered. */
 struct layout {
-    bool is_answered; /* with a map or a refusal */
-    bool is_withheld; /* refused, as to a user who may not see it, by a node that can have one */
+    bool is_answered; /* a node has answered with a map or a refusal */
+    bool is_withheld; /* the map was refused, for example because this user may not read it */
     bool is_current, is_partitioned;
-    bool is_data_node; /* the node of the goal */
+    bool is_data_node; /* the goal's node is a data node */
 };
 
 static struct layout
@@ -311,8 +321,9 @@ fetch_layout(struct cluster *cluster, const struct goal *goal)
     return layout;
 }
 
-/* The root's Raft groups are as wanted. That is also so for a node that does not exist, and says
- * nothing of partitions that the node asked cannot see. */
+/* Finishes the action once the root's Raft groups have the wanted leaders. That alone is not
+ * success: a node that does not exist also leads nothing, and there may be partitions that the
+ * answering node cannot see. */
 static int
 finish_root(struct cluster *cluster, const struct goal *goal, const struct view *view,
             struct layout layout)
@@ -329,7 +340,8 @@ finish_root(struct cluster *cluster, const struct goal *goal, const struct view 
                  "change is confirmed only for the root Raft group");
         return cluster_failed(cluster);
     }
-    /* It is no failure, because a cluster without partitions needs no right to see the map. */
+    /* Only warn if the map is withheld, because a transfer in a cluster without partitions must
+     * work without the right to read the map. */
     if (layout.is_withheld)
         fprintf(stderr,
                 "skein cluster: any partitions keep their leaders, because this login may not read "
@@ -376,7 +388,8 @@ cluster_transfer(struct cluster *cluster)
             cluster_miss_leader(cluster, view.informant);
             view = look(cluster, &goal);
         }
-        /* The last look may have had no time left, which says nothing about the nodes. */
+        /* Keep the last view in which a node answered, for the error message. The final query may
+         * fail only because the deadline has passed. */
         if (view.reached)
             last = view;
         if (goal.node == 0) {

@@ -9,7 +9,8 @@
 #include "skein/shard.h"
 
 #define PAGE_KEYS 256u
-/* This margin covers rounding, and the clock skew of the other nodes. */
+/* Data that expires up to this long after a read is ignored too, to allow for rounding and for the
+ * clock skew of the other nodes. */
 #define HORIZON_MARGIN_MS 20
 /* A key must differ in this many reads, because a concurrent deletion does not make the key a
  * suspect again (apply.c). */
@@ -28,7 +29,8 @@ read_target(struct follow *follow, void *arg)
     return follow_values_read(follow, NULL, page->keys, page->of_target, page->count);
 }
 
-/* The time on the later of the two clocks, or on the source's if they do not agree. */
+/* The time up to which expiries are ignored. It is the current time on the later of the source's
+ * and the target's clocks, or on the source's clock if expiries are compared as durations. */
 static int64_t
 horizon_of(const struct follow *follow, const struct follow_source *source)
 {

@@ -168,8 +168,8 @@ follow_copy_rejected(struct follow *follow)
     while (rc == 0 && follow_keys_take(follow, todo, &key, 1) > 0) {
         rc = follow_copy_key(follow, &key);
         bytes_unref(&key.row);
-        /* Only warn about a value above a limit, because it may be gone by the cut-over. An unknown
-         * type stays an error. */
+        /* Only warn about a value that exceeds the target's limits, because the key may be gone by
+         * the cut-over. The failure stays an error if the source ran a command that Skein lacks. */
         if (rc == -SKEIN_EFORMAT && !*follow->lacking) {
             follow_say(follow, "this will prevent the cut-over: %s", follow->why);
             rc = 0;

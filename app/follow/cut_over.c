@@ -17,7 +17,8 @@
 #define PAUSED_ROUNDS_MAX 5
 /* If this process dies during the pause, the source's clients go on after this long. */
 #define SHORT_PAUSE_MS "60000"
-/* A forgotten client must not write to the source while the others use the cluster. */
+/* The final pause lasts a day, so that a forgotten client cannot write to the source while the
+ * other clients use the cluster. */
 #define FINAL_PAUSE_MS "86400000"
 
 static int
@@ -93,8 +94,8 @@ compare_round(struct follow *follow, bool is_final, uint64_t *compared_count)
     return rc;
 }
 
-/* Checks the source's databases, because MOVE, COPY and SWAPDB can fill a database that the stream
- * never selects. */
+/* Fails if the source has keys in a database number that Skein lacks. Watching the stream is not
+ * enough, because MOVE, COPY and SWAPDB can fill a database that the stream never selects. */
 static int
 check_databases(struct follow *follow, struct follow_source *source)
 {
@@ -245,7 +246,8 @@ follow_cut_over(struct follow *follow)
         resume_sources(follow);
         return rc;
     }
-    /* If this fails, the marker may be gone all the same, so the source stays paused. */
+    /* Remove the marker. If that reports a failure, the marker may be gone all the same, so the
+     * source stays paused. */
     if ((rc = follow_target_commit(follow, "")) < 0)
         return follow_fail(follow, rc,
                            "both sides are equal, but the key " FOLLOW_MARKER

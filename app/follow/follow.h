@@ -47,7 +47,7 @@
 #define FOLLOW_MARKER_BYTES (64 + 74 * FOLLOW_SOURCES_MAX)
 #define FOLLOW_HISTORY_BYTES 41
 #define FOLLOW_BATCH_BYTES ((size_t)256 << 10)
-#define FOLLOW_BATCH_BYTES_MAX ((size_t)2 << 20) /* reached on a link with high latency */
+#define FOLLOW_BATCH_BYTES_MAX ((size_t)2 << 20) /* batches grow to this at high latency */
 /* Each command counts as at least this many bytes of a batch, which limits the number of
  * commands. */
 #define FOLLOW_COMMAND_BYTES_MIN 128u
@@ -91,7 +91,7 @@ struct follow_source {
     struct kv_resp parser;
     struct follow_position position; /* the stream's position at the end of the batch */
 
-    bool is_legacy; /* before Redis 7: no absolute expiries, and no counters of streams */
+    bool is_legacy; /* older than Redis 7, so it lacks absolute expiries and stream counters */
     bool has_field_expiry;
     int64_t clock_ahead_ms; /* how far the source's clock is ahead of this machine's */
 };
@@ -128,7 +128,8 @@ struct follow {
     size_t replication_bytes_max; /* each source's part of --buffer-bytes */
     struct skein_waitq arrived;
     struct follow_target target;
-    bool may_replace; /* --replace, until it has been used */
+    /* --replace was given, and has not been used yet */
+    bool may_replace;
     /* The keys that are not known to be equal. Before the cut-over these are only the keys of
      * rejected commands. While `is_comparing`, every write adds its keys. */
     struct table *suspects;
@@ -187,7 +188,8 @@ const struct kv_reply *follow_field(const struct kv_reply *map, const char *name
 int follow_sources_open(struct follow *follow) SKEIN_MUST_CHECK;
 void follow_sources_close(struct follow *follow);
 struct follow_source *follow_owner(const struct follow *follow, struct kv_arg key);
-/* follow_topology_check - fail if @source reports other masters, or slots that move. */
+/* follow_topology_check - fail if @source reports a different set of masters than before, or slots
+ * that are migrating. */
 int follow_topology_check(struct follow *follow, struct follow_source *source) SKEIN_MUST_CHECK;
 
 /* ---- source.c ---- */

@@ -46,7 +46,8 @@ follow_keys_take(struct follow *follow, struct table *keys, struct follow_key *o
     keys->ops->cursor_close(cursor);
     for (uint32_t i = 0; i < count; i++) {
         row = out_keys[i].row;
-        /* Without snapshots, removing fails only if the key is absent. */
+        /* Ignore the results. These tables have no snapshots, so a removal fails only if the key is
+         * absent. */
         (void)keys->ops->remove(keys, row.data, row.count);
         (void)follow->suspects->ops->remove(follow->suspects, row.data, row.count);
     }
@@ -64,7 +65,8 @@ void
 follow_suspect(struct follow *follow, uint32_t db, struct kv_arg name)
 {
     struct wire_writer row = {0};
-    /* The target cannot hold such a key. The cut-over's scan fails if the source still has it. */
+    /* The target cannot hold a key that is too long or has the marker's name. Request a full scan
+     * instead, which fails the cut-over if the source still has that key. */
     if (follow_is_marker(db, name) || name.count > KV_KEY_BYTES_MAX) {
         follow->keyspace_changed = true;
         return;

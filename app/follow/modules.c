@@ -47,8 +47,8 @@ struct command_facts {
     int64_t first_key, last_key, key_step;
 };
 
-/* If the user may not run COMMAND INFO, empty facts are stored, so that the query is not
- * repeated. */
+/* Asks the source to describe a command, and caches the answer. If the user may not run COMMAND
+ * INFO, an empty description is cached, so that the query is not repeated. */
 int
 follow_learn_command(struct follow *follow, struct follow_source *source, struct kv_arg name)
 {
@@ -79,8 +79,8 @@ follow_learn_command(struct follow *follow, struct follow_source *source, struct
     return rc;
 }
 
-/* The command's keys do not matter before the cut-over, because the cut-over begins by comparing
- * all keys. */
+/* The skipped command's keys become suspects only during the cut-over. Earlier that is not needed,
+ * because the cut-over begins by comparing all keys. */
 bool
 follow_skip_command(struct follow *follow, struct follow_source *source, const struct kv_arg *argv,
                     uint32_t argc)

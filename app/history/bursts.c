@@ -129,8 +129,8 @@ row_stem(const struct row *row)
     return key_stem(row->db, row->key, row->key_bytes);
 }
 
-/* The parts of a flush or of a large transaction must get the same family, regardless of their
- * first keys. */
+/* The family of a flush or of a large transaction ignores the key's stem, so that all of its parts
+ * get the same family although their first keys differ. */
 uint32_t
 row_family(const struct row *row)
 {
@@ -247,7 +247,8 @@ pause_before(const struct burst *tick)
     return amount_less(tick->first.time_ms, tick[-1].last_ms);
 }
 
-/* Quick repeats do not count, because many writes to a few keys are not a mass change. */
+/* The burst's keys, not counting a key that is written again within SHORT_PAUSE_MS. Many writes to
+ * a few keys are not a mass change. */
 static uint64_t
 distinct_count(const struct burst *burst)
 {
@@ -368,7 +369,8 @@ take_spike(struct pool *pool, size_t at, size_t end, uint64_t level)
     if (last + 1 < pool->count && !ticks[last + 1].label &&
         pause_before(&ticks[last + 1]) < TICK_MS)
         last++;
-    for (size_t i = first; i < last; i++) /* a spike that was taken before may lie in between */
+    /* End the burst before any tick that already belongs to an earlier spike. */
+    for (size_t i = first; i < last; i++)
         last = ticks[i + 1].label ? i : last;
     struct burst spike = label_ticks(pool->bursts, ticks + first, last + 1 - first);
     spike.is_mixed = !pool->counts_cold || spike.hot_count > 0 ||
@@ -499,7 +501,8 @@ judge_pools(struct bursts *bursts, bool is_final)
     }
 }
 
-/* A node may run a part of one client's pipeline as transactions, which hides the commands. */
+/* Whether this write could also appear as a transaction. A node may run part of a client's pipeline
+ * as transactions, and the log then does not show the original commands. */
 static bool
 may_be_in_transaction(const struct row *row)
 {
@@ -530,7 +533,7 @@ belong_together(const struct burst *a, const struct burst *b)
         return false;
     if (is_alike && is_bulk(x) != is_bulk(y))
         return from_ms <= until_ms + TICK_MS;
-    if (b->key_count - b->repeat_count < BULK_KEYS) /* so few keys may coincide by chance */
+    if (b->key_count - b->repeat_count < BULK_KEYS) /* a burst this small may overlap by chance */
         return false;
     return from_ms <= until_ms && 2 * (until_ms - from_ms + 1) >= longer_ms + 1;
 }

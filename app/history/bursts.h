@@ -75,9 +75,10 @@ struct burst {
     /* The burst is a spike among routine writes of its kind, and may include a few of them. */
     bool is_mixed;
     uint32_t family;
-    uint32_t pool;      /* its family, or the group of small families with which it is judged */
-    uint32_t label;     /* identifies the burst that this tick belongs to; 0 if there is none */
-    uint64_t hot_count; /* keys that are first written here, and then repeatedly for seconds */
+    uint32_t pool;  /* its family, or the group of small families with which it is judged */
+    uint32_t label; /* identifies the burst that this tick belongs to; 0 if there is none */
+    /* Counts the hot keys that this tick writes first. A hot key is rewritten for seconds. */
+    uint64_t hot_count;
 };
 
 struct burst_list {

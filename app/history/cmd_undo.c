@@ -209,17 +209,18 @@ static void
 advise_retry(const struct undo *undo)
 {
     const struct bucket_text until = time_text(undo->mistake.searched_ms);
-    /* Advise --key only without `replace`. That may have been set by an answer at the prompt, and a
-     * search by key would then find another write. */
+    /* Advise repeating the search by --key only without `replace`, and otherwise advise --at. An
+     * answer at the prompt may have set `replace`, and with it the search would find another
+     * write. */
     bool searches_key = undo->is_by_key && !undo->exact && !undo->replace;
     advise(undo, stderr, "skein undo: to try again with the same keys and values, run",
            searches_key ? NULL : undo->moment.text, searches_key || undo->exact ? until.text : NULL,
            undo->db);
 }
 
-/* Restricts the undo to the mistake's database, because going back in the others would undo
- * valid changes there. A deletion of some keys does not narrow the scope, unless --key names a
- * key. */
+/* Restricts the undo to the mistake's database, because going back in the other databases would
+ * undo valid changes there. **Returns** @db unchanged if only the mistake's own keys are restored,
+ * if the mistake deleted individual keys, or if it touched several databases. */
 static uint32_t
 narrow_db(const struct undo *undo, uint32_t db, const struct row *first, uint32_t db_mask)
 {
@@ -421,7 +422,8 @@ run_load(struct undo *undo, bool is_preview, struct left_out *left_out)
     const struct bucket_text pattern = pattern_of_key(key ? key : "");
     struct progress_bar progress = progress_bar_begin();
     const struct backup_progress report = {progress_bar_show, &progress};
-    /* With a pattern, the load does not touch functions, and refuses only the keys that differ. */
+    /* Always pass a pattern, if only "*". The load then leaves functions alone, and refuses only if
+     * keys differ, instead of requiring an empty cluster. */
     const struct snapshot_load job = {
         .path = undo->backup.text,
         .nodes = &undo->nodes,

@@ -25,21 +25,23 @@
 #include "skein/shard.h"
 
 #define FLUSH_BYTES ((size_t)256 << 10)
-/* A burst ends at the last key that it harmed, so keys that are created up to this much later may
- * still belong to it. */
+/* Keys that are created up to this long after a burst's end may still belong to it, because the
+ * recorded end is only the last write that harmed an existing key. */
 #define CREATION_SLACK_MS 100u
 /* A larger value is never compared or overwritten, because a node computes a value's digest without
  * yielding. */
 #define COMPARED_BYTES_MAX ((size_t)16 << 20)
-/* The most replays. Each replay may find one more command of a faulty loop. */
+/* The limit on extra replays. Each may find one more command of a faulty loop (companions.c). */
 #define COMPANION_ROUNDS_MAX 8u
 
 struct record {
     uint64_t offset; /* where the old value begins in the file */
     uint64_t old_expiry_ms;
-    uint64_t unsaved_write;    /* the identity of the last write, if the file lacks its result */
-    uint64_t early_count;      /* write_count if the key was created as the mistake began, else 0 */
-    struct kv_key_state wrong; /* the key's state just after the mistake */
+    uint64_t unsaved_write; /* the identity of the last write, if the file lacks its result */
+    /* If the key was created in the mistake's first millisecond, this is write_count at that time.
+     * Otherwise it is 0. */
+    uint64_t early_count;
+    struct kv_key_state wrong;   /* the key's state just after the mistake */
     struct kv_probe wrong_probe; /* a probe of that state; set only with has_gap */
     bool is_created, exists;
     struct snapshot_guard guard;
@@ -207,8 +209,9 @@ on_wrong_change(void *arg, const struct kv_write *write, const struct kv_change 
     bool keeps_expiry = change->before.expiry_ms == change->after.expiry_ms;
     if (!is_known && keeps_expiry && keeps_value(write, change))
         return;
-    /* A client's later value replaces the saved value only if the mistake had left the key
-     * absent. Otherwise it may be derived from the wrong value. */
+    /* Save the old value when the mistake first reaches the key. Save it again if the mistake had
+     * left the key absent and a client has written it since. Any other value that a client wrote
+     * may be derived from the wrong value, so it is not saved. */
     bool is_first = !is_known || (record.guard.is_superseded && record.wrong.type == KV_NONE);
     /* Start over if the key was created in the mistake's first millisecond, long before this write.
      * That creation was probably one of the last valid writes that filled the keys. */
@@ -239,9 +242,9 @@ compare_identities(const void *left, const void *right)
     return (*a > *b) - (*a < *b);
 }
 
-/* Whether to save the value after this write. Saving a large value after each write would take
- * too long. It is saved at the end of the history or, if it has expired by then, in another
- * replay that knows its last write. */
+/* Whether to save the key's value after this write. A small value is always saved, but saving a
+ * large value after each write would take too long. A large value is saved at the end of the
+ * history or, if it has expired by then, in another replay that knows its last write. */
 static bool
 saves_after(const struct damage *damage, const struct kv_write *write,
             const struct kv_change *change)
@@ -271,8 +274,8 @@ on_other_change(void *arg, const struct kv_write *write, const struct kv_change 
     put_record(damage, &record);
 }
 
-/* The writes of an undo do not count as a client's. Undoing a later mistake may bring back the
- * value that this mistake had left. */
+/* Handles a write that an earlier skein undo made, which does not count as a client's write. If it
+ * brings back the value that this mistake had left, the key is wrong again. */
 static void
 on_undone_change(void *arg, const struct kv_write *write, const struct kv_change *change)
 {

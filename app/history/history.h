@@ -5,7 +5,8 @@
 #include "app/client/nodes.h"
 #include "cluster/history/fetch.h"
 
-/* The program's side of docs/design/0086-history.md. The functions run inside nodes_run. */
+/* The command-line side of the history (docs/design/0086-history.md). The functions run inside
+ * nodes_run. */
 
 /* Exit statuses of skein history export. */
 #define HISTORY_EXIT_GAP 3
@@ -30,7 +31,8 @@ void history_print_reach(const struct json_t *described);
 
 /* ---- places.c ---- */
 
-/* history_print_places - print such a line for each backup destination, with its last rehearsal. */
+/* history_print_places - print how far back each backup destination reaches, and when it was last
+ * rehearsed. */
 void history_print_places(const struct json_t *described);
 
 /* ---- save.c ---- */

@@ -258,7 +258,7 @@ weight_of(const struct burst *burst)
     return burst->first.flushes ? UINT64_MAX : burst->key_count;
 }
 
-/* Among bursts of equal size, the later ones are shown. */
+/* Whether the burst at @at is among the LARGE_COUNT_MAX largest. In a tie, the later burst wins. */
 static bool
 is_among_largest(const struct burst_list *bursts, size_t at)
 {

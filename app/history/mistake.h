@@ -99,7 +99,8 @@ void damage_deinit(struct damage *damage);
 bool damage_guard(void *damage, uint8_t db, struct kv_arg key, size_t offset,
                   struct snapshot_guard *out_guard);
 
-/* Keys that still exist, and for which the file has no value. */
+/* Why a key that still exists has no old value to restore: the mistake created the key, or its old
+ * value has expired. */
 enum damage_left { DAMAGE_CREATED, DAMAGE_EXPIRED };
 void damage_each_left(struct damage *damage,
                       void (*visit)(void *arg, enum damage_left why, uint8_t db, struct kv_arg key),

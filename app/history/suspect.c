@@ -167,8 +167,8 @@ rate_change(void *arg, const struct kv_write *write, const struct kv_change *cha
         row->harm = harm > row->harm ? harm : row->harm;
         row->db_mask |= 1u << change->db;
     }
-    /* Keep the family across harmless writes, as when a lock is deleted and recreated
-     * repeatedly. */
+    /* A harmless write does not clear the key's recent family. So the deletions of a lock that is
+     * deleted and recreated all the time still count as repeats. */
     if (harm != HARM_NONE || age_ms > REPEAT_MS)
         recent->family = harm != HARM_NONE && !is_new ? describing->family : 0;
     *recent = (struct recent){
@@ -230,8 +230,8 @@ choose_write(const struct row *row, struct mistake *mistake)
     mistake->may_create = row->creates || row->is_transaction;
 }
 
-/* Whether release 0.7.0 would suspect this write. Without --exact, undo suspects only such writes,
- * because scripts and habits rely on that. */
+/* Whether the write is an explicit deletion. Without --exact, undo suspects only such writes, as
+ * release 0.7.0 did, because scripts and operators rely on that. */
 static bool
 is_plain_deletion(const struct row *row)
 {

@@ -23,7 +23,8 @@ is_named(const struct kv_command *command, const char *name)
     return strcmp(command->name, name) == 0;
 }
 
-/* Returns false for a command that no client has asked for, such as the pruning after a split. */
+/* Describes an internal command in @write. Returns false if the command is not listed, as with the
+ * pruning of keys after a split. */
 static bool
 describe_internal(const struct kv_arg *argv, uint32_t argc, struct write *write)
 {
@@ -36,7 +37,8 @@ describe_internal(const struct kv_arg *argv, uint32_t argc, struct write *write)
     }
     if (kind != KV_INTERNAL_INSTALL || (op != KV_INSTALL_PUT && op != KV_INSTALL_DELETE))
         return false;
-    /* The coordinator has run the commands, and the log has only their results. */
+    /* The transaction's coordinator ran the original commands, and the log has only their results,
+     * so the write gets a generic name. */
     write->deletes_keys = op == KV_INSTALL_DELETE;
     write->name = write->deletes_keys ? "del" : "write";
     write->keys = (struct kv_key_range){2, 3, 1};
@@ -110,8 +112,8 @@ scan_command(struct write_scan *scan, struct origin *origin, struct bytes comman
         scan_batch(scan, origin, command, false);
         return;
     }
-    /* The first byte tells a service's own commands from the library's (cluster/partition/api.c).
-     */
+    /* A service's own commands begin with a zero byte. Skip the others, which are the library's
+     * (cluster/partition/api.c). */
     if (command.count == 0 || command.data[0] != 0)
         return;
     origin->write.bytes = command.count - 1;

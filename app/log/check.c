@@ -24,7 +24,8 @@ log_check_exists(const char *dir, const char *name)
     return skein_file_stat(path, &stat) == 0;
 }
 
-/* Turns a corruption error in @rc into @verdict on the log. */
+/* If @rc is a corruption error, raises the log's verdict to @verdict and returns 0. Any other @rc
+ * is returned unchanged. */
 static int
 judge(struct wal_inspect *log, int rc, enum wal_inspect_verdict verdict, const char why[512])
 {
@@ -87,7 +88,7 @@ has_own_state(const char *data_dir, const char *group_dir)
            log_check_exists(group_dir, KV_TABLE_DIR);
 }
 
-/* Checks the state that the log continues, because the log is useless without that state. */
+/* Checks the checkpoint or table on which the log builds, because the log is useless without it. */
 static int
 check_state(const char *data_dir, uint32_t group, const struct wal_inspect *log, char out_why[512])
 {

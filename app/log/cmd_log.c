@@ -208,7 +208,7 @@ print_json_log(const struct wal_inspect *log, const struct log_options *options)
     printf("]");
 }
 
-/* One of several logs in a directory. */
+/* Prints one log of a data directory that has several, under the heading @name. */
 static void
 print_part(const char *name, const struct wal_inspect *log, const struct log_options *options)
 {
@@ -219,8 +219,9 @@ print_part(const char *name, const struct wal_inspect *log, const struct log_opt
     printf("%s: %s%s%s\n", name, verdicts[log->verdict], log->why[0] ? ": " : "", log->why);
 }
 
-/* Prints each replica as it goes, because a log is read into memory. @total gets the worst verdict.
- * A replica that cannot be read does not hide the others. **Returns** whether all could be read. */
+/* Checks and prints the partitions' replicas one at a time, because each log is read into memory.
+ * @total gets the worst verdict. A replica that cannot be read does not stop the check of the
+ * others. **Returns** whether all could be read. */
 static bool
 check_partitions(const struct skein_names *names, struct wal_inspect *total,
                  const struct log_options *options)
@@ -257,7 +258,8 @@ check_partitions(const struct skein_names *names, struct wal_inspect *total,
     return all_read;
 }
 
-/* Fills @out_log, which is to be released in any case, for everything but the partitions. */
+/* Checks everything except the partitions' replicas, which it only lists. The caller must release
+ * @out_log even after a failure. */
 static int
 check_root(const char *dir, struct wal_inspect *out_log, struct skein_names *out_replicas,
            char out_why[512])
@@ -275,7 +277,7 @@ check_root(const char *dir, struct wal_inspect *out_log, struct skein_names *out
     wal_inspect_cache_deinit(&cache);
     if (rc < 0 || !is_partitioned)
         return rc;
-    (void)!partition_owner_read(dir, &owner, out_why); /* log_check_map judges the record */
+    (void)!partition_owner_read(dir, &owner, out_why); /* log_check_map reports errors */
     if (!out_log->identity.node)
         out_log->identity.node = bootstrap_raft_id(owner.node, 0);
     if ((rc = partition_list_replicas(dir, out_replicas)) < 0)

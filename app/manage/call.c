@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* A process runs one command, so its client is static. */
+/* The client of the management API. Its state is static, because a process runs only one
+ * command. */
 #include "app/manage/call.h"
 
 #include <errno.h>
@@ -13,8 +14,8 @@
 #include "skein/shard.h"
 
 #define PAUSE_NS UINT64_C(100000000)
-/* A node that hangs must leave time for the next one, if the request may be repeated. These two
- * limits are for a LAN (patience.h). */
+/* The timeouts for connecting and for a read request. They keep a node that hangs from using up the
+ * time for trying the next node. Both suit a LAN, and grow with the latency (patience.h). */
 #define CONNECT_NS UINT64_C(2000000000)
 #define READ_NS UINT64_C(6000000000)
 #define HEDGE_NS UINT64_C(400000000)
@@ -37,7 +38,8 @@ manage_parse_nodes(const struct flags_row *row, const char *text, void *field, c
     return rc;
 }
 
-/* Without --client-key, a key that is used once only encrypts, and a token gives the role. */
+/* Opens the TLS context for QUIC. Without --client-key it generates a throwaway key, which serves
+ * only for encryption, and the token then determines the caller's role. */
 static int
 open_quic_tls(const char *path)
 {
@@ -171,7 +173,8 @@ manage_send_within(uint32_t node, const struct admin_request *request,
     return amount_min(deadline_ns, skein_deadline_in(patience_ns(lan_ns)));
 }
 
-/* What was true of any node in a round, which tells whether another round can help. */
+/* Each flag is set if it held for some node in one pass over the nodes. The flags decide whether
+ * another pass can help. */
 struct round {
     bool is_reached, is_slow, may_have_data;
 };
@@ -191,7 +194,8 @@ manage_send(const struct admin_request *request, struct manage_result *out_resul
         bool unavailable = result.status == 503 && strcmp(result.code, "unhealthy") != 0 &&
                            strcmp(result.code, "failed") != 0;
         bool unsent = result.status < 0 && (reads || result.status != -SKEIN_EUNKNOWN);
-        /* What a node has said explains more than another node's absence. */
+        /* Do not overwrite a node's error reply with the less helpful failure to reach another
+         * node. */
         if (!round.is_reached || !unsent)
             *out_result = result;
         if (!unavailable && !unsent) {
@@ -334,7 +338,8 @@ manage_ask_within(uint32_t node, const char *operation, json_t *args,
     bool is_denied = result->status == 401 || result->status == 403 ||
                      result->status == -SKEIN_EIDENTITY ||
                      (result->status >= 400 && !result->code[0]);
-    /* The RESP port has checked our credentials on connecting, and now only refuses a command. */
+    /* Over RESP a denial does not mean bad credentials, because those were checked on connecting.
+     * It concerns only this command. */
     if (is_denied && run.nodes->path != NODES_RESP)
         result->status = nodes_deny(result->code[0] ? &run.nodes->list[node] : NULL, result->why);
     else if (result->status == -SKEIN_EUNKNOWN)
@@ -342,7 +347,8 @@ manage_ask_within(uint32_t node, const char *operation, json_t *args,
     return answer;
 }
 
-/* HTTP and QUIC have only the code not_found, which a missing node or key has too. */
+/* Over HTTP and QUIC, the message text must be checked, because an unknown operation has the same
+ * code not_found as a missing node or key. */
 bool
 manage_lacks_operation(const struct manage_result *result)
 {
@@ -366,7 +372,7 @@ manage_copy_body(struct manage_result *result, uint64_t timeout_ns)
     while ((count = admin_response_read(result->response, piece, sizeof(piece),
                                         skein_deadline_in(timeout_ns))) > 0)
         if (fwrite(piece, 1, (size_t)count, stdout) != (size_t)count)
-            break; /* main reports it */
+            break; /* main reports the failed output */
     manage_result_deinit(result);
     if (count < 0)
         fprintf(stderr, "skein %s: the answer is incomplete: %s\n", run.command,

@@ -7,8 +7,8 @@
 #include "app/manage/patience.h"
 #include "cluster/admin/transport/client.h"
 
-/* The rows of a command that speaks HTTP by default. SKEIN_CONNECT may name RESP ports, so it
- * counts here only if it holds URLs of the API (flags.c). */
+/* The flag definitions for a command that speaks HTTP by default. The variable SKEIN_CONNECT may
+ * name RESP ports, so these commands use it only if it holds URLs of the API (flags.c). */
 /* clang-format off */
 #define MANAGE_ROWS(type) \
     {"connect", "LIST", "http://127.0.0.1:7201,127.0.0.1:7202,127.0.0.1:7203", \
@@ -24,13 +24,14 @@
 /* manage_parse_nodes - like nodes_parse, with http:// as the default. */
 flags_parse_fn manage_parse_nodes;
 
-/* A response that has begun. Zeroed memory is valid for manage_result_deinit. */
+/* The result of a request, whose body may still be unread. It is safe to call manage_result_deinit
+ * on a zeroed struct. */
 struct manage_result {
-    int status;                      /* of HTTP; or as admin_client_send, which is negative */
-    struct admin_response *response; /* after success */
-    char code[32];                   /* of an error that a node gave */
+    int status;                      /* the HTTP status, or a negative error of admin_client_send */
+    struct admin_response *response; /* set only after success */
+    char code[32];                   /* the error code in the node's reply */
     char why[768];
-    uint32_t node; /* in --connect */
+    uint32_t node; /* the node's index in --connect */
 };
 
 /* manage_send_to - ask one node. **Returns** whether that succeeded. */
@@ -45,13 +46,14 @@ uint64_t manage_send_within(uint32_t node, const struct admin_request *request,
  * one that answered last. */
 bool manage_send(const struct admin_request *request, struct manage_result *out_result,
                  uint64_t deadline_ns);
-/* manage_send_hedged - the same for a request that may run twice. It does not wait long for a node
- * that hangs or is cut off, but asks the next one too, and takes the first answer. */
+/* manage_send_hedged - like manage_send, for a request that is safe to run twice. If a node is slow
+ * to answer, it also asks the next node, and takes the first answer. */
 bool manage_send_hedged(const struct admin_request *request, struct manage_result *out_result,
                         uint64_t deadline_ns);
 /* manage_uses_resp - whether --connect has client addresses. */
 bool manage_uses_resp(void);
-/* manage_take_json - the body of a successful response, which ends; otherwise NULL. */
+/* manage_take_json - parse the body of a successful response, and close the response. **Returns**
+ * NULL after any failure. */
 json_t *manage_take_json(struct manage_result *result, uint64_t deadline_ns);
 /* manage_get - manage_send, then manage_take_json. **Ownership**: takes @args. */
 json_t *manage_get(const char *operation, json_t *args, struct manage_result *out_result,
@@ -64,7 +66,7 @@ json_t *manage_ask(uint32_t node, const char *operation, json_t *args,
 json_t *manage_ask_within(uint32_t node, const char *operation, json_t *args,
                           struct manage_result *out_result, uint64_t lan_ns, uint64_t deadline_ns);
 const struct skein_addr *manage_node_addr(uint32_t node);
-/* manage_lacks_operation - whether the node is of a release without the operation. */
+/* manage_lacks_operation - whether the node's release is too old to know the operation. */
 bool manage_lacks_operation(const struct manage_result *result);
 /* manage_send_resp - like admin_client_send. It may add nodes to @nodes (resp.c). */
 int manage_send_resp(struct nodes *nodes, uint32_t node, const struct admin_request *request,

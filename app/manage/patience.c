@@ -1,10 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/*
- * How long a command waits for a node. The node may be far away, and it may itself wait for nodes
- * that are far from it. So the commands state their limits for a LAN, where the unit of
- * replica/timeouts.h is a second, and the limits grow with that unit. Only a command that is kept
- * waiting asks for the unit, so a prompt node gets no additional request.
- */
+/* How long a command waits for a node. The node may be far away, or may itself wait for distant
+ * nodes. So commands state their timeouts for a LAN, and those are scaled by the cluster's timeout
+ * unit (replica/timeouts.h), which is a second on a LAN and grows with the latency. A command asks
+ * for the unit only when it is kept waiting, so a prompt node gets no additional request. */
 #include "app/manage/patience.h"
 
 #include "app/manage/call.h"
@@ -16,7 +14,7 @@
 #include "skein/net.h"
 #include "skein/shard.h"
 
-/* This only keeps a wrong answer from overflowing a deadline. */
+/* The largest accepted timeout unit. It only keeps a wrong answer from overflowing a deadline. */
 #define UNIT_MS_MAX 3600000
 
 static struct {
@@ -36,8 +34,9 @@ note_unit(uint64_t unit_ms)
     known.unit_ms = amount_max(known.unit_ms, amount_min(unit_ms, UNIT_MS_MAX));
 }
 
-/* With TLS and a password, an answer takes four round trips, which may be too late to extend a
- * limit. A bare connection takes one, even if it is refused. */
+/* Estimates the timeout unit from a bare TCP connection, which takes one round trip even if it is
+ * refused. Asking the node takes four round trips with TLS and a password, so its answer may come
+ * too late to extend a timeout. */
 static void
 measure_round_trip(const struct skein_addr *addr)
 {
@@ -49,7 +48,8 @@ measure_round_trip(const struct skein_addr *addr)
         (void)skein_close(handle);
 }
 
-/* An older release does not report its unit, and a user may lack the right to ask. */
+/* Asks the node for its timeout unit. The unit may stay unknown, because an older release does not
+ * report it, and a user may lack the right to ask. */
 static void
 ask_for_unit(void *arg)
 {
@@ -89,7 +89,7 @@ inquiry_main(void *arg)
     const struct skein_addr *addr = manage_node_addr(attempt->node);
     if (skein_sleep(attempt->inquiry_ns) < 0)
         return;
-    if (addr->port != 0) /* else only a relay leads there */
+    if (addr->port != 0) /* port 0 means that only a relay reaches the node */
         measure_round_trip(addr);
     if (!skein_cancelled() && attempt->step != ask_for_unit)
         ask_for_unit(&attempt->node);

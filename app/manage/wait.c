@@ -7,7 +7,8 @@
 #include "skein/fiber.h"
 #include "skein/shard.h"
 
-/* The node waits for the others before it answers. */
+/* The timeout of get-cluster. It is generous, because the node that is asked waits for the other
+ * nodes before it answers. */
 #define ASK_NS (4 * PROGRESS_LOOK_NS)
 
 void

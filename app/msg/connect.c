@@ -62,7 +62,7 @@ on_event(void *arg, const struct skein_msg_event *event)
         tool->last_error = event->error;
         tool->quiet_until_ns = skein_deadline_in(TOOL_TIMEOUT_NS);
     }
-    if (event->kind == SKEIN_MSG_REFUSED) /* the connection goes on */
+    if (event->kind == SKEIN_MSG_REFUSED) /* the connection stays open */
         return;
     /* Give up after a refused login, because the same credentials would be refused again. */
     if ((event->error == -EACCES || event->error == -SKEIN_EIDENTITY) && !tool->back &&
@@ -155,7 +155,8 @@ tool_open(struct tool *tool)
     bool proxy = tool->mode->run == tool_run_proxy;
     /* A proxy or a router serves many peers, so one slow peer must not hold up the others. */
     bool serves = proxy || tool->mode->pattern == SKEIN_MSG_ROUTER;
-    /* A PUSH waits as long as its worker is connected, both when sending and when closing. */
+    /* Without --timeout-ms, a PUSH socket has no time limit for sending or closing while its worker
+     * is connected. */
     bool patient = tool->mode->pattern == SKEIN_MSG_PUSH && o->timeout_ns == 0;
     struct skein_msg_options options = {
         .profile = o->profile ? o->profile - 1 : SKEIN_MSG_BALANCED,
@@ -241,8 +242,8 @@ tool_wait_peers(struct tool *tool)
                                               tool->options.peers, deadline_ns)
                  : skein_msg_wait_peers(tool->socket, tool->options.peers, deadline_ns);
     if (rc == 0 && publishes && topic.count == 0) {
-        /* Wait only briefly, because ZeroMQ subscribers may filter on the body, and so never
-         * match. */
+        /* Wait only briefly for subscriptions to the empty topic. ZeroMQ subscribers may filter on
+         * the message body, and their subscriptions then never match the empty topic. */
         rc = skein_msg_wait_subscribers(tool->socket, "", 0, tool->options.peers,
                                         skein_deadline_in(SUBSCRIPTION_NS));
     }

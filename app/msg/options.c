@@ -16,7 +16,7 @@ parse_list(const struct flags_row *row, const char *text, void *field, char out_
     return 0;
 }
 
-/* Unlike other texts, a body may be empty. */
+/* Parses --data, which unlike other text flags may be empty. */
 static int
 parse_body(const struct flags_row *row, const char *text, void *field, char out_why[256])
 {
@@ -24,7 +24,8 @@ parse_body(const struct flags_row *row, const char *text, void *field, char out_
     return text[0] ? flags_parse_text(row, text, field, out_why) : 0;
 }
 
-/* The row's value lists the choices, "a|b|c", in the order of their enum. */
+/* Parses one of the choices that row->value lists as "a|b|c", in the order of their enum. It stores
+ * the enum's value plus 1. */
 static int
 parse_choice(const struct flags_row *row, const char *text, void *field, char out_why[256])
 {
@@ -64,8 +65,8 @@ parse_heartbeat(const struct flags_row *row, const char *text, void *field, char
     return rc;
 }
 
-/* The variables get the prefix "msg-", because SKEIN_DATA, SKEIN_LISTEN and others mean
- * something else to other commands. */
+/* Defines a flag. Its environment variable begins with SKEIN_MSG_, because SKEIN_DATA, SKEIN_LISTEN
+ * and others mean something else to other commands. */
 #define ROW(flag, value, fallback, help, parse, member, ...)                          \
     {                                                                                 \
         flag, value, fallback, help, parse, FLAGS_FIELD(struct tool_options, member), \

@@ -31,7 +31,8 @@ any_is_secure(const struct tool *tool, const struct tool_list *urls)
     return false;
 }
 
-/* A QUIC listener without credentials makes a throwaway certificate, as msg-rs does. */
+/* Whether any URL in @listen needs a certificate or key. A QUIC listener needs none unless TLS
+ * flags are given, because it makes a throwaway certificate, as msg-rs does. */
 static bool
 needs_credentials(const struct tool *tool, const struct tool_list *listen, bool has_tls_flags)
 {

@@ -22,8 +22,8 @@
 #define REPORT_INTERVAL_NS UINT64_C(60000000000)
 #define WHY_BYTES 1024
 #define ALLOW_FILE_BYTES_MAX ((size_t)16 << 20)
-/* A client sends only datagrams. This flow control window gives each client queues of 256 KiB, and
- * the memory budget is large enough for all clients. */
+/* A client sends only datagrams, so this flow control window matters only for sizing its queues,
+ * which get 256 KiB. The memory budget below is large enough for all clients at once. */
 #define WINDOW_BYTES ((size_t)1 << 20)
 #define BUDGET_BYTES_PER_CLIENT (5 * WINDOW_BYTES)
 

@@ -21,7 +21,8 @@
 /* A key's overhead in a table in memory: the minimum, and the figure that MEMORY USAGE uses. */
 #define ROW_BYTES_MIN 24u
 #define ROW_BYTES 48u
-/* A node frees deleted keys in the background, so it is asked again while its memory falls. */
+/* The pause before asking a node again for its memory use. A node frees deleted keys in the
+ * background, so the load waits for as long as that use keeps falling. */
 #define FREEING_PAUSE_NS (400 * MS_NS)
 #define SHOWN_BYTES_MAX 60u
 
@@ -76,12 +77,14 @@ take_limits(struct room *room, struct bytes info)
     lower(&room->command_bytes, nodes_number(info, "command_bytes_max"));
     if (evicts(info))
         lower(&room->evicting_bytes, memory_limit(info));
-    /* A partitioned node holds only some of the keys. */
+    /* Without eviction, the limit bounds the size of all keys together. That does not hold for a
+     * partitioned node, which stores only some of the keys. */
     else if (!nodes_number(info, "partition_epoch"))
         lower(&room->memory_bytes, memory_limit(info));
 }
 
-/* A node that does not answer is reported by the load itself. */
+/* Fetches INFO from node @at. A failure is not printed, because the load itself reports a node that
+ * does not answer. */
 static bool
 ask_node(const struct snapshot_load *load, uint32_t at, struct kv_reply *out_reply)
 {
@@ -197,7 +200,8 @@ check_key(struct kv_import_visitor *visitor, struct keyspace *keys, struct kv_ar
     if (fitting->command_bytes > room->command_bytes)
         return refuse(fitting, keys, key, "needs a command of", fitting->command_bytes,
                       "--command-bytes-max", room->command_bytes);
-    /* This key would evict all other keys, and then itself. */
+    /* Refuse a key above the limit of an evicting store, because it would evict all other keys and
+     * then itself. */
     if (memory_bytes > room->evicting_bytes)
         return refuse(fitting, keys, key, "takes", memory_bytes, "--maxmemory",
                       room->evicting_bytes);

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* skein snapshot load: the content of a backup as pipelined commands, for any node of a running
- * cluster. An RDB file is read key by key. A checkpoint has a key's rows in several places, so it
- * is first loaded into a table, which is on disk if it is large. */
+/* skein snapshot load sends the content of a backup as pipelined commands to any node of a running
+ * cluster. An RDB file is read key by key. A checkpoint stores a key's rows in several places, so
+ * it is first loaded into a table, which is on disk if it is large. */
 #include <inttypes.h>
 #include <stdio.h>
 #include <string.h>

@@ -9,7 +9,8 @@
 #include "base/amount.h"
 #include "base/mem.h"
 
-/* SET key value NX PXAT time, or RESTORE key time payload REPLACE ABSTTL. */
+/* The longest commands are "SET key value NX PXAT time" and "RESTORE key time payload REPLACE
+ * ABSTTL". */
 #define ARGUMENT_COUNT_MAX 6
 #define NX_POSITION 3u
 #define NO_KEY (-2) /* the reply of PEXPIRETIME for an absent key */
@@ -124,8 +125,9 @@ run_batch(struct merge *merge, pipeline_reply_fn *on_reply)
     return sum;
 }
 
-/* A key that has vanished since the history was fetched may have been evicted, but it may as well
- * have been deleted on purpose. */
+/* The state of a key that the cluster lacks. A key that has vanished since the history was fetched
+ * may only have been evicted, but it may also have been deleted on purpose. So it counts as
+ * removed, and is restored only with --replace. */
 static enum key_state
 state_of_absent(const struct merge *merge, const struct merge_key *key)
 {
@@ -210,7 +212,8 @@ find_wrong_values(struct merge *merge)
             key->state = KEY_SAME_EXPIRY;
             continue;
         }
-        if (merge->writes && !key->is_large) { /* the write makes the same comparison */
+        /* Skip the comparison, because the guarded write compares the value itself. */
+        if (merge->writes && !key->is_large) {
             key->state = KEY_WRONG;
             continue;
         }
@@ -283,7 +286,8 @@ on_written(struct pipeline *pipeline, uint32_t index, const struct kv_reply *rep
     key->is_due = is_guarded && reply->integer == GUARDED_ABSENT;
     if (key->is_due) /* the key's wrong expiry has just passed, or the key was removed */
         key->state = state_of_absent(merge_of(pipeline), key);
-    /* A client wrote the key first, unless this is a retry that has met its own earlier write. */
+    /* The write was rejected, so a client has written the key first. On a retry (give_up_ns is
+     * set), keep the state, because the rejection may be due to our own earlier attempt. */
     if ((exists || (is_guarded && reply->integer == GUARDED_DIFFERS)) && pipeline->give_up_ns == 0)
         key->state = KEY_PRESENT;
     return exists;

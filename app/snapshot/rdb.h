@@ -16,8 +16,9 @@ bool snapshot_is_rdb(const char *path);
 /* snapshot_unwrap_command - the command that decrypts or decompresses @path, or NULL. */
 const char *snapshot_unwrap_command(const char *path);
 
-/* snapshot_yield - for readers in a fiber. One key can take minutes to read, and Redis drops a
- * replica whose other fibers stay silent for that long. */
+/* snapshot_yield - let other fibers run while a file is read. One key can take minutes to read, and
+ * Redis would drop the connection of skein follow if its other fibers sent nothing for that
+ * long. */
 void snapshot_yield(void);
 /* snapshot_read_rdb - read @path as kv_import_scan does, or with a NULL @visitor as kv_import_open.
  * @out_why names the file. Close @import in either case. */
@@ -91,8 +92,8 @@ struct snapshot_load {
     void (*on_kept)(uint8_t db, struct kv_arg key);
 
     /* For an undo. The functions may be NULL, and may suspend. */
-    /* Sign the commands (kv_command_is_signed). The caller then explains how to repeat a failed
-     * load. */
+    /* Spell the command names so that the history recognizes them as an undo's writes
+     * (kv_command_is_signed). The caller must then itself explain how to repeat a failed load. */
     bool signs;
     /* Describes the key whose value ends at @offset in the file. If it returns false, that value is
      * skipped. */

@@ -33,7 +33,8 @@ add_key(struct kv_import_visitor *visitor, struct keyspace *keys, struct kv_arg 
     struct measuring *job = BASE_CONTAINER_OF(visitor, struct measuring, visitor);
     const struct table_ops *ops = keys->table->ops;
     struct bytes key, value;
-    /* The rows before 'g' belong to no key, and stay in the table. */
+    /* Start at 'g', because the rows that sort earlier belong to no key, and stay in the table from
+     * one key to the next. */
     struct table_cursor *cursor = ops->cursor_open(keys->table, NULL, "g", 1);
     while (ops->cursor_next(cursor, &key, &value) == 0) {
         table_disk_size_add_row(&job->table, key.count, value.count);

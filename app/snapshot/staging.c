@@ -47,8 +47,9 @@ snapshot_is_staging(struct kv_arg name)
            memcmp(name.data, staging_prefix, sizeof staging_prefix - 1) == 0;
 }
 
-/* The name is in the key's slot, so that renaming moves nothing between partitions. It depends
- * only on the key, so that the next load removes what an interrupted load has left. */
+/* The staging name is in the same hash slot as the key, so that the rename moves nothing between
+ * partitions. It depends only on the key's name, so that the next load removes what an interrupted
+ * load has left. */
 struct kv_arg
 staging_name(struct kv_arg name, char out[STAGING_NAME_BYTES])
 {
@@ -113,10 +114,10 @@ struct building {
     int64_t outcome; /* the result of the rename, as enum guarded_reply */
 };
 
-/* The lease grows each time the key is lost, because it may have been too short for a slow link
- * or an election. In a store that evicts, a short lease also makes the key the first victim of
- * volatile-ttl, so it becomes very long there. Such a store evicts a leftover key when it needs
- * to. */
+/* The staging key's time to live. It doubles each time the key is lost, because it may have been
+ * too short for a slow link or an election. In a store that evicts, it becomes ten years after two
+ * losses, because volatile-ttl evicts keys with a short expiry first. Such a store can still evict
+ * a leftover key when it needs the memory. */
 static uint64_t
 lease_ms_of(const struct snapshot_load *load, unsigned loss_count)
 {
@@ -164,7 +165,8 @@ send_batch(struct building *building)
         pipeline->failure = -SKEIN_EREFUSED;
 }
 
-/* The first command deletes the key, and the second creates it. */
+/* Adds one command that builds the staging key. The first command deletes the key and the second
+ * creates it, so the expiry is set after the second, and renewed from then on. */
 static bool
 put_command(struct kv_command_sink *sink, const struct kv_arg *argv, uint32_t argc)
 {
@@ -275,8 +277,9 @@ attempt(struct building *building)
     if (building->outcome == GUARDED_ABSENT && !building->pipeline->failure &&
         staging_has_expired(key->probe))
         rename_staged(building, NULL, false);
-    /* A repeated rename also finds no staging key, so the next attempt may find the key that this
-     * attempt wrote. A key that has expired does not count as lost. */
+    /* A missing staging key normally causes another attempt, but not if the key's own expiry has
+     * passed. A rename that was sent twice also finds no staging key, so that next attempt may find
+     * the key that this attempt wrote. */
     if (staging_has_expired(&building->whole))
         building->is_lost = false;
 }

@@ -15,7 +15,7 @@ struct kv_arg staging_name(struct kv_arg name, char out[STAGING_NAME_BYTES]);
 /* The replies to a guarded command. */
 enum guarded_reply { GUARDED_ABSENT = -2, GUARDED_DIFFERS = 0, GUARDED_DONE = 1 };
 
-/* staging_has_expired - whether the expiry in @probe explains why its key is absent. */
+/* staging_has_expired - whether @probe has an expiry time that has passed. */
 bool staging_has_expired(const struct kv_probe *probe);
 
 /* staging_add_guarded - add a script that runs @argv only if the key @name exists and matches

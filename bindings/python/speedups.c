@@ -1,10 +1,11 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * The sends and receives of the Python package, as an extension module. A call through ctypes costs
- * more than the library needs for a whole message.
+ * The sends and receives of the Python package, as an extension module. The overhead of one call
+ * through ctypes exceeds the library's cost for a whole message.
  *
- * The module is optional. It explains no errors: what `send`, `reply` and `request` have not done,
- * the package checks and does again the slow way. It calls the library that ctypes has loaded.
+ * The module is optional, and reports no details of errors. If `send`, `reply` or `request` fails,
+ * the package checks the arguments and repeats the call on its slow path. The module calls the
+ * library that ctypes has loaded.
  *
  * Every call of a socket releases the GIL, even one that does not wait for a peer, because it may
  * wait for the background thread while that runs `admit` or `authorize`.
@@ -128,7 +129,8 @@ add_piece(struct outgoing *out, PyObject *object)
     return true;
 }
 
-/* An argument outlives the call, so one that is immutable needs no hold. */
+/* Like add_piece, for a direct argument of the call. A bytes object needs no buffer hold, because
+ * it is immutable and the caller keeps it alive. */
 static inline bool
 add_argument(struct outgoing *out, PyObject *object)
 {
@@ -146,11 +148,10 @@ length_of(PyObject *sequence)
     return PyTuple_CheckExact(sequence) || PyList_CheckExact(sequence) ? Py_SIZE(sequence) : -1;
 }
 
-/*
- * The pieces are @topic, @body and @rest. Where one of the first two is Ellipsis, it is the next
- * item of @rest; @topic may be NULL. Call outgoing_deinit afterwards in every case.
- * **Returns** false, perhaps with an exception, for arguments that ctypes has to handle or explain.
- */
+/* Builds a message from @topic, @body and the sequence @rest. If @topic or @body is Ellipsis, its
+ * value is taken from the next item of @rest. @topic may be NULL. Always call outgoing_deinit
+ * afterwards. **Returns** false, perhaps with an exception, for arguments that the package's ctypes
+ * path must handle or reject. */
 static bool
 outgoing_init(struct outgoing *out, PyObject *topic, PyObject *body, PyObject *rest)
 {
@@ -192,7 +193,7 @@ outgoing_init(struct outgoing *out, PyObject *topic, PyObject *body, PyObject *r
 
 /* ---- received messages ---- */
 
-/* Takes over @value, which is NULL after an exception. */
+/* Sets an attribute, and consumes the reference to @value. @value is NULL after an exception. */
 static bool
 set(PyObject *object, enum attribute attribute, PyObject *value)
 {
@@ -280,7 +281,7 @@ list_of(const struct skein_msg *message, Py_ssize_t head_count, PyObject *viewed
     return list;
 }
 
-/* The same as Message.frames. */
+/* Builds the list that the Python property Message.frames would return. */
 static PyObject *
 frames_of(const struct skein_msg *message, long form, PyObject *viewed)
 {
@@ -343,8 +344,8 @@ convert(struct skein_msg *message, long form, PyObject *owner)
     return object;
 }
 
-/* Takes over @message. **Returns** the message in its @form; its address if it has a status; NULL
- * after an exception. */
+/* Takes ownership of @message. **Returns** the message in its Python @form; its address as an
+ * integer if its status is not 0; NULL after an exception. */
 static PyObject *
 adopt(struct skein_msg *message, long form)
 {
@@ -382,7 +383,8 @@ attempt(PyObject *address, struct outgoing *out, bool is_valid, const struct ske
     return PyBool_FromLong(rc == 0);
 }
 
-/* send(socket, timeout, topic, body, parts[, peer, tag, deadline_ns]): whether it is queued. */
+/* send(socket, timeout, topic, body, parts[, peer, tag, deadline_ns]): returns whether the message
+ * was queued. */
 static PyObject *
 send_message(PyObject *module, PyObject *const *arguments, Py_ssize_t count)
 {
@@ -458,7 +460,7 @@ offer(PyObject *module, PyObject *const *arguments, Py_ssize_t count)
     return result;
 }
 
-/* recv(socket, form, timeout_ms): as adopt(), or a negative error. */
+/* recv(socket, form, timeout_ms): returns the next message as adopt() does, or a negative error. */
 static PyObject *
 receive(PyObject *module, PyObject *const *arguments, Py_ssize_t count)
 {
@@ -517,7 +519,8 @@ send_request(PyObject *module, PyObject *const *arguments, Py_ssize_t count)
     return result;
 }
 
-/* bind(Message, addresses): `addresses` are those of `library`'s functions, in its order. */
+/* bind(Message, addresses): stores the Message class and the addresses of the C functions, which
+ * must be in the order of the fields of `library`. */
 static PyObject *
 bind_library(PyObject *module, PyObject *arguments)
 {

@@ -12,7 +12,9 @@ enum header_field { CLUSTER_ID = 1, MEMBER_ID, REVISION, RAFT_TERM };
 
 /* ---- beginning ---- */
 
-/* A bad token is refused only where credentials are needed, so its holder can still log in. */
+/* Sets call->user from the token or the client certificate. A bad token gives an invalid user
+ * instead of an error, so that its holder can still make calls that need no credentials, such as
+ * logging in. */
 static enum etcd_error
 identify(struct etcd_call *call, struct etcd_arena *arena)
 {
@@ -81,7 +83,8 @@ etcd_call_run(struct etcd_call *call)
 
 /* ---- the state ---- */
 
-/* The context needs etcd_context_deinit, whatever the result. */
+/* Opens a context for the call's user. Call etcd_context_deinit afterwards, even after a
+ * failure. */
 static enum etcd_error
 open_context(struct etcd_call *call, enum etcd_freshness freshness,
              struct etcd_context *out_context)
@@ -177,8 +180,8 @@ enum etcd_error
 etcd_call_write(struct etcd_call *call, enum etcd_command kind, const ProtobufCMessage *message,
                 struct etcd_reply *out_reply)
 {
-    /* Reject unauthenticated requests here, to keep them out of the log. The binding check is made
-     * when the command is applied. */
+    /* Reject unauthenticated requests early, to keep them out of the log. The authoritative check
+     * is made when the command is applied. */
     if (call->server->meta->auth_enabled &&
         (call->user.name.count == 0 || call->user.password_revision < 0)) {
         struct etcd_store *store;
@@ -210,8 +213,8 @@ etcd_call_write_and_respond(struct etcd_call *call, const ProtobufCMessage *mess
     struct etcd_reply reply;
     struct etcd_store *store;
     enum etcd_error error = etcd_call_write(call, call->method->command, message, &reply);
-    /* Catch up now, because admin commands get no revision for which later local reads could
-     * wait. */
+    /* Wait until this node has applied an admin command, so that later local reads see it. Such a
+     * command gets no revision for which those reads could wait. */
     if (!error && etcd_command_needs_admin(call->method->command))
         (void)etcd_server_store(call->server, ETCD_LINEARIZABLE, &store);
     if (!error)
