@@ -441,8 +441,9 @@ derive(const struct skein_config *config, struct kv_settings *settings)
         if (has_query_limit)
             fit_value_limit(server, server->query_bytes_max);
     }
-    /* Earlier releases accepted these two values regardless of --value-bytes-max. So they are
-     * not reported as a contradiction, and the lower limit applies. */
+    /* Earlier releases accepted a command limit of 16M and a query limit of 32M regardless of
+     * --value-bytes-max. So these two values are not reported as too small, and the value limit is
+     * lowered to fit them. */
     if (has_command_limit && *command_bytes == 16 * MIB)
         fit_value_limit(server, *command_bytes);
     if (has_query_limit && server->query_bytes_max == 32 * MIB)
@@ -477,7 +478,8 @@ kv_settings_schema(struct skein_option out_rows[KV_ROW_COUNT_MAX])
     _Static_assert(NODE_ROW_COUNT_MAX + BASE_COUNT_OF(rows) <= KV_ROW_COUNT_MAX, "they all fit");
     struct skein_config_schema schema = node_schema(
         out_rows, NODE_ROWS_PARTITIONS | NODE_ROWS_PROCESS, rows, BASE_COUNT_OF(rows), 0);
-    /* For other services, this option has a fixed default. */
+    /* Change the default of --command-bytes-max to "auto". The shared row has a fixed default,
+     * which other services use. */
     for (struct skein_option *row = out_rows; row < out_rows + schema.option_count; row++) {
         if (strcmp(row->name, "command-bytes-max") != 0)
             continue;
@@ -552,6 +554,7 @@ kv_node_options_init(struct kv_node_options *options)
     kv_settings_options(settings, options);
     mem_free(settings);
     mem_free(all);
-    /* The option's default suits only a program that then lowers it to fit its memory limit. */
+    /* Lower the value limit, because the option's own default is safe only in a program that then
+     * reduces it to fit its memory limit. */
     options->server.limits.value_bytes_max = 16 * MIB;
 }

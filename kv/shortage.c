@@ -37,15 +37,17 @@
 /* The data may always take an eighth of the process's limit, however much else the process
  * needs. */
 #define DATA_DIVISOR_MAX 8u
-/* A surplus below this size is only an empty table, not a copy of a partition. */
+/* If less memory than this is held beyond the counted data, it is only the overhead of an empty
+ * table, and not a split's copy of a partition. */
 #define SPLIT_BYTES_MIN MIB
 /* Writes wait this long for memory that only a snapshot or a compaction can free. */
 #define PATIENCE_NS (2 * SECOND_NS)
 /* After keys were evicted because of the process's limit, the health check reports it for this
  * long. */
 #define EVICTED_EARLY_NS (60 * SECOND_NS)
-/* A peer's report is assumed not to include what this node has applied in the last one or two
- * periods of this length. */
+/* The length of the periods over which this node tracks its peak of available memory. A peer's
+ * report may be out of date, so it is assumed to lack what this node has applied in the last one or
+ * two periods. */
 #define LAG_NS (500 * MS_NS)
 /* The bytes that a node with a shortage may admit between measurements, for writes to other nodes'
  * partitions. */
@@ -91,8 +93,9 @@ kv_resources_clients_max(const struct kv_resources *resources, uint32_t group_co
     return count ? count - (uint32_t)amount_min(count / 2, 256 + 8 * group_count) : UINT32_MAX;
 }
 
-/* Beside the data, memory holds the log since the last checkpoint (up to a quarter of a large data
- * set), old versions while a checkpoint is written, and the allocator's gaps. */
+/* The default of --maxmemory is half of the process's limit after fixed costs. The rest is needed
+ * for the log since the last checkpoint (up to a quarter of a large data set), for old versions
+ * while a checkpoint is written, and for the allocator's gaps. */
 static uint64_t
 default_maxmemory(uint64_t process_bytes_max, const struct replica_options *options)
 {
@@ -218,8 +221,8 @@ room_for_changes(struct kv_room *room, const struct kv_machine_stats *stats)
     return stats->on_disk ? amount_less(bytes, stats->disk.active_bytes) / 3 * 2 : bytes;
 }
 
-/* The available memory to report to peers. Each change of the result costs a message to every peer.
- * A witness applies no commands, and so needs no memory for them. */
+/* The available memory to report to peers. Small changes are ignored, because each new figure costs
+ * a message to every peer. A witness reports no limit, because it applies no commands. */
 static uint64_t
 room_to_report(const struct kv_shortage *shortage, const struct kv_machine_stats *stats)
 {
@@ -331,8 +334,9 @@ counted_bytes(const struct kv_shortage *shortage, const struct table_stats *tabl
         bytes = amount_min(bytes, amount_less(table->current_bytes, surplus.current_bytes));
     if (!surplus.is_mixed)
         return bytes;
-    /* Use the last figure instead, so that a full node stays full. Cap it at the eviction level,
-     * because no eviction could lower it. */
+    /* The surplus includes keys that should count, so `bytes` may be too low. Use the previous
+     * measurement if it is higher, so that a full node stays full. Cap that figure at the eviction
+     * level, because no eviction could lower it. */
     uint64_t last_bytes = amount_min(shortage->memory_bytes, kv_shortage_level(shortage));
     return amount_max(bytes, amount_min(last_bytes, table->memory_bytes));
 }
@@ -357,9 +361,9 @@ kept_room_bytes(const struct kv_shortage *shortage)
     return server && shortage->policy != KV_EVICT_NONE ? kv_server_kept_room_bytes(server) : 0;
 }
 
-/* The data that the process can hold. No key may be evicted for memory that will be freed anyway.
- * The measurement can wait for a split to end, but not for snapshots, because with partitions some
- * snapshot is nearly always open. */
+/* Estimates how much data the process can hold. Memory that will be freed anyway counts as
+ * available, so that no key is evicted for it. The estimate can wait for a split to end, but not
+ * for snapshots to close, because with partitions some snapshot is nearly always open. */
 static uint64_t
 measure_capacity(struct kv_shortage *shortage, const struct kv_machine_stats *stats)
 {
@@ -455,7 +459,8 @@ judge(struct kv_shortage *shortage)
     else
         shortage->allowance_bytes =
             kv_shortage_admission(shortage) == ADMISSION_ADMIT ? room / 4 : 0;
-    /* A write that fits in the allowance is not checked again. */
+    /* Writes within the allowance skip all checks. So unless each write is checked by partition,
+     * the allowance must fit the available space, and be 0 during a shortage. */
     bool is_short = own || shortage->own_reclaims || shortage->peers || shortage->peer_reclaims;
     skein_assert(shortage->is_by_partition || shortage->allowance_bytes <= (is_short ? 0 : room));
     if (shortage->shards) {
@@ -552,7 +557,8 @@ has_shrunk(uint64_t *peak_bytes, uint64_t bytes)
     return bytes < *peak_bytes / 2 && *peak_bytes - bytes >= SHRUNK_BYTES_MIN;
 }
 
-/* A checkpoint replaces the file that holds deleted data, and lets the log be cut. */
+/* Requests a checkpoint if that is likely to free space. The new checkpoint replaces the file that
+ * still holds deleted data, and lets the log be truncated. */
 static void
 compact(struct kv_shortage *shortage, const struct kv_machine_stats *stats, uint64_t now_ns)
 {
@@ -597,8 +603,8 @@ trim(struct kv_shortage *shortage, const struct kv_machine_stats *stats, uint64_
     shortage->resources.trim_heap();
 }
 
-/* The kernel counts the tables' gaps and malloc's free blocks as used memory until they are given
- * back. */
+/* Returns unused memory to the kernel when the process is near its limit. Until then, the kernel
+ * counts the tables' gaps and malloc's free blocks as used. */
 static void
 release_near_limit(struct kv_shortage *shortage, uint64_t now_ns)
 {

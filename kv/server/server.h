@@ -63,25 +63,31 @@ enum kv_redis_mode {
     KV_REDIS_CLUSTER
 };
 
-/* It must not suspend. */
+/* A callback that visits one partition replica. It must not suspend. */
 typedef void kv_visit_part_replica_fn(void *arg, uint32_t id, struct replica *replica);
 
 struct kv_server_options {
-    struct replica *replica; /* of the root, borrowed; NULL on a data node and on other shards */
+    /* The root's replica, borrowed. It is NULL on a data node and on other shards. */
+    struct replica *replica;
     uint32_t node;
-    bool is_member;        /* of the root */
-    bool is_witness;       /* a member without data (conn_witness.c) */
-    bool orders_pipelines; /* a turn has one batch (kv/partition/turn_place.c) */
-    bool redirects;        /* every client gets MOVED and ASK (conn_redirect.c) */
+    bool is_member;  /* this node is a member of the root */
+    bool is_witness; /* a member without data (conn_witness.c) */
+    /* If set, a connection submits only one batch at a time, so a pipeline keeps its order across
+     * partitions (kv/partition/turn_place.c). */
+    bool orders_pipelines;
+    bool redirects; /* every client gets MOVED and ASK (conn_redirect.c) */
     enum kv_redis_mode redis_mode;
-    enum replica_level read_level; /* of clients that choose none: linearizable or lease */
-    uint32_t redis_version;        /* kv/command/version.h */
+    /* The read level of clients that choose none: linearizable or lease. */
+    enum replica_level read_level;
+    uint32_t redis_version;                    /* kv/command/version.h */
     const struct kv_fanout_link *fanout_link;  /* NULL: there are no other nodes to ask */
     const char *cluster_name, *sentinel_names; /* kv/server/sentinel.h; borrowed, may be NULL */
-    bool deferred;                             /* nobody is accepted before kv_server_accept */
+    /* If set, no client is accepted until kv_server_accept is called. */
+    bool deferred;
     /* Sums the statistics of this node's partition replicas. Suspends. It may be NULL. */
     void (*sum_part_replicas)(void *owner, bool may_reuse, struct kv_machine_stats *out_stats);
-    /* Calls @visit for each of them in turn, on its own shard. Suspends. It may be NULL. */
+    /* Calls @visit for each partition replica in turn, on that replica's shard. Suspends. It may be
+     * NULL. */
     void (*visit_part_replicas)(void *owner, kv_visit_part_replica_fn *visit, void *arg);
     void (*on_close)(void *owner); /* on the server's shard, also for each worker; may be NULL */
     void (*on_subscribe)(void *owner); /* before each subscription; may be NULL */
@@ -89,7 +95,8 @@ struct kv_server_options {
     /* The Raft groups among which the slots are divided, at most KV_GROUPS_MAX; 0 means 1. */
     uint32_t group_count;
     struct skein_addr listen; /* port 0 picks a free one */
-    struct kv_limits limits;  /* written into every batch of this node; kv_limits_ok */
+    /* The size limits that this node writes into every batch. They must pass kv_limits_ok. */
+    struct kv_limits limits;
     uint64_t command_timeout_ns;
     uint64_t send_timeout_ns; /* the longest wait for a client to read (conn_output.c) */
     uint64_t keepalive_ns;    /* a client whose host is silent for so long is closed; 0: never */
@@ -97,39 +104,44 @@ struct kv_server_options {
     uint32_t client_count_max;
     uint32_t client_descriptors_max;  /* a further bound on connections; 0: none */
     struct kv_long_reads *long_reads; /* borrowed; NULL: the replica answers every read */
-    bool migrates_when_saturated; /* connections go to other shards only if one core is too few */
-    struct kv_shortage *shortage; /* borrowed; NULL: writes are never refused for room */
-    struct kv_room *room;         /* kv/command/room.h; borrowed, may be NULL */
-    uint64_t process_bytes_max;   /* for kv/command/budget.h; 0: no limit */
+    /* If set, connections move to other shards only when one core cannot serve them all. */
+    bool migrates_when_saturated;
+    /* Borrowed. If it is NULL, no write is refused for lack of memory or disk space. */
+    struct kv_shortage *shortage;
+    struct kv_room *room;            /* kv/command/room.h; borrowed, may be NULL */
+    uint64_t process_bytes_max;      /* for kv/command/budget.h; 0: no limit */
     struct kv_lua_pool *script_pool; /* borrowed; may be NULL */
     uint64_t query_bytes_max;
-    uint64_t command_bytes_max; /* the replica's */
+    uint64_t command_bytes_max; /* the replica's limit on the size of a command */
     struct kv_machine_tap *tap; /* kv/machine/tap.h; may be NULL */
-    bool advertised;            /* SKEIN LEADER names the leader: every key is its group's */
-    bool allow_plaintext;       /* peers that are not on loopback may be added */
+    /* If set, SKEIN LEADER names the leader, because all keys belong to that leader's Raft
+     * group. */
+    bool advertised;
+    bool allow_plaintext; /* peers that are not on loopback may be added */
     struct kv_access_options access;
     struct kv_slowlog_options slowlog;
     struct kv_acl_cache *acl_cache; /* NULL if the only users are those from files */
     struct kv_guard *guard;         /* kv/server/guard.h; NULL: nothing is audited */
-    uint32_t event_mask;            /* of keyspace notifications (kv/server/pubsub.h) */
-    struct skein_config *config;    /* for CONFIG GET and SET; may be NULL */
+    /* The kinds of keyspace notifications to send (kv/server/pubsub.h). */
+    uint32_t event_mask;
+    struct skein_config *config; /* for CONFIG GET and SET; may be NULL */
 };
 
 struct kv_server {
     /* What every feature may read. */
     struct kv_server_options options;
-    struct skein_scope scope; /* of its background fibers */
+    struct skein_scope scope; /* owns the server's background fibers */
     uint64_t opened_ns;
     bool stopping;
     char run_id[41];
-    uint32_t group_count; /* of the root on this node; 0 on a data node */
+    uint32_t group_count; /* the root's Raft groups on this node; 0 on a data node */
     struct kv_layout *layout;
     struct partition_shard *partitions; /* NULL if the node runs without the partition library */
     struct skein_admin *admin;          /* NULL until it is open */
 
-    /* One part for each feature, declared in that feature's header. A part that the path of every
-     * command reads is embedded. A pointer is to a struct that is private to one file, and is NULL
-     * until the feature is used. */
+    /* Each feature keeps its state in one field below, whose type is declared in the feature's
+     * header. State that every command reads is embedded. A pointer field refers to a struct that
+     * is private to one file, and is NULL until the feature is used. */
     struct kv_ports ports;
     struct kv_clients clients;
     struct kv_access access;
@@ -169,7 +181,8 @@ kv_server_reply_bytes_max(const struct kv_server *server)
     return kv_budget_bytes(server->options.process_bytes_max, KV_BUDGET_REPLIES);
 }
 
-/* The buffer of the largest command always fits, and may have twice its size. */
+/* The limit on unparsed input for all connections together. It is at least twice the limit for one
+ * command, because the buffer that holds a command may be twice the command's size. */
 static inline uint64_t
 kv_server_query_bytes_max(const struct kv_server *server)
 {
@@ -190,34 +203,39 @@ kv_server_is_congested(const struct kv_server *server)
  * **Returns** 0, or as net_listen and skein_spawn. **Runs on** a fiber, suspends. */
 int kv_server_open(struct kv_server **out_server, const struct kv_server_options *options,
                    char out_why[512]) SKEIN_MUST_CHECK;
-/* kv_server_accept - begin to serve, after options.deferred. **Returns** as skein_spawn. */
+/* kv_server_accept - start accepting clients on a server that was opened with options.deferred.
+ * **Returns** as skein_spawn. */
 int kv_server_accept(struct kv_server *server, char out_why[512]) SKEIN_MUST_CHECK;
 /* kv_server_follow_map - route by @map from now on. */
 void kv_server_follow_map(struct kv_server *server, const struct partition_map *map);
-/* kv_server_holds, kv_server_leads - whether this node has a replica of @part, and leads it as far
- * as this shard knows. The second needs a map. */
+/* kv_server_holds tells whether this node has a replica of @part. kv_server_leads tells whether
+ * this node leads @part, as far as this shard knows, and needs a partition map. */
 bool kv_server_holds(const struct kv_server *server, const struct kv_part *part);
 bool kv_server_leads(const struct kv_server *server, const struct kv_part *part);
-/* kv_server_stop_accepting - the first phase. Does not suspend; a second call does nothing. */
+/* kv_server_stop_accepting - run the first phase of stopping: accept no more connections, and close
+ * the idle ones. Does not suspend; a second call does nothing. */
 void kv_server_stop_accepting(struct kv_server *server);
-/* kv_server_stop - both phases, then free. **Runs on** a fiber, suspends, also a cancelled one. */
+/* kv_server_stop - stop accepting, let the connections finish until @deadline_ns, cancel the rest,
+ * and free the server. **Runs on** a fiber, and suspends even if that fiber is cancelled. */
 void kv_server_stop(struct kv_server *server, uint64_t deadline_ns);
 struct skein_acceptor *kv_server_acceptor(struct kv_server *server, bool tls);
 /* kv_server_clients_max - the limit in force: --clients-max, or what the descriptors allow. */
 uint32_t kv_server_clients_max(const struct kv_server *server);
-/* kv_server_group - the replica of @group, below server->group_count. */
+/* kv_server_group - the replica of Raft group @group, which must be below server->group_count. */
 struct replica *kv_server_group(const struct kv_server *server, uint32_t group);
 /* kv_server_catch_up - wait until this node has applied every write that was acknowledged before
  * the call (conn_snapshot.c). Suspends. Returns as replica_read. */
 int kv_server_catch_up(const struct kv_server *server, uint64_t timeout_ns) SKEIN_MUST_CHECK;
-/* kv_server_is_partitioned - whether this node knows that the root's groups may lack some keys. It
- * can be true a moment before the layout shows it (conn_snapshot.c). */
+/* kv_server_is_partitioned - whether this node knows that some keys may live in partitions outside
+ * the root's Raft groups. It can be true a moment before server->layout shows those partitions
+ * (conn_snapshot.c). */
 bool kv_server_is_partitioned(const struct kv_server *server);
-/* kv_server_answer_script - INFO, PUBSUB or WAIT, from what this shard knows. A flush is only
- * audited. Does not suspend. */
+/* kv_server_answer_script - answer a script's call of INFO, PUBSUB or WAIT from this shard's own
+ * state. For a flush command, it only writes the audit record. Does not suspend. */
 void kv_server_answer_script(struct kv_server *server, const struct kv_arg *argv, uint32_t argc,
                              struct wire_writer *out);
-/* For server.c and server_workers.c: the part that every server has. */
+/* These create and free the state that the main server and the workers have in common. Only
+ * server.c and server_workers.c use them. */
 struct kv_server *kv_server_create(const struct kv_server_options *options);
 void kv_server_free(struct kv_server *server);
 

@@ -6,12 +6,12 @@
 
 struct kv_server;
 
-/* The edition of the partitions (kv/compat/server). A worker shard learns it from the main
- * server. */
+/* What this server knows about the partitions' edition, which is the feature level of their log
+ * entries (kv/compat/server). A worker shard learns it from the main server. */
 struct kv_server_edition {
     uint32_t known; /* every partition has at least this edition */
     bool is_followed;
-    bool lacks_txn; /* a partition has been seen without transactions */
+    bool lacks_txn; /* a partition was seen whose edition lacks transactions */
     /* The deadline of the wait in kv_server_transacts, or 0 before that wait. */
     uint64_t awaited_until_ns;
     bool is_root_raised; /* the root had raised its edition when that wait began */
@@ -20,15 +20,15 @@ struct kv_server_edition {
 /* kv_server_edition - the edition of commands that every node can read, in every Raft group
  * (kv/command/edition.h). */
 uint32_t kv_server_edition(const struct kv_server *server);
-/* kv_server_edition_comes - whether @edition is worth waiting for, because no node is known to lack
- * it. */
+/* kv_server_edition_comes - whether the cluster can be expected to reach @edition, so that waiting
+ * for it is worthwhile. That is so unless a node is known not to support @edition. */
 bool kv_server_edition_comes(const struct kv_server *server, uint32_t edition);
-/* kv_server_transacts - false while some partition has no transactions (kv/server/txn.h). It
- * waits if that is about to change. */
+/* kv_server_transacts - whether the partitions support transactions (kv/server/txn.h). If they do
+ * not yet but are expected to soon, it first waits for a limited time. */
 bool kv_server_transacts(struct kv_server *server);
-/* kv_server_awaits_txn - whether some partition lacks transactions although no node is known to
- * lack them. Only the main server notices when that changes, so clients do not migrate
- * meanwhile. */
+/* kv_server_awaits_txn - whether some partition has not enabled transactions yet, although no node
+ * is known to be too old for them. Only the main server notices when they are enabled, so clients
+ * do not migrate to other shards meanwhile. */
 bool kv_server_awaits_txn(const struct kv_server *server);
 /* kv_server_follow_editions - start polling the partitions' editions, once there is a map. */
 void kv_server_follow_editions(struct kv_server *server);

@@ -23,8 +23,9 @@
  * it, and the write that exhausts it measures again, so the common path costs one subtraction.
  */
 
-/* These bits are sent to peers. KV_SHORT_RECLAIMS accompanies KV_SHORT_OF_MEMORY, and asks writes
- * to wait. */
+/* The reasons for a shortage, as bits that are sent to peers. KV_SHORT_RECLAIMS is set only with
+ * KV_SHORT_OF_MEMORY. It means that the node is freeing memory, so writes should wait instead of
+ * being refused. */
 enum { KV_SHORT_OF_MEMORY = 1, KV_SHORT_OF_DISK = 2, KV_SHORT_RECLAIMS = 4 };
 
 /* The worst shortage among some nodes, and the node that has it. */
@@ -41,8 +42,8 @@ kv_short_admission(struct kv_short_node found)
     return found.reasons & KV_SHORT_RECLAIMS ? ADMISSION_WAIT : ADMISSION_REFUSE;
 }
 
-/* kv_short_worse - the worse of two shortages. A full disk is the worst, because even scripts get
- * no exception from it. */
+/* kv_short_worse - the worse of two shortages. A full disk is the worst, because it stops even the
+ * scripts that may still write during a memory shortage. */
 static inline struct kv_short_node
 kv_short_worse(struct kv_short_node a, struct kv_short_node b)
 {
@@ -112,7 +113,8 @@ struct kv_room_watch {
  * --maxmemory. */
 struct kv_surplus {
     uint64_t memory_bytes, current_bytes; /* as in struct table_stats */
-    /* The surplus includes keys that do count against the limit, but cannot be told apart yet. */
+    /* Set if these figures also include keys that do count against the limit, because those keys
+     * cannot be separated from the surplus yet. */
     bool is_mixed;
     /* The number of partitions in the maps used for the measurement, or 0 if those maps
      * differed. */
@@ -123,15 +125,18 @@ struct kv_shortage {
     uint64_t allowance_bytes;
     uint64_t refused_total;
     /* These fields are as of the last measurement. */
-    uint8_t own, peers; /* KV_SHORT_OF_ bits of this node, and of the voter peer_node */
+    /* The KV_SHORT_OF_ bits of this node (own), and those of the voter peer_node (peers). */
+    uint8_t own, peers;
     uint32_t peer_node;
-    /* Set instead of such a bit while memory is being reclaimed, so that writes wait. */
+    /* While this node or that voter is freeing memory, its flag here is set instead of
+     * KV_SHORT_OF_MEMORY, so that writes wait instead of being refused. */
     bool own_reclaims, peer_reclaims;
     uint64_t memory_bytes;         /* the memory that counts against maxmemory */
     uint64_t highest_memory_bytes; /* the most memory that the tables have ever used */
     /* The free space, less the reserve and what the next checkpoint needs. */
     uint64_t disk_room_bytes;
-    /* Measures again. Suspends. It is a pointer so that the server links without a replica. */
+    /* Takes a new measurement. Suspends. It is a function pointer so that the server can be linked
+     * without the replica code. */
     void (*measure)(struct kv_shortage *shortage);
     /* is_by_partition is set while a node's shortage affects only that node's partitions. The
      * allowance then covers just the other partitions, so each write must ask find_short. Any shard
@@ -144,7 +149,7 @@ struct kv_shortage {
     enum kv_evict_policy policy;
     bool evicts; /* there is a policy, and a limit that applies to this store */
     /* Eviction keeps these two up to date. */
-    bool has_no_victims; /* its last round found nothing to evict */
+    bool has_no_victims; /* the last eviction round found nothing to evict */
     /* When keys were last evicted because of the process's limit, or 0 if never. */
     uint64_t evicted_early_ns;
     struct skein_waitq above_level; /* woken by each measurement that finds keys to be evicted */
@@ -165,7 +170,9 @@ struct kv_shortage {
     uint64_t commands_total;    /* the commands applied, as of the last check */
     uint64_t peak_data_bytes;   /* the most data since a checkpoint was last requested */
     uint64_t peak_memory_bytes; /* since the heap was last trimmed */
-    uint64_t compacted_state;   /* changes whenever a checkpoint could free more; 0: none yet */
+    /* A value that summarizes the store's activity when the last checkpoint was requested, or 0 if
+     * there was none. If the value has changed since, another checkpoint could free more. */
+    uint64_t compacted_state;
     uint64_t compacted_ns;
 };
 
@@ -198,8 +205,8 @@ kv_shortage_excess(const struct kv_shortage *shortage)
     return shortage->evicts && shortage->memory_bytes > level ? shortage->memory_bytes - level : 0;
 }
 
-/* kv_shortage_admission - the decision on a write that adds data on all nodes, as of the last
- * measurement. */
+/* kv_shortage_admission - whether to admit, delay or refuse a write that adds data on all nodes.
+ * The decision is based on the last measurement. */
 static inline enum admission
 kv_shortage_admission(const struct kv_shortage *shortage)
 {

@@ -8,7 +8,8 @@
 #include "skein/shard.h"
 #include "skein/timer.h"
 
-/* Opening the gate costs a log entry in each partition, and fails as long as any is down. */
+/* The pause between attempts to open the gate. Each attempt costs a log entry in every partition,
+ * and fails as long as any partition is down. */
 #define PAUSE_NS UINT64_C(1000000000)
 
 static uint64_t

@@ -7,16 +7,21 @@
 #include "skein/fiber.h"
 
 /*
- * A write shuts out its node's abandoned writes by taking the node's serial to a leader's log
- * (replica/order.h). Two shortcuts do not: a write that changes nothing can be answered by a read,
- * and another node can coordinate a transaction. They are therefore off from an abandoned write
- * until every partition has committed an empty batch, which opens the gate.
+ * A write is *abandoned* if its call ended while a copy may still be in flight. It must never be
+ * applied after a later write of the same node. Normally the later write ensures that: it carries
+ * the node's raised serial number to the leader, which then refuses lower numbers
+ * (replica/order.h).
+ *
+ * Two shortcuts carry no serial number: answering a write that changes nothing with a read, and
+ * letting another node coordinate a transaction. So an abandoned write closes this gate, which
+ * turns both shortcuts off. The gate opens again when every partition has committed an empty batch
+ * with the new serial number.
  */
 
 struct kv_server;
 
 struct kv_shortcut_gate {
-    uint64_t serial;  /* that all partitions have taken */
+    uint64_t serial;  /* the node's last serial number that all partitions have seen */
     uint64_t next_ns; /* no attempt to open the gate begins earlier */
     struct skein_scope fiber;
 };

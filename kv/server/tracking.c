@@ -19,8 +19,8 @@
 #define ROW_BYTES 64u
 #define SWEEP_STEP_BYTES (32u << 10)
 #define SWEEP_PAUSE_MS_MAX 100u
-/* A full table is swept this many times faster than it grows, so it exceeds its budget by at most a
- * sixteenth. */
+/* While the table is over its budget, each added byte causes this many bytes to be searched for
+ * dead rows. So the table exceeds its budget by at most a sixteenth. */
 #define SWEEP_FACTOR 16u
 
 static void plan_sweep(struct kv_tracking *tracking);
@@ -195,8 +195,8 @@ put_text(struct wire_writer *out, const char *text)
     kv_reply_bulk(out, text, strlen(text));
 }
 
-/* Sends an invalidation of @key, or of all keys if @key is NULL. In RESP2 only a subscriber can get
- * one, because other clients cannot tell a message from a reply. */
+/* Sends an invalidation of @key, or of all keys if @key is NULL. A RESP2 client gets invalidations
+ * only while it is subscribed, because it could not otherwise tell them from replies. */
 static void
 send_invalidation(struct kv_tracker *tracker, const struct kv_arg *key)
 {
@@ -228,7 +228,8 @@ send_invalidation(struct kv_tracker *tracker, const struct kv_arg *key)
     kv_conn_push_raw(to, message);
 }
 
-/* Advances tracking->row to the first row, at or after it, that shares its first @prefix_bytes. */
+/* Finds the first row at or after tracking->row that begins with the same @prefix_bytes bytes, and
+ * copies it to tracking->row. Returns false if there is no such row. */
 static bool
 seek(struct kv_tracking *tracking, size_t prefix_bytes)
 {
@@ -261,8 +262,9 @@ is_key_tracked(const struct kv_tracking *tracking)
     return found;
 }
 
-/* Invalidates the key in tracking->row for its client. A client's own write with NOLOOP leaves the
- * row, because a read in the same batch may have followed the write. */
+/* Removes the row in tracking->row, and sends its client an invalidation of the key. It does
+ * nothing if that client made the write itself and uses NOLOOP. The row must then stay, because the
+ * client may have read the key again later in the same batch. */
 static void
 fire_row(struct kv_tracking *tracking, uint64_t origin)
 {
@@ -306,7 +308,8 @@ kv_tracking_flush(struct kv_tracker *tracker)
     send_invalidation(tracker, NULL);
 }
 
-/* The rows are kept, because the reply to a read may still be on its way to a client. */
+/* Tells all tracking clients to drop their whole caches. The rows of tracked keys are kept, because
+ * a reply that is still on its way may put a key into a client's cache again. */
 static void
 invalidate_all(struct kv_tracking *tracking)
 {
@@ -405,7 +408,7 @@ sweep(struct kv_tracking *tracking, uint64_t bytes)
     }
 }
 
-/* Schedules the next sweep. The fewer rows are dead, the less time is spent searching for them. */
+/* Schedules the next sweep. The smaller the share of dead rows, the longer the pause before it. */
 static void
 plan_sweep(struct kv_tracking *tracking)
 {
@@ -423,9 +426,10 @@ on_sweeper(void *tracking)
     plan_sweep(tracking);
 }
 
-/* A live row is evicted only if the live rows alone exceed the budget. The eviction cursor cycles
- * through the table, so a key that is read again stays for a whole cycle, while keys that nobody
- * reads any more are evicted. */
+/* Brings the table back towards its budget. Dead rows go first, and a live row is evicted only if
+ * the live rows alone exceed the budget. The eviction cursor cycles through the table, so a key
+ * that is read again after its eviction stays for a whole cycle, while keys that nobody reads any
+ * more stay out. */
 static void
 make_room(struct kv_tracking *tracking, uint64_t added_bytes, uint64_t budget_bytes)
 {
@@ -495,8 +499,8 @@ note_write(struct kv_tracker *tracker, const struct kv_command *command, const s
         note_slots(tracker, kv_slots_of(argv[kv_key_at(keys, n)]));
 }
 
-/* A script may write keys that it has not declared. Those can lie outside the partition of its
- * declared keys only if it runs across partitions. */
+/* A script that runs across partitions may write undeclared keys in any partition, so all slots
+ * count as written. Any other script stays within the partition of its declared keys. */
 void
 kv_tracking_note_spanning(struct kv_conn *conn)
 {
@@ -504,7 +508,8 @@ kv_tracking_note_spanning(struct kv_conn *conn)
         note_slots(conn->tracker, KV_SLOTS_ALL);
 }
 
-/* Only the leader sees what a script reads, so its declared keys count as read. */
+/* A script's declared keys are tracked as if it had read them all, because only the leader sees
+ * which keys it really reads. */
 void
 kv_tracking_note(struct kv_conn *conn, const struct kv_command *command, const struct kv_arg *argv,
                  uint32_t argc)
@@ -537,7 +542,8 @@ kv_tracking_note_batch(struct kv_conn *conn, struct bytes batch)
     mem_free(argv);
 }
 
-/* If the batch gets no origin, the client is told of its own writes too, which is safe. */
+/* The client's id is added only if the cluster supports that. Without the id, the client also gets
+ * invalidations for its own writes, which is safe. */
 void
 kv_tracking_tag(const struct kv_conn *conn, struct wire_writer *batch)
 {

@@ -77,7 +77,8 @@ void kv_tracking_init(struct kv_server *server);
 bool kv_tracking_start(struct kv_conn *conn, struct kv_tracking_mode mode, struct kv_conn *target);
 /* kv_tracking_stop - stop the tracker of @conn, if it has one. */
 void kv_tracking_stop(struct kv_conn *conn);
-/* kv_tracking_close - like kv_tracking_stop, but it also breaks the redirections to @conn. */
+/* kv_tracking_close - like kv_tracking_stop, but trackers that redirect their invalidations to
+ * @conn also lose their target. */
 void kv_tracking_close(struct kv_conn *conn);
 
 /* kv_tracking_note - record that @conn, which must have a tracker, is about to submit this command
@@ -102,7 +103,8 @@ void kv_tracking_on_flush(struct kv_server *server);
 /* kv_tracking_release_flush - tell the clients of a flush that has been held for @age_ns or
  * longer. */
 void kv_tracking_release_flush(struct kv_server *server, uint64_t age_ns);
-/* kv_tracker_next_prefix - false at the end of @in, which reads a tracker's prefixes. */
+/* kv_tracker_next_prefix - read the next of a tracker's prefixes from @in. Returns false at the
+ * end. */
 bool kv_tracker_next_prefix(struct wire_reader *in, struct kv_arg *out_prefix);
 
 #endif

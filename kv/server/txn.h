@@ -19,7 +19,8 @@ struct kv_scripting;
 /* State that keeps a forwarded request from overtaking its client's later writes
  * (txn/forward.c). */
 struct kv_txn_views {
-    /* This server's view, which changes with any of `versions`; 0 before its first use. */
+    /* This server's view: a number that changes whenever any entry of `versions` changes. It is 0
+     * before its first use. */
     uint64_t own;
     struct kv_txn_version *versions;
     size_t version_count, version_capacity;
@@ -86,11 +87,13 @@ int kv_txn_submit(struct kv_conn *conn, struct replica_call *call,
 int kv_txn_submit_alone(struct kv_conn *conn, struct replica_call *call,
                         uint64_t deadline_ns) SKEIN_MUST_CHECK;
 
-/* A transaction that exists only to save commits. Its entries could also run one after another. */
+/* The options of a bulk transaction, which combines pipelined commands only to need fewer commits.
+ * The commands could also run one after another. */
 struct kv_txn_bulk {
     uint64_t fetched_bytes_max; /* above this it ends with KV_TXN_TOO_LARGE */
     bool yields;                /* it ends with -SKEIN_EBUSY at its first conflict */
-    bool needs_one_clock;       /* it has a MULTI for several partitions */
+    /* It contains a MULTI across partitions, whose reads must all use the same time. */
+    bool needs_one_clock;
 };
 /* kv_txn_submit_bulk - like kv_txn_submit_alone, with the options in @bulk. */
 int kv_txn_submit_bulk(struct kv_conn *conn, struct replica_call *call,

@@ -5,9 +5,10 @@
 #include "kv/server/server.h"
 
 /*
- * A blocked client's node asks a replica of the partition for the client's turn
- * (kv/server/blocking.h). A request to another shard or node cannot be withdrawn, so it is answered
- * after KV_WAIT_NS at the latest, and then made again.
+ * A blocked client, as in BLPOP, waits for its *turn* to try its command again
+ * (kv/server/blocking.h). The client's node asks a replica of the partition to reply when that turn
+ * comes. A request to another shard or node cannot be withdrawn, so it is answered after KV_WAIT_NS
+ * at the latest, and then made again.
  *
  *   request: u8 KV_SERVE_WAIT | u32 generation | u64 id | u64 timeout ms | u8 db | u8 type |
  *            u32 count | (count + 1) x ( u32 bytes | a key, and last the consumer group ) |

@@ -73,8 +73,9 @@ blocking_of(struct replica *replica)
     return kv_blocking_of(kv_machine_keys(replica_machine(replica)));
 }
 
-/* A follower may not have applied the attempt yet. It would then put the client ahead of earlier
- * waiters, and give it a turn for an element that is gone. */
+/* Whether this replica is a follower that may not have applied the client's blocking command yet.
+ * Such a follower must catch up first. Otherwise it would put the client ahead of earlier waiters,
+ * and wake it for an element that is gone. */
 static bool
 may_lag(struct replica *replica, const struct keyspace_waiter *wanted)
 {
@@ -90,7 +91,8 @@ serve(struct replica *replica, const struct keyspace_waiter *wanted, uint32_t ge
     read_ns = read_ns < until_ns ? read_ns : until_ns;
     if (may_lag(replica, wanted) && control_catch_up(replica, read_ns) == -SKEIN_ECANCELED)
         return -SKEIN_ECANCELED;
-    /* The child of a split may lack pages of its keys until it has applied its fence. */
+    /* Refuse to serve from the new partition of a split until it has applied its fence entry,
+     * because its keys may lack pages until then. */
     if (!blocking_of(replica) || (generation > 0 && fence_generation(replica) == 0))
         return -SKEIN_ENOTLEADER;
     struct kv_waiter *waiter = kv_blocking_adopt(blocking_of(replica), wanted);

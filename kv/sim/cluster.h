@@ -34,8 +34,8 @@
 #define SIM_PEER_PORT 7100
 #define SIM_GROUPS_MAX 16u /* each Raft group has its own port for clients */
 #define SIM_CLIENTS_MAX 128
-/* This many clients share a set of keys, and a seed draws no more clients than that. The checker
- * cannot decide histories with more concurrency. */
+/* This many clients share one set of keys, and a randomly drawn plan has no more clients than that.
+ * The linearizability checker cannot decide histories with more concurrency. */
 #define SIM_TEAM_CLIENTS 8
 #define SIM_EPOCHS_MAX 1024
 #define SIM_FAULTS_MAX 26
@@ -86,7 +86,7 @@ enum sim_task {
     SIM_TASK_LONE_START,
     SIM_TASK_RECOVER_ROOT,
     SIM_TASK_RECOVER_PARTITION,
-    SIM_TASK_SLIP, /* a turn of a careless operator */
+    SIM_TASK_SLIP, /* an action of a careless operator */
     SIM_TASK_RESERVED_STOP,
     SIM_TASK_UNDO, /* restoring a backup of an earlier moment */
     SIM_TASK_UNDO_REFUSED,
@@ -122,7 +122,8 @@ struct sim_plan {
     /* The chance that the leader is deposed when it is seen in the middle of a multi-step
      * operation. */
     uint32_t midway_per_mille;
-    /* The share of the areas of fault points that are armed (sites.h). */
+    /* Fault points (buggify) are grouped into areas. This is the share of the areas that are
+     * enabled (sites.h). */
     uint32_t buggify_per_mille;
     /* The chance of losing an append that would truncate a follower's stale log tail. */
     uint32_t stale_tail_per_mille;
@@ -145,22 +146,27 @@ struct sim_plan {
     bool dense;             /* a short run with busy clients and many brief faults (dense.c) */
     bool large;             /* slow copies on nearly full nodes (operator/large.c) */
     bool spells;            /* disks and links are slow for many seconds (spells.h) */
-    /* The only troubles are spells, so no pop may fail (oracle_excuses.c). */
+    /* The only faults are periods of slow disks and links, so no blocking pop may fail
+     * (oracle_excuses.c). */
     bool gentle;
     bool stranded; /* a gentle run ends with a follower that is left behind */
     bool distant;  /* the nodes are far apart (distances.h) */
     bool firewall; /* a firewall drops the protocol that the nodes' link does not use */
     bool outage;   /* a calm run has one fault, and is judged before and after it */
     bool quic;     /* the nodes have addresses, and their link is QUIC */
-    uint64_t round_trip_ns_max; /* between two distant nodes; 0 on a LAN */
+    /* The longest round trip between two nodes, or 0 on a LAN. */
+    uint64_t round_trip_ns_max;
     /* The largest job of workload_consumers.c, or 0 if there are no such jobs. */
     uint32_t job_bytes_max;
     uint32_t loaded_per_mille; /* the share of high-load code paths that are always on */
     uint32_t strike_per_mille; /* the share of coverage marks at which faults are aimed */
     /* A fault strikes after this many contended transactions, or never if this is 0. */
     uint32_t strike_after_count;
-    uint64_t layout_gap_ns_max;    /* between two of the operator's changes to the map */
-    bool lines, copies;            /* nodes have slow lines (lines.h) */
+    /* The longest pause between two of the operator's changes to the partition map. */
+    uint64_t layout_gap_ns_max;
+    /* With `lines`, slow network connections are among the faults. With `copies`, the run checks
+     * one copy of the data over such connections (lines.h). */
+    bool lines, copies;
     uint64_t line_bits_per_second; /* the rate of the uplinks of those lines */
     uint64_t tick_ns;
     uint32_t election_ticks;
@@ -355,7 +361,8 @@ struct sim_cluster {
     uint64_t upgrades;
     uint64_t cas_count; /* commands of the newer build that were answered */
     uint64_t slept;     /* the sum, over all checks, of the groups seen asleep */
-    uint64_t outage_ns; /* the sum of the times without a write that exceed a second */
+    /* The total length of all gaps between acknowledged writes that exceed a second. */
+    uint64_t outage_ns;
     /* When the last write was acknowledged, or 0 if none was, and the longest gap between writes
      * (oracle_progress.c). */
     uint64_t written_ns, write_gap_ns_max;
@@ -379,7 +386,8 @@ void sim_violation(struct sim_cluster *cluster, enum sim_verdict verdict, const 
 void sim_dense_draw(struct sim_plan *plan);
 /* sim_dense_start - start the brief faults of a dense run. */
 void sim_dense_start(struct sim_cluster *cluster);
-/* sim_dense_turn - the kind of a client's next turn (workload.c), for which it has drawn @dice. */
+/* sim_dense_turn - choose the kind of a client's next action (workload.c) from the random number
+ * @dice that the client has drawn. */
 uint64_t sim_dense_turn(const struct sim_cluster *cluster, uint64_t dice);
 /* sim_dense_calm_down - call this when the faults have ended. */
 void sim_dense_calm_down(struct sim_plan *plan);
@@ -387,7 +395,8 @@ void sim_dense_calm_down(struct sim_plan *plan);
 /* ---- digests.c ---- */
 /* sim_digests_start_verifier - start the node's verifier. **Returns** as admin_start_verifier. */
 int sim_digests_start_verifier(struct sim_node *node, struct skein_admin *admin);
-/* sim_digests_run - the fiber of a member that holds data. @admin may be NULL. */
+/* sim_digests_run - take digests, and now and then quarantine a replica. It runs as a fiber on each
+ * member that holds data. @admin may be NULL. */
 void sim_digests_run(struct sim_node *node, struct replica *root, const struct skein_admin *admin);
 
 /* ---- node.c ---- */
@@ -645,7 +654,8 @@ void sim_oracle_progress(struct sim_cluster *cluster, uint32_t majority);
 void sim_oracle_all_wrote(struct sim_cluster *cluster, uint64_t after_ns);
 /* sim_oracle_written - a client's write was acknowledged. */
 void sim_oracle_written(struct sim_cluster *cluster, uint64_t begun_ns);
-/* sim_oracle_memory - check @bytes_max, the most memory that any node has used. */
+/* sim_oracle_memory - check that @bytes_max, the most memory that any node has used, is within
+ * bounds. */
 void sim_oracle_memory(struct sim_cluster *cluster, uint64_t bytes_max);
 /* sim_oracle_leaks - check for leaks after the process of @host has ended in an orderly way. */
 void sim_oracle_leaks(struct sim_cluster *cluster, const struct sim_host *host);

@@ -10,8 +10,8 @@
 #include "kv/sim/cluster.h"
 
 #define PAUSE_NS_MAX (3 * SECOND_NS)
-/* Digests are slow enough that commands are applied and faults strike while a large state is being
- * read. */
+/* The rate at which a digest reads the state. It is low, so that commands are applied and faults
+ * strike while a large state is being read. */
 #define BYTES_PER_SECOND (UINT64_C(512) << 10)
 #define QUARANTINE_ONE_IN 6
 /* A quarantine is lifted after this time, because the other copies may have been lost meanwhile,

@@ -8,7 +8,8 @@
 #include "kv/sim/routers.h"
 #include "kv/sim/run.h"
 
-/* With this value the first 21 seeds stay on the LAN, where tests count what happens in them. */
+/* This value is chosen so that the first 21 seeds stay on the LAN, because tests count the events
+ * in those runs. */
 #define DISTANCES_SEED UINT64_C(0x6469737400003300)
 #define DISTANT_ONE_IN 4
 #define ROUND_TRIP_NS_MIN (MS_NS / 10)
@@ -25,14 +26,16 @@
 #define DISCOVERY_NS (8 * SECOND_NS)
 /* An outage lasts this many election timeouts at most. */
 #define OUTAGE_ELECTIONS_MAX 4u
-/* The link may need this long to notice a healed network, and distant nodes then need more. */
+/* The time that the link may need to reconnect after the network is healed. CATCH_UP_NS is added to
+ * it, and grows with the distance. */
 #define REDIAL_NS (12 * SECOND_NS)
 #define CATCH_UP_NS (2 * SECOND_NS)
 /* Transactions across partitions take turns on the workload's few keys. Each holds its locks for
  * several round trips, so as the manual says, a client's timeout must allow for the transactions
  * ahead of it. */
 #define CONTENTION_FACTOR 4u
-/* A hiccup lasts this fraction of the election timeout at most, as under a CPU quota. */
+/* A hiccup is a brief pause of a machine, as under a CPU quota. It lasts at most the election
+ * timeout divided by this number. */
 #define HICCUP_DIVISOR 10u
 
 uint64_t
@@ -145,15 +148,17 @@ sim_distances_fit(struct sim_plan *plan)
         }
         plan->client_timeout_ns = 2 * plan->command_timeout_ns;
         plan->replica_count = 3; /* health reports fewer replicas as a problem */
-        /* A leader that may keep less log than clients write in a few round trips sends one
-         * snapshot after another to a distant follower, and tells its operator to allow more. */
+        /* Allow a catch-up log of at least 64 KiB. If the log held less than clients write in a few
+         * round trips, the leader would send a distant follower one snapshot after another, and
+         * warn about it. */
         plan->catchup_log_bytes = amount_max(plan->catchup_log_bytes, 64 << 10);
     } else {
         plan->command_timeout_ns = amount_max(plan->command_timeout_ns, command_ns);
         plan->client_timeout_ns = amount_max(plan->client_timeout_ns, command_ns);
     }
-    /* A simulated second costs the same at any distance, so the run only gets more time to form its
-     * cluster, and has fewer faults. A calm run is judged for as long as on a LAN. */
+    /* Lengthen the run only by the extra time that the cluster needs to form, because a simulated
+     * second costs as much to compute at any distance. A distant run therefore has fewer faults. A
+     * calm run is checked for as long as on a LAN. */
     if (plan->calm)
         plan->safety_ns += sim_formed_ns(plan) - FORMED_NS;
     else
@@ -190,8 +195,8 @@ access_ns(uint64_t dice, uint32_t node, uint64_t round_trip_ns)
     return round_trip_ns / 2 >> (digit < 8 ? 0 : digit - 6);
 }
 
-/* All nodes are far apart, or they stand at two sites, or each has its own line to a common core.
- */
+/* Sets the round trips between the nodes, in one of three topologies: all nodes are far apart, they
+ * are at two sites, or each has its own line to a common core. */
 static void
 place_nodes(struct sim_cluster *cluster)
 {
@@ -214,8 +219,9 @@ place_nodes(struct sim_cluster *cluster)
     }
 }
 
-/* Partitions and the operator's tasks need TCP beside any link, gossip needs UDP, and relays may
- * need either. */
+/* Turns on a firewall that drops TCP or UDP between the nodes, if nothing in this run needs that
+ * protocol. Partitions and the operator's tasks need TCP with any link, gossip needs UDP, and
+ * relays may need either. */
 static void
 on_firewall(struct sim_event *event)
 {

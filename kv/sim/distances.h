@@ -41,8 +41,9 @@ uint64_t sim_formed_ns(const struct sim_plan *plan);
 /* sim_outage_has_begun - whether the one fault of a calm run has struck. */
 bool sim_outage_has_begun(const struct sim_cluster *cluster);
 
-/* sim_stretch_ns - the time that clients, operators and judges allow in this run for what takes
- * @lan_ns on a LAN. It is deliberately not derived from the product's timeouts. */
+/* sim_stretch_ns - scale @lan_ns, a time that suffices on a LAN, to this run's distances. Clients,
+ * operators and oracles use it for their timeouts. It is deliberately not derived from the
+ * product's timeouts. */
 uint64_t sim_stretch_ns(const struct sim_plan *plan, uint64_t lan_ns);
 
 #endif

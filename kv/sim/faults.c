@@ -14,7 +14,8 @@
 #include "kv/sim/sites.h"
 #include "skein/error.h"
 
-/* With faults of links, one seed in this many holds back and repeats the rare messages. */
+/* If link faults are on, one seed in this many also delays and repeats the messages of rare
+ * types. */
 #define RARE_TROUBLE_EVERY 4
 
 static const char *const names[SIM_FAULT_COUNT] = {"crash",
@@ -215,8 +216,9 @@ set_clock(struct sim_node *node, int64_t offset_ns)
         cluster->clock_behind_ns = -offset_ns;
 }
 
-/* Two nodes lead for a moment that is shorter than a request's timeout. They also disagree on the
- * time, so even an answer about unchanged keys shows which of them gave it. */
+/* Makes two nodes briefly act as leader, for less than a request's timeout. The leader hands over,
+ * but its incoming traffic is delayed, so it does not learn the result. The successor's clock is
+ * set ahead, so that even an answer about unchanged keys shows which node gave it. */
 static bool
 leave_leader_behind(struct sim_node *leader, uint32_t group)
 {
@@ -257,7 +259,8 @@ clog_paths(struct sim_cluster *cluster, uint32_t number)
     return cluster->plan.node_count > 1;
 }
 
-/* Half the time the leader also stays cut off from those nodes, and goes on trusting its lease. */
+/* Resets the connections between the leader and some other nodes. Half of the time the leader also
+ * stays cut off from those nodes, and goes on trusting its lease. */
 static bool
 reset_connections(struct sim_cluster *cluster, uint32_t leader)
 {
@@ -435,7 +438,8 @@ on_step(struct sim_event *event)
                  world->now_ns + sim_draw(world, 20 * MS_NS, cluster->plan.fault_gap_ns_max));
 }
 
-/* Crashes a node just after it has made a promise, which tests whether the promise was durable. */
+/* Cuts the power of the node that an aimed fault has chosen, for example just after it has sent a
+ * vote. This tests whether the node had made durable what it promised. */
 static void
 on_aimed(struct sim_event *event)
 {

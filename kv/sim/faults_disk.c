@@ -24,7 +24,8 @@ lost_count_max(const struct sim_plan *plan)
     return count;
 }
 
-/* Whether every open replica that has a configuration counts @voter, also in a joint one. */
+/* Whether all @replicas that have a configuration list @voter as a voter. In a joint configuration,
+ * it must be a voter in both halves. */
 static bool
 votes_for_all(const struct replica *voter, const struct replica *const *replicas, uint32_t count)
 {
@@ -38,9 +39,9 @@ votes_for_all(const struct replica *voter, const struct replica *const *replicas
     return voter->config.count > 0;
 }
 
-/* Whether the partition has too few real voters. For a moving partition the map lists the future
- * voters, not the current ones. It may also list a member that was replaced and has lost its disk.
- * In these cases only open replicas prove a vote. */
+/* Whether a partition has too few actual voters. The map cannot always tell: for a moving partition
+ * it lists the future voters, and it may list a member that was replaced and has lost its disk. In
+ * these cases the voters are counted from the configurations of the open replicas. */
 static bool
 lacks_voters(const struct sim_cluster *cluster, const struct partition *partition)
 {

@@ -80,8 +80,8 @@ sim_inspect_disks(struct sim_cluster *cluster)
         struct wire_writer files = {0};
         sim_disk_list_below(node->host->disk, "", &files);
         wire_put_u8(&files, 0);
-        /* The temporary file of index 0 is allowed. It is the spare, which the next checkpoint
-         * overwrites. */
+        /* A node that stopped in an orderly way must leave no temporary checkpoint file. The file
+         * with index 0 is exempt, because it is the spare that the next checkpoint overwrites. */
         if (node->stop_asked &&
             transcript_match(NULL, "-%p.skc.tmp ", (const char *)files.data, true))
             sim_violation(

@@ -35,8 +35,8 @@ make_key(struct sim_node *node)
     node->key = node->secret.public_key;
 }
 
-/* Sorts the keys by machine number. Discovery numbers the founders in the order of their keys, and
- * the oracles assume that a node has its machine's number. */
+/* Reassigns the keys so that they ascend with the machine numbers. Discovery numbers the founders
+ * in the order of their keys, and the oracles assume that a node has its machine's number. */
 static void
 sort_keys(struct sim_cluster *cluster)
 {
@@ -259,7 +259,9 @@ sim_keys_on_emptied(struct sim_node *node, bool awaited)
         node->ticket_bytes = 0;
     node->rotates = false;
     node->previous_key = node->previous_secret.public_key = (struct skein_public_key){{0}};
-    if (!awaited) /* otherwise a change that names its key is in flight */
+    /* An awaited node keeps its key, because a membership change that names that key is in
+     * flight. */
+    if (!awaited)
         make_key(node);
     return again;
 }

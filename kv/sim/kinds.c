@@ -5,8 +5,8 @@
 
 #include "base/mem.h"
 
-/* A trial sets half of these knobs, each to one of its alternatives. Repeating an alternative makes
- * it likelier. */
+/* Each string is a knob: a list of alternative settings, separated by "|". A run sets half of the
+ * knobs, each to one of its alternatives. Repeating an alternative makes it likelier. */
 #define ANY_RUN                                                                                   \
     "strike=5%|strike=10%|strike=25%", "loaded=50%|loaded=50%|loaded=on",                         \
         "buggify=off|buggify=50%|buggify=on", "leases=on", "midway=20%|aimed=30%|aimed-write=on", \

@@ -20,8 +20,8 @@
 #define WRITE_GAP_NS (100 * MS_NS)
 #define DATA_BYTES 1000000u
 
-/* The limits that the checks allow. The bytes include all headers, also those of the second QUIC
- * layer through a relay. */
+/* The limits that a copy over a slow line must meet. The bytes sent are compared with the size of
+ * the data. They include all headers, also those of the second QUIC layer through a relay. */
 #define SENT_PERCENT_MAX 130u
 #define QUEUE_NS_MAX (250 * MS_NS)
 #define WRITE_NS_MAX (500 * MS_NS)
@@ -202,8 +202,10 @@ back_up(struct kv_client *client)
     return rc;
 }
 
-/* If the leader is the only relay, the handshakes of the restarted node with both other nodes cross
- * its line. They are not bulk data, and fill 500 kbit/s for a few seconds. */
+/* Whether the leader's line may be busy with relayed handshakes at @at_ns, which excuses a slow
+ * write. If the leader is the only relay, the restarted node's handshakes with both other nodes
+ * pass through it. They are not treated as bulk data, and saturate a 500 kbit/s line for a few
+ * seconds. */
 static bool
 relays_handshakes(const struct sim_lines *lines, uint64_t at_ns)
 {
@@ -211,7 +213,8 @@ relays_handshakes(const struct sim_lines *lines, uint64_t at_ns)
            at_ns < lines->stage_ns + HANDSHAKES_NS;
 }
 
-/* Writes through a follower during the copy, which crosses the leader's queue twice. */
+/* Measures the latency of writes during the copy. The writes are sent to a follower, so each of
+ * them waits twice in the queue of the leader's line. */
 static void
 write_meanwhile(void *arg)
 {
@@ -275,7 +278,8 @@ choose_nodes(struct sim_lines *lines)
     struct sim_cluster *cluster = lines->cluster;
     lines->leader = sim_leader_of(cluster, 0);
     lines->target = lines->bystander = NULL;
-    /* Node 1 may be the relay, and then receives what it passes on. */
+    /* Choose the target from the highest numbers. Node 1 may be the relay, whose received bytes
+     * would include the traffic that it forwards. */
     for (uint32_t i = cluster->plan.node_count; i-- > 0;) {
         struct sim_node *node = &cluster->nodes[i];
         if (!sim_node_group(node, 0))
@@ -322,9 +326,10 @@ received_bytes(const struct sim_lines *lines, const struct sim_host *host)
     return sim_line_stats(lines->cluster->world.net, host->number)->received_bytes;
 }
 
-/* The bystander shows what the target would have received without a copy. Their paths may have
- * different headers, so the bystander's bytes are scaled by the ratio of what the two have received
- * since the copy. */
+/* Checks that the copy has sent little more than the data. The traffic of the bystander, a follower
+ * that got no copy, is subtracted from the target's as background traffic. Their paths may have
+ * different headers, so the bystander's bytes are first scaled by the ratio of what the two have
+ * received since the copy. */
 static void
 judge_bytes(struct sim_lines *lines)
 {
@@ -357,7 +362,8 @@ judge_copy(struct sim_lines *lines)
                    " ms; queue %" PRIu64 " ms, write %" PRIu64 " ms",
                    name, lines->value_bytes, rate / 1000, 4 * lines->line.delay_ns / MS_NS,
                    took_ns / MS_NS, wait_ns / MS_NS, lines->write_ns_max / MS_NS);
-    /* A path through a relay is longer, and one datagram in a hundred is lost on each part. */
+    /* Double the limits for a path through a relay, because that path is longer and each leg loses
+     * one datagram in a hundred. */
     uint64_t factor = cluster->plan.routers ? 2 : 1;
     if (lines->write_ns_max > factor * WRITE_NS_MAX)
         sim_violation(cluster, SIM_LIVENESS, "during %s, a write takes %" PRIu64 " ms", name,
@@ -422,7 +428,8 @@ open_copies(struct sim_lines *lines)
 {
     static const uint32_t sizes[] = {2500, 10000, 100000};
     struct sim_cluster *cluster = lines->cluster;
-    /* routers.c chooses the relays by seed % 3, and each task must meet each choice. */
+    /* Choose the task so that every task occurs with every arrangement of relays, which routers.c
+     * selects by seed % 3. */
     uint64_t seed = cluster->plan.seed;
     lines->task = (enum task)((seed % TASK_COUNT + seed / TASK_COUNT) % TASK_COUNT);
     lines->value_bytes = sizes[prng_below(&lines->random, BASE_COUNT_OF(sizes))];

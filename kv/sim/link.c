@@ -14,12 +14,17 @@ struct mail {
     struct skein_list link;
     struct sim_event event;
     struct sim_links *links;
-    uint32_t from, to, claims; /* `from` is the sender that the link will report */
-    /* Not a message, but a notice to `to` that `from` may have missed something. */
+    /* `from` is the sender that the link reports, and `claims` is the node that really sent the
+     * message. They differ only in a forged message. */
+    uint32_t from, to, claims;
+    /* If set, this mail has no message. It tells node `to` that node `from` may have missed a
+     * message. */
     bool notice;
-    bool down;                 /* in a notice: `from` seems to have ended */
-    bool refusal;              /* not a message, but a notice that `from` does not know `to` */
-    bool late;                 /* sent before any network partition that exists now */
+    bool down;    /* in a notice: `from` seems to have ended */
+    bool refusal; /* not a message, but a notice that `from` does not know `to` */
+    /* If set, the mail passes any network partition, as if it had been sent before the partition
+     * began. */
+    bool late;
     bool held;                 /* a rare message that is late on purpose */
     uint64_t id;               /* the message's id in the trace, which its copies share */
     enum link_verdict verdict; /* the reason for a refusal */
@@ -296,8 +301,8 @@ type_of(const struct mail *mail)
     return mail->bytes > 0 ? mail->data[0] : 0;
 }
 
-/* An old message does most harm where it can be mistaken for a new one. So some held messages
- * arrive just before or after the next message of their type. */
+/* Reschedules some delayed messages to arrive just before or after @next, which has the same type.
+ * An old message does most harm when it can be mistaken for a new one. */
 static void
 release_held(struct sim_links *links, const struct mail *next)
 {
@@ -529,7 +534,8 @@ stop(struct replica_link *base)
     mem_free(link);
 }
 
-/* Every simulated node can reach every other, unless it was dropped. */
+/* Accepts @peer as a peer. Its address is not needed, because a simulated node can reach every node
+ * that it has not dropped. */
 static int
 set_peer(struct replica_link *base, const struct replica_peer *peer)
 {

@@ -32,7 +32,8 @@ struct sim_members {
     uint64_t wanted_ns, next_ns;
     uint64_t id; /* the change's id at the node that carries it out */
     struct sim_node *leader;
-    struct raft_config config; /* the configuration of the leader that was heard last */
+    /* The configuration of the leader that most recently sent a message. */
+    struct raft_config config;
 };
 
 static struct sim_node *

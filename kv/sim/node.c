@@ -349,7 +349,9 @@ note_quarantined(struct sim_node *node)
                       node->host->number);
         return;
     }
-    node->damaged = node->cluster->plan.partitions; /* its damaged partitions are not replaced */
+    /* With partitions the node still counts as damaged, because the quarantine does not replace its
+     * damaged partitions. */
+    node->damaged = node->cluster->plan.partitions;
     node->replaced = true;
     node->cluster->quarantined++;
     sim_trace_text(&node->cluster->world.trace, node->host->number, "aside", "%s", "a new disk");

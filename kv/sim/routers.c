@@ -76,7 +76,8 @@ add_separate_relay(struct sim_cluster *cluster, struct sim_routers *routers)
 
 /* ---- the topology ---- */
 
-/* Without UDP, a node depends on relays that take TCP. */
+/* Blocks or unblocks UDP at @router. It does nothing if the relay is an old one without TCP,
+ * because a node without UDP can reach only relays that accept TCP. */
 static bool
 toggle_udp(struct sim_cluster *cluster, uint32_t router)
 {

@@ -22,7 +22,8 @@ uint32_t sim_routers_relay_host(const struct sim_cluster *cluster);
 /* sim_routers_is_only_relay - whether the others may be unable to meet without @node and its key.
  */
 bool sim_routers_is_only_relay(const struct sim_node *node);
-/* sim_routers_check_members - judge the leader's @members, as of the applied @index. */
+/* sim_routers_check_members - check that the only relay was not removed while a member still needs
+ * it. @members is the leader's list as of the applied @index. */
 void sim_routers_check_members(struct sim_cluster *cluster, const struct roster *members,
                                uint64_t index);
 /* sim_routers_isolate - like sim_faults_isolate, for the path to the separate relay. */

@@ -193,7 +193,8 @@ want_read_partitions(struct kv_attempt *attempt)
     }
 }
 
-/* A read needs no heartbeat round if a validation is likely to follow anyway (invariant 4). */
+/* Whether leaders may answer reads without confirming their leadership with a majority. They may if
+ * a validation round is likely to follow, because that round confirms it (invariant 4). */
 static bool
 may_skip_confirmation(const struct kv_attempt *attempt)
 {
@@ -416,9 +417,9 @@ claim_room_for_weights(struct kv_attempt *attempt)
 
 /* ---- finishing ---- */
 
-/* Counts the versions before the first that has changed. A writer takes effect under its locks, so
- * an absent key only has to be absent again. A reader takes effect between its rounds, so the key
- * must not have come and gone meanwhile. */
+/* Returns the index of the first key version that has changed, or the count if none has. With
+ * @is_locked, a key that is absent both times counts as unchanged. Without locks, its version must
+ * match too, because the key must not have been created and deleted between the rounds. */
 static size_t
 count_unchanged(const struct wire_writer *old, const struct wire_writer *now, bool is_locked)
 {
@@ -437,8 +438,8 @@ count_unchanged(const struct wire_writer *old, const struct wire_writer *now, bo
     return old->count / 8;
 }
 
-/* Blames the conflict on the key of the check at @index. Each of a writer's checks has a version
- * for each of its keys, or one for a whole database. */
+/* Records the key whose version is at @index as the cause of the conflict. Each query in
+ * sub->checks yields one version per key, or a single version for a whole database. */
 static void
 blame_check(struct kv_attempt *attempt, const struct kv_sub_batch *sub, size_t index)
 {
@@ -488,9 +489,9 @@ validate_sub_batch(struct kv_attempt *attempt, struct kv_sub_batch *sub, bool ch
     return rc;
 }
 
-/* A partition answers nothing during its trial run of the writes, whose duration depends only on
- * the data. So a trial that outlasts its round is repeated once with ample time, and the commit
- * gets enough time to do the same work again. */
+/* Runs the final LOCK, in which a partition may do a trial run of the writes. A trial blocks the
+ * partition for a time that depends only on the data. So a trial that times out is repeated once
+ * with ample time, and the commit gets enough time to do the same work again. */
 static int
 prepare(struct kv_attempt *attempt)
 {
@@ -537,7 +538,7 @@ check(struct kv_attempt *attempt, bool commits)
         if (sub->guard.count > 0)
             kv_batch_append(kv_attempt_begin(attempt, &sub->query), txn_view(&sub->guard));
         if ((attempt->is_unconfirmed || attempt->has_peeked) && sub->has_answered &&
-            sub->checks.count == 0) /* the query serves only to learn the term */
+            sub->checks.count == 0) /* ask for no keys, only to learn the term */
             kv_attempt_add(attempt, &sub->checks, 0, KV_INTERNAL_FETCH, KV_FETCH_VERSIONS, NULL, 0);
         if (checks && sub->checks.count > 0)
             kv_batch_append(kv_attempt_begin(attempt, &sub->query), txn_view(&sub->checks));

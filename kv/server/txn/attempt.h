@@ -29,8 +29,10 @@ struct kv_sub_batch {
     /* Keyspace events, each sent to its key's partition (remote_emit.c). */
     struct wire_writer events;
     struct wire_writer weighed; /* the writes that may need much memory, for KV_INTERNAL_WEIGH */
-    bool weighs_all;            /* the memory that such a write needs depends on the other writes */
-    struct wire_writer guard;   /* the command that checks its watched keys */
+    /* If set, all writes are weighed, because the memory that one of them needs depends on the
+     * others. */
+    bool weighs_all;
+    struct wire_writer guard; /* the command that checks its watched keys */
     /* The queries that validate the reads, and the key versions that they must find. */
     struct wire_writer checks, versions;
     uint64_t partition_version, term; /* from the partition's first answer */
@@ -75,8 +77,11 @@ struct kv_attempt {
     const struct kv_part *message_part;
     struct kv_arg origin;        /* KV_INTERNAL_ORIGIN; may be empty */
     struct wire_writer messages; /* recorded by kv_attempt_note_message */
-    bool has_peeked;             /* some reads need validation although locks are held */
-    /* The attempt saw a key expire before the key's partition did, and so must commit. */
+    /* Some keys were read without their own locks while other locks were held, so they need
+     * validation. */
+    bool has_peeked;
+    /* The attempt has treated a key as expired before its partition's log time reached the expiry.
+     * It must then commit, to advance that log time. */
     bool advances_time;
     uint64_t valid_until_ms; /* the next expiry among the keys that it has read without locks */
 
@@ -101,13 +106,14 @@ int kv_attempt_run(struct kv_attempt *attempt) SKEIN_MUST_CHECK;
  * 0, or KV_TXN_RESTART if the request should join a group or leave its group. */
 int kv_attempt_use_key(struct kv_attempt *attempt, struct kv_arg key) SKEIN_MUST_CHECK;
 
-/* kv_attempt_return_served - call this when the running request takes long, because only the
- * client's own node can wait for a long request. **Returns** KV_TXN_RESTART if any request was
- * forwarded by another node, and otherwise 0. */
+/* kv_attempt_return_served - call this when the running request takes long. Forwarded requests are
+ * then sent back, because only the client's own node can wait for a long request. **Returns**
+ * KV_TXN_RESTART if any request was forwarded by another node, and otherwise 0. */
 int kv_attempt_return_served(struct kv_attempt *attempt) SKEIN_MUST_CHECK;
 
-/* kv_attempt_note_message - the running command or script sends a message through @sub. In a bulk
- * or mixed turn, its reply then counts as lost unless @sub confirms the commit. */
+/* kv_attempt_note_message - record that the running command or script publishes a message through
+ * @sub. If the batch combines independent commands (a bulk or mixed turn), the command's reply
+ * counts as lost unless @sub's partition confirms the commit. */
 void kv_attempt_note_message(struct kv_attempt *attempt, const struct kv_sub_batch *sub);
 /* kv_attempt_note_reply - record that the running command has ended, and its reply begins at byte
  * @reply_at. */
@@ -115,15 +121,16 @@ void kv_attempt_note_reply(struct kv_attempt *attempt, size_t reply_at);
 
 /* kv_attempt_commit - txn_commit, with more time if a request is a blocking command. */
 int kv_attempt_commit(struct kv_attempt *attempt) SKEIN_MUST_CHECK;
-/* kv_txn_call_all - implements txn_coordinator.call_all. If the server is stopping, a commit loses
- * its extra time. */
+/* kv_txn_call_all - implements txn_coordinator.call_all. If the server is stopping, a commit with
+ * an extended deadline is awaited only for the usual command timeout. */
 void kv_txn_call_all(struct kv_server *server, struct txn_call *calls, uint32_t count,
                      uint64_t deadline_ns);
-/* kv_attempt_should_join - whether a key of a lone request has become contended meanwhile. */
+/* kv_attempt_should_join - whether a request that runs alone should restart in a transaction group,
+ * because one of its keys has become contended. */
 bool kv_attempt_should_join(const struct kv_attempt *attempt);
 
-/* kv_attempt_spend - call this before allocating about @bytes whose amount a client has chosen.
- * **Returns** 0 or KV_TXN_NO_ROOM. */
+/* kv_attempt_spend - check that memory is available. Call it before allocating about @bytes, if a
+ * client controls that size. **Returns** 0 or KV_TXN_NO_ROOM. */
 static inline SKEIN_MUST_CHECK int
 kv_attempt_spend(struct kv_attempt *attempt, size_t bytes)
 {

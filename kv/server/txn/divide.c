@@ -43,7 +43,8 @@ replies_with_time_left(const struct kv_command *command)
            command->exec == kv_exec_cmd_httl || command->exec == kv_exec_cmd_hpttl;
 }
 
-/* This node has built the batch, so its commands are known and have valid arities. */
+/* The commands are not validated here. This node has built the batch, so they are known and have
+ * valid arities. */
 bool
 kv_attempt_is_divisible(const struct kv_attempt *attempt)
 {
@@ -180,7 +181,8 @@ add_pairs(struct division *division, struct kv_context context, const struct kv_
     }
 }
 
-/* A command is copied into its sub-batch, and again for its check or its trial. */
+/* Checks that there is memory to divide a command. The command is copied at least twice: into its
+ * sub-batch, and again for its validation query or its trial run. */
 static int
 spend_on_command(struct kv_attempt *attempt, const struct kv_arg *argv, uint32_t argc,
                  bool is_scattered)
@@ -232,8 +234,9 @@ divide(struct division *division)
     return rc;
 }
 
-/* A commit cannot be stopped, so the final LOCK also runs a trial of writes that may take long.
- * That LOCK carries the writes twice, and must still fit into one log entry. */
+/* Requests a trial run, in the final LOCK, of writes that may take long, because they cannot be
+ * stopped once they commit. That LOCK then carries the writes twice and must still fit into one log
+ * entry, so large writes get no trial. */
 static void
 weigh_long_sub_batches(struct kv_attempt *attempt)
 {
@@ -370,7 +373,8 @@ run_reads_at_one_time(struct division *division)
     return rc < 0 ? rc : kv_attempt_finish(attempt);
 }
 
-/* The versions are taken in the same query as the values. */
+/* Runs a batch that only reads. Unless it locks first, one query fetches both the values and the
+ * key versions that are validated later. */
 static int
 run_reads(struct division *division)
 {

@@ -23,8 +23,8 @@
 /* A request that runs alone waits this many times for missing keys. Only then does it start to
  * guess that missing keys are absent, because a guess costs another run. */
 #define FIRST_MISSES 4u
-/* A request that reaches this run evidently has keys that depend on each other, so each further run
- * may wait for more missing keys. */
+/* If a request needs this many runs, it evidently finds keys through the values of other keys. From
+ * then on, each run may wait for more missing keys than the previous run. */
 #define CHAINED_RUN 5u
 #define SMALL_KEY_COUNT 64u
 #define GUESSES_MIN 16384u
@@ -34,7 +34,8 @@
 /* The approximate bytes that a command without keys adds for each partition. */
 #define PIECE_BYTES 64u
 
-/* A script that adds data on a full node, through a key that it has not declared. */
+/* Records a script that added data to a partition which is short of memory or disk space, through a
+ * key that the script had not declared. */
 struct short_script {
     const struct kv_txn_request *request;
     uint32_t place; /* its position in the batch, counted from the end */
@@ -129,8 +130,9 @@ sub_of(struct kv_attempt *attempt, const struct kv_call *piece)
     return kv_attempt_sub(attempt, kv_layout_find(attempt->layout, piece->slots));
 }
 
-/* Reading at the transaction's time needs the rows of that time. Keys may have expired before these
- * locks are granted, so the batch then runs again at the time of the locks. */
+/* Locks every partition as a whole, for a command that reads a whole database. If any lock is new,
+ * this run is discarded and the batch runs again at the time of the locks, because keys that
+ * existed at the earlier time may have expired meanwhile. */
 static void
 lock_databases(struct execution *run)
 {
@@ -221,7 +223,8 @@ sub_of_message(struct execution *run, const struct kv_command *command, const st
     return run->home;
 }
 
-/* A message is sent by the commit. The command carries its own reply (kv/machine/publish.h). */
+/* Queues a PUBLISH, whose message is sent only when the transaction commits. The reply needs no
+ * partition, because it is stored in the command's arguments (kv/machine/publish.h). */
 static void
 publish(struct execution *run, struct kv_exec *exec, const struct kv_command *command,
         const struct kv_arg *argv, uint32_t argc)
@@ -234,8 +237,8 @@ publish(struct execution *run, struct kv_exec *exec, const struct kv_command *co
     kv_exec_run(exec, command, argv, argc);
 }
 
-/* A script does not run while it waits for partitions, so that time is not charged to it. Waiting
- * has a limit of its own, because every round extends the deadline of a large transaction. */
+/* Extends a script's time limit by the time that it has waited for partitions. The total wait has a
+ * separate limit, because every round extends the deadline of a large transaction. */
 static void
 discount_waiting(struct execution *run, uint64_t waited_ns)
 {
@@ -372,9 +375,10 @@ end_scripts(struct execution *run)
     run->scripting = NULL;
 }
 
-/* A script keeps its interpreter while it waits for a key or a page, and a new interpreter costs
- * more than another run. So when interpreters get scarce, scripts guess that keys are absent
- * instead of waiting, and a burst on one key forms a group before its first conflict. */
+/* Whether many interpreters are in use. A script keeps its interpreter while it waits for a key or
+ * a page, and creating another interpreter costs more than rerunning a script. So while this is
+ * true, scripts guess that missing keys are absent instead of waiting, and requests that share a
+ * key form a transaction group without waiting for a conflict. */
 static bool
 are_interpreters_scarce(const struct execution *run)
 {
@@ -426,7 +430,8 @@ repeat_discard(struct kv_txn_request *request)
     return out->count > 0;
 }
 
-/* A client that gets its answer leaves the queues of all its keys' partitions. */
+/* Removes a blocked client that has now been served from the wait queues in all partitions of its
+ * keys. */
 static void
 stop_waiting(struct execution *run, uint64_t waiter)
 {
@@ -573,8 +578,10 @@ run_requests(struct execution *run)
     return is_complete;
 }
 
-/* Answers after the first round may have later times. The batch must run at such a time if one
- * of its keys has expired by then, or if a script could see a value written after its own time. */
+/* Returns the time at which the batch must run. Normally that is the current run's time. If a later
+ * fetch has reported a later time, the batch must run again at that time in two cases: one of its
+ * keys has expired by then, or a script has read the clock and may have seen a value written after
+ * that reading. */
 static uint64_t
 time_of_next_run(struct execution *run)
 {
@@ -639,8 +646,8 @@ run_until_valid(struct execution *run, bool has_script)
                            attempt->request_count == 1 &&
                            (kv_batch_count_of(attempt->request->call->command) == 1 ||
                             repeat_discard(attempt->request));
-        /* A small transaction times out only through locks or faults, so dividing it would not
-         * help. */
+        /* A small transaction gets -SKEIN_EBUSY instead of being reported as too slow. Only locks
+         * or faults can make it time out, so splitting it up would not help the client. */
         bool is_small = number < CHAINED_RUN && remote->fetched_count <= SMALL_KEY_COUNT &&
                         !attempt->request->was_large;
         if (!is_answered && skein_now_ns() >= attempt->txn->deadline_ns)
@@ -674,8 +681,9 @@ execute(struct execution *run)
     return rc;
 }
 
-/* The partition of the first key holds the session's entry. The batch also goes there when it needs
- * no transaction, so the session sees every copy of a write. */
+/* Finds the home partition, which owns the batch's first key and records the write for the client's
+ * session. The same batch also goes there when it needs no transaction, so that partition sees
+ * every retry of the write. */
 static struct kv_sub_batch *
 find_home(struct execution *run, struct kv_batch_reader reader)
 {

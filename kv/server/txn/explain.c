@@ -10,7 +10,7 @@
 #include "skein/timer.h"
 
 #define ASKED_KEYS_MAX 64u
-/* This many rounds cover the keys of the longest batch of a pipeline. */
+/* The most rounds of queries. It is enough to ask about all keys of the longest pipelined batch. */
 #define ROUNDS_MAX 256u
 
 enum finding {
@@ -33,7 +33,8 @@ ask_about(const struct kv_server *server, struct kv_arg key)
     return call;
 }
 
-/* The lock's state is the last byte of the bulk string. */
+/* Whether @reply shows a lock that blocks the command. The lock's state is the last byte of the
+ * reply's bulk string. */
 static bool
 is_blocked(struct bytes reply, bool writes)
 {
@@ -87,8 +88,9 @@ ask_about_keys(struct kv_conn *conn, const struct replica_call *call, struct byt
     return finding;
 }
 
-/* A coordinator cannot tell a partition without a leader from a partition that had too little time
- * to answer. So its -SKEIN_ENOLEADER is trusted only if a partition fails a small query too. */
+/* Chooses the error for a request that has reached its deadline. A coordinator cannot tell a
+ * partition without a leader from one that had too little time to answer. So -SKEIN_ENOLEADER is
+ * trusted only if a partition also fails to answer a small query. */
 static int
 explain_deadline(struct kv_txn_request *request, int rc)
 {

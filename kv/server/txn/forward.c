@@ -32,7 +32,9 @@
 #include "skein/timer.h"
 
 #define HAS_VIEW 0x80u
-/* One try to learn the view, one in which the coordinator learns the versions, and two to spare. */
+/* How often a request may be forwarded. The sender needs one try to learn the coordinator's view,
+ * and the coordinator one to learn the partitions' order versions. The other two tries are
+ * spare. */
 #define FORWARDS_MAX 4u
 
 struct kv_txn_version {
@@ -40,8 +42,10 @@ struct kv_txn_version {
     uint64_t version;
 };
 
-/* This excludes a blocking command, which only the node that sees its client go may run. It also
- * checks a peer's batch for all that an attempt takes for granted. */
+/* Whether @batch may be forwarded: it must have only known commands with valid arities, and none
+ * that is internal or publishes. This excludes blocking commands, which must run on the node that
+ * would notice their client disconnecting. It also validates a peer's batch, because an attempt
+ * assumes a well-formed batch. */
 static bool
 has_only_plain_commands(struct bytes batch)
 {
@@ -77,7 +81,8 @@ take_reply(struct kv_txn_request *request, struct bytes reply)
     sometimes("txn.forwarded_request_committed");
     request->has_succeeded = true;
     wire_put_raw(&request->reply, in.at, wire_left(&in));
-    /* Servers that have chosen different keys of the same transactions thus come to agree. */
+    /* Note the key that the coordinator found contended. Servers that chose different keys for the
+     * same transactions then converge on one key. */
     in = wire_reader_of(contended.data, contended.count);
     if (kv_txn_next_key(&in, &key) && !in.failed)
         kv_contention_note(&request->conn->server->txn.contention, key, 0, skein_coarse_now_ns());
@@ -106,8 +111,8 @@ kv_txn_forward(struct kv_txn_request *request, struct kv_arg key)
         request->stopped.count > 0 ||
         request->deadline_ns < skein_coarse_now_ns() + server->options.command_timeout_ns / 2)
         return false;
-    /* One conflict may be with a lock that a failure has left behind, even the client's own. That
-     * is not worth the risk of an unknown outcome (invariant 1). */
+    /* Do not forward after a single conflict. Its cause may be a lock left behind by a failure,
+     * even the client's own, and forwarding risks an unknown outcome (invariant 1). */
     if (kv_contention_is_unproven(&server->txn.contention, key))
         return false;
     uint32_t id = kv_layout_owner(server->layout, kv_slot(key))->id;
@@ -160,7 +165,8 @@ version_of(struct kv_txn_views *views, uint32_t partition)
     return &views->versions[views->version_count++].version;
 }
 
-/* It starts at random, so that it matches the view of no other server or process. */
+/* Returns this server's view. The view starts at a random value, so that it differs from that of
+ * any other server or process. */
 static uint64_t
 own_view(struct kv_server *server)
 {
@@ -249,7 +255,8 @@ kv_txn_serve(struct kv_server *server, struct wire_reader *in, struct wire_write
         return 0;
     struct skein_group *urgent = skein_group_switch(skein_group_preset(SKEIN_PRIORITY_NORMAL));
     server->txn.serving.count++;
-    /* The other half of the time may be needed to abort, and to say so. */
+    /* Give the request only half of the remaining time, because the rest may be needed to abort it
+     * and to tell the sender. */
     int rc = serve(server, key, batch, has_view ? &view : NULL, reply,
                    now_ns + (deadline_ns - now_ns) / 2);
     if (--server->txn.serving.count == 0)

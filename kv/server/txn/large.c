@@ -21,10 +21,11 @@
 
 #define LARGE_FETCHED_BYTES ((uint64_t)1 << 20)
 #define SHARED_FETCHED_BYTES_MAX ((uint64_t)8 << 20)
-/* With more rounds for pages than this for each request, a slow attempt counts as large. */
+/* A slow attempt counts as large if it needs more than this many round trips per request to fetch
+ * the pages of collections. */
 #define LARGE_PAGE_ROUNDS 8u
-/* The first attempt runs without locks, the second locks the named keys, and the third also locks
- * the keys that were discovered. */
+/* The limit on large attempts of one request. Three are needed: the first runs without locks, the
+ * second locks the named keys, and the third also locks the keys that were discovered. */
 #define LARGE_ATTEMPTS_MAX 3u
 #define PIECE_BYTES_MAX ((size_t)4 << 20)
 #define COMMITTED_BYTES_PER_MS 4096u
@@ -57,7 +58,8 @@ kv_attempt_begin_work(struct kv_attempt *attempt)
     return 0;
 }
 
-/* A request that has become large must not use up the time of other requests. */
+/* Flags the attempt as large. If it includes forwarded requests, it restarts, because a large
+ * request must not use up the time of other requests. */
 static int
 become_large(struct kv_attempt *attempt)
 {
@@ -78,7 +80,8 @@ kv_attempt_check_work(struct kv_attempt *attempt, uint64_t fetched_bytes)
     struct kv_work *work = &attempt->work;
     bool is_much = fetched_bytes > LARGE_FETCHED_BYTES ||
                    work->page_round_count > LARGE_PAGE_ROUNDS * attempt->request_count;
-    /* A bulk turn is long by design. It gets no more time, because its entries can be repeated. */
+    /* A bulk transaction of pipelined commands never becomes large, and so gets no more time. If it
+     * fetches too much, it fails, and its commands can be repeated separately. */
     const struct kv_txn_bulk *bulk = attempt->request->bulk;
     if (bulk && fetched_bytes > bulk->fetched_bytes_max)
         return KV_TXN_TOO_LARGE;
@@ -176,7 +179,9 @@ kv_attempt_store_writes(struct kv_attempt *attempt)
 {
     uint64_t written_bytes = 0;
     int rc = 0;
-    if (attempt->work.begun_ns == 0) /* a divided batch needs the replies of a single sub-batch */
+    /* A divided batch is never sent in pieces, because it needs all of a partition's replies from
+     * one sub-batch. */
+    if (attempt->work.begun_ns == 0)
         return 0;
     for (uint32_t i = 0; i < attempt->used_count; i++)
         written_bytes += attempt->used[i]->writes.count;

@@ -232,8 +232,8 @@ remote_put(struct table *table, const void *key, size_t key_bytes, struct bytes 
     return 0;
 }
 
-/* Only the code for function libraries uses the result of whether the row existed. A page may be
- * removed without having been read. */
+/* Reports a missing row only for function libraries, because no other caller uses that result.
+ * Other rows are not fetched first, and a page may be removed without having been read. */
 static int
 remote_remove(struct table *table, const void *key, size_t key_bytes)
 {
@@ -255,7 +255,8 @@ remote_stats(struct table *table, struct table_stats *out_stats)
     remote_of(table)->rows->ops->stats(remote_of(table)->rows, out_stats);
 }
 
-/* Commands that walk over keys are executed by the partitions (execute.c). */
+/* A cursor sees only the rows that are here, so function libraries are fetched first. Keys need no
+ * such fetch, because the partitions execute the commands that iterate over keys (execute.c). */
 static struct table_cursor *
 remote_cursor_open(struct table *table, struct table_snapshot *snapshot, const void *key,
                    size_t key_bytes)
@@ -300,7 +301,8 @@ kv_remote_open(struct kv_attempt *attempt, struct kv_sub_batch *home)
     remote->keys.may_yield = true;
     remote->keys.drawn = remote->seed = skein_random();
     remote->times.next_expiry_ms = UINT64_MAX;
-    remote->keys.object_count = 1; /* so that every write first reads what it replaces */
+    /* A nonzero count makes every write first read the value that it replaces. */
+    remote->keys.object_count = 1;
     remote->keys.listener = (struct keyspace_listener){remote, kv_remote_on_event};
     return remote;
 }

@@ -32,7 +32,7 @@ struct kv_remote_object {
     struct bytes key;
     uint64_t space, version;
     bool lacks_pages;
-    uint64_t next_page; /* the sweep has fetched all pages with lower numbers */
+    uint64_t next_page; /* kv_remote_sweep has fetched all pages with lower numbers */
     uint32_t miss_count;
     bool has_left; /* its key has been given another value, so the partition drops its pages */
     /* Used only for a forecast: the collection's entries, and the entries and bytes of the pages
@@ -105,7 +105,8 @@ kv_remote_has_guessed(const struct kv_remote *remote)
  * kv_remote_close. */
 struct kv_remote *kv_remote_open(struct kv_attempt *attempt, struct kv_sub_batch *home);
 void kv_remote_close(struct kv_remote *remote);
-/* kv_remote_fail - end the attempt if @rc is an error. The first reason to stop a run counts. */
+/* kv_remote_fail - end the attempt if @rc is an error. It does nothing if the run has already
+ * stopped. */
 void kv_remote_fail(struct kv_remote *remote, int rc);
 /* kv_remote_discard - give this run up, unless it has stopped. */
 void kv_remote_discard(struct kv_remote *remote);
@@ -172,7 +173,8 @@ void kv_remote_begin_forecast(struct kv_remote *remote, const struct kv_command 
                               const struct kv_arg *argv, uint32_t argc, bool is_alone);
 /* kv_remote_sample - add @page of @object, which has just arrived, to the forecast's sample. */
 void kv_remote_sample(struct kv_remote *remote, struct kv_remote_object *object, struct bytes page);
-/* kv_remote_check_forecast - after a round of such pages, fail if the command cannot succeed. */
+/* kv_remote_check_forecast - call this after fetching pages of @object. It fails the attempt if the
+ * forecast shows that the command cannot succeed. */
 void kv_remote_check_forecast(struct kv_remote *remote, const struct kv_remote_object *object);
 
 /* ---- remote_emit.c ---- */

@@ -50,7 +50,8 @@ is_at_its_key(const struct kv_remote_object *object, uint64_t space, struct kv_a
            kv_exec_same((struct kv_arg){object->key.data, object->key.count}, key);
 }
 
-/* The length of the first pages of @pages that fit into @bytes_max, or of the first page. */
+/* Returns the size of as many leading pages of @pages as fit into @bytes_max. The first page is
+ * included even if it does not fit. */
 static size_t
 measure_piece(struct kv_arg pages, size_t bytes_max)
 {
@@ -90,7 +91,8 @@ add_puts(struct kv_remote *remote, struct wire_writer *writes, uint8_t db, struc
     }
 }
 
-/* A collection that is still at its key needs only its changed pages. */
+/* Adds the writes that store a key's new value. If the value is a collection that has stayed at
+ * this key, only its changed pages are sent. */
 static void
 emit_value(struct kv_remote *remote, struct wire_writer *writes, uint8_t db, struct kv_arg key,
            const struct keyspace_entry *entry)

@@ -23,8 +23,9 @@
  * minimum to the maximum. */
 #define PEEK_PAUSE_NS_MIN UINT64_C(200000)
 #define PEEK_PAUSE_NS_MAX UINT64_C(12800000)
-/* A round that fetches this many keys counts as progress, like a round for pages, and not as a step
- * in a chain of dependent keys. */
+/* A round that fetches at least this many keys extends the deadline of a large attempt, as a round
+ * that fetches pages does. Smaller rounds do not, because they may be steps in a chain of dependent
+ * keys. */
 #define MANY_KEYS 1024u
 /* The memory that a key takes beside its copies, either in the tables or in the queries and the
  * locks. */
@@ -101,7 +102,8 @@ kv_remote_want_key(struct kv_remote *remote, uint64_t space, struct kv_arg key)
         !kv_remote_spend(remote, 3 * key.count + KEY_OVERHEAD_BYTES))
         return;
     kv_remote_note(remote, remote->known, name);
-    if (remote->state != KV_REMOTE_OPENED) /* the first round has brought all named keys */
+    /* Any key that is wanted after the first round is a key that the request did not name. */
+    if (remote->state != KV_REMOTE_OPENED)
         kv_remote_fail(remote, kv_attempt_use_key(remote->attempt, key));
     mem_grow(&remote->wanted, &remote->wanted_capacity, remote->wanted_count,
              sizeof(*remote->wanted));
@@ -161,7 +163,9 @@ import_row(struct kv_remote *remote, const struct place *at, struct bytes row)
     if (kv_tree_id(entry.type, (struct kv_arg){entry.value, entry.value_bytes}) == 0)
         return bytes_of(buf, row.count);
     uint64_t id = ++remote->keys.object_count;
-    while (remote->object_count <= id) { /* commands have created the collections in between */
+    /* The numbers in between belong to collections that commands have created, and get zeroed
+     * entries. */
+    while (remote->object_count <= id) {
         mem_grow(&remote->objects, &remote->object_capacity, remote->object_count,
                  sizeof(*remote->objects));
         remote->objects[remote->object_count++] = (struct kv_remote_object){0};
@@ -172,9 +176,10 @@ import_row(struct kv_remote *remote, const struct place *at, struct bytes row)
     return bytes_of(buf, row.count);
 }
 
-/* The transaction gets the latest time of its first round. Log time stands still between writes, so
- * a transaction that writes takes the time that a new log entry would get. Returns the answer's log
- * time. */
+/* Reads the times in a partition's answer, and returns its log time. During the first round it also
+ * advances the transaction's time, which ends up as the latest of all answers. Log time stands
+ * still between writes, so a transaction that writes instead takes the time that a new log entry
+ * would get. */
 static uint64_t
 take_time(struct kv_remote *remote, struct wire_reader *in)
 {
@@ -290,9 +295,9 @@ run_round(struct kv_remote *remote)
     mem_free(sorted);
 }
 
-/* A peek often finds a key locked by the previous transaction group, whose COMMIT is on its way.
- * But the holder may also be waiting for this transaction's locks, so the wait is short and ends as
- * a conflict. */
+/* Fetches all wanted keys, and retries those that another transaction has locked. Often that is the
+ * previous transaction group, whose COMMIT is on its way. But the holder may also be waiting for
+ * this transaction's locks, so the retries soon end with a conflict. */
 static void
 fetch_wanted(struct kv_remote *remote)
 {
@@ -341,7 +346,8 @@ show_key(struct kv_remote *remote, const struct kv_remote_row *row, uint64_t spa
     kv_remote_show(remote, row->name, row->value);
 }
 
-/* Makes the fetched rows from index @first on, which are known, visible to the commands. */
+/* Makes the fetched rows from index @first on visible to the commands. Their names must already be
+ * in remote->known. */
 static void
 show_rows(struct kv_remote *remote, size_t first)
 {

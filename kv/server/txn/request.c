@@ -235,7 +235,8 @@ struct round {
     struct skein_waitq ended;
 };
 
-/* Without a map, a partition's id is its place in the layout. */
+/* Sends the calls of one round, and waits for their answers. Without a partition map, a partition's
+ * id is its index in the layout. */
 static void
 round_main(void *arg)
 {
@@ -370,7 +371,8 @@ run_alone(struct kv_txn_request *request)
 
 /* ---- groups ---- */
 
-/* The latest group on @key with the same limits as @request. Nodes may have different limits. */
+/* Finds the latest transaction group on @key whose size limits equal those of @request. They can
+ * differ, because forwarded requests carry the limits of their own nodes. */
 static struct kv_txn_group *
 find_group(const struct kv_txn_request *request, struct kv_arg key)
 {

@@ -54,8 +54,9 @@ reconnect(struct command_client *client)
     exchange_deinit(&exchange);
 }
 
-/* Shortages are favoured where each partition has one copy. A shortage then spares some partitions,
- * and the planner always has a node to which it can move the others. */
+/* Whether the client should cause a shortage now. That is made likelier where each partition has
+ * one copy, because a shortage on one node then affects only some partitions, and the planner
+ * always has a node to move those to. */
 static bool
 favours_shortage(struct command_client *client)
 {
@@ -139,8 +140,8 @@ sim_commands_close(struct sim_cluster *cluster)
 
 #define SIM_MEMORY_BYTES (UINT64_C(8) << 30)
 
-/* Reports plenty of memory, because the oracles cannot predict which command would run out of
- * it. */
+/* Reports plenty of free memory, because the oracles cannot predict which command would fail for
+ * lack of memory. */
 static uint64_t
 measure_headroom(void)
 {
@@ -162,7 +163,8 @@ sim_commands_on_start(struct sim_cluster *cluster, struct sim_host *host,
         options->resources.maxmemory_bytes = 0;
         options->resources.measure_headroom = measure_headroom;
     }
-    /* Only in this mode do the servers ask each other (kv/server/fanout.h). */
+    /* Some seeds use standalone mode, because only in that mode do the servers query each other
+     * (kv/server/fanout.h). */
     if (cluster->plan.seed % 3 == 2)
         options->server.redis_mode = KV_REDIS_STANDALONE;
 }

@@ -15,10 +15,10 @@
 /* The most reference machines, which is more than there are Raft groups and partitions. Beyond
  * that, the least recently used machine is closed. */
 #define MACHINES_MAX 48
-/* A checksum walks the whole state, so only one in this many histories gets a checksum. */
+/* Only one in this many states gets a checksum, because computing it walks the whole state. */
 #define CHECKSUM_ONE_IN 16
 #define FIRST_SLOT_COUNT 1024
-#define ANY_REPLY 1 /* stands for a reply's hash, and matches any reply */
+#define ANY_REPLY 1 /* a placeholder for a reply's hash that matches any reply */
 
 /* An open-addressed hash table. The keys are hashes already, and never 0. */
 struct map {
@@ -148,7 +148,8 @@ fold_reply(uint64_t hash, const struct skein_redis_reply *reply) /* NOLINT(misc-
     return hash;
 }
 
-/* Scripts, messages and blocking commands reach the log in another form than the client's. */
+/* Hashes a command so that the client's form and the logged form match. Those forms differ for
+ * scripts, published messages and blocking commands, so their arguments are left out. */
 static uint64_t
 hash_of_command(uint8_t db, const struct kv_arg *argv, uint32_t argc)
 {
@@ -166,7 +167,8 @@ hash_of_command(uint8_t db, const struct kv_arg *argv, uint32_t argc)
 
 /* ---- leaving the node ---- */
 
-/* The reference lives in the C library's heap, and its allocations never fail. */
+/* Switches from the node's memory arena to the C library's heap, where the reference lives. It also
+ * turns off injected allocation failures until return_to_node. */
 static struct mem_arena *
 leave_node(const struct node_tap *tap)
 {
@@ -314,7 +316,9 @@ note_replies(struct sim_reference *reference, struct bytes batch, struct bytes r
     }
 }
 
-/* The first replica to reach the history @to advances the reference machine to it. */
+/* Applies @command to the reference machine whose history is @from, and records the expected reply
+ * for the new history @to. If there is no such machine, it copies the replica's state instead. Only
+ * the first replica to reach @to calls this. */
 static void
 advance(struct sim_reference *reference, const struct keyspace *keys, uint64_t from, uint64_t to,
         const struct replica_command *command)
@@ -425,7 +429,8 @@ on_answer(struct kv_machine_tap *base, struct keyspace *keys, uint64_t expected,
     return_to_node(tap, arena);
 }
 
-/* No machine has the keys of all partitions, so model.lua checks what a coordinator computes. */
+/* Only records the replies of a transaction across partitions, without comparing them. No reference
+ * machine has the keys of all partitions, so model.lua checks those results instead. */
 static void
 on_coordinated(struct kv_machine_tap *base, struct bytes batch, struct bytes reply)
 {

@@ -131,8 +131,8 @@ turn_shortage(struct command_client *client)
         .policy = (enum kv_evict_policy)client_below(client, KV_EVICT_POLICY_COUNT)};
     if (!client->cluster->faults_on && !client->may_destroy)
         return;
-    /* The policies with odd numbers evict only keys with an expiry, which no other workload relies
-     * on. */
+    /* Switch to a policy with an odd number. Those policies evict only keys with an expiry, and no
+     * other workload relies on such keys. */
     if (!client->may_destroy && resources.policy != KV_EVICT_NONE && resources.policy % 2 == 0)
         resources.policy--;
     if (client_below(client, 5) == 0)
@@ -209,7 +209,8 @@ turn_pubsub(struct command_client *client)
     line_close(&line);
 }
 
-/* Two clients wait at any nodes, in database 0, until elements come. */
+/* Blocks two clients on one key of database 0, each at a random node, and then adds elements to
+ * wake them. */
 void
 turn_blocking(struct command_client *client)
 {

@@ -16,7 +16,8 @@
 #define RESTORED_DIR "/restored"
 #define RESTORED_NAME "restored"
 
-/* The file comes in pieces, and OK ends it. An older tool may get one string. */
+/* Fetches a backup into @file. The backup normally comes in pieces, followed by OK. Sometimes it is
+ * requested as an older tool does, and may then come as one string. */
 static bool
 fetch(const struct sim_plan *plan, struct kv_client *client, struct wire_writer *file)
 {

@@ -11,12 +11,13 @@
 /* The other oracles' knowledge of a group's members may be this old, which is a few of their
  * checks. */
 #define KNOWN_NS (300 * MS_NS)
-/* This allows for an election, a client's timeout and a change of members, one after another. */
+/* The longest outage that is tolerated. It allows for an election, a client's timeout and a change
+ * of members, one after another. */
 #define OUTAGE_NS_MAX (12 * SECOND_NS)
 /* The leader counts a node as down for some seconds after it has returned. */
 #define STEADY_NS (5 * SECOND_NS)
 
-/* ---- done means done ---- */
+/* ---- a change that is reported as done has taken effect ---- */
 
 static bool
 has_role(const struct replica *replica, uint32_t node, uint8_t role)
@@ -71,9 +72,9 @@ find_change(const struct sim_cluster *cluster, uint64_t id)
     return NULL;
 }
 
-/* A request that names a member's current key does not forbid rotating that key, and the leader
- * records a rotation even while the change runs. The new key, which the named key has endorsed,
- * then takes its place. */
+/* Updates the key in @named if that member has rotated its key during the change. The leader
+ * records a rotation even while a change runs, and the old key has endorsed the new one. So the
+ * change may correctly end with a key other than the one that the request named. */
 static void
 follow_rotation(const struct sim_cluster *cluster, const struct replica *replica,
                 const struct roster *before, struct replica_peer *named)
@@ -133,8 +134,8 @@ careless_stored_epoch(const struct sim_cluster *cluster)
     return newest_root(cluster) ? fence_map(newest_root(cluster), NULL) : 0;
 }
 
-/* Checks that an order has taken effect. The node that answered has installed the map that it
- * stored, unless it has crashed since. */
+/* Checks with @is_so that an operator's accepted command shows in the newest partition map. The
+ * node that answered has installed the map that it stored, unless it has crashed since. */
 void
 careless_check_order(struct sim_operator *admin, uint32_t epoch, const char *order,
                      bool (*is_so)(struct partition_map *map, const uint32_t *numbers),
@@ -159,8 +160,9 @@ careless_check_order(struct sim_operator *admin, uint32_t epoch, const char *ord
 
 /* ---- the cluster serves ---- */
 
-/* The end of the faults starts every node, even a node that an operator still means to keep
- * down. */
+/* Whether an operator has stopped @node, long enough ago for the oracles' view of the members to be
+ * current. The node must also still be held down, because the end of the faults starts every node,
+ * even one that an operator means to keep down. */
 static bool
 is_stopped(const struct sim_operator *admin, uint32_t node)
 {
@@ -197,8 +199,8 @@ check_voters(struct sim_operator *admin, uint32_t group, const struct raft_confi
                       stopped, group, left_count, voter_count, copy_count);
 }
 
-/* Keys are rotated without asking can-stop (kv/sim/keys.c), even in a group that has only one or
- * two voters. */
+/* Whether a Raft group with only one or two voters needs a voter that is restarting to rotate its
+ * key. That can stall the group, because kv/sim/keys.c rotates keys without asking can-stop. */
 static bool
 needs_rotating_node(const struct sim_cluster *cluster, const struct raft_config *config)
 {
@@ -235,7 +237,8 @@ check_stops(struct sim_operator *admin)
     return is_excused;
 }
 
-/* A linearizable read of the ledger needs a majority in each partition that has one of its keys. */
+/* Checks that the cluster keeps serving in a run without faults, by reading the ledger repeatedly.
+ * Such a read needs a majority in each partition that has one of the ledger's keys. */
 void
 operator_careless_probe_main(void *arg)
 {
@@ -264,7 +267,7 @@ operator_careless_probe_main(void *arg)
     admin->fiber_count--;
 }
 
-/* ---- it keeps its copies ---- */
+/* ---- the cluster keeps its number of replicas ---- */
 
 static void
 note_nodes(struct sim_operator *admin)

@@ -18,7 +18,8 @@ operator_ledger_slot(uint32_t key)
     return kv_slot((struct kv_arg){(const uint8_t *)name, (size_t)count});
 }
 
-/* An absent key counts as 0. A key's name gives the number in it. */
+/* Returns the number in @reply, which is a counter's value or, for a key's name, the number after
+ * the prefix. An absent key counts as 0. */
 static uint64_t
 number_of(const struct kv_reply *reply)
 {
@@ -61,7 +62,8 @@ read_all(struct sim_operator *admin, struct kv_client *client)
     return answered;
 }
 
-/* After a split both halves have all keys for a while, and must show only their own. */
+/* Checks that KEYS lists no counter twice, and omits none that was written. After a split, both
+ * partitions store all keys for a while, and each must list only its own. */
 static bool
 list_keys(struct sim_operator *admin, struct kv_client *client)
 {
@@ -82,7 +84,8 @@ list_keys(struct sim_operator *admin, struct kv_client *client)
     return answered;
 }
 
-/* The commands of a pipeline for one key take effect in order. */
+/* Sends a random pipeline of INCR and GET, and checks the replies. The commands for one key must
+ * take effect in order. */
 static bool
 pipeline(struct sim_operator *admin, struct kv_client *client)
 {
@@ -118,8 +121,8 @@ pipeline(struct sim_operator *admin, struct kv_client *client)
     return served;
 }
 
-/* Whether a split is handing keys over to its child. That lasts only milliseconds, and can go wrong
- * only for the requests that arrive meanwhile. */
+/* Whether a split is handing keys over to its child. The client then skips its pauses, because the
+ * handover lasts only milliseconds and can go wrong only for requests that arrive meanwhile. */
 static bool
 is_handing_over(const struct sim_operator *admin)
 {

@@ -10,11 +10,11 @@
 
 #define CONNECT_NS (400 * MS_NS)
 #define ANSWER_NS (3 * SECOND_NS)
-/* This is longer than the command can run, so that no recovery or reservation begins after the
- * operator has given up on it. */
+/* The wait for an answer to RECOVER or RESERVE. It is longer than those commands can run, so that
+ * no recovery or reservation begins after the operator has given up on it. */
 #define LONG_ANSWER_NS (12 * SECOND_NS)
-/* The time for a report on one partition, and for a recovery that first waits for the partition to
- * answer. */
+/* The time that recovering one partition takes. It covers a report on the partition, and the
+ * recovery itself, which first waits for the partition to answer. */
 #define RECOVERY_NS (4 * SECOND_NS)
 #define WORDS_MAX 40u
 

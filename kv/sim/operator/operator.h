@@ -24,7 +24,7 @@
  * members.c, keys.c and upgrade.c, one folder up, change members, rotate keys and upgrade.
  */
 
-/* A page of the operator's journal, with what was known at one time. */
+/* An entry of the operator's journal: the known state of the ledger and the banks at one time. */
 struct operator_page {
     uint64_t time_ms;
     struct oracle_ledger ledger;

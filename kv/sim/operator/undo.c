@@ -1,9 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Backups of an earlier moment, as `skein snapshot save --at` makes them. The model is a journal of
- * the ledger and the banks. A write has the time of its leader's clock, so the backup must have
- * what was acknowledged before the moment by the fastest clock, and nothing that was sent after it
- * by the slowest.
+ * Checks backups of an earlier moment, as `skein snapshot save --at` makes them, against a journal
+ * of the ledger and the banks. A write gets its time from its leader's clock, which may be wrong.
+ * So the backup must have every write that was acknowledged before the moment by the fastest clock,
+ * and no write that was sent after the moment by the slowest clock.
  */
 #include <stdio.h>
 #include <string.h>
@@ -141,8 +141,8 @@ fetch(struct sim_operator *admin, const struct moment *moment, struct history_fe
     return rc == 0;
 }
 
-/* The faults may keep the history from reaching a moment. Once the history is fetched, nothing else
- * may fail. */
+/* Builds a backup of @moment in @file by replaying the history. The fetch may fail, and the history
+ * may lack the moment, because faults can cause both. Any other error is a violation. */
 static bool
 save(struct sim_operator *admin, const char *pieces, struct moment *moment,
      struct wire_writer *file, char why[512])
@@ -223,8 +223,8 @@ undo(struct sim_operator *admin, const char *pieces, struct moment moment, char 
     return true;
 }
 
-/* With several Raft groups, a transaction or a split may end only in pieces that are yet to come.
- */
+/* A failed restore is a violation only with one Raft group and correct clocks. With several groups,
+ * the end of a transaction or a split may be in pieces that have not been shipped yet. */
 void
 operator_undo_from(struct sim_operator *admin, const char *pieces, uint64_t time_ms)
 {
@@ -261,8 +261,8 @@ operator_undo_after_faults(struct sim_operator *admin)
     char why[512], reply[OPERATOR_REPLY_BYTES];
     bool is_held = false;
     while (!undo(admin, NULL, (struct moment){MOMENT_LATEST}, why)) {
-        /* Skip the check if a wrong clock may have left log times in the future, or if a tight
-         * budget may hold no base. */
+        /* Skip the check if a wrong clock may have left log times in the future, or if the
+         * history's space budget may be too small for a base state to replay from. */
         if (!has_right_clocks(admin->cluster) || sim_plan_has_tight_history(&admin->cluster->plan))
             return;
         /* Ask for a hold on the history if the error suggests it. On slow disks a fetch can outlast

@@ -47,8 +47,9 @@ was_removed(struct sim_node *node)
            !roster_find(replica_roster(sim_node_group(leader, 0)), node->host->number);
 }
 
-/* Empties the node if the cluster grants RESERVE-STOP, which alone protects the data here. A
- * witness counts towards that decision, although it has no copy. */
+/* Empties the node's disk if the cluster grants RESERVE-STOP, which is the only protection against
+ * losing data here. In a cluster with a witness, only the witness is emptied, because it counts
+ * towards that decision although it has no copy of the data. */
 static bool
 empty(struct sim_operator *admin, struct sim_node *node, void (*act)(void *node))
 {
@@ -82,8 +83,9 @@ wipe_and_isolate(void *arg)
     node->lone = true;
 }
 
-/* An emptied member whose --peers lists only itself must not found a second cluster. It can know
- * better only if the members dial it, so this waits for the end of the faults. */
+/* Restarts an emptied member with only itself in --peers, to check that it founds no second
+ * cluster. It can learn of the existing cluster only if the other members dial it, so this task
+ * runs after the faults have ended. */
 static bool
 start_alone(struct sim_operator *admin)
 {
@@ -172,7 +174,8 @@ is_listed(const struct sim_operator *admin, uint32_t number)
     return node && !(node->flags & PARTITION_NODE_GONE);
 }
 
-/* A careless operator may have attached the node again, and then its disk is in use. */
+/* Wipes a detached data node and makes it a spare. It does nothing if a careless operator has
+ * attached the node again, because its disk is then in use. */
 static void
 retire(void *arg)
 {
@@ -183,7 +186,8 @@ retire(void *arg)
     sim_node_retire(node);
 }
 
-/* The cluster refuses to detach the node until it is drained. */
+/* Drains a data node, and repeats DETACH until it is accepted. The cluster refuses DETACH until the
+ * drain is complete. */
 static bool
 detach(struct sim_operator *admin)
 {
@@ -227,7 +231,8 @@ operator_root_is_steady(struct sim_cluster *cluster)
     return true;
 }
 
-/* A change of members that its operator has given up on may still be in progress. */
+/* Whether a task may begin, because no other change is in progress. The root is checked too,
+ * because a change of members may still run after its operator has given up on it. */
 static bool
 may_begin(struct sim_cluster *cluster)
 {

@@ -58,7 +58,8 @@ oracle_group_deinit(struct oracle_group *known)
     *known = (struct oracle_group){0};
 }
 
-/* Enters the node's shard too, because a table on disk reads the shard's clock. */
+/* Switches to the node's host, and also to its shard, because a table on disk reads the shard's
+ * clock. */
 struct oracle_visit
 oracle_enter(const struct sim_node *node)
 {
@@ -178,7 +179,9 @@ begin_life(const struct oracle_view *view)
     known->checked[i] = known->log_time_ms[i] = known->state_terms[i] = 0;
 }
 
-/* Counts two events that often reveal bugs, to make sure that runs produce them often. */
+/* Counts two events that often reveal bugs: an election in the middle of a multi-step operation,
+ * and a follower with a stale log tail. The counts show whether the runs produce these events often
+ * enough. */
 static void
 count_events(const struct oracle_view *view)
 {

@@ -51,7 +51,8 @@ struct seen {
 /* The state of a leader at the last check. */
 struct reign {
     uint64_t boot, term;
-    /* When its term began, or it last knew the clocks of all its voters. */
+    /* The last time at which the leader knew the clocks of all its voters, or else the start of its
+     * term. */
     uint64_t clocks_known_ns;
 };
 
@@ -101,7 +102,9 @@ struct sim_oracle {
     uint64_t forged[REPLICA_NODES_MAX];
     uint64_t turns[REPLICA_NODES_MAX]; /* the host's turns, as of the last check */
     uint64_t slept[REPLICA_NODES_MAX]; /* the node's groups that slept at that check */
-    uint32_t nodes_that_may_vote;      /* a bit for each node number (oracle_learner.c) */
+    /* The nodes that may vote in a partition, as one bit for each node number
+     * (oracle_learner.c). */
+    uint32_t nodes_that_may_vote;
     uint64_t sample_count;
     /* Until when a change of the partition map may disturb the cluster (oracle_calm.c). */
     uint64_t disturbed_until_ns;
@@ -122,8 +125,10 @@ struct oracle_view {
     struct replica *replica;
     uint64_t life; /* as in struct sim_replica */
     struct raft_status status;
-    struct reign reign; /* as of the previous check; zero unless it led in this life and term */
-    bool loading;       /* a snapshot is being loaded: the machine is between two states */
+    /* The replica's leadership as of the previous check. It is zeroed unless the replica led in the
+     * current term and has not been reopened since. */
+    struct reign reign;
+    bool loading; /* a snapshot is being loaded: the machine is between two states */
 };
 
 /* oracle_violation - report a safety violation with sim_violation, and name the group if there are
@@ -155,7 +160,8 @@ bool oracle_learners_have_no_votes(const struct partition_map *map, const struct
 bool oracle_one_cluster(const struct oracle_view *view, bool serves);
 /* oracle_lineage - a nonzero value derived from the id of @replica's Raft cluster. */
 uint64_t oracle_lineage(const struct replica *replica);
-/* oracle_ready - the node is ready and should have view->group; view->replica may be NULL. */
+/* oracle_ready - check a node that has reported ready, and so should have a replica of view->group.
+ * view->replica may be NULL. */
 void oracle_ready(const struct oracle_view *view);
 /* oracle_ownership - check that the replica has only keys of @slots. */
 void oracle_ownership(const struct oracle_view *view, struct kv_slots slots);
@@ -172,8 +178,8 @@ struct oracle_visit oracle_enter(const struct sim_node *node);
 void oracle_leave(struct oracle_visit visit);
 
 #define ORACLE_WHY_BYTES 128
-/* A node must be idle at one of the checks within this time. The period of the checks matches that
- * of no timer. */
+/* A node must be found idle at least once within ORACLE_IDLE_NS. The interval between checks is an
+ * odd value, so that the checks do not keep coinciding with one of the node's timers. */
 #define ORACLE_IDLE_NS (30 * SECOND_NS)
 #define ORACLE_IDLE_LOOK_NS (7 * MS_NS + 1013)
 /* oracle_is_idle - whether all the node's running totals are zero. It allocates nothing. */
@@ -200,8 +206,8 @@ void oracle_ledger_backup(struct sim_cluster *cluster, const struct oracle_ledge
                           const struct oracle_ledger *after,
                           const uint64_t values[ORACLE_LEDGER_KEYS]);
 
-/* The latest increments that were acknowledged. A pipeline begins when the previous one has ended.
- */
+/* A ring of the latest acknowledged increments, each with the number of its pipeline. A pipeline
+ * begins only after the previous one has ended, so those numbers order the increments in time. */
 #define ORACLE_INCREMENTS 256u
 struct oracle_increments {
     uint64_t count, pipeline_count;
@@ -210,7 +216,7 @@ struct oracle_increments {
         uint64_t value, pipeline;
     } ring[ORACLE_INCREMENTS];
 };
-/* oracle_ledger_instant - a backup has @values, which must be those of one instant. */
+/* oracle_ledger_instant - check that a backup's counter @values all date from a single instant. */
 void oracle_ledger_instant(struct sim_cluster *cluster, const struct oracle_increments *increments,
                            const uint64_t values[ORACLE_LEDGER_KEYS]);
 

@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The judge of all answers (sim/world/judge.h), and what only the store's machine can tell it. */
+/* Connects the store to the judge that checks all answers (sim/world/judge.h), and adds the check
+ * that needs the store's state machine. */
 #include <string.h>
 
 #include "kv/machine/noop.h"
@@ -21,8 +22,9 @@ are_faults_on(void *owner)
     return cluster->faults_on && (!cluster->plan.calm || sim_outage_has_begun(cluster));
 }
 
-/* Executes the skipped write on a scratch copy, at the time that its log entry would have got. A
- * reply may already have shown that time, as a TTL of 0. */
+/* Checks a write that was answered with 0 without going through the log. It executes the write on a
+ * scratch copy, and requires the same reply. The copy runs at the time that the write's log entry
+ * would have got, because a client may already have seen that time, as a TTL of 0. */
 static bool
 on_shortcut(void *owner, const void *shortcut)
 {

@@ -77,7 +77,8 @@ waste_of(const struct oracle_view *view)
      * it may date from before the first election. */
     if (replica->detour.active && !list_is_empty(&replica->forwarded))
         return "goes around its leader";
-    /* The remaining signs are counters, which still show what an outage has caused. */
+    /* Skip the remaining checks once an outage has begun, because they read counters, which keep
+     * showing what the outage caused. */
     if (sim_outage_has_begun(view->cluster))
         return NULL;
     if (host->counters.inbox_dropped || host->counters.chunks_dropped ||
@@ -106,9 +107,10 @@ oracle_lacks_clock(const struct oracle_view *view)
     return false;
 }
 
-/* Whether a node of lower priority, which has led the Raft group, may be handing it to this node. A
- * sleeping group does that only when it wakes, which can be long after the start or the outage. Any
- * other election begins with a pre-vote, and is still found. */
+/* Whether this node may be a candidate only because a leader of lower priority is handing the Raft
+ * group to it. A sleeping group does that only when it wakes, which can be long after the start or
+ * the outage. This hides no other election, because those begin with a pre-vote, which is still
+ * reported. */
 static bool
 is_handed_back(const struct oracle_view *view)
 {
@@ -128,7 +130,8 @@ oracle_calm(const struct oracle_view *view)
     if (oracle_is_calm(view->cluster) && is_handed_back(view))
         view->cluster->oracle->disturbed_until_ns =
             view->cluster->world.now_ns + sim_stretch_ns(&view->cluster->plan, SETTLED_NS);
-    /* A new leader holds its writes until it knows the time, so that must not take long. */
+    /* A new leader must learn its voters' clocks quickly, because it delays writes until it knows
+     * the time. */
     if (is_watched(view->cluster, view->reign.clocks_known_ns) && oracle_lacks_clock(view) &&
         view->cluster->world.now_ns - view->reign.clocks_known_ns >
             sim_stretch_ns(&view->cluster->plan, DISTURBED_REPLY_NS))

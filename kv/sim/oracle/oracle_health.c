@@ -18,7 +18,8 @@ struct weakness {
     uint64_t running_ids, life_count, map_epoch; /* sums that change with the situation */
 };
 
-/* The simulator does not see into a process that is starting or stopping, though it may answer. */
+/* Whether @node runs the replica of @group with @raft_id. A process that is starting or stopping
+ * counts as running, because it may answer although the simulator cannot inspect it. */
 static bool
 runs(const struct sim_node *node, uint32_t group, uint64_t raft_id)
 {
@@ -64,8 +65,9 @@ find_weakness(struct sim_node *judge)
     return found;
 }
 
-/* The operator may attach a read replica to the last node of a zone that is not drained. That
- * zone then cannot get a voter, and health is right to say so. */
+/* Whether some partition has a read replica in a zone where it has no voter. The operator may have
+ * put the read replica on the zone's only undrained node. The zone then cannot get a voter, and the
+ * health report is right to warn. */
 static bool
 has_zone_with_only_reader(const struct partition_map *map)
 {

@@ -20,8 +20,9 @@ sim_oracle_history(struct sim_cluster *cluster, FILE *report)
     /* Time without a majority yields nothing to check, and faults may cause much of such time, so
      * it is subtracted below. */
     uint64_t whole_ns = cluster->plan.safety_ns + cluster->healed_ns;
-    /* An outage counts double, because the calm phase ends after a few operations. But faults
-     * excuse no more time than they lasted, or a run that hardly writes would excuse itself. */
+    /* Subtract the outages twice, because the phase after the faults ends after a few operations
+     * and so cannot make up for them. They are capped at the length of the phase with faults, or
+     * else a run that hardly writes would need no operations at all. */
     uint64_t faulty_ns = cluster->plan.safety_ns;
     uint64_t lost_ns = 2 * (cluster->outage_ns < faulty_ns ? cluster->outage_ns : faulty_ns);
     if (lost_ns < cluster->write_gap_ns_max)

@@ -25,7 +25,8 @@ is_due(const struct oracle_view *view, uint64_t applied)
     return true;
 }
 
-/* This runs first in a visit. Its allocations neither fail nor count, so it does not change the
+/* Checks the store's internal consistency. Call it first after oracle_enter. Its allocations are
+ * excluded from injected failures and from their countdown, so that the check does not change the
  * run. */
 static const char *
 check_store(const struct oracle_view *view)

@@ -1,15 +1,16 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "kv/sim/rules/record.h"
 
-/* Log time (replica/state/trusted_time.h) and the failure detector. The bounds are those that the
- * design notes promise, and deliberately not the product's constants. */
+/* The rules for log time (replica/state/trusted_time.h) and for the failure detector. The bounds
+ * are those that the design notes promise, and deliberately not the product's constants. */
 
 #define SKEW_MS 2000
 /* The allowance for drift, because a leader extrapolates a voter's last report by its own clock. */
 #define DRIFT_DIVISOR 1000u
 #define AWAITS_CLOCKS_NS SECOND_NS
-/* A percentage of the election timeout. 20 % is 100 ms at the default timeout, and one point is
- * deducted for rounding. */
+/* The shortest silence after which a peer may be suspected, as a percentage of the election
+ * timeout. The promise is 20 %, or 100 ms at the default timeout, and one point is deducted for
+ * rounding. */
 #define SILENCE_PERCENT_MIN 19u
 
 static bool

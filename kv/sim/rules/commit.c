@@ -9,8 +9,9 @@ hash_of(struct txn_id id)
     return rules_hash(id.timestamp, id.random);
 }
 
-/* Only the first replica to apply an entry is judged, and copies.c compares the others with it. The
- * full copy that a split makes only repeats its parent's requests, and is not a participant. */
+/* Whether the rules are checked for this entry. They are checked only on the first replica to apply
+ * it, and copies.c compares the other replicas with that one. The child of a pending split is
+ * skipped, because it only repeats its parent's requests and is not a participant. */
 static bool
 is_judged(const struct rules_act *act)
 {
@@ -51,7 +52,8 @@ holds_for_all(const struct rules_act *act, const struct txn_record *record, enum
     return true;
 }
 
-/* The current entry does not count, because a node that dies in it leaves it to be judged again. */
+/* Whether an earlier log entry has frozen transaction @id in this partition. The current entry does
+ * not count, because it is checked a second time if a node crashes while applying it. */
 static bool
 was_frozen(const struct rules_act *act, struct txn_id id)
 {

@@ -4,10 +4,10 @@
 #include "kv/sim/rules/record.h"
 
 /*
- * Backups, feeds, positions in the history, the map and the reports of replicas all need a read
- * barrier that began after the question. Without the barrier they would still be right nearly
- * always, so this judge asks for the barrier. sim/world/judge.c checks the barrier itself, like any
- * other read.
+ * Backups, feeds, positions in the history, the map and the reports of replicas must each pass a
+ * read barrier that began after they were requested. A missing barrier would rarely give a wrong
+ * result, so these rules check for the barrier and not for the result. sim/world/judge.c checks the
+ * barrier itself, like any other read.
  */
 
 static bool
