@@ -39,7 +39,8 @@ entropy(struct backend *backend, void *data, size_t count)
     prng_fill(&backend_of(backend)->host->entropy, data, count);
 }
 
-/* Finished ops are kept for reuse, so there are as many as were ever in flight at a time. */
+/* Allocates an op. Finished ops are reused, so their number never exceeds the most that were in
+ * flight at once. */
 static struct sim_op *
 op_new(struct sim_world *world)
 {
@@ -186,8 +187,8 @@ call_work(void *arg)
     op->result = op->work(op->work_arg);
 }
 
-/* A helper thread that blocks delays only its own result, so the time is not charged to the
- * host. */
+/* If the function blocks, only its own result is delayed, as on a real helper thread. The host's
+ * clock is therefore set back afterwards, and the op completes that much later. */
 bool
 sim_work_run(struct sim_host *host, unsigned shard, struct backend_op *op)
 {
@@ -243,8 +244,8 @@ is_quick(const struct backend_op *op)
            op->kind == BACKEND_SPACE;
 }
 
-/* One quick op in WAITS_ONE_IN suspends its fiber anyway, so that other fibers may run in
- * between. */
+/* Tries to complete a quick op without suspending its fiber. It refuses at random, once in
+ * WAITS_ONE_IN calls, so that other fibers sometimes run in between. */
 static bool
 try_now(struct backend *backend, struct backend_op *op)
 {
@@ -311,8 +312,9 @@ sim_backend_add_user(struct sim_backend *backend, void (*abandon)(void *user), v
     mem_arena_set_current(arena);
 }
 
-/* The real file is in memory and belongs to the inode, so it is renamed, deleted and wiped with its
- * directory. No fault touches it. */
+/* Gives a library that does its own I/O a real file for the simulated @path. That file is in memory
+ * and belongs to the simulated inode, so it is renamed, deleted and wiped with the simulated file.
+ * Disk faults do not affect it. */
 static int
 file_acquire(struct backend *base, const char *path, void (*abandon)(void *user), void *user)
 {

@@ -48,11 +48,11 @@ struct sim_op {
     struct sim_host *host;
     unsigned shard; /* the shard whose fiber waits for the op */
     struct sim_event event;
-    uint64_t stamp;    /* for a sync, the writes that it covers */
+    uint64_t stamp;    /* for a sync: identifies the writes that it makes durable */
     uint64_t tries;    /* for a connect, the attempts so far */
     bool decided;      /* the result is final */
     bool waiting;      /* a socket op that has no event yet, and so can be cancelled */
-    bool is_held_back; /* its event waits for the end of a pause */
+    bool is_held_back; /* its event is postponed until the host's pause ends */
     bool is_deferred;  /* its host was blocked, so the op begins only when its event fires */
     int64_t result;
     struct sim_op **slot; /* while the op waits on a socket, the socket's pointer to it */
@@ -79,11 +79,11 @@ void sim_ops_close(struct sim_world *world);
 
 /* sim_op_decide - make @result final. The caller must make the op's event fire. */
 void sim_op_decide(struct sim_op *sop, int64_t result);
-/* sim_op_finish - decide @result; complete is called @delay_ns from now. */
+/* sim_op_finish - make @result final, and complete the op @delay_ns from now. */
 void sim_op_finish(struct sim_op *sop, int64_t result, uint64_t delay_ns);
 
-/* sim_shard_complete - complete @op, which has its result or is NULL, and run the ready fibers as
- * sim_shard_turn does. It is defined in world.c. */
+/* sim_shard_complete - call the completion callback of @op, unless @op is NULL, and then run the
+ * ready fibers as sim_shard_turn does. The op's result must be set. It is defined in world.c. */
 void sim_shard_complete(struct sim_host *host, unsigned shard, struct backend_op *op);
 
 /* sim_handle_new returns a free, zeroed slot. sim_handle_get returns NULL if there is no such
@@ -99,7 +99,8 @@ bool sim_is_file_op(enum backend_op_kind kind);
 int64_t sim_file_perform(struct sim_op *sop);
 uint64_t sim_file_latency_ns(struct sim_op *sop);
 void sim_file_close(struct sim_host *host, struct sim_handle *file);
-void sim_file_cut(struct sim_op *sop); /* for an op that was in flight when the process died */
+/* Decides how much of a file op took effect, if it was in flight when the process died. */
+void sim_file_cut(struct sim_op *sop);
 
 /* sim_net_try_now - try a RECV, SEND or CLOSE without waiting, as in struct backend_ops. It is
  * defined in net.c. */

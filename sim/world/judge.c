@@ -11,7 +11,7 @@
 #include "sim/world/raft_judge.h"
 
 #define FIRST_SLOT_COUNT 4096u
-/* The judge forgets nothing, so it stops checking in a run that is too long for its memory. */
+/* The judge never frees a slot. To bound its memory, it stops checking once this many are used. */
 #define USED_COUNT_MAX (1u << 21)
 #define LISTENERS_MAX 32u
 
@@ -27,9 +27,9 @@ struct judge_slot {
             struct judge_group *group;
         } answered;
         struct {
-            int64_t open_count; /* submissions that were not refused, less executions */
+            int64_t open_count; /* submissions, minus refusals and executions */
             uint64_t submitted_count;
-            bool is_executed; /* used only for an offer */
+            bool is_executed; /* used only in the table OFFERED */
         } credit;
         struct {
             uint64_t index, reply; /* `reply` is 0 if the reply is not known */
@@ -54,12 +54,12 @@ enum judge_table {
     EXECUTED,
     COMMITTED,
     OUTCOME,
-    NUMBERED, /* by a write's number: whether it was executed (is_committed), or declared void */
-    PLACED,   /* by its number and Raft group: where it was executed */
-    RECORDED  /* by a write's number and a reply: a replica has built that reply */
+    NUMBERED, /* key: a write's number; says if it was executed (is_committed) or void */
+    PLACED,   /* key: a write's number and Raft group; says where in the log it was executed */
+    RECORDED  /* key: a write's number and a reply; present if a replica has built that reply */
 };
 
-/* When an entry was first applied anywhere. */
+/* The first time that any replica applied a given log entry. */
 struct milestone {
     uint64_t at_ns, index, time_ms;
     uint64_t index_term, term; /* the entry's term, and that of the replica that applied it */
@@ -70,9 +70,9 @@ struct judge_group {
     uint32_t number;
     struct milestone *milestones;
     size_t milestone_count, milestone_capacity;
-    /* As its leaders have reported it since voters_since_ns. */
+    /* The number of voters that the Raft group's leaders have reported since voters_since_ns. */
     uint32_t voter_count;
-    /* The nodes that knew only one voter when last seen. */
+    /* The nodes whose configuration had only one voter at their last event. */
     uint32_t lone_nodes[LISTENERS_MAX], lone_count;
     uint64_t voters_since_ns, election_ns;
     struct {
@@ -125,7 +125,8 @@ find(const struct sim_judge *judge, enum judge_table table, uint64_t key)
     return slot->key ? slot : NULL;
 }
 
-/* A new slot is zeroed. Slots move only between two events. */
+/* Finds the slot of @key, or adds a zeroed slot. The pointer stays valid until the next event,
+ * because the table grows only between events. */
 static struct judge_slot *
 get(struct sim_judge *judge, enum judge_table table, uint64_t key)
 {
@@ -172,8 +173,8 @@ group_of(struct sim_judge *judge, const struct audit_replica *replica)
     return group;
 }
 
-/* Whether the node has just ceased to know only one voter. That voter's learners also know only one
- * voter. */
+/* Tracks the nodes whose configuration has only one voter, which are that voter and its learners.
+ * Returns whether this node has just stopped being one of them. */
 static bool
 note_lone(struct judge_group *group, const struct audit_replica *replica)
 {
@@ -196,7 +197,8 @@ note_replica(struct sim_judge *judge, const struct audit_replica *replica)
     struct judge_group *group = group_of(judge, replica);
     if (replica->election_ns > group->election_ns)
         group->election_ns = replica->election_ns;
-    /* A node that starts again may lead alone until it has applied the second voter once more. */
+    /* A restarted node may lead as the only voter until it has applied the addition of the second
+     * voter again. When that ends, restart voters_since_ns even if the count seems unchanged. */
     bool was_alone = replica->node && note_lone(group, replica);
     if (replica->leads && (was_alone || replica->voter_count != group->voter_count)) {
         group->voter_count = replica->voter_count;
@@ -231,8 +233,9 @@ on_apply(struct sim_judge *judge, const struct audit_event *event)
         last = group->milestones[group->milestone_count - 1];
     if (replica->index == 0)
         return;
-    /* Forget the group's history if an entry was lost. A program's faults may destroy every copy of
-     * an entry, and all promises end with it. */
+    /* A later term at an index that was already applied means that an entry was lost, so forget the
+     * Raft group's history. This is no violation: a program's faults may destroy every copy of an
+     * entry, and then no guarantee holds. */
     if (replica->index <= last.index && replica->index_term > last.index_term) {
         group->milestone_count = 0;
         group->key = fold(group->key, 0);
@@ -280,15 +283,15 @@ earlier(uint64_t at_ns, uint64_t by_ns)
     return at_ns - by_ns - by_ns / 64 - MS_NS;
 }
 
-/* The time up to which the read must see every applied entry. */
+/* Returns the read's horizon: the read must see every entry that was applied before this time. */
 static uint64_t
 horizon_of(const struct audit_request *request, uint64_t begun_ns)
 {
     return request->promise == AUDIT_BOUNDED ? earlier(begun_ns, request->stale_ns) : begun_ns;
 }
 
-/* Checks that a majority has confirmed the read. A read that has asked too few replicas is current
- * only by luck, and this check does not wait for the luck to run out. */
+/* Checks that a majority has heard the leader since @since_ns. A read without that confirmation is
+ * reported even if its result was current, because it was current only by luck. */
 static void
 check_majority(struct sim_judge *judge, const struct audit_event *event,
                const struct judge_group *group, uint64_t since_ns)
@@ -372,8 +375,9 @@ key_in_session(const struct judge_group *group, const struct audit_request *requ
     return fold(fold(group->key, request->session), request->sequence);
 }
 
-/* replica_start and replica_submit_any may also be called without routing. A routed command is
- * therefore counted only as long as no equal one has been submitted. */
+/* Counts an execution or a refusal of a write against its submissions, and complains if no
+ * submission is left. Routed writes are checked only if the command was submitted just once,
+ * because an equal command may also reach replica_start or replica_submit_any without routing. */
 static void
 spend(struct sim_judge *judge, const struct audit_event *event, enum judge_table table)
 {
@@ -391,7 +395,8 @@ on_begin(struct sim_judge *judge, const struct audit_event *event)
 {
     const struct audit_request *request = &event->request;
     struct judge_slot *slot = get(judge, BEGUN, (uintptr_t)request->address + request->is_routed);
-    /* A sole voter that has restarted from a checkpoint may have had no other event. */
+    /* Record a sole voter here too, because this may be its first event after a restart from a
+     * checkpoint. */
     if (event->replica.node && event->replica.voter_count == 1)
         (void)note_replica(judge, &event->replica);
     slot->begun.at_ns = *judge->now_ns;
@@ -423,8 +428,8 @@ check_once(struct sim_judge *judge, const struct audit_event *event)
                  request->sequence, slot->executed.index, index);
 }
 
-/* Checks that a write which was executed still has a caller that was not told of a refusal,
- * whichever partitions the attempts went to. */
+/* Checks that a write in a session is not executed if all its callers were told that it was
+ * refused. The check covers all attempts, whichever partitions they went to. */
 static void
 check_offer(struct sim_judge *judge, const struct audit_event *event)
 {
@@ -441,9 +446,9 @@ check_offer(struct sim_judge *judge, const struct audit_event *event)
                  event->request.sequence);
 }
 
-/* A write is sent again only after it was declared void, and then has a new number. So it is
- * applied exactly once if each number is executed at one place at most, and a void number nowhere.
- */
+/* Checks that no write is both executed and declared void (certain never to be applied). A write is
+ * sent again only after it was declared void, and then gets a new number. So this check, together
+ * with that of on_numbered, proves that no write is applied twice. */
 static void
 check_void(struct sim_judge *judge, const struct audit_event *event)
 {
@@ -472,7 +477,8 @@ on_numbered(struct sim_judge *judge, const struct audit_event *event)
     check_void(judge, event);
 }
 
-/* From here on, the reply counts as one that a replica has given to the request. */
+/* Checks a lost reply that an inquiry has recovered. It is then recorded as a replica's answer to
+ * the request, so that on_remote_answer accepts it. */
 static void
 on_recover(struct sim_judge *judge, const struct audit_event *event)
 {
@@ -491,13 +497,15 @@ on_execute(struct sim_judge *judge, const struct audit_event *event)
                  request->generation, event->replica.generation);
     if (request->is_blocked)
         complain(judge, event, "a write was executed in spite of a transaction's lock");
-    if (request->number) /* the leader knows the number, even if the log lacks it */
+    /* The leader knows a write's number even if the log entry does not carry it. */
+    if (request->number)
         check_void(judge, event);
     if (request->session) {
         check_once(judge, event);
         check_offer(judge, event);
     }
-    /* The copy in a split executes its parent's writes, and has no requests of its own. */
+    /* Note that this generation serves requests. Only such generations are counted below, because
+     * the copy that a split makes re-executes its parent's writes without any request. */
     uint64_t generation = fold(request->group, request->generation);
     if (request->address)
         (void)get(judge, SERVING, generation);
@@ -534,7 +542,8 @@ on_answer(struct sim_judge *judge, const struct audit_event *event)
         complain(judge, event, "write %" PRIu64 " of a session got another reply than at first",
                  request->sequence);
     slot = get(judge, ANSWERED, key_of_reply(request));
-    /* Two clusters may give the same reply, and their indices cannot be compared. */
+    /* If two clusters give the same reply, clear the group, which turns off the check for stale
+     * reads, because their indices cannot be compared. */
     if (slot->answered.at_ns == 0)
         slot->answered.group = group;
     else if (slot->answered.group != group)
@@ -544,7 +553,8 @@ on_answer(struct sim_judge *judge, const struct audit_event *event)
         slot->answered.index = event->replica.index;
 }
 
-/* The promise to check is the one that the caller got, whatever level the replica was asked for. */
+/* Checks a reply that was forwarded or routed. A read is checked against the consistency level that
+ * its caller was promised, even if the answering replica was asked for another level. */
 static void
 on_remote_answer(struct sim_judge *judge, const struct audit_event *event)
 {
@@ -569,8 +579,9 @@ key_of_record(const struct audit_event *event)
     return fold(fold(event->txn.id, event->txn.partition), event->txn.record);
 }
 
-/* A recovery may lose a part of a transaction that was in progress, but not of any later
- * transaction. */
+/* Checks that a transaction is not both committed and aborted. It is excused if a Raft group has
+ * lost its log since the transaction was prepared, because a recovery may lose a part of a
+ * transaction in progress. */
 static void
 check_outcome(struct sim_judge *judge, const struct audit_event *event,
               const struct judge_slot *slot, const char *what)
@@ -581,13 +592,13 @@ check_outcome(struct sim_judge *judge, const struct audit_event *event,
         complain(judge, event, "a transaction was committed, and also %s", what);
 }
 
-/* There is one event for each participant that the commit names. */
+/* Checks a commit. It is called once for each participant that the commit names. */
 static void
 on_commit(struct sim_judge *judge, const struct audit_event *event)
 {
     const struct audit_replica *replica = &event->replica;
     struct judge_slot *slot = find(judge, OUTCOME, event->txn.id);
-    if (!slot) /* a test of participants has invented the transaction */
+    if (!slot) /* never prepared, so a test of participants has made it up */
         return;
     if (replica->time_ms < event->txn.time_ms)
         complain(judge, event, "log time stays behind that of a committed transaction");
@@ -618,7 +629,9 @@ on_abort(struct sim_judge *judge, const struct audit_event *event)
 
 /* ---- damaged replicas ---- */
 
-/* A barrier needs a round of heartbeats, which the damaged replica does not hear. */
+/* Checks that a replica is quarantined only after a read barrier has passed without it. The
+ * evidence is that a majority has heard a heartbeat since the damage was found. The damaged replica
+ * itself hears none. */
 static void
 on_damage(struct sim_judge *judge, const struct audit_event *event)
 {
@@ -631,7 +644,8 @@ on_damage(struct sim_judge *judge, const struct audit_event *event)
     }
     for (uint32_t i = 0; i < LISTENERS_MAX; i++)
         count += group->heartbeats[i].at_ns >= found->begun.at_ns;
-    /* After a recovery, the barrier belongs to another Raft cluster. */
+    /* Skip the check after a recovery, because the read barrier then ran in a new Raft cluster,
+     * whose heartbeats are not counted here. */
     if (count < group->voter_count / 2 && group->voters_since_ns < found->begun.at_ns &&
         judge->loss_count == 0)
         complain(judge, event,

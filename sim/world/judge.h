@@ -12,9 +12,9 @@
  * (docs/design/0012-simulator.md). It sees the events of base/audit.h from all machines, so it
  * needs no second client to contradict a wrong answer.
  *
- *   reads         see every entry that any replica had applied when they began, less their bound;
- *                 a majority has heard the leader since; the generation is theirs; no lock is in
- *                 their way
+ *   reads         see every entry that any replica had applied when they began, less any staleness
+ *                 that they allow; a majority has heard the leader since then; they are answered in
+ *                 the generation that they were routed for, and not past a transaction's lock
  *   replies       that were forwarded or routed are ones that a replica has made for that command
  *                 since it began
  *   writes        are executed no more often than they were submitted, and not at all if they were
@@ -34,7 +34,8 @@ struct sim_judge {
     const uint64_t *now_ns;
     void (*on_violation)(void *owner, const char *why);
     bool (*are_faults_on)(void *owner);
-    /* May be NULL. It returns whether the next event is the answer that has this write. */
+    /* Called when a state machine answers a write without executing it; may be NULL. If it returns
+     * true, the next event is checked: if that is an answer, it must be linearizable. */
     bool (*on_shortcut)(void *owner, const void *shortcut);
 
     struct prng random;

@@ -5,7 +5,7 @@
 
 #include "sim/world/net_internal.h"
 
-/* A full table drops the flow that was idle longest. */
+/* The most flows that a router tracks. When its table is full, it drops the longest idle flow. */
 #define FLOW_COUNT_MAX 64
 #define PORT_FIRST 20000
 #define PORT_COUNT 40000
@@ -130,8 +130,9 @@ translate_incoming(const struct sim_net *net, uint32_t router, const struct skei
     return NULL;
 }
 
-/* Both routers act when a datagram is sent, so if two datagrams cross on the way, one of them is
- * dropped. */
+/* The routers of the sender and of the receiver both handle a datagram at the moment when it is
+ * sent. So if two hosts behind routers first send to each other at about the same time, the earlier
+ * datagram finds no mapping and is dropped. */
 struct sim_host *
 nat_route(struct sim_net *net, struct sim_host *sender, struct skein_addr *from,
           struct skein_addr *to)

@@ -128,7 +128,8 @@ draw_heads(struct sim_net *net)
     return (uint64_t)__builtin_ctzll(sim_draw(net->world, 0, UINT64_MAX) | (uint64_t)1 << 20);
 }
 
-/* This uses only integers, so that the result is the same with every compiler. */
+/* Draws a latency from the configured distribution. It uses only integers, so that the result is
+ * the same with every compiler. */
 static uint64_t
 draw_shaped(struct sim_net *net)
 {
@@ -390,7 +391,8 @@ try_connect(struct sim_net *net, struct sim_op *sop)
         return;
     }
     uint64_t back_ns = sim_net_latency_ns(net, server->number, client->number);
-    /* The first packet was sent before its destination was known, so its distance counts here. */
+    /* Add the delay of the outward link now, because the first packet's latency was drawn before
+     * its destination was known. */
     if (net->has_rules)
         back_ns += net->rules[client->number][server->number].delay_ns;
     struct sim_listener *listener = listener_draw(net, server, op);
@@ -525,7 +527,8 @@ do_credentials(struct backend_op *op, struct sim_backend *backend)
     return 0;
 }
 
-/* Nothing is read ahead here, and all shards of a host see its handles. */
+/* Releases a socket so that another shard can use it. This only checks the handle, because the
+ * simulator reads nothing ahead, and all shards of a host share its handles. */
 static int64_t
 do_release(const struct backend_op *op, struct sim_backend *backend)
 {

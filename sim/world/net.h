@@ -10,16 +10,15 @@
  *
  *   send --> segments in order --latency--> receive buffer --> recv (drawn pieces)
  *               |                   |
- *               |                   +-- no way: tried again, after RESET_AFTER_NS the connection
- * breaks
+ *               |                   +-- link down: retried; reset after RESET_AFTER_NS
  *               +-- window full: send waits
  *
- * Datagrams come one by one with a latency of their own, so they may overtake each other; between
- * hosts they get lost and doubled too. Unix sockets are a host's own and are told apart by name; a
- * name is free when its socket is closed (no file stays).
+ * Each datagram has its own latency, so datagrams may overtake each other. Between hosts they are
+ * also lost and duplicated. Unix sockets are local to a host and identified by name. A name is free
+ * again once its socket is closed, because no file is created.
  *
- * A process that dies resets its connections; a machine that loses power says nothing, and its
- * peers find out when they send, or never. Host n is 10.0.0.n; 127.0.0.1 is the host itself.
+ * A process that dies resets its connections. A machine that loses power sends nothing, so its
+ * peers find out only when they send. Host n is 10.0.0.n; 127.0.0.1 is the host itself.
  */
 
 struct sim_op;
@@ -39,7 +38,7 @@ struct sim_net_options {
     uint64_t latency_ns_min, latency_ns_max;
     uint32_t tail_per_mille; /* the share of segments and messages delayed by up to tail_ns_max */
     uint64_t tail_ns_max;
-    uint64_t heavy_ns_max;    /* what SIM_NET_HEAVY may add to the maximum; 0 for no limit */
+    uint64_t heavy_ns_max;    /* SIM_NET_HEAVY's largest excess over the maximum; 0: no limit */
     uint64_t piece_bytes_max; /* the most bytes of one recv or send */
     uint64_t window_bytes;    /* the most bytes of a stream that are sent but not yet read */
     uint32_t loss_per_mille, duplicate_per_mille; /* for datagrams between hosts */
@@ -59,7 +58,7 @@ struct sim_net_rule {
 };
 /* sim_net_rule - the rule for the link from @from to @to. Both hosts must be below SIM_HOST_MAX. */
 struct sim_net_rule *sim_net_rule(struct sim_net *net, uint32_t from, uint32_t to);
-/* sim_net_clog - what is sent from @from to @to arrives after @until_ns. */
+/* sim_net_clog - delay all traffic from @from to @to, so that it arrives after @until_ns. */
 void sim_net_clog(struct sim_net *net, uint32_t from, uint32_t to, uint64_t until_ns);
 /* sim_net_reset - break all connections between two hosts at both ends, as a firewall may. */
 void sim_net_reset(struct sim_net *net, uint32_t a, uint32_t b);
@@ -81,8 +80,9 @@ void sim_net_connect(struct sim_net *net, struct sim_op *sop);
 /* sim_net_host_down - drop the host's sockets. With @silent, their peers are not told. */
 void sim_net_host_down(struct sim_net *net, struct sim_host *host, bool silent);
 
-/* sim_net_mistaken_port - a port that one host dialled on its own loopback address, in vain, while
- * another host listened on its loopback address; 0 if that never happened. */
+/* sim_net_mistaken_port - detect a program that tries to reach another host through a loopback
+ * address. Returns a port on which a host's connection to loopback was refused while another host
+ * listened there on its own loopback address, or 0 if that never happened. */
 uint16_t sim_net_mistaken_port(const struct sim_net *net);
 
 #endif

@@ -21,7 +21,9 @@ struct sim_packet {
     struct skein_addr source, destination; /* as the receiver sees them, after the routers */
     /* The sender is told if nobody listens at the destination. */
     bool answers;
-    uint32_t rank; /* the rank among the sockets that share the port; 0 unless it is multicast */
+    /* Selects the receiver among the sockets that share the port, counted from the oldest. It is 0
+     * unless the packet is multicast. */
+    uint32_t rank;
     size_t bytes;
     uint8_t data[];
 };
@@ -112,7 +114,8 @@ do_open(struct sim_net *net, struct sim_op *sop)
         return -EADDRINUSE;
     if (!local.is_unix && !named)
         local.addr.port = net_pick_port(net, sop->host);
-    /* As a kernel does, connecting gives a wildcard socket the address from which it sends. */
+    /* When a socket with a wildcard address is connected, bind it to the address from which it will
+     * send, as a kernel does. */
     static const uint8_t any_ipv4[16] = {[10] = 0xff, [11] = 0xff};
     if (!local.is_unix && op->peer && memcmp(local.addr.ip, any_ipv4, sizeof any_ipv4) == 0) {
         const struct skein_addr own = sim_host_addr(sop->host->number, local.addr.port);

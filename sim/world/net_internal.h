@@ -103,7 +103,7 @@ struct sim_net {
     struct skein_list listeners, conns, datagrams;
     struct skein_list packets; /* the datagrams in flight */
     struct sim_nat *nat;       /* NULL while there are no routers */
-    struct sim_line *lines;    /* by host; NULL while there are none */
+    struct sim_line *lines;    /* indexed by host number; NULL if no host has a line */
     uint16_t next_port;
     uint16_t mistaken_port; /* see sim_net_mistaken_port */
     bool blocked[SIM_MACHINE_MAX + 1][SIM_MACHINE_MAX + 1];
@@ -111,7 +111,7 @@ struct sim_net {
     struct sim_net_rule rules[SIM_HOST_MAX][SIM_HOST_MAX];
     uint16_t refused_ports[SIM_MACHINE_MAX + 1];
     uint64_t clogged_until_ns[SIM_MACHINE_MAX + 1][SIM_MACHINE_MAX + 1];
-    /* Sends on streams, by sender and receiver. */
+    /* The number of sends on streams, indexed by the sending and the receiving host. */
     uint32_t send_counts[SIM_MACHINE_MAX + 1][SIM_MACHINE_MAX + 1];
 };
 
@@ -127,7 +127,7 @@ bool end_try_now(struct sim_end *end, struct backend_op *op);
 void end_shutdown(struct sim_end *end);
 void conn_free(struct sim_conn *conn);
 
-/* net_host_of - the host that @addr means to @self, or NULL if no host has it (net.c). */
+/* net_host_of - the host that @self reaches at @addr, or NULL if there is none (net.c). */
 struct sim_host *net_host_of(struct sim_net *net, struct sim_host *self,
                              const struct skein_addr *addr);
 /* net_drops - whether a packet of this protocol is lost on its way, by a block or by a rule. */

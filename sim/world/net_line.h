@@ -26,7 +26,8 @@ struct sim_line_stats {
 
 /* sim_line_set - give @host a line, or change it. What is in its queues stays there. */
 void sim_line_set(struct sim_net *net, uint32_t host, const struct sim_line_options *options);
-/* sim_line_bypass - @host stands for a client in each home, so its traffic crosses no line. */
+/* sim_line_bypass - exempt all traffic to and from @host from the limits of every line. This is for
+ * a host that simulates clients, each of which is on its node's local network. */
 void sim_line_bypass(struct sim_net *net, uint32_t host);
 /* sim_line_stats - the statistics of a host that has a line. The caller may reset them. */
 struct sim_line_stats *sim_line_stats(struct sim_net *net, uint32_t host);
@@ -38,7 +39,8 @@ bool sim_line_is_full(const struct sim_net *net, uint32_t from, uint32_t to);
 /* sim_line_segment_bytes_max - the size limit of a stream's segment. A segment arrives whole, so a
  * slow line needs short segments. */
 size_t sim_line_segment_bytes_max(const struct sim_net *net, uint32_t from, uint32_t to);
-/* sim_line_carry - queue @bytes of payload. **Returns** the time that the lines add. */
+/* sim_line_carry - put @bytes of payload in the sender's and the receiver's queue. **Returns** the
+ * delay that this adds to the network's latency. */
 uint64_t sim_line_carry(struct sim_net *net, uint32_t from, uint32_t to, size_t bytes,
                         bool is_stream);
 

@@ -68,8 +68,8 @@ push_segment(struct sim_end *end, enum segment_kind kind, struct segment *segmen
         sim_event_at(net->world, &end->arrival, segment->at_ns);
 }
 
-/* An empty segment, like TCP's window and keepalive probes. Only a peer that has vanished is
- * probed, because only then does the probe change anything. */
+/* Sends an empty segment, like TCP's window and keepalive probes, so that @end finds out that its
+ * peer has vanished. A live peer is not probed, because that would have no effect. */
 static void
 probe(struct sim_end *end)
 {
@@ -83,7 +83,8 @@ on_keepalive(struct sim_event *event)
     probe(event->owner);
 }
 
-/* The peer of @end has vanished silently, which @end discovers only later. */
+/* Arranges for @end to discover that its peer has silently vanished: by a probe now if a send is
+ * blocked, or else by a keepalive later, if keepalives are on. */
 static void
 discover_later(struct sim_end *end)
 {
@@ -154,7 +155,8 @@ window_left(const struct sim_end *end)
     size_t used = end->out_bytes + (end->peer->rx_count - end->peer->rx_at);
     const struct sim_net *net = end->conn->net;
     uint32_t from = end->host->number, to = end->peer->host->number;
-    /* Each arrival makes the sender try again, so one segment may always be on its way. */
+    /* Wait for room in the line's queue only if a segment is in flight, because only the arrival of
+     * a segment makes the sender try again. */
     if (end->out_bytes > 0 && sim_line_is_full(net, from, to))
         return 0;
     return amount_min(amount_less(net->options.window_bytes, used),
@@ -197,7 +199,7 @@ finish_send(struct sim_end *end)
         sim_op_finish(end->send_op, take(end, end->send_op->op, space), CALL_NS);
 }
 
-/* If the receiver is waiting, it is told at once of what has arrived. */
+/* Completes a waiting receive or poll at once, if the end has become readable. */
 static void
 wake_receiver(struct sim_end *end)
 {

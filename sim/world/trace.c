@@ -41,7 +41,8 @@ hash_of(struct sim_trace *trace, const char *what)
 
 struct sim_recording *sim_recording;
 
-/* **Returns** whether this is the first event of a repetition that differs. */
+/* Adds the latest event to the recording, or compares it with the recording if the run is being
+ * repeated. **Returns** whether it is the first event that differs. */
 static bool
 record(const struct sim_trace *trace)
 {

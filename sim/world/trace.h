@@ -19,7 +19,8 @@
 
 #define SIM_RECORDING_COUNT_MAX ((uint64_t)1 << 26)
 
-/* The events of one run, with which a repetition in another process compares its own. */
+/* The hashes of one run's events. Another process repeats the run and compares its events with
+ * these, to check that the run is deterministic. */
 struct sim_recording {
     uint64_t count;
     bool is_repeating;
@@ -33,8 +34,8 @@ extern struct sim_recording *sim_recording;
 
 struct sim_trace {
     const uint64_t *now_ns; /* the world's clock */
-    /* Caches the hash of the @what of recent events, by its address. The hash itself is of the
-     * text. */
+    /* Caches the hashes of recent event names (@what). The cache is looked up by a name's address,
+     * but the hash depends only on its text. */
     struct sim_trace_word {
         const char *text;
         uint64_t hash;

@@ -91,8 +91,9 @@ sink_write(void *owner, const char *line, uint64_t line_bytes)
     fprintf(stderr, "%u: %.*s", host->number, (int)line_bytes, line);
 }
 
-/* The fiber whose allocation has failed ends here. If the world itself was allocating for the host,
- * there is no such fiber. The host's arena is then full, which ends the run. */
+/* Handles the failure of an allocation that must not fail: it schedules the crash of the host, and
+ * suspends the calling fiber forever. If the simulator itself was allocating in the host's arena,
+ * there is no fiber to suspend, so this returns and the run ends. */
 static void
 die_exhausted(void *owner)
 {
@@ -100,7 +101,8 @@ die_exhausted(void *owner)
     if (!skein_shard_current())
         return;
     host->dying = true;
-    /* The fiber may be in a state machine's apply. */
+    /* Allow the sleep below, even if the fiber is in a state machine's apply, which must not
+     * suspend. */
     skein_shard_current()->suspend_forbidden = NULL;
     sim_event_at(host->world, &host->exhausted_event, host->world->now_ns);
     skein_shield(true);
@@ -217,7 +219,8 @@ open_shard(struct sim_world *world, struct backend *backend)
     return shard;
 }
 
-/* What skein_runtime_run does, without its threads. The caller starts the first shard's main. */
+/* Sets up the host's shards as skein_runtime_run does, but without threads. The caller starts the
+ * main fiber of the first shard. */
 static void
 start_runtime(struct sim_host *host, int (*main_fn)(void *arg), void *arg)
 {
@@ -291,7 +294,7 @@ sim_host_run_shards(struct sim_host *host, unsigned count, int (*main_fn)(void *
         skein_shard_close(shard_of(host, i));
     }
     host->shard_count = 0;
-    /* The scope was cancelled, and another runtime may follow. */
+    /* Reset the shard's scope, which was cancelled, because the caller may run another runtime. */
     skein_scope_init(skein_shard_scope());
     return result;
 }
@@ -484,8 +487,9 @@ sim_shard_complete(struct sim_host *host, unsigned shard, struct backend_op *don
         sim_event_cancel(world, turn_event);
         return;
     }
-    /* If fibers only yield, the turn returns "now" after a thousand rounds. BUSY_TURN_NS is the
-     * time that a processor needs for those rounds. */
+    /* Schedule the shard's next turn. If its fibers only yield, a turn ends after a thousand rounds
+     * and asks to run again at once. It is then delayed by BUSY_TURN_NS, which a real processor
+     * would need for those rounds, so that virtual time advances. */
     uint64_t mono_ns = sim_host_mono_ns(host),
              left_ns = next_ns > mono_ns ? next_ns - mono_ns : BUSY_TURN_NS;
     if (host->drift_ppm != 0)

@@ -73,7 +73,8 @@ struct sim_queue {
     struct sim_slot *heap;
     size_t count, capacity;
     uint64_t next_sequence;
-    /* The heap's first slot is free while its event fires, which usually queues another. */
+    /* Set while the heap's first slot is empty because its event is firing. The heap is repaired
+     * only later, because that event usually queues another, which can take the slot. */
     bool hole;
 };
 
@@ -103,7 +104,7 @@ struct sim_shard {
     struct sim_event turn_event;
 };
 
-/* What a machine of skein/sim.h has beyond its shards (sim/program/process.h). */
+/* The hooks of a host that runs a user's program through skein/sim.h (sim/program/process.h). */
 struct sim_host_process {
     struct stand_in stand_in; /* must be the first field */
     /* Called before and after each call into the host's code, and after each process has ended. */
@@ -119,7 +120,7 @@ struct sim_host {
     struct sim_world *world;
     uint32_t number; /* counted from 1 */
     enum sim_host_state state;
-    /* Counts the starts, which identifies late events of an earlier process. */
+    /* Counts the host's starts, so that late events of an earlier process can be recognized. */
     uint64_t boot;
     uint64_t turns;          /* counts the times that the host's code has run */
     uint64_t sent_bytes;     /* bytes sent on streams, by all its processes */
@@ -157,12 +158,12 @@ struct sim_host {
      * at this instant, and nothing that it does until then leaves the host. */
     bool dying;
     struct sim_event exhausted_event;
-    uint64_t memory_bytes_max; /* the limit that its process is told of; 0: none */
+    uint64_t memory_bytes_max; /* the memory limit reported to its process; 0: none */
     size_t arena_bytes_max;    /* the arena's highest sampled size */
     size_t leaked_bytes;       /* memory not freed by the last process that ended by itself */
     size_t leaked_file_count;  /* files and sockets that this process left open */
-    /* The scheduling chaos of the first shard, used if chaos_on. The other shards use its seed. The
-     * world's `shuffle` turns it on. */
+    /* Randomizes the scheduling on the first shard, if chaos_on is set. chaos_others does that for
+     * the other shards, with the same seed. The world's `shuffle` sets chaos_on. */
     struct skein_chaos chaos;
     struct skein_chaos chaos_others;
     bool chaos_on;
@@ -192,7 +193,8 @@ struct sim_world {
     /* Called when a durable write of @host was submitted that will take @latency_ns; may be NULL.
      */
     void (*on_write)(struct sim_host *host, uint64_t latency_ns);
-    /* May change what any disk says of its space, and returns the result. May be NULL. */
+    /* A hook for every query of a disk's free space. It may change @space, and returns the query's
+     * result. May be NULL. */
     int (*on_space)(const char *path, struct backend_space *space, int result);
 };
 
@@ -212,12 +214,12 @@ void sim_host_start(struct sim_host *host);
 void sim_host_crash(struct sim_host *host, bool power_loss);
 /* sim_host_exit - the process ends as by exit: nothing is unwound, and on_exit gets @result. */
 void sim_host_exit(struct sim_host *host, int result);
-/* sim_host_run_shards - what skein_runtime_run does, for a fiber of a host that was started without
- * a runtime. **Returns** the result of @main_fn. */
+/* sim_host_run_shards - run @main_fn on @count shards, as skein_runtime_run does. Call it from a
+ * fiber of a host that was started without a runtime. **Returns** the result of @main_fn. */
 int sim_host_run_shards(struct sim_host *host, unsigned count, int (*main_fn)(void *arg),
                         void *arg);
-/* sim_host_block - the running code takes @ns without suspending. Its clocks run ahead of the
- * world's, and what it does next takes effect only once the world has caught up. */
+/* sim_host_block - simulate that the running code blocks for @ns without suspending. The host's
+ * clocks jump ahead of the world's, and its next ops begin only once the world has caught up. */
 void sim_host_block(struct sim_host *host, uint64_t ns);
 /* sim_host_wake - each shard gets a turn now. */
 void sim_host_wake(struct sim_host *host);

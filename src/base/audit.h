@@ -17,23 +17,23 @@
 enum audit_kind {
     AUDIT_BEGIN,    /* a request has reached a replica, or the routing of partitions */
     AUDIT_ANSWER,   /* a replica has answered it from its own state */
-    AUDIT_PASS_ON,  /* it has ended with a reply that came from elsewhere */
-    AUDIT_REFUSAL,  /* it has ended with an error that says "not applied" */
-    AUDIT_DOUBT,    /* it has ended with any other error */
-    AUDIT_OFFER,    /* a write in a session begins, and may follow its key through splits */
-    AUDIT_WITHDRAW, /* its caller is told that it was not applied */
+    AUDIT_PASS_ON,  /* a request has ended with a reply from another replica */
+    AUDIT_REFUSAL,  /* a request has ended with an error that says "not applied" */
+    AUDIT_DOUBT,    /* a request has ended with any other error */
+    AUDIT_OFFER,    /* a write in a session begins; it may try several partitions */
+    AUDIT_WITHDRAW, /* that write's caller is told that it was not applied */
     AUDIT_STEP,     /* a replica takes a Raft message */
     AUDIT_APPLY,    /* it has applied an entry */
     AUDIT_EXECUTE,  /* its machine has executed a write */
     AUDIT_PREPARE,  /* a coordinator sends the final LOCKs of an attempt */
     AUDIT_COMMIT,   /* a replica has committed a transaction's record */
     AUDIT_ABORT,    /* it has dropped a record that was not committed */
-    AUDIT_RETRY,    /* a coordinator takes an attempt for not applied, and makes another */
+    AUDIT_RETRY,    /* a coordinator concludes that an attempt was not applied, and retries */
     AUDIT_SHORTCUT, /* a machine has answered a write without executing it */
 
     AUDIT_NUMBERED, /* a replica has executed a numbered write (replica/outcome.h) */
-    AUDIT_VOID,     /* its origin has learned that it will never be applied */
-    AUDIT_RECOVER,  /* its origin has got its reply by an inquiry */
+    AUDIT_VOID,     /* a numbered write's sender has learned that it will never be applied */
+    AUDIT_RECOVER,  /* a numbered write's sender has recovered the lost reply by an inquiry */
 
     AUDIT_DAMAGE,     /* a replica finds that its directory is damaged */
     AUDIT_QUARANTINE, /* it gives that directory up */
@@ -43,8 +43,8 @@ enum audit_promise {
     AUDIT_WRITE,
     AUDIT_CONFIRMED, /* a majority confirms the leader after the read has begun */
     AUDIT_LEASED,
-    AUDIT_BOUNDED,    /* by stale_ns */
-    AUDIT_UNCONFIRMED /* it is current unless the leader is deposed */
+    AUDIT_BOUNDED,    /* the read may be stale by at most stale_ns */
+    AUDIT_UNCONFIRMED /* the read is current unless the leader has been deposed */
 };
 
 struct audit_replica {
@@ -58,11 +58,11 @@ struct audit_replica {
 };
 
 struct audit_request {
-    const void *address; /* identifies it from its beginning to its end */
+    const void *address; /* identifies the request from its beginning to its end */
     enum audit_promise promise;
     uint64_t stale_ns, session, sequence;
-    uint64_t command, reply; /* hashes; the command is without its session's head */
-    uint64_t number;         /* a hash of its origin and its number; 0 if it has none */
+    uint64_t command, reply; /* hashes; that of the command leaves out its session header */
+    uint64_t number;         /* a hash of the write's sender and number; 0 if it has no number */
     uint32_t group, generation;
     bool is_routed;   /* it is a call to a partition, which may make several requests */
     bool is_original; /* no other replica has forwarded it */
@@ -75,14 +75,16 @@ struct audit_event {
     enum audit_kind kind;
     struct audit_replica replica;
     struct audit_request request;
-    uint32_t ordinal; /* of an executed command in its entry */
+    uint32_t ordinal; /* the position of an executed command in its entry */
     bool is_heartbeat;
     struct {
         uint64_t id, time_ms;
         uint64_t record; /* its number in `partition` */
         uint32_t partition;
     } txn;
-    const void *shortcut; /* what only the machine's own oracle understands */
+    /* For AUDIT_SHORTCUT: the write that was not executed, in a form that only the state machine's
+     * own checker in the simulator understands. */
+    const void *shortcut;
 };
 
 /* Set only by the simulator. It returns whether the reply is to be dropped, as if it were lost. */

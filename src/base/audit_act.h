@@ -7,16 +7,17 @@
 #include <stdint.h>
 
 /*
- * The steps that a safety rule governs (docs/design/0106-safety-rules.md). A node reports such an
- * act when it takes it, and the simulator of the store then inspects the node
- * (kv/sim/rules/rules.h). Report the act itself, and not the test that allows it, so that the
- * report outlives a mistake in that test. Outside a simulation each report is one branch that is
- * never taken.
+ * Reports of "acts", which are the steps that a safety rule governs
+ * (docs/design/0106-safety-rules.md). A node reports each act as it performs it, and the simulator
+ * of the store then checks the rule (kv/sim/rules/rules.h). Put the report at the act itself, and
+ * not at the condition that guards it, so that the act is reported even if that condition is wrong.
+ * Outside a simulation each report is one branch that is never taken.
  */
 
 struct replica;
 
-/* Each comment names the subject and the number, if the act has them. */
+/* Each comment says what `subject` points to and what `number` means in struct audit_act, if the
+ * act uses them. "It" is the replica that acts. */
 enum audit_act_kind {
     AUDIT_ACT_NONE,
 
@@ -37,9 +38,12 @@ enum audit_act_kind {
     AUDIT_ACT_BYPASSES, /* the order_origin of a write that will carry no stamp */
     AUDIT_ACT_VOIDS,    /* it declares a write void that was sent after the index `number` */
 
-    /* Its state counts as current at the audit_moment `number`. The subject is a text: for what. */
+    /* The replica claims that its state is current as of `number`, a time from audit_moment. The
+     * subject is a text that names what relies on the claim, such as "a backup". */
     AUDIT_ACT_VOUCHES,
-    AUDIT_ACT_RETIRES,    /* a partition whose replica is deleted, and the moment of the question */
+    /* A node deletes its replica of the partition `subject`. `number` is the audit_moment at which
+     * it asked whether it may do so. */
+    AUDIT_ACT_RETIRES,
     AUDIT_ACT_SUBSCRIBES, /* a kv_follower, whose filter needs the version `number` everywhere */
     AUDIT_ACT_READS_FEED, /* its feed counts as complete after the index `number` */
 
@@ -49,7 +53,7 @@ enum audit_act_kind {
     AUDIT_ACT_ABORTS,   /* a txn_request */
     AUDIT_ACT_FORGETS,  /* a txn_record */
     AUDIT_ACT_DECIDES,  /* a txn, whose coordinator sends COMMIT */
-    AUDIT_ACT_RELEASED, /* a txn, whose reads count because it has held its locks */
+    AUDIT_ACT_RELEASED, /* a txn that held its locks to the end, so its reads are valid */
 
     AUDIT_ACT_TELLS_TIME,  /* the log time `number` */
     AUDIT_ACT_SUSPECTS,    /* it finds a peer silent after `number` % of an election timeout */
@@ -71,7 +75,8 @@ __attribute__((cold)) uint64_t audit_act_emit(enum audit_act_kind kind,
                                               const struct replica *replica, const void *subject,
                                               uint64_t number);
 
-/* audit_act_if, audit_act - outside a simulation, no argument is evaluated. */
+/* audit_act_if, audit_act - report an act to the simulator. Outside a simulation, they evaluate
+ * none of their arguments. */
 #define audit_act_if(condition, kind, replica, subject, number)           \
     do {                                                                  \
         if (__builtin_expect(audit_act_hook != NULL, 0) && (condition))   \
@@ -79,7 +84,8 @@ __attribute__((cold)) uint64_t audit_act_emit(enum audit_act_kind kind,
     } while (0)
 #define audit_act(kind, replica, subject, number) audit_act_if(1, kind, replica, subject, number)
 
-/* audit_moment - the present, for a later act to refer to. It is 0 outside a simulation. */
+/* audit_moment - the simulator's current time, which a later act can pass as its number. It is 0
+ * outside a simulation. */
 static inline uint64_t
 audit_moment(void)
 {

@@ -173,11 +173,10 @@ note_round(struct link_flow *flow, const struct link_piece *piece, uint64_t roun
     keep_least(&window->round_ns_min, round_ns);
     keep_least(&flow->epoch_round_ns_min, round_ns);
     uint64_t aim_ns = window->round_ns_min + amount_max(TARGET_NS, window->round_ns_min / 2);
-    /*
-     * Raise the window's lower limit to a quarter of what the link has carried within the target
-     * time, because so few bytes cannot cause a queue. Without this limit, a busy receiver would be
-     * starved, since it replies late however little it gets.
-     */
+    /* After a round trip within the target, raise the window's lower limit to a quarter of the
+     * bytes that were in flight, because so few bytes cannot cause a queue. Without this limit, the
+     * window for a busy receiver would keep shrinking, since it replies late however little it
+     * gets. */
     if (round_ns < aim_ns)
         window->bytes_min =
             amount_max(window->bytes_min, amount_min(piece->flight_bytes, piece->window_bytes) / 4);

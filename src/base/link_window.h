@@ -23,7 +23,8 @@ struct link_window {
     uint64_t round_ns_min; /* the fastest round trip so far, or 0 before the first */
 };
 
-/* link_window_of - a window that begins at @bytes_min, which should fill a local network. */
+/* link_window_of - create a window that starts at @bytes_min. Choose @bytes_min large enough to
+ * keep a local network busy. */
 struct link_window link_window_of(uint64_t bytes_min, uint64_t bytes_max);
 
 /* link_window_note - adjust the window after a batch of @bytes was answered in @round_ns. */

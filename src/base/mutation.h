@@ -39,7 +39,7 @@ enum mutation {
     MUTATION_LAGGING_FOLLOWER_ANSWERS,
     MUTATION_DEDUPE_FORGOTTEN, /* a write that is forwarded twice is executed twice */
     MUTATION_FORWARD_RESENT,   /* a write of unknown outcome is forwarded again */
-    /* the refusal of an earlier attempt is taken for that of the latest */
+    /* a late refusal of an earlier attempt is mistaken for a refusal of the latest attempt */
     MUTATION_LATE_REFUSAL_COUNTS,
     MUTATION_ABANDONED_OVERTAKES, /* a leader appends an abandoned write after later ones */
     MUTATION_CARRY_FORGOTTEN,     /* term and vote are not carried into a new segment */
@@ -60,7 +60,9 @@ enum mutation {
     MUTATION_REPLY_OF_OLD_TERM,  /* a response from an earlier term counts in this one */
     MUTATION_REPLY_OF_OLD_ROUND, /* any heartbeat response confirms all waiting reads */
     MUTATION_VOTE_FOR_LONGER,    /* a longer log wins a vote, whatever its last term is */
-    MUTATION_REPLACED_WRITE_COUNTS, /* a completed write makes its replacement count as durable */
+    /* when a disk write from an earlier term completes, the entries that have replaced it count as
+     * durable */
+    MUTATION_REPLACED_WRITE_COUNTS,
     MUTATION_VOTE_DURING_REPAIR, /* a node votes by its damaged log, not by what it had acknowledged
                                   */
     MUTATION_WATCH_UNCHECKED,    /* a transaction is applied although a watched key has changed */
@@ -77,7 +79,7 @@ enum mutation {
     MUTATION_SPLIT_KEEPS_REMOVED,   /* a split's deltas lack the removed rows */
     MUTATION_SPLIT_FIRST_CHILD,     /* a split commits once one of its children has the fence */
     MUTATION_SPLIT_DROPS_LOCKS,     /* the fence of a split releases all locks */
-    MUTATION_FREEZE_WITHOUT_FLOOR,  /* FREEZE raises no floor */
+    MUTATION_FREEZE_WITHOUT_FLOOR,  /* FREEZE does not raise the floor that refuses late locks */
     MUTATION_COMMIT_OF_LATE_LOCK,   /* COMMIT applies a record that a late LOCK has made */
     MUTATION_COMMIT_OF_FROZEN,      /* a coordinator commits a frozen record */
     MUTATION_BACKUP_WITHOUT_LOCKS,  /* a backup is accepted although recovery released its locks */
@@ -89,7 +91,9 @@ enum mutation {
     MUTATION_ACK_OF_LAST_INDEX,     /* a follower acknowledges its whole log, not what matched */
     MUTATION_FAILOVER_BREAKS_LEASE, /* a closed connection ends a voter's promise to its leader */
     MUTATION_SILENCE_IS_PROOF,      /* one follower that finds its leader silent takes over */
-    MUTATION_UNDO_LATE_IS_LOST,     /* undo treats a recovered partition's late part as lost */
+    /* undo treats a transaction's part as lost if a recovered partition applies it after the target
+     * time */
+    MUTATION_UNDO_LATE_IS_LOST,
     MUTATION_SHIP_UPLOAD_UNCHECKED, /* the cursor moves past a piece whose upload has failed */
     MUTATION_SHIP_EXPIRES_NEEDED,   /* the backup needed for the oldest retained time is removed */
 
@@ -99,14 +103,21 @@ enum mutation {
 
     /* a restarted voter forgets the promise that a lease relies on */
     MUTATION_RESTART_BREAKS_PROMISE,
-    MUTATION_SNAPSHOT_REPLACES_HELD, /* a snapshot of an entry in the log replaces that log */
-    MUTATION_UNDO_FORGETS_BASE,      /* undo does not complete what a base has committed */
-    /* undo does not complete what a recovered partition's base has forgotten */
+    /* a snapshot replaces the log although the log already has the snapshot's last entry */
+    MUTATION_SNAPSHOT_REPLACES_HELD,
+    /* undo does not complete a transaction that is already committed in a base (a state from which
+     * the history is replayed) */
+    MUTATION_UNDO_FORGETS_BASE,
+    /* undo does not complete a transaction whose record is already gone from the base of a
+     * recovered partition */
     MUTATION_UNDO_DOUBTS_RECOVERED,
-    MUTATION_GUARD_IGNORES_STOPS, /* a change of members counts on a reserved node */
+    /* a membership change relies on a node that is reserved for a stop */
+    MUTATION_GUARD_IGNORES_STOPS,
 
-    MUTATION_OUTCOME_UNFENCED,       /* an inquiry does not shut out the write that it asks about */
-    MUTATION_OUTCOME_MISSED_IS_VOID, /* a replica vouches for entries that it has not executed */
+    /* a write can still be applied after an inquiry about its outcome */
+    MUTATION_OUTCOME_UNFENCED,
+    /* a replica declares a write void although it has not executed all entries that may hold it */
+    MUTATION_OUTCOME_MISSED_IS_VOID,
     MUTATION_OUTCOME_DROPPED_IS_VOID,   /* a write whose record was dropped counts as void */
     MUTATION_OUTCOME_OF_SKIPPED,        /* a write that was skipped for a lock counts as applied */
     MUTATION_OUTCOME_SCRIPT_UNNUMBERED, /* an entry with a script lacks the numbers of its writes */

@@ -78,7 +78,8 @@ user_role(struct table *registry, const char *prefix, const char *name, unsigned
     return role;
 }
 
-/* A record that cannot be read grants nothing. */
+/* Looks up the access record named @prefix followed by @text. A record that cannot be decoded is
+ * returned without a role. */
 static int
 find(struct table *registry, const char *prefix, const char *text, struct access_record *out_record)
 {

@@ -40,8 +40,8 @@
 #define ACCESS_USER_ON 1u
 #define ACCESS_USER_NOPASS 2u
 
-/* The value of each of the first three kinds of record. Fields that a kind does not need are zero.
- */
+/* The value of an "anonymous", "key/" or "token/" record. Fields that a record does not need are
+ * zero. */
 struct access_record {
     enum skein_role role;
     uint64_t id, created_s, expiry_s;
@@ -85,7 +85,8 @@ int access_token_check(struct access_view view, const char *token, size_t count,
 enum skein_role access_token_role(struct access_view view, uint64_t id);
 enum skein_role access_key_role(struct access_view view, const struct skein_public_key *key,
                                 enum skein_role ungranted);
-/* access_token_has_user - whether the rules of a user replace the role of that token. */
+/* access_token_has_user - whether the token has a user "token:NAME", whose rules then replace the
+ * token's role. */
 bool access_token_has_user(struct access_view view, uint64_t id);
 /*
  * access_user_of - write the name of the user whose rules would apply to the token, or to @key if
@@ -105,7 +106,8 @@ bool access_key_is_limited(struct access_view view, const struct skein_public_ke
  * the rules of the user "default", or of the user that the client's certificate names.
  */
 bool access_limits_anybody(struct access_view view);
-/* access_anonymous_role - **Returns** false while the node has no registry. */
+/* access_anonymous_role - get the role of a client without credentials, as limited by the user
+ * "default". **Returns** false while the node has no registry. */
 bool access_anonymous_role(struct access_view view, enum skein_role *out_role);
 /*
  * access_view_anonymous_role - return the role that set-anonymous has set, without the limits of

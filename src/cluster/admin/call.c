@@ -21,10 +21,8 @@ admin_subject_of(const struct skein_admin *admin)
                                   admin->group_count, admin->options.loopback_peers_only};
 }
 
-/*
- * A subject with a single Raft group uses its own replica, which need not be the node's first
- * group, because a port may serve just one of several groups.
- */
+/* If the subject has a single Raft group, return its replica directly. That replica need not be the
+ * node's group 0, because a port may serve just one of the node's Raft groups. */
 struct replica *
 admin_subject_group(const struct admin_subject *subject, uint32_t group)
 {
@@ -229,13 +227,13 @@ refuse(struct admin_call *call, int rc)
 {
     const struct admin_caller *caller = &call->caller;
     const char *needed = skein_role_name(call->operation->role);
-    /* A password that a witness does not know may be right in the cluster. The attempt still counts
-     * as a failed login. */
+    /* A witness stores no users, so a password that it rejects may be valid on other nodes. The
+     * client is then sent to another node, but the attempt still counts as a failed login. */
     bool may_be_right = rc == -SKEIN_EINVALID && caller->kind == ADMIN_BY_PASSWORD &&
                         (call->admin->options.anonymous_role != SKEIN_ROLE_NONE ||
                          (caller->user[0] && strcmp(caller->user, ACCESS_DEFAULT_USER) != 0));
-    /* A witness accepts no token, and does not know the anonymous role until a leader has reported
-     * it. */
+    /* A witness also cannot judge an anonymous caller until a leader has reported the anonymous
+     * role. It can never judge a token, for which @rc is -SKEIN_EAGAIN. */
     struct skein_admin *admin = call->admin;
     bool is_untold = admin->replica && caller->kind == ADMIN_ANYBODY &&
                      call->operation->role > SKEIN_ROLE_MONITOR &&
@@ -314,9 +312,9 @@ admin_authorize(struct admin_call *call)
     struct skein_admin *admin = call->admin;
     struct admin_caller *caller = &call->caller;
     int rc = identify(admin, caller);
-    /* A service's calls are first authorized as stale, because a service, unlike the store, has no
-     * other way to reach its data. Whether the caller wants stale data is known only once the
-     * arguments are read, so admin_run may have to confirm the role. */
+    /* On a service other than the store, first authorize the call as if it had passed "stale",
+     * because without a majority there is no other way to reach that service's data. The arguments
+     * have not been read yet. If they lack "stale", admin_run authorizes the call again. */
     call->is_stale |= !admin->insight.store && !call->needs_majority && admin_may_be_stale(call);
     enum skein_role needed = role_needed(call);
     bool allowed = rc == 0 && caller->role >= needed;
@@ -330,7 +328,8 @@ admin_authorize(struct admin_call *call)
         rc != -SKEIN_EINVALID) {
         rc = -SKEIN_EAGAIN;
     } else if (call->is_stale && admin->replica && !root_access_view(admin->root).registry) {
-        /* This node cannot check roles, but could still fetch data from other nodes. */
+        /* Refuse the call, because this node cannot check roles without a registry, and the call
+         * could still fetch data from other nodes. */
         rc = -SKEIN_EAGAIN;
     } else if ((may_be_new || privileged) && !has_nobody_to_ask(call)) {
         bool must_confirm =

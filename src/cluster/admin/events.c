@@ -156,7 +156,8 @@ next_note(const struct reader *reader, struct table *registry, struct registry_n
     return out_note->number != 0;
 }
 
-/* Advances by one event, and returns it whether or not it is wanted. */
+/* Returns the next local or journal event, whichever is older, without filtering by type or
+ * node. */
 static json_t *
 step(struct reader *reader, struct table *registry)
 {

@@ -49,8 +49,8 @@ update_idle(struct footprint *footprint, uint64_t now_ns)
     footprint->looked_cpu_ns = cpu_ns;
     bool was_idle = footprint->is_idle;
     footprint->is_idle = now_ns - footprint->busy_ns >= IDLE_AFTER_NS;
-    /* This is repeated while the process is idle, because a growing heap turns huge pages on
-     * again. */
+    /* Turn huge pages off while the process is idle, and on again afterwards. The call is repeated
+     * while idle, because a growing heap turns them back on. */
     if (was_idle || footprint->is_idle)
         mem_set_idle(footprint->is_idle);
 }

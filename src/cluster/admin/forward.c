@@ -125,7 +125,8 @@ struct served {
     struct skein_waitq done;
 };
 
-/* A SKEIN command acts on the node that runs it, so a change of members must reach the leader. */
+/* Whether the call must be refused because another node leads. A SKEIN command is not passed on
+ * from the member that runs it, so a command such as a change of members must run on the leader. */
 static bool
 needs_leader(const struct admin_call *call)
 {

@@ -172,9 +172,10 @@ struct admin_call {
     struct bytes value; /* borrowed; with ADMIN_TAKES_BYTES */
     uint64_t deadline_ns;
     bool wants_openmetrics;
-    bool client_left;    /* ends admin_follow */
-    bool is_forwarded;   /* another member has forwarded the call, so it is not forwarded again */
-    bool is_command;     /* the call used the operation's own SKEIN syntax; implies is_forwarded */
+    bool client_left;  /* ends admin_follow */
+    bool is_forwarded; /* another member has forwarded the call, so it is not forwarded again */
+    /* the call is a SKEIN command other than SKEIN API; implies is_forwarded */
+    bool is_command;
     bool needs_majority; /* the arguments lack "stale", so a majority must confirm the role */
     bool is_stale;       /* this node's copy of the roles may be used without a majority */
 
@@ -237,11 +238,10 @@ const char *admin_caller_user(const struct admin_call *call, char out[2 * ACCESS
 /* admin_rules_allow - check an accepted call against the rules of the caller's user. If they deny
  * it, set the result and return false. */
 bool admin_rules_allow(struct admin_call *call);
-/*
- * admin_anonymous_role_without_rules - return the anonymous role for a node that stores no users,
- * such as a witness. That role allows nothing that the rules of the user "default" deny. If rules
- * may apply to a client's certificate, the role allows no changes.
- */
+/* admin_anonymous_role_without_rules - return the anonymous role to report to nodes that cannot
+ * check users' rules, such as witnesses. The role is lowered until it allows nothing that the rules
+ * of the user "default" deny. If rules may apply to a client's certificate, it allows no
+ * changes. */
 enum skein_role admin_anonymous_role_without_rules(struct skein_admin *admin);
 
 /* ---- audit.c ---- */
@@ -256,7 +256,8 @@ void admin_audit_call(const struct admin_call *call);
 /* admin_audit_enqueue - replicate @record in the background. **Ownership**: takes it. */
 void admin_audit_enqueue(struct skein_admin *admin, json_t *record);
 void admin_audit_main(void *admin);
-/* admin_journal - apply @update with @event as its note. **Ownership**: takes @event. */
+/* admin_journal - apply @update to the registry, and add @event to the update's journal.
+ * **Ownership**: takes @event. */
 int admin_journal(struct skein_admin *admin, struct registry_update *update, json_t *event,
                   uint64_t deadline_ns) SKEIN_MUST_CHECK;
 
@@ -304,8 +305,8 @@ void admin_peers_main(void *admin);
 void admin_peers_deinit(struct admin_peers *peers);
 /* admin_broadcast - send {@kind: @value} to the other members. */
 void admin_broadcast(struct skein_admin *admin, const char *kind, json_t *value);
-/* admin_send_report - broadcast @report. While the members are quiet, an unchanged report is
- * repeated only occasionally. */
+/* admin_send_report - broadcast @report. If all members use long keep-alive intervals, an unchanged
+ * report is repeated only occasionally. */
 void admin_send_report(struct skein_admin *admin, json_t *report);
 /* admin_rebroadcast - take a data node's broadcast, and send it on to the other members. */
 void admin_rebroadcast(struct skein_admin *admin, uint32_t node, json_t *message);
@@ -374,7 +375,8 @@ bool admin_has_discovery(const struct skein_admin *admin);
 
 /* ---- op_settings.c ---- */
 
-/* Options that should be equal on all nodes. The first few matter only with leases. */
+/* Options that should be equal on all nodes. The first ADMIN_UNIFORM_LEASE_COUNT of them matter
+ * only with lease reads. */
 #define ADMIN_UNIFORM_COUNT 7
 #define ADMIN_UNIFORM_LEASE_COUNT 3
 extern const char *const admin_uniform_options[ADMIN_UNIFORM_COUNT];

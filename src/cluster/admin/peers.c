@@ -17,11 +17,9 @@
 
 #define INBOX_COUNT_MAX 1024
 #define PAUSE_NS (50 * MS_NS)
-/*
- * A member whose keep-alive interval exceeds a second repeats an unchanged report only once in this
- * many such intervals. The repetition only updates the figures that drift, since the member's
- * status messages already show that it is up.
- */
+/* If a member's keep-alive interval exceeds a second, it repeats an unchanged report only once
+ * every REPEAT_KEEP_ALIVES intervals. That is enough, because its status messages already show that
+ * it is up, and the repetition only updates figures that drift, such as its memory use. */
 #define REPEAT_KEEP_ALIVES 4u
 #define STARTING_SECONDS 10
 
@@ -184,8 +182,8 @@ admin_keep_report(struct skein_admin *admin, uint32_t node, json_t *report)
     for (size_t i = 1; i < BASE_COUNT_OF(peers->reports) && slot->node != node; i++)
         if (peers->reports[i].node == node || peers->reports[i].received_ns < slot->received_ns)
             slot = &peers->reports[i];
-    /* The clocks are compared on arrival, so the transit time makes the sender's clock seem
-     * slow. */
+    /* Record how far the sender's clock is ahead of this node's. The report's transit time is not
+     * subtracted, so the sender's clock seems slow by that much. */
     int64_t wall_ms = admin_integer(report, "wall_ms");
     json_object_del(report, "clock_ahead_ms");
     json_object_del(report, "advanced_seconds");
@@ -333,8 +331,9 @@ admin_ask_leader(struct admin_call *call, const char *operation, json_t *args)
 
 /* ---- receiving ---- */
 
-/* Whether this node emits the election event itself. A node with a replica of the partition
- * observes its elections directly, and so keeps them in order with its leader.lost events. */
+/* Whether @event is an election in a partition of which this node has a replica. The caller drops
+ * such an event, because this node observes the election itself, and so emits it in the right order
+ * with its own leader.lost events. */
 static bool
 is_observed_here(const struct skein_admin *admin, json_t *event)
 {

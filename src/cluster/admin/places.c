@@ -110,7 +110,7 @@ write_record(struct admin_call *call, struct record_name name, const json_t *rec
     else if (value.count <= REGISTRY_VALUE_BYTES_MAX)
         rc = root_access_update(call->admin->root, &update, call->deadline_ns);
     wire_writer_deinit(&value);
-    if (rc >= 0 || rc == -SKEIN_ENOTFOUND) /* so that a removal can be repeated */
+    if (rc >= 0 || rc == -SKEIN_ENOTFOUND) /* removing an absent record succeeds */
         return true;
     if (rc == -SKEIN_EAGAIN)
         admin_fail(call, 409, "refused",
@@ -174,9 +174,8 @@ forget(struct admin_call *call, const char *place)
         }
         json_decref(all);
     }
-    /*
-     * Remove the record even if this node has not seen it, because it may have just been written.
-     */
+    /* Also remove the shipping record if the loop has not found it, because it may be too new for
+     * this node's copy of the registry. */
     return is_done && write_record(call, name_of(SHIPPING, place), NULL, is_first);
 }
 
@@ -186,10 +185,8 @@ next_progress(const json_t *old, const json_t *args, const char *timeline)
     json_int_t until_ms = count_of(args, "until_ms");
     bool has_gap = count_of(args, "gap_from_ms") > 0, has_place = admin_text(args, "place")[0];
     json_int_t gap_until_ms = has_gap ? until_ms : count_of(old, "gap_until_ms");
-    /*
-     * Keep the recorded progress if the report has none, or if it is about a gap in the
-     * destination. A shipper may report such a gap long after the gap has ended.
-     */
+    /* Keep the stored until_ms if the report has none, or if it reports a gap in a named
+     * destination. until_ms is then the end of the gap, which may be long ago. */
     if (until_ms == 0 || (has_gap && has_place && old))
         until_ms = old ? count_of(old, "until_ms") : now_ms();
     json_t *record =
@@ -240,7 +237,8 @@ admin_record_shipping(struct admin_call *call)
     }
     if (!check_timeline(call, timeline))
         return;
-    /* A record without a destination was written by this same shipper under version 0.5.0. */
+    /* Version 0.5.0 stored this shipper's record without a destination. If such a record exists,
+     * continue from it, and remove it below. */
     json_t *unnamed = place[0] ? read_record(call->admin, SHIPPING, "") : NULL;
     json_t *old = read_record(call->admin, SHIPPING, place);
     json_t *record = next_progress(old ? old : unnamed, call->args, timeline);
@@ -278,10 +276,9 @@ admin_record_inventory(struct admin_call *call)
         old_from_ms = count_of(old, "from_ms");
         shrunk_ms = count_of(old, "shrunk_ms");
     }
-    /*
-     * Record that the destination has lost its oldest files. It still looks complete by itself, and
-     * only the cluster remembers that it held more.
-     */
+    /* If the destination's history now begins later than before, and expiry does not explain that,
+     * record that its oldest files were lost. Only the cluster can notice this, because the
+     * remaining files look complete. */
     if (old_from_ms > 0 &&
         (from_ms == 0 || (from_ms > old_from_ms && from_ms > count_of(args, "expired_ms"))))
         shrunk_ms = now_ms();
@@ -391,7 +388,8 @@ json_t *
 admin_places(const struct skein_admin *admin)
 {
     json_t *list = read_records(admin, SHIPPING);
-    /* During an upgrade, a shipper that reaches a node of version 0.5.0 names no place. */
+    /* During an upgrade, a shipper that reaches a node of version 0.5.0 reports without naming its
+     * destination. If that record shows more progress, it counts for every destination. */
     json_t *unnamed = read_record(admin, SHIPPING, "");
     for (size_t i = 0; i < json_array_size(list); i++) {
         const json_t *progress = admin_json_at(list, i);

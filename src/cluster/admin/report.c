@@ -98,7 +98,8 @@ quantile_us(const uint64_t below[LIMIT_COUNT], uint64_t count, double quantile)
     return (int64_t)((low_ns + share * ((double)limit_ns(i) - low_ns)) / 1000 + 0.5);
 }
 
-/* The histograms count from the start, so the last second is the difference of two readings. */
+/* Adds the latency percentiles since the last report. The histograms are cumulative, so the
+ * previous reading is subtracted. */
 static void
 add_latencies(json_t *report, struct admin_meter *meter, const struct skein_admin_usage *usage)
 {
@@ -178,7 +179,7 @@ measure_resources(void *arg)
         resources->anonymous_bytes =
             (uint64_t)(resources->memory_bytes - strtoll(shared, NULL, 10) * page_bytes);
     }
-    if (stand_in) /* fix these two figures as well, because they change from run to run */
+    if (stand_in) /* in a simulation, use constants, because these figures vary between runs */
         resources->anonymous_bytes = (uint64_t)(resources->memory_bytes = SIMULATED_BYTES);
     resources->table_bytes = table_memory().used_bytes;
     resources->gap_bytes = table_memory().free_bytes;
@@ -232,8 +233,8 @@ measure_replaced(void *resources)
     return (int64_t)replaced_bytes(((const struct admin_resources *)resources)->data_dir);
 }
 
-/* Stops measuring once no replaced files are left, because new ones appear only while the node is
- * stopped. */
+/* Measures the files that a restore or a recovery has set aside. It stops permanently once none are
+ * left, because new ones appear only while the node is stopped. */
 static void
 update_replaced(struct admin_meter *meter)
 {
@@ -279,7 +280,8 @@ update_resources(const struct skein_admin *admin, struct admin_meter *meter)
         (void)!skein_wait(&meter->measured, skein_deadline_in(MEASURE_NS));
 }
 
-/* The entries that each follower lacks, over the Raft groups that this node leads. */
+/* Returns how many committed entries each member lacks, summed over the Raft groups that this node
+ * leads. */
 static json_t *
 lag_of_followers(struct skein_admin *admin)
 {
@@ -339,10 +341,8 @@ add_connections(json_t *report, struct skein_admin *admin)
         json_object_set_new(report, "zone", admin_json_format("%s", zone));
 }
 
-/*
- * The lack of a leader is not reported here, because it is the cluster's problem and not this
- * node's.
- */
+/* Adds this node's own problems to its report. The lack of a leader is left out, because it is a
+ * problem of the whole cluster. */
 static void
 add_troubles(json_t *report, struct skein_admin *admin, struct admin_meter *meter)
 {

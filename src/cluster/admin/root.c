@@ -133,10 +133,9 @@ fetch(struct root_access *root, bool waits, uint64_t deadline_ns)
     uint64_t version = wire_get_u64(&in), log_time_ms = wire_get_u64(&in);
     if (rc == 0 && in.failed)
         rc = -SKEIN_EPROTO;
-    /*
-     * Accept a lower version too, because it means that the root was recovered. Ignore it only if
-     * another request has brought a newer copy meanwhile.
-     */
+    /* Install the reply's records if their version has changed. Even a lower version is accepted,
+     * because it means that the root was recovered, unless another request has installed a newer
+     * copy meanwhile. */
     if (rc == 0 && version != known &&
         (root->copied_version == known || version > root->copied_version)) {
         if (root_access_set_copy(root, bytes_borrow(in.at, wire_left(&in))))
@@ -275,7 +274,9 @@ registry_version(const struct replica *replica)
     return registry ? registry_positions(registry).last : NO_VERSION;
 }
 
-/* A long poll sleeps at least once, so that a busy audit log does not keep data nodes fetching. */
+/* Sends a data node the registry's records, if they have changed. A long poll sleeps at least once
+ * even then, because every audit record changes the version, and data nodes would otherwise fetch
+ * without a pause. */
 static int
 serve_records(struct replica *replica, struct wire_reader *in, struct wire_writer *reply,
               uint64_t deadline_ns)

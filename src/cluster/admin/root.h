@@ -37,10 +37,10 @@ struct root_access {
     struct history_keeper *history;     /* the node's; may be NULL */
     root_manage_fn *manage;             /* NULL unless the management API is open */
     void *manage_arg;
-    uint16_t swap_edition; /* the machine's edition from which members know REGISTRY_SWAP */
+    uint16_t swap_edition; /* the first state machine edition that allows REGISTRY_SWAP */
 
-    /* A member gets a copy of the records only from root_access_set_copy, and uses it until it has
-     * caught up. */
+    /* A copy of the registry's records. A data node always uses it. A member has a copy only after
+     * root_access_set_copy, and uses it until its own registry has caught up. */
     struct access_view copy;
     uint64_t copy_count;        /* how often the copy has been replaced */
     uint64_t copied_version;    /* the version of the registry that was copied */
@@ -69,7 +69,8 @@ uint64_t root_access_version(const struct root_access *root);
  */
 bool root_access_set_copy(struct root_access *root, struct bytes records);
 bool root_access_is_members_key(const struct root_access *root, const struct skein_public_key *key);
-/* root_access_key_role - a member's key is an admin unless a grant says otherwise. */
+/* root_access_key_role - return the role of @key. A member's key has the admin role unless a grant
+ * gives it another. */
 enum skein_role root_access_key_role(const struct root_access *root,
                                      const struct skein_public_key *key);
 

@@ -29,7 +29,8 @@ struct watched_members {
 struct admin_watch {
     struct control_figures *groups;
     struct watched_members members;
-    /* Until the node has caught up, membership changes come from replaying the log. */
+    /* Whether the node has caught up with the log. Until then, membership changes emit no events,
+     * because they are old changes that are being replayed. */
     bool caught_up;
     uint64_t last_note;
     json_t *settings;

@@ -258,8 +258,9 @@ on_direct(void *owner, const struct skein_public_key *from, struct bytes data)
         cluster->on_topic(cluster->topic_arg, (enum cluster_topic)data.data[0], body);
 }
 
-/* The limits of an exchange's timeout, which is twice the probe interval. An exchange takes four
- * round trips (TCP, TLS, admission and a question), and a probe interval is at least three. */
+/* The timeout for exchanging member lists with a node is two probe intervals, within these limits.
+ * That is enough, because an exchange takes four round trips (TCP, TLS, admission and the request),
+ * and a probe interval lasts at least three round trips. */
 #define EXCHANGE_NS_MIN (3 * SECOND_NS)
 #define EXCHANGE_NS_MAX (10 * SECOND_NS)
 

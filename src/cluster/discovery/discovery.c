@@ -298,7 +298,7 @@ run_round(struct discovery *discovery)
         struct contact *contact = &discovery->contacts.list[i];
         if (!is_member(contact) &&
             skein_spawn(&scope, "cluster-greet", greet, contact, SKEIN_STACK_LARGE) < 0)
-            break; /* until the next round */
+            break; /* the next round tries the remaining contacts */
     }
     skein_scope_join(&scope);
     discovery->has_looked |= discovery->is_complete;

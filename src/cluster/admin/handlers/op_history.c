@@ -154,7 +154,9 @@ admin_read_history(struct admin_call *call)
         request.action = HISTORY_READ;
     else if (json_object_get(call->args, "partition"))
         request.action = HISTORY_LEND;
-    else /* a data node cannot read the shippers' records, so surveys carry their progress */
+    else
+        /* A request for the list also tells the nodes how far the history is shipped, because a
+         * data node cannot read the shippers' records. */
         request.number = shipped_ms(call->admin);
     if (ask(call, &request, &call->bytes))
         call->content_type = "application/octet-stream";

@@ -159,7 +159,8 @@ change_members(struct admin_call *call, const char *action, json_t *nodes)
     json_t *args = json_pack("{s:s,s:o,s:b}", "action", action, "nodes", nodes, "force",
                              admin_is_true(call->args, "force"));
     bool removes = strcmp(action, "remove") == 0;
-    /* Other actions may have to wait for a node to start and to catch up. */
+    /* Wait until the call's deadline only for a removal or a demotion. Other actions are watched
+     * only briefly, because they may need a node to start and to catch up. */
     bool is_quick = removes || strcmp(action, "demote") == 0;
     for (bool again = false;; again = true) {
         uint32_t leader = admin_ask_leader(call, "change-members", args);
@@ -271,7 +272,8 @@ hand_over(struct admin_call *call, uint32_t heir, int partition_count)
         }
         begun += rc == 0;
     }
-    /* The client of a SKEIN command looks for the leader itself. */
+    /* If this node leads nothing, fail a SKEIN command with "not leader", because its client then
+     * looks for the leader itself. */
     if (begun + partition_count == 0 && call->is_command)
         admin_fail_with(call, -SKEIN_ENOTLEADER, why);
     else
@@ -319,17 +321,15 @@ static void
 move_leadership(struct admin_call *call, uint32_t node, bool leads)
 {
     const struct admin_subject *subject = &call->subject;
-    /* A member that has forwarded the call has already changed the map. The map is also left alone
-     * for SKEIN TRANSFER NODE if this node leads nothing, because the client then tries a
-     * leader. */
+    /* Decide whether this node changes the leaders in the partition map. It does not if another
+     * member has forwarded the call, because that member has already done so. Nor does it for SKEIN
+     * TRANSFER NODE if it leads nothing, because the client then tries a leader. */
     bool steers = !call->is_forwarded ||
                   (call->is_command && (!leads || admin_leads_any(subject, subject->node)));
     int count =
         steers ? partition_steer_leaders(subject->partitions, node, leads, call->deadline_ns) : 0;
-    /*
-     * Let the root's leader decide whether to refuse, because it knows better which members are
-     * down.
-     */
+    /* Ignore the map's refusal if @node is a member. The root's leader decides instead, because it
+     * knows better which members are down. */
     if (count == -SKEIN_EREFUSED && !is_data_node(subject, node))
         count = 0;
     if (count == -SKEIN_EREFUSED)

@@ -25,7 +25,7 @@ add_check(void *checks, const struct skein_health_result *result)
                                             admin_json_format("%s", result->detail)));
 }
 
-/* A check of our own, which fails if it has a @trouble. */
+/* Appends a built-in check to @checks. It passes, and this returns true, if @trouble is empty. */
 static bool
 check(json_t *checks, const char *name, enum skein_health_probe probe, const char *trouble)
 {
@@ -66,17 +66,20 @@ admin_disk_stall_ns(const struct skein_admin *admin)
     return longest_ns;
 }
 
-/* A data node is ready without the root, because its partitions serve without it. */
+/* Runs the liveness checks, and with @ready also the readiness checks. A data node's readiness does
+ * not depend on the root Raft group, because its partitions serve without the root. */
 static bool
 run_checks(struct skein_admin *admin, bool ready, bool walks_replicas, json_t *checks)
 {
     char why[512] = "";
-    if (admin->replica) /* a node whose partition has failed exits by itself */
+    /* Check only the root's replica, because a node whose partition has failed exits by itself. */
+    if (admin->replica)
         (void)replica_failure(admin->replica, why);
     bool ok = check(checks, "replica", SKEIN_HEALTH_LIVE, why);
     if (ready && admin->replica)
         ok &= check_membership(admin, checks);
-    /* The walk also looks for a hung disk, which then is the cause to name. */
+    /* Ask the partitions' replicas whether they are ready. That also updates the state of the disk,
+     * so do it even after a failed check if the disk was hung, to report the right cause. */
     if (ready && admin->partitions && walks_replicas &&
         (ok || partition_disk_state(admin->partitions).stall_ns))
         (void)partition_is_ready(admin->partitions, why);
@@ -207,7 +210,8 @@ admin_get_config(struct admin_call *call)
     admin_reply(call, json_pack("{s:o}", "options", options));
 }
 
-/* The arguments go into the audit log next. A mistyped name may have been meant for a secret. */
+/* Masks the values of secret options, because the arguments go into the audit log next. Values of
+ * unknown options are masked too, because the name may be a misspelt secret option. */
 static void
 mask_secrets(const struct skein_config *config, json_t *settings)
 {

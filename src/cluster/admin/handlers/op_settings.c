@@ -62,7 +62,7 @@ store(struct admin_call *call, const char *name, const char *value)
     char key[sizeof(CLUSTER_SETTING_PREFIX) + ADMIN_NAME_MAX];
     struct wire_writer record = {0};
     snprintf(key, sizeof(key), CLUSTER_SETTING_PREFIX "%s", name);
-    if (value) /* the id must fit a JSON number exactly */
+    if (value) /* the random change id has 52 bits, so that a JSON number holds it exactly */
         cluster_setting_encode(&record,
                                &(struct cluster_setting){skein_random() >> 12 | 1, name, value});
     struct registry_update update = {.action = value ? REGISTRY_PUT : REGISTRY_DELETE,
@@ -75,7 +75,7 @@ store(struct admin_call *call, const char *name, const char *value)
         admin_fail(call, 409, "refused",
                    "the cluster has %u tokens, grants, users and settings; remove some",
                    REGISTRY_RECORD_COUNT_MAX);
-    else if (rc < 0 && rc != -SKEIN_ENOTFOUND) /* so that an unset can be repeated */
+    else if (rc < 0 && rc != -SKEIN_ENOTFOUND) /* unsetting an absent setting succeeds */
         admin_fail_with(call, rc, "");
     else
         admin_reply(call, json_pack("{s:s,s:s?}", "name", name, "value", value));
@@ -147,7 +147,7 @@ admin_set_setting(struct admin_call *call)
 {
     const struct skein_option *option = settable_option(call);
     char why[512];
-    if (!option) { /* the arguments are logged next, and the value may be a password */
+    if (!option) { /* mask the value, which is logged next and may be a password */
         json_object_set_new(call->args, "value", json_string(SKEIN_CONFIG_MASK));
         return;
     }

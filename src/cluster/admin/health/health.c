@@ -147,7 +147,8 @@ export_figures(struct health_gauges *gauges, bool are_valid)
     gauges->is_exported = are_valid;
 }
 
-/* If @map_flags is 0, this uses only what the node already knows, and does not suspend. */
+/* Gathers the evidence, and finds all problems except those of Raft groups and zones. If @map_flags
+ * is 0, it asks no other node, and does not suspend. */
 static struct health *
 open_with_nodes(struct skein_admin *admin, unsigned map_flags)
 {
@@ -237,7 +238,8 @@ is_outdated(const struct health_gauges *gauges)
     return age_ns > GAUGES_AGE_NS_MIN && gauges->changed_ns + age_ns > gauges->judged_ns;
 }
 
-/* Records that the gauges are wanted. Both scrapes and exporters read this metric. */
+/* Reads the metric skein_version, which is always 1. Every scrape and exporter reads that metric,
+ * so this also records that the health gauges are wanted and must be kept current. */
 static int64_t
 note_reader(const void *object)
 {

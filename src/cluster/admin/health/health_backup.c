@@ -58,7 +58,8 @@ struct gap {
     json_int_t length_ms, end_ms;
 };
 
-/* The time since the last backup, or a longer gap that has ended recently. */
+/* Returns the time since the last backup, or an earlier gap between two backups if that was longer
+ * and has ended recently. */
 static struct gap
 find_gap(const struct skein_admin *admin)
 {
@@ -117,7 +118,7 @@ admin_record_backup(struct admin_call *call)
         admin_fail(call, 409, "refused",
                    "the cluster has %u tokens, grants, users and settings; remove some",
                    REGISTRY_RECORD_COUNT_MAX);
-    else if (rc < 0 && rc != -SKEIN_ENOTFOUND) /* so that a removal can be repeated */
+    else if (rc < 0 && rc != -SKEIN_ENOTFOUND) /* removing an absent record succeeds */
         admin_fail_with(call, rc, "");
     else
         admin_reply(call, json_incref(record));

@@ -56,12 +56,10 @@ expect_members(struct health *health)
     }
 }
 
-/*
- * Uses the periodic report of a member that could not be asked, because such a member may still
- * replicate well. If the member cannot be dialled, its report counts only towards the Raft group's
- * availability. It does not raise the number of tolerated failures, because can-stop does not count
- * such a member either.
- */
+/* Fills in the state of root replicas that could not be asked, from their members' periodic
+ * reports, because such a member may still replicate well. With partitions, this covers only
+ * members that cannot be dialled, and only if @takes_undialable is set. The caller sets that after
+ * counting the tolerated failures, because can-stop does not count such a member either. */
 static void
 fall_back_on_reports(struct health *health, const struct replica_reports *all,
                      bool takes_undialable)
@@ -187,8 +185,8 @@ judge_replicas_of(struct health *health, const struct health_node *node)
             continue;
         quarantined += replica->state == REPLICA_REPORT_QUARANTINED;
         votes += !replica->is_root && replica_report_votes(replica);
-        /* A moving replica may be new or about to leave. If it is needed, the check of the quorum
-         * reports that. */
+        /* Do not count a moving replica as lagging, because it may be new or about to leave. If the
+         * Raft group needs it, the check of the quorum reports the problem. */
         if (replica->is_moving)
             continue;
         lagging +=
@@ -307,7 +305,8 @@ list_outages(struct health *health, const struct findings *found)
                    admin->node, up, voters, voters / 2 + 1);
 }
 
-/* Partitions also have too few voters for a while after a recovery, whatever the policy says. */
+/* Returns the advice for partitions that have only one or two voters. The policy need not be the
+ * cause, because partitions also have too few voters for a while after a recovery. */
 static const char *
 fix_for_few_copies(struct health *health)
 {
@@ -343,7 +342,8 @@ list_risks(struct health *health, const struct findings *found)
     if (found->short_of_copies.count)
         health_add(health, missing, "%u of %u partitions have copies that are not current",
                    found->short_of_copies.count, map->count);
-    /* Nobody expects a single node to survive its own loss. */
+    /* Do not warn of missing redundancy if there is only one voter, which nobody expects to survive
+     * a failure, or if the cluster is already unavailable. */
     if (!found->has_several_voters || health->figures.worst == HEALTH_CRITICAL)
         return;
     fragile.fix = fix_for_few_copies(health);
@@ -408,7 +408,8 @@ judge_learners(struct health *health)
                    health->map.count - copied_count, health->map.count);
 }
 
-/* A witness never has the map, and a member that has just joined may not have it yet. */
+/* Whether the cluster has partitions but this node lacks their map. A witness never has the map,
+ * and a member that has just joined may not have it yet. */
 static bool
 lacks_map(const struct health *health)
 {

@@ -19,10 +19,9 @@ static const struct skein_metric metrics[] = {
      FIGURE(lacks_undo)},
 };
 
-/*
- * A node whose history is shipped needs no checkpoint of its own, because the destination then has
- * everything that is needed to undo a mistake.
- */
+/* Returns the name of the node's trouble with its history, or NULL. The lack of a checkpoint to
+ * undo from is no trouble if the history is shipped, because the destination then has everything
+ * that an undo needs. */
 static const char *
 trouble_of(const struct history_standing *standing, bool is_shipped)
 {

@@ -12,7 +12,8 @@
 #define DISK_FREE_BYTES_PLENTY (INT64_C(10) << 30)
 #define MEMORY_PERCENT_MAX 90
 #define SYNC_US_MAX 500000
-/* Log time tolerates the same skew (docs/design/0003-peer-protocol.md). */
+/* A clock that differs from the median by more than this is a problem. Log time tolerates the same
+ * skew (docs/design/0003-peer-protocol.md). */
 #define CLOCK_SKEW_MS_MAX 2000
 /* The other nodes need this long to reconnect to a restarted node and to report the connection. */
 #define REDIAL_SECONDS 3
@@ -45,8 +46,8 @@ fix_for_silent_member(const struct health *health, uint32_t number)
     const struct replica_member *member = member_list_find(&health->members, number);
     if (member && member->roles == RAFT_LEARNER)
         return "start it; if it is lost, run skein cluster remove";
-    /* Nodes that use discovery have no configured numbers or keys with which an operator could name
-     * a replacement. */
+    /* With discovery, do not advise "replace", because the nodes have no configured numbers or keys
+     * with which an operator could name the replacement. */
     if (admin_has_discovery(health->admin))
         return "start it; if it is lost, start a spare and run skein cluster remove";
     return "start it; if it is lost, run skein cluster replace";
@@ -159,8 +160,8 @@ judge_resources(struct health *health, const struct health_node *node)
 {
     const json_t *report = node->report;
     const json_t *risk = json_object_get(report, "storage_risk");
-    /* This is only a notice, because a cache or a trial may be meant to run without durable
-     * storage. */
+    /* Storage that is not durable is only a notice, because it may be deliberate for a cache or a
+     * test cluster. */
     if (risk)
         health_add(
             health,
@@ -286,7 +287,8 @@ compare_clocks(const void *left, const void *right)
     return a->node->number < b->node->number ? -1 : 1;
 }
 
-/* The median stands for the true time, because this node's own clock may be the wrong one. */
+/* Reports nodes whose clocks are wrong. Each clock is compared with the median of all clocks,
+ * because this node's own clock may be the wrong one. */
 static void
 judge_clocks(struct health *health)
 {

@@ -12,6 +12,7 @@
  *                            and the node runs them itself instead of asking the leader.
  *   SKEIN API drain node=4   any row, with the results of HTTP and QUIC.
  *
+ * A "row" is an operation's entry in the table of operations.
  * "Words" are a command's arguments after SKEIN, so the first is the subcommand.
  */
 

@@ -242,7 +242,8 @@ respond(struct admin_call *call, struct skein_http_exchange *x)
     admin_seal_result(call);
     if (call->login_failed)
         http_count_failed_login(x, ACCESS_FAILED_LOGINS_MAX);
-    /* A Basic challenge would make browsers keep the password and send it unasked. */
+    /* Offer only Bearer, although Basic is accepted too, because a Basic challenge would make
+     * browsers keep the password and send it unasked. */
     if (call->status == 401)
         skein_http_set_header(x, "WWW-Authenticate", "Bearer realm=\"skein\"");
     if (call->file < 0 && !call->produce)

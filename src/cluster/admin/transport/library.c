@@ -163,7 +163,8 @@ admin_library_events(struct skein_admin *admin, const char *types,
                      uint64_t deadline_ns)
 {
     for (;;) {
-        /* A data node that reaches no member keeps its cursor, and so loses nothing. */
+        /* If a data node reaches no member, try again. The cursor has not moved, so no event is
+         * lost. */
         int rc = read_page(admin, types, cursor, on_event, arg);
         if (rc != 0 && rc != -SKEIN_EAGAIN && rc != -SKEIN_EUNKNOWN)
             return rc;

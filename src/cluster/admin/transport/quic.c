@@ -14,8 +14,8 @@
 #include "cluster/admin/internal.h"
 #include "replica/link/bulk.h"
 
-/* The endpoint's 256 connections are shared with the members, which must always be able to
- * connect. */
+/* The API may use only this many of the endpoint's 256 connections, so that the other members can
+ * always connect. */
 #define CONNECTION_COUNT_MAX 96
 #define STRANGER_COUNT_MAX 32
 #define STRANGER_NS (10 * SECOND_NS)

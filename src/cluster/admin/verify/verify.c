@@ -1,6 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * The verifier, which works while this node leads the root's first Raft group.
+ * The verifier compares the replicas of each Raft group by their digests, and has those that differ
+ * replaced. It runs while this node leads the root's first Raft group. A "finding" is a difference
+ * that it has found, and "the record" is its state in the registry.
  *
  * Invariants:
  * - A finding needs two digests that show the difference, and is removed only once a digest shows
@@ -122,11 +124,9 @@ is_same(const struct verify_finding *a, const struct verify_finding *b)
     return a->group == b->group && a->node == b->node;
 }
 
-/*
- * Flags each replica again that differs from its peers, because the flag expires and does not
- * survive a restart. In identifiers, such a replica is "odd" and its flag is a "mark". Returns
- * whether this node still leads.
- */
+/* Renews the flag on each replica that differs from its peers, because the flag expires and does
+ * not survive a restart. In identifiers, such a replica is "odd". Returns whether this node still
+ * leads. */
 static bool
 keep_flagging(void *arg)
 {
@@ -259,7 +259,8 @@ note_findings(struct verifier *verifier, const struct comparison *found)
 
 /* ---- replacing ---- */
 
-/* For a node that is down, this uses the version that the node last reported. */
+/* Whether all nodes run this node's version. A node that is down counts with the version that it
+ * last reported, or is ignored if it has never reported. */
 bool
 verify_has_one_version(const struct skein_admin *admin)
 {

@@ -129,8 +129,8 @@ ask_any(struct skein_admin *admin, const struct verify_replicas *replicas,
     request.group = replicas->group;
     request.number = admin->verification->bytes_per_second;
     struct verify_reply reply = {0};
-    /* If the digest may block this node, ask the local replica first. Another node's reply would
-     * arrive while this node is blocked, and the digest would be started again. */
+    /* If taking the digest may block this node, ask the local replica first. Otherwise this node
+     * could block before it has read another node's reply, and would start the digest again. */
     for (uint32_t i = 0; i < replicas->count && digest_may_block(admin->replica); i++)
         if (replicas->nodes[i] == admin->node)
             verify_call(admin->partitions, &request, &replicas->nodes[i], 1, &reply);
@@ -140,8 +140,9 @@ ask_any(struct skein_admin *admin, const struct verify_replicas *replicas,
     return reply.index;
 }
 
-/* Starts a digest by ranges, and falls back to a whole digest, because data nodes may run an older
- * version than the root's members. */
+/* Starts a digest that is computed one range of rows at a time. If that fails while versions
+ * differ, it starts a digest of the whole state instead, because data nodes may be older than the
+ * root's members. **Returns** the digest's log index, or 0. */
 static uint64_t
 begin(struct skein_admin *admin, const struct verify_replicas *replicas)
 {

@@ -9,11 +9,9 @@
 #include "replica/compat/oldest.h"
 #include "replica/membership/identity.h"
 
-/*
- * Release 0.2.0 does not know requests that are addressed to the node itself, and answers them as
- * calls for a partition that it does not lead. A later release gives that answer only while it is
- * stopping.
- */
+/* Recognizes a peer of release 0.2.0 by its "not leader" reply to a request that is addressed to
+ * the node itself. That release mistakes such a request for a call to a partition. Later releases
+ * give that reply only while they are stopping. */
 int
 compat_reply_status(const struct partition_call *call, int status)
 {
@@ -51,8 +49,8 @@ compat_check_peers(struct partition_host *host, char out_why[512])
     node_list_add_cluster(&nodes, host->options.root, NULL, 0);
     for (uint32_t i = 0; i < host->options.seeds.count; i++)
         node_list_add(&nodes, host->options.seeds.list[i].node);
-    /* Each answer needs a connection that the peer must dial first. A node that is down delays the
-     * start by the whole timeout, once. */
+    /* The timeout is long, because each peer must dial this node before it can answer. A peer that
+     * is down therefore delays this one start by the whole timeout. */
     struct ask_replies replies =
         ask_all(host->shards[0], &nodes, ASK_PRESENCE, bytes_borrow(&asks_readiness, 1),
                 timeouts_deadline(partition_timeouts(host->shards[0]), TIMEOUT_FAILOVER));
