@@ -14,7 +14,7 @@
  * detector. Everything runs on shard 0, and does not suspend.
  */
 
-/* The least value of detector_silent_ns. */
+/* The lowest value that detector_silent_ns() returns. */
 #define DETECTOR_SILENT_NS UINT64_C(3000000000)
 #define DETECTOR_GONE_NS_DEFAULT UINT64_C(300000000000)
 
@@ -51,7 +51,9 @@ struct detector {
 
 struct replica;
 
-/* detector_silent_ns - the silence after which @node is down. @root may be NULL. */
+/*
+ * detector_silent_ns - how long @node must be silent before it counts as down. @root may be NULL.
+ */
 uint64_t detector_silent_ns(const struct replica *root, uint32_t node);
 /* detector_hears - whether @node has sent a message on the link of @root within
  * detector_silent_ns. */
@@ -70,8 +72,10 @@ enum detector_verdict detector_verdict(const struct detector *detector,
                                        const struct sighting *sighting, uint64_t link_silence_ns,
                                        bool must_poll, uint64_t now_ns);
 
-/* detector_judge - detector_verdict with the figures of @root, which must be the leader. A node
- * that is loading is not gone. */
+/*
+ * detector_judge - call detector_verdict with the silence that @root has measured for @node. @root
+ * must be the leader. A node that is still loading its state is never judged as gone.
+ */
 enum detector_verdict detector_judge(struct detector *detector, const struct replica *root,
                                      uint32_t node, bool must_poll);
 

@@ -197,7 +197,8 @@ send_request(struct formation *formation, uint64_t now_ns, struct formation_outp
 }
 
 /*
- * The proposer casts its own vote first. That vote is durable, so the node never reuses a ballot.
+ * Begins a Paxos phase. The proposer first votes for its own request. That vote is stored durably,
+ * so the node never reuses a ballot, even after a restart.
  */
 static void
 begin_phase(struct formation *formation, enum formation_kind kind, uint64_t now_ns,
@@ -258,7 +259,11 @@ formation_tick(struct formation *formation, const struct formation_view *view, u
     uint64_t highest = formation->highest_ballot > formation->state.ballot
                            ? formation->highest_ballot
                            : formation->state.ballot;
-    /* Start with the value that this node has accepted, which counts like any other acceptor's. */
+    /*
+     * Start from the founders that this node has already accepted, if any. As in Paxos, the
+     * proposal must adopt the accepted value with the highest ballot, and this node is an acceptor
+     * too.
+     */
     formation->request = formation->state;
     formation->request.ballot =
         ((highest >> ID_BITS) + 1) << ID_BITS | wire_load(formation->id.bytes, ID_BITS / 8);

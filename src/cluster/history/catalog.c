@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * A survey, as nodes send it:
+ * The wire format of a survey, which lists the history that nodes hold:
  *
  *   u8 version | timeline | u32 groups | u8 bytes | machine | u32 count x u32 partition |
  *   u32 count x (u32 node | u16 error | u64 now | u64 window | u64 budget | u64 bytes | u64 held) |
@@ -321,13 +321,20 @@ is_open(const struct history_survey *survey, const struct history_shelf *shelf)
     return false;
 }
 
-/* The entry after a base shows that the base was current until then. */
+/*
+ * A base (a stored checkpoint) can restore times before it was stored, because its state stays
+ * current until the next entry. That holds only as far back as the log files show that the chain
+ * was in use.
+ */
 uint64_t
 history_shelf_begin_ms(const struct history_shelf *shelf)
 {
     const struct history_file *base = shelf->oldest_base;
     uint64_t from_ms = base->name.kept_ms;
-    /* Before it was founded, its keys were its parent's. */
+    /*
+     * The first base of a split's child sets no limit, because earlier times are restored from the
+     * parent's history.
+     */
     if (base->name.kind == HISTORY_FILE_FIRST_BASE)
         return 0;
     for (const struct history_file *log = shelf->first; log < shelf->end; log++)
@@ -337,7 +344,11 @@ history_shelf_begin_ms(const struct history_shelf *shelf)
     return from_ms > base->name.time_ms ? from_ms : base->name.time_ms;
 }
 
-/* A node that the partition has left may reach further back than those that have it now. */
+/*
+ * Returns the earliest time from which one partition can be restored without a gap. Each shelf
+ * holds one node's files. A node that no longer has the partition may have older history, which
+ * counts if it lasts until the newer history begins.
+ */
 static uint64_t
 reach_of(const struct history_survey *survey, const struct history_shelf *shelves, size_t count)
 {

@@ -74,7 +74,7 @@ history_cursor_parse(struct bytes text, struct history_cursor *out_cursor)
     out_cursor->until_ms = line.index;
     while (is_whole && take_line(&at, &line))
         history_cursor_add(out_cursor, &line.chain, line.index);
-    /* A shell drops the last line feed. */
+    /* Also accept a cursor without its last line feed, which a shell's $(...) removes. */
     is_whole = is_whole && (strcmp(at, END) == 0 || strcmp(at, "end") == 0);
     mem_free(copy);
     return is_whole;

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Writes the piece that follows a cursor.
+ * Writes the next piece (a file of exported history), which continues from a cursor. A chain is the
+ * history of one partition, and a base is a checkpoint from which a chain can be replayed.
  *
  * Invariants:
  * - For each chain, the pieces together have every entry from its first base up to the cursor.
@@ -21,7 +22,10 @@
 #include "skein/shard.h"
 
 #define PAUSE_NS (250 * MS_NS)
-/* For a partition that a split has just founded, lacks a leader, or has a very new base. */
+/*
+ * How long an export waits for a partition that a split has just created, that lacks a leader, or
+ * whose base (stored checkpoint) is newer than the end of the piece.
+ */
 #define SETTLE_NS (2000 * MS_NS)
 
 struct run {
@@ -42,7 +46,10 @@ is_in_map(const struct history_survey *survey, uint32_t partition)
     return false;
 }
 
-/* A replica of the partition, if possible one that has caught up; NULL if none is open. */
+/*
+ * Returns the watermark of one replica of @partition, preferably of a replica that has caught up.
+ * Returns NULL if no replica is open.
+ */
 static const struct history_watermark *
 best_watermark(const struct history_survey *survey, uint32_t partition)
 {
@@ -56,7 +63,10 @@ best_watermark(const struct history_survey *survey, uint32_t partition)
     return best;
 }
 
-/* Those of the map, and the one that a split is founding. **Ownership**: mem_free. */
+/*
+ * Returns the ids of the map's partitions, and of any partition that a split is still creating.
+ * **Ownership**: mem_free.
+ */
 static uint32_t *
 list_partitions(const struct history_survey *survey, size_t *out_count)
 {
@@ -74,7 +84,9 @@ list_partitions(const struct history_survey *survey, size_t *out_count)
     return ids;
 }
 
-/* Where the cursor stands in @chain; NULL if that is new to it. */
+/*
+ * Returns the previous cursor's position in @chain, or NULL if the cursor does not have that chain.
+ */
 static const struct history_watermark *
 position_in(const struct run *run, const struct history_chain *chain)
 {
@@ -91,15 +103,21 @@ begin_of(const struct history_file *base)
     return base->name.kept_ms > base->name.time_ms ? base->name.kept_ms : base->name.time_ms;
 }
 
-/* A partition that is founded after the survey has begun is not in the piece. Entries have log
- * time, and if that is far ahead, the node's clock alone would leave out the last. */
+/*
+ * Returns the latest time at which the piece may end, which is when the survey began. A partition
+ * that is created later is missing from the piece. If log time is far ahead of the node's clock,
+ * the difference is added, because the last entries would otherwise be left out.
+ */
 static uint64_t
 latest_end(const struct run *run)
 {
     return run->fetcher.survey.nodes[0].now_ms + fetcher_ahead_ms(&run->fetcher);
 }
 
-/* The nodes answer a survey at different times, and each by its own clock. */
+/*
+ * Whether the piece might end before the first time that @base can restore. That can happen because
+ * the nodes answer a survey at different times, and each uses its own clock.
+ */
 static bool
 may_end_before(const struct run *run, const struct history_file *base)
 {
@@ -110,7 +128,10 @@ may_end_before(const struct run *run, const struct history_file *base)
     return latest_end(run) < begin_of(base);
 }
 
-/* One that was stored after the watermarks were taken would begin later than the piece ends. */
+/*
+ * Whether @base was stored before its node answered the survey. A later base is of no use, because
+ * it would begin after the piece ends.
+ */
 static bool
 is_before_watermarks(const struct history_survey *survey, const struct history_file *base)
 {
@@ -131,7 +152,10 @@ is_better(const struct run *run, const struct history_file *base, const struct h
     return base->name.index > best->name.index;
 }
 
-/* Among the bases that their node's entries continue. Those that were tried are doomed. */
+/*
+ * Picks the base (stored checkpoint) to export for @chain. It considers only bases whose node also
+ * has the entries after them, and skips those that were already tried, which have is_doomed set.
+ */
 static struct history_file *
 choose_base(const struct run *run, const struct history_chain *chain, bool wants_oldest)
 {
@@ -192,7 +216,11 @@ find_streamed(const struct run *run, const struct history_chain *chain)
     return NULL;
 }
 
-/* False if none of the chain's replicas can stream. A failure is left in the fetcher. */
+/*
+ * Streams the current state of one of the chain's replicas into the piece, as its base. **Returns**
+ * false if no replica supports streaming. After a failure it returns true, and sets
+ * fetcher->failure.
+ */
 static bool
 stream_base(struct run *run, const struct history_chain *chain)
 {
@@ -240,12 +268,18 @@ prepare(struct run *run, uint32_t partition, uint64_t waited_ns)
         return run->export->wants_base && may_end_before(run, base) ? SETTLE_NS : 0;
     if (!is_in_map(survey, partition))
         return SETTLE_NS;
-    /* The first base of a new chain is worth a wait, because a later one leaves out some time. */
+    /*
+     * Wait for the node to store the first base of a new chain. A streamed base would be later, and
+     * the time before it could not be restored.
+     */
     if (!run->export->wants_base && waited_ns < SETTLE_NS)
         return UINT64_MAX;
     if (stream_base(run, &watermark->chain))
         return 0;
-    /* A failure shows as a base that does not come. */
+    /*
+     * Ask the node to store a temporary base. The result is ignored, because after a failure the
+     * wait for that base simply times out.
+     */
     (void)run->fetcher.source->ask(
         run->fetcher.source, &(struct history_request){HISTORY_LEND, watermark->node, partition},
         &reply, why);
@@ -312,7 +346,10 @@ copy_base(struct run *run, const struct history_chain *chain, bool wants_oldest)
     return streamed;
 }
 
-/* The entries are lost if the nodes that answer have only later ones. */
+/*
+ * Explains why the next entry could not be copied. If the nodes that answered have only later
+ * entries, it is lost (-SKEIN_ESTALE). Otherwise a later attempt may find it (-SKEIN_EAGAIN).
+ */
 static int
 explain_gap(struct run *run, const struct stretch *stretch, bool was_troubled)
 {
@@ -352,7 +389,11 @@ copy_entries(struct run *run, struct stretch *stretch)
     return explain_gap(run, stretch, failed_count > 0 || run->fetcher.failed_count > 0);
 }
 
-/* A node without room, or with a large table, does not keep the base with which a split begins. */
+/*
+ * Records a gap in the history if the oldest base of a new chain is later than the cursor. That
+ * happens because a node that lacks space, or has a large table, does not keep the first base of a
+ * split's child.
+ */
 static void
 note_late_base(struct history_export *export, const struct history_name *base)
 {
@@ -381,7 +422,10 @@ export_partition(struct run *run, uint32_t partition, uint64_t share_bytes)
                               UINT64_MAX, UINT64_MAX};
     if ((last = position_in(run, &stretch.chain)))
         stretch.next_index = last->index + 1;
-    /* A new chain is needed from its beginning, for the times since the cursor. */
+    /*
+     * Copy up to two bases. A chain that the cursor lacks needs its oldest base, to cover the time
+     * since the cursor. The newest base is copied if the caller wants a base.
+     */
     for (int is_newest = export->after && !last ? 0 : 1; is_newest <= export->wants_base;
          is_newest++) {
         const struct history_file *base = copy_base(run, &stretch.chain, !is_newest);
@@ -447,15 +491,20 @@ export_once(struct history_export *export, bool prefers_streams, bool *out_has_l
     return rc;
 }
 
-/* A node that lacks space drops its base and the entries behind it with each new checkpoint,
- * perhaps during every copy. The second attempt therefore streams the present state instead. */
+/*
+ * Makes a second attempt if a file disappeared during the first. A node that lacks space deletes
+ * its base and the entries after it at each new checkpoint, which may interrupt every copy. The
+ * second attempt therefore streams the current state instead.
+ */
 int
 history_export(struct history_export *export, char out_why[512])
 {
     const struct history_export request = *export;
     bool has_lost_file = false;
     int rc = export_once(export, false, &has_lost_file, out_why);
-    /* A new base does not close a gap behind a cursor. */
+    /*
+     * Do not retry if entries after the cursor are lost, because a new base cannot close that gap.
+     */
     bool may_succeed = rc == -SKEIN_EAGAIN || (rc == -SKEIN_ESTALE && !export->after);
     if (!may_succeed || !has_lost_file || !export->wants_base)
         return rc;

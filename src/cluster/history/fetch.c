@@ -96,7 +96,10 @@ find_end_ms(const struct fetcher *fetcher, uint32_t partition)
     for (struct history_files files = {0}; next_chain(&reader, &files);) {
         if (files.list[0].name.chain.partition != partition)
             continue;
-        /* The last log may be empty, and is then named after the entry before it. */
+        /*
+         * Also use the times in the file names. The last log file may be empty, and its name then
+         * has the time of the entry before it.
+         */
         for (size_t i = 0; i < files.count; i++)
             if (files.list[i].name.time_ms > end_ms)
                 end_ms = files.list[i].name.time_ms;
@@ -355,8 +358,10 @@ fetch_span(struct history_source *source, uint64_t from_ms, const struct moment 
             end_ms = assumed_ms = leaderless.last_end_ms > now_ms ? leaderless.last_end_ms : now_ms;
         cursor.until_ms = end_ms < cursor.until_ms ? end_ms : cursor.until_ms;
     }
-    /* An idle partition's last entry may be an hour old, and must not be taken for the latest
-     * state. */
+    /*
+     * Refuse a moment after the last known entry of a leaderless partition, unless @is_stale. Do
+     * not treat that entry's time as "latest", because in an idle partition it may be an hour old.
+     */
     bool is_later = moment->kind == MOMENT_LATEST ||
                     (moment->kind == MOMENT_TIME && leaderless.first_end_ms > 0 &&
                      moment->time_ms >= leaderless.first_end_ms);

@@ -55,7 +55,9 @@ note_trouble(struct fetcher *fetcher, const struct history_file *file, const cha
              file->node, what);
 }
 
-/* Appends the next bytes of @file to @out, from *@offset on, which it advances. False at its end.
+/*
+ * Appends the next bytes of @file to @out, starting at *@offset, and advances *@offset. **Returns**
+ * false at the end of the file, or after a failure.
  */
 static bool
 read_more(struct fetcher *fetcher, const struct history_file *file, uint64_t index,
@@ -159,7 +161,10 @@ fetcher_end(struct fetcher *fetcher, int rc, uint64_t from_ms, const struct hist
                     (struct history_block){HISTORY_PIECE_END, .index = fetcher_ahead_ms(fetcher),
                                            .time_ms = cursor->until_ms, .since_ms = from_ms},
                     bytes_borrow(text.data, text.count));
-        /* A base that was given up may have been longer than all that followed it. */
+        /*
+         * Truncate the file, because an abandoned copy of a base may have left bytes beyond the end
+         * of the piece.
+         */
         if (!fetcher->failure && (rc = skein_file_truncate(fetcher->handle, fetcher->bytes)) < 0)
             disk_explain(rc, "cannot write", fetcher->path, fetcher->why);
     }
@@ -173,7 +178,10 @@ fetcher_end(struct fetcher *fetcher, int rc, uint64_t from_ms, const struct hist
 
 /* ---- bases ---- */
 
-/* It completes the name of a stream. */
+/*
+ * Verifies the checkpoint that was copied into the piece. For a streamed checkpoint, it also sets
+ * the index and the time in @name, which were unknown until now.
+ */
 static bool
 is_intact(struct fetcher *fetcher, struct history_name *name, struct checkpoint_part part)
 {
@@ -194,14 +202,17 @@ is_intact(struct fetcher *fetcher, struct history_name *name, struct checkpoint_
     return rc == 0 && info.snapshot.index == name->index;
 }
 
-/* The head is written last, because a stream's length and index are not known before. */
+/*
+ * Copies a base (a stored checkpoint) into the piece. The block's header is written last, because
+ * the length and the index of a streamed base are known only at its end.
+ */
 static bool
 copy_base(struct fetcher *fetcher, struct history_file *base, uint64_t kept_ms)
 {
     static const uint8_t zeros[HISTORY_HEAD_BYTES + CHECKPOINT_UNIT_BYTES];
     const uint64_t begin = fetcher->bytes;
     bool is_stream = history_name_is_stream(&base->name);
-    /* A checkpoint is read with direct I/O. */
+    /* Pad the checkpoint to an aligned offset, because it is read with direct I/O. */
     uint32_t padding = base->bytes ? -(begin + HISTORY_HEAD_BYTES) % CHECKPOINT_UNIT_BYTES : 0;
     struct wire_writer piece = {0};
     uint64_t offset = 0;
@@ -304,7 +315,10 @@ take_block(struct fetcher *fetcher, struct stretch *stretch, const struct histor
         fetcher->bytes >= stretch->bytes_max && stretch->next_index <= stretch->last_index;
 }
 
-/* Takes the whole blocks at the start of @data, and removes them. False if one is damaged. */
+/*
+ * Copies the complete blocks at the start of @data, and removes them from @data. **Returns** false
+ * if a block is damaged.
+ */
 static bool
 take_blocks(struct fetcher *fetcher, struct stretch *stretch, struct wire_writer *data)
 {
@@ -346,7 +360,7 @@ copy_log(struct fetcher *fetcher, struct stretch *stretch, const struct history_
     wire_writer_deinit(&data);
 }
 
-/* Follows one node's files for as long as they lead on. */
+/* Copies entries from one node's log files, for as long as they continue without a gap. */
 static void
 copy_shelf(struct fetcher *fetcher, struct stretch *stretch, const struct history_shelf *shelf)
 {
@@ -364,7 +378,10 @@ fetcher_copy_entries(struct fetcher *fetcher, struct stretch *stretch)
     uint32_t asked = fetcher->survey.nodes[0].node;
     for (uint64_t before = 0; before != stretch->next_index && !is_done(fetcher, stretch);) {
         before = stretch->next_index;
-        /* The files of the node that is asked need no further hop. */
+        /*
+         * Try the files of the directly connected node first, because reading them takes no extra
+         * network hop.
+         */
         for (int is_remote = 0; is_remote < 2; is_remote++)
             for (struct history_shelf shelf = {0}; history_shelf_next(&files, &shelf);)
                 if ((shelf.first->node != asked) == is_remote)
@@ -417,7 +434,7 @@ fetcher_put_watermark(struct fetcher *fetcher, const struct history_chain *chain
             block.time_ms = watermark->time_ms;
         }
     }
-    /* One without a time still tells that the chain has existed. */
+    /* Write the watermark even if it has no time, because it still shows that the chain existed. */
     fetcher_put(fetcher, block, (struct bytes){0});
     return block.time_ms;
 }

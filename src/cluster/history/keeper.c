@@ -260,7 +260,7 @@ follow_state(struct history_keeper *keeper, uint64_t kept_bytes, uint64_t now_ms
 {
     uint64_t bytes = keeper->folder.state_bytes;
     uint64_t since_ms = amount_max(keeper->peak_ms, keeper->retention.last_held_ms);
-    /* After a restart, estimate the peak from the history that was kept. */
+    /* After a restart the peak is unknown, so estimate it from the size of the history on disk. */
     if (keeper->peak_ms == 0)
         bytes = amount_max(bytes, kept_bytes / (BUDGET_PER_STATE - 1));
     if (bytes >= keeper->peak_bytes || now_ms > since_ms + 2 * keeper->options.window_ms) {
@@ -452,8 +452,10 @@ look(struct history_keeper *keeper)
         keeper->kept_bytes = outcome.kept_bytes;
         note_given_up(keeper, outcome.crowded_out_bytes);
         delete_doomed(keeper, &files);
-        /* The newest bases do not count, because they may be hard links to checkpoints, and
-         * deleting them would then free nothing. */
+        /*
+         * Report how much space deleting the history would free. The newest bases are left out,
+         * because they may be hard links to the replicas' checkpoints.
+         */
         account_post(keeper->account, ACCOUNT_HISTORY, &keeper->posted,
                      amount_less(keeper->kept_bytes, keeper->base_bytes));
         steer_recorders(keeper);

@@ -33,7 +33,7 @@ struct history_options {
 struct history_keeper *history_keeper_open(const struct history_options *options,
                                            const struct replica_options *replica,
                                            struct account *account);
-/* history_keeper_folder - for replica_options.history. */
+/* history_keeper_folder - return the value to put in replica_options.history. */
 struct history_folder *history_keeper_folder(struct history_keeper *keeper);
 /* history_keeper_start - @root is NULL on a data node. **Returns** as skein_spawn. */
 int history_keeper_start(struct history_keeper *keeper, struct replica *root,
@@ -73,7 +73,10 @@ struct history_standing history_keeper_standing(const struct history_keeper *kee
  * **Returns** 0; -SKEIN_ENOTFOUND if the file is gone; as partition_call_all. */
 int history_keeper_call(struct history_keeper *keeper, const struct history_request *request,
                         struct wire_writer *reply) SKEIN_MUST_CHECK;
-/* history_keeper_serve - for partition_options.serve_history. */
+/*
+ * history_keeper_serve - answer another node's request. It is the callback for
+ * partition_options.serve_history.
+ */
 int history_keeper_serve(void *keeper, struct bytes request, struct wire_writer *reply);
 
 #endif

@@ -65,7 +65,7 @@ struct history_keeper {
     struct skein_waitq streamed;
 };
 
-/* All functions below but the first suspend. */
+/* All functions below suspend, except keeper_partitions. */
 
 /* keeper_partitions - the partitions of which this node should have a replica. **Ownership**:
  * mem_free. */
@@ -79,7 +79,10 @@ void keeper_await_look(struct history_keeper *keeper);
 /* keeper_hold - durably keep the history from expiring for @duration_ms from now. 0 ends the
  * hold. */
 int keeper_hold(struct history_keeper *keeper, uint64_t duration_ms) SKEIN_MUST_CHECK;
-/* keeper_read_stream - as history_file_read, for the name of a stream. */
+/*
+ * keeper_read_stream - like history_file_read, but @name names a stream of a replica's current
+ * state (history_name_is_stream) instead of a file.
+ */
 int keeper_read_stream(struct history_keeper *keeper, const struct history_name *name,
                        uint64_t offset, struct wire_writer *reply) SKEIN_MUST_CHECK;
 /* keeper_close_streams - close the abandoned streams, or all streams if the folder is closing. */

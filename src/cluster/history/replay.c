@@ -108,9 +108,9 @@ require_entries_before(struct replaying *replaying, const struct track *track,
 }
 
 /*
- * Whether the transaction had already ended, and its record was gone, in the base (the starting
- * checkpoint) of @track. The test also holds after a recovery, because the records that a recovery
- * lost have higher numbers than any in its base.
+ * Whether the transaction had already ended, and its record had been deleted, in the base (the
+ * starting checkpoint) of @track. A record that a recovery lost is not mistaken for such a record,
+ * because its number is higher than any in the base.
  */
 static bool
 has_forgotten(const struct track *track, struct txn_id id, uint64_t number)
@@ -151,7 +151,11 @@ has_passed(const struct track *track, uint64_t index, uint32_t ordinal)
            (own_index == index && track->has_entry && track->ordinal > ordinal);
 }
 
-/* Finds the next COMMIT that invariant 2 requires. A duplicate of an applied COMMIT is skipped. */
+/*
+ * Reads ahead in @track for the next COMMIT that it must apply, because another track's base
+ * already contains that transaction (invariant 2 above). Duplicates of an applied COMMIT are
+ * skipped.
+ */
 static void
 look_ahead(struct replaying *replaying, struct track *track)
 {
@@ -241,8 +245,9 @@ is_behind_map(const struct track *track)
 }
 
 /*
- * A track can be ahead of the map only while it is still at its base (its starting checkpoint). A
- * split's parent keeps all keys when it applies the fence, whereas a later base has dropped some.
+ * Whether @track may lack keys that the root's map still assigns to it. That is possible only while
+ * the track is at its base (its starting checkpoint), which may have been stored after a split had
+ * dropped those keys. Replaying a split's fence drops no keys.
  */
 static bool
 is_ahead_of_map(const struct replaying *replaying, const struct track *track)
@@ -363,7 +368,10 @@ check_write_reached(struct replaying *replaying)
         refuse(replaying, moment->write.partition, "does not reach that write");
 }
 
-/* Call this before the pending commits are applied. Invariant 1 holds in full only after them. */
+/*
+ * Checks the invariants at the top of this file. It runs before apply_pending_commits, so it checks
+ * only that each pending commit is prepared, and not that it is committed.
+ */
 static void
 assert_invariants(const struct replaying *replaying)
 {

@@ -56,8 +56,10 @@ struct replay_step {
     uint64_t time_ms;
     uint64_t transaction; /* a random id of the transaction that the command commits, or 0 */
     struct partition_slots slots; /* the slots that the partition owns */
-    /* False if a split's child is repeating its parent's command, or if the command is older than
-     * another partition's base. */
+    /*
+     * False if the command is only a copy, which a split's child repeats from its parent's log.
+     * Also false if the command is older than another partition's base (its starting checkpoint).
+     */
     bool is_original;
 };
 

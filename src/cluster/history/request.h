@@ -18,8 +18,10 @@ history_name_is_stream(const struct history_name *name)
     return name->kind == HISTORY_FILE_LENT_BASE && name->index == 0;
 }
 
-/* The values are sent between nodes. All but READ and LEND go to every node, and the reply is a
- * survey (catalog.h). */
+/*
+ * These values are part of the wire format. READ and LEND go to one node. The other actions go to
+ * every node, and their reply is a survey (catalog.h).
+ */
 enum history_action {
     HISTORY_LIST,
     /* Like LIST, but each replica first catches up, flushes its history and reports a watermark. */
@@ -36,8 +38,10 @@ struct history_request {
     uint32_t node, partition;
     char file[HISTORY_NAME_BYTES];
     uint64_t offset;
-    /* For READ: skip the blocks that end before this index. For LIST_MARKED: the time up to which
-     * the history is shipped, or 0. */
+    /*
+     * For READ: skip the blocks that end before this index. For LIST_WATERMARKS: the time up to
+     * which the history is shipped, or 0. For HOLD: the duration in ms.
+     */
     uint64_t number;
 };
 

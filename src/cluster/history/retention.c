@@ -57,7 +57,10 @@ is_older(const struct retention *retention, uint64_t time_ms, uint64_t age_ms)
     return time_ms + age_ms <= retention->now_ms;
 }
 
-/* The limit is divided between the newest bases and the entries. */
+/*
+ * The part of the size limit that the newest bases (stored checkpoints) may use. The rest is for
+ * log entries.
+ */
 static uint64_t
 share_of_bases(const struct retention *retention)
 {
@@ -300,9 +303,9 @@ room_for_base(const struct retention *retention, const struct history_files *fil
     struct history_shelf shelf = {0};
     uint64_t bytes = share_of_bases(retention);
     /*
-     * If the whole state fits, ignore the existing bases. After a split, the parent's base still
-     * holds its children's keys, and its size must not prevent the children's bases from being
-     * stored.
+     * If new bases for all partitions would fit together, do not subtract the existing bases. After
+     * a split, the parent's base still holds its children's keys, and its size must not prevent the
+     * children's bases from being stored.
      */
     if (retention->state_bytes > 0 && retention->state_bytes <= bytes)
         return bytes;
@@ -345,7 +348,8 @@ is_generation_long(const struct retention *retention, const struct history_files
                bytes >= base->bytes / 2 &&
                (double)bytes / (double)shelf->bytes >= (double)limit_bytes / 8 / (double)all_bytes;
     /*
-     * A chain gets a new base once the busy chains together have filled their share of the limit.
+     * Store a new base only if the whole history uses over a quarter of the limit, and this chain's
+     * entries since its last base are a large part of that.
      */
     return all_bytes > limit_bytes / 4 &&
            (bytes >= limit_bytes / 8 ||

@@ -46,8 +46,10 @@ struct visit {
     bool is_running;
 };
 
-/* The time is read before the read barrier, so the replica has afterwards applied every write that
- * was acknowledged by that time. */
+/*
+ * Records the replica's watermark, which says that all writes acknowledged before a time are
+ * applied up to an index. The time must be read before the read barrier for that to be true.
+ */
 static void
 visit_replica(void *arg, struct replica *replica)
 {
@@ -69,7 +71,10 @@ visit_replica(void *arg, struct replica *replica)
                  asked);
     audit_act(AUDIT_ACT_WATERMARK, replica, &visit->watermark, 0);
     (void)!history_flush(replica, skein_deadline_in(FLUSH_NS));
-    /* Without a new checkpoint, a restart would apply and record the erased entries again. */
+    /*
+     * Request a new checkpoint after an erase. Otherwise a restart would apply the erased entries
+     * again, and so put them back into the history.
+     */
     if (action == HISTORY_ERASE)
         replica_want_checkpoint(replica);
 }
@@ -195,8 +200,11 @@ lend(struct history_keeper *keeper, uint32_t partition)
     return 0;
 }
 
-/* Deletes all history files. Recording is off meanwhile, and a replica that finds its file gone
- * begins a new run. So the next bases and entries are all from after the read barrier. */
+/*
+ * Deletes all history files. Recording is off meanwhile, and a replica that finds its log file gone
+ * starts a new one. Every replica first catches up (visit_all), so the history afterwards has no
+ * entry from before the erase.
+ */
 static int
 erase(struct history_keeper *keeper)
 {
@@ -360,8 +368,10 @@ await_calls(const struct call *calls, size_t count)
                               timeouts_deadline(timeouts_of(calls->keeper), TIMEOUT_EXCHANGE));
 }
 
-/* Unlike in ask_all, each node has its own fiber and deadline, so a long action does not wait for a
- * silent node. */
+/*
+ * Sends @request to all nodes, and merges their answers. Unlike ask_all, it gives each node its own
+ * deadline, so that a silent node gets a short timeout even when the action needs a long one.
+ */
 static int
 call_all(struct history_keeper *keeper, const struct history_request *request,
          struct wire_writer *reply)

@@ -24,8 +24,10 @@ struct reach {
     bool is_enough;
 };
 
-/* Checks since_ms rather than the base's time, because a restored or recovered cluster begins with
- * a state from before it existed. */
+/*
+ * Checks when the chain came into use (since_ms), and not the log time of its base. A restored or
+ * recovered cluster begins with a base whose log time is from before that cluster existed.
+ */
 bool
 start_was_in_use(const struct archive_chain *chain, uint64_t time_ms)
 {

@@ -25,7 +25,9 @@ struct start {
     bool has_other_chains; /* the partition has other chains, so it was recovered at some time */
 };
 
-/* start_choose - **Returns** 0, or as replay_backup. */
+/*
+ * start_choose - choose a base that satisfies @wish. **Returns** 0, or an error of replay_backup.
+ */
 int start_choose(const struct archive *archive, const struct start_wish *wish,
                  struct start *out_start, char out_why[512]) SKEIN_MUST_CHECK;
 

@@ -28,7 +28,10 @@ ask(struct history_source *base, const struct history_request *request, struct w
     return rc < 0 ? disk_explain(rc, "cannot read a history file in", dir, out_why) : 0;
 }
 
-/* A data node has no identity of the root, and leaves that to a member. */
+/*
+ * Reads the cluster's id and the machine's name from the data directory above @dir. A data node's
+ * directory lacks them and is skipped, so a member's directory must supply them.
+ */
 static int
 identify(struct history_survey *survey, const char *dir, char out_why[512])
 {
@@ -80,7 +83,10 @@ add_node(struct stopped_source *source, const char *path, char out_why[512])
     return rc < 0 ? rc : 1;
 }
 
-/* The map is known only to the replay, which refuses it if a partition is missing here. */
+/*
+ * Lists the partitions that have history files, because the partition map is not available here.
+ * The replay reads the map later, and fails if one of its partitions is missing.
+ */
 static void
 list_partitions(struct history_survey *survey)
 {
@@ -99,7 +105,10 @@ list_partitions(struct history_survey *survey)
 int
 stopped_source_open(struct stopped_source *source, const char *paths, char out_why[512])
 {
-    /* A comma may also be part of one name. */
+    /*
+     * Split @paths at commas only if it is not itself an existing path, whose name may contain a
+     * comma.
+     */
     const char *separators = skein_file_stat(paths, &(struct skein_stat){0}) == 0 ? "" : ",";
     char *list = mem_strdup(paths), *rest = list;
     int rc = 1;

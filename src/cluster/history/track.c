@@ -67,8 +67,8 @@ track_extend(struct replaying *replaying, struct track *track)
 
 /*
  * A recovery cannot have lost a partition's part of a transaction that began well after the
- * recovery. Such a part just comes later in the log. Timestamps are capped at the restored moment,
- * because a wrong clock can leave them far ahead.
+ * recovery, so that part must come later in the log. The transaction's start time is capped at the
+ * restored moment, because a wrong clock can put it far in the future.
  */
 bool
 track_may_have_lost(const struct replaying *replaying, const struct track *track, struct txn_id id)
@@ -133,8 +133,9 @@ note_pending_commits(struct replaying *replaying, const struct track *track,
 }
 
 /*
- * A split's child does not take part in the commits that it repeats from its parent's log. It need
- * not wait for the other participants, because the parent has already waited.
+ * Whether the track's partition is one of @participants. A split's child is not, in the commits
+ * that it repeats from its parent's log. It need not wait for the other participants, because the
+ * parent has already waited.
  */
 static bool
 is_participant(const struct track *track, struct bytes participants)

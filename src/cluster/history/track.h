@@ -29,7 +29,10 @@ struct track {
     uint64_t limit_ms;
     uint32_t generation, map_generation;
     uint32_t due_generation; /* the map's generation, not counting aborted splits */
-    /* Below this generation, the track only repeats its parent's log. */
+    /*
+     * For a split's child, the generation at which it became a partition of its own. Until it
+     * reaches that generation, the track only repeats its parent's log.
+     */
     uint32_t founded_generation;
     bool was_recovered, is_extended;
     struct track_range *ranges; /* in ascending order; the root's map may be ahead of the track */
@@ -78,9 +81,12 @@ struct replaying {
     char *why;
 };
 
-/* ---- track.c; the first two suspend ---- */
+/* ---- track.c; track_open and track_run suspend ---- */
 
-/* track_open - add the track of @wish, at its base. NULL after a failure. */
+/*
+ * track_open - add a track for the partition of @wish, and load its base (its starting checkpoint).
+ * **Returns** NULL after a failure.
+ */
 struct track *track_open(struct replaying *replaying, const struct start_wish *wish);
 /* track_run - apply the commands of @track until it must wait or stop. */
 void track_run(struct replaying *replaying, struct track *track);
@@ -114,7 +120,7 @@ const struct txn_record *track_open_record(const struct track *track, struct txn
 /* track_follow_map - open the partitions of the root's present map. Suspends. */
 void track_follow_map(struct replaying *replaying);
 
-/* ---- track_memory.c; -SKEIN_ENOMEM asks for another replay, on disk ---- */
+/* ---- track_memory.c; after -SKEIN_ENOMEM, the replay is repeated with the state on disk ---- */
 
 /* track_expect_memory - call this before loading a base of @bytes. */
 int track_expect_memory(struct replaying *replaying, uint64_t bytes) SKEIN_MUST_CHECK;

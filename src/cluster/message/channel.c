@@ -80,7 +80,10 @@ compose(struct channel *channel, struct wire_writer *out)
     return count;
 }
 
-/* The first @handled mailbox messages of the request were accepted. @refused: none ever will be. */
+/*
+ * Applies the reply to the messages that were just sent. The receiver has accepted the first
+ * @handled of them. With @refused, it will never accept the others.
+ */
 static void
 settle(struct channel *channel, uint32_t handled, bool refused)
 {
@@ -155,7 +158,10 @@ static void
 take_turn(struct channel *channel)
 {
     expire(channel);
-    /* If a later message went first, a crash could bring an old one back after it. */
+    /*
+     * Delete finished messages from the durable outbox before sending more. Otherwise, after a
+     * crash, an old message could be sent again after a newer one.
+     */
     if (outbox_clean(channel) < 0 || (!channel->socket && open_socket(channel) < 0))
         (void)!skein_sleep(skein_deadline_in(LOOK_NS));
     else if (!has_work(channel))
@@ -169,7 +175,8 @@ close_channel(struct channel *channel)
 {
     list_remove(&channel->link);
     skein_shield(true);
-    (void)!outbox_clean(channel); /* what stays is sent again, and recognized */
+    /* If this fails, the messages are sent again, and the receiver detects the duplicates. */
+    (void)!outbox_clean(channel);
     list_for_each_safe (link, &channel->mailbox_msgs) {
         struct mailbox_msg *mailbox_msg = LIST_ENTRY(link, struct mailbox_msg, link);
         if (mailbox_msg->durable)

@@ -12,7 +12,10 @@
 #include "skein/net.h"
 #include "skein/stream.h"
 
-/* The inside of skein/cluster.h: what connects the pure machines to sockets, clock and disk. */
+/*
+ * The internals of skein/cluster.h, which connect the I/O-free protocol state machines to sockets,
+ * the clock and the disk.
+ */
 
 #define CLUSTER_PATH_BYTES 4200
 #define CLUSTER_TICKETS_MAX 64u
@@ -42,17 +45,24 @@ struct cluster_counts {
     uint64_t undecryptable, refused, unsent, exchanges;
 };
 
-/* The latest connection, in either direction, on which the two secrets or names differed. */
+/*
+ * The latest incoming or outgoing connection that was refused because the two nodes had different
+ * secrets or cluster names.
+ */
 struct cluster_refusal {
     struct skein_addr addr;
     uint64_t time_ns; /* 0: there was none */
 };
 
-/* From where this node is known to be reachable at an address. A later value is a better one. */
+/* How widely an address of this node is known to be reachable. Later values are better. */
 enum cluster_reach {
     CLUSTER_REACH_NONE,
     CLUSTER_REACH_LOOPBACK,
-    CLUSTER_REACH_HOST, /* it may be that of a bridge, such as docker0, which every host has */
+    /*
+     * Only from this host; the address may belong to a bridge such as docker0, which every host
+     * has.
+     */
+    CLUSTER_REACH_HOST,
     CLUSTER_REACH_LINK, /* 169.254.0.0/16, which a host takes while DHCP does not answer */
     CLUSTER_REACH_NETWORK,
     CLUSTER_REACH_CONFIGURED
@@ -82,7 +92,7 @@ struct skein_cluster {
     uint32_t outgoing_count;
     bool pump_is_due;
     struct skein_waitq pump_wake;
-    /* Takes the topics of the layer above, and must not suspend. */
+    /* Receives the direct packets whose topic belongs to the layer above. It must not suspend. */
     void (*on_topic)(void *arg, enum cluster_topic topic, struct bytes data);
     void *topic_arg;
 
@@ -116,7 +126,9 @@ cluster_same_addr(const struct skein_addr *a, const struct skein_addr *b)
 }
 
 /* ---- members.c ---- */
-/* cluster_is_text - UTF-8 without control characters, shorter than @capacity. */
+/*
+ * cluster_is_text - whether @text is UTF-8 without control characters, and shorter than @capacity.
+ */
 bool cluster_is_text(const char *text, size_t capacity);
 void cluster_describe(const struct gossip_node *member, struct cluster_meta *out_meta);
 /* cluster_announce - spread cluster->self after a change. */
@@ -128,7 +140,10 @@ void cluster_on_broadcast(void *owner, const struct skein_public_key *origin, st
 void cluster_queue_packet(void *owner, const struct skein_addr *to, struct bytes packet);
 void cluster_send_direct(struct skein_cluster *cluster, const struct skein_public_key *to,
                          enum cluster_topic topic, struct bytes data);
-/* cluster_wake - the gossip machine may have work earlier than it said. */
+/*
+ * cluster_wake - wake the gossip fiber, because gossip may now have work before the deadline that
+ * it last reported.
+ */
 void cluster_wake(struct skein_cluster *cluster);
 void cluster_flush_packets(struct skein_cluster *cluster);
 void cluster_pump_run(void *arg);
@@ -159,8 +174,10 @@ bool cluster_ticket_redeem(struct skein_cluster *cluster, const uint8_t *token,
                            const struct skein_public_key *holder);
 
 /* ---- file.c: small files with a version and a checksum, replaced atomically ---- */
-/* cluster_make_directory - create it if absent, and make it durable with the files in it, which a
- * process that crashed may not have done. */
+/*
+ * cluster_make_directory - create the directory if it is missing, and make it and its files
+ * durable. An earlier process may have crashed before it synced them.
+ */
 int cluster_make_directory(const char *path) SKEIN_MUST_CHECK;
 int cluster_file_store(const char *dir, const char *name, struct bytes data) SKEIN_MUST_CHECK;
 /* cluster_file_load - **Ownership**: bytes_unref. **Returns** 0; -ENOENT; -SKEIN_ECORRUPT;
@@ -173,7 +190,10 @@ int founding_open(struct skein_cluster *cluster, char out_why[SKEIN_CLUSTER_WHY_
 void founding_run(void *arg);
 void founding_on_message(struct skein_cluster *cluster, const struct skein_public_key *from,
                          struct bytes data);
-/* founding_assume - this node has a cluster that no vote has founded, so no vote may found one. */
+/*
+ * founding_assume - record that this node already belongs to a cluster that was not founded by a
+ * vote, so that no vote founds a second cluster.
+ */
 void founding_assume(struct skein_cluster *cluster);
 void founding_close(struct founding *founding);
 

@@ -264,7 +264,10 @@ admission_check(struct partition_host *host, const struct partition_map *map, ch
 
 /* ---- removal and confirmation ---- */
 
-/* The node may have been attached again while this fiber waited for the root. */
+/*
+ * Whether a map newer than the one that refused this node lists it again. The node may have been
+ * attached again while this fiber waited for the root.
+ */
 static bool
 is_listed_again(const struct partition_shard *shard)
 {
@@ -273,8 +276,11 @@ is_listed_again(const struct partition_shard *shard)
            !(self->flags & PARTITION_NODE_GONE);
 }
 
-/* Only a data node exits here. A member exits when the root removes it, and may instead be waiting
- * to be added again. */
+/*
+ * Records on disk that the map no longer lists this node, and makes a data node exit. A member
+ * keeps running, because it exits only when the root removes it, and it may be waiting to be added
+ * again.
+ */
 static void
 record_removal(struct partition_host *host)
 {
@@ -326,9 +332,11 @@ admission_main(void *arg)
         link_relay_watch_twin(host->options.link, end_as_twin, host);
     while (!skein_cancelled()) {
         struct partition_map *map = NULL;
-        /* Partitions serve without the root, so a node cannot wait for it indefinitely. The limit
-         * is recomputed on each pass, because the round-trip times become known only while
-         * waiting. */
+        /*
+         * Limit the wait for the root, because partitions must be able to serve while the root is
+         * down. The deadline is recomputed on each pass, because it depends on round-trip times
+         * that become known only while waiting.
+         */
         uint64_t until_ns = begun_ns + timeouts_ns(partition_timeouts(shard), TIMEOUT_FAILOVER);
         if (admission->yields) {
             yield(host);

@@ -21,8 +21,11 @@
 
 enum command_kind {
     COMMAND_USER,
-    /* u8 scheme | u8 endless | start | end, each bound as u8 count and 63 bytes. For a table with
-     * a routing_key, the key to begin at follows. */
+    /*
+     * Deletes the keys outside a range. The format is u8 scheme | u8 endless | start | end, with
+     * each bound as a u8 count and 63 bytes. For a table with a routing_key, the key at which to
+     * resume follows.
+     */
     COMMAND_DROP,
     /* A query. Its reply is u16 edition | u8 whether a migration is running. */
     COMMAND_EDITION

@@ -4,7 +4,10 @@
 #include "replica/divide.h"
 #include "table/api.h"
 
-/* This value must never change, because it determines the effect of a log entry. */
+/*
+ * The number of rows that one drop command examines. It must never change, because it determines
+ * the effect of a log entry.
+ */
 #define DROP_VISIT_COUNT 512u
 
 struct slot_rule {
@@ -21,8 +24,8 @@ routing_key_of(const struct adapter *adapter, const void *row_key, size_t count)
 }
 
 /*
- * Writes to other slots are refused even without partitions, so that the mistake shows before a
- * split loses the row.
+ * Refuses a write to a row outside the hash slot of the command's key. This applies even without
+ * partitions, so that the mistake shows before a split loses the row.
  */
 static const char *
 refuse_other_slots(const void *arg, const void *row_key, size_t count)

@@ -145,9 +145,9 @@ ask_nodes(struct partition_shard *shard, const struct node_list *nodes, enum ask
 }
 
 /*
- * A node that retries may be busy with the entry, or crash, half a second later. So its reply to
- * this order may be late or lost, and the list comes from an earlier question. For the same reason
- * this node gets the order last, when it no longer has to wait for any other before it answers.
+ * Orders the nodes in @halted to apply their fatal entry again. Their replies are ignored, because
+ * a node may be busy with the entry or crash half a second later. For the same reason, this node
+ * retries last, when it no longer has to wait for other nodes before it answers the caller.
  */
 static void
 order_retries(struct partition_shard *shard, const struct halted_replicas *halted, uint32_t group)

@@ -21,12 +21,14 @@ struct halted_replicas {
     size_t count, capacity;
 };
 
-/* halted_of_node - this node's. **Ownership**: halted_replicas_deinit. */
+/* halted_of_node - list this node's halted replicas. **Ownership**: halted_replicas_deinit. */
 void halted_of_node(struct partition_shard *shard, struct halted_replicas *out);
-/* halted_of_cluster - list those of @group, or of HALTED_ALL. @service is ASK_HALTED,
- * ASK_HALTED_WRITES or ASK_HALTED_RETRY. It asks @node, or with 0 every node, and needs no
- * leader. On a LAN it takes two seconds at most, or four to retry.
- * **Ownership**: halted_replicas_deinit. */
+/*
+ * halted_of_cluster - list the halted replicas of Raft group @group, or of all groups with
+ * HALTED_ALL. @service is ASK_HALTED, ASK_HALTED_WRITES or ASK_HALTED_RETRY. It asks @node, or
+ * every node if @node is 0, and needs no leader. On a LAN it takes at most two seconds, or four
+ * with ASK_HALTED_RETRY. **Ownership**: halted_replicas_deinit.
+ */
 void halted_of_cluster(struct partition_shard *shard, enum ask_service service, uint32_t group,
                        uint32_t node, struct halted_replicas *out);
 void halted_replicas_deinit(struct halted_replicas *replicas);

@@ -17,8 +17,8 @@
 #include "skein/file.h"
 
 /*
- * The wait for a newer map is short, because the map may already be current, and the partition's
- * generation may be lagging instead.
+ * How long a request that was refused with -SKEIN_EMOVED waits for a newer map. The wait is short,
+ * because no newer map may come: the partition may be lagging behind this node's map instead.
  */
 #define MAP_WAIT_NS (20 * MS_NS)
 /* The metric series reserved for each replica and its machine, so that they do not crowd out the
@@ -146,8 +146,10 @@ partition_install(struct partition_shard *shard, struct bytes encoded)
         partition_map_unref(map);
         return;
     }
-    /* Refuse such a map, because following it would delete replicas that have the only copy of
-     * their keys. */
+    /*
+     * Refuse a map that lacks a split or move that this node has seen. Following it would delete
+     * replicas that have the only copy of their keys.
+     */
     if (shard->map && !partition_map_continues(map, shard->map)) {
         partition_fail(shard->host, -SKEIN_EIDENTITY,
                        "the cluster's partition map lacks a split or move that this node has seen, "
@@ -289,7 +291,10 @@ open_shard(void *arg)
     return 0;
 }
 
-/* A link without a root refuses all peers, because it exists only to provide the listening port. */
+/*
+ * On a node that is not a member of the root, the root's link refuses all peers. It exists there
+ * only to provide the listening port.
+ */
 static enum link_verdict
 refuse(void *owner, uint32_t node, const struct skein_public_key *key, struct bytes credential)
 {

@@ -69,8 +69,8 @@ struct pruned {
 };
 
 /*
- * The size of the data in a shard's replicas. It also has the size of a sample of that data, and
- * the space that the sample takes in the store (measure.c).
+ * The amount of data in a shard's replicas (measure.c). `sampled_bytes` is the part whose storage
+ * cost was measured, and `stored_bytes` is the space that this part takes in the store.
  */
 struct partition_holdings {
     uint64_t bytes, sampled_bytes, stored_bytes;
@@ -167,7 +167,10 @@ struct partition_host {
     struct skein_addr listen_addr; /* of the peer port */
     unsigned shard_count;
     struct partition_shard **shards;
-    /* The first partition replica to fail claims `why`, and then sets `failure`. */
+    /*
+     * The first caller of partition_fail sets `failing`, then writes `why`, and finally sets
+     * `failure`.
+     */
     atomic_bool failing;
     atomic_int failure;
     char why[512];
@@ -191,7 +194,7 @@ struct partition_host {
     struct key_history key_history;
     bool has_kept_key_history;
     atomic_bool has_lost_files; /* the data directory was deleted under the running node */
-    /* The state at the last visit to all replicas (local_report.c). */
+    /* The disk's state when all replicas were last checked (local_report.c). */
     struct partition_disk_state disk;
     bool was_ready;                 /* partition_is_ready has been true with a map */
     struct currency *root_currency; /* indexed by the root's Raft group */

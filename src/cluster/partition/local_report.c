@@ -27,15 +27,18 @@
  */
 #define READY_WAIT_NS (100 * MS_NS)
 /*
- * The timeout of a read barrier on a non-voting replica, which may be far away. Barriers wake idle
- * partitions, so a node with many such replicas runs them less often.
+ * The timeout of a read barrier on a non-voting replica, which may be far away, and the pause
+ * between rounds of such barriers. The pause grows with the number of replicas, because barriers
+ * wake idle partitions.
  */
 #define COPY_BARRIER_NS (30000 * MS_NS)
 #define COPY_GAP_NS_PER_PARTITION (20 * MS_NS)
 #define LOOK_NS (2 * MS_NS)
 
-/* The optional parts of a report. Each value includes those before it. Release 0.6.0 knows no
- * relays. */
+/*
+ * The optional parts of a report. Each value includes those before it. Release 0.6.0 does not know
+ * EXTRAS_RELAYED.
+ */
 enum extras { EXTRAS_NONE, EXTRAS_LINKS, EXTRAS_OUTLOOK, EXTRAS_RELAYED };
 
 struct subject;
@@ -533,8 +536,11 @@ has_learners_copy(struct partition_map *map, const struct partition *partition)
     return partition_is_home(map, partition);
 }
 
-/* Learners get their partitions one by one. A partition that no learner has yet counts as missing
- * here, because a copy that lacks most keys would otherwise seem current. */
+/*
+ * Returns how many non-voting replicas this node should have. Learner nodes get their partitions
+ * one by one, so a learner also counts the partitions that no learner has yet. Otherwise a learner
+ * that lacks most keys would seem up to date.
+ */
 static uint32_t
 expected_copy_count(const struct partition_shard *shard)
 {

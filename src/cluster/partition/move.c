@@ -106,7 +106,10 @@ confirm_members(struct replica *replica, bool is_split_child, uint64_t deadline_
     if (is_split_child) {
         confirmed = control_catch_up(replica, deadline_ns) == 0;
     } else {
-        /* A probe has no effect, and applying it yields -SKEIN_EINVALID. */
+        /*
+         * Commit an entry that has no effect. Applying a probe yields -SKEIN_EINVALID, so that
+         * result means success here.
+         */
         struct bytes reply = {0};
         confirmed = control_submit(replica, CONTROL_PROBE, (struct bytes){0}, deadline_ns,
                                    &reply) == -SKEIN_EINVALID;
@@ -115,8 +118,10 @@ confirm_members(struct replica *replica, bool is_split_child, uint64_t deadline_
     return confirmed && term && replica_leading_term(replica) == term;
 }
 
-/* A crash before the map is stored leaves the old holders listed, though they are no longer Raft
- * members. The next leader finds the goal reached, and confirms it again. */
+/*
+ * Confirms the new Raft members, and then ends the move in the map. A crash between the two steps
+ * is harmless: the map still lists the old holders, and the next leader repeats both steps.
+ */
 static void
 finish(struct part_replica *part_replica, struct partition_map *map, struct partition *partition,
        uint64_t deadline_ns)

@@ -26,15 +26,22 @@ struct partition_shard; /* its part on one shard */
 
 /* Each hook runs on the shard concerned, so `owner` is shared between threads. */
 struct partition_hooks {
-    /* Open the replica of partition @id, after adjusting @options. NULL means replica_open.
+    /*
+     * Open the replica of partition @id. The hook may adjust @options first. If it is NULL,
+     * replica_open is used.
      */
     int (*open)(void *owner, uint32_t id, struct replica_options *options,
                 struct replica **out_replica, char out_why[512]);
-    /* Run rescue_run on a closed partition replica, after adjusting @options. NULL means
-     * rescue_run. */
+    /*
+     * Call rescue_run on a closed partition replica. The hook may adjust @options first. If it is
+     * NULL, rescue_run is called directly.
+     */
     int (*rescue)(void *owner, struct rescue_options *options, struct rescue_report *out_report,
                   char out_why[512]);
-    /* Run offline_open with the config for @dir. NULL means that of the template. */
+    /*
+     * Call offline_open with the machine's config for @dir. If this hook is NULL, the config in
+     * partition_options.replica is used.
+     */
     int (*open_offline)(void *owner, struct replica **out_replica,
                         const struct replica_machine_ops *ops, const struct history_chain *chain,
                         const char *dir, char out_why[512]);
@@ -46,20 +53,28 @@ struct partition_hooks {
     int (*prune)(void *owner, struct replica *replica, uint32_t generation,
                  const struct skein_partition_range *keep, struct wire_writer *cursor,
                  uint64_t deadline_ns);
-    /* On the leader of a recovered partition, before it serves: restore what every partition has a
-     * copy of. It is repeated until it returns 0, and may be NULL. */
+    /*
+     * Runs on the leader of a recovered partition before it serves, and restores the data that all
+     * partitions hold a copy of. It is repeated until it returns 0, and may be NULL.
+     */
     int (*replenish)(void *owner, struct replica *replica, uint64_t deadline_ns);
-    /* For status. It must not suspend, and may be NULL. */
+    /* Count the replica's keys, for status reports. It must not suspend, and may be NULL. */
     uint64_t (*count_keys)(struct replica *replica);
-    /* For placement: what a replica's state takes, and on shard 0 how much more this node has room
-     * for. They must not suspend, and may be NULL. */
+    /*
+     * These two hooks guide the placement of replicas. count_bytes returns the size of a replica's
+     * data. room_bytes runs on shard 0, and returns how much more data fits on this node. They must
+     * not suspend, and may be NULL.
+     */
     uint64_t (*count_bytes)(struct replica *replica);
     uint64_t (*room_bytes)(void *owner);
-    /* Likewise: what the store takes for that state, in memory or on disk, and on shard 0 how much
-     * all replicas may take in memory, or 0. */
+    /*
+     * count_stored_bytes returns the memory or disk space that a replica's data really takes.
+     * limit_bytes runs on shard 0, and returns the memory limit for all replicas, or 0 if there is
+     * none. They must not suspend, and may be NULL.
+     */
     uint64_t (*count_stored_bytes)(struct replica *replica);
     uint64_t (*limit_bytes)(void *owner);
-    bool (*evicts)(void *owner); /* at that limit; may be NULL */
+    bool (*evicts)(void *owner); /* whether the store evicts keys at limit_bytes; may be NULL */
     /* As replica_machine_ops.has_room, for a long reply from another node. It may be NULL. */
     bool (*has_room)(void *owner, uint64_t reply_bytes);
     /* Answer a PARTITION_SERVE. It may suspend, is cancelled if the replica closes, and returns 0
@@ -72,13 +87,18 @@ struct partition_hooks {
     bool (*admit)(void *owner, uint32_t node, const struct skein_public_key *key);
     /* This shard has a newer map. It must not suspend, and may be NULL. */
     void (*on_map)(void *owner, struct partition_shard *shard);
-    /* On shard 0: a partition_note has come. It must not suspend, and may be NULL. */
+    /*
+     * Called on shard 0 when a message from partition_note arrives. It must not suspend, and may be
+     * NULL.
+     */
     void (*on_note)(void *owner, uint32_t from, bool is_flagged, struct bytes note);
-    /* A read for which the first is true is answered by the second, in a fiber that is cancelled if
-     * the replica closes. Both may be NULL. */
+    /*
+     * If is_long_read returns true for a read, read_long answers that read, in a fiber that is
+     * cancelled if the replica closes. Both may be NULL.
+     */
     bool (*is_long_read)(const struct replica_call *call);
     void (*read_long)(void *owner, struct replica_call *call, uint64_t deadline_ns);
-    /* Why partition_change refuses every change; usually NULL. */
+    /* If this is not NULL, partition_change refuses every change with this message. */
     const char *objection;
 };
 
@@ -87,8 +107,10 @@ struct partition_options {
     struct replica *root;
     /* The root's link, whose port is shared. Without a root, it is started and stopped here. */
     struct replica_link *link;
-    /* The template for partition replicas, with cluster_name, node and data_dir; the first two are
-     * copied. */
+    /*
+     * The template for the options of partition replicas. It must have cluster_name, node and
+     * data_dir. The host copies cluster_name and data_dir.
+     */
     struct replica_options replica;
     struct replica_peers seeds; /* members of the root, for a node that has no map yet */
     /* This node. A member of the root needs only the zone, the client address and the flag NO_DATA.
@@ -100,14 +122,17 @@ struct partition_options {
     /* Whether the root's leader creates a map by itself. Otherwise the first partition_update does,
      * with a manual policy. */
     bool creates_map;
-    bool promotes_learners; /* automatic recovery does, whenever a voter is missing */
+    bool promotes_learners; /* automatic recovery promotes a learner when a voter is missing */
     enum skein_partition_scheme scheme;
     struct skein_partition_policy policy;
-    struct partition_limits limits; /* those of the root's leader count */
+    struct partition_limits limits; /* only the limits on the root's leader take effect */
     uint32_t count_max;             /* 0 means SKEIN_PARTITION_COUNT_MAX */
     const struct partition_hooks *hooks;
     void *owner;
-    /* On a member, like hooks->serve for PARTITION_DIRECTORY. It may be NULL. */
+    /*
+     * On a member of the root, answers a PARTITION_SERVE call for PARTITION_DIRECTORY, as
+     * hooks->serve does for a partition. It may be NULL.
+     */
     int (*serve_root)(void *arg, uint32_t from, struct bytes request, struct wire_writer *reply,
                       uint64_t deadline_ns);
     void *root_arg;
@@ -116,13 +141,17 @@ struct partition_options {
     void *history_arg;
 };
 
-/* partition_host_open, partition_host_stop - run on shard 0 and suspend. Open takes the link if
- * there is no root, also on failure. */
+/*
+ * partition_host_open, partition_host_stop - both run on shard 0 and suspend. If there is no root,
+ * partition_host_open takes ownership of the link, even if it fails.
+ */
 int partition_host_open(struct partition_host **out_host, const struct partition_options *options,
                         char out_why[512]) SKEIN_MUST_CHECK;
 void partition_host_stop(struct partition_host *host, uint64_t deadline_ns);
-/* partition_host_update - replica_update for all partition replicas, soon. Runs on shard 0, and
- * does not suspend. */
+/*
+ * partition_host_update - apply @options to all partition replicas (replica_update) in the
+ * background. Runs on shard 0, and does not suspend.
+ */
 void partition_host_update(struct partition_host *host, const struct replica_options *options);
 /* partition_host_failure - 0, or why one of its partition replicas has failed. Runs on any shard.
  */
@@ -130,18 +159,26 @@ int partition_host_failure(struct partition_host *host, char out_why[512]);
 /* partition_host_note_lost_files - report all replicas as empty, as a restart would find them. */
 void partition_host_note_lost_files(struct partition_host *host);
 
-/* partition_on_shard - run @fn there and wait for it, whatever happens to the caller meanwhile. */
+/* partition_on_shard - run @fn on @shard and wait for it, even if the caller is cancelled. */
 void partition_on_shard(unsigned shard, int64_t (*fn)(void *arg), void *arg);
 void partition_on_all(int64_t (*fn)(void *arg), void *arg); /* on each shard in turn */
 
-/* Everything below runs on the shard that this returns. */
+/*
+ * partition_host_shard - the current shard's part of @host. The functions below that take a
+ * partition_shard must be called on that shard.
+ */
 struct partition_shard *partition_host_shard(struct partition_host *host);
 struct partition_host *partition_shard_host(const struct partition_shard *shard);
 
-/* partition_shard_map - NULL before there is one. Take a reference to keep it across a suspension.
+/*
+ * partition_shard_map - this shard's partition map, or NULL if it has none yet. Take a reference to
+ * keep the map across a suspension.
  */
 struct partition_map *partition_shard_map(struct partition_shard *shard);
-/* partition_is_removed - a node with a newer map has refused this one, which it does not list. */
+/*
+ * partition_is_removed - whether another node has refused this node, because its newer map does not
+ * list this node.
+ */
 bool partition_is_removed(const struct partition_shard *shard);
 /* partition_await_map - wait a short while for a map whose epoch is above @epoch, as after
  * -SKEIN_EMOVED. **Returns** 0, whether one came or not; -SKEIN_ENOLEADER at @deadline_ns;
@@ -153,12 +190,14 @@ int partition_await_map(struct partition_shard *shard, uint32_t epoch,
 struct replica *partition_local(struct partition_shard *shard, uint32_t id);
 
 enum partition_contents {
-    PARTITION_HAS_OWN,    /* the keys of its range */
-    PARTITION_HAS_GAPS,   /* the same, among the gaps that a split has left */
-    PARTITION_HAS_COPIES, /* only keys that count elsewhere, as the child of a pending split has */
-    PARTITION_HAS_BOTH    /* after a split, until it has dropped the others' keys */
+    PARTITION_HAS_OWN,  /* the keys of its range */
+    PARTITION_HAS_GAPS, /* the keys of its range, in storage that a split has left fragmented */
+    /* Only copies of keys that another partition owns, as in a pending split's child. */
+    PARTITION_HAS_COPIES,
+    /* Its own keys, and other partitions' keys that it has yet to drop after a split. */
+    PARTITION_HAS_BOTH
 };
-/* partition_contents - of partition_local(@id). */
+/* partition_contents - which keys this shard's replica of partition @id holds. */
 enum partition_contents partition_contents(struct partition_shard *shard, uint32_t id);
 
 /* partition_spawn - start a fiber that may use partition_local(@id), which must not be NULL. It is
@@ -174,10 +213,15 @@ int partition_visit(struct partition_host *host, uint32_t id,
 const struct partition_options *partition_shard_options(const struct partition_shard *shard);
 /* partition_leader - the node that leads @partition, as far as this shard knows; 0 if unknown. */
 uint32_t partition_leader(struct partition_shard *shard, const struct partition *partition);
-/* partition_lacks_leader - whether this shard's replica, or else the last reply, knew no leader. */
+/*
+ * partition_lacks_leader - whether partition @id has no known leader. This shard's replica decides
+ * that if there is one, and otherwise the partition's last reply.
+ */
 bool partition_lacks_leader(struct partition_shard *shard, uint32_t id);
-/* partition_node_is_up - whether the root's leader heard @node lately, or without such a leader
- * whether this node reaches it. Runs on shard 0 only. */
+/*
+ * partition_node_is_up - whether the root's leader has heard from @node lately. Without a recent
+ * answer from that leader, it tells whether this node reaches @node. Runs on shard 0 only.
+ */
 bool partition_node_is_up(const struct partition_shard *shard, uint32_t node);
 uint64_t partition_sent_bytes(const struct partition_shard *shard);
 
@@ -204,14 +248,20 @@ enum partition_op {
 struct partition_call {
     enum partition_op op;
     uint32_t partition;
-    uint32_t node; /* that must answer; 0 lets the library choose */
+    uint32_t node; /* the node that must answer; 0 lets the library choose */
     /* As for replica_submit_all, without the replica. Set the generation from the map. */
     struct replica_call call;
-    /* Before a cluster has a map, the root's Raft groups are its partitions. On their shard, name
-     * the group here: nobody else is asked, and the call needs no `shard`. */
+    /*
+     * Before a cluster has a map, the root's Raft groups act as its partitions. A caller on their
+     * shard may set this field to such a group. The call then goes only to that replica, and needs
+     * no `shard`.
+     */
     struct replica *home;
-    bool fails_fast; /* it ends with its first attempt, because the caller has another way */
-    /* Where a PARTITION_SERVE has a command of the machine, up to its end; 0 if it has none. */
+    bool fails_fast; /* the call is not retried, because the caller has a fallback */
+    /*
+     * If a PARTITION_SERVE request ends with a command for the state machine, this is the command's
+     * offset in the request. Otherwise it is 0.
+     */
     uint32_t command_at;
 };
 
@@ -232,8 +282,11 @@ void partition_call_all(struct partition_shard *shard, struct partition_call *ca
 int partition_route(struct partition_shard *shard, struct bytes key, struct replica_call *call,
                     uint64_t deadline_ns);
 
-/* partition_route_all - make @call on every partition in turn, each when it has only its own keys,
- * and give @visit the replies. **Returns** 0 or the first failure. */
+/*
+ * partition_route_all - make @call on every partition in turn, and pass each reply to @visit. It
+ * waits until a partition has dropped the keys that a split has given away. **Returns** 0 or the
+ * first failure.
+ */
 int partition_route_all(struct partition_shard *shard, const struct replica_call *call,
                         void (*visit)(void *arg, struct bytes reply), void *arg,
                         uint64_t deadline_ns) SKEIN_MUST_CHECK;
@@ -271,16 +324,23 @@ int partition_lock_directory(const struct replica_options *options,
 
 struct adapter;
 struct skein_machine_extras;
-/* partition_api_create - a handle for replicas that the caller opens, with @out_adapter as their
- * machine. Only the callbacks of @options count. */
+/*
+ * partition_api_create - create a handle for replicas that the caller opens itself, with
+ * @out_adapter as their state machine. Only the callbacks in @options are used.
+ */
 struct skein_partitions *partition_api_create(const struct skein_partitions_options *options,
                                               const struct skein_machine_extras *extras,
                                               struct adapter **out_adapter);
-/* partition_api_attach - on shard 0: make it usable. @root may be NULL. */
+/*
+ * partition_api_attach - connect the handle to @root and @host, which makes it usable. Runs on
+ * shard 0. @root may be NULL.
+ */
 void partition_api_attach(struct skein_partitions *node, struct replica *root,
                           struct partition_host *host);
-/* partition_api_prune_offline - drop all that is outside @keep from a replica of
- * replica/driver/offline.h, whose machine is such a handle's. **Returns** 0, or as offline_failure.
+/*
+ * partition_api_prune_offline - delete all keys outside @keep from an offline replica
+ * (replica/driver/offline.h). The replica's machine must be an adapter from partition_api_create.
+ * **Returns** 0, or an error of offline_failure.
  */
 int partition_api_prune_offline(struct replica *replica,
                                 const struct skein_partition_range *keep) SKEIN_MUST_CHECK;
@@ -288,9 +348,12 @@ int partition_api_prune_offline(struct replica *replica,
 typedef void partition_api_observer(void *arg, bool is_write, uint64_t began_ns, int rc);
 void partition_api_observe(struct skein_partitions *node, partition_api_observer *observe,
                            void *arg);
-/* partition_api_free - after those replicas have stopped. */
+/* partition_api_free - free a handle from partition_api_create, after its replicas have stopped. */
 void partition_api_free(struct skein_partitions *node);
-/* partition_api_is_lent - whether it is such a handle, whose cluster need not have a map. */
+/*
+ * partition_api_is_lent - whether @node came from partition_api_create. The cluster of such a
+ * handle need not have a map.
+ */
 bool partition_api_is_lent(const struct skein_partitions *node);
 /* partition_api_root - the handle of its root, or NULL. */
 struct skein_replica *partition_api_root(struct skein_partitions *node);
@@ -302,17 +365,22 @@ struct partition_editions {
     uint16_t lowest, highest; /* 0 stands for a leader of release 0.5.0 or earlier */
     bool is_migrating;
 };
-/* partition_api_editions - ask the partition of @key, or with NULL all, for the edition in force.
- * **Returns** as a read. */
+/*
+ * partition_api_editions - ask the partition of @key, or all partitions if @key is NULL, which
+ * edition (feature level) is in force. **Returns** 0, or the error of a failed read.
+ */
 int partition_api_editions(struct skein_partitions *node, const struct bytes *key,
                            struct partition_editions *out_editions,
                            uint64_t deadline_ns) SKEIN_MUST_CHECK;
-/* partition_api_prune - its hook `prune`. */
+/* partition_api_prune - the partition_hooks.prune callback for the replicas of such a handle. */
 int partition_api_prune(void *owner, struct replica *replica, uint32_t generation,
                         const struct skein_partition_range *keep, struct wire_writer *cursor,
                         uint64_t deadline_ns);
 const struct skein_partitions_options *partition_api_options(struct skein_partitions *node);
-/* partition_api_wrap - a user's command as that machine takes it. **Ownership**: bytes_unref. */
+/*
+ * partition_api_wrap - copy a user's command, and add the prefix byte that distinguishes it from
+ * the library's commands. **Ownership**: bytes_unref.
+ */
 struct bytes partition_api_wrap(const void *command, size_t count);
 /* partition_api_transaction_objection - why these options for transactions are wrong, or NULL. */
 const char *partition_api_transaction_objection(bool has_key_of, uint16_t edition,

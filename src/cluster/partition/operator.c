@@ -135,8 +135,11 @@ partition_cannot_dial(struct partition_shard *shard, uint32_t node)
     if (!queue->has_failed || skein_now_ns() - queue->failing_since_ns <
                                   detector_silent_ns(shard->host->options.root, node) + SECOND_NS)
         return false;
-    /* mesh_connected below dials again, because only further attempts can show that the trouble is
-     * over. */
+    /*
+     * Report the node only if it is known to be up although dialling it fails. The call of
+     * mesh_connected also dials again, because only a new attempt can show that the failure is
+     * over.
+     */
     const struct replica *root = shard->host->options.root;
     bool is_heard = shard->map && partition_node_is_up(shard, node);
     is_heard |= root && detector_hears(root, node);

@@ -61,7 +61,7 @@ outlook_put(const struct partition_host *host, struct wire_writer *reply)
     put_text(reply, has_reason ? own->abort_reason : "");
 }
 
-/* It is shown on terminals. */
+/* Reads a text, and replaces unprintable characters, because the text is shown on terminals. */
 static void
 get_text(struct wire_reader *in, char out[PARTITION_REASON_BYTES])
 {

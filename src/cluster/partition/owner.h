@@ -13,8 +13,9 @@
  *
  *   u8 kind | u16 node | the cluster's name
  *
- * Version 0.2.0 wrote no record. The number then follows from the replicas' identities and the kind
- * from the saved map, and the record is written once the cluster has answered the node.
+ * Version 0.2.0 wrote no record. Without one, the node's number is taken from the replicas'
+ * identity files, and its kind from the saved map. The record is then written once the cluster has
+ * answered the node.
  */
 
 #define PARTITION_FOLDER "partitions"

@@ -133,7 +133,7 @@ open_replica(struct part_replica *part_replica, const struct partition *partitio
     char name[32];
     skein_assert(!part_replica->replica && !part_replica->users.cancelled);
     snprintf(name, sizeof name, "partition-%u", part_replica->id);
-    /* Until the first change of members, these peers are the member list. */
+    /* The replica uses these peers as its Raft member list until the first membership change. */
     options.peer_count = is_founder ? 1 : partition->holder_count;
     for (uint32_t i = 0; !is_founder && i < partition->holder_count; i++)
         peers[i] = part_replica_peer(partition_holder_at(partition, i)->node);
@@ -354,8 +354,10 @@ follow_rate(struct part_replica *part_replica)
     if (rate == 0)
         rate = options->snapshot_bytes_per_second;
     struct replica_pace pace = {rate, .learner_bytes_max = REPLAY_BYTES_MAX};
-    /* The policy's rate applies to each move, and the command-line option's rate to the whole
-     * node. */
+    /*
+     * Without a rate in the policy, all replicas share one rate limiter, because the command-line
+     * option limits the whole node. The policy's rate limits each move separately.
+     */
     if (part_replica->shard->map->policy.move_bytes_per_second == 0)
         pace.shared_clock_ns = &part_replica->shard->host->snapshot_clock_ns;
     if (rate == 0 || rate > REPLAY_BYTES_PER_SECOND_MAX)
@@ -435,7 +437,10 @@ run(struct part_replica *part_replica, char out_why[512])
         int rc = part_replica->replica ? 0 : try_to_open(part_replica, out_why);
         if (rc == 0 && part_replica->replica && !part_replica->is_home)
             rc = replica_failure(part_replica->replica, out_why);
-        /* A replica that has not opened or joined has no data, so it can simply start again. */
+        /*
+         * If the disk is full and the replica has not opened or has not joined yet, wait for space
+         * and try again instead of failing the node.
+         */
         if (disk_is_full(rc) &&
             (!part_replica->replica ||
              part_replica_dir_content(shard->host, part_replica->dir, &(uint64_t){0}) ==

@@ -58,8 +58,10 @@ part_replica_transfer(struct part_replica *part_replica, uint32_t node)
     uint32_t count = replica_members(replica, members);
     uint64_t applied_index = control_figures(replica).applied_index;
     for (uint32_t i = 0; i < count; i++) {
-        /* A dormant Raft group sends no appends, so a member that has reconnected stays in
-         * RAFT_PROBE although it is up to date. */
+        /*
+         * Also accept an up-to-date member in RAFT_PROBE if the Raft group is dormant. A dormant
+         * group sends no appends, so a member that has reconnected never leaves that state.
+         */
         bool sleeps_probed = members[i].state == RAFT_PROBE && replica_dormancy(replica) &&
                              members[i].match >= applied_index;
         if (members[i].node != node || !members[i].answers ||
@@ -103,7 +105,10 @@ part_replica_lead(struct part_replica *part_replica)
 {
     struct replica *replica = part_replica->replica;
     if (!replica_leads(replica)) {
-        /* Delay transfers after an election: the preferred leader has probably just failed. */
+        /*
+         * Keep postponing transfers while this replica follows. If it then wins an election, it
+         * does not at once hand over to the preferred leader, which has probably just failed.
+         */
         part_replica->transfer_after_ns =
             timeouts_deadline(partition_timeouts(part_replica->shard), TIMEOUT_ANSWER);
         return false;

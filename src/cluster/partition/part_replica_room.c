@@ -10,8 +10,8 @@
 #include "replica/inspect.h"
 
 /*
- * If a rebalancing is going to split the same partition again, the next split begins within this
- * time.
+ * A replica still counts as shrinking for this long after a split, because a rebalancing that
+ * splits the same partition again begins to do so within this time.
  */
 #define NEXT_SPLIT_NS (2 * SECOND_NS)
 

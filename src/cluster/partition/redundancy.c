@@ -64,8 +64,10 @@ add_voter(struct replica_quorum *quorum, const struct replica_reports *group, ui
     }
 }
 
-/* A node that is listed twice is not current, because its new disk does not have the vote of its
- * former disk. */
+/*
+ * Whether @node is an up-to-date voter. It is not if the Raft configuration lists it twice, as
+ * after its disk was replaced, because the new disk does not have the former disk's vote.
+ */
 static bool
 is_current(const struct replica_reports *group, const struct replica_report *reference,
            uint32_t node)

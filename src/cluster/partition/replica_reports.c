@@ -44,7 +44,10 @@ struct inquiry {
     struct replica_reports reported;
 };
 
-/* Prefers the root's own member list, which is right even if the map lags or does not exist. */
+/*
+ * Lists the members of the root. It uses the root's own member list if this node has one, because
+ * the map may lag or may not exist.
+ */
 static uint32_t
 list_members(const struct inquiry *inquiry, uint32_t out_nodes[REPLICA_NODES_MAX])
 {
@@ -208,7 +211,11 @@ replica_reports_group(const struct replica_reports *all, size_t first)
     return (struct replica_reports){all->list + first, end - first, .context = all->context};
 }
 
-/* The reports are taken at different times, so a current replica counts as having no lag. */
+/*
+ * Sets each replica's lag behind the highest reported commit index. A replica that has passed its
+ * read barrier gets a lag of 0, because the reports are taken at different times, which would show
+ * a false lag.
+ */
 static void
 measure_lag(const struct replica_reports *replicas)
 {
@@ -231,8 +238,9 @@ measure_lag(const struct replica_reports *replicas)
 }
 
 /*
- * The root's other Raft groups copy the membership of the first, so the first group's voters are
- * their future voters.
+ * Adds the reservations, the pending split and the root's future voters to the context. If the
+ * leader has reported no future voters, those of the root's first Raft group are used, because the
+ * other groups copy its membership.
  */
 static void
 complete_context(const struct replica *root, const struct partition_map *map,

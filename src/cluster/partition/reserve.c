@@ -55,8 +55,10 @@ explain_no_leader(const struct partition_shard *shard, char out_why[512])
     return -SKEIN_ENOLEADER;
 }
 
-/* Decides whether @node can stop. @out_context is valid if the answer is yes, and includes no cut
- * links. */
+/*
+ * Decides whether @node can stop. If it can, @out_context gets has_leader and the reservations, and
+ * its other fields are zero.
+ */
 static int
 judge(struct partition_shard *shard, uint32_t node, struct replica_context *out_context,
       char out_why[512])
@@ -266,10 +268,14 @@ is_back(struct partition_shard *shard, const struct reservation *one, uint64_t a
         local_presence_ask(shard, one->node, true, &presence) < 0 || !presence.is_ready)
         return false;
     /*
-     * If the node did not answer when it was reserved, it may only have been cut off. Its uptime
-     * must then prove that it has restarted.
+     * The node is back only if it has restarted, which a new process id shows. If the node did not
+     * answer when it was reserved, its old id is unknown, and its uptime must be shorter than the
+     * reservation's age instead.
      */
-    /* The margin is there because a member notices a reservation some time after it was made. */
+    /*
+     * TIMEOUT_COMMIT is added to the age, because a member notices a reservation some time after it
+     * was made.
+     */
     return one->process ? presence.process != one->process
                         : presence.uptime_ns <
                               age_ns + timeouts_ns(partition_timeouts(shard), TIMEOUT_COMMIT);
@@ -294,7 +300,10 @@ reserve_turn(struct partition_host *host)
     note_sightings(&host->stops, &reservations);
     if (reservations.count == 0 || !replica_leads(root) || skein_now_ns() < host->stops.next_ns)
         return;
-    /* Check one reservation per turn, because the controller waits meanwhile. */
+    /*
+     * Check only one reservation per call, because the partition controller runs in the same fiber
+     * and is delayed meanwhile.
+     */
     uint32_t place = host->stops.turn_count++ % reservations.count;
     const struct reservation *one = &reservations.list[place];
     uint64_t age_ns = skein_now_ns() - host->stops.seen[place].since_ns;

@@ -154,7 +154,10 @@ judge_all(struct partition_host *host)
 {
     struct partition_map *map = partition_map_ref(host->shards[0]->map);
     struct part_replica_dirs dirs;
-    /* Count a failed listing too, so that the folder is scanned again. */
+    /*
+     * If the listing fails, count that as one undecided directory, so that the caller scans the
+     * folder again.
+     */
     uint32_t left_count = part_replica_dirs_list(host, &dirs) < 0;
     for (size_t i = 0; i < dirs.count && !skein_cancelled(); i++) {
         const struct part_replica_dir *dir = &dirs.list[i];

@@ -28,8 +28,8 @@
 #define KEEP_GAP_NS (2 * SECOND_NS)
 #define STALL_NS_MAX UINT64_C(3000000000) /* the longest stall that capture_all injects */
 /*
- * The limit on waits for checkpoints. Each wait is twice as long as the last, so together they take
- * about a quarter of an hour.
+ * How many times a backup waits for a source that is busy, such as with writing a checkpoint. Each
+ * wait is twice as long as the last, so together they take about a quarter of an hour.
  */
 #define WAIT_COUNT_MAX 7u
 
@@ -315,7 +315,9 @@ transfer_snapshot_fetch_next(struct transfer_fetch *fetch, uint32_t slot, uint32
         uint32_t i = (first + turn) % COPY_COUNT;
         /* Copy the source, because keeper_main may clear it meanwhile. */
         const struct transfer_part part = copies[i];
-        /* A source answers a READ within half a second. After this long, its spare is used instead.
+        /*
+         * A live source answers a READ within half a second plus the network delay. If it is silent
+         * for longer, the spare source is used instead.
          */
         uint64_t silent_ns =
             SECOND_NS / 2 + timeouts_ns(partition_timeouts(fetch->shard), TIMEOUT_COMMIT);

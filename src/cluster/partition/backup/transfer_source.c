@@ -128,8 +128,10 @@ source_main(void *arg)
     struct transfer_sources *sources = source->sources;
     source->failure = produce(source);
     source->finished = true;
-    /* Close at once if space ran out, because it must be freed now and not at the reader's next
-     * request. */
+    /*
+     * If the pinned state ran out of memory or disk space, close the source now to free that space,
+     * instead of waiting for the reader's next request.
+     */
     source->closed |=
         source->pin && (source->failure == -ENOSPC || source->failure == -SKEIN_ENOMEM);
     skein_wake_all(&sources->changed);

@@ -270,8 +270,10 @@ edit_described(struct partition_map *map, void *arg)
      * serve neither as a data node nor as a member. */
     if (node && partition_node_is_only_attached(node) && (said->flags & PARTITION_NODE_ROOT))
         return -SKEIN_ENOLEADER;
-    /* A node that is about to become a member counts as one, because its poll has no address
-     * either. */
+    /*
+     * Treat a node that is about to become a member like a member, and keep its listed address,
+     * because its poll carries no address.
+     */
     bool is_member = node && ((node->flags | said->flags) & PARTITION_NODE_ROOT);
     uint8_t no_data = said->flags & PARTITION_NODE_NO_DATA;
     if (node && strcmp(node->zone, said->zone) == 0 && strcmp(node->client, said->client) == 0 &&

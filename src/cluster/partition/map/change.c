@@ -78,8 +78,8 @@ rebalance(struct partition_map *map, const struct partition_order *order)
 }
 
 /*
- * An attached node offers no storage until its first poll says otherwise, so that nothing waits for
- * the node.
+ * Adds a data node to the map. The node is listed without storage until its first poll offers some,
+ * so that no move waits for a node that has not started.
  */
 static const char *
 attach(struct partition_map *map, const struct replica_peer *peer, bool has_keys)
@@ -126,8 +126,9 @@ has_bound(const struct partition_map *map, const struct partition_bound *at)
 }
 
 /*
- * If this read misses a new stop reservation, the edit's compare-and-swap fails, because making a
- * reservation also rewrites the map.
+ * Reads which nodes are reserved for a stop. A reservation that is made after this read is not
+ * overlooked: making one also rewrites the map, so this edit's compare-and-swap fails and is
+ * repeated.
  */
 static int64_t
 read_reservations(void *arg)
@@ -167,7 +168,10 @@ split(struct edit *edit, struct partition_map *map, struct partition *partition)
     return objection;
 }
 
-/* Refuses a first map whose first split could not begin, because partitioning cannot be undone. */
+/*
+ * Refuses to partition the cluster if the first split would lack memory or disk space, because
+ * partitioning cannot be undone.
+ */
 static const char *
 check_first_split(struct edit *edit, const struct partition_map *map)
 {
@@ -195,8 +199,8 @@ apply(struct partition_map *map, void *arg)
     if (edit->read_status < 0)
         return edit->tried ? -SKEIN_EUNKNOWN : -SKEIN_ENOLEADER;
     /*
-     * Choose the leaders again, because every order changes the placement that they were chosen
-     * for.
+     * Let the planner choose the partitions' leaders again, because an order may change the
+     * placement that the present leaders were chosen for.
      */
     map->has_chosen_leaders = false;
     partition_plan_release_copies(map);

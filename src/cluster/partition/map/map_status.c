@@ -21,7 +21,10 @@ split_place(const char *place, char out_host[REPLICA_HOST_BYTES], uint16_t *out_
     *out_port = colon ? (uint16_t)strtoul(colon + 1, NULL, 10) : 0;
 }
 
-/* A node that listens on every address is reached at the host of its peer address. */
+/*
+ * Fills in the address at which clients reach @node. If the node listens on a wildcard address, the
+ * host of its peer address is used instead.
+ */
 static void
 describe_client(const struct partition_node *node, struct partition_node_summary *out)
 {
@@ -239,8 +242,11 @@ awaits_replica(struct partition_map *map, const struct partition_map_status *map
     return !map->policy.manual && held_count < wanted && held_count < active_count;
 }
 
-/* Partitions without a leader are skipped, because they are reported separately and may stay
- * leaderless. */
+/*
+ * Clears `settled` if a partition is about to get a replica, or has a replica that is still
+ * catching up. Partitions without a leader are skipped, because they are reported separately and
+ * may stay leaderless.
+ */
 static void
 note_catching_up(struct partition_map *map, struct partition_map_status *map_status)
 {

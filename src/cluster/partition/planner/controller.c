@@ -22,8 +22,11 @@
 #define CALM_NS (10 * SECOND_NS)
 /* A node needs this long to free the space that the last step has released, and to report that. */
 #define FREE_NS (2500 * MS_NS)
-/* Spare copies are kept this long, so that an operator who moves to another region has time between
- * promoting the new nodes and demoting the old ones. */
+/*
+ * Spare copies (the extra non-voting replicas that a promoted learner still has) are kept this
+ * long. An operator who moves the cluster to another region then has time between promoting the new
+ * nodes and demoting the old ones.
+ */
 #define SPARE_COPIES_NS (300 * SECOND_NS)
 
 struct controller {
@@ -99,8 +102,11 @@ controller_close(struct partition_host *host)
     mem_free(host->controller);
 }
 
-/* Whether @node has a complete non-voting copy. A node that is a learner only temporarily has
- * hardly begun to get its copies. */
+/*
+ * Whether @node has a non-voting replica that is no longer being moved. This tells a real learner
+ * from a node that is a learner only during a membership change, which has hardly begun to get its
+ * replicas.
+ */
 static bool
 has_finished_copy(const struct partition_map *map, uint32_t node)
 {
@@ -224,8 +230,8 @@ judge_nodes(struct partition_host *host, struct partition_map *map, uint8_t *out
             host->silent[host->silent_count++] = (uint16_t)node;
         skein_assert(host->silent_count <= i + 1);
         /*
-         * A node that is reserved for a stop gets no replicas, so it counts as a new node once its
-         * reservation has ended.
+         * Treat a node that is reserved for a stop as unusable. It gets no replicas meanwhile, so
+         * the end of its reservation must trigger a rebalancing, as a new node does.
          */
         bool is_usable = out_health[i] == PARTITION_UP && !reservations_hold(&reservations, node);
         sighting->counted &= is_usable;
@@ -318,7 +324,10 @@ load_of(struct partition_host *host, const struct partition_map *map, const uint
     return load;
 }
 
-/* A member that the root is about to remove gets no new replica. */
+/*
+ * Treats the members that the root is about to remove as silent, so that the planner gives them no
+ * new replicas.
+ */
 static void
 bar_leaving_members(const struct replica *root, const struct partition_map *map, uint8_t *health)
 {
@@ -388,9 +397,10 @@ decide(struct partition_host *host, struct partition_map *map)
 }
 
 /*
- * Whether the membership change would leave fewer nodes than each partition should have replicas,
- * which drain refuses too. A node that is down or reserved for a stop holds no usable replica
- * anyway, and must not block its own replacement.
+ * Whether the membership change would leave too few nodes for the number of replicas that each
+ * partition should have. The drain command refuses that too. Removing a node that is down or
+ * reserved for a stop is allowed, because it holds no usable replica anyway, and must not block its
+ * own replacement.
  *
  * A new node that has turned out to be a witness has RAFT_WITNESS in @roles.
  */
@@ -418,9 +428,9 @@ leaves_too_few(const struct replica *root, const struct partition_map *map, cons
         bool is_barred = node && (node->flags & (PARTITION_NODE_DRAINING | PARTITION_NODE_NO_DATA));
         remaining_count += roles[i] == RAFT_VOTER && !is_barred;
         /*
-         * Require a minimum here even under the policy of one replica per node, which would allow
-         * fewer nodes. An operator who adds a node that turns out to be a witness did not intend to
-         * lose a replica.
+         * The policy of one replica per node (a count of 0) normally allows any number of nodes. If
+         * a new node turns out to be a witness, require up to three anyway, because the operator
+         * did not intend to lose a replica.
          */
         if (roles[i] == RAFT_WITNESS && wanted_count == 0)
             wanted_count = present_count < 3 ? present_count : 3;

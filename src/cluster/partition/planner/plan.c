@@ -6,7 +6,8 @@
 #include "base/mem.h"
 #include "cluster/partition/planner/planner.h"
 
-/* This is below any partition's share, so that the spread over shards only breaks ties. */
+/* The weight of a shard's replica count in a node's load. It is smaller than any partition's share
+ * of the load, so that the spread over shards only breaks ties. */
 #define SHARD_WEIGHT 1e-8
 
 static uint32_t
@@ -65,7 +66,8 @@ planner_open(struct partition_map *map, const uint8_t *health, const struct part
         p->has_learners |= is_learner(p, i);
         voter_node_count += partition_node_may_vote(&map->nodes[i]);
     }
-    /* Dead nodes count, so that an outage never lowers the replication factor. */
+    /* voter_node_count includes dead nodes, so that an outage never lowers the replication
+     * factor. */
     uint32_t replicas = map->policy.replica_count;
     p->wanted[PARTITION_VOTER] =
         smaller(replicas ? replicas : SKEIN_PARTITION_REPLICAS_MAX, voter_node_count);
@@ -452,7 +454,7 @@ repair(struct planner *p, struct partition *partition, uint8_t role)
         uint32_t place = place_of(p, holder->node);
         if (holder->role != role || is_learners_copy(p, holder))
             continue;
-        /* A learner node's vote adds to those of the eligible nodes, up to the policy's number. */
+        /* A learner node that still votes raises the wanted count, up to the policy's number. */
         if (role == PARTITION_VOTER && is_learner(p, place) && has_storage(p, place) &&
             wanted < p->map->policy.replica_count)
             wanted++;
@@ -475,8 +477,8 @@ repair(struct planner *p, struct partition *partition, uint8_t role)
                                planner_repair_reason(p, worst->node));
     else if (count < wanted)
         to = planner_best_node(p, partition, role, 0, planner_repair_reason(p, 0));
-    /* If no node is free, give the vote to a read replica. That replica would free its node only
-     * after the move, and the move may be waiting for this voter. */
+    /* If no node is free, give the vote to a read replica. Waiting could deadlock: that replica's
+     * node is freed only after the current move, which may be waiting for this voter. */
     if (barred && to < 0 && role == PARTITION_VOTER && partition->moving && count <= wanted &&
         (reader = usable_holder(p, partition, PARTITION_LEARNER))) {
         pass_vote(partition, worst, reader, PARTITION_LEAVING);
@@ -499,8 +501,8 @@ repair(struct planner *p, struct partition *partition, uint8_t role)
     }
     if (to < 0 && p->lacks->last.bytes)
         p->lacks->blocking = p->lacks->last;
-    /* Wait until the best node can receive the replica, because a replica on any other node would
-     * have to move again. */
+    /* If the best node cannot receive a replica yet, wait for it. A replica that was placed on
+     * another node instead would have to move again. */
     if (to < 0 || !planner_may_send(p, partition, (uint32_t)to))
         return false;
     planner_add_holder(p->map, partition, p->map->nodes[to].peer.node, role);
@@ -509,9 +511,9 @@ repair(struct planner *p, struct partition *partition, uint8_t role)
     return true;
 }
 
-/* Gives a learner node a replica of @partition, since a learner holds all keys, as it does without
- * partitions. The keys may not fit on the node, so it gets them only once no majority depends on
- * it. */
+/* Gives a learner node a replica of @partition, because a learner should hold all keys, as in a
+ * cluster without partitions. The keys may not fit on the node, so it gets them only once it votes
+ * in no partition, and its failure cannot cost a majority. */
 static bool
 add_learners_copy(const struct planner *p, struct partition *partition)
 {
@@ -594,8 +596,9 @@ balance_replicas(const struct planner *p, enum target target)
                            planner_zone_mates(p, one, holder->role, (uint32_t)there, holder->node);
             double part = p->held_parts[one - map->partitions];
             double gain = 4 * zones + p->loads[here] - p->loads[there] - part;
-            /* Cap the gain, because moving a nearly empty partition would fit any imbalance, but
-             * would hardly reduce it. */
+            /* Cap the gain at twice the partition's share of the load. Otherwise a large imbalance
+             * would make it seem worthwhile to move a nearly empty partition, which hardly
+             * helps. */
             if (p->is_measured && zones <= 0 && gain > 2 * part)
                 gain = 2 * part;
             if (gain <= least)
@@ -736,9 +739,9 @@ plan(struct planner *p)
          * The split is then begun again on other nodes. */
         for (uint32_t i = 0; i < map->split.child.holder_count; i++) {
             uint32_t place = place_of(p, map->split.child.holders[i].node);
-            /* A drain aborts only a split that has not begun, because a late abort leaves
-             * quarantined directories. A drain of the source never aborts it, because splitting is
-             * how the root's keys leave that node. */
+            /* Draining one of the child's nodes aborts the split only if it has not begun, because
+             * a late abort leaves quarantined directories. Draining the source (the first holder)
+             * never aborts it, because splitting is how the root's keys leave that node. */
             bool yields = i > 0 && !map->split.begun;
             uint8_t barred = PARTITION_NODE_GONE | (yields ? PARTITION_NODE_DRAINING : 0);
             if (!is_up(p, place) || (map->nodes[place].flags & barred)) {

@@ -39,9 +39,9 @@ partition_room_decode(struct wire_reader *in)
 }
 
 /*
- * The estimate includes the space that each table on disk keeps for its flushes. A node that
- * checkpoints often needs less, but does not report that. For a table in memory, the estimate
- * includes the allocator's gaps, and disk space for a checkpoint and its successor.
+ * For tables on disk, the needed space includes what each table reserves for its flushes. A node
+ * that checkpoints often needs less, but does not report that. For tables in memory, it includes
+ * the allocator's fragmentation, and disk space for two checkpoints (the current one and the next).
  */
 struct partition_lack
 partition_room_lack(const struct partition_room *room, uint64_t stored_bytes, uint32_t count)

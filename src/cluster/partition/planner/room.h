@@ -12,7 +12,10 @@
  *   u64 disk
  */
 
-/* Copying less than this costs no more than an empty replica does. */
+/*
+ * Data below this size is treated as needing no space, because a copy of it costs no more than an
+ * empty replica does.
+ */
 #define PARTITION_SMALL_BYTES (UINT64_C(256) << 10)
 #define PARTITION_REASON_BYTES 240
 
@@ -38,7 +41,10 @@ struct partition_lack {
 };
 
 void partition_room_encode(struct wire_writer *out, const struct partition_room *room);
-/* partition_room_decode - the room is unknown if @in ends too early. */
+/*
+ * partition_room_decode - decode a node's report. If @in ends too early, the result's is_known is
+ * false.
+ */
 struct partition_room partition_room_decode(struct wire_reader *in);
 /* partition_room_lack - what the node lacks for @count equal copies that together take
  * @stored_bytes in its store. */
