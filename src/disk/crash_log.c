@@ -295,8 +295,9 @@ crash_log_death(const struct crash_log *log, uint64_t lineage, uint32_t group,
                                       .is_crash = log->was_oom_killed,
                                       .cause = log->has_crashed ? record->cause : "killed",
                                       .command = ""};
-    /* If this Raft group was applying an entry while another shard crashed, report a kill, because
-     * the entry may have used up the memory that the other shard needed. */
+    /* First look for an entry that this Raft group was applying when the process ended. Report it
+     * even if another shard crashed, though as a kill and not as a crash, because the entry may
+     * have used up the memory that the other shard needed. */
     for (uint32_t i = 0; i < SLOT_COUNT; i++)
         if (is_of_group(&log->found.slots[i], lineage, group))
             out_death->entry = log->found.slots[i];

@@ -9,8 +9,8 @@
 #include "skein/http_client.h"
 #include "skein/timer.h"
 
-/* Each byte that arrives extends the allowed wait by this much, which demands a rate of 1,000 bytes
- * a second. */
+/* Each byte of a body that arrives extends the allowed wait by this much. So a peer must send 1,000
+ * bytes a second on average, or it times out. */
 #define CREDIT_PER_BYTE_NS UINT64_C(1000000)
 /* At most this much of a declared length is allocated before the bytes have arrived. */
 #define RESERVE_BYTES_MAX 65536
@@ -56,8 +56,9 @@ http_read_raw(struct skein_http_exchange *x, void *data, size_t count, uint64_t 
     return in->bytes > in->bytes_max ? -SKEIN_ETOOBIG : n;
 }
 
-/* Waits for the final response, and passes early hints on meanwhile. The protocols return from
- * their wait for each hint, because passing it on may suspend. */
+/* Waits for the final response, and meanwhile passes each "103 Early Hints" to the reverse proxy's
+ * callback. The `await` of HTTP/1 and HTTP/2 returns for each such response, and leaves the
+ * callback to this loop, because the callback may suspend. */
 static int
 await_past_hints(struct skein_http_exchange *x, uint64_t deadline_ns)
 {

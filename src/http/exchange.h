@@ -53,7 +53,8 @@ struct http_incoming {
     struct http_fields headers, trailers;
     uint64_t length; /* the declared length, or HTTP_LENGTH_UNKNOWN */
     uint64_t bytes, bytes_max;
-    /* How much longer the body may keep the reader waiting, and its cap. */
+    /* How much longer reads may wait for the body, and the upper limit of that time. Waiting uses
+     * the time up, and each byte that arrives adds to it (body.c). */
     uint64_t credit_ns, credit_ns_max;
     struct http_buffer body; /* the buffer of skein_http_body */
     struct http_coding *coding;
@@ -78,8 +79,8 @@ struct http_outgoing {
 /* What a client knows about a request that has failed without a response. */
 enum http_loss {
     HTTP_LOSS_OTHER,
-    /* The error is -SKEIN_EAGAIN. The connection has served other requests, and ended before it
-     * took this request. */
+    /* The request failed with -SKEIN_EAGAIN, because its connection ended before accepting it. That
+     * connection had served other requests, so the server works. */
     HTTP_LOSS_DISPLACED,
     /* A reused connection was lost, so the server may have closed it while it was idle. */
     HTTP_LOSS_STALE,
@@ -97,7 +98,7 @@ struct http_tap {
 /* Whose fault a failed request is, for the cases in which its status does not show that. */
 enum http_blame { HTTP_BLAME_NOBODY, HTTP_BLAME_CLIENT, HTTP_BLAME_SERVER };
 
-/* Where a request stands in a router. */
+/* A request's progress through a router: its matching route and the next middleware to run. */
 struct http_routing {
     const struct skein_http_router *router;
     const struct http_route *route;

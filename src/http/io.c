@@ -8,7 +8,8 @@
 #include "core/fiber/expire.h"
 #include "core/io/splice.h"
 
-/* This replaces SKEIN_NEVER, because fiber_expire can only interrupt a wait that has a timer. */
+/* A deadline that never comes, but unlike SKEIN_NEVER gives a wait a timer. The calls below use it,
+ * because fiber_expire can only interrupt a wait that has a timer. */
 #define DISTANT_NS (SKEIN_NEVER - 1)
 
 ssize_t

@@ -9,8 +9,9 @@
 
 #define REAL_BYTES 40
 
-/* Jansson can only give all numbers one precision, so its output is filtered. It passes each number
- * to its callback whole, and each quotation mark around a string by itself. */
+/* Filters Jansson's output to shorten each real number, because Jansson itself uses one precision
+ * for all numbers. The filter relies on Jansson passing each number to its callback in one piece,
+ * and each quotation mark around a string as a piece of its own. */
 struct shortener {
     int (*put)(const char *data, size_t count, void *arg);
     void *arg;

@@ -3,7 +3,7 @@
 #include "db/number.h"
 #include "db/postgres/internal.h"
 
-/* From the catalog pg_type; these never change. */
+/* The OIDs of PostgreSQL's built-in types, from its catalog pg_type. They never change. */
 enum {
     TYPE_BOOL = 16,
     TYPE_BYTEA = 17,
@@ -70,9 +70,10 @@ parse_canonical_int(const struct skein_db_value *value, int64_t *out_integer)
            memcmp(text, value->data, value->bytes) == 0;
 }
 
-/* A prepared statement keeps its parameter types when a column changes its type, or search_path
- * leads to another table. **Returns** whether @value passes through @type unchanged. Some types
- * silently drop digits, a time or a zone, and most respell a text, such as "007" as "7". */
+/* **Returns** whether @value stays unchanged when the server parses it as @type. Some types
+ * silently drop digits, a time or a zone, and most reformat a text, such as "007" as "7". This
+ * matters because @type may be outdated: a prepared statement keeps its parameter types when a
+ * column changes its type, or when search_path leads to another table. */
 static bool
 is_exact(Oid type, const struct skein_db_value *value)
 {
@@ -92,8 +93,10 @@ is_exact(Oid type, const struct skein_db_value *value)
     return type != TYPE_FLOAT4 && type != TYPE_DATE && type != TYPE_TIME && type != TYPE_TIMESTAMP;
 }
 
-/* If the statement is sent without its name, the server parses it again in the same round trip, and
- * infers each parameter type that is 0 from the current schema. */
+/* Executes the prepared statement by its name if it exists on the server, and its parameter types
+ * alter no value. Otherwise this sends the SQL text, which the server parses again in the same
+ * round trip. The server then infers each parameter type that is sent as 0 from the current
+ * schema. */
 bool
 postgres_send(struct postgres *pg, const struct postgres_statement *statement,
               const struct skein_db_value *params)

@@ -57,8 +57,8 @@ redis_span_begin(struct skein_span *span, struct skein_redis_arg command)
     skein_span_set_text(span, "db.system.name", "redis");
 }
 
-/* Whether an error reply is about the command or its data. It is not if it says that the server is
- * out of order, or refuses the program's own login. */
+/* Whether an error reply is about the command or its data, and so is not an outage. It is an outage
+ * if the server is out of order, or refuses the program's own login. */
 static bool
 is_answer(int rc, const struct skein_redis_reply *reply)
 {
@@ -85,8 +85,8 @@ redis_deliver(int rc, struct skein_redis_reply *reply, struct skein_redis_reply 
     return rc;
 }
 
-/* Whether this refusal can come before the server consults the session. It then applies only to
- * this attempt, and says nothing about earlier ones. */
+/* Whether the server may give this error before it checks the session for a repeated write. Such an
+ * error shows that this attempt had no effect, but an earlier attempt may have been applied. */
 static bool
 may_precede_session(const struct skein_redis_reply *reply)
 {
@@ -107,8 +107,9 @@ static int
 judge_session_error(struct skein_redis *redis, struct redis_call *call)
 {
     struct skein_redis_reply *reply = &call->request.reply;
-    /* For a script, match more of the text. A script may return the same error code after it has
-     * written, and must not run again. */
+    /* For a script, require the start of the server's own message as well as the error code. A
+     * script could return the same code itself after it has written, and must then not run
+     * again. */
     bool is_script = call->traits & REDIS_SCRIPT;
     if (redis_is_error(reply, is_script ? "REPEATED this sequence" : "REPEATED"))
         return -SKEIN_EREPEATED;
@@ -118,7 +119,8 @@ judge_session_error(struct skein_redis *redis, struct redis_call *call)
         call->session_id[0] = 0;
         return call->doubtful ? -SKEIN_EUNKNOWN : AGAIN_NOW;
     }
-    /* NOTYET from a node that is not upgraded applies only to this attempt, not to earlier ones. */
+    /* If an earlier attempt may have been applied, NOTYET from a node that is not upgraded does not
+     * settle that. So try again later to learn the outcome. */
     if (call->doubtful && redis_is_error(reply, "NOTYET"))
         return AGAIN_LATER;
     if (call->doubtful && may_precede_session(reply))
@@ -131,8 +133,9 @@ judge_session_error(struct skein_redis *redis, struct redis_call *call)
     return -SKEIN_EREFUSED;
 }
 
-/* A script may return an error with any text after it has written, and running it again would
- * repeat those writes. So only a redirect that names the script's own slot is believed. */
+/* Whether a script itself may have produced the error reply. A script can return any text after it
+ * has written, and a retry would repeat those writes. So a redirect is attributed to the server
+ * only if it names the script's own slot. */
 bool
 redis_may_come_from_script(const struct redis_call *call)
 {
@@ -154,7 +157,9 @@ judge_error(struct skein_redis *redis, struct redis_call *call, struct redis_nod
     bool demoted = redis_node_demoted(redis, node, reply);
     if (redis_may_come_from_script(call))
         return -SKEIN_EREFUSED;
-    /* A single host may be a replica on purpose, so reconnect to it only once. */
+    /* The node has turned out to be a replica, so try again at once to reach the primary. If only
+     * one host is known, do that only once, because the user may have chosen a replica on
+     * purpose. */
     if (demoted && !call->doubtful && (redis->node_count > 1 || !call->met_replica)) {
         call->met_replica = true;
         return AGAIN_NOW;
@@ -191,9 +196,10 @@ send_in_session(struct redis_link *link, struct redis_call *call, uint64_t deadl
     return rc;
 }
 
-/* Skein answers the session writes of one connection one by one, so each write gets a connection of
- * its own, which lets concurrent writes share a commit. That starts only once a session is open,
- * because until then the server may be Redis, which has no sessions. */
+/* Sends the command to @node and reads the reply. A write in a session gets a connection of its
+ * own, so that concurrent writes can share a commit: Skein answers the session writes of one
+ * connection one by one. The session itself is opened on the shared connection, because until then
+ * the server may be Redis, which has no sessions. */
 static int
 exchange(struct skein_redis *redis, struct redis_call *call, struct redis_node *node,
          uint64_t deadline_ns)
@@ -203,8 +209,8 @@ exchange(struct skein_redis *redis, struct redis_call *call, struct redis_node *
     int rc = 0;
     request->sent = false;
     if (call->in_session && !call->session_id[0]) {
-        /* A client with its own `connect` function makes one call at a time, so one link serves
-         * all. */
+        /* A client with its own `connect` function makes one call at a time, so it opens the
+         * session on the same connection that then sends the command. */
         bool reused = redis->connect != NULL;
         if (!redis->session.id[0])
             rc = redis_node_link(redis, node, reused, &link, &request->reply, deadline_ns);
@@ -253,7 +259,8 @@ attempt(struct skein_redis *redis, struct redis_call *call, uint64_t deadline_ns
                     rc == -SKEIN_ETOOBIG || rc == -SKEIN_EPROTO || rc == -SKEIN_ENOMEM ||
                     rc == -SKEIN_EINVALID ||
                     (rc == -SKEIN_ETIMEDOUT && skein_now_ns() >= deadline_ns);
-    /* A connect timeout counts against the host, so even callers with short deadlines move on. */
+    /* Record the node as failed also if the caller's deadline passed before anything was sent.
+     * Otherwise callers with short deadlines would never move on to another node. */
     if (!hopeless || (rc == -SKEIN_ETIMEDOUT && !call->request.sent))
         redis_node_failed(redis, node);
     if (call->doubtful && rc != -SKEIN_ECANCELED && (hopeless || !call->in_session))

@@ -97,8 +97,8 @@ redis_connect_first(struct skein_redis *redis, struct skein_redis_reply *reply,
     struct redis_link *link = NULL;
     int rc = redis_node_link_any(redis, REDIS_NO_SLOT, &node, &link, reply, deadline_ns);
     redis_link_release(link);
-    /* Accept a replica that is waiting for its busy primary, because it has proved that the URL is
-     * right. */
+    /* -SKEIN_EAGAIN from a replica means that it is waiting for its busy primary. Count that as
+     * success, because reaching the replica proves that the URL is right. */
     return rc == -SKEIN_EAGAIN && node->replica ? 0 : rc;
 }
 
@@ -149,7 +149,8 @@ skein_redis_open(struct skein_redis **out_redis, const char *url,
     if (out_why)
         snprintf(out_why, 256, "%s", rc < 0 ? reply.data : "");
     failure_resume(paused);
-    /* Check the reply's text too, because a bad server certificate gives the same error code. */
+    /* Detect a refused login by the reply's text, because a bad server certificate also gives
+     * -SKEIN_EIDENTITY. */
     bool is_wrong_login =
         rc == -SKEIN_EIDENTITY && (strstr(reply.data, "WRONGPASS") || strstr(reply.data, "NOAUTH"));
     if (rc < 0)

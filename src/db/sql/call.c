@@ -42,7 +42,8 @@ db_error_set(struct skein_db_error *error, int code, const char *format, ...)
     return code;
 }
 
-/* Whether the database works, and has rejected values, which usually come from the client. */
+/* Whether @error means that a healthy database has rejected the statement's values. Such values
+ * usually come from the program's client, so this is not an outage. */
 static bool
 rejects_values(const struct skein_db *db, const struct skein_db_error *error)
 {
@@ -59,9 +60,9 @@ rejects_values(const struct skein_db *db, const struct skein_db_error *error)
     return error->server_code == MYSQL_CHECK_VIOLATED;
 }
 
-/* Whether the server has refused a login, or a procedure has found no row. A missing password and a
- * refusal by PgBouncer have no SQLSTATE for that, and share their error code with a bad
- * certificate. */
+/* Whether @error is a normal answer and not an outage: the server has refused a login, or a
+ * procedure has found no row. A missing password and a refusal by PgBouncer are recognized by their
+ * text, because they have no such SQLSTATE, and a bad certificate gives the same error code. */
 static bool
 is_answer(const struct skein_db_error *error)
 {
@@ -89,8 +90,9 @@ record_failure(const struct skein_db *db)
     }
     bool may_have_acted = db->partial || (db->busy && db->exposed);
     unsigned flags = may_have_acted ? FAILURE_MAY_HAVE_ACTED : 0;
-    /* A refused login counts as an answer here. A pool records it again as an outage, because a
-     * pool's login is the program's own. */
+    /* A refused login is recorded as a normal answer here, not as an outage. If a pool made the
+     * connection, the pool records it again as an outage, because the program's own credentials are
+     * then wrong. */
     if (is_answer(&db->error))
         flags |= FAILURE_ANSWER;
     failure_record(rc, flags, "database: %s", db->error.text);
@@ -216,7 +218,9 @@ db_enter(struct skein_db *db, const char *operation, const char *sql, uint64_t d
     return rc < 0 ? db_leave(db, rc) : 0;
 }
 
-/* Runs a driver's @question with its own cleanup period, and then restores the call's state. */
+/* Calls @question, a driver function that queries the server, in the middle of another call. The
+ * query cannot be cancelled, and gets `cleanup_ns` to finish. The other call's deadline and error
+ * are restored afterwards. */
 static bool
 ask_aside(struct skein_db *db, bool (*question)(struct skein_db *db))
 {
@@ -236,8 +240,9 @@ ask_aside(struct skein_db *db, bool (*question)(struct skein_db *db))
     return answer;
 }
 
-/* A server that is cancelled while a commit waits for a synchronous replica reports success.
- * PostgreSQL adds a warning, unless the session has turned warnings off. */
+/* Do not trust a successful commit if it was cancelled and the server's commits wait for a
+ * synchronous replica. The cancellation ends that wait, and the server still reports success.
+ * PostgreSQL adds a warning, but the session may have turned warnings off. */
 int
 db_confirm(struct skein_db *db)
 {

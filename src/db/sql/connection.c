@@ -172,8 +172,8 @@ skein_db_open_why(struct skein_db **out_db, const char *url, const struct skein_
 {
     struct skein_db_error error;
     int rc = skein_db_open(out_db, url, options, &error, deadline_ns);
-    /* Do not record the failure again. skein_db_open has recorded it, and has told a refusal from
-     * an outage. */
+    /* Pause the recording of failures, so that why_fail does not replace the record of
+     * skein_db_open, which distinguishes a refusal from an outage. */
     struct failures *paused = failure_pause();
     rc = WHY_EXPLAIN(out_why, rc < 0 ? why_fail(rc, "%s", error.text) : rc, "database");
     failure_resume(paused);

@@ -9,12 +9,14 @@
 #include "skein/trace.h"
 
 /*
- * A connection, and what each database implements. src/db/sql keeps the statement cache and the
- * transaction state, and decides what a failure means for a retry. A driver only talks to its
- * library: it waits with db_wait and reports with db_fail.
+ * The state of a connection, and the functions that each database's driver implements. src/db/sql
+ * keeps the statement cache and the transaction state, and decides what a failure means for a
+ * retry. A driver only talks to its client library: it waits with db_wait and reports errors with
+ * db_fail.
  */
 
-/* Rows that are already buffered need no wait, so the fiber yields after this many. */
+/* A fiber yields after this many rows. Reading buffered rows never suspends, so a large result
+ * would otherwise starve other fibers. */
 #define DB_ROWS_PER_TURN 256
 
 struct db_request;
@@ -41,7 +43,7 @@ struct db_statement {
     bool outdated;      /* set by the driver: prepare it anew before its next use */
 };
 
-/* A COPY has a source or a sink. */
+/* The arguments of a COPY. `source` is set for FROM STDIN, and `sink` for TO STDOUT. */
 struct db_copy {
     const char *sql;
     skein_db_source_fn *source;
@@ -75,7 +77,7 @@ struct db_driver {
     /* Asks the server to stop the running statement, by db->deadline_ns. **Returns** 0 once the
      * request cannot hit a later statement any more. Only for drivers that call db_wait. */
     int (*cancel)(struct skein_db *db);
-    /* The remaining functions may be NULL. This one tells whether a backslash is an escape
+    /* The remaining functions may be NULL. `escapes` tells whether a backslash is an escape
      * character in an ordinary string. */
     bool (*escapes)(struct skein_db *db);
     /* Asks the server whether its commits wait for a replica. True if that cannot be learned. */
@@ -111,7 +113,8 @@ struct skein_db {
     char *url;
     int socket;  /* the client library's socket; -1 if there is none */
     bool broken; /* the connection is lost, permanently */
-    /* A pooler such as PgBouncer may run each transaction in another session of the server. */
+    /* Whether the connection may lead through a pooler such as PgBouncer, which can run each
+     * transaction in a different session of the server. */
     bool shares_sessions;
     /* The server has refused a write as read-only, as a former primary does after a failover. */
     bool demoted;
@@ -122,8 +125,9 @@ struct skein_db {
     bool busy;
     struct skein_span span; /* lasts until the last row of a query */
     uint64_t deadline_ns;
-    /* If not 0, the call was interrupted: it is shielded, and deadline_ns is the end of
-     * cleanup_ns. */
+    /* The error code of the timeout or cancellation that has interrupted the call, or 0. While it
+     * is set, the fiber ignores cancellation, and deadline_ns is the end of the cleanup period
+     * (cleanup_ns). */
     int interruption;
     bool exposed;   /* the server may commit something without hearing from us again */
     bool stale;     /* set by the driver: the statement failed because it must be prepared anew */
@@ -153,7 +157,8 @@ struct skein_db {
     bool read_only;
     struct skein_db_error failure; /* why that level has failed */
 
-    /* Set only on a listener's connection. It does not suspend. */
+    /* The callback for notifications, which is set only on a listener's connection. It does not
+     * suspend. */
     void (*on_notification)(void *listener, const char *channel, const char *payload, int pid);
     void *listener;
 

@@ -1,9 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * The table, column and constraint that an error names. struct skein_db_error is released and
- * cannot grow, so they lie at the end of `text`, after the NUL of the message, and are copied with
- * it. The last byte of `text` is the length of the three strings before it, with their NULs. It is
- * 0 in an error without names, as in any string that fills the field.
+ * Stores the names of the table, column and constraint in a struct skein_db_error. That struct is
+ * public and cannot grow, so the names are stored at the end of `text`, after the NUL of the
+ * message. The last byte of `text` holds the total length of the three names, with their NULs. That
+ * byte is 0 in an error without names, even if the message fills the whole field.
  */
 #include <stdio.h>
 

@@ -70,8 +70,9 @@ open_connection(void *arg, struct skein_stream **out_stream, uint64_t deadline_n
     return rc;
 }
 
-/* An idle connection is readable when the server has closed it, or has sent a notice. A ping tells
- * the two apart. */
+/* Whether an idle connection is still usable. A readable socket means that the server has either
+ * closed the connection or sent a notice, so "SELECT 1" is run to find out which. @check forces
+ * that query. */
 static bool
 lives(void *arg, struct skein_stream *stream, bool check, uint64_t deadline_ns)
 {

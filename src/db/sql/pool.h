@@ -18,7 +18,7 @@ struct skein_db_pool {
     struct db_sharing *sharing; /* the driver's; NULL unless skein_db_pool_share was called */
 };
 
-/* One statement whose rows go to a function. */
+/* One statement with its parameters, and the callback that receives its rows. */
 struct db_request {
     const char *sql;
     const struct skein_db_value *params;
@@ -27,7 +27,7 @@ struct db_request {
     void *arg;
 };
 
-/* db_pool_connect - open a connection with the pool's settings, which the pool does not hold.
+/* db_pool_connect - open a connection with the pool's settings, without adding it to the pool.
  * After a failure, the caller closes *@out_db unless that is NULL. */
 int db_pool_connect(struct skein_db_pool *pool, struct skein_db **out_db,
                     struct skein_db_error *out_error, uint64_t deadline_ns) SKEIN_MUST_CHECK;

@@ -24,8 +24,10 @@ db_check_params(struct skein_db *db, const struct db_statement *statement,
     return 0;
 }
 
-/* Notes what the server may commit from here on. A COMMIT of a transaction that skein_db_begin
- * did not start either happens or fails as a whole. */
+/* Records, before @statement is sent, whether a failure could leave changes committed. `exposed` is
+ * set outside skein_db_begin, where the server commits by itself. `partial` is set if the statement
+ * may commit something and then still fail. The caller's own COMMIT outside skein_db_begin is not
+ * partial, because it succeeds or fails as a whole. */
 static void
 expose(struct skein_db *db, const struct db_statement *statement)
 {
@@ -35,7 +37,8 @@ expose(struct skein_db *db, const struct db_statement *statement)
         db->partial = db->depth > 0 || !db_text_begins(db, statement->sql, "COMMIT END");
 }
 
-/* A statement that the server itself reports as failed had no effect, unless it is `partial`. */
+/* Clears `exposed` if the server itself has reported the failure @rc. The statement then had no
+ * effect, unless `partial` is set. **Returns** @rc. */
 static int
 note_verdict(struct skein_db *db, int rc)
 {
@@ -68,8 +71,9 @@ fetch(struct skein_db *db)
     return rc == 0 ? check_success(db) : note_verdict(db, rc);
 }
 
-/* The server has completed @sql, but @cause kept its rows from the caller. The statement cannot
- * be undone, unless it is in a transaction of skein_db_begin, which now fails. */
+/* **Returns** the error for a statement that the server has completed, but whose rows the caller
+ * did not get because of @cause. That is @cause if nothing stays changed: @sql only reads, or its
+ * transaction of skein_db_begin now fails. Otherwise it is -SKEIN_EUNKNOWN. */
 static int
 lose_rows(struct skein_db *db, const char *sql, int cause)
 {
@@ -81,8 +85,9 @@ lose_rows(struct skein_db *db, const char *sql, int cause)
                    skein_error_text(cause));
 }
 
-/* Rows that arrive after an interruption are dropped, so the call fails even if the statement
- * succeeds. A statement without rows that beats its cancellation succeeds. */
+/* Fetches the next row. After a timeout or cancellation, the remaining rows are dropped, so the
+ * call fails even if the statement succeeds. If there are no rows to drop, and the statement
+ * completes before the cancellation takes effect, the call succeeds. */
 static int
 next_row(struct skein_db *db)
 {
@@ -127,8 +132,8 @@ start_once(struct skein_db *db, const char *sql, const struct skein_db_value *pa
     return note_verdict(db, rc);
 }
 
-/* A schema change can invalidate cached statements. Outside a transaction the caller need not
- * notice. **Returns** whether to try again. */
+/* Empties the statement cache if the statement failed because it was stale, as after a schema
+ * change. **Returns** whether to run it again, which is done only outside a transaction. */
 static bool
 recover_from_stale(struct skein_db *db, bool was_in_transaction)
 {
@@ -389,8 +394,8 @@ prepare_steps(struct skein_db *db, const struct batch *batch, struct db_statemen
             return rc;
         distinct_count += statements[i]->batch_number != db->batch_number;
         statements[i]->batch_number = db->batch_number;
-        /* Refuse a batch with more statements than the cache holds, because the cache has then
-         * evicted one of them. */
+        /* Refuse a batch with more distinct statements than the cache holds, because the cache
+         * would evict and free a statement that the batch still needs. */
         if (distinct_count > db->options.statement_count_max)
             return db_fail(db, -SKEIN_ETOOBIG,
                            "the batch has more than %u different statements; raise "

@@ -126,9 +126,9 @@ is_among(const char *token, const char *words)
 
 /* ---- statements ---- */
 
-/* Semicolons do not count in parentheses (PostgreSQL's CREATE RULE), nor in the body of an
- * SQLite trigger or of a function with BEGIN ATOMIC. A body ends with an END where a statement
- * would begin. */
+/* A semicolon does not end the statement if it is in parentheses (PostgreSQL's CREATE RULE), or in
+ * the body of an SQLite trigger or of a function with BEGIN ATOMIC. Such a body ends at the first
+ * END that stands where its next statement would begin. */
 const char *
 db_text_end(struct skein_db *db, const char *text)
 {
@@ -206,7 +206,8 @@ statement_may_commit(struct skein_db *db, const char *text, bool inside)
         return db_text_begins(db, text, "COMMIT END") ||
                (db_text_begins(db, text, "PREPARE") &&
                 is_among(db_text_next(db, text), "TRANSACTION"));
-    /* Outside a transaction block, PostgreSQL's procedures may commit, and CONCURRENTLY does. */
+    /* Outside a transaction block, PostgreSQL may commit in the middle of a procedure (CALL or DO),
+     * and always does so in a statement with CONCURRENTLY. */
     return db_text_begins(db, text, "CALL DO") ||
            (db_text_begins(db, text, "CREATE DROP ALTER REINDEX") &&
             db_text_has(db, text, "CONCURRENTLY"));

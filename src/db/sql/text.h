@@ -20,8 +20,8 @@ const char *db_text_skip(struct skein_db *db, const char *text);
  * token. */
 const char *db_text_next(struct skein_db *db, const char *text);
 
-/* db_text_end - the end of the first statement, after its semicolon. A compound statement of MySQL
- * seems to end at its first inner semicolon. */
+/* db_text_end - the end of the first statement, after its semicolon. MySQL's compound statements
+ * are not recognized, so for them this returns the end of the first inner statement. */
 const char *db_text_end(struct skein_db *db, const char *text);
 
 /* db_text_begins - whether the first word, after any opening parentheses, is among @words. */
@@ -32,8 +32,8 @@ bool db_text_has(struct skein_db *db, const char *text, const char *words);
 /* db_text_is_query - whether @text only reads, unless a function that it calls writes. */
 bool db_text_is_query(struct skein_db *db, const char *text);
 
-/* db_text_may_commit - whether running @text can commit something and then still fail, or commit
- * the open transaction if it runs @inside one. */
+/* db_text_may_commit - if @inside is set, whether @text can commit the transaction in which it
+ * runs. Otherwise, whether it can commit part of its work and then still fail. */
 bool db_text_may_commit(struct skein_db *db, const char *text, bool inside);
 
 #endif

@@ -1,8 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * SQLite on the shard's helper threads. Each trip to a helper copies a chunk of rows. A statement
- * that finds the database locked returns to its fiber and sleeps there, so that waiting statements
- * cannot occupy the helper that the lock's holder needs.
+ * The SQLite driver, which runs SQLite on the shard's helper threads. Each call to a helper thread
+ * copies a chunk of rows. If the database is locked, the statement's fiber sleeps and tries again.
+ * It does not wait on the helper thread, because the lock's holder may need that thread to finish.
  */
 #include <math.h>
 #include <sqlite3.h>
@@ -406,8 +406,9 @@ open_file(void *arg)
     return sqlite3_open_v2(lite->sql, &lite->conn, flags, NULL);
 }
 
-/* SQLite ends a URI at a #, and Skein 0.2.0 did not escape it. A database that got its truncated
- * name that way must not be silently replaced by an empty one. */
+/* Refuses a path with a # if its file does not exist, but a file named like the part before the #
+ * does. Skein 0.2.0 did not escape the #, at which SQLite ends a URI, so it created the database
+ * under the shorter name. That database must not be silently replaced by an empty one. */
 static int
 check_cut_name(struct skein_db *db, const char *path)
 {
@@ -497,7 +498,8 @@ open_connection(struct skein_db *db)
     return rc;
 }
 
-/* Closing rolls back and checkpoints, which takes disk I/O. */
+/* Closes the connection. This runs on a helper thread if possible, because SQLite then rolls back
+ * and checkpoints, which takes disk I/O. */
 static int64_t
 close_file(void *arg)
 {

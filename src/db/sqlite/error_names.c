@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* SQLite names what a statement has violated only in its message, such as "UNIQUE constraint
- * failed: users.email". These messages have no values. */
+/* Parses the table, column and constraint out of a message such as "UNIQUE constraint failed:
+ * users.email", because SQLite reports them nowhere else. These messages never contain the rejected
+ * values. */
 #include "db/sqlite/error_names.h"
 
 #include <sqlite3.h>

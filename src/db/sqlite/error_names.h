@@ -4,7 +4,8 @@
 
 #include "skein/db.h"
 
-/* db_sqlite_set_names - add the names that SQLite's @message has to @error. */
+/* db_sqlite_set_names - find the names of the table, column and constraint in SQLite's @message,
+ * and store them in @error. */
 void db_sqlite_set_names(struct skein_db_error *error, const char *message);
 
 #endif

@@ -1,8 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * SQLite's VFS for the simulated disk. No call suspends, so a crash never finds SQLite in the midst
- * of a call, with a mutex of the real process held. The memory here is SQLite's, because a crashed
- * machine's connections are closed from outside it.
+ * SQLite's VFS for the simulated disk. No function here suspends, so a simulated crash never
+ * interrupts SQLite while it holds a mutex of the real process. Memory comes from SQLite's
+ * allocator and not from the simulated machine, because the connections of a crashed machine are
+ * closed from outside that machine.
  */
 #include "db/sqlite/simulated.h"
 
@@ -43,7 +44,8 @@ struct wal_index {
 
 static __thread struct file *open_files;
 
-/* A connection that is closed after a crash must not reach the disk any more. */
+/* Runs @op on the file's simulated disk, or fails if the machine that opened the file is not the
+ * running one. That keeps a connection from reaching the disk while it is closed after a crash. */
 static int64_t
 perform(const struct file *file, struct backend_op op)
 {
@@ -190,7 +192,7 @@ file_lock(sqlite3_file *base, int lock)
         return SQLITE_OK;
     if (other >= (lock == SQLITE_LOCK_SHARED ? SQLITE_LOCK_PENDING : SQLITE_LOCK_RESERVED))
         return SQLITE_BUSY;
-    /* A writer that waits for the readers admits no new ones. */
+    /* A writer that must wait for readers takes the PENDING lock, which keeps new readers out. */
     bool waits = lock == SQLITE_LOCK_EXCLUSIVE && other == SQLITE_LOCK_SHARED;
     file->lock = waits ? SQLITE_LOCK_PENDING : lock;
     return waits ? SQLITE_BUSY : SQLITE_OK;
@@ -412,7 +414,9 @@ register_vfs(void)
                               .xFullPathname = vfs_full_path,
                               .xSleep = vfs_sleep,
                               .xCurrentTimeInt64 = vfs_time};
-    /* Seed SQLite's generator, which salts the log, now and outside any simulated machine. */
+    /* Make SQLite seed its random generator now, outside any simulated machine, because the
+     * generator belongs to the whole process. SQLite takes the salts of its write-ahead log from
+     * it. */
     struct stand_in *left = stand_in_leave();
     sqlite3_vfs_register(&vfs, 0);
     sqlite3_randomness(1, &(char){0});

@@ -35,7 +35,8 @@ wal_unsectored_seal(uint8_t raw[WAL_BLOCK_BYTES], const struct wal_block *block)
     wire_store(raw, crc32c(0, raw + 4, WAL_BLOCK_BYTES - 4), 4);
 }
 
-/* Formats 1 and 2 have one group, whose carry is the first block of a segment. */
+/* **Returns** why the block is invalid, or NULL. Formats 1 and 2 get extra checks: they have only
+ * one Raft group, so their carry has a fixed size and must be in block 1 of its segment. */
 static const char *
 fault_of(const uint8_t *raw, const struct wal_block *block, struct wal_position at,
          uint64_t generation)
@@ -84,7 +85,9 @@ wal_unsectored_payload(const uint8_t raw[WAL_BLOCK_BYTES], const struct wal_bloc
         memcpy(to, from, block->payload_bytes);
         return block->payload_bytes;
     }
-    /* The state, the continuing bytes and the state after them become a head and one row. */
+    /* Convert a carry of format 1 or 2 to the current format, a head and one row. The old carry
+     * holds the group's state, the remaining length of a frame that continues from the previous
+     * segment, and the state after that frame. */
     memset(to, 0, WAL_CARRY_HEAD_BYTES + WAL_CARRY_ROW_BYTES);
     memcpy(to, from + WAL_STATE_BYTES, 8);
     wire_store(to + 8, 1, 4);

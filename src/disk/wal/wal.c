@@ -25,8 +25,8 @@
 #include "skein/group.h"
 #include "skein/shard.h"
 
-/* A start loads only this much of what checkpoints cover. A lagging member gets the rest from the
- * disk. */
+/* The most bytes of entries that opening the log keeps in memory although checkpoints already cover
+ * them. If a lagging member needs older entries, they are read from the disk. */
 #define COVERED_BYTES_MAX (UINT64_C(8) << 20)
 
 static struct wal *wal_new(const struct wal_options *options);
@@ -142,9 +142,11 @@ fibers_start(struct wal *wal, struct skein_scope *scope)
                     "cause=%s", skein_error_name(scrubs));
         }
     }
+    /* If the fiber that records how far the log has reached cannot start, go on without it. That is
+     * safe, because the record is allowed to lag behind the log. */
     if (rc == 0 && wal->reached.handle >= 0 &&
         skein_spawn(scope, "wal reached", wal_reached_main, wal, SKEIN_STACK_SMALL) < 0)
-        wal_handle_close(&wal->reached.handle); /* the record may lag, so this is safe */
+        wal_handle_close(&wal->reached.handle);
     while (rc < 0 && !wal->keeper.done)
         skein_yield();
     return rc;
@@ -197,7 +199,8 @@ directory_make(struct wal *wal, char out_why[512])
     return rc;
 }
 
-/* A process that was killed may have left bytes that can be read but are not durable. */
+/* Syncs the last recovered segment and the directory, because a process that was killed may have
+ * left bytes that can be read but are not durable. */
 static int
 tail_sync(struct wal *wal)
 {
@@ -272,7 +275,10 @@ groups_take(struct wal *wal, struct wal_scan *scan)
     for (size_t i = 0; i < wal->groups.count; i++) {
         struct wal_group *group = wal->groups.items[i];
         struct wal_summary summary = wal_group_summary(group);
-        if (list_is_linked(&group->compact_link)) /* a repair has lost the frames before it */
+        /* At this point, only a repair can have queued a new log start (wal_salvage.c). The lost
+         * frames may have overwritten entries up to that start, so those entries cannot be
+         * trusted. */
+        if (list_is_linked(&group->compact_link))
             group->doubtful_index = group->compact_index;
         group->is_hold_inherited = wal->options.inherits_holds && group->pin_count > 0 &&
                                    group->pins[0].index_max <= group->state.start_index;

@@ -75,8 +75,8 @@ sector_sum(const uint8_t *raw, uint32_t block, uint32_t sector)
                   WAL_SECTOR_BYTES - 4);
 }
 
-/* The displaced bytes are saved in the last sector, so all tags are placed before any checksum is
- * computed. */
+/* Writes the tag and the checksum of each sector. The checksums come in a second pass, because
+ * placing a tag also changes the last sector, where the payload bytes under the tag are saved. */
 static void
 sectors_seal(uint8_t *raw, const struct wal_block *block)
 {

@@ -64,8 +64,9 @@ struct wal_summary {
     uint64_t index_max; /* no group has a higher index */
 };
 
-/* How a block is laid out: version 1 has no summary, 2 a summary of 56 bytes without groups, 3 one
- * checksum for all of the block; 4 has one for each sector. */
+/* How a block is laid out in the formats 1 to 4. Format 1 has no summary. Format 2 has a summary of
+ * 56 bytes, and format 3 extends it for several groups. Format 4 has a checksum for each sector,
+ * while the others have one for the whole block. */
 enum wal_block_layout {
     WAL_LAYOUT_BARE = 0,
     WAL_LAYOUT_SUMMARY = 1,

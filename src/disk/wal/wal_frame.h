@@ -45,7 +45,8 @@ struct wal_frames {
     /* Selects the entries to load, which must be one index range per group. NULL loads all. */
     bool (*keep)(void *owner, uint32_t group, uint64_t index);
     void *keep_owner;
-    /* Limits the memory of all groups' entries that their checkpoints cover. 0 is no limit. */
+    /* The most memory, over all groups, for entries that checkpoints already cover. 0 is no
+     * limit. */
     uint64_t covered_bytes_max;
 
     /* The carry of the segment that is read. */
@@ -64,20 +65,22 @@ struct wal_frames {
     uint64_t left_bytes; /* still to come */
     uint64_t entries_left;
     struct wal_state after;
-    uint64_t first_index, last_index, last_term; /* of its entries so far; 0: none */
+    /* The range of the frame's entries that were read so far, and the last one's term; 0 if
+     * none. */
+    uint64_t first_index, last_index, last_term;
     struct raft_entry *pending;
     size_t pending_count;
     size_t pending_capacity;
     enum wal_frame_phase phase;
     uint8_t scratch[WAL_FRAME_HEAD_BYTES];
     size_t scratch_count;
-    uint8_t *data; /* of the last pending entry; NULL: not kept */
+    uint8_t *data; /* where the current entry's next bytes go; NULL if they are skipped */
     size_t data_left;
 
     /* The tail of a frame whose beginning was removed with its segment. */
     uint64_t skip_bytes;
     struct wal_summary skip_after; /* its group's state after that frame */
-    uint64_t void_bytes;           /* of frames that were never completed */
+    uint64_t void_bytes;           /* the size of the incomplete frames that were dropped */
 
     const char *error; /* explains -SKEIN_ECORRUPT; a static string */
 };

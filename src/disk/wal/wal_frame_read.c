@@ -166,7 +166,8 @@ wal_frames_carry(struct wal_frames *frames, const uint8_t *data, size_t count)
     return frames->carry_complete ? carry_check(frames, &carry) : 0;
 }
 
-/* Collect @wanted bytes of a fixed part; true when they are all there. */
+/* Collects the head of a frame or an entry in `scratch`. **Returns** true once all @wanted bytes
+ * are there. */
 static bool
 scratch_fill(struct wal_frames *frames, size_t wanted, const uint8_t **data, size_t *count)
 {
@@ -327,7 +328,7 @@ entry_head_parsed(struct wal_frames *frames)
     return 0;
 }
 
-/* The first of the entries that is not below @index. */
+/* **Returns** the array position of the group's first entry whose index is at least @index. */
 static size_t
 entry_place(const struct wal_group *group, uint64_t index)
 {
@@ -399,8 +400,9 @@ entries_merge(struct wal_frames *frames, struct wal_group *group)
     }
 }
 
-/* The number of entries to drop, so that those before the log start take at most @bytes_max. The
- * entry at the start stays, because note_doubt compares its term. */
+/* **Returns** how many of the oldest entries to drop, so that the remaining entries before the log
+ * start take at most @bytes_max. The entry at the start stays, because note_doubt compares its
+ * term. */
 static size_t
 count_excess(const struct wal_group *group, uint64_t bytes_max)
 {
@@ -413,9 +415,10 @@ count_excess(const struct wal_group *group, uint64_t bytes_max)
     return count;
 }
 
-/* Frees the entries of segments that lie entirely before the log start. Such segments remain after
- * a wal_hold or a crash, and could take much memory although nothing needs them. So could the
- * covered part of one large segment. */
+/* Frees loaded entries that the group's checkpoint covers, because they could take much memory
+ * although nothing needs them. It frees those of segments that lie entirely before the log start,
+ * which remain after a wal_hold or a crash. It also frees those beyond the group's share of
+ * `covered_bytes_max`, because one large segment can hold many. */
 static void
 covered_drop(const struct wal_frames *frames, struct wal_group *group)
 {
@@ -437,8 +440,10 @@ covered_drop(const struct wal_frames *frames, struct wal_group *group)
                 group->entry_count * sizeof(*group->entries));
 }
 
-/* By Raft's log matching, the entries before the log's start are the committed ones if the entry at
- * the start is. After a repair it may be missing, or be one that a lost frame had replaced. */
+/* Flags the entries up to the log start as doubtful, unless the entry at the start is present and
+ * has the expected term. If it does, Raft's log matching proves that the earlier entries are the
+ * committed ones. After a repair, that entry may be missing, or be an old one that a lost frame had
+ * replaced. */
 static void
 note_doubt(struct wal_group *group)
 {

@@ -29,7 +29,7 @@ wal_groups_max(uint64_t segment_bytes)
     return count < WAL_GROUPS_MAX ? count : WAL_GROUPS_MAX;
 }
 
-/* The place of @id, or where it belongs. */
+/* **Returns** the array position of the group @id, or the position at which to insert it. */
 static size_t
 place_of(const struct wal_groups *groups, uint32_t id)
 {

@@ -29,7 +29,8 @@ struct wal_group {
     struct wal_pin *pins; /* ascending by segment */
     size_t pin_count;
     size_t pin_capacity;
-    /* Frames that were lost may have overwritten the entries up to here, so none is read back. */
+    /* The entries up to this index are never read back from the disk, because frames that were lost
+     * to corruption may have overwritten them. */
     uint64_t doubtful_index;
 
     /* Used only while the log is open for writing. */
@@ -37,7 +38,8 @@ struct wal_group {
     uint64_t durable_start_index; /* the newest log start that is durable */
     uint64_t held_index;          /* wal_hold keeps the entries above this; 0: no hold */
     bool is_hold_inherited;       /* see wal_options.inherits_holds */
-    bool forgetting;              /* a frame that is not durable yet forgets it */
+    /* A frame that deletes the group is encoded, but not yet durable. */
+    bool forgetting;
     struct skein_list compact_link;
     uint64_t compact_index;
     uint64_t compact_term;

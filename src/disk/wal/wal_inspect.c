@@ -135,7 +135,8 @@ struct wal_inspect_cached {
     struct wal_inspect shared;
 };
 
-/* @out_shared: borrowed until the next call. */
+/* Inspects the shared log at @path, unless @cache already has the result. *@out_shared points into
+ * the cache, and is valid until the next call. */
 static int
 inspect_once(struct wal_inspect_cache *cache, const char *path, struct wal_inspect **out_shared,
              char out_why[512])
@@ -155,7 +156,8 @@ inspect_once(struct wal_inspect_cache *cache, const char *path, struct wal_inspe
     return 0;
 }
 
-/* Takes the part of @reference out of @shared, as group 0. -ENOENT if it certainly has none. */
+/* Moves the Raft group that @reference names from the shared log's result to @out_part, where it
+ * becomes group 0. **Returns** -ENOENT if the shared log certainly does not hold that group. */
 static int
 take_part(struct wal_inspect *shared, const struct wal_reference *reference,
           struct wal_inspect *out_part)

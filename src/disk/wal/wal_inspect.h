@@ -19,7 +19,7 @@ struct wal_inspect_segment {
 
 enum wal_inspect_verdict {
     WAL_INSPECT_INTACT,
-    WAL_INSPECT_TORN,       /* an end that was never acknowledged is dropped at the next start */
+    WAL_INSPECT_TORN,       /* the next start drops a torn, unacknowledged final write */
     WAL_INSPECT_REPAIRABLE, /* corrupt, but peers can repair it (wal_salvage.h) */
     WAL_INSPECT_DAMAGED     /* corrupt, and wal_open refuses it */
 };
@@ -29,7 +29,7 @@ struct wal_inspect {
     struct wal_inspect_segment *segments;
     size_t segment_count;
     enum wal_inspect_verdict verdict;
-    char why[512];              /* damaged: file, offset, what is wrong */
+    char why[512];              /* if corrupt: the file, the offset and the fault */
     struct wal_summary summary; /* if REPAIRABLE, the state that the log had acknowledged */
     struct wal_recovery log;    /* what can be read, up to the damage */
 };
@@ -50,8 +50,9 @@ struct wal_inspect_cache {
     size_t count, capacity;
 };
 
-/* wal_inspect_with - as wal_inspect, but each shared log is read only once. Its entries leave
- * @cache, so ask once for each @dir. */
+/* wal_inspect_with - like wal_inspect, but @cache ensures that each shared log is read only once.
+ * The entries of @dir are moved out of @cache into the result, so call this only once for each
+ * @dir. */
 int wal_inspect_with(struct wal_inspect_cache *cache, const char *dir,
                      struct wal_inspect *out_inspect, char out_why[512]) SKEIN_MUST_CHECK;
 void wal_inspect_cache_deinit(struct wal_inspect_cache *cache);

@@ -48,7 +48,7 @@ wal_survey_block(struct wal_survey *survey, const uint8_t raw[WAL_BLOCK_BYTES],
     struct wal_judged judged = wal_block_judge(raw, at, generation, sectored);
     switch (judged.verdict) {
     case WAL_VERDICT_BLANK:
-    case WAL_VERDICT_TORN: /* of a batch that was never durable */
+    case WAL_VERDICT_TORN: /* a torn block belongs to a batch that was never durable */
         survey->ended = !survey->bad_after;
         return;
     case WAL_VERDICT_BAD:

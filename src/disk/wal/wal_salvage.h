@@ -29,8 +29,8 @@ struct wal_survey {
  * if that is unreadable. */
 void wal_survey_block(struct wal_survey *survey, const uint8_t raw[WAL_BLOCK_BYTES],
                       struct wal_position at, const struct wal_header *header);
-/* wal_survey_segment - all blocks of one file. @out_version: 0 and *@out_header zero when its
- * header cannot be read. **Returns** 0 or -errno. */
+/* wal_survey_segment - examine all blocks of the segment @number. If its header cannot be read,
+ * *@out_version and *@out_header are zero. **Returns** 0 or -errno. */
 int wal_survey_segment(const struct wal *wal, uint32_t number, struct wal_survey *survey,
                        uint32_t *out_version, struct wal_header *out_header,
                        uint64_t *out_bytes) SKEIN_MUST_CHECK;

@@ -55,7 +55,8 @@ wal_scrubber(void *arg)
     while (!wal->closing && wal->latched == 0) {
         uint32_t first = wal->segments.items[0].number;
         for (pass.number = first; pass.number <= wal->active.number; pass.number++) {
-            /* The log may have grown since the pass began. */
+            /* Spread the reads evenly over the scrub period. The pause is computed anew for each
+             * segment, because the log may have grown since the pass began. */
             uint64_t reads = wal->segments.count * (wal->options.segment_bytes / READ_BYTES);
             pass.pause_ns = wal->options.scrub_period_ns / (reads + 1) + 1;
             if (segment_scrub(&pass) < 0)

@@ -200,8 +200,9 @@ wal_write_put(struct wal *wal, struct wal_write *write)
     uint8_t head[WAL_FRAME_HEAD_BYTES];
     struct wal_group *group = wal_groups_find(&wal->groups, write->group);
     uint64_t bytes = wal_frame_bytes(write);
-    /* Forgetting a group releases all its pins, so it must take effect before new ones are added.
-     */
+    /* If an earlier frame of this batch deletes the group, flush the batch first. The deletion
+     * releases all the group's pins once it is durable, and would otherwise release this write's
+     * pin too. */
     int rc = group->forgetting ? wal_batch_flush(wal) : 0;
     skein_assert(rc < 0 || !group->forgetting);
     if (rc == 0)
@@ -438,7 +439,7 @@ int
 wal_batch_flush(struct wal *wal)
 {
     if (wal->batch.block_count == 0) {
-        effects_apply(wal); /* a move may release a pin without writing a frame */
+        effects_apply(wal); /* moving entries may release a pin without writing a frame */
         return 0;
     }
     skein_assert(wal->active.next_block + wal->batch.block_count <= wal->active.block_count);

@@ -31,16 +31,18 @@ struct skein_http_client {
     struct skein_once tls_opened, dns_opened;
     struct skein_list origins; /* the most recently used origin comes first */
     uint32_t origin_count;
-    /* Set by a reverse proxy, before the first request. Its requests are unrelated to each other,
-     * so the circuit breakers only choose among servers, and do not blame a server for a slow route
-     * (verdict.c). */
+    /* Makes the circuit breakers lenient: they only choose among servers and never refuse a
+     * request, and they do not blame a server for a slow route (verdict.c). A reverse proxy sets
+     * this before its first request, because its requests are unrelated to each other. */
     bool is_patient;
 };
 
 struct http_target {
     struct skein_target_id id;
     struct skein_endpoint endpoint;
-    uint64_t ungreeted_at; /* the origin's `ungreeted_count` after this target last added to it */
+    /* The value of the origin's `ungreeted_count` just after a connection to this target last ended
+     * without the server's HTTP/2 SETTINGS. */
+    uint64_t ungreeted_at;
 };
 
 /* The HTTP/2 connections of an origin. They have left its pool, and all its requests share them. */
@@ -62,7 +64,8 @@ struct http_failure {
     char text[SKEIN_WHY_BYTES];
 };
 
-/* When any server of an origin last answered a route. Routes that collide replace each other. */
+/* The time at which any server of an origin last answered a request for a route (a method and a
+ * path). These records form a hash table, in which colliding routes replace each other. */
 #define HTTP_ANSWER_COUNT 64
 struct http_answer {
     uint64_t route_hash, answered_ns;
@@ -127,9 +130,9 @@ int http_origin_acquire(struct skein_http_client *client, const struct http_url 
 
 /* ---- fetch.c ---- */
 
-/* http_fetch_tapped, http_begin_tapped - skein_http_fetch and skein_http_begin with a @tap that
- * follows the attempts. It may be NULL, and must outlive the exchange. An abandoned tap gives
- * -ECONNABORTED. */
+/* http_fetch_tapped, http_begin_tapped - like skein_http_fetch and skein_http_begin, but they keep
+ * @tap pointed at the current attempt. @tap may be NULL, and must outlive the exchange. They return
+ * -ECONNABORTED if the tap's `is_abandoned` is set. */
 int http_fetch_tapped(struct skein_http_client *client, const struct skein_http_request *request,
                       struct http_tap *tap, struct skein_http_exchange **out_exchange,
                       uint64_t deadline_ns) SKEIN_MUST_CHECK;
@@ -154,8 +157,9 @@ int http_origin_resolve(struct http_origin *origin, uint64_t deadline_ns) SKEIN_
 
 /* http_origin_open_pool - open the origin's pool, with TLS if the origin needs it. */
 int http_origin_open_pool(struct http_origin *origin) SKEIN_MUST_CHECK;
-/* http_origin_tunnels - whether connections pass the proxy by CONNECT. Only plain HTTP/1.1 requests
- * can be handed to the proxy itself. */
+/* http_origin_tunnels - whether the origin's connections go through a proxy in a CONNECT tunnel.
+ * With a proxy, all do except those for unencrypted HTTP/1.1 without upgrades, whose requests the
+ * proxy forwards itself. */
 bool http_origin_tunnels(const struct http_origin *origin);
 /* http_origin_dial - take a connection from the pool or from the option `connect`. With @verify, an
  * idle connection is checked even within the pool's `trust_ns`. */

@@ -19,7 +19,8 @@ struct hop {
     bool bodiless;        /* a redirect has turned the request into a GET */
     bool may_have_acted;  /* a server may have processed this request or an earlier one */
     struct failures *paused;
-    char why[SKEIN_WHY_BYTES]; /* for the server's log, if the caller wants no reason */
+    /* The reason for a failure, if the caller passed no `out_why`. It goes to the server's log. */
+    char why[SKEIN_WHY_BYTES];
 };
 
 static bool
@@ -92,7 +93,8 @@ hop_finish(const struct hop *hop, int rc)
                           hop->url.authority, hop->request.out_why);
 }
 
-/* A proxy gets the whole URL (RFC 9112, section 3.2.2). */
+/* Builds the request target: the path and query, or the whole URL if the request goes to a proxy
+ * (RFC 9112, section 3.2.2). */
 static const char *
 copy_target(struct skein_http_exchange *x, const struct http_url *url, bool for_proxy)
 {
@@ -242,7 +244,9 @@ may_repeat(struct http_origin *origin, struct attempts *attempts,
         return http_resend_take(&attempts->resend, x, out_delay_ns);
     if (!is_lost_connection(rc) || !attempts->idempotent)
         return false;
-    /* A stale connection that was used unchecked is not the server's fault, and costs no retry. */
+    /* If an idle connection was reused without a check and then lost, the server had probably
+     * closed it before. That is not the server's fault, so repeat the request without using up a
+     * retry. */
     bool stale = x->loss == HTTP_LOSS_STALE && !attempts->verify;
     attempts->verify = true;
     *out_delay_ns = 0;

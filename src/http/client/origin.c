@@ -102,8 +102,10 @@ http_origin_open_pool(struct http_origin *origin)
     options.prepare = origin->secure || http_origin_tunnels(origin) ? prepare : NULL;
     options.greet = options.check = NULL;
     options.arg = origin;
+    /* Open no connections in advance if they may speak HTTP/2. Nothing reads a connection while it
+     * is in the pool, so the server's SETTINGS would go unanswered. */
     if (!origin->h1_only)
-        options.conn_count_min = 0; /* nobody would answer an idle HTTP/2 connection's SETTINGS */
+        options.conn_count_min = 0;
     int rc = skein_pool_open(&origin->pool, &options);
     if (rc == 0)
         origin->pool->never_refuses = origin->client->is_patient;
@@ -130,9 +132,10 @@ acquire(struct http_origin *origin, const struct skein_ask *ask, struct skein_po
     return skein_pool_acquire(origin->pool, ask, out_conn, deadline_ns);
 }
 
-/* Probes the targets early if all their breakers are open. A breaker stays open longer after
- * each failure, which suits an address with alternatives. Without any, that would only prolong
- * the outage after the servers are back. */
+/* Called when the circuit breakers of all targets are open. Lets probes through once every
+ * `open_ns`, and **returns** whether it has done so now. A breaker normally stays open longer after
+ * each failure, which suits a target with working alternatives. Without any, that would only
+ * prolong the outage after the servers are back. */
 static bool
 probes_early(struct http_origin *origin)
 {

@@ -9,7 +9,8 @@
 #include "net/pool/pool_internal.h"
 #include "skein/timer.h"
 
-/* FNV-1a of the method and the path. A segment with a digit is taken for an id, and left out. */
+/* The FNV-1a hash of the method and the path. Path segments that contain a digit are left out as
+ * probable ids, so /users/1 and /users/2 count as one route. */
 static uint64_t
 route_hash_of(const struct skein_http_exchange *x)
 {

@@ -36,7 +36,8 @@ log_missing(enum skein_log_level level, const char *event, const char *path, int
               skein_log_quote(quoted, sizeof(quoted), path, strlen(path)), skein_error_text(rc));
 }
 
-/* If the root itself is missing, the program probably runs in the wrong directory. */
+/* Answers 404. It also logs a warning if @root itself is missing, because the program then probably
+ * runs in the wrong directory. */
 static int
 reply_not_found(struct skein_http_exchange *x, const char *root)
 {

@@ -29,7 +29,8 @@ lists_tag(const char *list, const char *tag, bool weak)
     return strcmp(list, "*") == 0 || (found && (weak || found == list || found[-1] != '/'));
 }
 
-/* Dates are compared as text, since clients send back the Last-Modified that they got. */
+/* Evaluates the request's If-* headers, and returns the status 200, 304 or 412. Dates are compared
+ * as text, since clients send back the Last-Modified that they got. */
 static int
 check_conditions(struct skein_http_exchange *x, const struct file *file)
 {
@@ -206,7 +207,8 @@ open_copy(struct skein_http_exchange *x, const struct file *file, const char *su
     int handle = skein_file_open(path, SKEIN_FILE_RDONLY, 0);
     if (handle < 0 || copies == HTTP_COPIES_TRUSTED)
         return handle;
-    /* The result is cached by size and time, so check that those belong to the open file. */
+    /* http_copy_is_exact caches its answer by the file's size and modification time. So stat the
+     * path again, to check that the file was not replaced between the first stat and the open. */
     if (skein_file_stat(path, &again) == 0 && again.modified_ns == stat.modified_ns &&
         again.size_bytes == stat.size_bytes &&
         http_copy_is_exact(x, file->path, &file->stat, handle, &stat))

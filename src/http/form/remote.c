@@ -27,7 +27,8 @@ copy_word(const char *begin, const char *end, char out[WORD_BYTES])
     return true;
 }
 
-/* **Returns** the number of bits that the address was written with, or 0. */
+/* Parses an IP address. **Returns** its width in bits: 32 for IPv4, 128 for IPv6, or 0 if @text is
+ * malformed. */
 static unsigned
 parse_ip(const char *text, struct skein_addr *out_addr)
 {
@@ -98,8 +99,9 @@ parse_node(const char *begin, const char *end, struct skein_endpoint *out)
     return true;
 }
 
-/* Finds a parameter such as "for=" in "proto=https;for=192.0.2.1". A duplicate can only come
- * from text that a proxy has copied, so it counts as not found. */
+/* Finds a parameter such as "for=" in "proto=https;for=192.0.2.1". A parameter that occurs twice
+ * counts as not found, because one of the two must come from the client's text, which a proxy has
+ * copied. */
 static bool
 find_parameter(struct http_text element, const char *name, struct http_text *out_value)
 {
@@ -122,9 +124,10 @@ parse_element(struct http_text element, bool is_forwarded, struct skein_endpoint
            parse_node(node.begin, node.end, out);
 }
 
-/* Walks the list of addresses backwards, past the trusted proxies. Going backwards keeps a
- * quotation mark from the client from swallowing what a proxy has added. **Returns** as
- * http_is_trusted_proxy for the address at which it stops, or -SKEIN_EPROTO. */
+/* Walks the header's list of addresses from its end, and stops at the first address that is not a
+ * trusted proxy. Parsing from the end keeps an unclosed quotation mark from the client from hiding
+ * what a proxy has appended. **Returns** like http_is_trusted_proxy for the last address that it
+ * has read, or -SKEIN_EPROTO. */
 static int
 walk_back(const char *value, bool is_forwarded, const char *trusted, struct http_remote *remote)
 {

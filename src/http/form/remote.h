@@ -30,9 +30,10 @@ int http_remote_find(const struct skein_http_exchange *x, const struct skein_htt
                      const struct skein_endpoint *peer,
                      struct http_remote *out_remote) SKEIN_MUST_CHECK;
 
-/* http_remote_report - what the trusted proxies report: a @parameter such as "proto=" if they
- * use Forwarded, and otherwise @header. The other form is ignored, because it may come from the
- * client. */
+/* http_remote_report - a fact about the original request, as the trusted proxies report it. If they
+ * use the Forwarded header, this is the value of its @parameter, such as "proto=". Otherwise it is
+ * the value of @header. The header that the proxies do not use is ignored, because it may come from
+ * the client. */
 struct http_text http_remote_report(const struct skein_http_exchange *x,
                                     const struct skein_http_proxies *proxies,
                                     const struct http_remote *remote, const char *parameter,

@@ -66,11 +66,12 @@ struct http_conn {
     void (*drain)(void *arg);
     void *drain_arg;
     uint32_t failed_login_count;
-    bool knows_peer; /* http_front_peer */
+    bool knows_peer; /* whether http_front_peer has cached the address in `peer` */
     struct skein_endpoint peer;
 };
 
-/* http_front_adopt - make a new exchange a request on @conn. */
+/* http_front_adopt - attach the new exchange @x to the server's connection @conn, and give it the
+ * server's limits. */
 void http_front_adopt(struct http_conn *conn, struct skein_http_exchange *x);
 /* http_front_peer - like skein_http_peer, but it caches the address for the connection. Returns
  * NULL on failure. */

@@ -92,9 +92,9 @@ put_head(struct h1_exchange *h1, bool last)
     int rc = http_buffer_reserve(output, x->budget, H1_HEAD_SPARE_BYTES + x->out.field_bytes);
     if (rc < 0)
         return rc;
-    /* A handler that refuses a request is unlikely to read the rest of the body, even if it
-     * streams its response. The client must learn now that the connection will end, or it would
-     * send its next request here. */
+    /* Whether the handler will probably leave the rest of the request's body unread: it ends its
+     * response now, or it streams a refusal. If too much is left to skip, this head must announce
+     * that the connection closes, or the client would send its next request on it. */
     bool leaves_body = last || x->status >= 300;
     /* The connection cannot be reused if the end of the request's body is in doubt. For example, a
      * client that still waits for 100 Continue may or may not send its body. */
@@ -229,8 +229,9 @@ skein_http_wait_gone(struct skein_http_exchange *x, uint64_t deadline_ns)
     struct h1_conn *wire = x->ops == &serve_ops ? h1_of(x)->conn : NULL;
     if (!x->front || x->upgraded || (wire && h1_of(x)->body != H1_BODY_DONE))
         return -SKEIN_EINVALID;
-    /* A line break may follow a body. Anything more is the next request, which stays in the
-     * buffer. */
+    /* Read from the connection to detect that the client has closed it. Up to two bytes may be a
+     * line break after the body. Stop reading if there are more, because they are the next request,
+     * which stays in the buffer. */
     while (wire && wire->end - wire->begin <= 2) {
         int rc = h1_fill(wire, deadline_ns);
         if (rc == -SKEIN_ETIMEDOUT || rc == -SKEIN_ECANCELED || rc == -SKEIN_ENOMEM)
@@ -274,7 +275,8 @@ wait_for_head(struct serving *serving, bool first)
     }
 }
 
-/* The status for a head that did not arrive; 0 if there is nobody to tell. */
+/* **Returns** the status to send after reading a request's head has failed with @rc, or 0 to close
+ * the connection without a response. */
 static int
 refusal_of(const struct h1_conn *wire, ssize_t rc)
 {

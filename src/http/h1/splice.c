@@ -8,9 +8,11 @@
 #include "http/h1/h1.h"
 #include "net/stream/socket.h"
 
-/* For a smaller body, copying costs less than giving up the connection's read-ahead. */
+/* Smaller bodies are not spliced, because copying them costs less than giving up the connection's
+ * read-ahead. */
 #define BODY_BYTES_MIN 65536
-/* A full pipe holds this many pieces, each of which gets one write timeout. */
+/* The number of pieces of HTTP_PIECE_BYTES in a full pipe. The write timeout applies to each piece,
+ * so a splice gets this many times the timeout. */
 #define PIECE_COUNT (SPLICE_HELD_BYTES_MAX / HTTP_PIECE_BYTES)
 
 static bool

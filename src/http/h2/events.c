@@ -168,7 +168,8 @@ on_headers_end(struct h2_stream *stream)
     } else if (!stream->head_received) {
         stream->head_received = true;
         x->status = stream->status;
-        skein_wake_all(&stream->writable); /* the server may have refused the body */
+        /* Wake the body's sender, which stops if this is a refusal. */
+        skein_wake_all(&stream->writable);
         if (x->is_head || !http_status_has_body(x->status))
             x->in.length = HTTP_LENGTH_UNKNOWN;
     }
@@ -183,8 +184,8 @@ on_frame_of_server(struct h2_session *session, const nghttp2_frame *frame)
         session->keepalive.pinged = false;
         client->served_some = true;
     } else if (type == NGHTTP2_GOAWAY) {
-        /* A GOAWAY with the largest stream id accepts no stream. It only announces a later
-         * GOAWAY. */
+        /* The last stream id shows whether the server has accepted any stream. INT32_MAX does not
+         * count, because a GOAWAY with that id only announces a later GOAWAY. */
         int32_t last_id = frame->goaway.last_stream_id;
         client->served_some |= last_id > 0 && last_id < INT32_MAX;
         skein_wake_all(client->changed);

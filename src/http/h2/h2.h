@@ -16,8 +16,8 @@ extern const bool h2_available;
 struct h2_limits {
     uint32_t head_bytes_max, stream_count_max;
     uint64_t idle_ns; /* how long the connection may have no stream */
-    /* The wait for the rest of a header block, a server's preface, or the answer to an early
-     * probe. */
+    /* How long to wait for the rest of a header block, for a server's preface, or for the answer to
+     * a probe that is sent because a request got no reply at all. */
     uint64_t answer_ns;
     uint64_t write_ns;
     uint64_t ping_ns, ping_timeout_ns; /* the silence before a probe, and the wait for its answer */
@@ -35,9 +35,10 @@ enum h2_client_state {
 
 /* h2_serve - serve @conn until it ends. @data is input that was read from it already. */
 void h2_serve(struct http_conn *conn, const char *data, size_t count);
-/* h2_defer_cancel - if the connection closes while @x is a complete request that may write, fire
- * @timer and let the handler go on. A NULL @timer ends the deferral, and cancels the handler if
- * the connection has closed meanwhile. */
+/* h2_defer_cancel - keep the handler of @x running if the connection closes, and fire @timer
+ * instead of cancelling it. This applies only if the request has fully arrived and its method may
+ * change data. A NULL @timer ends the deferral, and cancels the handler if the connection has
+ * closed meanwhile. */
 void h2_defer_cancel(struct skein_http_exchange *x, struct skein_timer *timer);
 
 /* h2_client_open - a client's session on @stream, which it owns. It has one reference. Fibers

@@ -129,9 +129,9 @@ fill_output(struct h2_session *session)
 void
 h2_frame_early(struct h2_session *session)
 {
-    /* Build frames only if the writer is already woken, because it must send them and handle a
-     * failure. Do not build them during a drain, whose GOAWAY must be sent in the writer's own
-     * order. */
+    /* Build frames only if the writer fiber is already woken, because it must send them and handle
+     * a failure. During a graceful shutdown, leave all framing to the writer, which must send its
+     * GOAWAY and PING frames in a fixed order. */
     if (session->dirty && !session->keepalive.writing && session->failure == 0 &&
         session->drain == H2_DRAIN_NONE)
         fail(session, fill_output(session));
@@ -324,8 +324,10 @@ has_undeferred_write(struct h2_session *session)
     return false;
 }
 
-/* A write request that arrived just before the connection ended gets a moment to reach
- * h2_defer_cancel. Short sleeps give its handler several turns, however busy the shard is. */
+/* Waits briefly, after the connection has ended, for the handlers of write requests to call
+ * h2_defer_cancel. A request that arrived just before the end would otherwise be cancelled before
+ * its handler could ask for that. Many short sleeps let the handlers run several times, however
+ * busy the shard is. */
 static void
 await_last_writes(struct h2_session *session)
 {
@@ -457,8 +459,8 @@ h2_client_load(const struct h2_session *session)
         nghttp2_session_get_remote_settings(session->ng, NGHTTP2_SETTINGS_MAX_CONCURRENT_STREAMS);
     if (session->held_count >= allowed)
         return UINT32_MAX;
-    /* A server with an unanswered probe ranks last, because a frozen server would otherwise soon
-     * look least loaded. */
+    /* Add a large penalty while a probe is unanswered, so that this connection is chosen last. A
+     * frozen server would otherwise soon look least loaded. */
     return session->held_count + (session->keepalive.answer_due_ns != SKEIN_NEVER ? INT32_MAX : 0);
 }
 

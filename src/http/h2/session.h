@@ -25,8 +25,8 @@
 
 enum h2_drain {
     H2_DRAIN_NONE,
-    H2_DRAIN_NOTICED, /* a GOAWAY that refuses nothing is queued */
-    H2_DRAIN_PINGED,  /* a PING was sent; its answer follows all requests that were in flight */
+    H2_DRAIN_NOTICED, /* a first GOAWAY, which only announces the shutdown, is queued */
+    H2_DRAIN_PINGED,  /* a PING was sent; once it is answered, all earlier requests have arrived */
     H2_DRAIN_FINAL
 };
 
@@ -34,11 +34,12 @@ enum h2_drain {
 struct h2_keepalive {
     uint64_t heard_ns;      /* the last sign of life */
     uint64_t answer_due_ns; /* the deadline of an unanswered probe, or else SKEIN_NEVER */
-    bool writing;           /* the writer waits for the peer, within `write_ns` */
+    bool writing;           /* a write is in progress, which times out after `write_ns` */
     bool pinged;            /* a client has sent a PING since the server's last HEADERS or DATA */
 };
 
-/* An answer to a ping that is held back while the timer is armed (ping.c). */
+/* The state for delaying the answer to a peer's PING. The answer is held back while the timer is
+ * armed (ping.c). */
 struct h2_held_ping {
     struct skein_timer timer;
     uint64_t sent_bytes; /* the bytes sent since the last answer to a ping */

@@ -327,7 +327,8 @@ submit_head(struct h2_stream *stream)
     return 0;
 }
 
-/* A short body that comes in one piece needs no allocation. */
+/* Appends to the stream's output. A short body that comes in one piece is stored in the exchange's
+ * free memory, which saves an allocation. */
 static int
 queue_body(struct h2_stream *stream, const void *data, size_t count, bool last)
 {
@@ -527,8 +528,9 @@ runner_main(void *arg)
     skein_assert(runners->waiting_count == 0 || runners->spawned_count > 0);
 }
 
-/* Frames the responses at once, which ends the burst's streams, so that the next connection's
- * streams reuse their memory while it is still in the CPU cache. */
+/* Runs the waiting handlers, and then builds the frames of their responses without waiting for the
+ * writer fiber. That frees their streams early, so that the next connection's streams reuse the
+ * memory while it is still in the CPU cache. */
 static void
 first_runner_main(void *arg)
 {

@@ -23,7 +23,9 @@ skip_segment(const char *path)
     return path;
 }
 
-/* The backend gets the client's own encoding, since decoding would turn "%3F" into a query. */
+/* Returns the part of the target from the route's wildcard on, or the whole target if the route has
+ * no wildcard. It is cut from the undecoded target, because decoding would turn "%3F" into the
+ * start of a query. */
 static const char *
 target_from_wildcard(const struct skein_http_exchange *x)
 {
@@ -255,8 +257,9 @@ add_forwarding(struct skein_http_exchange *x, const struct origin *origin, bool 
     return rc;
 }
 
-/* Within a span, the HTTP client adds the context of its own span. Otherwise the caller's
- * context is passed on, if it is valid. */
+/* Forwards the request's traceparent and tracestate, if they are valid. It adds nothing if this
+ * server traces the request itself, because the HTTP client then sends the context of its own
+ * span. */
 static int
 add_trace_context(struct skein_http_exchange *x, struct http_fields *headers)
 {

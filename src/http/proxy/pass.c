@@ -186,7 +186,8 @@ take_arrived_body(struct pass *pass)
     return 0;
 }
 
-/* A backend may answer without taking the whole body, so a failed write only ends the upload. */
+/* The fiber that copies the request's body to the backend. A failed write ends the upload but does
+ * not fail the request, because a backend may answer without reading the whole body. */
 static void
 upload_main(void *arg)
 {
@@ -212,8 +213,9 @@ upload_main(void *arg)
     pass->is_uploading = false;
 }
 
-/* The backend's time counts from the end of the upload, which has timeouts of its own. Returns
- * whether a wait that has timed out at *@deadline_ns should go on until the new value. */
+/* Moves *@deadline_ns after a wait for the backend has timed out, and returns whether to wait
+ * again. The backend's timeout starts only when the upload of the request's body ends, because the
+ * upload has timeouts of its own. */
 static bool
 extend_for_upload(const struct pass *pass, uint64_t *deadline_ns)
 {
@@ -310,7 +312,8 @@ read_response(struct pass *pass, struct piece piece, uint64_t deadline_ns)
     return n;
 }
 
-/* HTTP/2 may send trailers after a body that has a length. */
+/* Whether the whole response has been read, judging by its Content-Length. This is never true for
+ * HTTP/2, where trailers may still follow the body. */
 static bool
 is_response_read(const struct skein_http_exchange *upstream)
 {
@@ -351,9 +354,9 @@ copy_response(struct pass *pass)
     char small[2048],
         *large = piece_bytes > sizeof(small) ? skein_http_alloc(x, piece_bytes) : NULL;
     const struct piece piece = {large ? large : small, large ? piece_bytes : sizeof(small)};
-    /* Read without waiting, because the head of a streamed response must not wait for the body. The
-     * read is needed because an empty response must leave as one HTTP/2 frame, which is how gRPC
-     * reports an early error. */
+    /* Try one read before sending the head, to learn whether the body is empty. An empty response
+     * must be sent as one HTTP/2 frame, which is how gRPC reports an early error. Do not wait,
+     * because that would delay the head of a streamed response. */
     ssize_t n = read_without_waiting(upstream, piece.data, piece.bytes);
     if (n < 0 && n != -SKEIN_ETIMEDOUT)
         return fail(pass, (int)n);

@@ -62,8 +62,8 @@ struct proxy_watch {
 
 void proxy_watch_init(struct proxy_watch *watch, struct skein_http_exchange *x,
                       struct http_tap *tap);
-/* proxy_watch_start - start watching, once the request's body has been read. From then on the
- * watch is the connection's reader. */
+/* proxy_watch_start - start watching for the client to leave. Call it once the request's body has
+ * been read, because from then on only the watch may read from the connection. */
 void proxy_watch_start(struct proxy_watch *watch);
 /* proxy_watch_stop - stop watching. It may suspend, and may be called more than once. */
 void proxy_watch_stop(struct proxy_watch *watch);

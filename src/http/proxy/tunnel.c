@@ -151,7 +151,8 @@ leave(struct direction *direction, const char *rest, size_t rest_bytes)
     }
 }
 
-/* After an orderly end, the other side gets some time to send its close frame. */
+/* Passes the end of the stream on by shutting down `to`. If the other direction is still open, this
+ * then sleeps, so that its close frame can pass before the tunnel ends. */
 static void
 pass_end_on(struct direction *direction)
 {

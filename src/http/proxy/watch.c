@@ -9,8 +9,9 @@
 #include "http/proxy/proxy.h"
 
 #define WATCH_AFTER_NS (100 * MS_NS)
-/* A write request stays open this long after it was sent, because many servers drop a request whose
- * connection closes before its handler has begun. */
+/* If the client of a write request has left, the request to the backend stays open for this long
+ * after it was sent. Many servers drop a request whose connection closes before its handler has
+ * begun. */
 #define DELIVERY_NS (2 * SECOND_NS)
 
 void
@@ -21,8 +22,9 @@ proxy_abandon(struct http_tap *tap)
         skein_http_abort(tap->attempt, SKEIN_HTTP_RESET_CANCEL);
 }
 
-/* A client may send a write and leave without waiting, as a beacon or a webhook does. Returns 0
- * once the backend has answered, or has had the whole request for a while. */
+/* Waits until the backend has answered, or has had the whole request for DELIVERY_NS, and then
+ * returns 0. A write request must be delivered even if its client leaves without waiting, as a
+ * beacon or a webhook does. */
 static int
 await_delivery(const struct http_tap *tap)
 {
@@ -36,7 +38,8 @@ await_delivery(const struct http_tap *tap)
     return 0;
 }
 
-/* Returns whether the client has left. On HTTP/2 the watch runs only after it has left. */
+/* Waits for the client to close the connection, and returns whether it has. On HTTP/2 there is no
+ * wait, because the watch's fiber starts only after the connection has closed. */
 static bool
 await_departure(struct skein_http_exchange *x)
 {

@@ -44,9 +44,9 @@ credentials_of(const struct skein_http_exchange *x, const char *scheme)
     return rest && rest[0] == ' ' ? rest + strspn(rest, " ") : NULL;
 }
 
-/* Answers 401, unless `check` has recorded an outage since the position @position in the request's
- * failures. In that case the credentials may well be right, and 401 would make the client discard
- * them. */
+/* Answers 401. But if the `check` callback has recorded an outage, such as a failed database, this
+ * returns that error instead: the credentials may well be right, and 401 would make the client
+ * discard them. @position is the failure_position from before the check. */
 static int
 challenge(struct skein_http_exchange *x, const struct skein_http_auth_options *options,
           const char *scheme, const char *suffix, uint64_t position)

@@ -271,8 +271,8 @@ report_failure(const struct program *program, int rc)
 static int
 run_program(struct program *program, const struct skein_http_main_extras *extras)
 {
-    /* Polling is off by default. It speeds up calls between shards, but requests make few such
-     * calls. */
+    /* These defaults turn busy polling off. It speeds up calls between shards, but HTTP requests
+     * make few such calls. */
     static const struct skein_http_main_extras no_extras = SKEIN_HTTP_MAIN_EXTRAS_INIT;
     struct skein_http_main_options *options = &program->options;
     if (options->server.tls_reload_ns == 0)

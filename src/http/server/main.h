@@ -12,8 +12,9 @@ enum http_phase { HTTP_STARTING, HTTP_SERVING, HTTP_STOPPING };
 
 /* ---- main.c ---- */
 
-/* http_main_service - skein_http_main_with_extras. Telemetry is a higher layer, so it comes as a
- * sharded service, which gets the server's name and outlives the hooks. @telemetry may be NULL. */
+/* http_main_service - the implementation of skein_http_main_with_extras. Telemetry is a higher
+ * layer that this code cannot call, so the caller passes it as a sharded service. That service gets
+ * the server's name, and stops after the program's stop hooks. @telemetry may be NULL. */
 int http_main_service(const struct skein_http_main_options *options,
                       const struct skein_http_main_extras *extras,
                       const struct skein_service_ops *telemetry);

@@ -7,7 +7,8 @@
 #include "http/server/main.h"
 #include "http/server/server.h"
 
-/* A survey visits one shard after the other, so no two shards write to it at once. */
+/* The results of the health checks of all shards. The shards are visited one after the other, so no
+ * two write to this struct at once. */
 struct survey {
     const struct skein_http_server *server;
     const struct skein_health *given;

@@ -87,12 +87,13 @@ reply_instead(struct skein_http_exchange *x, int result)
     return rc < 0 || x->out.ended ? rc : skein_http_end(x, NULL, 0, SKEIN_NEVER);
 }
 
-/* Aborts a response that cannot be completed, and records the blame, which no status can show. */
+/* Aborts a response that cannot be completed. It also records whether the client or the server is
+ * at fault, because an aborted response has no status that shows this. */
 static __attribute__((cold)) void
 give_up(struct skein_http_exchange *x, int result)
 {
-    /* After a cancellation, a failed call is not the cause: the client has left, which cancels the
-     * handler's calls. */
+    /* Blame the server if one of the handler's calls has failed, unless the handler was cancelled.
+     * A client that leaves cancels the handler, so the failed call is then only a consequence. */
     bool call_failed = !skein_cancelled() && failure_find(result);
     bool bad_request = result == x->in.failure && status_of(x, result) < 500;
     if (call_failed || !(bad_request || http_front_client_left(x)))
