@@ -52,8 +52,9 @@ try_choices(struct skein_config *config, const struct choice *choices)
     config_fill(config, choices, &pool, settings);
     for (size_t i = 0; i < config->schema.option_count && config->problem_count == 0; i++) {
         const struct choice before = config_choice(&config->slots[i]);
-        /* An explicit value replaces a derived default, so it is a change even if its text equals
-         * that of the default.
+        /*
+         * If the program has derived its own value in place of the default (in_force), setting the
+         * option explicitly is a change, even if the new text equals the default.
          */
         bool ends_default = config->slots[i].in_force[0] && before.source == SKEIN_CONFIG_DEFAULT &&
                             choices[i].source != SKEIN_CONFIG_DEFAULT;
@@ -208,7 +209,10 @@ skein_config_reload(struct skein_config *config)
     if (!config->path)
         return -SKEIN_ENOTFOUND;
     config_clear_problems(config);
-    /* Nothing suspends after the file is read, so a skein_config_set meanwhile is not lost. */
+    /*
+     * Reading the file is the only step that suspends. The current values are read after it, so a
+     * skein_config_set that runs during the read is not lost.
+     */
     const struct choice *fresh = config_choose(config, &pool);
     /* Validate the whole file, because it must also be valid for the next start. */
     if (fresh)

@@ -11,8 +11,8 @@
 #include "config/rows.h"
 
 /*
- * Copies the option table without its shadowed rows. If there are none, the caller's table is used
- * as it is.
+ * Replaces the option table with a copy that lacks the shadowed rows, which are rows that yield to
+ * another row of the same name. If there are none, the caller's table is used as it is.
  */
 static void
 drop_shadowed_rows(struct skein_config *config, const struct skein_config_schema *schema)
@@ -74,8 +74,9 @@ config_find(const struct skein_config *config, const char *name)
     char wanted[CONFIG_NAME_BYTES], own[CONFIG_NAME_BYTES];
     snprintf(wanted, sizeof(wanted), "%s", name);
     config_fold_name(wanted);
-    /* Try an exact match first, which is cheaper. Most callers spell the name as the table does,
-     * and some call every second.
+    /*
+     * Try an exact match first, because it is cheaper than folding every name. Most callers spell
+     * the name as the table does, and some look it up every second.
      */
     for (size_t i = 0; i < config->schema.option_count; i++)
         if (strcmp(config->schema.options[i].name, name) == 0)
@@ -171,8 +172,9 @@ parse_choice(struct skein_config *config, size_t index, struct choice choice,
 {
     const struct skein_option *option = &config->schema.options[index];
     bool is_list = option->repeats && choice.source == SKEIN_CONFIG_FILE;
-    /* Split a copy of the text. A default is passed as the original pointer, because a parser may
-     * recognize it by its address.
+    /*
+     * Split a copy of the text, because strsep modifies it. A default value is passed to the parser
+     * as the original pointer, because a parser may recognize the default by its address.
      */
     char *rest = text_pool_copy(pool, choice.text, strlen(choice.text));
     while (rest) {

@@ -277,15 +277,19 @@ struct backend_ops {
      */
     int (*descriptor)(struct backend *backend);
     bool (*may_rest)(struct backend *backend);
-    /* Only in the simulator, for a library that does its own I/O. `file_acquire` creates @path if
-     * need be, and returns a real descriptor for its contents, which the caller must not close, or
-     * -errno. If the process crashes before `file_release`, @abandon(@user) is called. */
+    /*
+     * These two exist only in the simulator, and give a library that does its own I/O access to a
+     * simulated file. `file_acquire` creates @path if need be, and returns a real descriptor for
+     * its contents, which the caller must not close, or -errno. If the process crashes before
+     * `file_release`, @abandon(@user) is called.
+     */
     int (*file_acquire)(struct backend *backend, const char *path, void (*abandon)(void *user),
                         void *user);
     void (*file_release)(struct backend *backend, const void *user);
-    /* Only the simulator has this, as a substitute for the kernel's figures
-     * (core/process/headroom.h). It returns the process's memory usage, and stores its limit, or 0
-     * if there is none.
+    /*
+     * Returns the process's memory usage, and stores its limit, or 0 if there is none. Only the
+     * simulator has this function, as a substitute for the kernel's figures
+     * (core/process/headroom.h).
      */
     uint64_t (*memory)(struct backend *backend, uint64_t *out_limit_bytes);
 };
@@ -297,7 +301,8 @@ struct backend {
      * completions in order to batch them.
      */
     uint32_t hurry_count;
-    uint32_t unused;        /* padding, because free() overwrites the first 16 bytes */
+    /* Padding that moves closed_marker past the first 16 bytes, which free() overwrites. */
+    uint32_t unused;
     uint32_t closed_marker; /* a marker that skein_backend_close sets to detect a second call */
 };
 

@@ -34,7 +34,7 @@ struct failure {
 };
 
 struct failures;
-/* A placeholder that a request's fiber points to until it needs memory for records. */
+/* A shared empty set of records. A request's fiber points to it until it needs its own set. */
 extern struct failures failures_empty;
 
 /* failure_is_tracked - whether the running fiber works for a request. */

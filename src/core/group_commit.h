@@ -21,7 +21,10 @@ struct group_commit_write {
     struct skein_list link; /* in `held`, while the write waits for the next wave */
     uint64_t wave;          /* the number of the wave that it was sent in, or 0 */
     uint32_t bytes;
-    /* Set by the owner if the same client submitted another write just before this one. */
+    /*
+     * Set by the owner if the same client submitted another write just before this one, so that the
+     * client is counted only once.
+     */
     bool is_companion;
 };
 

@@ -15,7 +15,7 @@
 
 struct opening {
     struct partition_host *host;
-    struct partition_map *map; /* NULL if none is saved; only read */
+    struct partition_map *map; /* the saved map, or NULL; it is not changed here */
     struct part_replica_dirs dirs;
     struct skein_names names;
 };
@@ -31,8 +31,8 @@ is_listed_on(const struct opening *opening, const struct part_replica_dir *dir, 
 }
 
 /*
- * Whether the map lists other voters for every replica in the log. Only then can damage.c prove
- * that the log is not needed.
+ * Whether a corrupt log may be quarantined. That requires the map to list other voters for every
+ * partition on this node, because only then can damage.c prove that the log is not needed.
  */
 static bool
 is_replaceable(const struct opening *opening)

@@ -61,7 +61,9 @@ split_goes_on(struct split *split)
 }
 
 /*
- * A request holds a u64 term (0 accepts any term), and then each entry as a u32 length and its
+ * Runs on a child's leader, and replays a batch of the parent's entries into the child's log.
+ *
+ * The request holds a u64 term (0 accepts any term), and then each entry as a u32 length and its
  * bytes. The reply holds a u64 term and a u32 generation. The term ensures that all batches go to
  * the same leader within one term, so that no entry can be lost.
  */
@@ -161,8 +163,8 @@ send_batches(struct split *split)
              .command = bytes_borrow(child->batch.data, child->batch.count)}};
     }
     /*
-     * Wait longer for a batch of rows before the fence. No client is waiting for that batch, and an
-     * abort would waste the children's initial states.
+     * Use the longer timeout for a batch of rows that is sent before the parent is fenced. No
+     * client is waiting for that batch, and an abort would waste the children's initial states.
      */
     partition_call_all(
         split->shard, calls, split->child_count,
@@ -183,8 +185,10 @@ send_batches(struct split *split)
     return rc;
 }
 
-/* The first batches carry no entries, so they can be repeated until each child has elected the
- * source as its leader. */
+/*
+ * Sends the next batch of entries to each child. In the state ELECTING the batches are empty, so
+ * they can safely be repeated until each child has elected the source as its leader.
+ */
 static int
 feed(struct split *split)
 {
@@ -213,8 +217,9 @@ feed_until(struct split *split, bool (*is_done)(const struct split *split))
     for (uint64_t begun_ns = skein_now_ns(); rc == 0 && !is_done(split);) {
         uint64_t until_ns = skein_deadline_in(backoff_since(begun_ns, MS_NS, PAUSE_NS));
         /*
-         * Give up if the fence has not arrived in time. A source that is cut off from the parent's
-         * leader would otherwise keep the keys unavailable.
+         * Abort if the source has not applied the fence entry in time. Requests for the parent's
+         * keys wait during the fence, so a source that is cut off from the parent's leader would
+         * otherwise keep those keys unavailable.
          */
         if (split->state == SPLIT_DRAINING && skein_now_ns() >= split->fenced_until_ns &&
             fence_generation(split->replica) != split->fence_generation) {
@@ -260,8 +265,8 @@ have_fence(const struct split *split)
 
 /*
  * Claims the split in the map. A split can be claimed only once, even if the source has lost its
- * disk since the first attempt, because a second copy would create another Raft cluster with the
- * child's number.
+ * disk since the first attempt, because a second attempt would create a second Raft cluster with
+ * the child's partition id.
  */
 static int
 edit_begin(struct partition_map *map, void *arg)
@@ -314,8 +319,9 @@ edit_abort(struct partition_map *map, void *arg)
 /* ---- the steps: each returns 0 to enter the next state, or an error to abort ---- */
 
 /*
- * A crash before the claim is stored changes nothing, and the restarted source starts over. After a
- * later crash, in any state, the restarted source fails here with -SKEIN_EEXIST.
+ * Records in the map that this process performs the split. After a crash before that is stored, the
+ * restarted source starts over. After any later crash, the restarted source fails here with
+ * -SKEIN_EEXIST, which aborts the split.
  */
 static int
 claim(struct split *split)
@@ -327,8 +333,10 @@ claim(struct split *split)
         sometimes("split.source_restarted");
         return split_give_up(split, rc, "its source has restarted");
     }
-    /* This call leaves the generation unchanged, but raises the parent's log to the edition that
-     * supports fences. */
+    /*
+     * Prepare the parent for the later fence. This call passes the current generation, so it only
+     * raises the parent's edition (the feature level of its log) to one that supports fences.
+     */
     return rc < 0
                ? rc
                : fence_raise(split->replica, split->fence_generation - 1,
@@ -336,8 +344,8 @@ claim(struct split *split)
 }
 
 /*
- * Retries while the parent is busy. An earlier split that the planner has aborted keeps tracking
- * the parent's changes until its last batch times out.
+ * Starts to track the parent's changes, and retries while an earlier split is still tracking them.
+ * A split that the planner has aborted does so until its last batch times out.
  */
 static int
 open_seeding(struct split *split)
@@ -356,7 +364,10 @@ write_first_states(struct split *split)
 {
     if (!split->shard->host->options.replica.machine_ops->divide)
         return split_copy_begin(split);
-    /* Catch up first, because the claim may have raised the edition just now. */
+    /*
+     * Apply the parent's committed entries first. The check below depends on the parent's edition,
+     * which the claim step may have raised just now.
+     */
     int rc = control_catch_up(
         split->replica, timeouts_deadline(partition_timeouts(split->shard), TIMEOUT_FAILOVER));
     if (rc == 0 && !divide_is_offered(split->replica)) {
@@ -370,7 +381,10 @@ write_first_states(struct split *split)
     return split_goes_on(split) ? rc : split_give_up(split, -SKEIN_ECANCELED, "it was cancelled");
 }
 
-/* A crash leaves files that no replica has opened, and that the next start deletes. */
+/*
+ * Writes the children's initial states. A crash in this step leaves files that no replica has
+ * opened, and the next start deletes them.
+ */
 static int
 copy(struct split *split)
 {
@@ -383,9 +397,9 @@ copy(struct split *split)
 }
 
 /*
- * A crash from here on leaves a child that runs again after the restart. That is harmless, because
- * no map routes requests to the child, the child refuses writes without the fence (fence_await),
- * and the abort deletes it.
+ * Waits until each child has elected the source as its leader. A crash from here on leaves a child
+ * that runs again after the restart. That is harmless: no map routes requests to the child, the
+ * child refuses writes until it has the fence entry (fence_await), and the abort deletes it.
  */
 static int
 elect(struct split *split)
@@ -394,15 +408,18 @@ elect(struct split *split)
 }
 
 /*
- * A crash loses the entries that had yet to be sent to the child. Other nodes may have replicas of
- * the child by now, and may elect a leader, but nobody sends it entries. The parent keeps serving
- * throughout.
+ * Sends the parent's changes to the children until they have nearly all of them. A crash in this
+ * step loses the unsent entries. The child's replicas on other nodes may then elect a leader, but
+ * nobody sends it entries. The parent keeps serving throughout.
  */
 static int
 catch_up(struct split *split)
 {
     int rc = feed_until(split, have_caught_up);
-    /* Catch up with the parent's leader now, because any lag would lengthen the pause. */
+    /*
+     * Catch up with the parent's leader before the fence, because any lag would lengthen the time
+     * for which the fence makes requests wait.
+     */
     if (rc == 0 &&
         (rc = control_catch_up(split->replica, timeouts_deadline(partition_timeouts(split->shard),
                                                                  TIMEOUT_FAILOVER))) == 0)
@@ -411,6 +428,9 @@ catch_up(struct split *split)
 }
 
 /*
+ * Logs the fence entry, which raises the parent's generation so that it refuses requests routed by
+ * the old map.
+ *
  * After a crash or an error, nobody knows whether the fence is committed, and it may still commit
  * later. So an abort raises the parent's generation in the map by two, which is past the fence in
  * either case. The parent's leader then raises its own generation to match, and the parent serves
@@ -425,9 +445,10 @@ fence(struct split *split)
 }
 
 /*
- * A crash leaves the parent fenced, so its keys are unavailable until the abort. If the source
- * stays down, the planner aborts the split once that node counts as silent. The parent still has
- * every acknowledged write.
+ * Sends the children the remaining entries, up to and including the fence. A crash in this step
+ * leaves the parent fenced, so its keys are unavailable until the abort. If the source stays down,
+ * the planner aborts the split once that node counts as silent. The parent still has every
+ * acknowledged write.
  */
 static int
 drain(struct split *split)
@@ -439,10 +460,11 @@ drain(struct split *split)
 }
 
 /*
- * A crash before the map is stored has the same effect as in DRAINING. If the map update is still
- * in flight, it races with the abort, and the loser finds that the split is no longer pending. Once
- * the map is stored, nothing depends on the source: a majority of each child has the fence, and the
- * parent's leader deletes the keys that have moved.
+ * Stores the map that gives the children their keys. A crash before the map is stored has the same
+ * effect as in DRAINING. If the map update is still in flight, it races with the abort, and the
+ * loser finds that the split is no longer pending. Once the map is stored, nothing depends on the
+ * source: a majority of each child has the fence, and the parent's leader deletes the keys that
+ * have moved.
  */
 static int
 commit(struct split *split)
@@ -466,8 +488,11 @@ static const struct {
     [SPLIT_COMMITTING] = {commit, "committing", "cannot commit it"},
 };
 
-/* Runs on the child's shard, and removes the copy if the child's fiber has already ended. A running
- * child removes its directory itself, because it must first leave the shard's log. */
+/*
+ * Removes the directory of an aborted child, unless the child's replica is running. A running child
+ * removes its directory itself, because it must first leave the shard's log. This runs on the
+ * child's shard.
+ */
 static int64_t
 remove_unclaimed_copy(void *arg)
 {
@@ -478,9 +503,9 @@ remove_unclaimed_copy(void *arg)
 }
 
 /*
- * If a crash or a cancellation prevents the abort, the split stays pending, and the source's next
- * fiber aborts it from the state CLAIMING. A child that has the fence is quarantined, not deleted
- * (part_replica_dir.c).
+ * Aborts the split in the map. If a crash or a cancellation prevents that, the split stays pending,
+ * and the source's next attempt fails in CLAIMING and aborts it then. A child that has received the
+ * fence entry is quarantined, not deleted (part_replica_dir.c).
  */
 static void
 abort_split(struct split *split)
@@ -492,12 +517,17 @@ abort_split(struct split *split)
     sometimes_if(split->state == SPLIT_FENCING, "split.aborted_fencing");
     sometimes_if(split->state == SPLIT_DRAINING, "split.aborted_draining");
     sometimes_if(split->state == SPLIT_COMMITTING, "split.aborted_committing");
-    /* Do not remove the directory in CLAIMING, where it belongs to an earlier process and may have
-     * the fence. */
+    /*
+     * Remove the children's directories below only if this attempt has made them. In CLAIMING, a
+     * directory belongs to an earlier process, and may contain the fence entry.
+     */
     bool has_copied =
         !split->seeding && (split->state == SPLIT_COPYING || split->state == SPLIT_ELECTING);
-    /* Detach from the parent before the abort is stored. The root may be unreachable for a long
-     * time, and the parent would keep old rows meanwhile. */
+    /*
+     * Stop tracking the parent's changes before storing the abort. Storing it needs the root Raft
+     * group, which may be unreachable for a long time, and meanwhile the tracking would keep old
+     * versions of the parent's rows.
+     */
     if (split->seeding)
         seeding_leave_parent(split->seeding);
     split_copy_end(split);

@@ -56,8 +56,8 @@ struct split {
     struct seeding *seeding; /* NULL if the children are whole copies */
     struct split_copy copy;
     struct skein_waitq grown; /* woken when the copy's tail has grown */
-    bool is_idle;             /* the last batches were empty */
-    uint64_t fenced_until_ns; /* the time by which the source must have the fence; set by FENCING */
+    bool is_idle;             /* the latest batch for every child was empty */
+    uint64_t fenced_until_ns; /* the deadline for applying the fence; set by FENCING */
     char why[512];
 };
 
@@ -70,8 +70,10 @@ int split_add_entry(struct split *split, struct split_child *child,
                     struct bytes entry) SKEIN_MUST_CHECK;
 
 /* ---- split_copy.c ---- */
-/* split_copy_begin - make the children's directories, and start collecting the parent's new entries
- * in the tail. Suspends. */
+/*
+ * split_copy_begin - make the children's directories from a checkpoint of the parent, and start
+ * collecting the parent's new entries in `copy.tail`. Suspends.
+ */
 int split_copy_begin(struct split *split) SKEIN_MUST_CHECK;
 /* split_copy_fill - move the oldest entries of the tail to the children's batches. */
 int split_copy_fill(struct split *split) SKEIN_MUST_CHECK;

@@ -31,8 +31,8 @@ on_entry(struct fence_tap *tap, const struct raft_entry *entry)
         split->copy.broken =
             split_give_up(split, -SKEIN_ETOOBIG, "the writes exceed --catchup-log-bytes");
     /*
-     * Abort the split, because the child's members may be too old for the edition that this entry
-     * announces.
+     * This kind of entry raises the parent's edition (the feature level of its log). Abort the
+     * split, because the child's members may run a release that is too old for the new edition.
      */
     if (entry->type == RAFT_ENTRY_NORMAL && entry_is_word(entry->data))
         split->copy.broken =

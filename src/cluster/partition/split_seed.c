@@ -52,7 +52,7 @@ struct seeding {
     uint8_t clusters[PARTITION_SPLIT_CHILDREN_MAX][16];
     enum seeding_state state;
     char why[512];
-    uint8_t slot_places[HASH_SLOT_COUNT]; /* caches place_of plus 1; 0 until that is known */
+    uint8_t slot_places[HASH_SLOT_COUNT]; /* place_of + 1 for each hash slot; 0 if not yet cached */
 };
 
 static uint32_t
@@ -81,7 +81,10 @@ goes_on(const struct seeding *seeding)
            (is_source(seeding) || seeding->parent->shard->map->split.is_seeding);
 }
 
-/* Whether @node has the parent's rows, and will have a replica of every child. */
+/*
+ * Whether @node can write the children's initial states itself: it has a replica of the parent, and
+ * will have a replica of every child.
+ */
 static bool
 can_seed(struct partition_map *map, uint32_t node)
 {
@@ -94,8 +97,10 @@ can_seed(struct partition_map *map, uint32_t node)
     return partition_holder(parent, node) != NULL;
 }
 
-/* The index of the child that gets @key, or DIVIDE_STAYS. A parent can have rows above its range,
- * such as expired keys, which no child needs. */
+/*
+ * Returns the index of the child that gets @key, or DIVIDE_STAYS if no child does. A parent can
+ * still have rows beyond the end of its key range, such as expired keys, and no child gets those.
+ */
 static uint32_t
 place_of(const struct partition_map *map, struct bytes key)
 {
@@ -398,7 +403,7 @@ static int
 await_holder(struct seeding *seeding, uint32_t node, bool is_after_marker)
 {
     for (uint64_t heard_ns = skein_now_ns();
-         /* A holder that has not answered for so long gets snapshots instead. */
+         /* Stop waiting for a node that does not answer. It gets snapshots later instead. */
          skein_now_ns() <
          heard_ns + timeouts_ns(partition_timeouts(seeding->parent->shard), TIMEOUT_ABANDON);) {
         if (!goes_on(seeding))
@@ -426,7 +431,10 @@ await_holders(struct seeding *seeding, bool is_after_marker)
     return rc;
 }
 
-/* Waits for the source's own disk, but no longer than it would wait for another node. */
+/*
+ * Waits until the parent's replica on this node has flushed to disk. The wait has the same time
+ * limit as a wait for another node, and the split continues after a timeout.
+ */
 static int
 await_flush(struct seeding *seeding)
 {
@@ -452,8 +460,10 @@ seeding_run(struct seeding *seeding, char out_why[512])
         rc = divide_put_marker(
             seeding->divide,
             timeouts_deadline(partition_timeouts(seeding->parent->shard), TIMEOUT_FAILOVER));
-    /* Pass a read barrier, because a source that is no longer a member of the parent would wait for
-     * the marker forever. */
+    /*
+     * Check with a read barrier that this replica still follows the parent's log. If it is no
+     * longer a member, write_seeds would wait forever for the marker entry.
+     */
     if (rc == 0)
         rc = control_catch_up(
             seeding->replica,

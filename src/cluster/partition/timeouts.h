@@ -9,8 +9,10 @@ struct partition_shard;
 /* partition_timeouts - the timeouts of the shard's node, which need not have any replica. */
 struct timeouts partition_timeouts(const struct partition_shard *shard);
 
-/* node_timeouts - the timeouts of a node that may lack a @root or @partitions. Either may be
- * NULL. */
+/*
+ * node_timeouts - the node's timeouts, taken from @partitions or else from @root. Either may be
+ * NULL, and if both are, all timeouts are 0.
+ */
 static inline struct timeouts
 node_timeouts(const struct replica *root, const struct partition_shard *partitions)
 {

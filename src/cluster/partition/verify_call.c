@@ -123,7 +123,7 @@ verify_serve(const struct ask_request *request, struct wire_writer *reply)
     else
         (void)!partition_visit(host, job.request.group, run_job, &job);
     if (!job.reply.is_answered)
-        return 0; /* an error would make the caller try again */
+        return 0; /* reply with an empty body, because an error would make the caller retry */
     wire_put_u8(reply, (uint8_t)job.reply.result.state);
     wire_put_u64(reply, job.reply.index);
     wire_put_u64(reply, job.reply.result.hash);

@@ -8,10 +8,10 @@
 /* The functions of replica/digest.h, called on the replicas of other nodes
  * (docs/design/0081-digests.md). Every action may be repeated. Everything runs on shard 0. */
 
-/* The values are sent between nodes. */
+/* These values are part of the protocol between nodes, so they must not change. */
 enum verify_action {
-    VERIFY_BEGIN,  /* `number` is the rate */
-    VERIFY_RESULT, /* `number` is the digest's index, as for VERIFY_REPLACE */
+    VERIFY_BEGIN,  /* `number` limits the bytes read per second; 0 means no limit */
+    VERIFY_RESULT, /* here and in VERIFY_REPLACE, `number` is the digest's log index */
     VERIFY_FLAG_ODD,
     VERIFY_UNFLAG,
     VERIFY_REPLACE,
@@ -25,13 +25,13 @@ struct verify_request {
     uint64_t number;
     uint32_t distrusted_count; /* for VERIFY_REPLACE */
     uint16_t distrusted[RAFT_MEMBERS_MAX];
-    uint64_t index; /* for VERIFY_BEGIN_RANGE, as digest_begin_range takes them */
+    uint64_t index; /* this and `range` are the arguments of digest_begin_range */
     uint32_t range;
 };
 
 struct verify_reply {
-    bool is_answered; /* the node has the replica, and has done it */
-    uint64_t index;   /* of VERIFY_BEGIN */
+    bool is_answered; /* the node has the replica, and has performed the action */
+    uint64_t index;   /* the log index of the digest that was begun */
     struct digest_result result;
 };
 

@@ -106,8 +106,10 @@ publish(struct reconciler *reconciler, enum stage stage)
     char tags[SKEIN_CLUSTER_TAGS_BYTES], id[CLUSTER_ID_TEXT_BYTES] = "";
     if (cluster_id_is_set(reconciler->cluster_id))
         cluster_id_format(reconciler->cluster_id, id);
-    /* The leader gives a standby the node number that is in the standby's tags, unless a member has
-     * it. */
+    /*
+     * A standby publishes the node number that it wants to keep. The leader assigns it that number,
+     * unless a member already has it.
+     */
     snprintf(tags, sizeof tags, "%s,port=%u,node=%u%s%s%s", stage_tags[stage],
              reconciler->options.peer_port,
              is_assigned(reconciler) ? reconciler->assignment.node : reconciler->options.kept_node,
@@ -273,7 +275,10 @@ is_first_node(const char *data_dir, struct identity *out_identity)
            !out_identity->log_begun && !out_identity->recovered;
 }
 
-/* Any stored assignment is ignored, because it belongs to an earlier cluster. */
+/*
+ * Starts this node as the only member of a new cluster. Any stored assignment is not loaded,
+ * because it belongs to an earlier cluster.
+ */
 static void
 begin_as_first(struct reconciler *reconciler, const struct identity *identity)
 {
@@ -302,8 +307,11 @@ reconciler_open(struct reconciler **out_reconciler, const struct reconciler_opti
     struct reconciler *reconciler = mem_zalloc(sizeof *reconciler);
     reconciler->options = *options;
     cluster.data_dir = dir;
-    /* Gossip starts before any round trip is measured. A probe gets the timeout of a read barrier,
-     * because it too may involve a third node. */
+    /*
+     * Derive gossip's probe interval from the election timeout alone, because no round trip has
+     * been measured yet. It uses the timeout of a read barrier, since a probe may likewise go
+     * through a third node.
+     */
     cluster.probe_ns =
         amount_min(timeout_for(TIMEOUT_BARRIER, options->election_ns, 0), PROBE_NS_MAX);
     int rc = skein_cluster_open(&reconciler->cluster, &cluster, out_why);
@@ -315,18 +323,22 @@ reconciler_open(struct reconciler **out_reconciler, const struct reconciler_opti
         reconciler_close(reconciler);
         return rc;
     }
-    if (reconciler->assignment.kind == ASSIGNMENT_VACATED) /* its partitions were moved away too */
+    /* A removed node's partitions were moved away, so it need not keep its old number. */
+    if (reconciler->assignment.kind == ASSIGNMENT_VACATED)
         reconciler->options.kept_node = 0;
-    /* Publish the cluster id in the very first tags. Otherwise an emptied founder would take an
-     * assignment as if Raft had not started, and after a recovery of the root no node would admit
-     * it. */
+    /*
+     * Include the cluster id in the first gossip tags, because it tells other nodes that Raft has
+     * started. Without it, a founder that has lost its data would take its founder's assignment
+     * again, and if the root Raft group had been recovered meanwhile, no node would admit that
+     * founder.
+     */
     if (is_bootstrapped && is_assigned(reconciler))
         memcpy(reconciler->cluster_id, identity.map.cluster, CLUSTER_ID_BYTES);
     reconciler->cluster->on_topic = on_topic;
     reconciler->cluster->topic_arg = reconciler;
     /*
-     * Until the replica is open, a node with an assignment can publish only that it is not a
-     * standby.
+     * Whether this node is a Raft member is unknown until its replica is open, so for now publish
+     * only whether it has an assignment.
      */
     publish(reconciler, is_assigned(reconciler) || is_first ? STAGE_ASSIGNED : STAGE_STANDBY);
     *out_reconciler = reconciler;
@@ -444,8 +456,10 @@ run_turns(struct reconciler *reconciler, struct replica *replica, uint16_t clien
                                                                                 : STAGE_ASSIGNED);
         log_events(reconciler);
         meeting_turn(reconciler);
-        /* Give up this number if another is offered, because two successive leaders can offer the
-         * same number to two nodes. */
+        /*
+         * If this node has not joined yet and is offered a different number, give up its current
+         * number. Two successive leaders may have offered that number to two nodes.
+         */
         if (is_blank && reconciler->offer.kind &&
             reconciler->offer.node != reconciler->assignment.node)
             return -SKEIN_EREMOVED;

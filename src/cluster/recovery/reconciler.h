@@ -29,7 +29,7 @@ struct assignment {
     struct roster roster; /* includes this node */
 };
 
-/* u8 kind | u16 node | roster */
+/* The encoding of an assignment is: u8 kind | u16 node | roster */
 void assignment_encode(struct wire_writer *out, const struct assignment *assignment);
 bool assignment_decode(struct bytes data, struct assignment *out_assignment) SKEIN_MUST_CHECK;
 
@@ -41,7 +41,7 @@ struct reconciler_options {
     uint16_t peer_port;
     uint32_t kept_node;   /* the node number that its partition replicas need; 0: any */
     uint32_t voter_count; /* 0: as many as there were founders */
-    bool wants_data;      /* become a learner while this node is a spare */
+    bool wants_data;      /* join as a learner while not needed as a voter */
     /*
      * If this points to a value other than 0, that value overrides voter_count. It is borrowed, and
      * read on every pass.
@@ -61,7 +61,10 @@ const struct skein_key *reconciler_key(const struct reconciler *reconciler);
  * if there is no node assignment yet; an error of storing it, with a line in @out_why. */
 int reconciler_take_assignment(struct reconciler *reconciler, struct assignment *out_assignment,
                                char out_why[SKEIN_CLUSTER_WHY_BYTES]) SKEIN_MUST_CHECK;
-/* reconciler_locate - link_tcp_options.locate; @arg is the reconciler. */
+/*
+ * reconciler_locate - set @addr to the peer address that gossip reports for @key, if there is one.
+ * It is the callback link_tcp_options.locate, and @arg is the reconciler.
+ */
 void reconciler_locate(void *arg, const struct skein_public_key *key, struct skein_addr *addr);
 
 /*
@@ -72,10 +75,15 @@ void reconciler_locate(void *arg, const struct skein_public_key *key, struct ske
  */
 int reconciler_run(struct reconciler *reconciler, struct replica *replica,
                    struct detector *detector, uint16_t client_port) SKEIN_MUST_CHECK;
-/* reconciler_standbys - an admin_standbys_fn; @arg is the reconciler. It also lists suspected
- * nodes. */
+/*
+ * reconciler_standbys - list the standby nodes, including those that gossip suspects of having
+ * failed. It is an admin_standbys_fn, and @arg is the reconciler.
+ */
 size_t reconciler_standbys(void *arg, struct skein_cluster_member *out_members, size_t count_max);
-/* reconciler_findings - for the cluster's health; @arg is the reconciler. */
+/*
+ * reconciler_findings - report discovery's findings to the cluster's health check. @arg is the
+ * reconciler.
+ */
 admin_discovery_fn reconciler_findings;
 
 /* reconciler_retire - make the node start as a standby next time. Suspends. */

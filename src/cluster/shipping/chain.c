@@ -66,10 +66,10 @@ ship_upload(struct shipper *shipper, const struct history_export *export, enum s
     *out_piece = (struct ship_piece){number, export->from_ms, export->cursor.until_ms, kind,
                                      strcmp(shipper->options->key, SHIP_KEY_NONE) != 0};
     /*
-     * Move the start time in the name back by a random amount. While the end time does not advance,
-     * different logs would otherwise get the same name, and a late upload by a dead shipper could
-     * overwrite this log. A name may claim an earlier start than the real one, but never a later
-     * start.
+     * If the log's start and end times are equal, move the start time in its file name back by a
+     * random amount to make the name unique. Otherwise different logs could get the same name, and
+     * a late upload by a dead shipper could overwrite this log. It is safe for a name to claim an
+     * earlier start than the real one, but never a later start.
      */
     if (kind == SHIP_LOG && out_piece->from_ms == out_piece->until_ms &&
         export->from_ms > HISTORY_SKEW_MS)
@@ -117,8 +117,11 @@ append(struct shipper *shipper, struct history_export *export, enum ship_kind ki
     struct ship_head head = chain->head;
     head.cursor = export->cursor;
     ship_head_advance(&head, &piece, shipper->options->key);
-    /* The gap starts at the end of the previous piece. A piece that replaces an idle piece begins
-     * earlier, but the idle piece's span was complete. */
+    /*
+     * Record any gap as starting at the end of the previous piece, and not at the start of the new
+     * piece. A new piece that replaces an idle piece starts earlier, but nothing is missing in the
+     * time that the idle piece covered.
+     */
     ship_head_add_gap(&head, (struct ship_gap){chain->head.last.until_ms, export->gap_until_ms});
     rc = store_head(shipper, history_lineage_format(head.cursor.timeline, timeline), &head);
     if (rc < 0)
@@ -214,8 +217,11 @@ continue_chain(struct shipper *shipper, uint64_t number)
 
 /* ---- beginning ---- */
 
-/* "Not found" may mean a new destination, or a storage service that is down. So this stores a probe
- * file, after which a listing must succeed. */
+/*
+ * Reads the inventory, and creates the destination if need be. "Not found" may mean a new
+ * destination, or a storage service that is down. To tell them apart, this stores a probe file and
+ * lists again, and that listing must succeed.
+ */
 static int
 read_inventory(struct place *place, struct ship_inventory *out_inventory)
 {
@@ -319,9 +325,10 @@ resume(struct shipper *shipper)
             continue;
         adopt(chain, timeline);
         /*
-         * Take the piece's number from the listing and not from the cursor, because a late write
-         * may have restored an old cursor. With that cursor's number, new entries would go into
-         * logs that a later backup is assumed to cover.
+         * Take the next piece's number from the listing and not from the stored cursor, which a
+         * delayed upload may have overwritten with an old cursor. A number that is too low would
+         * sort the new log before an existing backup, and a restore from that backup would skip the
+         * log.
          */
         rc = continue_chain(shipper, ship_timeline_next_number(timeline));
         if (rc == 0 && skein_now_ns() >= chain->warned_until_ns)
@@ -351,7 +358,8 @@ check_stored_head(struct shipper *shipper)
         order = strcmp(ship_piece_name(chain->timeline, &stored.last).text,
                        ship_piece_name(chain->timeline, &chain->head.last).text);
     else if (rc == 0)
-        shipper->maintenance.due_ns = 0; /* other files may be gone too, so check them now */
+        /* The cursor is missing or corrupt. Other files may be too, so check them now. */
+        shipper->maintenance.due_ns = 0;
     ship_head_deinit(&stored);
     wire_writer_deinit(&text);
     if (order == 0)

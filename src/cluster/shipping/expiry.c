@@ -18,7 +18,10 @@
 #include "base/units.h"
 #include "cluster/shipping/inventory.h"
 
-/* If a restorable range ends this long after the last piece, a clock has been set back. */
+/*
+ * A range that ends this long after the timeline's last piece is not trusted, because a clock must
+ * have been set back.
+ */
 #define AHEAD_MS_MAX HOUR_MS
 
 static bool
@@ -41,8 +44,10 @@ is_outreached(const struct ship_timeline *timeline, const struct ship_range *ran
     return false;
 }
 
-/* The number of the oldest backup that stays: 0 if everything stays, and UINT64_MAX if nothing
- * does. */
+/*
+ * Returns the piece number of the oldest backup to keep in @timeline: 0 to keep all pieces, and
+ * UINT64_MAX to keep none.
+ */
 static uint64_t
 first_kept(const struct ship_inventory *inventory, const struct ship_timeline *timeline,
            bool must_stay, struct ship_retention retention)
@@ -71,14 +76,18 @@ choose_first_kept(const struct ship_inventory *inventory, const char *id, const 
     if (!ship_inventory_descends(inventory, current, id))
         return 0;
     /*
-     * Keep a timeline while its parent timeline exists. Only the child's cursor names the parent,
-     * so if a removal failed halfway, the parent would never expire.
+     * Do not remove a whole timeline while its parent timeline exists. Only the child's cursor
+     * names the parent, so if the child were removed and the parent's removal then failed, the
+     * parent would never expire.
      */
     bool must_stay =
         strcmp(id, current) == 0 || ship_inventory_find(inventory, timeline->head.parent);
     uint64_t first = first_kept(inventory, timeline, must_stay, retention);
-    /* If piece numbers were reused, the sequences can be distinguished only while the first piece
-     * of each exists. */
+    /*
+     * If the numbering has restarted, remove nothing until all the reused numbers can expire
+     * together. The old and new numberings can be told apart only while the first piece of each
+     * exists.
+     */
     return first > timeline->reused_number ? first : 0;
 }
 
@@ -140,8 +149,10 @@ ship_select_backups(const struct place_files *files, struct place_files *out_bac
         qsort(out_backups->list, out_backups->count, sizeof *out_backups->list, compare_names);
 }
 
-/* A backup's name does not identify its cluster, so only a drop in size can show that a cluster has
- * started again empty. */
+/*
+ * Detects a cluster that has lost its data and started again empty. A backup's name does not
+ * identify its cluster, so a large drop in size is the only sign of that.
+ */
 bool
 ship_has_shrunk(const struct place_file *earlier, const struct place_file *later)
 {

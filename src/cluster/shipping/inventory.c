@@ -10,7 +10,10 @@
 #include "skein/shard.h"
 
 #define FOREIGN_COUNT_MAX 20u
-/* A listing that lags gets this fraction of a call's timeout to catch up, and at most a second. */
+/*
+ * Before a listing that seems to lack files is repeated, the reader pauses for a call's timeout
+ * divided by this number, but for at most a second.
+ */
 #define PAUSES_PER_PATIENCE 16u
 
 /* ---- judging ---- */
@@ -29,8 +32,9 @@
 
 struct walk {
     struct ship_timeline *timeline;
-    size_t ended_count; /* how many ranges are closed; the others have no missing number yet */
-    uint64_t reach_ms;  /* the latest time that the pieces so far reach */
+    /* The number of ranges whose end is known. Later pieces may still extend the other ranges. */
+    size_t ended_count;
+    uint64_t reach_ms; /* the latest time that the pieces so far reach */
 };
 
 static uint64_t
@@ -70,8 +74,11 @@ measure_range(const struct ship_timeline *timeline, struct ship_range *range)
         const struct ship_piece *piece = &timeline->pieces[i];
         if (ship_range_has(range, piece))
             range->until_ms = later(range->until_ms, piece->until_ms);
-        /* End the range at a restart of the chain. While a partition has no leader, the pieces' end
-         * times stand still, so they can seem to join even across a gap. */
+        /*
+         * If the chain started again after a gap, end the range before the new start piece. The
+         * times alone may hide the gap: the pieces' end times do not advance while a partition has
+         * no leader, so later logs can seem to continue the range.
+         */
         if (piece->kind == SHIP_START && piece->number > range->base.number &&
             piece->until_ms <= range->until_ms && range->until_ms < piece->from_ms)
             range->last_number = amount_min(range->last_number, piece->number - 1);
@@ -79,8 +86,9 @@ measure_range(const struct ship_timeline *timeline, struct ship_range *range)
 }
 
 /*
- * Finds logs that no backup leads to, although the numbers are consecutive. That happens if a piece
- * is lost, and a shorter log with the same number is left over.
+ * Records a hole before each log that starts later than any earlier backup and its logs reach,
+ * although no piece number is missing. That happens if a piece is lost, and a shorter log with the
+ * same number is left over.
  */
 static void
 find_unreached_logs(struct ship_timeline *timeline)
@@ -119,9 +127,10 @@ follow(struct walk *walk, const struct ship_piece *piece)
     uint64_t needed = piece->number - is_link;
     bool has_hole = needed > timeline->last_number;
     /*
-     * These missing numbers are not a hole. After the numbering has restarted, a shipper that lists
-     * both numberings skips the rest of the old numbers. The skip can end below the highest old
-     * number, because the last old pieces may arrive after that listing.
+     * Do not report numbers that a shipper has skipped on purpose. If the numbering has restarted,
+     * a shipper that sees both numberings continues after the highest old number that it has
+     * listed. More old pieces may arrive after that listing, so accept a skip to any number up to
+     * reused_number.
      */
     if (is_link && needed <= timeline->reused_number &&
         (piece->kind == SHIP_START || piece->from_ms <= walk->reach_ms))
@@ -145,7 +154,10 @@ follow(struct walk *walk, const struct ship_piece *piece)
     timeline->ranges[timeline->range_count++] = (struct ship_range){*piece};
 }
 
-/* Compares the pieces with the cursor, which alone can show that the last pieces are missing. */
+/*
+ * Records a hole if the newest pieces are missing. Only the cursor, which names the last piece that
+ * was stored, can reveal that.
+ */
 static void
 follow_head(struct walk *walk)
 {
@@ -220,7 +232,10 @@ compare_timelines(const void *left, const void *right)
     return strcmp(a->id, b->id);
 }
 
-/* Newer versions of rclone upload to NAME.*.partial. */
+/*
+ * Whether @name is the cursor file or an unfinished upload of it, which newer versions of rclone
+ * name cursor.*.partial.
+ */
 static bool
 is_cursor(const char *name)
 {
@@ -271,7 +286,10 @@ read_timeline(struct place *place, bool warns, struct ship_timeline *timeline)
     struct place_files files = {0};
     const char *id = timeline->id;
     ship_head_deinit(&timeline->head);
-    /* Read the cursor before the listing, because a cursor is stored after its piece. */
+    /*
+     * Read the cursor before listing the pieces. A cursor is stored after its piece, so in this
+     * order the listing includes the piece that the cursor names.
+     */
     int rc = place->read(place, ship_path(id, "cursor").text, &text, place_deadline(place, 0));
     if (rc == 0)
         rc = place->list(place, ship_path(id, "").text, &files, place_long_deadline(place));
@@ -310,7 +328,8 @@ find_restart_ms(const struct ship_timeline *timeline)
     uint64_t restart_ms = 0;
     for (size_t i = 0; i < timeline->piece_count; i++) {
         const struct ship_piece *piece = &timeline->pieces[i];
-        if (piece->number == 1 && piece->kind == SHIP_START) /* these sort first, by end time */
+        /* Start pieces with the number 1 come first in the list, ordered by end time. */
+        if (piece->number == 1 && piece->kind == SHIP_START)
             restart_ms = piece->until_ms;
         else if (piece->until_ms < restart_ms)
             return restart_ms;
@@ -389,8 +408,10 @@ add_timeline(struct place *place, bool warns, const char *id, struct ship_invent
     return 0;
 }
 
-/* If history/ is not found, this lists its parent, because only that proves that there is no
- * history. */
+/*
+ * A "not found" for history/ does not prove that there is no history, because the storage service
+ * may be down. So in that case this lists the parent folder to confirm it.
+ */
 int
 ship_list_timelines(struct place *place, struct place_files *out_folders)
 {

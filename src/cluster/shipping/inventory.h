@@ -24,7 +24,7 @@ struct ship_range {
 
 /* Pieces that were stored, and are now missing. */
 struct ship_hole {
-    uint64_t first_number; /* 0 if the backup before `last_number` is missing */
+    uint64_t first_number; /* 0 means that the backup before the log `last_number` is missing */
     uint64_t last_number, from_ms;
 };
 
@@ -64,15 +64,20 @@ int ship_inventory_read(struct place *place, bool warns,
 /* ship_list_timelines - list only the timelines' folders. **Returns** as ship_inventory_read, but
  * logs no explanation of -ENOENT. */
 int ship_list_timelines(struct place *place, struct place_files *out_folders) SKEIN_MUST_CHECK;
-/* ship_inventory_seek - add the timeline @id if it has a cursor that no listing has shown yet. */
+/*
+ * ship_inventory_seek - if the listing has missed the timeline @id, look for its cursor by name,
+ * and add the timeline to @inventory if the cursor exists.
+ */
 int ship_inventory_seek(struct place *place, const char *id,
                         struct ship_inventory *inventory) SKEIN_MUST_CHECK;
 /* ship_inventory_descends - whether @id is @ancestor, or was restored or recovered from it. */
 bool ship_inventory_descends(const struct ship_inventory *inventory, const char *id,
                              const char *ancestor);
-/* ship_timeline_next_number - a number that no piece has. */
+/*
+ * ship_timeline_next_number - the number for a new piece, which is above all numbers used so far.
+ */
 uint64_t ship_timeline_next_number(const struct ship_timeline *timeline);
-/* ship_inventory_find - NULL if it has no such timeline. */
+/* ship_inventory_find - return the timeline @id (its latest numbering), or NULL. */
 struct ship_timeline *ship_inventory_find(const struct ship_inventory *inventory, const char *id);
 void ship_inventory_deinit(struct ship_inventory *inventory);
 void ship_timeline_judge(struct ship_timeline *timeline);
@@ -91,7 +96,10 @@ struct ship_period {
     char detail[SHIP_KEYS_BYTES]; /* the keys that a restore needs, or what is missing */
 };
 
-/* ship_periods - the whole timeline, in order. **Ownership**: mem_free. */
+/*
+ * ship_periods - divide the timeline into restorable and unrestorable periods, in order of time.
+ * **Ownership**: the caller frees the array with mem_free.
+ */
 struct ship_period *ship_periods(const struct ship_timeline *timeline, size_t *out_count);
 /* ship_range_keys - the keys that a restore up to @until_ms needs; empty if it needs none. */
 void ship_range_keys(const struct ship_timeline *timeline, const struct ship_range *range,
@@ -119,7 +127,10 @@ int ship_choose(const struct ship_inventory *inventory, uint64_t time_ms, const 
  * ship_choose_older - switch to an earlier backup that can restore the same time, if there is one.
  */
 bool ship_choose_older(struct ship_choice *choice);
-/* ship_choice_pieces - the backup, and then the logs. **Ownership**: mem_free. */
+/*
+ * ship_choice_pieces - list the pieces that a restore needs: the backup, and then the logs.
+ * **Ownership**: the caller frees the array with mem_free.
+ */
 struct ship_piece *ship_choice_pieces(const struct ship_choice *choice, size_t *out_count);
 
 /* ---- expiry.c ---- */
@@ -136,7 +147,10 @@ struct ship_retention {
  */
 void ship_expire(struct ship_inventory *inventory, const char *current,
                  struct ship_retention retention, struct place_files *out_paths);
-/* ship_has_lost - whether a piece is missing that expiry up to @oldest_ms cannot have removed. */
+/*
+ * ship_has_lost - whether a piece was really lost: it is missing, and the expiry of history older
+ * than @oldest_ms does not explain that.
+ */
 bool ship_has_lost(const struct ship_timeline *timeline, uint64_t oldest_ms);
 /* ship_select_backups - the nightly backups among @files, the oldest first. */
 void ship_select_backups(const struct place_files *files, struct place_files *out_backups);

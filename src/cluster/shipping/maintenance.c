@@ -18,7 +18,7 @@
 
 struct look {
     char id[SHIP_TIMELINE_BYTES];
-    uint64_t until_ms;               /* the chain's end before the listing */
+    uint64_t until_ms;               /* the chain's end time before the listing began */
     struct ship_inventory inventory; /* without the expired pieces */
     struct place_files expired;
     const struct ship_timeline *timeline; /* NULL if the whole timeline is missing */
@@ -114,9 +114,11 @@ take_look(struct shipper *shipper, bool warns, struct look *look)
         ship_timeline_judge(timeline);
     }
     note_orphans(&shipper->maintenance, look);
-    /* Take the earlier of this machine's time and the cluster's, so that one wrong clock cannot
-     * remove anything. The cluster's time is taken from all pieces, so that it does not go back for
-     * a shipper that has an old cursor. */
+    /*
+     * Measure the retention period from the earlier of this machine's time and the cluster's, so
+     * that one clock that runs ahead cannot make history expire early. The cluster's time is the
+     * latest end of any stored piece, because this shipper's cursor may be out of date.
+     */
     uint64_t now_ms =
         amount_min(skein_wall_ns() / MS_NS, timeline ? timeline->until_ms : look->until_ms);
     const struct ship_retention retention = {
@@ -190,7 +192,9 @@ store_base(struct shipper *shipper, const char *timeline)
     if (strcmp(chain->timeline, timeline) != 0)
         return -SKEIN_EAGAIN;
     /*
-     * Stop extending the last piece, because only logs with higher numbers continue the new backup.
+     * Clear is_idle, so that new entries go into a new piece and not into a replacement of the last
+     * piece. The backup gets the last piece's number, and a restore replays only logs with higher
+     * numbers.
      */
     chain->is_idle = false;
     uint64_t number = chain->head.last.number, doubted_ms = shipper->maintenance.doubted_ms;

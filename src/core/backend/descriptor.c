@@ -44,7 +44,10 @@ set_flags(int fd, bool nonblocking)
     return 0;
 }
 
-/* macOS ignores MSG_DONTWAIT in a send, so every socket is non-blocking here. */
+/*
+ * Sets the flags of a new socket. The socket is always made non-blocking, whatever the caller asked
+ * for, because macOS ignores MSG_DONTWAIT in a send.
+ */
 static int
 finish_socket(int fd)
 {

@@ -10,7 +10,8 @@
 #define BUFFERED_DRAW_BYTES_MAX sizeof(uint64_t)
 
 struct entropy_page {
-    size_t left_bytes; /* kept in the page, so that a fork empties the buffer */
+    /* The unused bytes. A fork zeroes this page, and so leaves the child an empty buffer. */
+    size_t left_bytes;
     uint8_t bytes[256];
 };
 

@@ -55,7 +55,7 @@ static void
 forget(struct ready *ready, struct ready_slot *slot)
 {
     int rc = epoll_ctl(epoll_of(ready)->epoll_fd, EPOLL_CTL_DEL, slot->fd, NULL);
-    (void)rc; /* a failure means that other code has closed, and so removed, the descriptor */
+    (void)rc; /* a failure means that the descriptor was closed, which has unregistered it */
     slot->watched = false;
 }
 

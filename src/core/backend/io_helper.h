@@ -25,8 +25,8 @@
  * HELPER_LANE_OWN.
  */
 enum helper_lane_id {
-    HELPER_LANE_OWN,       /* files, names and the steps of connecting */
-    HELPER_LANE_USER,      /* skein_work */
+    HELPER_LANE_OWN,       /* Skein's own blocking calls, such as file ops and connecting */
+    HELPER_LANE_USER,      /* the application's calls of skein_work */
     HELPER_LANE_STATEMENT, /* statements of an embedded database */
     HELPER_LANE_COUNT
 };

@@ -129,7 +129,10 @@ zero_or_errno(int rc)
     return rc < 0 ? -errno : 0;
 }
 
-/* For a directory, Linux says EISDIR, but macOS and the BSDs say EPERM, as POSIX prescribes. */
+/*
+ * Unlinks a file, and returns -EISDIR for a directory on every system. Linux reports that itself,
+ * but macOS and the BSDs report EPERM, as POSIX prescribes.
+ */
 static int
 unlink_file(const char *path)
 {

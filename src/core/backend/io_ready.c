@@ -15,7 +15,10 @@
 #include "skein/error.h"
 #include "skein/shard.h"
 
-/* Without POLLRDHUP, the peer's end shows as input or as a hang-up. */
+/*
+ * The event which reports that the peer has stopped sending. Systems without POLLRDHUP report that
+ * as POLLIN or POLLHUP.
+ */
 #if HAVE_EPOLL
 #define READY_PEER_ENDED POLLRDHUP
 #else
@@ -23,7 +26,7 @@
 #endif
 
 #define READY_MAGIC 0x736b726561647931ull
-/* The most that try_now executes between two waits. Further ops must be submitted. */
+/* The most ops and bytes that try_now handles between two waits. Further ops must be submitted. */
 #define INLINE_COUNT_MAX 1024u
 #define INLINE_BYTES_MAX ((size_t)1 << 20)
 
@@ -250,9 +253,9 @@ is_on_a_disk(int fd)
 }
 
 /*
- * Closes a socket at once, or returns false for a file. Closing a socket never waits for a disk. On
- * a helper thread the socket would stay open a little longer, and an op that began to wait for it
- * in that time would never be woken.
+ * Closes a socket on the shard's thread, or returns false for a file, which a helper thread must
+ * close. Closing a socket never waits for a disk. If a helper thread closed it, the socket would
+ * stay open a little longer, and an op that began to wait for it in that time would never be woken.
  */
 static bool
 close_socket(struct ready *ready, struct backend_op *op)

@@ -28,7 +28,7 @@ struct ready_slot {
     struct skein_list writers; /* ops that wait to write: send, connect */
     bool dry;
     bool ended;      /* end of stream or an error is pending, so a short read does not set `dry` */
-    bool kept;       /* set for a socket: the slot lives until the close, even without waiters */
+    bool kept;       /* the slot stays until the socket is closed, even without waiters */
     bool watched;    /* for the poller's use */
     size_t position; /* for the poller's use */
 };
@@ -75,7 +75,8 @@ struct ready {
 };
 
 /*
- * ready_init - **Returns** 0 or -errno. After a failure, the caller frees only its own resources.
+ * ready_init - set up the common part of a backend. **Returns** 0 or -errno. After a failure, the
+ * caller frees its own resources but must not call ready_deinit.
  */
 int ready_init(struct ready *ready, const struct ready_poller *poller,
                unsigned helper_count) SKEIN_MUST_CHECK;

@@ -22,8 +22,11 @@ int
 storage_sync(int fd, bool data_only)
 {
 #ifdef F_FULLFSYNC
-    /* On macOS, fsync leaves the data in the drive's cache. A file system that cannot flush that
-     * cache fails the call, since anything weaker could lose an acknowledged write. */
+    /*
+     * Use F_FULLFSYNC, because on macOS fsync leaves the data in the drive's cache. If the file
+     * system does not support it, return the error and do not fall back to fsync, which could lose
+     * an acknowledged write.
+     */
     return fcntl(fd, F_FULLFSYNC) < 0 ? -errno : 0;
 #else
     return (data_only ? fdatasync(fd) : fsync(fd)) < 0 ? -errno : 0;
@@ -92,7 +95,7 @@ storage_is_refusal(int64_t result)
 static bool
 set_direct(int fd, bool is_direct)
 {
-#if HAVE_FALLOCATE /* without fallocate we write zeros, which are not aligned for O_DIRECT */
+#if HAVE_FALLOCATE /* otherwise storage_allocate makes unaligned writes, so avoid O_DIRECT */
     int flags = fcntl(fd, F_GETFL);
     int wanted = is_direct ? flags | O_DIRECT : flags & ~O_DIRECT;
     return flags >= 0 && wanted != flags && fcntl(fd, F_SETFL, wanted) == 0;
@@ -119,8 +122,8 @@ storage_leave_direct(const struct backend_op *op, int64_t result)
     if (bits % DIRECT_ALIGN_BYTES != 0)
         return false;
     /*
-     * Retry whatever set_direct returns, because a concurrent transfer may have turned O_DIRECT off
-     * already.
+     * Have the caller retry even if set_direct changes nothing, because a concurrent transfer may
+     * have turned O_DIRECT off already.
      */
     (void)set_direct(op->handle, false);
     return true;

@@ -13,13 +13,16 @@ int64_t storage_transfer(const struct backend_op *op);
 /* storage_allocate - a BACKEND_ALLOCATE. */
 int storage_allocate(const struct backend_op *op);
 
-/* ---- what a file system may ignore or refuse; these do not wait for the disk ---- */
+/* ---- flags that a file system may ignore or refuse (these calls do not wait for the disk) ---- */
 
 /* storage_honours_dsync - whether a write with RWF_DSYNC is known to be durable, as on ext4 and
  * XFS. Some FUSE file systems accept the flag and ignore it, so all others get a write and a sync.
  */
 bool storage_honours_dsync(int fd);
-/* storage_is_refusal - whether a write with this result may succeed without RWF_DSYNC. */
+/*
+ * storage_is_refusal - whether @result may mean that RWF_DSYNC was refused, so that the write is
+ * worth repeating without that flag.
+ */
 bool storage_is_refusal(int64_t result);
 /*
  * storage_on_opened - turn on O_DIRECT if the BACKEND_OPEN @op asks for it and the file system

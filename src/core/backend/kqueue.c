@@ -40,7 +40,7 @@ change(struct ready *ready, int fd, short filter, unsigned short flags)
 {
     struct kevent event;
     EV_SET(&event, fd, filter, flags, 0, 0, NULL);
-    /* A change takes effect even if the call is interrupted. */
+    /* EINTR counts as success, because kevent applies the change even if it is interrupted. */
     return kevent(kqueue_of(ready)->fd, &event, 1, NULL, 0, NULL) < 0 && errno != EINTR ? -errno
                                                                                         : 0;
 }

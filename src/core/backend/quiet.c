@@ -23,7 +23,7 @@ quiet_end(const struct quiet *quiet, bool raised)
     int failure = errno, number;
     sigemptyset(&pipe_signal);
     sigaddset(&pipe_signal, SIGPIPE);
-    /* The signal is pending for this thread, so the wait returns at once. */
+    /* Discard the SIGPIPE that the call has raised. It is pending, so sigwait does not block. */
     if (raised && !quiet->pending && sigpending(&pending) == 0 && sigismember(&pending, SIGPIPE))
         sigwait(&pipe_signal, &number);
     if (!sigismember(&quiet->before, SIGPIPE))

@@ -91,7 +91,10 @@ add_local(struct msghdr *header, struct control *control, const struct skein_dat
     }
 }
 
-/* An IPv6 socket takes IPv4 addresses in their mapped form. */
+/*
+ * Converts the message's destination for a socket of the family @domain. For an IPv6 socket, an
+ * IPv4 address stays in its IPv4-mapped form.
+ */
 static int
 write_address(const struct skein_datagram *message, int domain, union plain_sockaddr *out)
 {
@@ -108,7 +111,10 @@ write_address(const struct skein_datagram *message, int domain, union plain_sock
     return sizeof(out->v6);
 }
 
-/* The family that the message's addresses suggest. An IPv6 socket accepts the IPv4 forms too. */
+/*
+ * Guesses the socket's address family from the message's destination. Guessing IPv4 is harmless on
+ * an IPv6 socket, which accepts IPv4 addresses too.
+ */
 static int
 likely_domain(const struct skein_datagram *message)
 {
@@ -171,8 +177,10 @@ int
 socket_messages_send(int fd, struct skein_datagram *messages, int count)
 {
     int domain = AF_UNSPEC, sent = 0;
-    /* A message without an address implies a connected socket, so look up the family now. Such a
-     * socket reports an earlier error only once, and the retry below would lose that error.
+    /*
+     * Look up the socket's address family now if a message has no address, which implies a
+     * connected socket. Guessing the family and retrying, as below, could swallow an error from an
+     * earlier datagram, because a connected socket reports such an error only once.
      */
     for (int i = 0; i < count && domain == AF_UNSPEC; i++)
         if (!messages[i].has_addr && (domain = descriptor_family(fd)) < 0)

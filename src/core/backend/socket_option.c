@@ -160,7 +160,10 @@ socket_send_buffer_enlarge(int fd)
 static int
 get_health(int fd, int64_t *out_value)
 {
-    /* The C library's struct tcp_info may end before the kernel's field tcpi_segs_in. */
+    /*
+     * Read tcpi_segs_in by its index among the 32-bit words, because the C library's struct
+     * tcp_info may lack that field.
+     */
     enum { SEGMENT_COUNT_INDEX = 35 };
     union {
         struct tcp_info info;

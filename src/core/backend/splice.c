@@ -34,7 +34,7 @@ take_pipe(struct splice_pipes *pipes, int out_ends[2])
         return 0;
     close(out_ends[0]);
     close(out_ends[1]);
-    return -EMFILE; /* this user has so many pipes that the kernel makes new ones tiny */
+    return -EMFILE; /* the pipe is too small, as the user's limit on pipe memory is reached */
 }
 
 static void
@@ -136,9 +136,9 @@ drain_and_refill(const struct backend_op *op, size_t left_bytes)
 }
 
 /*
- * Makes the destination non-blocking while it sends, because the socket's mode decides whether
- * splice waits. Changing the mode and the signal mask takes five system calls, so the pipe is
- * refilled several times before they are restored.
+ * Calls drain_and_refill with SIGPIPE blocked and the destination in non-blocking mode, because the
+ * socket's mode decides whether splice waits. Changing and restoring the mode and the signal mask
+ * takes five system calls, so one call sends several pipefuls to share that cost.
  */
 static int64_t
 drain(const struct backend_op *op, size_t left_bytes)

@@ -59,9 +59,10 @@ thread_unpin(void)
 }
 
 /*
- * Chooses a thread's stack size. The size is reduced under a resource limit, because the limit
- * counts the whole stack, usually 8 MiB, however little of it is touched. There is also a minimum,
- * because the default on musl and macOS is too small for some libraries.
+ * Chooses a thread's stack size. Under a resource limit (RLIMIT_DATA or RLIMIT_AS), a stack gets
+ * only a small share of the limit, because the whole stack, usually 8 MiB, counts against it even
+ * if untouched. There is also a minimum, because the default on musl and macOS is too small for
+ * some libraries.
  */
 static void
 fit_stack(pthread_attr_t *attributes)

@@ -18,7 +18,7 @@
 #define URING_ENTRY_COUNT 1024
 #define URING_COMPLETION_COUNT 4096
 
-/* The most that try_now executes between two waits. Further ops must be submitted. */
+/* The most ops and bytes that try_now handles between two waits. Further ops must be submitted. */
 #define INLINE_COUNT_MAX 1024u
 #define INLINE_BYTES_MAX ((size_t)1 << 20)
 /*
@@ -320,7 +320,7 @@ on_completion(struct uring *uring, uint64_t data, int result, unsigned flags)
     } else if (tag == TAG_OP) {
         struct backend_op *op = address;
         skein_assert(uring_op_of(op)->place == URING_RING);
-        list_remove(&op->link); /* from its handle's list or `uncancelled` */
+        list_remove(&op->link); /* unlink it from its handle's list or from `uncancelled` */
         on_result(uring, op, result);
     }
 }
@@ -333,10 +333,10 @@ completion_ahead(const struct uring *uring, unsigned count)
 }
 
 /*
- * Prefetches for the next completions, because with a thousand connections their data is not in the
- * L1 cache. It fetches the stream of the completion four places ahead, and the waiting op of the
- * completion two places ahead. That completion's stream is still valid, because the completion has
- * not been handled yet.
+ * Prefetches the data that the next completions will need, because with a thousand connections it
+ * is not in the L1 cache. For the completion four places ahead it fetches the stream, and for the
+ * completion two places ahead, the op that waits on its stream. Reading that stream is safe,
+ * because a stream is not freed while it has unhandled completions.
  */
 static void
 prefetch_ahead(const struct uring *uring)
@@ -566,7 +566,9 @@ open_ring(struct io_uring *ring)
     }
     if (rc < 0)
         return rc == -EINVAL ? -ENOSYS : rc;
-    /* IORING_FEAT_RSRC_TAGS shows that the kernel has multishot polls, as both came in Linux 5.13.
+    /*
+     * Multishot polls are required but have no feature flag. IORING_FEAT_RSRC_TAGS stands in for
+     * them, because both came in Linux 5.13.
      */
     unsigned needed = IORING_FEAT_EXT_ARG | IORING_FEAT_NODROP | IORING_FEAT_RSRC_TAGS;
     if ((ring->features & needed) != needed) {

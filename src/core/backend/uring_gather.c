@@ -7,8 +7,8 @@
 /* A stream counts as busy if it received something in the last window of this length. */
 #define WINDOW_NS UINT64_C(1000000)
 /*
- * With at least this many busy streams, a sleep waits for one completion per two streams. With
- * fewer, it waits for one per four.
+ * With at least this many busy streams, a sleep waits for half as many completions as there are
+ * busy streams. With fewer, it waits for a quarter as many.
  */
 #define MANY_STREAMS 48u
 #define COMPLETION_COUNT_MAX 32u

@@ -64,9 +64,9 @@ struct uring_op {
     bool cancel_asked;
     bool closed;         /* the op was cancelled because its handle was closed */
     bool without_direct; /* read, write: O_DIRECT was refused */
-    bool without_dsync;  /* durable write: a sync follows it, in place of RWF_DSYNC */
+    bool without_dsync;  /* a durable write uses a separate sync instead of RWF_DSYNC */
     uint8_t retry_count; /* retries after cancellations by the kernel itself */
-    int written_bytes;   /* above 0 while the sync after a write runs */
+    int written_bytes;   /* the write's result, kept while that sync runs; otherwise 0 */
     socklen_t peer_bytes;
     /* The fields from here on are not zeroed at submission, but set where they are used. */
     struct msghdr message;
@@ -158,7 +158,7 @@ struct uring_stream {
     bool filled; /* linked in filled_streams */
     struct skein_list due_link;
     struct backend_op *release; /* the pending BACKEND_RELEASE, or NULL */
-    struct backend_op *direct;  /* the op that is in the ring itself, bypassing the buffers */
+    struct backend_op *direct;  /* the op that was submitted directly, bypassing the buffers */
     int *accepted;              /* a queue of connections that no accept op has taken yet */
     size_t accepted_first, accepted_count, accepted_capacity;
     int end_result; /* 0 if the peer ended the stream, or else -errno */
@@ -194,7 +194,7 @@ struct uring {
      * batch, since more data may follow.
      */
     struct skein_list filled_streams;
-    size_t armed_count; /* streams for which a final completion will come */
+    size_t armed_count; /* multishot requests and hang-up polls that are still in the kernel */
     struct uring_buffers buffers;
     struct uring_gather gather;
     bool multishot;        /* multishot receives are believed to work on this kernel */

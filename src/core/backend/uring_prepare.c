@@ -179,7 +179,7 @@ int
 uring_prepare(struct io_uring_sqe *sqe, struct backend_op *op)
 {
     int rc = prepare(sqe, op);
-    if (rc < 0) /* the entry is already taken, so it must be filled */
+    if (rc < 0) /* the submission entry cannot be given back, so make it a no-op */
         io_uring_prep_nop(sqe);
     io_uring_sqe_set_data64(sqe, rc < 0 ? TAG_IGNORED : uring_tag(op, TAG_OP));
     return rc;

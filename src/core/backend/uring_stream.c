@@ -91,9 +91,10 @@ stop(struct uring *uring, struct uring_stream *stream)
 }
 
 /*
- * Cancels the hang-up poll. The poll keeps the socket open and points to the stream, so it must end
- * before the socket is closed or the stream is freed. It is cancelled only after the receive has
- * ended, because both cancellations may need due_link.
+ * Cancels the poll that waits for the peer's hang-up. The poll keeps the socket open and points to
+ * the stream, so it must end before the socket is closed or the stream is freed. It is cancelled
+ * only after the receive has ended, because a cancellation may have to wait in due_streams, and the
+ * stream has only one link for that list.
  */
 static void
 unwatch_when_idle(struct uring *uring, struct uring_stream *stream)
@@ -137,8 +138,10 @@ wants_direct(const struct uring *uring, const struct uring_stream *stream,
         return stream->single;
     if (uring->buffers.held_count == uring->buffers.count)
         return true;
-    /* Starting direct receives is worthwhile only with a large buffer. Once a bulk transfer is in
-     * progress, the rest of a message is received directly whatever the buffer's size.
+    /*
+     * `bulk` above 1 means that a bulk transfer is in progress, so receive directly whatever the
+     * size of the caller's buffer. At 1, a direct receive is worthwhile only if that buffer is
+     * large.
      */
     return stream->bulk > 1 || (stream->bulk && backend_op_bytes(op) >= DIRECT_ROOM_BYTES_MIN);
 }
@@ -350,9 +353,9 @@ stream_take(struct uring *uring, struct uring_stream *stream, struct backend_op 
     if (stream->queue.count > 0) {
         size_t bytes = buffers_take(&uring->buffers, &stream->queue, op->iov, op->iov_count);
         /*
-         * Treat a receive of this size as a bulk transfer. Such a receiver never lets the queue
-         * fill up, and may ask for only a header next, but its message bodies should still bypass
-         * the buffers.
+         * A receive this large starts a bulk transfer, so that later receives bypass the buffers.
+         * It must be detected here, because a reader that takes this much at once keeps the queue
+         * from filling up, and its next receive may ask for only a small header.
          */
         if (bytes >= QUEUE_BYTES_MAX)
             stream->bulk = BULK_PATIENCE;

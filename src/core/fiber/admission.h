@@ -5,9 +5,9 @@
 #include "skein/fiber.h"
 
 /*
- * fiber_admit - like skein_spawn, for long-lived fibers whose number a server's clients control. It
- * fails with -ENOMEM early enough to leave the last stacks of the process to other work, such as
- * the links to peers.
+ * fiber_admit - like skein_spawn, for long-lived fibers that a server starts for its clients, who
+ * can cause any number of them. It fails with -ENOMEM before the process runs out of stacks, so
+ * that some remain for other work, such as the links to peers.
  */
 int fiber_admit(struct skein_scope *scope, const char *name, void (*fn)(void *arg), void *arg,
                 enum skein_stack_class stack_class) SKEIN_MUST_CHECK;

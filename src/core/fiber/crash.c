@@ -87,7 +87,10 @@ crash_describe_waiter(const struct skein_waitq *queue, struct crash_record *reco
 
 /* ---- the stack ---- */
 
-/* A conversion from an address to a frame (object and offset), or the reverse if `address` is 0. */
+/*
+ * The input and result of look_up, which converts `address` to `frame` (an object file and an
+ * offset), or `frame` to `address` if `address` is 0.
+ */
 struct lookup {
     uintptr_t address;
     struct crash_frame frame;
@@ -147,8 +150,9 @@ note_stack(struct crash_record *record, void *machine)
     void *frames[2 * STALL_FRAMES_MAX], *interrupted[STALL_FRAMES_MAX];
     size_t first = 0;
 #ifdef __GLIBC__
-    /* Use the unwinder, because the C library has no frame pointers and following them would stop
-     * inside abort.
+    /*
+     * Use glibc's backtrace, which reads unwind tables. The C library is built without frame
+     * pointers, so a walk along frame pointers would stop inside abort.
      */
     size_t count = (size_t)backtrace(frames, BASE_COUNT_OF(frames));
 #else
@@ -320,8 +324,8 @@ install_handlers(void)
     struct sigaction action = {.sa_sigaction = on_signal, .sa_flags = SA_SIGINFO | SA_ONSTACK};
     sigemptyset(&action.sa_mask);
     /*
-     * Leave signals that already have a handler. SIGSEGV usually has the one in overflow.c, which
-     * calls crash_on_signal.
+     * Do not replace an existing handler. SIGSEGV usually has the handler in overflow.c, which
+     * calls crash_on_signal itself.
      */
     for (size_t i = 0; i < BASE_COUNT_OF(fatal_signals); i++) {
         struct sigaction before;

@@ -53,7 +53,7 @@ struct crash_activity {
      * that was passed to crash_watch is used.
      */
     struct crash_record *(*find_record)(const void *subject);
-    const void *subject; /* NULL while the fiber does nothing worth naming */
+    const void *subject; /* the argument of both functions; NULL if there is nothing to report */
 };
 
 /*

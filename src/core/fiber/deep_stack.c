@@ -76,7 +76,7 @@ close_stack(void *arg)
 {
     struct deep_stack *deep = arg;
     stack_t now;
-    if (deep->fn) /* the thread was ended within a call */
+    if (deep->fn) /* the thread is exiting from within a call, so the stack is still in use */
         return;
     if (sigaltstack(NULL, &now) == 0 && now.ss_sp == deep->mapping + GUARD_BYTES)
         (void)sigaltstack(&deep->signal_stack_before, NULL);
@@ -108,8 +108,8 @@ watch_for_overflow(struct deep_stack *deep)
     static pthread_once_t once = PTHREAD_ONCE_INIT;
     pthread_once(&once, catch_faults);
     /*
-     * Install a larger signal stack, because those of other languages are too small for writing a
-     * crash record.
+     * Install a large signal stack, because the signal stack that another language's runtime may
+     * have installed is too small for writing a crash record.
      */
     const stack_t stack = {.ss_sp = deep->mapping + GUARD_BYTES, .ss_size = SIGNAL_STACK_BYTES};
     (void)sigaltstack(&stack, &deep->signal_stack_before);

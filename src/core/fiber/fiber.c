@@ -204,9 +204,10 @@ fiber_ready(struct skein_fiber *fiber, int result)
 {
     skein_assert(fiber->magic == FIBER_MAGIC);
     /*
-     * This check catches the use of wait queues, locks, channels and scopes from another shard,
-     * since those do not record their shard. It allows no shard to be current, which is how the
-     * simulator completes operations.
+     * A fiber may be woken only from its own shard. Checking that here catches a wait queue, lock,
+     * channel or scope that is used from another shard, since those objects do not record their
+     * shard. A NULL shard_current is allowed, because the simulator completes operations outside
+     * any shard.
      */
     if (fiber->shard != shard_current && shard_current)
         owner_violated("a function that wakes a fiber (of a channel, lock, scope or wait queue)");

@@ -13,8 +13,10 @@
 /* fiber_current_group - return the running fiber's scheduling group, or NULL outside a fiber. */
 struct skein_group *fiber_current_group(void);
 
-/* fiber_home_group - get the remembered @group, or the normal group if @group is NULL, or has
- * been closed or become a parent. */
+/*
+ * fiber_home_group - return the scheduling group @group if fibers can still run in it. Return the
+ * shard's normal group if @group is NULL, has been closed, or now has child groups.
+ */
 struct skein_group *fiber_home_group(struct skein_group *group);
 
 #endif

@@ -28,8 +28,10 @@ skein_local_set(const struct skein_local *key, void *value)
     while (*at != fiber->outer_locals && (*at)->key != key)
         at = &(*at)->next;
     struct fiber_local *local = *at != fiber->outer_locals ? *at : NULL;
-    /* Store no entry for a value that equals the outer one. Otherwise a request that restores an
-     * outer value would own it, and destroy it at its end.
+    /*
+     * The outer value is the one from before the current request. Store no entry if @value equals
+     * it. Otherwise a request that sets a key back to its outer value would own that value, and
+     * destroy it when the request ends.
      */
     bool is_own = value != value_in(fiber->outer_locals, key);
     if (local && is_own) {

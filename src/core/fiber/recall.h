@@ -5,9 +5,10 @@
 #include "skein/fiber.h"
 
 /*
- * A recall is a temporary cancellation. It lets a fiber do work itself for which it would otherwise
- * spawn and cancel a child, which saves a stack. Use it only on a fiber whose other cancellations
- * all come through its scope, and therefore not on a task.
+ * A recall is a temporary cancellation. With it, a fiber can run interruptible work itself instead
+ * of spawning a child fiber to be cancelled, which saves a stack. Use it only on a fiber that is
+ * otherwise cancelled only through its scope. On a task, ending the recall could erase a
+ * skein_task_cancel.
  */
 
 /* fiber_recall - cancel @fiber until it calls fiber_end_recall. */

@@ -19,7 +19,7 @@ skein_scope_init(struct skein_scope *scope)
     set_joiner(scope, NULL);
 }
 
-/* An empty scope belongs to no shard yet. */
+/* Checks that the scope's fibers run on the current shard. Any shard may use an empty scope. */
 static void
 check_shard(const struct skein_scope *scope, const char *function)
 {

@@ -3,10 +3,10 @@
 #define CORE_FIBER_TRIM_H
 
 /*
- * fiber_trim_stack - return to the kernel the pages of the running fiber's stack that lie below its
- * current frames. Call it when a fiber is about to wait for a long time, or to end for lack of
- * work. It also releases two free stacks, so that the shard's pool shrinks even after this stack
- * returns to it.
+ * fiber_trim_stack - return the unused pages of the running fiber's stack to the kernel. Call it
+ * when a fiber is about to wait for a long time, or to end for lack of work. It also releases up to
+ * two free stacks from the shard's pool, so that the pool shrinks overall even if this fiber then
+ * ends and adds its stack.
  */
 void fiber_trim_stack(void);
 /*

@@ -29,7 +29,9 @@
 #include "skein/shard.h"
 
 #define SOCKET_COUNT_MAX 512u
-/* An unauthenticated peer that sends this much at once is not pinging, and is disconnected. */
+/*
+ * The size of one receive. An unauthenticated peer that fills it is flooding, and is disconnected.
+ */
 #define FLOOD_BYTES 256
 #define ANSWERS_BYTES (FLOOD_BYTES + ECHO_SEALED_BYTES)
 #define ALARM_BYTE 0xff

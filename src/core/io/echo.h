@@ -42,8 +42,11 @@ bool echo_record_equal(const struct echo_record *a, const struct echo_record *b)
 
 /* echo_open - create the responder. Its thread starts when the first socket is adopted. */
 struct echo *echo_open(void);
-/* echo_adopt - take over @handle and greet its peer with one byte, or close it if resources are
- * short. The thread keeps only the newest socket of each @key. Suspends. */
+/*
+ * echo_adopt - take over the socket @handle, send its peer one byte as a greeting, and answer its
+ * pings from then on. The socket is closed if resources are short. The thread keeps only the newest
+ * socket of each @key. Suspends.
+ */
 void echo_adopt(struct echo *echo, uint32_t key, int handle, const struct echo_seal *seal);
 /* echo_drop - have the thread close the socket of @key, if it has one. */
 void echo_drop(struct echo *echo, uint32_t key);

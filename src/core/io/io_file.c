@@ -220,7 +220,9 @@ skein_file_zero(int handle, uint64_t offset, uint64_t bytes)
     int rc = allocate(handle, offset, bytes, SKEIN_FILE_ZERO);
     if (rc != -EOPNOTSUPP)
         return rc;
-    /* Fall back to punching and allocating. tmpfs, such as Debian 13's /tmp, supports only those.
+    /*
+     * The file system cannot zero a range, so punch a hole and allocate it again. This is needed on
+     * tmpfs, such as Debian 13's /tmp.
      */
     rc = skein_file_punch(handle, offset, bytes);
     return rc < 0 ? rc : skein_file_allocate(handle, offset, bytes);

@@ -29,7 +29,7 @@ struct path {
     int number;
     uint32_t kinds;
     char *name;
-    bool removed; /* set by skein_watch_remove; the reader frees the path later */
+    bool removed; /* set by skein_watch_remove; scan_all frees the path later */
     struct state own;
     struct skein_names entries;
     struct state *states; /* one for each entry */

@@ -44,7 +44,10 @@ skein_file_reader_open(int handle, const struct skein_file_stream_options *optio
     reader->shard = skein_shard_current();
     uint64_t offset = options ? options->offset : 0;
     stream_blocks_open(&reader->blocks, handle, options);
-    /* Do not read ahead on a pipe, because its next reader would lose those bytes. */
+    /*
+     * Do not read ahead on a pipe. Bytes that this reader took but never used would be lost to
+     * whoever reads the pipe next.
+     */
     if (reader->blocks.lacks_offsets)
         return reader;
     reader->at = (uint32_t)(offset % STREAM_ALIGN_BYTES);

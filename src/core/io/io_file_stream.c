@@ -184,7 +184,10 @@ stream_block_begin(struct stream_block *block, enum backend_op_kind kind, uint32
     block->kind = kind;
     block->waiter.admitted = admitted;
     const struct stream_blocks *blocks = block->blocks;
-    /* A read that waits on a helper thread could not be cancelled, so poll first. */
+    /*
+     * On a pipe, poll for input before reading, because a read that blocks on a helper thread could
+     * not be cancelled.
+     */
     if (blocks->lacks_offsets && kind == BACKEND_READ && !descriptor_is_write_only(blocks->handle))
         prepare_poll(block);
     else

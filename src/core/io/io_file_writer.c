@@ -17,7 +17,7 @@ struct skein_file_writer {
     uint32_t current, fill;
     int failure;
     uint64_t padded_from;  /* the file's true size if its last block was padded, or else 0 */
-    uint64_t completed_to; /* the file offset at which complete_piece's last piece ends */
+    uint64_t completed_to; /* the end offset of the last 4096-byte piece that was padded */
 };
 
 struct skein_file_writer *

@@ -21,7 +21,10 @@ poll_set_init(struct poll_set *set, struct skein_waitq *taker)
     set->taker = taker;
 }
 
-/* The result is ignored, because the owner's next read reports a failure again. */
+/*
+ * Queues the entry as ready. The poll's result is ignored, because the owner's next read from the
+ * socket reports any error.
+ */
 static void
 completed(struct backend_op *op)
 {

@@ -21,9 +21,8 @@ struct splice_call {
 };
 
 /*
- * splice_run -
- * **Returns** the same as skein_socket_splice, except that a timeout while sending also gives
- * -SKEIN_ETIMEDOUT.
+ * splice_run - forward bytes from `from` to `to`, as skein_socket_splice does. **Returns** the same
+ * as that function, except that a timeout while sending gives -SKEIN_ETIMEDOUT and not -EPIPE.
  */
 ssize_t splice_run(struct splice_call *call);
 

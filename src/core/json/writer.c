@@ -320,9 +320,9 @@ skein_json_uint(struct skein_json *json, const char *key, uint64_t value)
 }
 
 /*
- * Formats @value with the fewest digits that read back exactly, and returns that number. The search
- * starts at DBL_DIG, because up to that many digits survive the round trip through a normal double
- * and "%g" drops trailing zeros. Only subnormal numbers need to try fewer.
+ * Formats @value with the fewest significant digits that parse back to the same value, and returns
+ * that precision. The search can start at DBL_DIG: if fewer digits suffice, the extra digits are
+ * zeros, which "%g" drops. That does not hold for subnormal numbers, so their search starts at 1.
  */
 static int
 format_real(char out[REAL_BYTES], double value)

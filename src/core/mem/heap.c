@@ -161,7 +161,8 @@ small_slab(struct pool *pool, uint32_t class_index, size_t object_bytes)
         struct pool_chunk *fresh = chunk_open(pool, POOL_CHUNK_SMALL, POOL_CHUNK_BYTES);
         if (fresh)
             list_push_front(&pool->roomy, &fresh->roomy_link);
-        else if (list_is_empty(&pool->roomy)) /* chunk_open may have freed a slab */
+        /* Even a failed chunk_open may have freed a slab, so check the list again. */
+        else if (list_is_empty(&pool->roomy))
             return NULL;
     }
     struct pool_chunk *chunk = LIST_ENTRY(pool->roomy.next, struct pool_chunk, roomy_link);
