@@ -43,8 +43,9 @@ __attribute__((cold)) _Noreturn void owner_stream_misused(const char *function,
                                                           const struct skein_stream *stream);
 
 /*
- * A stream has no magic number (base/usage.h), because programs embed the struct in their own
- * streams. Instead, Skein's streams clear their `shard` when they are closed.
+ * STREAM_CHECK ends the process unless the stream is open and belongs to the current shard. It
+ * cannot check a magic number (base/usage.h), because programs embed the struct in their own
+ * streams. Instead, STREAM_CLOSE clears `shard`, so that a closed stream fails the check.
  */
 #define STREAM_CHECK(stream)                                                   \
     (__builtin_expect((stream) && (stream)->shard == skein_shard_current(), 1) \
@@ -53,9 +54,9 @@ __attribute__((cold)) _Noreturn void owner_stream_misused(const char *function,
 #define STREAM_CLOSE(stream) ((void)(*(struct skein_shard *volatile *)&(stream)->shard = NULL))
 
 /*
- * A hold registers an open object with its shard. An object with fibers of its own embeds a hold,
- * because it would keep the shard from ever finishing. If the main function returns without closing
- * the object, the user then gets a message.
+ * A hold registers an open object with its shard, so that the user gets a message if the main
+ * function returns without closing the object. An object with fibers of its own embeds a hold,
+ * because those fibers would keep the shard from ever finishing.
  */
 struct owner_hold {
     struct skein_list link;
@@ -83,8 +84,11 @@ void owner_check_holds(struct skein_shard *shard);
  */
 void owner_check_scopes(void);
 
-/* owner_forbid_suspending - until it is called with NULL, a fiber that suspends ends the process
- * with @message, a literal. It brackets callbacks that must run to completion. */
+/*
+ * owner_forbid_suspending - from now on, end the process with @message, a string literal, if a
+ * fiber suspends. Passing NULL allows suspending again. Use it around callbacks that must run to
+ * completion.
+ */
 void owner_forbid_suspending(const char *message);
 
 #endif

@@ -53,7 +53,10 @@ pending_is_open(const struct pending_call *call)
     return list_is_linked(&call->link);
 }
 
-/* pending_find - **Returns** NULL if the call has ended, or was never made. */
+/*
+ * pending_find - look up the open call with @id. **Returns** NULL if the call has ended, or was
+ * never made.
+ */
 static inline struct pending_call *
 pending_find(struct pending_table *table, uint64_t id)
 {

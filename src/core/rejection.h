@@ -3,9 +3,9 @@
 #define CORE_REJECTION_H
 
 /*
- * Keeps a request's latest statement that a database has rejected, so that it can be logged if the
- * request fails. The statement is stored and shared with the request's failures (core/failure.h),
- * but does not affect the status.
+ * Remembers the latest statement that a database has rejected during a request, so that it can be
+ * logged if the request fails. The statement is stored in the request's record of failures
+ * (core/failure.h), but does not affect the status of the response.
  */
 
 #define REJECTION_BYTES 320

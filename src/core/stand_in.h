@@ -41,8 +41,9 @@ struct stand_in {
     const char *hosts; /* the machines' names, in the format of /etc/hosts; may be NULL */
     /* __cxa_get_globals, if the C++ runtime was loaded only with the program. */
     void *(*get_exceptions)(void);
-    /* A per-shard replacement for a thread-local variable, since the shards of all machines share
-     * one thread.
+    /*
+     * The HTTP layer's state for each shard. A real process keeps it in a thread-local variable,
+     * but in the simulator the shards of all machines share one thread.
      */
     void *http_parts[STAND_IN_SHARDS_MAX];
 };

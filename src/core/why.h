@@ -5,19 +5,26 @@
 #include "skein/error.h"
 
 /*
- * Provides error text for the released open functions that have no `out_why`. The `_why` variant of
- * such a function lends its buffer to the running fiber, and calls the released function. A lower
- * layer can then write the cause of a failure into that buffer.
+ * Provides error text for public open functions that have no `out_why` parameter, and cannot get
+ * one because they are already released. The `_why` variant of such a function stores a pointer to
+ * its buffer in the running fiber, and then calls the plain function. A lower layer can then write
+ * the cause of a failure into that buffer.
  */
 
-/* WHY_EXPLAIN - evaluate @call. If it fails without a cause, @out_why gets the formatted context
- * and the text of the code. @out_why may be NULL. */
+/*
+ * WHY_EXPLAIN - evaluate @call, and if it fails, explain why in @out_why, which may be NULL. If no
+ * lower layer has called why_fail, the explanation is the formatted remaining arguments, followed
+ * by the text of the error code.
+ */
 #define WHY_EXPLAIN(out_why, call, ...) (why_begin(out_why), why_end((call), __VA_ARGS__))
 
 void why_begin(char out_why[SKEIN_WHY_BYTES]);
 __attribute__((format(printf, 2, 3))) int why_end(int rc, const char *format, ...);
 
-/* why_fail - record the cause of a failure, if a caller wants it and has none yet. Returns @rc. */
+/*
+ * why_fail - write the cause of a failure to the buffer of the enclosing WHY_EXPLAIN, if there is
+ * one and it is still empty. Returns @rc.
+ */
 __attribute__((format(printf, 2, 3))) int why_fail(int rc, const char *format, ...);
 
 /*

@@ -21,8 +21,9 @@ bind(void *p, size_t bytes, int node)
 {
 #if HAVE_MEMPOLICY
     unsigned long mask = 1ul << node;
-    /* Ignore a failure for lack of permission or memory. The pages then stay where the kernel puts
-     * them, which is only slower.
+    /*
+     * Ignore a failure of mbind for lack of permission or memory. The kernel then chooses the NUMA
+     * node of the pages, which only makes access slower.
      */
     long rc = syscall(SYS_mbind, p, bytes, MPOL_PREFERRED, &mask, sizeof(mask) * 8, 0);
     (void)rc;

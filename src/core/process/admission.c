@@ -10,17 +10,18 @@
 #define RESERVE_BYTES_MAX (UINT64_C(512) << 20)
 
 /*
- * How much memory each use must leave free, in eighths of the reserve. A use with may_be_throttled
- * may exceed memory.high, which only slows the process down. These are the uses that a process
- * needs in order to restart and delete its data.
+ * How much memory each kind of use must leave free, in eighths of the reserve. A use with
+ * may_be_throttled may exceed the cgroup's memory.high, which only slows the process down. That
+ * flag is set for the uses that a process needs in order to restart and delete its data.
  */
 static const struct {
     unsigned eighths;
     bool may_be_throttled;
 } rules[MEMORY_USE_COUNT] = {
     /*
-     * A split must leave the most memory free, because the partition's next entry was admitted for
-     * the parent alone, without allowing for the copy.
+     * Splitting a partition must leave the most memory free. The partition's next log entry was
+     * admitted before the split, so that check did not allow for the copy of the data that the
+     * split makes.
      */
     [MEMORY_FOR_SPLIT] = {12, false},
     /*
@@ -29,7 +30,10 @@ static const struct {
      */
     [MEMORY_FOR_CACHE] = {10, false},
     [MEMORY_FOR_LARGE_WRITE] = {8, false},
-    /* Background work is refused before any small write is. */
+    /*
+     * Snapshots and other background work must leave more memory free than a small write, so that
+     * they are refused first.
+     */
     [MEMORY_FOR_SNAPSHOT] = {4, false},
     [MEMORY_FOR_BUFFER] = {4, true},
     [MEMORY_FOR_SMALL_WRITE] = {2, false},

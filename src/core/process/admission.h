@@ -20,8 +20,8 @@
 enum memory_use {
     MEMORY_FOR_SPLIT,       /* the copy of a partition */
     MEMORY_FOR_CACHE,       /* keys that may be evicted */
-    MEMORY_FOR_LARGE_WRITE, /* also the working memory of commands */
-    MEMORY_FOR_SNAPSHOT,    /* also other background work */
+    MEMORY_FOR_LARGE_WRITE, /* a large write, or the working memory of a command */
+    MEMORY_FOR_SNAPSHOT,    /* a snapshot, or other background work */
     MEMORY_FOR_BUFFER,      /* requests, replies and messages in transit */
     MEMORY_FOR_SMALL_WRITE,
     MEMORY_FOR_STACK,

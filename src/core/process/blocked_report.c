@@ -16,8 +16,9 @@
 #include "obs/log_thread.h"
 
 /*
- * Copies memory that the shard may free at any moment, if it wakes up. A copy through a pipe then
- * fails instead of crashing. The raw system call keeps the sanitizers from reporting that race.
+ * Copies memory that the blocked shard may free at any moment, if it wakes up. The bytes pass
+ * through a pipe, because write returns an error for an invalid address where memcpy would crash.
+ * The raw system call keeps the sanitizers from reporting that race.
  */
 static bool
 copy_safely(const int pipe_ends[2], void *to, const void *from, size_t bytes)
@@ -59,8 +60,9 @@ choose_sink(struct blocked_report *report, const int pipe_ends[2], const void *v
     const struct skein_log_sink *sink = load_pointer(pipe_ends, variable);
     if (!sink) {
         /*
-         * A program without a log sink is a tool, which may legitimately block on its terminal or a
-         * pipe. So report only a wait for a lock.
+         * Treat a program without a log sink as a command-line tool, which may legitimately block
+         * on its terminal or a pipe. Suppress the report unless the thread waits for a lock (a
+         * futex).
          */
         if (!strstr(report->wait, "futex"))
             report->sink.write = NULL;

@@ -5,7 +5,7 @@
 #include "core/sched/watchdog.h"
 #include "skein/log.h"
 
-/* What the watchdog can learn about a shard from outside, and the log line for it. */
+/* The facts that the watchdog thread collects about a blocked shard, in order to log them. */
 struct blocked_report {
     struct skein_log_sink sink; /* `write` is NULL if no line is to be written */
     char fiber[64];

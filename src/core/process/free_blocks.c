@@ -31,9 +31,9 @@ number_after(const char *line, const char *prefix)
 }
 
 /*
- * Returns a lower bound on the bytes that a bin can supply, assuming that each block is left with a
- * remainder just too small for a request. The bin of unsorted blocks mixes all sizes, so there the
- * largest block alone can give the better bound.
+ * Returns a lower bound on the bytes that one of malloc's bins can supply. The first estimate
+ * assumes that up to @request_bytes of each block are wasted. The second counts only the largest
+ * block, which can give more in the bin of unsorted blocks, where all sizes are mixed.
  */
 static uint64_t
 usable_in_bin(const char *line, uint64_t request_bytes)

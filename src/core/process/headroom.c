@@ -31,13 +31,17 @@
 #define UNSEEN_DIVISOR 16u
 /* The value for "no limit", which is higher than any real limit. */
 #define NO_LIMIT (2 * HEADROOM_UNLIMITED)
-/* Requests up to this size are admitted without a check of their own. */
+/*
+ * Only free blocks that can hold an allocation of this size count as reusable, because requests up
+ * to this size are admitted without an individual check of the available memory.
+ */
 #define REQUEST_BYTES (UINT64_C(512) << 10)
 /* Counting malloc's free blocks walks over all of them, so it may use at most 1/50 of the time. */
 #define COUNT_TIME_SHARE 50u
 /*
- * A walk that takes longer than this delays clients, as it does after a split has freed every other
- * row. While much memory is left anyway, such walks may use only 1/2000 of the time.
+ * Counting malloc's free blocks delays clients if it takes longer than this. That happens in a
+ * fragmented heap, for example after a partition split has freed every second row. While plenty of
+ * memory is left, such slow counts may use only 1/2000 of the time.
  */
 #define SLOW_COUNT_NS UINT64_C(10000000)
 #define SLOW_COUNT_TIME_SHARE 2000u
@@ -54,7 +58,10 @@ static _Atomic uint64_t data_bytes_max, mapped_bytes_max;
 static _Atomic uint64_t kernel_bytes, throttled_bytes, next_read_ns;
 static _Atomic uint64_t free_heap_bytes, counted_data_bytes, next_count_ns, slow_until_ns;
 
-/* Reads the clock directly, because a thread allocates its first stack before it is a shard. */
+/*
+ * Reads the system's clock instead of the shard's, because this code also runs when a thread
+ * allocates its first fiber stack, before the thread has a shard.
+ */
 static uint64_t
 clock_ns(clockid_t clock)
 {
@@ -65,12 +72,12 @@ clock_ns(clockid_t clock)
 
 /*
  * Estimates how much of malloc's free memory can be reused, since a resource limit counts that
- * memory as used. Only blocks large enough for any ordinary request are counted. They count by
- * half, because they may lie in another thread's heap or be too small for a large value.
+ * memory as used. Only blocks large enough for any ordinary request are counted. The sum is halved,
+ * because the blocks may lie in another thread's heap or be too small for a large value.
  *
- * A stale count would promise memory that is gone, and two rules limit that. The pause before the
- * next count is based on this count's CPU time, not its elapsed time. Memory that was returned to
- * the kernel since the count is subtracted.
+ * The count is cached, and a stale count would promise memory that is gone. To limit that error,
+ * the pause before the next count is based on this count's CPU time instead of its elapsed time,
+ * and memory that was returned to the kernel since the count is subtracted.
  */
 static uint64_t
 reusable_bytes(uint64_t data_bytes)
@@ -185,8 +192,8 @@ prepare(void)
     if (statm_fd >= 0)
         read_used(used);
     /*
-     * Treat zeros as not measurable. A sandbox may report them, which would make all memory look
-     * free.
+     * If /proc/self/statm shows no data pages, treat memory use as not measurable. A sandbox may
+     * report zeros there, which would make all memory look free.
      */
     is_measurable = used[DATA] > 0;
     read_limits();

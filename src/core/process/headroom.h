@@ -12,7 +12,8 @@
  */
 
 /*
- * The memory limit assumed for a process that has no known limit, so that its growth still shows.
+ * The memory limit that is assumed if none is known. It is finite, so that the measured headroom
+ * still falls as the process grows.
  */
 #define HEADROOM_UNLIMITED (UINT64_C(1) << 62)
 
@@ -23,18 +24,22 @@ struct headroom_limits {
      * measured.
      */
     uint64_t bound_bytes;
-    uint64_t throttled_bytes; /* as in struct memory_figures, at the last measurement */
+    uint64_t throttled_bytes; /* the headroom above memory.high, when last measured */
 };
 
 struct headroom_limits headroom_limits(void);
 /* headroom_measure - return the bytes left below the hard limit. It takes a few microseconds. */
 uint64_t headroom_measure(void);
-/* headroom_available - measure, and return admission_available for @use. */
+/*
+ * headroom_available - measure the headroom now, and return the bytes that @use may allocate. A
+ * negative result is the shortfall.
+ */
 int64_t headroom_available(enum memory_use use);
 
 /*
  * headroom_tool_bytes - return how much data an offline tool should hold in memory. It is only an
- * eighth of the bound, because the tool's tables may take twice that, and a node may run beside it.
+ * eighth of the usable memory (bound_bytes), because the tool's tables may take twice the size of
+ * their data, and a node may run on the same machine.
  */
 static inline uint64_t
 headroom_tool_bytes(void)

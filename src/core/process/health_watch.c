@@ -1,5 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* A health check that suspends runs in the background, so that no probe waits for it. */
+/*
+ * Runs a health check periodically in a background fiber and caches its result, so that a health
+ * probe never has to wait for a check that suspends.
+ */
 #include <stdio.h>
 #include <string.h>
 

@@ -35,7 +35,10 @@ struct controller {
     uint64_t (*parse)(FILE *file);
 };
 
-/* A file that is absent or forbidden sets no limit. Any other failure leaves the limit unknown. */
+/*
+ * Opens a file that holds a limit. If descriptors or memory have run out, this sets @has_failed,
+ * because the limit is then unknown. A file that is absent or forbidden just means "no limit".
+ */
 static FILE *
 open_file(const char *path, bool *has_failed)
 {
@@ -120,8 +123,8 @@ cgroup_limit(const char *root, struct controller controller, bool *has_failed)
             *end = '\0';
             least = lower(least, limit_of(root, cgroup, unified, controller, has_failed));
             /*
-             * Stop at the first cgroup that has statistics. A parent's statistics include its other
-             * children, and cost more to read.
+             * When reading memory.stat, use only the innermost cgroup that has statistics. A
+             * parent's statistics include its other children, and cost more to read.
              */
             if (least && controller.parse == parse_kernel_bytes)
                 break;
@@ -144,8 +147,9 @@ limits_cgroup_memory(const char *root)
 }
 
 /*
- * Returns the size of the process's page tables. cgroup v1 charges them without listing them in its
- * statistics, and does not charge sockets.
+ * Returns the size of the process's page tables, as an estimate of its kernel memory under cgroup
+ * v1. That version charges page tables without listing them in its statistics, and does not charge
+ * sockets.
  */
 static uint64_t
 page_table_bytes(const char *root, bool *has_failed)
@@ -199,10 +203,10 @@ limits_memory(void)
 }
 
 /*
- * `share` is how much of each limit one shard gets. It is several times what a shard and its helper
- * threads use before they hold any data. The shares of the resource limits are larger, because
- * those limits also count stacks and buffers that were never touched, and glibc reserves 64 MiB of
- * address space for each thread's heap.
+ * In the table below, `share` is the amount of each limit that one shard needs. It is several times
+ * what a shard and its helper threads use before they hold any data. The amounts for ulimit -d and
+ * -v are larger than for the cgroup, because those limits also count stacks and buffers that were
+ * never touched, and glibc reserves 64 MiB of address space for each thread's heap.
  */
 unsigned
 limits_shard_count(const char *root, const char **out_limit)
@@ -279,7 +283,10 @@ limits_idle_us(const char *root, unsigned cpu_count_min)
     FILE *file = fopen(line, "re");
     if (!file)
         return 0;
-    /* "cpu" is the sum. Each "cpuN" is followed by user, nice, system, idle and iowait. */
+    /*
+     * Add up the idle and iowait times of the allowed processors. Each line "cpuN" has the columns
+     * user, nice, system, idle and iowait. The line "cpu" is the total, and is skipped.
+     */
     while (fgets(line, sizeof line, file) && strncmp(line, "cpu", 3) == 0) {
         char *at;
         unsigned long cpu = strtoul(line + 3, &at, 10);

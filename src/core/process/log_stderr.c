@@ -67,7 +67,8 @@ writes_to_journal(void)
 }
 
 /*
- * Returns the syslog priority of a line. A sink gets only the text, whose second word is the level.
+ * Returns the syslog priority of a log line. A sink receives only the formatted text, so the level
+ * is parsed from the line's second word.
  */
 static int
 priority_of(const char *line, size_t line_bytes)

@@ -115,7 +115,9 @@ launch_child(struct launch *launch)
     pthread_sigmask(SIG_SETMASK, &all, &before);
     pid_t pid = vfork();
     if (pid == 0) {
-        /* System calls only, and no way out but _exit: what vfork needs in Linux.
+        /*
+         * After vfork on Linux, the child may only make system calls, and must end in exec or
+         * _exit. This code does so, although the analyzer cannot tell.
          * NOLINTNEXTLINE(clang-analyzer-unix.Vfork) */
         launch->failure = prepare_child(launch);
         _exit(127);

@@ -6,7 +6,8 @@
 /* How long a resource's stop function may take to return after it has been cancelled. */
 #define GRACE_NS UINT64_C(1000000000)
 /*
- * The grace period is counted in steps, so that a pause of the whole process uses up only one step.
+ * The grace period is waited out in this many short steps. If the whole process is paused, for
+ * example by SIGSTOP, the pause then uses up one step instead of the whole period.
  */
 #define GRACE_STEP_COUNT 10u
 
@@ -91,8 +92,8 @@ begin(struct resource *resource)
 }
 
 /*
- * Runs a stop function in the caller's fiber. The fiber's shield is lifted meanwhile, because it
- * would disable the deadline.
+ * Runs a stop function in the caller's fiber. The fiber's shield against cancellation
+ * (skein_shield) is lifted meanwhile, because it would also disable the function's deadline.
  */
 static void
 stop_here(struct resource *resource)

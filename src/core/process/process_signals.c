@@ -65,7 +65,10 @@ source_close(struct skein_signals *signals)
 
 #else
 
-/* A handler writes each signal to a pipe, so some thread must have the signal unblocked. */
+/*
+ * Without signalfd, a handler writes each signal to a pipe. The watched signals are therefore
+ * unblocked instead of blocked, so that the handler can run.
+ */
 #define MASK_CHANGE SIG_UNBLOCK
 #define MASK_UNDO SIG_BLOCK
 

@@ -1,8 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * The watchdog's thread. It counts its own ticks instead of reading a clock, so a process that was
- * stopped as a whole blames no shard. It never writes to the log itself, because a log that nobody
- * reads may be what has blocked the shard; each report gets a thread of its own.
+ * The watchdog's thread, which detects blocked shards. It measures time by counting its own ticks,
+ * so that no shard is reported merely because the whole process was paused. It starts a separate
+ * thread to log each report, because a log that nobody reads may be what has blocked the shard, and
+ * would block the watchdog too.
  */
 #include "core/sched/watchdog.h"
 
@@ -83,7 +84,10 @@ reporter_main(void *unused)
     return NULL;
 }
 
-/* Returns false if the report has to wait for a later tick. */
+/*
+ * Starts a thread that logs a report about the shard of @entry. Returns false if no report was
+ * started, in which case the caller may try again later.
+ */
 static bool
 report(const struct watchdog_entry *entry, bool ends_process)
 {
@@ -122,9 +126,10 @@ end_process(const struct watchdog_entry *entry)
 }
 
 /*
- * Returns whether a stuck shard has held up the shutdown for too long. For a turn that began after
- * the signal, only the time asleep counts. Such a turn may be the shutdown's own work, since a
- * healthy node frees its tables in one turn, whose length grows with the data.
+ * Returns whether a stuck shard has held up the shutdown for too long. If the shard's current turn
+ * (iteration of its event loop) began after the shutdown signal, only the time that its thread
+ * slept counts. A turn that computes may be doing the shutdown's own work: a healthy node frees all
+ * its tables in one turn, which takes longer the more data it has.
  */
 static bool
 prevents_shutdown(const struct watchdog_entry *entry, uint64_t timeout_ns)
@@ -168,7 +173,8 @@ tick(void)
     sigset_t pending;
     watchdog.stopping_ns = watchdog.is_stopping ? watchdog.stopping_ns + TICK_NS : 0;
     /*
-     * Check for a pending signal too, because the blocked shard may be the one that should read it.
+     * Also treat a pending SIGTERM or SIGINT as the start of a shutdown, because the shard that
+     * should read the signal may itself be blocked.
      */
     if (timeout_ns > 0 && sigpending(&pending) == 0 &&
         (sigismember(&pending, SIGTERM) == 1 || sigismember(&pending, SIGINT) == 1))
@@ -261,7 +267,10 @@ void
 watchdog_limit_shutdown(uint64_t timeout_ns)
 {
     set_up_once();
-    /* Ignore an earlier signal, which the program handled itself. */
+    /*
+     * When the limit is turned on, forget any earlier shutdown signal, because the program has
+     * handled that signal itself.
+     */
     if (atomic_exchange(&watchdog.shutdown_timeout_ns, timeout_ns) == 0)
         watchdog.is_stopping = false;
 }

@@ -106,8 +106,10 @@ failure_record(int rc, unsigned flags, const char *format, ...)
     entry->number = ++failures->recorded_count;
     failures->entries = entry;
     entry->failure.code = rc;
-    /* Keep FAILURE_MAY_HAVE_ACTED from an earlier failure with the same code, because the handler
-     * may return the result of that earlier call.
+    /*
+     * If an earlier failure with the same code may have taken effect, keep that flag. The request's
+     * handler may return the error of that earlier call, and the code alone does not tell the two
+     * calls apart.
      */
     entry->failure.flags = flags | (entry->failure.flags & FAILURE_MAY_HAVE_ACTED);
     va_list arguments;

@@ -54,7 +54,10 @@ after_fork_in_child(void)
 static void
 watch_forks(void)
 {
-    /* Ignore a failure for lack of memory. It costs only the error message in a forked child. */
+    /*
+     * Ignore a failure for lack of memory. The only consequence is that a forked child gets no
+     * error message if it misuses the shard.
+     */
     (void)pthread_atfork(NULL, NULL, after_fork_in_child);
 }
 
@@ -64,7 +67,9 @@ fork_check_entry(const struct skein_shard *shard)
     static pthread_once_t once = PTHREAD_ONCE_INIT;
     if (shard == inherited)
         usage_fail("fork", FORK_TEXT);
-    /* A simulated shard needs no check, because it consists only of memory, which a child inherits.
+    /*
+     * Do not track a simulated shard. It has no kernel resources to share with the parent, so a
+     * forked child can safely use its copy.
      */
     if (shard == entered || shard->backend->ops->virtual_time)
         return;

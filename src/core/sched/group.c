@@ -151,8 +151,8 @@ group_deactivate(struct skein_group *group)
 }
 
 /*
- * Leaves the fast mode for a single group. From now on run time is measured, for the first group
- * too.
+ * Ends the fast path that a shard uses while it has only one scheduling group. From now on the
+ * scheduler measures the run time of every group, including the first.
  */
 static void
 end_single(struct skein_shard *shard)
@@ -377,8 +377,9 @@ skein_group_stats(const struct skein_group *group, struct skein_group_stats *out
     *out_stats = group->stats;
     if (!group->single)
         return;
-    /* A single group's run time is not measured. It is all the time in which the shard did not
-     * sleep.
+    /*
+     * While a shard has only one group, the scheduler does not measure its run time. Derive it as
+     * the shard's age minus the time that the shard slept.
      */
     uint64_t age_ns = shard->backend->ops->now_ns(shard->backend) - shard->stats.opened_ns;
     out_stats->run_ns = age_ns > shard->stats.sleep_ns ? age_ns - shard->stats.sleep_ns : 0;
@@ -389,8 +390,9 @@ skein_should_yield(void)
 {
     struct skein_shard *shard = shard_current;
     struct shard_watch *watch = &shard->watch;
-    /* Read the clock. A flag set by a timer would be cheaper, but the timer's signal would
-     * interrupt a later blocking call.
+    /*
+     * Detect the end of the time slice by reading the clock. A flag set by a timer would be
+     * cheaper, but the timer's signal would interrupt a later blocking call.
      */
     if (watch->used_up || shard->backend->ops->virtual_time)
         return watch->used_up;

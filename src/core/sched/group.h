@@ -22,8 +22,8 @@
 #define GROUP_MAGIC OBJECT_MAGIC(OBJECT_group)
 #define GROUP_COUNT_MAX_DEFAULT 256u
 /*
- * The minimum that a group is charged for running a fiber, since time stands still while code runs
- * in the simulator.
+ * Each run of a fiber is charged to its group as at least this long. Without a minimum, runs would
+ * be free in the simulator, where time stands still while code runs.
  */
 #define GROUP_RUN_NS_MIN 100u
 

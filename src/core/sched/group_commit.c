@@ -15,10 +15,10 @@
 #define WAIT_NS_MAX UINT64_C(10000000)
 
 /*
- * Returns the longest wait for the next wave (batch of writes), which grows with the size of the
- * last wave. A large wave takes long because the nodes are busy. Sending the next wave early would
- * add its fixed costs, an entry in each Raft group on each node, just when the nodes have no time
- * for them.
+ * Returns how long writes may be held back to form the next wave (batch of writes). The limit grows
+ * with the size of the last wave, because a large wave keeps the nodes busy for longer. Sending the
+ * next wave early would only add work for those busy nodes, since every wave costs a log entry in
+ * each Raft group on each node.
  */
 static uint64_t
 wait_ns_max(const struct group_commit *commit)
@@ -72,16 +72,18 @@ group_commit_end(struct group_commit *commit, struct group_commit_write *write)
         return false;
     }
     /*
-     * Ignore a write of an earlier wave. Only the last wave is awaited, so a Raft group without a
-     * leader delays the others only once.
+     * Ignore a write that is not part of the latest wave (batch of writes). Only the latest wave's
+     * answers are awaited, so that writes stuck in a Raft group without a leader delay one wave
+     * instead of every later wave.
      */
     if (write->wave == 0 || write->wave != commit->number)
         return false;
     write->wave = 0;
     skein_assert(commit->unanswered_count > 0);
     /*
-     * At the wave's first answer, all held writes come from clients outside this wave. So expect
-     * the next wave to have those writes, plus most of this wave's number of writes.
+     * When the first write of this wave (batch) is answered, predict the size of the next wave. The
+     * writes that are held now come from other clients, and this wave's clients will probably write
+     * again. So expect the held writes, plus 95% of this wave's number of writes.
      */
     if (commit->unanswered_count == commit->count) {
         commit->expected_count = commit->held_count + commit->count * 19 / 20;

@@ -63,13 +63,14 @@ struct skein_fiber {
     struct skein_span *span;          /* the current span (core/trace/trace.h) */
     struct trace_stages *stages;      /* set by trace_watch_stages */
     struct fiber_local *locals;       /* fiber-local values, newest first */
-    struct fiber_local *outer_locals; /* the read-only tail of `locals` (fiber/request.h) */
-    struct skein_fiber *host;         /* the fiber whose stack holds this fiber's scope, or NULL */
-    uint32_t hosted_count;            /* how many fibers have this fiber as their host */
-    uint32_t mutex_count;             /* how many struct skein_mutex it holds */
-    struct failures *failures;        /* NULL outside a request (core/failure.h) */
-    char *why;                        /* the caller's buffer for error text (core/why.h) */
-    struct crash_activity *activity;  /* core/fiber/crash.h */
+    /* The tail of `locals` that this fiber may only read (fiber/request.h). */
+    struct fiber_local *outer_locals;
+    struct skein_fiber *host;        /* the fiber whose stack holds this fiber's scope, or NULL */
+    uint32_t hosted_count;           /* how many fibers have this fiber as their host */
+    uint32_t mutex_count;            /* how many struct skein_mutex it holds */
+    struct failures *failures;       /* NULL outside a request (core/failure.h) */
+    char *why;                       /* the caller's buffer for error text (core/why.h) */
+    struct crash_activity *activity; /* for crash reports (core/fiber/crash.h) */
     struct fiber_sanitizer sanitizer;
 };
 
@@ -145,11 +146,18 @@ struct skein_shard {
     struct skein_list fibers; /* all live fibers */
     struct timer_wheel timers;
     uint64_t coarse_now_ns; /* cached by skein_coarse_now_ns; 0 until it is read in this turn */
-    uint64_t phase_ns;      /* the random phase of core/housekeeping.h; 0 until first used */
+    /*
+     * The random offset of this shard's housekeeping deadlines (core/housekeeping.h), or 0 until it
+     * is first used.
+     */
+    uint64_t phase_ns;
     struct skein_fiber *running;
     struct context scheduler;
-    int *errno_at;                          /* the thread's errno */
-    struct exceptions *exceptions;          /* the thread's; empty whenever the scheduler runs */
+    int *errno_at; /* the thread's errno */
+    /*
+     * The thread's record of the C++ exceptions in progress. It is empty while the scheduler runs.
+     */
+    struct exceptions *exceptions;
     const char *suspend_forbidden;          /* see owner_forbid_suspending */
     struct skein_list holds;                /* the open objects, as a list of struct owner_hold */
     struct skein_timer_node leftover_timer; /* armed by owner_check_holds */
@@ -243,8 +251,8 @@ void fiber_not_interruptible(struct skein_fiber *fiber, int reason);
 
 /*
  * fiber_run - run a ready fiber until it parks, yields or ends. It is inline, because switches are
- * cheapest when no call or return lies between them. Afterwards shard->running still points to the
- * fiber, unless that has ended, and the caller resets it at the end of the round.
+ * cheapest when no call or return lies between them. Unless the fiber has ended, shard->running
+ * still points to it afterwards. The caller clears that field after the last fiber that it runs.
  */
 static inline void
 fiber_run(struct skein_shard *shard, struct skein_fiber *fiber)

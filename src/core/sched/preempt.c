@@ -53,8 +53,8 @@ preempt_of_shard(void)
 }
 
 /*
- * PREEMPT_SIGNAL is blocked here. It is delivered once the stall detector's handler has returned to
- * the interrupted code.
+ * This runs in the stall detector's signal handler, which blocks PREEMPT_SIGNAL. The raised signal
+ * is therefore delivered only after that handler has returned to the interrupted code.
  */
 void
 preempt_tick(struct preempt *preempt)

@@ -33,11 +33,17 @@ struct preempt {
  * NULL if the thread has no shard, or the shard has no stall detector to provide ticks.
  */
 struct preempt *preempt_of_shard(void);
-/* preempt_tick - for the stall detector's signal handler. */
+/*
+ * preempt_tick - raise PREEMPT_SIGNAL if preemption is allowed and `has_checked` is not set. The
+ * stall detector's signal handler calls this at each tick.
+ */
 void preempt_tick(struct preempt *preempt);
 
-/* preempt_allow - until preempt_forbid, call @handler at each tick that finds has_checked unset.
- * The fiber must not suspend in between. */
+/*
+ * preempt_allow - let the running code be preempted until preempt_forbid. @handler is called at
+ * each timer tick, unless the code has set `has_checked` since the previous tick. The fiber must
+ * not suspend before preempt_forbid.
+ */
 static inline void
 preempt_allow(struct preempt *preempt, void (*handler)(void *owner), void *owner)
 {

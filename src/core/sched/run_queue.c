@@ -111,7 +111,7 @@ slice_ends(struct skein_group *group, uint64_t run_ns, uint64_t runs, uint64_t n
         charge(group->parent, charged_ns);
     if (!list_is_empty(&group->ready))
         group->starved_since_ns = now_ns;
-    /* Unless it has become the parent of an active group. */
+    /* Deactivate a group without ready fibers, unless it now has an active nested group. */
     else if (list_is_empty(&group->children.active))
         group_deactivate(group);
 }
@@ -141,8 +141,10 @@ run_round_shared(struct skein_shard *shard)
            (group = pick(&shard->sched.level)) != NULL) {
         uint64_t slice_ns = now_ns, runs = 0;
         slice_begins(shard, group, now_ns);
-        /* In virtual time a slice never expires, so each run of a fiber is its own slice. That
-         * makes shares effective in the simulator too.
+        /*
+         * Run the group's fibers until its time slice expires. Simulated time does not advance
+         * here, so in the simulator the slice ends after one fiber. Otherwise the groups' shares
+         * would have no effect there.
          */
         do {
             run_one(shard, group);

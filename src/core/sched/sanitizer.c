@@ -56,7 +56,10 @@ resume_for_asan(struct skein_shard *shard, struct skein_fiber *fiber)
     struct stack_bounds to = {fiber->stack->low, fiber->stack->usable_bytes};
     void *own_state;
     struct stack_bounds own = asan_announce(&own_state, fiber->sanitizer.state, to);
-    /* When a fiber calls exit, the leak check must still see what the thread's stack holds. */
+    /*
+     * Register the thread's own stack as a root for the leak check. If a fiber calls exit, the
+     * check runs on the fiber's stack, and would miss the pointers on the thread's stack.
+     */
     if (!thread_is_root && lsan_add_root)
         lsan_add_root(own.low, own.bytes);
     thread_is_root = true;

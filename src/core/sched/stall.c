@@ -14,7 +14,7 @@
 
 #define TEXT_BYTES 700 /* the backtrace's share of a log line, which has 1 KiB */
 
-/* ---- in the signal handler: no lock, no allocation, nothing of the C library but write ---- */
+/* ---- code for the signal handler: it must not lock, allocate, or call libc except write ---- */
 
 /*
  * Follows the chain of frame pointers: fp[0] is the caller's frame pointer, and fp[1] the return

@@ -85,8 +85,10 @@ timer_disarm(struct timer_wheel *wheel, struct skein_timer_node *timer)
     wheel->count--;
     if (timer->deadline_ns <= wheel->next_ns)
         wheel->next_is_known = false;
-    /* If the timer was alone in its list, `head` is the list's head. Check that this is a slot of
-     * the wheel, because it may instead be the list that timer_fire_due is working on.
+    /*
+     * If the timer was alone in a slot of the wheel, flag that slot as unused. `head` is then the
+     * head of the timer's list, so its address identifies the slot. An address outside the wheel
+     * means that the timer was in timer_fire_due's list of due timers.
      */
     size_t offset = (uintptr_t)head - (uintptr_t)wheel->slots;
     if (was_alone && offset < sizeof(wheel->slots)) {

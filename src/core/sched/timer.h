@@ -49,7 +49,7 @@ void timer_wheel_init(struct timer_wheel *wheel, uint64_t now_ns);
 void timer_arm(struct timer_wheel *wheel, struct skein_timer_node *timer, uint64_t deadline_ns,
                void (*fire)(struct skein_timer_node *timer));
 void timer_disarm(struct timer_wheel *wheel, struct skein_timer_node *timer);
-/* timer_deadline_ns - when it will fire, UINT64_MAX when it is not armed. */
+/* timer_deadline_ns - return when @timer will fire, or UINT64_MAX if it is not armed. */
 static inline uint64_t
 timer_deadline_ns(const struct skein_timer_node *timer)
 {

@@ -47,7 +47,11 @@ struct watch {
     uint64_t read_ns;    /* the last reading of the clock */
     uint32_t read_count; /* how many readings in a row have returned that value */
     bool skipping;       /* the clock is read only after several fibers have run */
-    bool never_skip;     /* skipping once hid the name of a stalled fiber, so it stays off */
+    /*
+     * Set permanently once a stall has happened while `skipping` was on, because the stalled fiber
+     * could then not be named.
+     */
+    bool never_skip;
     uint64_t longest_ns; /* the longest gap between two readings in this turn */
     const char *longest_name;
 
@@ -318,8 +322,10 @@ static void
 report_turn(struct skein_shard *shard, struct watch *watch)
 {
     struct stall *stall = &watch->stall;
-    /* If one fiber took most of the turn, blame it. After a fiber has blocked, the signal may have
-     * sampled the next one instead.
+    /*
+     * Name the fiber that ran longest, without a backtrace, if the signal took no sample, or if
+     * that fiber took most of the turn but the signal sampled another. The signal comes only while
+     * the thread computes, so it misses a fiber that blocks.
      */
     bool mostly_one = watch->longest_ns > stall->at_least_ns / 2;
     if (stall->frame_count == 0 || (mostly_one && watch->longest_name != stall->fiber)) {
@@ -346,7 +352,8 @@ watch_end(struct skein_shard *shard)
     if (stall->at_least_ns >= watch->stall_ns)
         report_turn(shard, watch);
     /*
-     * End the turn only now, so that the watchdog also covers writing the report, which may block.
+     * Tell the watchdog only now that the turn has ended, so that it also notices if writing the
+     * stall report blocks.
      */
     atomic_store_explicit(&watch->watchdog.turn_ns, 0, memory_order_relaxed);
 }

@@ -56,7 +56,10 @@ void watch_end(struct skein_shard *shard);
  * run and skip_count has reached 0.
  */
 void watch_read_clock(struct skein_shard *shard, const char *name);
-/* watch_is_reporting - whether a stall report is being logged. Such a line depends on real time. */
+/*
+ * watch_is_reporting - whether a stall report is being logged right now. Such a log line depends on
+ * real time, so it can differ between two runs of the same simulation.
+ */
 bool watch_is_reporting(const struct watch *watch);
 
 /* watch_slice - start a new slice or turn, whose quota ends at @until_ns. */

@@ -8,10 +8,10 @@
 #include "skein/list.h"
 
 /*
- * A shard that sleeps in a lock or a system call can neither report that nor read a signal. So
- * while a process has shards, an extra thread checks twice a second that their turns end. That
- * thread takes no backtraces, because the signal needed for one would make sleep or poll return
- * early. core/process/watchdog.c implements this.
+ * A shard that is blocked on a lock or in a system call cannot report its own stall, or react to a
+ * shutdown signal. So while a process has shards, a watchdog thread checks twice a second that
+ * their event loops advance. That thread takes no backtraces, because the signal needed for one
+ * would make sleep or poll return early. core/process/watchdog.c implements this.
  */
 
 struct skein_log_sink;
@@ -45,8 +45,10 @@ void watchdog_remove(struct watchdog_entry *entry);
  * the signal, only sleeping counts. A @timeout_ns of 0 turns the limit off.
  */
 void watchdog_limit_shutdown(uint64_t timeout_ns);
-/* watchdog_note_signal - tell the watchdog of a signal that is no longer pending for the process. A
- * signal handler may call this. */
+/*
+ * watchdog_note_signal - tell the watchdog that signal @number has arrived. The watchdog sees only
+ * pending signals by itself, so call this after consuming a signal. It is safe in a signal handler.
+ */
 void watchdog_note_signal(int number);
 
 #endif

@@ -39,8 +39,9 @@ why_fail(int rc, const char *format, ...)
     va_start(arguments, format);
     vsnprintf(why, SKEIN_WHY_BYTES, format, arguments);
     va_end(arguments);
-    /* If a request's handler cannot open something, record that as the server's failure, unless the
-     * thing merely exists already.
+    /*
+     * Also record the error as a failure of the current request, if any (core/failure.h). EEXIST is
+     * left out, because it only says that the object to be created exists already.
      */
     if (rc != -SKEIN_EEXIST)
         failure_record(rc, rc == -ENOENT ? FAILURE_ANSWER : 0, "%s", why);

@@ -20,8 +20,8 @@
  */
 #define TURN_ROUND_COUNT_MAX 1024
 /*
- * A turn starts no further round after this time, so that the program's own event loop gets its
- * share.
+ * When a shard runs inside a program's own event loop, skein_shard_turn starts no further round of
+ * fibers after this long, so that the program's loop is not starved.
  */
 #define TURN_HOSTED_NS UINT64_C(1000000)
 
@@ -136,8 +136,10 @@ skein_shard_turn(struct skein_shard *shard)
     if (shard->port)
         port_awake(shard->port);
     const struct backend_ops *ops = shard->backend->ops;
-    /* A hosted shard runs in a program's own event loop, and must collect its completions in this
-     * turn. The simulator delivers completions by itself.
+    /*
+     * A shard is "hosted" if a program's own event loop drives it. This function must then poll the
+     * backend for completed I/O. The other kind of caller is the simulator, which delivers
+     * completions itself.
      */
     bool hosted = ops->may_rest != NULL, rests = false;
     if (hosted)
@@ -161,8 +163,9 @@ skein_shard_turn(struct skein_shard *shard)
             break;
     }
     bool idle = hosted ? rests : sched_is_idle(shard);
-    /* If work remains, also make the descriptor readable, in case the outer loop's timers are
-     * coarse.
+    /*
+     * If work remains, make the shard's descriptor readable, so that the program's event loop calls
+     * again at once. The returned deadline alone could be served late by a loop with coarse timers.
      */
     if (hosted && !idle)
         ops->wake(shard->backend);

@@ -83,7 +83,7 @@ call_reply(struct shard_port *port, unsigned from, uint32_t id, int64_t result)
     skein_assert(call != NULL);
     peer->calls_there[id] = NULL;
     peer->free_ids[peer->free_id_count++] = id;
-    list_remove(&call->link); /* from `cancels` */
+    list_remove(&call->link); /* in case it is still queued in peer->cancels */
     finish(call, result);
 }
 

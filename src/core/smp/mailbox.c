@@ -60,8 +60,9 @@ mailbox_reclaim(struct mailbox_out *out)
         sanitizer_acquire(&out->ring->head);
     uint32_t count = (uint32_t)(head - out->reclaimed);
     skein_assert(count <= MAILBOX_SLOT_COUNT);
-    /* A message's `home` callback may push, flush and reclaim, and so advance `reclaimed` during
-     * this loop.
+    /*
+     * Compare with a signed difference, because `reclaimed` can pass `head` during this loop: a
+     * message's `home` callback may send more messages, and so call this function recursively.
      */
     while ((int64_t)(head - out->reclaimed) > 0) {
         const struct mailbox_item *slot = &out->ring->slots[out->reclaimed++ % MAILBOX_SLOT_COUNT];

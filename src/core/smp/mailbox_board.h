@@ -32,7 +32,7 @@ board_get(const struct board_cell *board, unsigned shard)
     return __atomic_load_n(&board[shard].value, __ATOMIC_RELAXED);
 }
 
-/* board_add - for numbers that several shards write. */
+/* board_add - add @change atomically. Use it for a number that several shards write. */
 static inline void
 board_add(struct board_cell *board, unsigned shard, int change)
 {

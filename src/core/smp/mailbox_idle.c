@@ -7,11 +7,11 @@
  * Decides how long an idle shard polls before it sleeps. Waking a shard costs its peers tens of
  * microseconds, while polling costs a core.
  *
- * The polling window adapts. It doubles after a sleep that the longest window would have avoided,
- * and halves after a longer sleep, down to zero. So a shard that gets work often stays awake, and
- * an idle shard uses no CPU at all. If another thread had to wait for the CPU while the shard
- * polled, polling stops until sleeps have been short for a while. On a shared CPU, polling only
- * takes time from the threads that the shard is waiting for.
+ * The polling window adapts. It doubles after a sleep that was shorter than the maximum window, and
+ * halves after a longer sleep, down to zero. So a shard that gets work often stays awake, and an
+ * idle shard uses no CPU at all. If the shard's thread was preempted, the window drops to zero and
+ * has to grow again. On a shared CPU, polling only takes time from the threads that the shard is
+ * waiting for.
  *
  * This scheme suits a shard with its own processor. A shard that is not pinned polls only under
  * heavy load (poll_budget.h), and yields its processor to any other thread meanwhile.

@@ -17,8 +17,8 @@
 #define INBOX_TAKE_COUNT_MAX 64u
 
 /*
- * A full memory barrier. ThreadSanitizer does not understand fences, so it gets an atomic
- * read-modify-write instead.
+ * A full memory barrier. ThreadSanitizer does not understand fences, so builds with it use an
+ * atomic read-modify-write instead.
  */
 static void
 full_fence(void)

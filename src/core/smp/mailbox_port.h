@@ -88,7 +88,7 @@ struct shard_port {
     _Alignas(128) struct port_return *returned;
 };
 
-/* The public name of a group of connected shards is a runtime. */
+/* A group of connected shards. The public API calls it a runtime. */
 struct skein_runtime {
     uint64_t magic; /* detects misuse; see base/usage.h */
     unsigned count;
@@ -154,7 +154,7 @@ void port_give_back(struct shard_port *home, struct port_return *node);
  */
 int port_post_foreign(struct shard_port *port, void (*fn)(void *arg), void *arg) SKEIN_MUST_CHECK;
 
-/* ---- call.c and call_serve.c, on arrival ---- */
+/* ---- call.c and call_serve.c: sending and serving calls between shards ---- */
 void call_reply(struct shard_port *port, unsigned from, uint32_t id, int64_t result);
 /* call_flush - move the waiting calls and cancellations for shard @to into its mailbox's batch. */
 void call_flush(struct shard_port *port, unsigned to);

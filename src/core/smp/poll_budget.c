@@ -5,8 +5,8 @@
 
 #define WORK_DIVISOR 3u
 /*
- * A shard polls only once its balance of earned time has reached this, so that a single burst of
- * work on a quiet shard starts no polling.
+ * A shard earns polling time by working (poll_budget.h). It polls only while it has at least this
+ * much saved, so that a single burst of work on a quiet shard does not start polling.
  */
 #define THRESHOLD_NS UINT64_C(2000000)
 /*

@@ -191,7 +191,10 @@ place(struct launch *launch, char why[SKEIN_WHY_BYTES])
                          : default_shard_count(options->root ? options->root : "", count);
     if (quota < count) {
         count = quota;
-        /* Do not pin, or every container on the machine would pick the same processors. */
+        /*
+         * Do not pin the shards if they use only some of the processors, because every container on
+         * the machine would pick the same ones.
+         */
         launch->pin = false;
     }
     launch->count = count < SHARD_COUNT_MAX ? count : SHARD_COUNT_MAX;
@@ -267,7 +270,8 @@ skein_runtime_run(const struct skein_runtime_options *options, int (*main_fn)(vo
     struct launch launch = {
         .options = options, .main_fn = main_fn, .main_arg = arg, .why = out_why};
     out_why[0] = '\0';
-    descriptor_hold_standard(); /* before several threads can open files at once */
+    /* Reserve descriptors 0 to 2 now, before several threads can open files at once. */
+    descriptor_hold_standard();
     int rc = check_options(options, out_why);
     if (rc == 0 && stand_in_has_main()) {
         *out_result = stand_in->ops->run_shards(options->shard_count, main_fn, arg);

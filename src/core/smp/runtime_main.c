@@ -72,7 +72,10 @@ launch_main_first(void *arg)
     struct launch *launch = mine->launch;
     int result = launch->main_fn(launch->main_arg);
     owner_check_scopes();
-    /* Shield the shutdown, because chaos scheduling may have cancelled the main fiber. */
+    /*
+     * Protect the waits below from cancellation, because a test with chaos scheduling may have
+     * cancelled this fiber.
+     */
     skein_shield(true);
     for (unsigned i = launch->count - 1; i > 0; i--) {
         call_post_surely(i, note_stop, &launch->shards[i]);
@@ -93,8 +96,9 @@ launch_send_rest(struct launch_shard *mine)
     struct skein_shard *previous = shard_set_current(mine->shard);
     port_turn(mine->port);
     /*
-     * Only shard 0 must flush its mailboxes completely, because the other shards keep receiving
-     * until they get its note_end. Nothing waits for what the other shards send after that.
+     * Shard 0 keeps sending until its mailbox batches are empty, because the other shards run until
+     * they receive its note_end. The other shards need not do this, since nothing waits for their
+     * last messages.
      */
     for (unsigned i = 1; mine->index == 0 && i < mine->launch->count; i++)
         while (mine->port->peers[i].out.batch_count > 0)

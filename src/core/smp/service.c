@@ -8,8 +8,9 @@
 #include "skein/group.h"
 
 /*
- * The steps that an instance's keeper fiber can be asked to take. Each includes the steps before
- * it.
+ * Each shard's instance of a service has a "keeper" fiber, which shuts it down. These are the steps
+ * that the keeper can be asked to take. STEP_STOP includes STEP_CLOSE, while STEP_FORGET only frees
+ * an instance that failed to start.
  */
 enum step { STEP_SERVE, STEP_CLOSE, STEP_STOP, STEP_FORGET };
 

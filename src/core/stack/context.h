@@ -122,8 +122,9 @@ context_machine_switch(struct context *from, struct context *to)
     _Static_assert(offsetof(struct context, sp) == 0, "the assembly below knows the offsets");
     _Static_assert(offsetof(struct context, fp) == 8, "the assembly below knows the offsets");
     _Static_assert(offsetof(struct context, ip) == 16, "the assembly below knows the offsets");
-    /* Pass copies as in-out operands, because the context that switches back overwrites rdi and
-     * rsi.
+    /*
+     * Declare copies of the pointers as in-out operands, so that the compiler does not rely on rdi
+     * and rsi afterwards. The context that switches back here overwrites both registers.
      */
     struct context *save = from;
     struct context *load = to;
@@ -170,7 +171,10 @@ context_switch(struct context *from, struct context *to, bool ends)
 #endif
     context_machine_switch(from, to);
 #ifdef CONTEXT_ASAN
-    /* Fibers and their scheduler switch in pairs, so it was @to that switched back. */
+    /*
+     * Record the previous stack's bounds in @to. Fibers switch only to and from their scheduler, so
+     * the context that has just switched back here must be @to.
+     */
     __sanitizer_finish_switch_fiber(from->fake_stack, &to->stack_low, &to->stack_bytes);
 #endif
 }

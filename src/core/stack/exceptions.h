@@ -5,8 +5,8 @@
 /*
  * The C++ runtime keeps the exceptions that are being handled in a per-thread record (Itanium C++
  * ABI, section 2.2.2). Fibers share their thread, so a fiber that suspends inside a catch block or
- * a destructor takes the record with it and leaves an empty one. Otherwise `throw;` in one fiber
- * would rethrow another fiber's exception.
+ * a destructor saves and clears the record, and restores it when it resumes. Otherwise `throw;` in
+ * one fiber would rethrow another fiber's exception.
  */
 struct exceptions {
     void *caught;

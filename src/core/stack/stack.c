@@ -16,7 +16,10 @@
 #define STACK_POOL_MAGIC OBJECT_MAGIC(OBJECT_stack_pool)
 #define FREE_COUNT_MAX_DEFAULT 1024
 #define FREE_COUNT_TRIMMED 64
-/* stack_trim keeps this much below its frame address, for its own frame and the system call. */
+/*
+ * stack_trim does not release this many bytes below its frame address, because its own frame and
+ * its call of madvise still use them.
+ */
 #define TRIM_MARGIN_BYTES ((size_t)1024)
 #define SCAN_PAGE_COUNT 256 /* the pages that one call of mincore covers */
 /*
@@ -106,8 +109,8 @@ bool
 stack_pool_admits(struct skein_stack_pool *pool)
 {
     /*
-     * Before refusing a client, release unused stacks, which returns their guard pages to the
-     * budget.
+     * Guard pages made with mprotect are limited (stack_budget.h). If few are left, release cached
+     * stacks to get their guards back, and refuse the client only if that is not enough.
      */
     struct stack_class_state *state = pool->classes;
     while (stack_budget_is_low(&pool->budget)) {

@@ -20,8 +20,8 @@
  */
 #define SPARE_MAPPING_COUNT_MAX 5000
 /*
- * A pool may take this many guards from the spare mappings, so that a shard can start and accept a
- * few connections even if the others have used up the budget.
+ * A pool with fewer guard pages than this may use up to half of the spare mappings. A shard can
+ * then start and accept a few connections even if the other shards have used up the budget.
  */
 #define OWN_GUARD_COUNT 16
 /*
@@ -31,13 +31,14 @@
  */
 #define SURVEY_GUARD_COUNT 512
 /*
- * The unused stacks of all pools may together hold only 1/8 of the budget, because no other shard
- * can take them.
+ * The cached, unused stacks of all pools may together hold only 1/8 of the budget of guard pages,
+ * because a stack in one shard's cache is not available to other shards.
  */
 #define FREE_SHARE 8
 #define FREE_COUNT_MIN 16
 /*
- * Clients must leave 1/4 of the budget, up to RESERVE_COUNT_MAX guards, for the process's own work.
+ * A quarter of the budget, up to RESERVE_COUNT_MAX guard pages, is reserved for the process's own
+ * fibers. New clients are refused once only this reserve is left.
  */
 #define RESERVE_SHARE 4
 #define RESERVE_COUNT_MAX 1000

@@ -182,7 +182,10 @@ slab_give(struct core_stack *stack)
     uint32_t index = (uint32_t)((size_t)(low - slab->base) / bytes);
     skein_assert(index < slab->count);
     skein_assert(!(slab->cold >> index & 1));
-    /* The kernel keeps the markers of MADV_GUARD_INSTALL when pages are dropped. */
+    /*
+     * Return the stack's pages to the kernel. A guard that was made with MADV_GUARD_INSTALL stays
+     * in place, and need not be installed again.
+     */
     madvise(stack->low, bytes - STACK_GUARD_BYTES, MADV_DONTNEED);
     if (slab->cold == 0)
         list_push_front(&pool->classes[slab->class].slabs, &slab->link);

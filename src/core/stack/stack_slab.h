@@ -44,7 +44,10 @@ struct skein_stack_pool {
     struct stack_budget budget;
 };
 
-/* stack_pool_admits - whether a client may have another stack. A refusal is logged. */
+/*
+ * stack_pool_admits - whether the pool has enough guard pages left for the fiber of another client.
+ * A refusal is counted, and sometimes logged.
+ */
 bool stack_pool_admits(struct skein_stack_pool *pool);
 
 /*

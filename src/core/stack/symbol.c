@@ -16,8 +16,8 @@
 #include "base/assert.h"
 
 /*
- * Above this memory limit, a node's memory reserve is many times the size of the program, so libdw
- * can safely map the program.
+ * Backtraces use libdw only if the memory limits are at least this high. libdw maps the whole
+ * program, which is safe only if the node's memory reserve is many times that size.
  */
 #define AMPLE_LIMIT_BYTES (UINT64_C(2) << 30)
 

@@ -148,7 +148,11 @@ struct skein_future *
 skein_future_when_all(struct skein_future *const *futures, size_t count)
 {
     struct skein_future *all = derive(NULL, NULL, count, all_source);
-    all->pending_count = count + 1; /* one extra count until all sources are hooked */
+    /*
+     * Count one extra source, so that the future cannot complete before the loop has hooked all
+     * sources. The last call below removes that count.
+     */
+    all->pending_count = count + 1;
     for (size_t i = 0; i < count; i++)
         future_hook_on(&all->sources[i], futures[i], all);
     all_source(all, NULL);

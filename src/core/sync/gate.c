@@ -51,7 +51,8 @@ skein_gate_close(struct skein_gate *gate, uint64_t deadline_ns)
 {
     USAGE_NOT_NULL(gate);
     chaos_point();
-    if (gate->inside_count > 0) /* a zeroed gate is valid until it has to wait */
+    /* Require initialization only if this call has to wait. A zeroed gate works otherwise. */
+    if (gate->inside_count > 0)
         USAGE_INITIALIZED(gate, closers.waiters.next, "skein_gate_init");
     gate->closed = true;
     return gate->inside_count == 0 ? 0 : wait_counted(&gate->closers, WAIT_GATE, deadline_ns);

@@ -79,8 +79,8 @@ run_spawned(void *arg)
 }
 
 /*
- * The record is stored as a fiber-local value, so that it is freed only after the task's last
- * access to it.
+ * The struct spawned is stored as a fiber-local value whose destructor frees it. The task's
+ * function cannot free it, because the embedded task is still used after that function returns.
  */
 static const struct skein_local record_key = {mem_free};
 

@@ -242,9 +242,10 @@ trace_end_at(struct skein_span *span, int64_t status, uint64_t begun_ns, uint64_
         return;
     if (status < 0)
         trace_fail(span, skein_error_name((int)status));
-    /* Reuse one offset from monotonic to wall-clock time, which keeps a child span within its
-     * parent to the nanosecond. Update it only if it is off by more than 1 ms, which a delay
-     * between the two clock readings would not explain.
+    /*
+     * Convert the span's times to wall-clock time with a cached offset, so that a child span stays
+     * within its parent to the nanosecond. Update the offset only if it has changed by more than 1
+     * ms, because smaller changes can come from the delay between the two clock readings.
      */
     struct tracer *tracer = shard_current->tracer;
     uint64_t offset_ns = skein_wall_ns() - skein_now_ns();

@@ -94,8 +94,10 @@ struct trace_stages {
     uint64_t ns[TRACE_STAGE_COUNT];
 };
 
-/* trace_watch_stages - from now on, keep the running fiber's slowest replicated request in @stages,
- * whether or not it is traced. NULL ends that. */
+/*
+ * trace_watch_stages - from now on, record in @stages how long each stage of the running fiber's
+ * slowest replicated request took, whether or not it is traced. Pass NULL to stop.
+ */
 void trace_watch_stages(struct trace_stages *stages);
 /* trace_watched_stages - what the running fiber has passed to trace_watch_stages, or NULL. */
 struct trace_stages *trace_watched_stages(void);

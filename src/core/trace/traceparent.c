@@ -36,7 +36,10 @@ skein_trace_parse(const char *text, struct skein_trace_context *out_context)
         !take_field(&at, context.trace_id, sizeof(context.trace_id)) ||
         !take_field(&at, context.span_id, sizeof(context.span_id)) || strspn(at, digits) != 2)
         return -SKEIN_EINVALID;
-    /* Later versions may add fields. */
+    /*
+     * Accept further fields after the flags, except in version 0, since later versions of the
+     * header may add some.
+     */
     bool has_more = take_field(&at, &context.flags, 1);
     if ((has_more ? version == 0 : at[-1] != '\0') || !trace_is_valid(&context))
         return -SKEIN_EINVALID;

@@ -43,7 +43,7 @@ code_of(const struct skein_db *db, unsigned number)
     case ER_SERVER_SHUTDOWN:
     case ER_CONNECTION_KILLED:
     case ER_NET_PACKET_TOO_LARGE:
-    case ER_ERROR_DURING_COMMIT: /* an engine may have committed all the same */
+    case ER_ERROR_DURING_COMMIT: /* a storage engine may have committed despite the error */
         return -SKEIN_ECLOSED;
     default:
         /* After any other error of the library itself, the protocol's state is in doubt. */
@@ -61,14 +61,19 @@ db_mysql_fail(struct mariadb *my, unsigned number, const char *state, const char
     int code = db->broken ? -SKEIN_ECLOSED : code_of(db, number);
     if (code == -SKEIN_ECLOSED || code == -SKEIN_ENOMEM)
         db_break(db);
-    /* The server closes the connection without running the statement. Report a refusal, because a
-     * retry would fail too. */
+    /*
+     * After an oversized packet, the server closes the connection without running the statement.
+     * Report a refusal instead of a lost connection, because a retry would fail too.
+     */
     if (number == ER_NET_PACKET_TOO_LARGE) {
         db->exposed = false;
         code = -SKEIN_EREFUSED;
     }
-    /* Retry after these errors only if nothing can have been committed. A procedure may commit
-     * first and then raise them. */
+    /*
+     * These two errors mean that the statement must be prepared again and retried. Allow that only
+     * if nothing can have been committed, since a stored procedure may commit first and then raise
+     * them.
+     */
     db->stale = !db->partial && (number == ER_NEED_REPREPARE || number == ER_UNKNOWN_STMT_HANDLER);
     db->misplaced = number == ER_READ_ONLY_MODE ||
                     (number == ER_OPTION_PREVENTS_STATEMENT && strstr(text, "read-only"));
@@ -141,7 +146,10 @@ configure(struct mariadb *my, const struct db_url *url)
     return db_mysql_set_tls(my, url, url->hosts[my->host_index].name);
 }
 
-/* The library blocks in name resolution and in the TLS handshake, so each step runs on a helper. */
+/*
+ * Runs one step of connecting. It is called on a helper thread, because libmariadb blocks during
+ * name resolution and the TLS handshake.
+ */
 static int64_t
 connect_step(void *arg)
 {
@@ -240,7 +248,10 @@ connect_host(struct mariadb *my, const struct db_url *url)
     return rc;
 }
 
-/* **Returns** like connect_host, or 1 if the next host is to be tried. */
+/*
+ * Tries to connect to the URL's current host. **Returns** the result of connect_host, or 1 if the
+ * caller should try the next host.
+ */
 static int
 try_host(struct mariadb *my, const struct db_url *url, int64_t timeout_s)
 {

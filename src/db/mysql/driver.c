@@ -9,9 +9,10 @@
 #include "db/mysql/internal.h"
 
 /*
- * Calls @function's _start and then its _cont until it is done. A call that has started must reach
- * its end, so a failed wait only shuts the socket down, which makes the call fail. OpenSSL writes
- * without MSG_NOSIGNAL, hence the guard against SIGPIPE.
+ * Runs a non-blocking libmariadb call: it calls @function's _start variant, and then its _cont
+ * variant until the call is done. A call cannot be abandoned, so if a wait fails, the socket is
+ * shut down to make the call fail. With TLS, guard() suppresses SIGPIPE, because OpenSSL writes
+ * without MSG_NOSIGNAL.
  */
 #define CALL(my, function, out_result, object, ...)                       \
     do {                                                                  \
@@ -29,7 +30,10 @@ guard(const struct mariadb *my, struct quiet *quiet)
         quiet_begin(quiet);
 }
 
-/* **Returns** whether the call goes on. */
+/*
+ * Waits for the socket @events that the library has asked for. **Returns** false if there are none,
+ * which means that the library's call has finished.
+ */
 static bool
 resume(struct mariadb *my, struct quiet *quiet, int events)
 {
@@ -65,7 +69,10 @@ fail_statement(struct mariadb *my, MYSQL_STMT *stmt)
                          mysql_stmt_error(stmt));
 }
 
-/* The server would hang up in mid-packet, which looks like a failure that is worth a retry. */
+/*
+ * Refuses a statement that is too large for the server's max_allowed_packet. If it were sent, the
+ * server would close the connection, and the caller would take that for a failure worth retrying.
+ */
 static int
 check_packet(struct mariadb *my, size_t bytes)
 {
@@ -87,7 +94,10 @@ server_status(struct mariadb *my)
     return status;
 }
 
-/* With autocommit off the session is always in a transaction, so a pool must not reuse it. */
+/*
+ * Returns whether the session is in a transaction. A session with autocommit off always counts as
+ * being in one, so that a pool does not reuse it.
+ */
 static bool
 in_transaction(struct skein_db *db)
 {
@@ -134,7 +144,11 @@ db_mysql_run(struct mariadb *my, const char *sql, size_t bytes, db_mysql_row_fn 
     return fail_connection(my);
 }
 
-/* Only the server can tell where a compound statement ends, or what a versioned comment hides. */
+/*
+ * Returns whether the statement at @sql certainly ends at the semicolon before @end. The answer is
+ * false if it may be a compound statement or has a versioned comment, because only the server can
+ * parse those.
+ */
 static bool
 ends_at_semicolon(struct skein_db *db, const char *sql, const char *end)
 {
@@ -151,15 +165,21 @@ ends_at_semicolon(struct skein_db *db, const char *sql, const char *end)
                           "EXECUTE DEALLOCATE GRANT REVOKE ANALYZE OPTIMIZE");
 }
 
-/* DO ignores the errors of its expressions, and so also that it was interrupted. */
+/*
+ * Returns whether @sql was interrupted but may still report success. That happens with a DO
+ * statement, which ignores all errors in its expressions, including the interruption.
+ */
 static bool
 hides_interruption(struct skein_db *db, const char *sql)
 {
     return db->interruption && db_text_begins(db, sql, "DO");
 }
 
-/* A prepared statement stays with the database, sql_mode and character set that it was parsed in.
- * Table locks outlast the transaction. */
+/*
+ * Records how @sql changes the session. LOCK and FLUSH may take table locks, which outlast the
+ * transaction. A change of the database, sql_mode or character set outdates the cached prepared
+ * statements, because each keeps the settings under which it was parsed.
+ */
 static void
 note_session_change(struct skein_db *db, const char *sql)
 {
@@ -171,8 +191,11 @@ note_session_change(struct skein_db *db, const char *sql)
         db_outdate_statements(db);
 }
 
-/* After KILL QUERY the server may go on with the next statement of a text, so the statements are
- * sent one by one where their ends are certain. */
+/*
+ * Runs a script, sending each statement separately wherever its end is certain. A script that is
+ * sent whole cannot be cancelled reliably, because after KILL QUERY the server may continue with
+ * the next statement.
+ */
 static int
 run_statements(struct skein_db *db, const char *sql)
 {
@@ -198,7 +221,10 @@ run_statements(struct skein_db *db, const char *sql)
     }
 }
 
-/* Sends the parts of a text between its DELIMITER lines and the delimiters that they set. */
+/*
+ * Runs a script that may contain DELIMITER lines, which the server does not understand. Such a
+ * script is split at the delimiters that those lines define, and each part is sent separately.
+ */
 static int
 script(struct skein_db *db, const char *sql)
 {
@@ -270,8 +296,11 @@ start(struct skein_db *db, struct db_statement *base, const struct skein_db_valu
     if (!failed)
         CALL(my, mysql_stmt_execute, &failed, stmt);
     mem_free(binds);
-    /* The library cannot read a result whose columns have changed in number. The statement has run,
-     * so only a SELECT may be prepared again and repeated. */
+    /*
+     * libmariadb fails if the result's number of columns has changed since the statement was
+     * prepared. Request a new prepare and a retry only for a SELECT, because the statement has
+     * already run.
+     */
     if (failed && mysql_stmt_errno(stmt) == CR_NEW_STMT_METADATA && is_select) {
         db->stale = true;
         return db_fail_server(db, -SKEIN_EREFUSED, NULL, CR_NEW_STMT_METADATA,

@@ -17,7 +17,10 @@ struct mariadb_column {
     unsigned long capacity, bytes;
     my_bool is_null;
     bool is_unsigned;
-    /* The column has the type BIT; it comes from an expression, not a table. */
+    /*
+     * is_bits: the column has the type BIT. is_computed: its value comes from an expression instead
+     * of a table.
+     */
     bool is_bits, is_computed;
 };
 
@@ -27,10 +30,17 @@ struct mariadb {
     struct skein_db base;
     MYSQL *conn;
     bool tls;
-    bool cancellable;  /* false while connecting or closing, and for the sender of a KILL */
+    /*
+     * Whether the running statement can be cancelled. It is false while connecting or closing, and
+     * on a connection that was opened to send a KILL.
+     */
+    bool cancellable;
     size_t host_index; /* the host's position in the URL */
     bool kills;        /* this connection sends a KILL, and so tries only the host at host_index */
-    /* Identifies this run of the server. It is "" if the server did not tell. */
+    /*
+     * Identifies the server process, and changes when the server restarts. It is "" if the server
+     * did not provide that information.
+     */
     char identity[MARIADB_IDENTITY_BYTES];
     int64_t packet_bytes_max; /* the session's max_allowed_packet; 0: unknown */
     const char *refusal;      /* why our own check refused the server's certificate; static */
@@ -56,7 +66,10 @@ mariadb_of(struct skein_db *db)
 }
 
 /* error_names.c */
-/* db_mysql_set_names - add the names that the server's message @text has to @error. */
+/*
+ * db_mysql_set_names - extract the table, column and constraint names from the server's message
+ * @text, and store them in @error.
+ */
 void db_mysql_set_names(struct skein_db_error *error, unsigned number, const char *text);
 
 /* connect.c */
@@ -90,7 +103,10 @@ struct mariadb_parts {
     const char *delimiter;  /* points into the script */
     size_t delimiter_bytes; /* 0 means that the delimiter is a semicolon */
 };
-/* db_mysql_next_part - **Returns** the next text for the server, for mem_free; NULL at the end. */
+/*
+ * db_mysql_next_part - **Returns** the next part of the script to send to the server, or NULL at
+ * the end. The caller frees it with mem_free.
+ */
 char *db_mysql_next_part(struct skein_db *db, struct mariadb_parts *parts);
 
 /* placeholders.c */
@@ -102,7 +118,10 @@ char *db_mysql_next_part(struct skein_db *db, struct mariadb_parts *parts);
 char *db_mysql_rewrite(struct skein_db *db, struct mariadb_statement *statement);
 
 /* values.c */
-/* db_mysql_bind_params - **Returns** an array for mem_free, which borrows from @params. */
+/*
+ * db_mysql_bind_params - convert @params to libmariadb's bindings. **Returns** an array that points
+ * into @params, and that the caller frees with mem_free.
+ */
 MYSQL_BIND *db_mysql_bind_params(const struct mariadb_statement *statement,
                                  const struct skein_db_value *params);
 /* db_mysql_execute_bytes - the size of the packet that executes @statement with @params. */

@@ -1,5 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* MySQL has only positional parameters, so $N becomes ?. Values never enter the text. */
+/*
+ * Rewrites each $N placeholder as ?, because MySQL has only positional parameters. The values are
+ * bound separately, and never inserted into the SQL text.
+ */
 #include "db/mysql/internal.h"
 #include "db/number.h"
 

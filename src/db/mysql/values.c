@@ -54,7 +54,10 @@ form_of(const MYSQL_FIELD *field)
 {
     if (field->type == MYSQL_TYPE_DATETIME || field->type == MYSQL_TYPE_TIMESTAMP)
         return DB_FORM_TIME;
-    /* An unsigned BIGINT may arrive as text. */
+    /*
+     * Flag BIGINT as numeric like DECIMAL, because an unsigned value above INT64_MAX is returned as
+     * text too.
+     */
     if (field->type == MYSQL_TYPE_NEWDECIMAL || field->type == MYSQL_TYPE_LONGLONG)
         return DB_FORM_NUMBER;
     return DB_FORM_PLAIN;
@@ -151,8 +154,11 @@ fetch_truncated(struct mariadb *my, MYSQL_STMT *stmt, size_t index)
     return mysql_stmt_fetch_column(stmt, &my->binds[index], (unsigned)index, 0) == 0;
 }
 
-/* A BIT value comes as big-endian bytes from a table, and as decimal digits from an expression.
- * A window function is flagged as an expression, but sends bytes. */
+/*
+ * Converts a BIT value to a number. The server sends big-endian bytes for a table's column, and
+ * decimal digits for an expression. A window function is flagged as an expression but sends bytes,
+ * so the content is checked for digits too.
+ */
 static struct skein_db_value
 value_of_bits(struct mariadb_column *column)
 {

@@ -1,7 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * COPY from and to the client. A failure of the user's function is an interruption, like a
- * deadline: the server is told to stop, and its verdict is read, so the connection stays usable.
+ * Implements COPY FROM STDIN and COPY TO STDOUT. An error from the user's callback is handled like
+ * an expired deadline: the driver tells the server to stop and reads its final result, so that the
+ * connection stays usable.
  */
 #include "base/callback.h"
 #include "db/postgres/internal.h"
@@ -10,7 +11,10 @@
 #define CHUNK_BYTES ((size_t)64 << 10)
 #define ROWS_PER_TURN 256
 
-/* Yields and checks the deadline, because with a fast server and a fast callback nothing waits. */
+/*
+ * Yields to other fibers and checks the deadline. With a fast server and a fast callback, the COPY
+ * would otherwise never suspend, and so do neither.
+ */
 static int
 take_turns(struct skein_db *db)
 {
@@ -59,7 +63,10 @@ static int
 copy_in(struct postgres *pg, const struct db_copy *copy)
 {
     struct skein_db *db = &pg->base;
-    /* The server commits nothing before it has seen the end of the data. */
+    /*
+     * Clear `exposed`, which says that the statement may have taken effect, because the server
+     * commits nothing before it has seen the end of the data.
+     */
     db->exposed = false;
     char *chunk = mem_alloc(CHUNK_BYTES);
     int rc = send_chunks(pg, copy, chunk);

@@ -45,10 +45,13 @@ name_of(const PGresult *result, int name)
     return (struct db_name){field(result, name), strlen(field(result, name))};
 }
 
-/* Flags a cached statement as outdated if its error suggests a schema change. The server fixes the
- * types of a statement's parameters when it prepares it. After a column has changed its type,
- * values are refused (class 22) or the statement no longer fits (class 42). An error with a context
- * comes from within a function, when the statement has already begun. */
+/*
+ * Flags a cached statement as outdated if its error suggests a schema change. A prepared statement
+ * keeps its original parameter types, so after a column has changed its type, the server refuses
+ * the values (SQLSTATE class 22) or reports a type mismatch (class 42). `stale` also requests a
+ * retry. It is not set for an error with a context, which comes from within a function, after the
+ * statement has begun to run.
+ */
 static void
 note_outdated(struct skein_db *db, const PGresult *result, const char *state)
 {
@@ -62,8 +65,11 @@ note_outdated(struct skein_db *db, const PGresult *result, const char *state)
         db->running->outdated = true;
 }
 
-/* Detects a command that has dropped prepared statements on the server. This must be known in
- * advance, because using a dropped statement would fail the whole transaction. */
+/*
+ * After DISCARD ALL or DEALLOCATE ALL, flags all cached statements as no longer prepared. Waiting
+ * for the error at their next use would be too late, because that error aborts the whole
+ * transaction.
+ */
 static void
 note_deallocation(struct postgres *pg, PGresult *result)
 {
@@ -96,7 +102,11 @@ postgres_check_result(struct postgres *pg, PGresult *result)
     if (!state[0])
         return postgres_lose(pg);
     int code = code_of_state(db, state);
-    /* With these two states, the server or a proxy says that it does not know the outcome. */
+    /*
+     * Give up the connection after an error of any severity but ERROR, such as FATAL. Do the same
+     * for the SQLSTATEs 08007 and 40003, with which the server or a proxy says that it does not
+     * know the statement's outcome.
+     */
     if (strcmp(field(result, PG_DIAG_SEVERITY_NONLOCALIZED), "ERROR") != 0 ||
         strcmp(state, "08007") == 0 || strcmp(state, "40003") == 0)
         code = postgres_lose(pg);
@@ -171,7 +181,7 @@ next_result(struct postgres *pg, PGresult **out_result)
         int unsent = PQflush(pg->conn);
         if (unsent < 0)
             return postgres_lose(pg);
-        /* A flush may have read input. */
+        /* Check again before waiting, because PQflush may also have read the result. */
         if (!PQisBusy(pg->conn))
             break;
         uint32_t what = SKEIN_READABLE | (unsent ? SKEIN_WRITABLE : 0);
@@ -319,9 +329,12 @@ run_script(struct postgres *pg, const char *sql)
     return drain(pg, 0);
 }
 
-/* Detects a pooler by comparing process ids. A pooler reports a made-up id at login, because it has
- * to route cancellations. Behind a pooler, a named statement may be missing from the session of the
- * next transaction. */
+/*
+ * Detects a connection pooler such as PgBouncer, by comparing the process id reported at login with
+ * pg_backend_pid(). A pooler reports a made-up id, because it has to route cancellations. The
+ * driver must know, because with a pooler the next transaction may run in another session, which
+ * lacks the named prepared statements.
+ */
 static int
 probe_for_pooler(struct postgres *pg)
 {
@@ -341,9 +354,11 @@ deallocate_evicted(struct postgres *pg)
     return rc;
 }
 
-/* Runs the driver's own housekeeping statements. They run only between transactions, where a
- * failure does no harm. They can fail because a function may already have dropped the evicted
- * statements. */
+/*
+ * Runs the driver's own statements: the probe for a connection pooler, or the DEALLOCATEs for
+ * statements that were evicted from the cache. They run only between transactions, where a failure
+ * does no harm. A DEALLOCATE can fail if a SQL function has already dropped the statement.
+ */
 static int
 keep_house(struct postgres *pg)
 {
@@ -387,8 +402,11 @@ copies_with_client(struct skein_db *db, const char *sql)
     return false;
 }
 
-/* Refuses the statements whose notifications or rows would reach nobody. The server would accept
- * them, and might commit. */
+/*
+ * Refuses LISTEN, and COPY with STDIN or STDOUT, because an ordinary call cannot deliver their
+ * notifications or data. The check comes before sending, because the server would accept these
+ * statements, and might commit.
+ */
 static int
 refuse_streams(struct skein_db *db, const char *sql)
 {
@@ -422,7 +440,10 @@ postgres_describe(struct postgres_statement *statement, const PGresult *result)
         statement->param_types[i] = PQparamtype(result, i);
 }
 
-/* The first result is that of the preparation, and the second is the description. */
+/*
+ * Stores a statement's parameter types. This is called twice, for the results of the prepare and of
+ * the describe, and the second call overwrites what the first has stored.
+ */
 static int
 take_description(struct postgres *pg, PGresult *result, void *statement)
 {
@@ -506,7 +527,10 @@ take_step(struct postgres *pg, PGresult *result, void *arg)
     return 0;
 }
 
-/* Statements before one sync point form one implicit transaction. */
+/*
+ * Runs @count statements in one round trip. They share a single Sync message, so the server runs
+ * them as one implicit transaction.
+ */
 static int
 pipeline(struct skein_db *db, struct db_statement **statements, struct skein_db_step *steps,
          size_t count, skein_db_row_fn *on_row, void *arg)
@@ -524,7 +548,10 @@ pipeline(struct skein_db *db, struct db_statement **statements, struct skein_db_
             return postgres_lose(pg);
     struct progress progress = {steps, 0, on_row, arg};
     int rc = read_pipeline(pg, take_step, &progress);
-    /* The failure may come from the parameter types of an earlier schema. */
+    /*
+     * Have the refused statement prepared again at its next use, because its parameter types may
+     * date from before a schema change.
+     */
     if (rc == -SKEIN_EREFUSED && progress.index < count)
         statements[progress.index]->outdated = true;
     return rc;

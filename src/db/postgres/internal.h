@@ -12,7 +12,7 @@ struct postgres {
     /* SSL_pending of the OpenSSL that libpq loaded; NULL without TLS. */
     int (*ssl_pending)(const void *ssl);
     PGresult *row; /* holds the bytes of base.values */
-    /* These form the statements' names; the prefix is random. */
+    /* A prepared statement's name consists of this random prefix and this counter. */
     uint64_t name_prefix, prepared_count;
     bool probed;        /* the probe for a pooler has run, so base.shares_sessions is known */
     bool doomed_commit; /* the running statement is a COMMIT of a transaction that has failed */
@@ -47,7 +47,10 @@ struct postgres_hosts {
 };
 
 /* hosts.c */
-/* postgres_hosts_read - the number of hosts that @conn was given, and its connect_timeout or 0. */
+/*
+ * postgres_hosts_read - return the number of hosts that @conn was given, and store its
+ * connect_timeout, or 0, in @out_timeout_s.
+ */
 size_t postgres_hosts_read(PGconn *conn, int64_t *out_timeout_s);
 /* postgres_hosts_skip - set @hosts to the hosts of @conn, without the address that it is trying. It
  * blocks to resolve a name. **Returns** whether any hosts are left. */

@@ -58,14 +58,19 @@ struct shared_conn {
     uint32_t holder_count;  /* callers that use this struct */
     uint64_t round_trip_ns; /* the shortest round trip so far */
     uint64_t opened_ns, used_ns, answered_ns;
-    uint64_t give_up_ns; /* cleanup_ns after the first cancellation; 0 if none was sent */
+    /*
+     * When to give up the connection: cleanup_ns after the first cancellation was sent. It is 0 if
+     * none was sent.
+     */
+    uint64_t give_up_ns;
     struct skein_waitq keeper;
 };
 
 /* What the server has said to the messages before one Sync. */
 struct shared_reply {
-    PGresult *result;    /* the first error, or else the last result */
-    bool is_unconfirmed; /* the commit has stopped waiting for its replicas */
+    PGresult *result; /* the first error, or else the last result */
+    /* The server has committed, but stopped waiting for its replicas to confirm that. */
+    bool is_unconfirmed;
 };
 
 /* shared_conn_open - add a connection to @sharing, which connects in the background. */
@@ -88,8 +93,9 @@ void shared_conn_hold(struct shared_conn *conn);
 void shared_conn_release(struct shared_conn *conn);
 
 /*
- * shared_conn_exchange - end the messages that the caller has given to libpq with a Sync, and wait
- * for the reply, whose result the caller clears. @is_queued: libpq has accepted those messages.
+ * shared_conn_exchange - send a Sync after the messages that the caller has queued in libpq, and
+ * wait for the reply. @is_queued says whether libpq accepted those messages. The caller must free
+ * the reply's result with PQclear.
  * **Returns** 0; -SKEIN_ECLOSED, with the cause in the error of `pg`; -SKEIN_ETIMEDOUT;
  * -SKEIN_ECANCELED. After an error the server may have run the messages, or may still do so.
  */

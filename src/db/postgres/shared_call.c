@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* One statement's way through a shared connection. shared.h has the invariants. */
+/* Runs one statement on a connection that many fibers share. shared.h has the invariants. */
 #include "core/fiber/home_group.h"
 #include "db/number.h"
 #include "db/postgres/shared.h"
@@ -8,7 +8,7 @@
 /* The most bytes that the protocol adds to a statement's text, and to each parameter. */
 #define STATEMENT_OVERHEAD_BYTES 100
 #define PARAM_OVERHEAD_BYTES (10 + DB_NUMBER_BYTES)
-/* An attempt is repeated only if the statement has had no effect. */
+/* The most attempts to run one statement. It is retried only if it has had no effect. */
 #define ATTEMPT_COUNT_MAX 4
 #define INLINE_COLUMN_COUNT 16
 
@@ -65,10 +65,13 @@ has_waiters(const struct skein_db_pool *pool)
     return stats.waiting_count > 0;
 }
 
-/* Takes the oldest free connection, so that statements share as much as they can. The next
- * choices are a new connection, one of the pool's ordinary connections, and a busy one. After a
- * failure to connect, the ordinary connections are used too, and either work or report the
- * failure. */
+/*
+ * Chooses a connection for the call. It prefers the oldest free shared connection, so that
+ * statements gather on as few connections as possible. Otherwise it opens another, and uses a busy
+ * one or waits meanwhile. If none can be opened, it returns DECLINED, so that the caller uses one
+ * of the pool's ordinary connections, unless those have waiters and a busy shared one exists. After
+ * a failure to connect, an ordinary connection thus either works or reports the failure.
+ */
 static int
 choose(struct call *call, struct shared_conn **out_conn)
 {
@@ -127,8 +130,11 @@ give_up(struct call *call, int reason, const char *what)
     return db_fail(&call->own.base, reason, "%s, and %s", skein_error_text(reason), what);
 }
 
-/* Callers that miss the cache together each prepare the statement, so that none depends on
- * another's deadline. Only the first result is kept. */
+/*
+ * Prepares the call's statement on @conn and caches it. If several callers miss the cache at once,
+ * each prepares its own copy, so that none depends on another's deadline. Only the first copy is
+ * kept.
+ */
 static int
 prepare(struct call *call, struct shared_conn *conn, struct db_statement **out_statement)
 {
@@ -139,7 +145,10 @@ prepare(struct call *call, struct shared_conn *conn, struct db_statement **out_s
     int rc = shared_conn_exchange(conn, postgres_send_prepare(conn->pg, statement), call->bytes,
                                   &reply, call->own.base.deadline_ns);
     if (rc < 0) {
-        /* The server will still prepare it, if the connection lasts. */
+        /*
+         * The wait has failed, but the server will still prepare the statement if the connection
+         * survives. Flag it as existing, so that it gets deallocated.
+         */
         statement->exists = statement->name[0] != 0;
         shared_conn_forget(conn, base);
         return rc == -SKEIN_ECLOSED ? TRY_AGAIN : give_up(call, rc, "the statement was not sent");

@@ -16,8 +16,11 @@
 #include "db/postgres/shared.h"
 #include "skein/timer.h"
 
-/* Most abandoned statements end by themselves, and a cancellation costs the whole connection. So it
- * is sent only after this long, and then repeated at this interval. */
+/*
+ * How long a statement whose caller has given up may run before it is cancelled, and the interval
+ * at which the cancellation is repeated. The delay pays off because most such statements end by
+ * themselves, while a cancelled connection cannot be used again.
+ */
 #define CANCEL_NS (200 * MS_NS)
 #define REOPEN_NS (1000 * MS_NS)
 /* A connection that has been quiet for this long is checked before a statement is sent. */
@@ -126,14 +129,17 @@ collect(struct shared_conn *conn)
     PGconn *libpq = conn->pg->conn;
     while (postgres_has_decrypted_input(conn->pg) && PQconsumeInput(libpq))
         continue;
-    /* PQisBusy parses the input, and so also disposes of what arrives on an idle connection. */
+    /*
+     * Call PQisBusy first, even if no statement is in flight, because it also parses and consumes
+     * the messages that arrive on an idle connection.
+     */
     for (bool was_null = false; !PQisBusy(libpq) && !list_is_empty(&conn->sent);) {
         if (PQstatus(libpq) == CONNECTION_BAD)
             break;
         PGresult *result = PQgetResult(libpq);
         if (result)
             take_result(conn, first_entry(conn), result);
-        else if (was_null) /* One NULL separates two statements. */
+        else if (was_null) /* a single NULL ends a statement, but two are an error */
             lose(conn, "libpq expects no result for a statement that was sent");
         was_null = !result;
     }
@@ -170,9 +176,12 @@ set_cork(struct shared_conn *conn, bool on)
     conn->is_corked = on;
 }
 
-/* Sends the Sync. libpq writes at each one, and every packet costs both sides more than a short
- * statement does. So while the server has other work, the socket is corked until the keeper runs,
- * which is after the fibers that are ready now. */
+/*
+ * Sends the Sync message that ends a statement, and appends @entry to `sent`. libpq writes to the
+ * socket at every Sync, and a packet costs both sides more than a short statement does. So if other
+ * statements are in flight, the socket is corked (TCP_CORK) to combine the writes. The keeper fiber
+ * uncorks it after the fibers that are ready now have run.
+ */
 static void
 submit(struct shared_conn *conn, struct shared_entry *entry, bool is_queued)
 {
@@ -358,8 +367,11 @@ is_finished(const struct shared_conn *conn)
            (conn->state == SHARED_DRAINING && list_is_empty(&conn->sent));
 }
 
-/* Does the work that is due, and waits for more. A wake-up is lost unless the keeper is waiting,
- * so the final checks come after cancel_abandoned, the only other step that suspends. */
+/*
+ * Runs one iteration of the keeper fiber: it does the work that is due, and then waits. A wake-up
+ * that arrives while cancel_abandoned is suspended is lost, so is_finished is checked after that
+ * call, right before the wait.
+ */
 static void
 keep_once(struct shared_conn *conn)
 {
@@ -400,10 +412,12 @@ serve(struct shared_conn *conn)
         (void)!skein_wait(&conn->keeper, SKEIN_NEVER);
 }
 
-/* The most bytes that may be in flight. A pooler gives the session to another client when every
- * Sync that it has seen is answered, even if it has forwarded the first half of a further
- * statement. It never sees half a statement if everything in flight fits into one packet and into
- * its buffer. */
+/*
+ * Returns the most bytes that may be in flight. With a connection pooler, everything in flight must
+ * fit into one packet and into the pooler's buffer, so that the pooler never sees half a statement.
+ * A pooler gives the session to another client once every Sync that it has seen is answered, even
+ * if it has already forwarded half of the next statement.
+ */
 static size_t
 window_bytes_of(const struct shared_conn *conn, size_t packet_bytes)
 {
@@ -418,7 +432,10 @@ enter_pipeline(struct shared_conn *conn, uint64_t deadline_ns)
 {
     struct skein_db *db = &conn->pg->base;
     uint64_t begun_ns = skein_now_ns();
-    /* The first statement also finds out whether there is a pooler. */
+    /*
+     * Run a first statement, which measures the round trip and makes the driver probe for a
+     * connection pooler.
+     */
     db_resume(db, deadline_ns);
     int rc = db->driver->script(db, "SELECT 1");
     db_leave(db, 0);
