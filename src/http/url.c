@@ -55,7 +55,7 @@ http_path_decode_for_routing(const char *target, char *out)
     return decode_path(target, HTTP_ENCODED_SLASH, out);
 }
 
-/* Decodes one character of a form and advances *@at. */
+/* Decodes one character of URL-encoded form data, and advances *@at past it. */
 static char
 form_char(const char **at)
 {

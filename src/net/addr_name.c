@@ -59,8 +59,8 @@ resolve(const char *name, char out_why[128])
     return known;
 }
 
-/* Resolves a name in the simulator. A simulated machine knows only the other machines, and must add
- * nothing to the process-wide known_names. */
+/* Resolves a name in the simulator, where only the names of simulated machines exist. The result is
+ * not cached in known_names, because all simulated machines would share that list. */
 static int
 resolve_simulated(const char *name, const char *port, struct skein_addr *out_addr,
                   char out_why[128])

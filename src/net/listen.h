@@ -17,8 +17,9 @@ int net_listen(const struct skein_addr *addr, int backlog) SKEIN_MUST_CHECK;
 #define NET_LISTEN_PATIENCE_NS UINT64_C(1000000000)
 
 /*
- * net_accept - wait for a connection, for a caller that limits its connections and reports a lack
- * of descriptors itself. A struct skein_acceptor would only log that lack.
+ * net_accept - accept a connection, and return an error if the process is out of descriptors. It is
+ * for callers that handle that error and limit their connections themselves; a struct
+ * skein_acceptor would only log the error and retry.
  * **Returns** a handle; -EMFILE or the like, only if a connection is waiting; -SKEIN_ECANCELED.
  */
 int net_accept(int listener) SKEIN_MUST_CHECK;

@@ -336,8 +336,9 @@ skein_node_recover(const struct skein_node_options *options, const char *data_di
     return skein_node_recover_with(options, NULL, data_dir, out_why);
 }
 
-/* Recovery skips fatal log entries, and reports their writes to @lost_writes, or to the log if
- * @lost_writes is NULL. */
+/* Turns @data_dir into the only voter of a new cluster. Recovery skips log entries that are fatal
+ * to apply. The writes in those entries are printed to @lost_writes, or logged if @lost_writes is
+ * NULL. */
 static int
 recover_directory(const struct skein_node_options *options,
                   const struct skein_machine_extras *extras, const char *data_dir,
@@ -350,7 +351,8 @@ recover_directory(const struct skein_node_options *options,
         return rc;
     node_machine_init(&machine, options, extras);
     machine.adapter->wants_disk = has_table_on_disk(data_dir);
-    /* A table that already exists on disk overrides the flag's default. */
+    /* If the directory has a table on disk, recover with that storage, whatever the service would
+     * choose by default. */
     if (machine.adapter->wants_disk)
         machine.adapter->extras.is_durable = NULL;
     adapter_choose_storage(machine.adapter);

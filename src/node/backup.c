@@ -89,8 +89,8 @@ capture(struct transfer_source *source)
                  : state_stream_open(&own->stream, source->replica, STATE_STREAM_MACHINE, "backup");
     if (rc == 0 && (was_migrating || adapter_is_migrating(replica_machine(source->replica))))
         return -SKEIN_EBUSY;
-    /* Report a changed generation, because a checkpoint taken after a split's fence may lack keys
-     * that the requesting node expects in this partition. */
+    /* Fail if the partition's key range has changed since the request. A checkpoint taken after a
+     * split may lack keys that the requesting node expects in this partition. */
     return rc == 0 && fence_generation(source->replica) != source->request.generation
                ? -SKEIN_EMOVED
                : rc;

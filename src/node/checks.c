@@ -23,8 +23,8 @@ object_to_discovery(const struct node_settings *settings)
                        cluster->learner
                    ? "--expect, --secret-file, --gossip and --spare-learner need --discover"
                    : NULL;
-    /* With discovery, the node number and the peers are assigned rather than given by flags, so
-     * there is nothing to check. */
+    /* Once discovery is running, skip the remaining checks. They would mistake the node number and
+     * the peers that discovery has assigned for flags. */
     if (cluster->reconciler)
         return NULL;
     if (replica->node || settings->peers.count || node_keys_has_ticket(&settings->keys))

@@ -173,8 +173,8 @@ node_discovery_on_end(struct node_settings *settings, struct replica *replica, i
         !(settings->partitions.replace_after_ns || cluster->must_retire) ||
         reconciler_retire(cluster->reconciler) < 0)
         return failure;
-    /* A node that has not applied its own removal was offline at the time, so no operator asked it
-     * to stop. It exits with a failure, so that a supervisor restarts it. */
+    /* If this node is still in its own member list, it was offline when it was removed, so no
+     * operator asked it to stop. It then exits with a failure, so that a supervisor restarts it. */
     bool was_away = false;
     for (uint32_t i = replica_members(replica, members); i-- > 0;)
         was_away |= members[i].node == settings->replica.node;

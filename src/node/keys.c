@@ -154,8 +154,9 @@ follow_ticket(struct node *node, char out_why[512])
     return rc < 0 ? rc : check_cluster(replica->data_dir, &ticket, out_why);
 }
 
-/* Refuses the directory of a node that was started with --discover. That node has a key that no
- * flag names, and without the key it would send plaintext that its peers reject. */
+/* Refuses to start without a key in a directory that was created with --discover. Such a node's key
+ * is not named by any flag, so it would not be loaded, and the node would send plaintext that its
+ * peers reject. */
 static int
 check_not_discovered(const char *dir, char out_why[512])
 {
@@ -171,8 +172,9 @@ check_not_discovered(const char *dir, char out_why[512])
     return -SKEIN_EIDENTITY;
 }
 
-/* Checks that a node that is itself a relay is listed with its peer port. The check is skipped with
- * --peer-listen, because a router may then forward a different port to this node. */
+/* If --relay names this node's own key, checks that the relay's port is this node's port in
+ * --peers. The check is skipped with --peer-listen, because a router may then forward a different
+ * port to this node. */
 static int
 check_own_relay(const struct node_settings *settings, char out_why[512])
 {

@@ -110,8 +110,8 @@ skein_node_status(struct skein_node *node, struct skein_node_status *out_status)
     out_status->leads = replica_leads(root);
 }
 
-/* Returns the available disk space, rounded, or UINT64_MAX if there is plenty. It never returns 0,
- * which would mean no limit. */
+/* Returns the available disk space, rounded down to 256 KiB, or UINT64_MAX if there is plenty. It
+ * adds 1 to the rounded value, because 0 would be read as "no limit". */
 static uint64_t
 disk_room(const struct account *account)
 {

@@ -116,9 +116,10 @@ await_names(struct node *node, char out_why[512])
 }
 
 /*
- * Waits until an interface has @addr, because at boot DHCP may be slower than the node. A host that
- * has a route but lacks the address is more likely misconfigured, so it waits briefly at most, and
- * the attempt to listen reports the error.
+ * Waits until a network interface has @addr, because at boot the node may start before DHCP has
+ * finished. If the host already has a route to @addr, the address is probably misconfigured
+ * instead. The function then waits only briefly for IPv6 and not at all for IPv4, and the later
+ * attempt to listen reports the error.
  */
 static int
 await_address(struct node *node, const struct skein_addr *addr, uint64_t deadline_ns,
@@ -162,7 +163,8 @@ await_network(struct node *node, char out_why[512])
     return rc;
 }
 
-/* Waits until this node is chosen as a founder or is invited. A standby keeps waiting here. */
+/* Waits until discovery assigns this node a number, either as a founder of a new cluster or by an
+ * invitation to an existing cluster. A standby (a spare node) waits here until it is needed. */
 static int
 await_assignment(struct node *node, void (*on_standby)(void), char out_why[512])
 {
@@ -212,7 +214,8 @@ open_link(struct node_settings *settings, char out_why[512])
     node_keys_apply(settings, &link);
     node_discovery_apply(&settings->discovery, &link);
     for (uint32_t i = 0; settings->partitions.is_data_node && i < link.peer_count; i++) {
-        /* A data node needs the link only to listen on its peer port. */
+        /* Reduce a data node's peer list to its own entry, because it needs the link only to listen
+         * on its peer port. */
         if (link.peers[i].node == link.node) {
             link.peers += i;
             link.peer_count = 1;
@@ -337,8 +340,8 @@ watch_cluster(void *arg)
     end_with(arg, node_discovery_run(arg, why), why);
 }
 
-/* Tells a node with a damaged directory to keep waiting for its peers, however long they take to
- * start, until the node is interrupted. */
+/* Returns whether a node with a damaged data directory should keep waiting for its peers. It waits
+ * however long they take to start, unless it is interrupted. */
 static bool
 keeps_waiting(void *arg)
 {

@@ -11,11 +11,12 @@
 #include "skein/runtime.h"
 #include "skein/shard.h"
 
-/* Helper threads list directories, run work ops and zero-fill the log. Two of these tasks rarely
- * run at once. */
+/* The number of helper threads, which list directories, run offloaded blocking work and zero-fill
+ * the log. Few are needed, because these tasks rarely overlap. */
 #define HELPER_COUNT 2
-/* The memory to allow for each shard, which is over twice what an idle shard uses. A cgroup counts
- * touched memory, and a resource limit counts mapped memory. */
+/* The memory to allow for each shard, which is over twice what an idle shard uses. The first value
+ * applies under a cgroup limit, which counts only touched pages. The second applies under an
+ * rlimit, which counts all mapped memory. */
 #define SHARD_TOUCHED_BYTES (8u << 20)
 #define SHARD_MAPPED_BYTES (56u << 20)
 

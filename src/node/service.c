@@ -55,7 +55,9 @@ on_map(void *owner, struct partition_shard *shard)
     if (!here->partitions)
         transfer_sources_init(&here->sources, &node_source_ops);
     here->partitions = shard;
-    if (skein_shard_index() == 0) /* a data node learns the members only from the partition map */
+    /* Wake the fibers that wait for membership changes, because a data node learns of those changes
+     * only from the partition map. */
+    if (skein_shard_index() == 0)
         skein_wake_all(&user->cluster.view.changed);
 }
 
@@ -249,7 +251,8 @@ static int
 manage(struct node *node, struct skein_admin_options *options, char out_why[512])
 {
     struct skein_node *user = user_of(node);
-    /* Start exchanging versions only now, because a binding describes its commands in `start`. */
+    /* Start exchanging versions with the other nodes only now, after the service's `start`
+     * callback, because a language binding sets its version description in that callback. */
     int rc = node_versions_start(user);
     if (rc < 0) {
         snprintf(out_why, 512, "cannot start another fiber: %s", skein_error_text(rc));

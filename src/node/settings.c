@@ -416,8 +416,8 @@ static const struct skein_setting production[] = {
     {"keep-log-bytes", "64M"}, {"snapshot-bytes-per-second", "100M"},
 };
 
-/* This preset reduces traffic for nodes on home connections and laptops. It sets only options that
- * a joining node takes from its ticket. */
+/* This preset reduces traffic for nodes on home connections and laptops. It sets only the timing
+ * options, which a joining node inherits through its ticket. */
 static const struct skein_setting distant[] = {{"tick-ms", "1000"}, {"election-ticks", "3"}};
 
 static const struct skein_preset presets[] = {

@@ -11,9 +11,9 @@
 #include "skein/log.h"
 
 /*
- * The options that every node has, whatever its state machine. An option is a field here and a row
- * in settings.c, which gives its flag, variable, key, default, help and manual. A service's own
- * settings begin with this struct.
+ * The options that every node has, whatever its state machine. Each option has a field here and a
+ * row in the table in settings.c. The row defines its flag, environment variable, configuration
+ * key, default and documentation. A service's own settings begin with struct node_settings.
  */
 
 /* Where metrics are served, if anywhere. */

@@ -244,8 +244,8 @@ take_hello(struct skein_node *node, struct bytes hello)
         return 0;
     versions->highest = larger(versions->highest, highest);
     versions->lowest = larger(versions->lowest, lowest);
-    /* Record the sender's version only if this node has a version description of its own. Otherwise
-     * no fiber would prune the list. */
+    /* Record the sender's version only if this node has a version description of its own. Without a
+     * description, this node may not run the fiber that removes departed nodes from the list. */
     if (versions->description.count > 0)
         note(node, number, edition, bytes_borrow(wire_get_raw(&in, count), count));
     if (have_changed)
@@ -264,7 +264,8 @@ node_versions_serve(void *owner, struct bytes request, struct wire_writer *reply
         return -SKEIN_EPROTO;
     struct bytes body = bytes_borrow(request.data + 1, request.count - 1);
     if (request.data[0] == CALL_TRY && versions->encode_again) {
-        /* The caller may not know yet that this node has restarted with another version. */
+        /* Refuse the call if its checksum does not match this node's version description. The
+         * caller may not know yet that this node has restarted with another version. */
         if (body.count < 4 || wire_load(body.data, 4) != crc32c(0, versions->description.data,
                                                                 versions->description.count))
             return -SKEIN_EIDENTITY;
@@ -424,8 +425,9 @@ run_round(struct skein_node *node)
         visit_replicas(node, note_edition, &highest);
         versions->highest = larger(versions->highest, highest);
     }
-    /* Once any Raft group has reached an edition, a rollback is impossible, so all other Raft
-     * groups may follow. */
+    /* Allow the lowest edition that all nodes support, or the highest edition already in force.
+     * Once any Raft group has reached an edition, a rollback is impossible anyway, so the other
+     * Raft groups may follow. */
     if (has_map)
         raise_partitions(node, larger(awaits_edition ? common : 0, highest_in_force(node)));
 }
@@ -485,7 +487,8 @@ node_edition(struct skein_node *node)
                                 : replica_edition(node->replicas.root).machine;
 }
 
-/* Falls back to asking only the partition of @key, so that a partition that is down does not hold
+/* Returns whether @edition is in force for @key. If it is not known to be in force in all
+ * partitions, this asks only the partition of @key, so that a partition that is down does not hold
  * up commands for the others. */
 bool
 node_has_edition(struct skein_node *node, uint16_t edition, struct bytes key, uint64_t deadline_ns)

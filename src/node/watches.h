@@ -8,9 +8,10 @@
 #include "skein/fiber.h"
 
 /*
- * A watch is a fiber that waits until the answer to a query changes. One background fiber repeats
- * all watched queries on the node's local state and then sleeps, so that idle watches take a
- * bounded share of shard 0 at any write rate. Its answers are only hints, which no client sees.
+ * A watch is a fiber that waits until the answer to a query changes. One background fiber re-runs
+ * all watched queries on the node's local state. It sleeps after each pass, so that idle watches
+ * use a bounded share of shard 0's CPU time at any write rate. The answers that it computes only
+ * decide which watches to wake, and are never sent to a client.
  */
 
 struct skein_node;

@@ -40,7 +40,7 @@ skein_snapshot_close(struct skein_snapshot *snapshot)
     mem_free(snapshot);
 }
 
-/* Opens a gap at @at of a growing array. */
+/* Inserts a zeroed element at index @at of a dynamic array, and grows the array if necessary. */
 static void
 insert(void *array, size_t *capacity, size_t *count, size_t at, size_t element_bytes)
 {

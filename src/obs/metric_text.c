@@ -157,7 +157,8 @@ ends_with(const char *name, size_t bytes, const char *end)
     return bytes >= end_bytes && memcmp(name + bytes - end_bytes, end, end_bytes) == 0;
 }
 
-/* An OpenMetrics family is named without its counter's _total. */
+/* Returns the length of the metric family's name. In OpenMetrics, a counter's family name omits the
+ * suffix "_total". */
 static size_t
 family_bytes(const struct skein_metric *row, bool openmetrics)
 {

@@ -5,11 +5,12 @@
 #include "raft/raft.h"
 
 /*
- * raft_time_answer - give the arrival time, @now_ns, of the follower's response that will be passed
- * to raft_step next.
+ * raft_time_answer - tell the core when a follower's response arrived (@now_ns). Call it just
+ * before passing that response to raft_step.
  *
- * A leader that gets these times sends already committed entries under the congestion control of
- * base/link_window.h, because no client waits for them. Other entries are not delayed.
+ * The leader uses these times for congestion control (base/link_window.h) when it sends already
+ * committed entries to a lagging follower. Only those entries are throttled, because no client
+ * waits for them.
  */
 void raft_time_answer(struct raft *raft, uint64_t now_ns);
 

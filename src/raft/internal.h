@@ -136,15 +136,16 @@ struct raft_progress {
     uint64_t next;             /* the next index to send */
     uint64_t pending_snapshot; /* in RAFT_SNAPSHOTTING, the index of the snapshot */
     uint64_t sent_commit;      /* the highest commit index sent to the peer */
-    uint64_t read_seq;         /* the highest read round it has confirmed */
+    uint64_t read_seq;         /* the latest ReadIndex round that the peer has confirmed */
     uint64_t beat_ns; /* the send time of the latest heartbeat that the peer has answered */
     enum raft_progress_state state;
     enum raft_send send; /* what the next raft_flush should send */
     bool recent_active;
     bool learner;
     bool witness;
-    /* With witnesses_trail, round_index is the leader's last index as of round_ticks ticks ago. It
-     * stays fixed until the peer reaches it, so round_ticks shows whether the peer lags. */
+    /* With witnesses_trail, these fields detect a lagging peer. round_index is a target, which is
+     * set to the leader's last index whenever the peer reaches the previous target. round_ticks
+     * counts the ticks since then, and `lags` is set when they reach an election timeout. */
     uint64_t round_index;
     uint32_t round_ticks;
     bool lags;
@@ -154,7 +155,8 @@ struct raft_progress {
     /* For raft_pace_learners: the bytes that may be sent now, and the bytes paced so far. */
     int64_t credit_bytes;
     uint64_t paced_bytes;
-    /* The heartbeats that the peer has answered while it had a backlog, since match last rose. */
+    /* The number of heartbeats that the peer has answered while catch-up data was in flight to it.
+     * The count restarts whenever `match` advances. */
     uint64_t stalled_beats;
     /* Congestion control (raft/catch_up.h). It is NULL until the peer needs committed entries. */
     struct link_flow *catch_up;
@@ -193,7 +195,8 @@ struct raft_messages {
 };
 
 struct raft_read {
-    /* The number of its read round, which heartbeats carry. Each leadership counts from 1. */
+    /* The sequence number of this read. Heartbeats carry it, so that their responses can confirm
+     * the read. Each new leader counts from 1. */
     uint64_t seq;
     uint64_t index; /* 0 while the read waits for the term's first commit */
     uint64_t context;
@@ -202,15 +205,16 @@ struct raft_read {
 
 /* failover.c */
 struct raft_failover {
-    uint32_t left_ticks;         /* ticks left in the fast failover attempt; 0 if there is none */
-    uint32_t wait_ticks;         /* ticks until this node may campaign */
-    uint32_t ignored_ticks;      /* ticks for which `ignored` is still worth answering */
-    uint64_t leader, term;       /* the leader that was reported down, and its term */
-    struct raft_message ignored; /* the last pre-vote that came while the leader seemed alive */
+    uint32_t left_ticks;    /* ticks left in the fast failover attempt; 0 if there is none */
+    uint32_t wait_ticks;    /* ticks until this node may campaign */
+    uint32_t ignored_ticks; /* ticks until the request in `ignored` is too old to answer */
+    uint64_t leader, term;  /* the leader that was reported down, and its term */
+    /* The last pre-vote request that was left unanswered because the leader seemed alive. */
+    struct raft_message ignored;
 };
 
-/* The fields that ticks and heartbeats use come first, because with thousands of Raft groups every
- * cache line that they touch is a miss. */
+/* The fields that ticks and heartbeats use come first, so that they share few cache lines. With
+ * thousands of Raft groups, each cache line that a tick touches is a cache miss. */
 struct raft {
     uint32_t magic;
     enum raft_role role;
@@ -227,13 +231,14 @@ struct raft {
     bool asleep;
     uint32_t idle_ticks;
     /* lease.c */
-    /* For this many ticks, this node helps elect no member but promised_to. */
+    /* For this many more ticks, this node refuses to vote for any member except promised_to, which
+     * protects that leader's lease. */
     uint32_t promise_ticks;
     uint64_t promised_to;
     uint64_t now_ns;
     bool lease_void; /* a leadership transfer was ordered in this term, so there is no lease */
-    /* This node was a witness in a configuration that this core has seen, so its entries lack
-     * data. */
+    /* Set once this node has been a witness in any configuration since raft_open. Its log entries
+     * then lack their data. */
     bool was_witness;
 
     /* The following fields are output that waits for the next Ready. */
@@ -267,12 +272,13 @@ struct raft {
     uint64_t uncommitted_bytes;
     struct raft_read *reads; /* [read_head, read_head + read_count), seq ascending */
     size_t read_head, read_count, read_capacity;
-    uint64_t read_seq_last; /* the last read round of this leadership */
+    uint64_t read_seq_last; /* the sequence number of the latest read since becoming leader */
 
-    struct raft_options options;   /* the entries and the snapshot are not kept in this copy */
-    struct raft_config config;     /* the configuration in force, as of config_index */
-    struct raft_snapshot restored; /* to be written with the next append; index 0: none */
-    uint32_t pace_tick_bytes;      /* this field and the next are set by raft_pace_learners */
+    struct raft_options options; /* the entries and the snapshot are not kept in this copy */
+    struct raft_config config;   /* the configuration in force, as of config_index */
+    /* A received snapshot that the next log write must record. Its index is 0 if there is none. */
+    struct raft_snapshot restored;
+    uint32_t pace_tick_bytes; /* this field and the next are set by raft_pace_learners */
     uint64_t pace_bytes_max;
     uint64_t answer_ns; /* set by raft_time_answer; 0 if that was never called */
     struct raft_progress peers[RAFT_MEMBERS_MAX]; /* parallel to config.ids; used by a leader */
@@ -305,10 +311,11 @@ void raft_config_set(struct raft *raft, const struct raft_next *next, uint64_t i
  * due. */
 void raft_config_maybe_leave(struct raft *raft);
 /*
- * raft_config_foresee - if witnesses vote, set leaving_index to the unapplied entry that removes
- * this leader, or to 0 if there is none. Witnesses receive that entry and later ones only once a
- * remaining full voter has them on disk. Otherwise a witness could have a longer log than every
- * member that may still lead, and would never vote for any of them.
+ * raft_config_foresee - look ahead for an unapplied entry that removes this leader, and set
+ * leaving_index to its index. leaving_index is 0 if there is no such entry or no witness. Witnesses
+ * receive that entry and later entries only once a remaining full voter has them on disk. Otherwise
+ * a witness could have a longer log than every member that may still lead, and would never vote for
+ * any of them.
  */
 void raft_config_foresee(struct raft *raft);
 struct raft_progress *raft_peer(struct raft *raft, uint64_t id);
@@ -326,8 +333,8 @@ void raft_become_leader(struct raft *raft);
  * behind the entries that this node acknowledged and then lost. */
 bool raft_repair_refuses(const struct raft *raft, uint64_t candidate_term,
                          uint64_t candidate_index);
-/* raft_repair_ask - tell @leader, which believes that this node has more entries than it does, up
- * to which index the logs still match. */
+/* raft_repair_ask - report to @leader that this node has lost entries that it had acknowledged, and
+ * up to which index the two logs still match. */
 void raft_repair_ask(struct raft *raft, uint64_t leader);
 /* raft_repair_on_asked - handle the rejection @m, in which the peer @p reports lost entries, and
  * resend those entries. */
@@ -397,21 +404,24 @@ void raft_append_own(struct raft *raft, const struct raft_entry *entries, size_t
 /* raft_entry_charge - the bytes that @entry counts for in windows and against
  * uncommitted_bytes_max. */
 uint64_t raft_entry_charge(const struct raft *raft, const struct raft_entry *entry);
-/* raft_on_propose - see raft_propose. */
+/* raft_on_propose - handle the RAFT_PROPOSE message @m. Returns the same results as
+ * raft_propose. */
 int raft_on_propose(struct raft *raft, struct raft_message *m);
 
 /* lease.c */
 /* raft_promise - note contact with @leader, and promise to help elect no other member for a while.
  * @leader is RAFT_NONE if this node has just started and does not know the leader. */
 void raft_promise(struct raft *raft, uint64_t leader);
-/* raft_promised - would a vote for @candidate break what this node has promised? */
+/* raft_promised - whether a vote for @candidate would break this node's promise to elect no other
+ * leader during a lease (see raft_promise). */
 bool raft_promised(const struct raft *raft, uint64_t candidate);
 void raft_lease_on_answer(struct raft *raft, struct raft_progress *p, uint64_t beat_ns);
 
 /* quiesce.c */
 /* raft_quiesce_tick - count a leader's idle tick. Returns whether the leader fell asleep. */
 bool raft_quiesce_tick(struct raft *raft);
-/* raft_quiesce_on_heartbeat - returns whether this node fell asleep. */
+/* raft_quiesce_on_heartbeat - let a follower go to sleep if the heartbeat @m asks for that. Returns
+ * whether the follower fell asleep. */
 bool raft_quiesce_on_heartbeat(struct raft *raft, const struct raft_message *m);
 
 /* read_index.c */

@@ -319,7 +319,8 @@ skein_raft_applied(struct skein_raft *raft, const struct skein_raft_entry *entry
                                .index = entry->index,
                                .type = (enum raft_entry_type)entry->type,
                                .data = bytes_borrow(entry->data, entry->bytes)};
-    /* Every member skips an invalid configuration change in the same way. */
+    /* Ignore the error for an invalid configuration change. Every member skips that change, so the
+     * members still agree. */
     if (raft_entry_is_config(inner.type))
         (void)!raft_apply_config(raft->core, &inner);
     raft_applied(raft->core, entry->index);

@@ -47,9 +47,11 @@
 #define RAFT_RANK_MAX 64
 
 enum raft_entry_type {
-    RAFT_ENTRY_NORMAL,    /* empty data: the no-op of a new leader */
-    RAFT_ENTRY_CONFIG,    /* data: an encoded struct raft_conf_change of version 1 */
-    RAFT_ENTRY_CONFIG_V2, /* the same in version 2; empty data leaves the joint configuration */
+    RAFT_ENTRY_NORMAL, /* a command, or a new leader's no-op if the data is empty */
+    RAFT_ENTRY_CONFIG, /* data: an encoded struct raft_conf_change of version 1 */
+    /* Like RAFT_ENTRY_CONFIG, in version 2 of the encoding. An entry with empty data ends the joint
+     * configuration. */
+    RAFT_ENTRY_CONFIG_V2,
     /* A normal entry in a witness's log. It has no data and is never applied. */
     RAFT_ENTRY_WITNESSED,
     RAFT_ENTRY_TYPE_END
@@ -132,7 +134,8 @@ struct raft_snapshot {
 };
 
 enum raft_message_type {
-    RAFT_APPEND = 1, /* leader -> follower: entries after (prev) index, log_term */
+    /* Leader -> follower: the entries that follow the entry at `index`, whose term is log_term. */
+    RAFT_APPEND = 1,
     /* `index` is the last matched index. If `reject` is set, reject_hint and log_term say where the
      * logs may match. */
     RAFT_APPEND_RESPONSE,
@@ -144,16 +147,19 @@ enum raft_message_type {
     RAFT_PRE_VOTE, /* Its term is the term that the sender would start (thesis section 9.6). */
     RAFT_PRE_VOTE_RESPONSE,
     RAFT_SNAPSHOT, /* leader -> follower: snapshot */
-    /* Carries `commit`, a read round in `context`, and the index for raft_drop_replicated in
-     * reject_hint. */
+    /* Leader -> follower. `commit` is the commit index, and `context` identifies the ReadIndex
+     * round to confirm. reject_hint is the index up to which every member has the log (see
+     * raft_drop_replicated). */
     RAFT_HEARTBEAT,
     RAFT_HEARTBEAT_RESPONSE, /* echoes the heartbeat's context */
     RAFT_TIMEOUT_NOW, /* leader -> its chosen successor: campaign at once (thesis section 3.10) */
     /* A local message: the entries up to (index, log_term) are durable, unless index is 0. If
      * `snapshot` is set, it is durable too. */
     RAFT_STORAGE_APPENDED,
-    RAFT_PROPOSE,             /* follower -> leader: entries, without index and term; no term */
-    RAFT_READ_INDEX,          /* follower -> leader: context; no term */
+    /* Follower -> leader: proposed entries, which have no index or term yet. The message has no
+     * term either. */
+    RAFT_PROPOSE,
+    RAFT_READ_INDEX,          /* follower -> leader: `context` names the read; `term` is 0 */
     RAFT_READ_INDEX_RESPONSE, /* leader -> requester: context, index, commit */
     RAFT_TRANSFER_LEADER,     /* follower -> leader: context is the target's id */
     RAFT_MESSAGE_TYPE_END
@@ -174,9 +180,9 @@ enum raft_message_type {
 /* Terms and indices above this limit are refused, so that no counter can wrap. */
 #define RAFT_NUMBER_MAX ((uint64_t)1 << 62)
 /*
- * A term that is further ahead than this is refused as corrupt, because no series of elections
- * could produce it. If accepted, it would be stored, spread to all members, and could leave no
- * later terms in which to elect a leader.
+ * A message whose term exceeds this node's term by more than this is refused as corrupt, because no
+ * series of elections could produce it. If accepted, that term would be stored, spread to all
+ * members, and could leave no later terms in which to elect a leader.
  */
 #define RAFT_TERM_LEAP_MAX ((uint64_t)1 << 32)
 
@@ -211,9 +217,9 @@ enum raft_progress_state { RAFT_PROBE, RAFT_REPLICATE, RAFT_SNAPSHOTTING };
 
 struct raft_options {
     uint64_t id;
-    /* Seeds the random election timeouts. The comments below begin with each option's default. */
+    /* Seeds the random election timeouts. */
     uint64_t seed;
-    uint32_t election_ticks;  /* 10: a timeout is chosen at random from [n, 2n) */
+    uint32_t election_ticks;  /* default 10; each timeout is random in [n, 2n) */
     uint32_t heartbeat_ticks; /* default 1 */
     /*
      * Among live members with equally up-to-date logs, the lowest rank campaigns first, because
@@ -221,15 +227,17 @@ struct raft_options {
      * transfers. It is at most RAFT_RANK_MAX.
      */
     uint32_t election_rank;
-    /* 1 MiB: the most entry data in one message. A single entry is always allowed. */
+    /* The most entry data in one message, 1 MiB by default. A single entry is always allowed. */
     uint64_t append_bytes_max;
-    uint32_t inflight_count_max;    /* 256: unacknowledged appends to a follower */
+    uint32_t inflight_count_max;    /* the most unacknowledged appends per follower; default 256 */
     uint64_t inflight_bytes_max;    /* default 16 MiB */
-    uint64_t uncommitted_bytes_max; /* 64 MiB: further proposals get -SKEIN_EAGAIN */
-    uint64_t apply_bytes_max;       /* 4 MiB: entries handed out for apply and not applied yet */
-    uint32_t read_count_max;        /* 65536: pending ReadIndex contexts */
-    bool pre_vote;                  /* true in Skein */
-    bool check_quorum;              /* true in Skein */
+    uint64_t uncommitted_bytes_max; /* default 64 MiB; beyond it, proposals get -SKEIN_EAGAIN */
+    /* The limit on entries that were handed out to be applied and are not applied yet, 4 MiB by
+     * default. */
+    uint64_t apply_bytes_max;
+    uint32_t read_count_max;   /* the most pending ReadIndex requests; default 65536 */
+    bool pre_vote;             /* true in Skein */
+    bool check_quorum;         /* true in Skein */
     bool step_down_on_removal; /* true in Skein: a leader steps down when it is no longer a voter */
     bool forward_proposals;    /* a follower forwards proposals to its leader; false in Skein */
     bool lease_reads; /* a leader answers reads without a quorum round; needs check_quorum */
@@ -252,14 +260,15 @@ struct raft_options {
     /* Committed entries are handed out for apply in the same Ready that hands them out for writing,
      * and the driver must write them first. Otherwise they are handed out once durable. */
     bool apply_with_write;
-    /* A Ready with entries to write defers the committed entries to the next Ready, so that the
-     * disk can work while they are applied. Two consecutive Readies never both defer. */
+    /* If this is set, a Ready with entries to write leaves the committed entries for the next
+     * Ready, so that the disk can write while they are applied. They are never deferred twice in a
+     * row. */
     bool write_before_apply;
     /*
-     * Every event creates its messages at once, as in etcd. Otherwise messages are collected until
-     * the next Ready, so that proposals travel together and one heartbeat confirms all reads. A
-     * follower then learns the commit index from the next append or heartbeat. It is told at once
-     * only if it asked for a read or a configuration comes into force.
+     * If this is set, every event creates its messages at once, as in etcd. Otherwise messages are
+     * collected until the next Ready, so that proposals travel together and one heartbeat confirms
+     * all reads. In that batched mode, a follower learns a new commit index only from the next
+     * append or heartbeat, unless it has requested a read or a configuration change takes effect.
      */
     bool eager_sends;
     /*
@@ -268,9 +277,9 @@ struct raft_options {
      * by an election timeout.
      */
     bool witnesses_trail;
-    /* If this is set, the leader needs no checkpoint. Its RAFT_SNAPSHOT message only asks the
-     * caller to bring the peer up to the start of the log in memory, with entries from the disk or
-     * with any snapshot. */
+    /* If this is set, the caller brings lagging peers up to date, so the leader needs no
+     * checkpoint. A RAFT_SNAPSHOT message then only asks the caller to advance the peer to the
+     * start of the in-memory log, by sending either entries from the disk or any snapshot. */
     bool caller_catches_up;
     /*
      * Follow etcd's rules exactly. Without this option, the core adds these rules:
@@ -363,26 +372,28 @@ void raft_clock(struct raft *raft, uint64_t now_ns);
 int raft_read_lease(const struct raft *raft, uint64_t now_ns, uint64_t *out_index) SKEIN_MUST_CHECK;
 
 /*
- * raft_step - process a message from a peer (its `from` already checked against the link), or a
- * response of a log write addressed to this node. **Ownership**: takes entries and snapshot (leaves
- * the message empty).
- * **Returns** 0; -SKEIN_EPROTO: the message makes no sense and was dropped (unknown type, not
- * addressed to this node, entries not contiguous, terms that fall); -SKEIN_ENOTFOUND: a response
- * from a non-member was dropped; -SKEIN_ECORRUPT: the leader's log lacks what is committed here, so
- * a majority has forgotten what it had acknowledged (a directory set back to an older copy, a disk
- * that lost synced writes). The message is dropped, and an operator must decide which log to keep
- * (not with etcd_rules); for RAFT_PROPOSE also what raft_propose returns.
+ * raft_step - process a message from a peer, or one of a Ready's `responses` that is addressed to
+ * this node. The caller must have checked that a peer's message really comes from `from`.
+ * **Ownership**: takes the entries and the snapshot, and leaves the message empty.
+ * **Returns** 0, or an error if the message was dropped:
+ * - -SKEIN_EPROTO: the message is invalid, such as one with an unknown type, another addressee, a
+ *   gap between its entries, or decreasing terms.
+ * - -SKEIN_ENOTFOUND: it is a response from a non-member.
+ * - -SKEIN_ECORRUPT: the leader's log lacks entries that are committed here. A majority has then
+ *   lost acknowledged entries, because directories were reset to older copies or disks lost synced
+ *   writes. An operator must decide which log to keep. etcd_rules disables this error.
+ * - For RAFT_PROPOSE, any error of raft_propose.
  */
 int raft_step(struct raft *raft, struct raft_message *message);
 
 /*
- * raft_propose - append one normal entry. Takes a reference of its own. The entry's index and term
- * are given back; it is committed when an entry with that index *and term* comes out of apply. With
- * forward_proposals a follower forwards the entry; both values are then 0, and the outcome is
- * unknown.
+ * raft_propose - append one normal entry, which takes its own reference to @data. *@out_index and
+ * *@out_term receive the entry's position. The proposal is committed once a Ready hands out an
+ * entry with that index *and term* to be applied. With forward_proposals, a follower forwards the
+ * entry; both values are then 0, and the outcome is unknown.
  * **Returns** 0; -SKEIN_ENOTLEADER: this node neither leads nor can forward, or the leader is no
- * longer a member;
- * -SKEIN_EAGAIN: uncommitted_bytes_max is reached; -SKEIN_EBUSY: a transfer is in progress.
+ * longer a member; -SKEIN_EAGAIN: uncommitted_bytes_max is reached; -SKEIN_EBUSY: a transfer is in
+ * progress.
  */
 int raft_propose(struct raft *raft, struct bytes data, uint64_t *out_index,
                  uint64_t *out_term) SKEIN_MUST_CHECK;
@@ -390,11 +401,13 @@ int raft_propose(struct raft *raft, struct bytes data, uint64_t *out_index,
 /*
  * raft_propose_config - propose a configuration change, like raft_propose. At most one change is
  * uncommitted at a time, and none is accepted before the leader has committed an entry of its own
- * term. It takes effect when applied. **Returns** in addition -SKEIN_EBUSY: another change is not
- * applied yet, or no entry of this term is committed yet; -SKEIN_EINVALID: the configuration in
- * force does not allow it (raft_next gives the reason), or it would change nothing. With etcd_rules
- * an empty normal entry takes the place of a change that comes while another is pending, or enters
- * or leaves a joint configuration out of turn, and 0 is returned.
+ * term. The change takes effect when it is applied.
+ * **Returns** as raft_propose, and also -SKEIN_EBUSY: another change is not applied yet, or no
+ * entry of this term is committed yet; -SKEIN_EINVALID: the current configuration does not allow
+ * the change (raft_next gives the reason), or it would change nothing.
+ * With etcd_rules, a change that comes at the wrong time is replaced by an empty normal entry, and
+ * the result is 0. That happens if another change is pending, or if the change would enter a joint
+ * configuration while in one, or leave one while not in one.
  */
 int raft_propose_config(struct raft *raft, const struct raft_conf_change *change,
                         uint64_t *out_index, uint64_t *out_term) SKEIN_MUST_CHECK;
@@ -572,16 +585,16 @@ void raft_status(const struct raft *raft, struct raft_status *out_status);
 /* raft_status_peer - the leader's view of member @id. Returns NULL if @id is not a member, or if
  * this node does not lead. */
 const struct raft_peer_status *raft_status_peer(const struct raft_status *status, uint64_t id);
-/* raft_wants_checkpoint - whether a peer of this leader needs a snapshot, and none exists that the
- * log continues. The driver should then write a checkpoint and call raft_compact. */
+/* raft_wants_checkpoint - whether a peer needs a snapshot, but this leader has no snapshot that
+ * reaches the start of its log. The driver should then write a checkpoint and call raft_compact. */
 bool raft_wants_checkpoint(const struct raft *raft);
 /* raft_snapshot_pending - whether a received snapshot is not durable yet. Nothing is applied until
  * it is. */
 bool raft_snapshot_pending(const struct raft *raft);
 /*
- * raft_repairing - whether damage has left the log shorter than promised_index and promised_term.
- * This node then follows, but neither campaigns nor votes for a log that is shorter than the log it
- * had.
+ * raft_repairing - whether this node has lost entries to disk damage, and its log has not yet
+ * regained its former end (promised_index and promised_term). Until then, the node acts as a
+ * follower, does not campaign, and refuses to vote for a candidate whose log is behind that end.
  */
 bool raft_repairing(const struct raft *raft);
 /* raft_repaired - whether the durable log has regained its promised length. Only then may the
@@ -604,8 +617,8 @@ void raft_prefetch_rest(const struct raft *raft);
 uint64_t raft_leader(const struct raft *raft);
 enum raft_role raft_role(const struct raft *raft);
 uint64_t raft_term(const struct raft *raft);
-/* raft_entry_term - the term of the log's entry at @index (also at the snapshot's index); 0: not in
- * the log. */
+/* raft_entry_term - the term of the entry at @index, which may also be the last compacted index.
+ * Returns 0 if the log has no such entry. */
 uint64_t raft_entry_term(const struct raft *raft, uint64_t index);
 
 #endif

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The life of a connection, and its receiving half. */
+/* Opens and closes a WebSocket connection, and receives its messages. */
 #include "http/ws/conn.h"
 
 #include <errno.h>
@@ -10,8 +10,8 @@
 #include "core/failure.h"
 #include "core/fiber/expire.h"
 
-/* A wait always has a deadline, however distant, because fiber_expire cannot interrupt it
- * otherwise. */
+/* The longest single wait for input. Even a read without a timeout needs a finite deadline, because
+ * fiber_expire cannot interrupt it otherwise. */
 #define WAIT_NS_MAX (UINT64_C(86400) * 1000000000)
 
 struct skein_ws *
@@ -79,8 +79,8 @@ probe(struct skein_ws *ws)
 static void
 on_silence(struct skein_ws *ws)
 {
-    /* Send no ping while the writer waits: it would only queue up, and `write_ns` already
-     * applies. */
+    /* If a write is in progress, send no ping. The ping would only queue behind that write, whose
+     * own timeout (`write_ns`) already detects a dead peer. */
     if (ws->writing)
         ws->probed = false;
     else if (ws->probed)
@@ -99,8 +99,8 @@ ws_on_input(struct skein_ws *ws, size_t count)
     ws->probed = false;
 }
 
-/* Reads once. Returns an error only if the caller's wait is over. An error of the connection is
- * stored in `failure`. */
+/* Reads once from the stream. Returns an error only if the caller's deadline has passed or its
+ * fiber was cancelled. A connection error is stored in ws->failure instead. */
 static int
 receive(struct skein_ws *ws, uint64_t deadline_ns)
 {
@@ -191,7 +191,8 @@ skein_ws_recv(struct skein_ws *ws, struct skein_ws_message *out_message, uint64_
         return rc;
     if (!ws->is_client)
         return failure_forget(rc);
-    /* The codes from 3000 on are the applications' own, such as 4401 for a wrong token. */
+    /* These close codes are a deliberate answer from the server, rather than a fault. Codes from
+     * 3000 on are defined by applications, such as 4401 for a wrong token. */
     bool is_answer = ws->close_code == SKEIN_WS_NORMAL || ws->close_code == SKEIN_WS_POLICY ||
                      ws->close_code >= 3000;
     unsigned flags = FAILURE_UPSTREAM | FAILURE_MAY_HAVE_ACTED | (is_answer ? FAILURE_ANSWER : 0);
@@ -222,7 +223,8 @@ skein_ws_close(struct skein_ws *ws, uint64_t deadline_ns)
     ws_queue_close(ws, skein_cancelled() || ws->leaving.due ? SKEIN_WS_GOING_AWAY : SKEIN_WS_NORMAL,
                    NULL);
     ws_leaving_deinit(ws);
-    skein_yield(); /* the writer gets one turn, also if the deadline has passed */
+    /* Let the writer fiber try to send the close frame, even if the deadline has passed. */
+    skein_yield();
     while (skein_now_ns() < deadline_ns && skein_ws_recv(ws, &ignored, deadline_ns) == 0)
         continue;
     ws_read_ahead_deinit(ws);

@@ -120,7 +120,8 @@ ws_options_complete(const struct skein_ws_options *options)
 {
     static const struct skein_ws_options usual = SKEIN_WS_OPTIONS_INIT;
     struct skein_ws_options own = options ? *options : usual;
-    if (!own.write_ns) { /* the caller did not start from the _INIT value */
+    /* The caller did not initialize the options with SKEIN_WS_OPTIONS_INIT. */
+    if (!own.write_ns) {
         OPTION_DEFAULT(queue_bytes_max);
         OPTION_DEFAULT(ping_ns);
     }

@@ -244,8 +244,9 @@ ask_name(struct skein_dns *dns, const char *name, enum skein_dns_family family,
     return ask_family(dns, name, family == SKEIN_DNS_V4 ? DNS_A : DNS_AAAA, out, deadline_ns);
 }
 
-/* Writes the @index-th name to try to @out, or returns false if there are no more. For a name with
- * few dots, the search list comes first. */
+/* Writes the @index-th name to query for @name to @out, or returns false if there are no more. The
+ * candidates are @name itself and @name with each search domain appended. If @name has fewer dots
+ * than resolv.conf's `ndots`, @name itself comes last. */
 static bool
 candidate(const struct skein_dns *dns, const char *name, bool absolute, uint32_t index,
           char out[SKEIN_DNS_NAME_BYTES])
@@ -269,9 +270,9 @@ candidate(const struct skein_dns *dns, const char *name, bool absolute, uint32_t
     return true;
 }
 
-/* Like ask_name, for a caller that looks up the two address families in parallel. If the name has
- * addresses only in the other family, it is still the intended name, so *@out_known ends the
- * search. */
+/* Like ask_name, for a caller that looks up the two address families in parallel. If @name has
+ * addresses only in the other family, this sets *@out_known. The caller then tries no further
+ * search domains, so that both lookups settle on the same name. */
 static int
 ask_side(struct skein_dns *dns, const char *name, enum skein_dns_family family,
          struct skein_dns_addresses *out, bool *out_known, uint64_t deadline_ns)

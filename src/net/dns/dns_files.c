@@ -39,7 +39,8 @@ read_file(const char *path, char **out_text, size_t *out_count)
     return 0;
 }
 
-/* A missing file counts as empty if it has never existed, which a zeroed @stamp shows. */
+/* Reads a configuration file. A missing file is not an error if the resolver has never seen it, in
+ * which case @stamp is still zero. */
 static int
 read_one(const char *path, const struct dns_stamp *stamp, char **out_text, size_t *out_count)
 {
@@ -116,8 +117,8 @@ dns_files_read(struct skein_dns *dns)
     struct dns_stamp stamps[2];
     dns->followed_ns = skein_now_ns();
     memcpy(stamps, dns->stamps, sizeof(stamps));
-    /* Record the files' stamps before reading them, so that the next check notices any later
-     * change. */
+    /* Record the files' sizes and modification times before reading them, so that the next check
+     * notices any later change. */
     read_stamps(dns, stamps);
     for (size_t i = 0; i < dns->entry_count; i++)
         dns_config_add_host(&config, dns->config.hosts[i].name, &dns->config.hosts[i].addr);
@@ -141,7 +142,8 @@ dns_files_follow(struct skein_dns *dns)
     if (now_ns - dns->followed_ns < FOLLOW_NS)
         return;
     dns->followed_ns = now_ns;
-    /* A deleted file keeps its old stamp, so its settings stay in force. */
+    /* Start from the previous sizes and modification times. A deleted file then appears unchanged,
+     * so its settings stay in force. */
     memcpy(stamps, dns->stamps, sizeof(stamps));
     read_stamps(dns, stamps);
     if (memcmp(stamps, dns->stamps, sizeof(stamps)) == 0 || dns_files_read(dns) < 0)

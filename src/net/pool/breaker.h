@@ -4,8 +4,8 @@
 
 #include "skein/breaker.h"
 
-/* breaker_close - close a circuit breaker without a trial call. Calls that are in flight are not
- * counted. */
+/* breaker_close - close a circuit breaker at once, without waiting for a successful probe. The
+ * breaker then ignores the outcomes of calls that were already in flight. */
 void breaker_close(struct skein_breaker *breaker, uint64_t now_ns);
 
 #endif

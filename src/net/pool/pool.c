@@ -150,8 +150,8 @@ readmit_targets(struct skein_pool *pool)
     return any;
 }
 
-/* Reports success to a half-open breaker now. The target has shown that it works, so the trial need
- * not wait for the connection's release. */
+/* If the target's circuit breaker is half open, reports this call as a successful probe. The target
+ * has begun to answer, so the breaker need not wait until the connection is released. */
 static void
 end_trial(struct pool_conn *conn)
 {
@@ -164,7 +164,7 @@ end_trial(struct pool_conn *conn)
 
 /* ---- acquiring ---- */
 
-/* The most targets that one round tries. */
+/* The maximum number of targets that one attempt to acquire a connection tries. */
 #define TRIED_MAX 32
 
 /* The state of one acquire while it tries the targets. */
@@ -174,7 +174,7 @@ struct search {
     struct skein_target_id avoid[TRIED_MAX];
     uint32_t avoid_count;
     uint64_t deadline_ns;
-    int failure; /* the last error of this round, or 0 */
+    int failure; /* the last error of this pass over the targets, or 0 */
 };
 
 static void
@@ -270,7 +270,8 @@ search_once(struct search *search, struct pool_conn **out_conn)
         skein_balancer_done(pool->balancer, &pick, false, skein_now_ns());
         if (rc == -SKEIN_ECANCELED || skein_now_ns() >= search->deadline_ns)
             return rc;
-        /* Prefer another target's error, which says more than an open breaker does. */
+        /* Remember the error. -SKEIN_EBUSY only means that the circuit breaker is open, so it does
+         * not replace a more informative error from an earlier target. */
         if (rc != -SKEIN_EBUSY || search->failure == 0)
             search->failure = rc;
         if (search->avoid_count == TRIED_MAX)
@@ -279,7 +280,8 @@ search_once(struct search *search, struct pool_conn **out_conn)
     }
 }
 
-/* With never_refuses, a failed search readmits all targets and tries again. A caller that avoids
+/* Searches the targets for a connection. If that fails and the pool has never_refuses set, this
+ * closes all circuit breakers, treats all targets as up, and searches again. A caller that excludes
  * some targets gets no second search, because it already has other connections. */
 static int
 search_with_last_resort(struct search *search, struct pool_conn **out_conn)

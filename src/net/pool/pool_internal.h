@@ -26,8 +26,8 @@ struct pool_target {
     struct skein_list idle; /* struct pool_conn, most recently used first */
     uint32_t conn_count;    /* its connections, plus temporary references */
     bool removed;           /* the target is freed with its last connection */
-    bool down;              /* the keeper found it down, and keeps probing it */
-    bool suspect;           /* an acquire timed out on it, so the keeper will check it */
+    bool down;              /* the maintenance fiber found it down, and keeps probing it */
+    bool suspect;           /* an acquire timed out; the maintenance fiber will check it */
     uint64_t checked_ns;    /* while it is down, the time of the last probe */
     uint64_t answered_ns;   /* when skein_pool_answered was last called */
 };
@@ -68,9 +68,9 @@ struct skein_pool {
     struct skein_semaphore places;
     struct skein_gate gate;
     bool closed;
-    /* If this is set, an acquire that finds no working target readmits the targets that are down or
-     * whose breakers are open, instead of failing fast. Breakers then only choose among targets.
-     * Set it before the first acquire. */
+    /* If this is set, an acquire that finds no working target does not fail fast. It tries again,
+     * including the targets that are down or whose circuit breakers are open. The breakers then
+     * only steer calls toward healthy targets. Set it before the first acquire. */
     bool never_refuses;
     uint32_t open_count, waiting_count;
     struct skein_scope keeper_scope;
@@ -95,7 +95,7 @@ uint32_t pool_idle_count(const struct skein_pool *pool);
 /* pool_make_room - close idle connections, longest idle first, until one more may be opened. */
 void pool_make_room(struct skein_pool *pool);
 
-/* pool_keeper - the keeper's fiber. @arg: the pool. */
+/* pool_keeper - the main function of the pool's maintenance fiber. @arg is the pool. */
 void pool_keeper(void *arg);
 
 /* pool_was_idle - whether an acquired connection came from the idle list. If so, its peer may have

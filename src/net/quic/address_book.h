@@ -5,9 +5,10 @@
 #include "net/quic/internal.h"
 
 /*
- * The addresses at which an endpoint with relays has last found its peers, so that it needs a relay
- * only for the first contact. The addresses are hints, since a handshake proves the key. Only a key
- * that this endpoint has dialed gets an entry, so strangers cannot displace any.
+ * The address book caches the addresses at which an endpoint has last found its peers, so that the
+ * endpoint needs a relay only for the first contact. A wrong address is harmless, because the
+ * handshake verifies the peer's key. Only a key that this endpoint has dialed gets an entry, so
+ * unknown peers cannot evict entries.
  */
 
 /* The kinds of addresses, in the order in which a dial tries them. */
@@ -16,7 +17,7 @@ enum quic_address_kind {
     /* The last direct path of an incoming connection. It may lead to a tool that uses the peer's
      * key, rather than to the peer. */
     QUIC_ADDRESS_ACCEPTED,
-    QUIC_ADDRESS_INSIDE_V4, /* these two are the local addresses that the peer reports */
+    QUIC_ADDRESS_INSIDE_V4, /* the peer's local addresses, as the peer reports them */
     QUIC_ADDRESS_INSIDE_V6,
     QUIC_ADDRESS_OBSERVED, /* where a relay sees the peer */
     QUIC_ADDRESS_KIND_COUNT
@@ -35,7 +36,7 @@ bool quic_addr_is_usable(const struct skein_quic *quic, const struct skein_addr 
 void quic_book_touch(struct skein_quic *quic, const struct skein_public_key *key);
 void quic_book_note(struct skein_quic *quic, const struct skein_public_key *key,
                     enum quic_address_kind kind, const struct skein_addr *addr);
-/* Notes the path of an established connection, if it is direct. */
+/* Records the remote address of an established connection, unless the connection is relayed. */
 void quic_book_note_path(const struct skein_quic_conn *conn);
 /* Returns the remembered address of this kind for @key. Its port is 0 if there is none. */
 struct skein_addr quic_book_get(const struct skein_quic *quic, const struct skein_public_key *key,

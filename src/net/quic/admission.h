@@ -8,9 +8,9 @@
  * reports every refused connection to its users. */
 
 /*
- * quic_budget_for_all - enlarge the memory budget so that connection_count_max connections each fit
- * with the smallest window. Only that count limit can then refuse a connection. Larger windows
- * still come out of budget_bytes alone.
+ * quic_budget_for_all - enlarge the memory budget so that connection_count_max connections fit,
+ * each with the smallest flow control window. A connection is then never refused for lack of
+ * budget. The extra memory is not used for larger windows, which must still fit in budget_bytes.
  */
 void quic_budget_for_all(struct skein_quic *quic);
 

@@ -77,7 +77,8 @@ quic_budget_return(struct skein_quic_conn *conn, size_t count)
     conn->unreturned_bytes += count;
     if (!conn->ng || conn->unreturned_bytes <= QUIC_CREDIT_BYTES_FIRST / 2)
         return;
-    /* Credit is returned in large steps, unless the peer is running short of it. */
+    /* Grant the peer new flow control credit only in steps of an eighth of the window, unless the
+     * peer has already used more than half of the window. */
     bool runs_short = conn->unread_bytes + conn->unreturned_bytes > conn->window_bytes / 2;
     if (!runs_short && conn->unreturned_bytes < conn->window_bytes / 8)
         return;
@@ -107,9 +108,10 @@ quic_budget_datagram_bytes(const struct skein_quic_conn *conn)
 }
 
 /*
- * ngtcp2 allocates for reordered data and for every control frame that it owes the peer, so a peer
- * could make it allocate without bound. The limit is checked between packets rather than in the
- * allocator, which keeps peers away from the library's rarely used paths for failed allocations.
+ * Returns whether ngtcp2 holds too much memory for this connection. ngtcp2 allocates for reordered
+ * data and for every control frame that it has yet to send, so a peer could make it allocate
+ * without bound. The limit is checked between packets rather than in the allocator, so that a peer
+ * cannot trigger ngtcp2's rarely used code for failed allocations.
  */
 bool
 quic_budget_is_exceeded(const struct skein_quic_conn *conn)

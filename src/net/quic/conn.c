@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The life of a connection, and the many ways in which it ends. */
+/* Creates and frees QUIC connections, and handles each way in which a connection can end. */
 #include "base/usage.h"
 #include "net/addr.h"
 #include "net/quic/internal.h"
@@ -187,7 +187,8 @@ explain_peer_close(struct skein_quic_conn *conn)
     return -SKEIN_EPROTO;
 }
 
-/* ngtcp2 passes on only the alert that GnuTLS chose, so the error is inferred from that. */
+/* Records why the handshake failed on this side. ngtcp2 reports only the TLS alert that GnuTLS
+ * chose, so GnuTLS's error code is inferred from that alert. */
 static int
 explain_own_alert(struct skein_quic_conn *conn, uint8_t alert)
 {
@@ -218,7 +219,8 @@ fail_and_tell_peer(struct skein_quic_conn *conn, int library_error)
     } else {
         ngtcp2_ccerr_set_liberr(&reason, library_error, NULL, 0);
         quic_conn_explain(conn, SKEIN_TLS_PROTOCOL, ngtcp2_strerror(library_error));
-        /* Our stream callbacks fail only for lack of memory. */
+        /* A failed callback on an established connection counts as a lack of memory, because our
+         * stream callbacks fail for no other reason. */
         bool no_memory = library_error == NGTCP2_ERR_NOMEM ||
                          (library_error == NGTCP2_ERR_CALLBACK_FAILURE && conn->established);
         error = no_memory ? -SKEIN_ENOMEM : -SKEIN_EPROTO;

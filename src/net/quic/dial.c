@@ -17,7 +17,7 @@ struct race {
     struct skein_quic_conn *conns[ROUTE_COUNT_MAX];
     struct skein_addr remotes[ROUTE_COUNT_MAX]; /* zero for the route through the relays */
     size_t started_count, route_count;
-    size_t given_count; /* the routes after these are from the address book */
+    size_t given_count; /* the number of routes that do not come from the address book */
     struct skein_waitq changed;
 };
 
@@ -32,8 +32,8 @@ explain(struct skein_tls_error *error, enum skein_tls_failure failure, int rc, c
 static bool
 may_relay(const struct skein_quic *quic, const struct quic_dial *dial)
 {
-    /* A connection to a relay must not itself be relayed. Only such a connection sets
-     * packet_bytes_min. */
+    /* A nonzero packet_bytes_min identifies a connection to a relay, which must not itself go
+     * through a relay. */
     return quic->relay_count > 0 && dial->peer->key && !dial->packet_bytes_min;
 }
 
@@ -47,8 +47,9 @@ add_remembered(struct race *race, const struct skein_addr *addr)
         race->remotes[race->route_count++] = *addr;
 }
 
-/* Remembered addresses come last, because they may be stale while a relay knows the peer's current
- * address. */
+/* Lists the routes to try, in order: the given addresses, then the relays or the TCP tunnel, and
+ * then the addresses from the address book. Those come last because they may be stale, whereas a
+ * relay knows the peer's current address. */
 static void
 list_routes(struct race *race)
 {
@@ -98,7 +99,8 @@ start_next(struct race *race, struct skein_tls_error *out_error)
         quic_conn_schedule(conn);
 }
 
-/* **Returns** the index of the winner, or an error once every attempt has failed. */
+/* Runs the staggered handshakes. **Returns** the index of the first connection to be established,
+ * or an error. */
 static int
 run(struct race *race, struct skein_tls_error *errors, uint64_t deadline_ns)
 {
@@ -131,8 +133,9 @@ run(struct race *race, struct skein_tls_error *errors, uint64_t deadline_ns)
     }
 }
 
-/* An explicit refusal is reported in preference to a timeout, because it says more. A refusal at a
- * remembered address is ignored, because that address may be another node's by now. */
+/* Chooses the error to report for a failed dial. An explicit refusal is preferred to a timeout,
+ * because it is more informative. A refusal at an address from the address book is ignored, because
+ * that address may belong to another node by now. */
 static int
 explain_race(const struct race *race, const struct skein_tls_error *errors, int rc,
              struct skein_tls_error *out_error)

@@ -150,8 +150,9 @@ is_same_host(const struct quic_route *a, const struct quic_route *b)
     return memcmp(a->remote.ip, b->remote.ip, sizeof(a->remote.ip)) == 0;
 }
 
-/* Drops a handshake of the newcomer's own host if there is one, so that a flooding host displaces
- * only itself. Otherwise it prefers a handshake whose address may be forged. */
+/* Drops one unfinished handshake to make space for a new handshake from @newcomer. It prefers a
+ * handshake from the same host, so that a flooding host displaces only itself. Its second choice is
+ * a handshake whose source address is unverified, and so may be forged. */
 static void
 drop_one_handshake(struct skein_quic *quic, const struct quic_route *newcomer)
 {
@@ -209,8 +210,8 @@ start_handshake(struct skein_quic *quic, const struct quic_packet *packet)
         quic_conn_receive(conn, route, packet->data, packet->bytes);
 }
 
-/* A handshake takes as long as hundreds of other packets, so this fiber yields after starting each
- * one. */
+/* The fiber that starts incoming handshakes. It yields after each handshake, because starting one
+ * takes as much CPU time as processing hundreds of ordinary packets. */
 int
 quic_greeter_main(void *arg)
 {

@@ -31,7 +31,8 @@ on_crypto_data(ngtcp2_conn *ng, ngtcp2_encryption_level level, uint64_t offset, 
                size_t count, void *arg)
 {
     struct skein_quic_conn *conn = arg;
-    /* Only session tickets may follow the handshake, and they are not used. */
+    /* Ignore TLS data that arrives after the handshake. It can only be a session ticket, and Skein
+     * does not use those. */
     if (ngtcp2_conn_get_handshake_completed(ng))
         return 0;
     conn->handshake_bytes += count;
@@ -252,7 +253,9 @@ prepare(struct skein_quic_conn *conn, uint32_t packet_bytes_min, struct setup *s
     /* Disable ngtcp2's handshake timeout. Skein has its own, which also covers the wait for
      * admission. */
     settings->handshake_timeout = UINT64_MAX;
-    settings->ack_thresh = 1; /* every packet carries the pending ACKs; receive.c delays them */
+    /* Attach pending ACKs to every outgoing packet. receive.c, rather than ngtcp2, decides how long
+     * an ACK is delayed. */
+    settings->ack_thresh = 1;
     /* Do not set no_pmtud, even for a fixed packet size. With that setting, a peer that migrates
      * and returns trips an assertion in ngtcp2 0.12.1. */
     settings->no_tx_udp_payload_size_shaping = conn->fixed_packet_bytes != 0;

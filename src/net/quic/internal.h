@@ -52,8 +52,8 @@
 struct quic_route {
     struct skein_addr local, remote; /* zero if relayed */
     bool relayed;
-    uint8_t relay;               /* the relay's number, counted from 1; 0 sends through all */
-    struct skein_public_key key; /* the other end, if relayed */
+    uint8_t relay;               /* the relay's index plus 1; 0 means all relays */
+    struct skein_public_key key; /* the peer's key, if relayed */
 };
 
 /* A packet or an application datagram in a queue. */
@@ -90,8 +90,10 @@ struct skein_quic {
     unsigned ref_count;
     struct skein_quic_options options;
     struct skein_quic_stats stats;
-    uint8_t secret[DIGEST_BYTES]; /* for reset tokens; may outlive a restart */
-    /* This secret is new at each start, because retry tokens hold monotonic time. */
+    /* The secret for stateless reset tokens. It may stay the same across restarts. */
+    uint8_t secret[DIGEST_BYTES];
+    /* The secret for Retry tokens. It is new at each start, because the tokens hold timestamps of
+     * the monotonic clock, which may not be comparable across restarts. */
     uint8_t retry_secret[DIGEST_BYTES];
     /* The time passed to ngtcp2, which must never go back. Refresh it before calling ngtcp2. */
     uint64_t now_ns;
@@ -129,7 +131,8 @@ struct skein_quic {
     size_t relay_count;
     struct skein_waitq relay_tried;
     uint64_t silence_ns; /* set by quic_relay_set_silence, or 0 */
-    /* Set by quic_relay_set_keep_alive; 0 if that interval is at most a second. */
+    /* The keep-alive interval from quic_relay_set_keep_alive. It is 0 unless that interval is
+     * longer than a second. */
     uint64_t quiet_ns;
     uint32_t id_tag; /* set by quic_relay_only_dial, or 0 */
     bool serves_relay;
@@ -147,7 +150,7 @@ struct quic_punch {
     uint64_t next_ns;
     uint64_t heard_ns;
     bool is_suspect;  /* the direct path seems to have failed */
-    uint64_t ping_ns; /* the pause after which the dialer pings; 0: it does not */
+    uint64_t ping_ns; /* the idle time after which a ping is sent; 0 disables pings */
     /* The number and times of the sends since the peer was last heard. */
     unsigned unanswered_count;
     uint64_t first_unanswered_ns, last_unanswered_ns;
@@ -157,7 +160,7 @@ struct quic_punch {
 struct quic_channel {
     struct {
         uint8_t id[QUIC_ID_BYTES], mask[SKEIN_PUBLIC_KEY_BYTES];
-    } secret; /* the relay's answer to the hello */
+    } secret; /* chosen by the relay, and sent to the client when it registers */
     /* Handles a RELAY_PACKET message (relay_wire.h). It runs on the receiver's fiber. */
     void (*on_message)(struct quic_channel *channel, uint8_t *message, size_t count);
 };
@@ -172,7 +175,7 @@ struct skein_quic_conn {
     int error;       /* why it ended */
     bool dialed, established, address_proved;
     bool released;  /* the program has closed its handle */
-    bool finishing; /* ends as soon as everything is acknowledged */
+    bool finishing; /* the connection closes once all its data is acknowledged */
     struct quic_route route;
     uint32_t fixed_packet_bytes; /* 0 if ngtcp2 discovers the size */
     bool exceeded_mtu;           /* a packet was too large for the current route */
@@ -185,13 +188,13 @@ struct skein_quic_conn {
 
     struct skein_list due_link;
     struct skein_timer timer;
-    /* When the connection is ended if it still cannot send; 0 if it is not stuck. */
+    /* If the connection is unable to send, the time at which it will be aborted; otherwise 0. */
     uint64_t stuck_end_ns;
-    uint64_t expiry_ns;   /* ngtcp2's next timer, as of the sender's last visit */
-    uint64_t deadline_ns; /* of the handshake, or of finishing */
+    uint64_t expiry_ns;   /* ngtcp2's next timer, as last read by the sender fiber */
+    uint64_t deadline_ns; /* the deadline of the handshake, or of a graceful close */
     uint64_t idle_timeout_ns, keep_alive_ns;
-    /* The data received since the sender's last visit, whose acknowledgement is delayed
-     * (receive.c). */
+    /* The bytes and packets received since the sender fiber last processed this connection. Their
+     * acknowledgement is being delayed (receive.c). */
     size_t held_bytes, held_count;
     bool delivered;
 
@@ -208,7 +211,8 @@ struct skein_quic_conn {
     struct skein_list starved;  /* streams that wait for the connection's credit */
     struct skein_list incoming; /* streams that were not accepted yet */
     size_t stream_count, stream_count_peak, held_stream_count, urgent_stream_count;
-    uint64_t asked_ns;     /* when the first unanswered message to this relay was sent, or 0 */
+    /* On a connection to a relay, the send time of the oldest unanswered message; otherwise 0. */
+    uint64_t asked_ns;
     uint64_t last_used_ns; /* when a stream was last closed */
     /* Woken when a stream arrives, the stream limit rises or the connection ends. */
     struct skein_waitq changed;
@@ -227,7 +231,8 @@ struct skein_quic_conn {
     char protocol[QUIC_PROTOCOL_BYTES];
     char algorithms[128];
     uint64_t close_code;
-    /* The peer's reason phrase, if it has exactly this length. */
+    /* The reason phrase of the peer's CONNECTION_CLOSE, in which a relay sends the details of a
+     * refusal. A phrase of any other length is not stored. */
     uint8_t close_details[QUIC_RELAY_DETAILS_BYTES];
     struct quic_packet *farewell;
     unsigned farewell_repeat_count;
@@ -239,7 +244,7 @@ struct quic_stream {
     struct skein_stream base;
     struct skein_quic_conn *conn;
     int64_t id;
-    bool held;   /* held by the program or by conn->incoming */
+    bool held;   /* the program has the stream open, or has yet to accept it */
     bool known;  /* ngtcp2 still has the stream */
     bool remote; /* the peer opened it */
     enum skein_quic_priority priority;
@@ -277,7 +282,7 @@ struct quic_packet *quic_queue_first(struct quic_queue *queue);
 struct quic_packet *quic_queue_pop(struct quic_queue *queue);
 void quic_queue_clear(struct quic_queue *queue);
 bool quic_addr_equal(const struct skein_addr *a, const struct skein_addr *b);
-/* Routes are compared by their addresses alone. */
+/* Returns whether two routes have the same addresses. Their keys and relay numbers are ignored. */
 bool quic_route_equal(const struct quic_route *a, const struct quic_route *b);
 void quic_route_to_path(const struct quic_route *route, ngtcp2_path_storage *out_path);
 /* Sets the addresses of @route from @path, and leaves the route's key unchanged. */
@@ -330,7 +335,7 @@ void quic_greet(struct skein_quic *quic, const struct quic_route *route,
 void quic_send_retry(struct skein_quic *quic, const struct quic_route *route, const uint8_t *data,
                      size_t count);
 bool quic_stateless_allowed(struct skein_quic *quic);
-/* Tells the handler of quic_report_rejections, if there is one. */
+/* Reports a rejected connection to the handler that quic_report_rejections has set, if any. */
 void quic_note_rejection(struct skein_quic *quic, const struct quic_route *route, int error,
                          const char *why);
 
@@ -357,8 +362,8 @@ struct quic_dial {
     const struct skein_quic_peer *peer;
     const char *protocol;
     const char *older_protocol;              /* offered second; may be NULL */
-    uint64_t idle_timeout_ns, keep_alive_ns; /* 0 means the endpoint's */
-    uint32_t packet_bytes_min;               /* if set, the size is not discovered */
+    uint64_t idle_timeout_ns, keep_alive_ns; /* 0 selects the endpoint's options */
+    uint32_t packet_bytes_min;               /* if set, path MTU discovery is not used */
     const struct skein_addr *tunnel;         /* tried after the peer's addresses; may be NULL */
 };
 int quic_conn_start_client(struct skein_quic_conn *conn, const struct quic_dial *dial);
@@ -376,7 +381,8 @@ void quic_conn_unref(struct skein_quic_conn *conn);
 void quic_conn_end(struct skein_quic_conn *conn, int error, const ngtcp2_ccerr *reason);
 /* Like quic_conn_end, for an error that ngtcp2 has returned. */
 void quic_conn_fail(struct skein_quic_conn *conn, int library_error);
-/* As skein_quic_conn_abort. @details may be NULL, and become the peer's close_details. */
+/* Like skein_quic_conn_abort, but also sends @details unless it is NULL. The peer finds those bytes
+ * in its connection's close_details. */
 void quic_conn_abort_with(struct skein_quic_conn *conn, uint64_t code, const uint8_t *details);
 void quic_conn_end_farewell(struct skein_quic_conn *conn);
 void quic_conn_finish(struct skein_quic_conn *conn, uint64_t deadline_ns);
@@ -402,7 +408,8 @@ size_t quic_budget_write_room(const struct quic_stream *stream);
 size_t quic_budget_datagram_bytes(const struct skein_quic_conn *conn);
 bool quic_budget_is_exceeded(const struct skein_quic_conn *conn);
 void quic_budget_init_allocator(struct skein_quic_conn *conn);
-/* Frees whatever ngtcp2 has left behind, so that no error path of it can leak. */
+/* Frees any of ngtcp2's allocations that remain, so that a leak in its error handling is
+ * harmless. */
 void quic_budget_deinit_allocator(struct skein_quic_conn *conn);
 
 /* ---- stream.c, stream_events.c ---- */
@@ -427,7 +434,8 @@ int quic_on_datagram(ngtcp2_conn *ng, uint32_t flags, const uint8_t *data, size_
 #define QUIC_CHANNEL_HEADER_BYTES (1 + QUIC_ID_BYTES + SKEIN_PUBLIC_KEY_BYTES)
 void quic_channel_open(struct skein_quic_conn *conn, struct quic_channel *channel);
 void quic_channel_put_header(const struct quic_channel *channel, const uint8_t *key, uint8_t *out);
-/* Queues a packet of @key for the client at @conn. Returns 0, or -SKEIN_EAGAIN. */
+/* Queues a packet from the sender @key for forwarding to the relay's client at @conn. Returns 0, or
+ * -SKEIN_EAGAIN. */
 int quic_channel_forward(struct skein_quic_conn *conn, const uint8_t *key, const uint8_t *data,
                          size_t count);
 /* Handles a datagram that begins with a zero byte. Returns false if it belongs to no channel. */
@@ -438,7 +446,8 @@ bool quic_channel_receive(struct skein_quic *quic, const struct quic_route *rout
 /* Returns the relay connection whose channel carries the packets for @route, or NULL if they must
  * be sent with quic_relay_send. */
 struct skein_quic_conn *quic_relay_carrier(struct skein_quic *quic, const struct quic_route *route);
-/* Sends to the key of @route, through its relay if the endpoint is registered there. */
+/* Sends a message to the peer whose key is in @route. It uses the relay that @route names if the
+ * endpoint is registered there, and otherwise all relays. */
 void quic_relay_send(struct skein_quic *quic, const struct quic_route *route, enum relay_kind kind,
                      const void *body, size_t count);
 /* Handles a message from relay @index, of at least RELAY_HEADER_BYTES. The caller has refreshed
@@ -453,16 +462,17 @@ void quic_relay_remove_own(struct skein_quic *quic, size_t index);
 void quic_relay_stop(struct skein_quic *quic);
 
 /* ---- relay_server.c ---- */
-/* Forwards a message of the relay's own endpoint. */
+/* Forwards a message that was sent by the endpoint on which @relay itself runs. */
 void quic_relay_forward_own(struct skein_quic_relay *relay, enum relay_kind kind,
                             const struct skein_public_key *to, const void *body, size_t count);
 
 /* ---- punch.c ---- */
-/* Starts watching the path of a connection that has a `punch`. Returns its keep-alive interval, at
- * most @keep_alive_ns. */
+/* Starts monitoring the path of an outgoing connection that can use relays (conn->punch is set).
+ * Returns the keep-alive interval to use, which is at most @keep_alive_ns. */
 uint64_t quic_punch_watch(struct skein_quic_conn *conn, uint64_t keep_alive_ns);
-/* Maintains the path of a connection that has a `punch`, each time the sender processes that
- * connection. Returns when to call it again. */
+/* Checks whether a connection that can use relays (conn->punch is set) should look for another
+ * path. The sender fiber calls it whenever it processes the connection. Returns when to call it
+ * again. */
 uint64_t quic_punch_tend(struct skein_quic_conn *conn, bool has_sent);
 /* Makes every relayed connection look for a direct path again soon. */
 void quic_punch_again(struct skein_quic *quic);

@@ -55,8 +55,9 @@ silence_ns(const struct skein_quic_conn *conn)
     return MAX(conn->quic->silence_ns, MIN(needed_ns, SILENCE_NS_MAX));
 }
 
-/* Only the dialer can migrate (RFC 9000, section 9). If it merely receives, it needs pings to
- * distinguish a dead path from a quiet peer well before the idle timeout. */
+/* Chooses the dialer's ping interval. Only the dialer can migrate (RFC 9000, section 9), so the
+ * dialer must detect a dead path, and well before the idle timeout. While it has no data to send,
+ * only pings let it distinguish a dead path from a quiet peer. */
 uint64_t
 quic_punch_watch(struct skein_quic_conn *conn, uint64_t keep_alive_ns)
 {
@@ -81,8 +82,9 @@ note_unanswered_send(struct quic_punch *punch, uint64_t limit_ns, uint64_t now_n
            now_ns - punch->first_unanswered_ns >= limit_ns;
 }
 
-/* Sends a RELAY_CALL through every relay if one is due, which also shows each relay a NAT's new
- * mapping. Returns when the next call is due. */
+/* Sends a RELAY_CALL to the peer through every relay, if @interval_ns has passed since the last
+ * call. The call also lets each relay learn this host's new address if its NAT mapping has changed.
+ * Returns when the next call is due. */
 static uint64_t
 call_every(struct skein_quic_conn *conn, uint64_t interval_ns)
 {
@@ -123,8 +125,9 @@ quic_punch_tend(struct skein_quic_conn *conn, bool has_sent)
         at_ns = punch->heard_ns + MAX(limit_ns, 2 * punch->ping_ns);
     if ((has_sent && note_unanswered_send(punch, limit_ns, quic->now_ns)) || quic->now_ns >= at_ns)
         punch->is_suspect = true;
-    /* A silent direct path is left only once the peer answers a call. If no relay reaches the peer
-     * either, the direct path may still come back. */
+    /* If the path seems dead, call the peer through all relays. The connection leaves a direct path
+     * only when the peer answers, because if no relay reaches the peer either, the direct path may
+     * still recover. */
     if (punch->is_suspect) {
         conn->route.relay = 0;
         at_ns = call_every(conn, limit_ns / 4);
@@ -141,9 +144,10 @@ is_with(const struct skein_quic_conn *conn, const struct skein_public_key *key)
     return conn->established && quic_conn_has_peer_key(conn, key);
 }
 
-/* Moves the connection back to @relay, the relay that has answered. The other relays are not used,
- * because a new path starts with a full congestion window, and a copy of that through every relay
- * would stall a slow link for longer than an election timeout. */
+/* Moves the connection from its direct path back to @relay, through which the peer has answered.
+ * Packets go only through that relay. A new path starts by sending a whole congestion window, and
+ * duplicating that burst for every relay would stall a slow link for longer than an election
+ * timeout. */
 static void
 return_to_relay(struct skein_quic_conn *conn, uint8_t relay)
 {
@@ -190,9 +194,9 @@ add_candidate(struct candidates *candidates, const struct skein_addr *addr)
         candidates->list[candidates->count++] = *addr;
 }
 
-/* Tries the next of the addresses that the peer may have. If the peer's NAT maps a different port
- * for each destination, the only address that works is that of a connection that the peer has
- * dialed itself. */
+/* Tries to migrate to the next of the peer's candidate addresses. The first candidate is the remote
+ * address of an existing direct connection with that peer. If the peer's NAT maps a different port
+ * for each destination, only an address from which the peer has dialed us can work. */
 static void
 try_direct_path(struct skein_quic_conn *conn, const struct skein_addr *observed)
 {
@@ -230,9 +234,10 @@ open_for(struct skein_quic *quic, const struct skein_addr *addr)
         quic_send_loose(quic, &(struct quic_route){.local = quic->local, .remote = *addr}, "", 1);
 }
 
-/* Answers only a peer that was admitted, because the answer reveals our addresses. A connection
- * that we have dialed also counts as admission. After our restart, the answer then makes the peer
- * use its dead connection, which gets a stateless reset. */
+/* Answers a RELAY_CALL only if there is an established connection with the caller, because the
+ * answer reveals our addresses. A connection that we have dialed counts too, which helps after our
+ * restart: the answer makes the peer send on its old connection, and the resulting stateless reset
+ * tells the peer that the connection is dead. */
 void
 quic_punch_on_call(struct skein_quic *quic, const struct quic_route *from,
                    const struct skein_addr *observed, const struct skein_addr inside[2])
@@ -297,8 +302,8 @@ quic_paths_to(struct skein_quic *quic, const struct skein_public_key *key, const
         const struct skein_quic_conn *conn = LIST_ENTRY(link, struct skein_quic_conn, link);
         if (!is_with(conn, key) || strcmp(conn->protocol, protocol) != 0)
             continue;
-        /* The last connection in the list wins. It is the newest, and so belongs to the peer's
-         * current process. */
+        /* Report the stream limit of the last matching connection. That connection is the newest,
+         * so it leads to the peer's current process. */
         paths.stream_count_max =
             ngtcp2_conn_get_remote_transport_params(conn->ng)->initial_max_streams_bidi;
         paths.direct_count += !conn->route.relayed;

@@ -88,7 +88,8 @@ quic_conn_receive(struct skein_quic_conn *conn, const struct quic_route *from, c
         quic_conn_end(conn, -SKEIN_ENOMEM, &reason);
         return;
     }
-    /* The dialer keeps the relay that answers first, and the acceptor follows the dialer. */
+    /* Choose the relay for our own packets. The dialing side stays with the first relay that
+     * answers, and the accepting side uses the relay of the latest packet that it has received. */
     if (route.relayed && (!conn->dialed || conn->route.relay == 0))
         conn->route.relay = route.relay;
     bool same_route = quic_route_equal(&route, &conn->route);
@@ -101,7 +102,9 @@ quic_conn_receive(struct skein_quic_conn *conn, const struct quic_route *from, c
     schedule_answer(conn, same_route, count);
 }
 
-/* A stateless reset looks like a packet for an unknown ID, and ends with the token. */
+/* Returns the connection that this packet resets, or NULL if the packet is not a stateless reset. A
+ * reset looks like a packet with an unknown connection ID, and ends with the connection's reset
+ * token. */
 static struct skein_quic_conn *
 find_reset_conn(struct skein_quic *quic, const uint8_t *data, size_t count)
 {
@@ -150,7 +153,8 @@ static void
 receive_message(struct skein_quic *quic, const struct skein_datagram *message)
 {
     struct quic_route route = {.local = quic->local, .remote = message->addr};
-    if (quic_is_tunnel(&route.remote)) { /* the source address is forged */
+    /* Tunnel addresses exist only inside this endpoint, so this source address is forged. */
+    if (quic_is_tunnel(&route.remote)) {
         quic->stats.stray_packet_count++;
         return;
     }

@@ -26,14 +26,14 @@ struct quic_relay_use {
      * are, or an error of skein_dns_lookup. */
     int (*resolve)(const void *place, struct skein_addr out_addrs[SKEIN_QUIC_ADDR_COUNT_MAX]);
     const void *place;
-    /* These may be NULL, and must not suspend. */
+    /* The next two callbacks may be NULL, and must not suspend. */
     void (*credential)(void *owner, const struct skein_public_key *relay, struct wire_writer *out);
     void (*on_refused)(void *owner, const struct skein_public_key *relay, uint8_t reason,
                        const uint8_t details[QUIC_RELAY_DETAILS_BYTES]);
     void *owner;
-    /* Called when another endpoint with this key keeps taking the registration back. Returns
-     * whether to leave the registration to that endpoint permanently. May be NULL, and must not
-     * suspend. */
+    /* Called when another endpoint with the same key (a twin) repeatedly replaces this endpoint's
+     * registration. If it returns true, this endpoint permanently stops registering with the relay.
+     * May be NULL, and must not suspend. */
     bool (*on_twin)(void *owner);
     /* The port to try if UDP does not reach the relay; 0 means the same number as for UDP. */
     uint16_t tcp_port;
@@ -51,19 +51,21 @@ const char *quic_relay_trouble(const struct skein_quic *quic, size_t index);
 bool quic_relay_is_over_tcp(const struct skein_quic *quic, size_t index);
 
 /* Call the following functions before the endpoint's first connection. */
-/* quic_relay_set_silence - leave a path that has been silent for @silence_ns, instead of 2 s. */
+/* quic_relay_set_silence - treat a path as failed after @silence_ns without an answer from the
+ * peer. The default is 2 s. */
 void quic_relay_set_silence(struct skein_quic *quic, uint64_t silence_ns);
 /* quic_relay_set_keep_alive - if @keep_alive_ns is over a second, send keep-alives on an idle path
  * or to a relay only this often. A path that has failed is then noticed when it is next needed. */
 void quic_relay_set_keep_alive(struct skein_quic *quic, uint64_t keep_alive_ns);
-/* quic_relay_only_dial - register beside other endpoints of this key instead of replacing them.
- * Nobody can then dial this endpoint through a relay. */
+/* quic_relay_only_dial - make this endpoint use relays only for outgoing connections. Its
+ * registration then does not replace those of other endpoints with the same key. */
 void quic_relay_only_dial(struct skein_quic *quic);
 /* quic_reset_by_key - derive stateless reset tokens from @key, as the option `reset_key` does, but
  * so that they stay valid when the endpoint's address changes. */
 void quic_reset_by_key(struct skein_quic *quic, const struct skein_key *key);
 
-/* The established connections with one key for one protocol, in both directions. */
+/* A summary of the established connections, incoming and outgoing, with one peer for one
+ * protocol. */
 struct quic_paths {
     uint32_t direct_count, relayed_count;
     uint32_t relay_mask;       /* the relays that could carry the relayed connections */
@@ -87,11 +89,13 @@ void quic_book_import(struct skein_quic *quic, struct wire_reader in);
 /* ---- being a relay ---- */
 
 struct quic_relay_grant {
-    uint64_t bytes_per_second; /* 0 refuses the key */
+    uint64_t bytes_per_second; /* the client's rate limit; 0 refuses the client */
     bool is_guest;             /* only a limited number of guests is admitted */
     uint8_t reason;            /* the reason for a refusal, passed to the client's on_refused */
     bool is_undecided; /* the key is refused only because the judge callback cannot decide yet */
-    uint16_t party; /* Groups related guests. Only a few guests may share a number other than 0. */
+    /* Identifies a group of related guests, of which the relay admits only a few. 0 means no
+     * group. */
+    uint16_t party;
     uint8_t details[QUIC_RELAY_DETAILS_BYTES]; /* sent with `reason` */
 };
 

@@ -1,17 +1,18 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The life of a relay's client: its hello, its registration, and the repeated check that it is
- * still admitted. */
+/* Admits clients to a relay: reads each client's hello, registers the client, and periodically
+ * checks that it is still allowed. */
 #include "net/addr.h"
 #include "net/quic/relay_server.h"
 #include "skein/log.h"
 
 #define BURST_BYTES_MIN 16384
-/* A relay with an admission callback (`judge`) limits its clients, because it takes handshakes from
- * any key, and shares its endpoint with other protocols. */
+/* Limits on the clients that have not registered yet (applicants), and on guests. They apply to a
+ * relay with an admission callback (`judge`), because such a relay accepts handshakes from any key,
+ * and shares its endpoint with other protocols. */
 #define APPLICANT_COUNT_MAX 32
 #define GUEST_COUNT_MAX 64
 #define PARTY_GUEST_COUNT_MAX 2
-#define TAGGED_COUNT_MAX 16 /* connections of one key with a tag other than 0 */
+#define TAGGED_COUNT_MAX 16 /* the most dial-only connections (tag other than 0) for one key */
 #define JUDGE_INTERVAL_NS SECOND_NS
 /* A client is dropped only after this many refusals in a row, so that a removed node's peers have
  * time to tell it of its removal. */
@@ -96,7 +97,8 @@ replace_older(struct relay_account *account, uint32_t tag)
     }
 }
 
-/* Counts the guests of @party, except for a connection that @client would replace. */
+/* Counts the registered guests in the group @party, except for a connection that @client would
+ * replace. */
 static size_t
 count_party(const struct relay_client *client, uint16_t party)
 {
@@ -214,8 +216,8 @@ serve_client(void *arg)
     if (client->account) {
         skein_log(client->tag ? SKEIN_LOG_DEBUG : SKEIN_LOG_INFO, "relay", "client left",
                   "key=%s reason=%s", client->conn->identity.name, skein_error_name(rc));
-        /* The account stays until its rate-limit debt is paid, so that reconnecting does not refill
-         * the burst. */
+        /* Keep the key's rate limiter until it has refilled, so that a client cannot gain a fresh
+         * burst allowance by reconnecting. */
         skein_sleep(client->account->paid_at_ns);
         relay_account_release(client->account);
     }
@@ -265,8 +267,9 @@ add_applicant(struct skein_quic_relay *relay, struct relay_client *client)
 void
 relay_accept_clients(struct skein_quic_relay *relay, const char *protocol)
 {
-    /* A relay with a judge needs a large stack, because the judge checks signatures, and packets
-     * for the relay's own endpoint continue handshakes. */
+    /* With an admission callback (`judge`), each client's fiber needs a large stack. The callback
+     * verifies signatures, and the fiber may also run TLS handshakes when it delivers packets to
+     * the relay's own endpoint. */
     enum skein_stack_class stack = relay->judge ? SKEIN_STACK_LARGE : SKEIN_STACK_SMALL;
     struct skein_quic_conn *conn;
     while (skein_quic_accept(relay->quic, protocol, &conn, SKEIN_NEVER) == 0) {

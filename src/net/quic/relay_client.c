@@ -12,14 +12,15 @@
 #include "skein/log.h"
 
 #define RECONNECT_NS_MIN (100 * MS_NS)
-/* The keep-alive interval, which is also the longest pause between two attempts. It is well within
- * the lifetime of a NAT's mapping. The short interval is for an endpoint that has called
+/* The keep-alive interval toward a relay, which also caps the backoff between attempts to register.
+ * It is well below the lifetime of a NAT mapping. SHORT_INTERVAL_NS replaces it after a call of
  * quic_relay_set_silence. */
 #define INTERVAL_NS (5 * SECOND_NS)
 #define SHORT_INTERVAL_NS SECOND_NS
 #define IDLE_NS_MIN (5 * SECOND_NS)
 #define INSIDE_REFRESH_NS (2 * SECOND_NS)
-/* A client in a tunnel tries UDP again after pauses that double between these two. */
+/* While a client reaches its relay over TCP, it retries UDP with exponential backoff between these
+ * limits. */
 #define UDP_PROBE_NS_MIN (2 * SECOND_NS)
 #define UDP_PROBE_NS_MAX (16 * SECOND_NS)
 #define TUNNEL_LOOK_NS SECOND_NS
@@ -44,9 +45,10 @@ struct quic_relay_client {
     struct skein_addr addrs[SKEIN_QUIC_ADDR_COUNT_MAX]; /* given, or as last resolved */
     size_t addr_count;
     struct skein_quic_conn *conn; /* NULL unless it is registered */
-    struct skein_quic_relay *own; /* in place of `conn`, if the relay runs on this endpoint */
-    /* This host's own addresses; a port of 0 means unknown. The address in the same family as the
-     * relay's comes second, because release 0.7.0 keeps only the last one. */
+    struct skein_quic_relay *own; /* replaces `conn` if the relay runs on this endpoint */
+    /* This host's own IPv4 and IPv6 addresses, which are sent to peers in this order. A port of 0
+     * means unknown. The address in the relay's family comes second, because a peer of release
+     * 0.7.0 keeps only the last address that it receives. */
     struct skein_addr inside[2];
     struct fallback fallback;
     struct quic_channel channel;
@@ -124,8 +126,8 @@ quic_relay_receive(struct skein_quic *quic, size_t index, const uint8_t *message
     if ((!is_packet && body_bytes != RELAY_ADDR_BYTES) || !quic_stateless_allowed(quic))
         return;
     struct skein_addr addr = relay_addr_load(body + is_packet);
-    /* A relay sends no address for its own endpoint, because it does not know its public address.
-     * Use the address at which this client reaches the relay. */
+    /* A port of 0 means that the sender is the relay's own endpoint, which does not know its public
+     * address. Use the address at which this client reaches the relay instead. */
     if (addr.port == 0 && relay->conn)
         addr = relay->conn->route.remote;
     /* Ignore a peer's local address that equals one of ours. It is in another network, and would
@@ -260,8 +262,9 @@ serve(struct quic_relay_client *relay)
     for (;;) {
         if (skein_now_ns() >= look_ns)
             look_ns = tend_fallback(relay);
-        /* Also end the connection when the relay leaves a message unanswered, because with a long
-         * keep-alive interval the idle timeout would come late. */
+        /* With a long keep-alive interval (quiet_ns), the idle timeout would detect a dead relay
+         * too late. So give up the connection once a message has gone unanswered for
+         * IDLE_NS_MIN. */
         uint64_t wake_ns = look_ns, asked_ns = relay->conn->asked_ns;
         if (relay->quic->quiet_ns) {
             if (asked_ns && skein_now_ns() >= asked_ns + IDLE_NS_MIN)
@@ -273,7 +276,8 @@ serve(struct quic_relay_client *relay)
             return;
         if (count < RELAY_HEADER_BYTES)
             continue;
-        /* The host may have moved to another network since the last call. */
+        /* Refresh this host's addresses before answering a RELAY_CALL with them, because the host
+         * may have moved to another network. */
         if (message[0] == RELAY_CALL && skein_now_ns() >= refresh_ns) {
             refresh_ns = skein_deadline_in(INSIDE_REFRESH_NS);
             find_inside_addrs(relay);
@@ -327,7 +331,7 @@ say_hello(struct quic_relay_client *relay, struct skein_quic_conn *conn,
     return -SKEIN_EIDENTITY;
 }
 
-/* *@out_conn may be set after a failure too. */
+/* Connects to the relay and registers. The caller must close *@out_conn even after a failure. */
 static int
 dial_relay(struct quic_relay_client *relay, uint64_t interval_ns, struct skein_quic_conn **out_conn,
            struct skein_tls_error *out_error)
@@ -338,7 +342,8 @@ dial_relay(struct quic_relay_client *relay, uint64_t interval_ns, struct skein_q
                              .idle_timeout_ns = MAX(3 * interval_ns, IDLE_NS_MIN),
                              .keep_alive_ns = interval_ns,
                              .packet_bytes_min = QUIC_PACKET_BYTES_RELAY};
-    /* skein_quic_use_relay has neither a tag nor a credential, so it needs no hello. */
+    /* Only relays from quic_relay_add have `resolve`, and only they are offered the protocol with a
+     * hello. A relay from skein_quic_use_relay has no tag or credential to send in a hello. */
     if (relay->use.resolve) {
         int count = relay->use.resolve(relay->use.place, relay->addrs);
         if (count < 0) {
@@ -377,11 +382,12 @@ log_attempt(const struct quic_relay_client *relay, int rc, bool is_over_tcp,
 }
 
 /*
- * Returns whether to give up the registration to another endpoint with the same key. Two such
- * endpoints replace each other in turns, and the endpoint that started later reaches the limit
- * first. After a restart of the relay either may come first, so an endpoint that has had a lasting
- * registration gets one more turn. Replacements in protocol version 1 do not count, because there a
- * tool replaces a node too.
+ * Returns whether to give up the registration to another endpoint with the same key (a twin). Twins
+ * keep replacing each other's registration, and the twin that started later reaches
+ * REPLACED_COUNT_MAX first and gives up. After a restart of the relay either twin may reconnect
+ * first, so the limit is one higher for an endpoint that has once stayed registered for long.
+ * Replacements in protocol version 1 do not count, because in that version a tool with the node's
+ * key also replaces the node.
  */
 static bool
 yields_to_twin(struct quic_relay_client *relay, const struct skein_quic_conn *conn, bool lasted)
@@ -430,7 +436,7 @@ stay_registered(void *arg)
 
 /* ---- the list ---- */
 
-/* **Returns** the index of a copy of @given, or an error. */
+/* Adds a copy of @given to the endpoint's relays. **Returns** its index, or an error. */
 static int
 add(struct skein_quic *quic, const struct quic_relay_client *given)
 {

@@ -94,8 +94,9 @@ charge(struct relay_account *account, size_t count)
 
 /* ---- forwarding ---- */
 
-/* Returns whether every endpoint of the key gets the message. That holds for the replies to a
- * RELAY_CALL, because they name no connection. */
+/* Returns whether the message goes to every endpoint that is registered with the destination key.
+ * The replies to a RELAY_CALL do, because they carry no connection ID that would select one
+ * endpoint. */
 static bool
 is_for_all(enum relay_kind kind, size_t body_bytes)
 {
@@ -127,7 +128,8 @@ send_to_client(struct relay_client *to, const uint8_t *header, const uint8_t *bo
     stats->forwarded_bytes += RELAY_HEADER_BYTES + count;
 }
 
-/* **Returns** whether the message is for the relay's own endpoint, which is left to the caller. */
+/* Forwards a message to the clients that have the key @to. **Returns** true if the message is for
+ * the relay's own endpoint, in which case the caller must deliver it. */
 static bool
 send_to_key(struct skein_quic_relay *relay, const struct skein_public_key *to,
             const uint8_t *header, const uint8_t *body, size_t count)
@@ -163,7 +165,8 @@ quic_relay_forward_own(struct skein_quic_relay *relay, enum relay_kind kind,
     static const uint8_t no_addr[RELAY_ADDR_BYTES];
     uint8_t header[RELAY_HEADER_BYTES] = {(uint8_t)kind};
     memcpy(header + 1, relay->own_key.bytes, SKEIN_PUBLIC_KEY_BYTES);
-    /* A message to the endpoint itself is dropped, because the caller may be inside ngtcp2. */
+    /* Ignore the result of send_to_key, and so drop a message that this endpoint addresses to
+     * itself. Delivering it could re-enter ngtcp2, which the caller may be running. */
     if (kind == RELAY_PACKET)
         (void)send_to_key(relay, to, header, body, count);
     else
@@ -190,7 +193,8 @@ forward(struct relay_client *from, uint8_t *message, size_t count)
     memcpy(to.bytes, message + 1, sizeof(to.bytes));
     memcpy(message + 1, from->key.bytes, sizeof(from->key.bytes));
     if (message[0] != RELAY_PACKET) {
-        /* For a client in a tunnel, this address is from the discard prefix and is unreachable. */
+        /* Append the sender's address for hole punching. If the sender is connected over TCP, this
+         * is its tunnel's placeholder address, which no peer can reach. */
         relay_addr_store(message + count, &from->conn->route.remote);
         count += RELAY_ADDR_BYTES;
     }
@@ -321,7 +325,8 @@ accept_tcp(void *arg)
     struct skein_quic_relay *relay = arg;
     int handle;
     while ((handle = skein_acceptor_accept(&relay->acceptor, NULL, SKEIN_NEVER)) >= 0) {
-        skein_acceptor_release(&relay->acceptor); /* the tunnels keep their own limit */
+        /* Free the acceptor's slot at once, because tunnel.c limits these connections itself. */
+        skein_acceptor_release(&relay->acceptor);
         quic_tunnel_adopt(relay->quic, handle, true);
         skein_yield();
     }

@@ -9,7 +9,7 @@
 
 #define RELAY_BUCKET_COUNT 1024
 
-/* One key. All its connections share one rate limit. */
+/* The relay's record for one public key. All connections with that key share one rate limit. */
 struct relay_account {
     struct skein_list link;
     struct skein_public_key key;
@@ -17,7 +17,9 @@ struct relay_account {
     unsigned ref_count;
     double ns_per_byte;
     uint64_t burst_ns;
-    uint64_t paid_at_ns; /* GCRA: when the key will have paid for everything that it has sent */
+    /* The rate limiter's state (GCRA): the time at which the key's burst allowance will be full
+     * again. */
+    uint64_t paid_at_ns;
 };
 
 struct relay_client {

@@ -42,9 +42,10 @@ enum relay_kind {
     RELAY_ANSWER, /* "it is open" */
 };
 
-/* The size of a message that holds a zero byte and the sender's local address. The message is too
- * short for a QUIC packet, and travels as the body of a RELAY_PACKET so that a relay of any version
- * forwards it. A sender with both address families sends two. */
+/* The size of the message in which a client tells a peer its local address: a zero byte and then
+ * the address. It travels as the body of a RELAY_PACKET, so that a relay of any version forwards
+ * it. The receiver recognizes it by this size, which is too small for a QUIC packet. A client with
+ * both IPv4 and IPv6 sends two such messages. */
 #define RELAY_INSIDE_BYTES (1 + RELAY_ADDR_BYTES)
 
 static inline void

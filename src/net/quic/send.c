@@ -22,7 +22,8 @@ struct batch {
     struct skein_quic *quic;
     size_t bytes;
     int count;
-    /* The last message can take further segments of this size for this route; 0 if it cannot. */
+    /* The size of the GSO segments that can still be appended to the last message, whose
+     * destination is `route`. It is 0 if nothing can be appended. */
     size_t segment_bytes;
     struct quic_route route;
     struct skein_datagram messages[BATCH_COUNT];
@@ -53,7 +54,7 @@ batch_extend(struct batch *batch, const struct quic_route *route, size_t bytes)
     return true;
 }
 
-/* Adds the packet that was written at the end of the data. */
+/* Adds a packet to the batch. The caller has already written it at batch->data + batch->bytes. */
 static void
 batch_add(struct batch *batch, const struct quic_route *route, size_t bytes, bool alone)
 {
@@ -200,7 +201,8 @@ static ngtcp2_ssize
 write_packets(struct batch *batch, struct skein_quic_conn *conn)
 {
     size_t path_bytes = quic_conn_packet_bytes(conn), total = 0;
-    /* ngtcp2 keeps to the path's size by itself, and needs the extra room for its probes. */
+    /* If ngtcp2 may probe for a larger MTU, give it a buffer that fits the probes. It still limits
+     * ordinary packets to the path's known size. */
     bool probes = conn->established && !conn->fixed_packet_bytes && !conn->route.relayed &&
                   !conn->exceeded_mtu;
     size_t room = probes ? QUIC_PACKET_BYTES_DISCOVERED : path_bytes;
@@ -238,7 +240,8 @@ arm_timer(struct skein_quic_conn *conn, bool has_sent)
 {
     uint64_t at_ns = conn->punch ? quic_punch_tend(conn, has_sent) : SKEIN_NEVER;
     uint64_t expiry_ns = conn->expiry_ns = ngtcp2_conn_get_expiry(conn->ng);
-    /* After every packet ngtcp2 asks for a pacing timer, which is useless with nothing to send. */
+    /* Postpone ngtcp2's timer if there is nothing to send. ngtcp2 asks for a pacing timer after
+     * every packet, and that timer would only cause a useless wake-up. */
     if (conn->established && !quic_conn_has_sendable(conn))
         expiry_ns = MAX(expiry_ns, conn->quic->now_ns + QUIC_ACK_HOLD_NS);
     if (conn->stuck_end_ns)
@@ -246,10 +249,10 @@ arm_timer(struct skein_quic_conn *conn, bool has_sent)
     skein_timer_arm(&conn->timer, MIN(MIN(at_ns, expiry_ns), conn->deadline_ns));
 }
 
-/* Returns whether the connection has been unable to send for too long. It is then ended, and its
- * owner dials again, because the peer's pings would otherwise keep it open forever. The time counts
- * from our first acknowledgement, since by then the peer is known to be running and could have
- * acknowledged our packets too. */
+/* Returns whether the connection has been stuck for too long, able to send only acknowledgements
+ * (see compat_is_stuck). The caller then aborts it so that its owner dials again; the peer's pings
+ * would otherwise keep it open forever. The timeout starts when we first send an acknowledgement,
+ * because that shows that the peer is running and could have acknowledged our packets too. */
 static bool
 stays_stuck(struct skein_quic_conn *conn, bool is_stuck, bool has_sent)
 {
@@ -296,7 +299,8 @@ batch_fill(struct batch *batch)
         memcpy(batch->data + batch->bytes, packet->data, packet->bytes);
         batch_add(batch, &packet->route, packet->bytes, true);
         mem_free(packet);
-        /* Stop, so that stateless answers leave half of the batch to the connections. */
+        /* Fill at most half of the batch with these packets, so that a flood of stateless answers
+         * cannot starve the connections. */
         if (batch->count == BATCH_COUNT / 2)
             break;
     }

@@ -23,8 +23,9 @@ struct member {
     struct member *next;
 };
 
-/* A forwarded packet may outlive both endpoints and the shared object, so it refers to none of
- * them. The receiving thread finds its endpoint in this list. */
+/* The endpoints on this thread that share a port with other shards. A packet from another shard
+ * finds its endpoint here by id. It cannot carry a pointer, because the endpoints and their
+ * skein_quic_shards may be freed while it is in transit. */
 static __thread struct member *members;
 
 struct forward {

@@ -69,7 +69,8 @@ return_credit(struct quic_stream *stream, size_t count)
     struct skein_quic_conn *conn = stream->conn;
     quic_budget_return(conn, count);
     stream->unreturned_bytes += count;
-    /* Return credit in large steps, because ngtcp2 announces no less than half a window. */
+    /* Grant new flow control credit only once over half of the stream's window has been read,
+     * because ngtcp2 does not announce smaller increases. */
     if (stream->unreturned_bytes <= conn->quic->options.stream_window_bytes / 2 || !stream->known)
         return;
     if (ngtcp2_conn_extend_max_stream_offset(conn->ng, stream->id, stream->unreturned_bytes) < 0) {

@@ -22,7 +22,8 @@
 
 struct tunnel {
     struct skein_quic *quic;
-    struct skein_addr addr;          /* the prefix, then u32 slot and u32 serial number */
+    /* The tunnel's placeholder address: the discard prefix, a u32 slot and a u32 serial number. */
+    struct skein_addr addr;
     struct skein_addr peer;          /* the remote address of an accepted tunnel */
     struct skein_dns_addresses dial; /* the addresses to try, for a dialed tunnel */
     int handle;                      /* -1 until it has connected */
@@ -113,7 +114,8 @@ write_main(void *arg)
 
 /* ---- receiving ---- */
 
-/* **Returns** how many bytes were whole frames, or -SKEIN_EPROTO. */
+/* Passes each complete datagram in @data to the endpoint. **Returns** the number of bytes consumed,
+ * or an error. */
 static ssize_t
 deliver(struct tunnel *tunnel, uint8_t *data, size_t count)
 {
@@ -201,8 +203,8 @@ tunnel_free(struct tunnel *tunnel)
 {
     struct skein_quic *quic = tunnel->quic;
     int handle = tunnel->handle;
-    /* End the tunnel's connections with a timeout, so that a dialer reports the outcome of its
-     * attempt over UDP instead. */
+    /* End the connections in this tunnel with -ETIMEDOUT. A dial prefers any other error to a
+     * timeout, so it reports why UDP failed rather than that the tunnel closed. */
     list_for_each_safe (link, &quic->conns) {
         struct skein_quic_conn *conn = LIST_ENTRY(link, struct skein_quic_conn, link);
         if (quic_addr_equal(&conn->route.remote, &tunnel->addr))
@@ -220,7 +222,8 @@ static void
 tunnel_main(void *arg)
 {
     struct tunnel *tunnel = arg;
-    /* The reader continues handshakes, which need a large stack. */
+    /* The reader needs a large stack, because the packets that it delivers may run TLS
+     * handshakes. */
     int rc = skein_spawn(&tunnel->scope, "quic-tunnel-in", read_main, tunnel, SKEIN_STACK_LARGE);
     while ((rc == 0 || rc == -SKEIN_ETIMEDOUT) && skein_now_ns() < tunnel->end_ns)
         rc = skein_wait(&tunnel->changed, tunnel->end_ns);
@@ -277,8 +280,9 @@ quic_tunnel_dial(struct skein_quic *quic, const struct skein_addr *addrs, size_t
     return addr;
 }
 
-/* At the limit, the oldest tunnel without a registered client is closed, so that silent connections
- * keep no client out. A host that floods the relay displaces its own connections first. */
+/* Closes one tunnel if too many tunnels have no registered client, so that idle TCP connections
+ * cannot lock clients out. It picks the oldest such tunnel from @newcomer's host, so that a
+ * flooding host displaces only itself, or else the oldest of all. */
 static void
 limit_strangers(struct skein_quic *quic, const struct skein_addr *newcomer)
 {

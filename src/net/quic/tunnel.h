@@ -15,8 +15,8 @@
  * an ordinary QUIC migration. The address of a tunnel that has ended leads nowhere.
  */
 
-/* No network routes a tunnel's address, so such an address is refused whenever it comes from
- * outside. */
+/* Returns whether @addr is the placeholder address of a tunnel. No network routes such addresses,
+ * so callers reject them in packets and messages from the network. */
 static inline bool
 quic_is_tunnel(const struct skein_addr *addr)
 {
@@ -46,7 +46,8 @@ void quic_tunnel_send(struct skein_quic *quic, const struct skein_addr *addr, co
 void quic_tunnel_hold(struct skein_quic *quic, const struct skein_addr *addr);
 void quic_tunnel_release(struct skein_quic *quic, const struct skein_addr *addr);
 void quic_tunnel_close(struct skein_quic *quic, const struct skein_addr *addr);
-/* The other end of an accepted tunnel, or else @addr itself. */
+/* Returns the real address of the TCP peer if @addr is an accepted tunnel, or @addr itself if it is
+ * not a live tunnel. */
 struct skein_addr quic_tunnel_peer(struct skein_quic *quic, const struct skein_addr *addr);
 
 /* Ends all tunnels of an endpoint that is closing. Suspends. */

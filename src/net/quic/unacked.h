@@ -4,8 +4,12 @@
 
 #include "skein/stream.h"
 
-/* quic_stream_unacked_bytes - **Returns** the bytes that were written to @stream, and that the peer
- * has not acknowledged yet; -EOPNOTSUPP if it is no QUIC stream; the error of its sending side. */
+/*
+ * quic_stream_unacked_bytes - count the bytes written to @stream that the peer has not acknowledged
+ * yet.
+ * **Returns** that count; -EOPNOTSUPP if @stream is not a QUIC stream; the stream's write error if
+ * it has one.
+ */
 int64_t quic_stream_unacked_bytes(struct skein_stream *stream);
 
 #endif

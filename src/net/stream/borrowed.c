@@ -73,7 +73,9 @@ hold_offer(void *arg)
     stream->offered_bytes = (size_t)offer->count;
     while (stream->offered_bytes > 0 && skein_wait(&stream->changed, SKEIN_NEVER) == 0)
         continue;
-    stream->offered_bytes = 0; /* only closing the stream cancels the call */
+    /* Drop any unread bytes. Some remain only if the wait was cancelled because the stream is
+     * closing. */
+    stream->offered_bytes = 0;
     return 0;
 }
 

@@ -4,13 +4,17 @@
 
 #include "skein/stream.h"
 
-/* stream_borrow - make a stream for the current shard out of @inner, which belongs to shard @home
- * and cannot leave it. The result owns @inner, and is @inner itself on that shard. Each read and
- * write costs a call between the shards. Suspends. Any failure is reported by the first read. */
+/* stream_borrow - return a stream through which the current shard can use @inner, a stream that
+ * belongs to shard @home. If @home is the current shard, this returns @inner itself. Otherwise it
+ * returns a wrapper that owns @inner, and each read and write costs a call between the shards.
+ * Suspends. Any failure is reported by the first read. */
 struct skein_stream *stream_borrow(struct skein_stream *inner, unsigned home);
 
-/* stream_call_at_home - run @fn with the stream that @stream has borrowed, on that stream's shard.
- * Any other stream is passed to @fn itself. Suspends. **Returns** as skein_call. */
+/*
+ * stream_call_at_home - if @stream is a wrapper from stream_borrow, call @fn with the wrapped
+ * stream on that stream's own shard. Otherwise call @fn with @stream directly. Suspends.
+ * **Returns** as skein_call.
+ */
 int64_t stream_call_at_home(struct skein_stream *stream, int64_t (*fn)(void *stream));
 
 #endif

@@ -10,15 +10,16 @@ struct socket_stream {
     int handle;
 };
 
-/* socket_stream_borrow - a stream in the caller's memory over a handle that the caller keeps. It
- * must not be closed. */
+/* socket_stream_borrow - initialize @stream as a stream over the socket @handle. The caller still
+ * owns both @stream's memory and @handle, and must not call skein_stream_close on the stream. */
 void socket_stream_borrow(struct socket_stream *stream, int handle);
 
-/* socket_stream_take - take the handle out of a stream of skein_stream_from_socket, which can then
- * only be closed. */
+/* socket_stream_take - detach and return the socket of a stream that skein_stream_from_socket
+ * created. Afterwards the stream may only be closed, which leaves the socket open. */
 int socket_stream_take(struct skein_stream *stream);
 
-/* socket_stream_plain_handle - the handle of a stream that is nothing but a socket, or else -1. */
+/* socket_stream_plain_handle - return the stream's socket, or -1 if the stream is not a plain
+ * socket stream (for example, if it uses TLS). */
 int socket_stream_plain_handle(struct skein_stream *stream);
 
 #endif

@@ -139,7 +139,8 @@ check_chain(struct tls_session *session, gnutls_x509_crt_t *chain, unsigned coun
     return status ? explain_status(session, status, subject) : 0;
 }
 
-/* Appends all of @text to the name, or nothing. */
+/* Appends @separator and @text to the identity's name. If @text is empty, does not fit or has a
+ * control character, this appends nothing and returns false. */
 static bool
 append_name(struct skein_identity *identity, const char *separator, const uint8_t *text,
             size_t bytes)
@@ -154,8 +155,8 @@ append_name(struct skein_identity *identity, const char *separator, const uint8_
     return fits;
 }
 
-/* Appends the first common name of @subject, which has the form of RFC 4514, where a backslash
- * escapes a separator. */
+/* Appends the first common name (CN) in @subject to the identity's name. @subject is a
+ * distinguished name in the format of RFC 4514, in which a backslash escapes a separator. */
 static void
 append_common_name(struct skein_identity *identity, gnutls_datum_t subject)
 {

@@ -56,8 +56,8 @@ matches(const struct replica_peer *peer, uint32_t number, const struct skein_pub
 
 /*
  * Returns the member or data node that has @key, or that has @number if @key is NULL. The result is
- * valid until the caller suspends. The partition map lags behind membership changes, so a member
- * looks up only data nodes in the map.
+ * valid until the caller suspends. If this node has the member list (the roster), it uses the
+ * partition map only for data nodes, because the map lags behind membership changes.
  */
 static const struct replica_peer *
 find_node(const struct skein_node *node, uint32_t number, const struct skein_public_key *key)

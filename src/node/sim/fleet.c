@@ -46,7 +46,8 @@ bool
 fleet_begin_node(struct fleet *fleet, uint32_t number)
 {
     struct fleet_node *self = &fleet->nodes[number];
-    /* A crashed node's runtime may have had the same memory address, so clear stale pointers. */
+    /* Clear any node's stale pointer to this runtime's address. A crashed node's runtime may have
+     * had the same address, and fleet_current identifies nodes by that address. */
     for (uint32_t i = 1; i <= fleet->node_count; i++)
         if (fleet->nodes[i].runtime == skein_runtime_self())
             fleet->nodes[i].runtime = NULL;
@@ -136,9 +137,9 @@ follow_orders(void *arg)
 }
 
 /*
- * Stops the node. Only an injected pause or a slow disk may make a shutdown step time out; any
- * other timeout is recorded as a hang. A real process exits at once after such a timeout, and
- * mem_exhausted ends a simulated process in the same way.
+ * Stops the node. If the shutdown times out, this records a hang, unless an injected pause or a
+ * slow disk explains the delay. A real process exits at once after such a timeout, so mem_exhausted
+ * is then used to end the simulated process.
  */
 static void
 stop(struct agent *agent)
@@ -185,7 +186,8 @@ fleet_run_node(struct fleet *fleet, uint32_t number, const struct skein_node_opt
     snprintf(out_why, 512, "%s", rc == -SKEIN_EINVALID || rc == -ENOTSUP ? why : "");
     if (rc == 0)
         rc = serve(&agent, why);
-    /* A node is cancelled when the test stops it. */
+    /* Report a node that keeps failing after the faults have ended. A cancellation is not a
+     * failure, because that is how the test stops a node. */
     if (rc < 0 && rc != -SKEIN_ECANCELED && fleet->is_calm &&
         ++agent.self->failure_count >= FAILURE_COUNT_MAX)
         snprintf(out_why, 512, "node %u cannot run the %s version: %.400s", number,
