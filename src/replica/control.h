@@ -11,9 +11,9 @@
  * on the replica's shard, and the functions that take a deadline suspend.
  *
  * A control command is a command in session 0, which no client can open. Its sequence number holds
- * its enum control_kind. Below log edition 4 every build rejects it alike, and from that edition on
- * every member executes it. Unlike a write in a real session, it is resent only when it is known
- * never to be applied.
+ * its enum control_kind. All replicas treat it alike: every build rejects it below log edition 4,
+ * and executes it from that edition on. No session filters out duplicates, so it is resent only if
+ * the earlier attempt is known never to be applied.
  */
 
 enum control_kind {

@@ -8,9 +8,9 @@
  * The pure state machine that takes one request to its leader (docs/design/0095-writes.md). Its
  * owner, which is the link or the partitions' mesh of connections, reports events and carries out
  * the action that each step returns. Each message that carries the request is an *attempt*, with an
- * id of its own.
+ * id of its own. An *inquiry* asks the Raft group whether an attempt was applied.
  *
- * 1. A plain write is sent again only if its last attempt is known to have no effect.
+ * 1. A write outside a session is sent again only if its last attempt is known to have no effect.
  * 2. A refusal counts only for its own attempt.
  * 3. A result ends the request, even if it belongs to an earlier attempt.
  * 4. A write fails with a definite error only if none of its attempts can be applied.
@@ -24,7 +24,7 @@ enum delivery_kind {
 
 /* How the outcome of an attempt can be found out without its reply. */
 enum delivery_form {
-    DELIVERY_INERT,    /* no need, as the attempt cannot change any data */
+    DELIVERY_INERT,    /* the outcome is irrelevant, as the attempt changes no data */
     DELIVERY_BLIND,    /* the outcome cannot be looked up */
     DELIVERY_NUMBERED, /* this process can send an inquiry */
     DELIVERY_DETOURED  /* only the process that originated the request can send an inquiry */
@@ -33,7 +33,8 @@ enum delivery_form {
 enum delivery_state {
     DELIVERY_IDLE,
     DELIVERY_AWAITING,
-    DELIVERY_INQUIRING, /* here and in the next state, the attempt's reply still counts */
+    /* An inquiry is in progress. In this state and the next, a late reply is still accepted. */
+    DELIVERY_INQUIRING,
     DELIVERY_UNDECIDED, /* an inquiry was undecided, or a repetition got -SKEIN_EREPEATED */
     DELIVERY_DONE
 };
@@ -90,8 +91,9 @@ enum delivery_action delivery_step(struct delivery *delivery, struct delivery_ev
 /* delivery_takes_reply - whether a reply with @status to @attempt would count now. */
 bool delivery_takes_reply(const struct delivery *delivery, uint64_t attempt, int status);
 
-/* delivery_is_abandoned - whether a copy of this finished write may still be on its way, so that
- * its origin must raise the serial (replica/order.h). */
+/* delivery_is_abandoned - whether a copy of this finished write may still be in flight. The sender
+ * must then raise the serial number that it puts on its writes, so that the leader refuses the copy
+ * if it arrives after a later write (replica/order.h). */
 bool delivery_is_abandoned(const struct delivery *delivery);
 
 /* delivery_is_repeatable - whether the request may be resent regardless of what happened to its

@@ -5,16 +5,17 @@
 #include "replica/replica.h"
 
 /*
- * Digests of a Raft group's state, and what a verifier may do about a replica whose digest differs
+ * Digests (hashes) of a Raft group's state, and the actions that a verifier can take against a
+ * replica whose digest differs from the others', which is called *odd*
  * (docs/design/0081-digests.md). Everything runs on the replica's shard.
  *
- *   digest_begin on any member -> an entry -> every replica reads its state of that index
- *                                             -> digest_result on each
+ * digest_begin, on any member, puts an entry in the log. Every replica hashes its state as of that
+ * entry's index, and the verifier then collects digest_result from each.
  */
 
-/* The values are sent between nodes. */
+/* These numbers are sent between nodes, so they must not change. */
 enum digest_state {
-    DIGEST_MISSED,  /* there will be no result: a snapshot or a restart came between */
+    DIGEST_MISSED,  /* no result will come, as after a snapshot or a restart */
     DIGEST_WAITING, /* the entry is not applied yet */
     DIGEST_RUNNING,
     DIGEST_DONE,
@@ -26,21 +27,23 @@ enum digest_state {
 
 struct digest_result {
     enum digest_state state;
-    uint64_t hash;    /* with DIGEST_DONE */
-    uint16_t edition; /* the newest that this node's state machine knows */
+    uint64_t hash;    /* valid only in the state DIGEST_DONE */
+    uint16_t edition; /* the newest edition that this node's state machine knows */
     uint32_t range;   /* the number of the last range that has begun */
 };
 
-/* In `edition`: the other bits are the digest_tag of a user's machine. */
+/* If this bit is set in digest_result.edition, the other bits are not an edition, but the
+ * digest_tag of a user's state machine. */
 #define DIGEST_TAGGED 0x8000u
 
-/* The flag of digest_flag_odd lasts this long. */
+/* How long the effect of a call of digest_flag_odd lasts. */
 #define DIGEST_ODD_NS UINT64_C(60000000000)
 
 /* digest_is_offered - whether this node's state machine has digests. */
 bool digest_is_offered(const struct replica *replica);
 
-/* digest_may_block - whether a node may be silent while its machine takes a digest. */
+/* digest_may_block - whether taking a digest may block the thread, so that the node does not answer
+ * its peers meanwhile. */
 bool digest_may_block(const struct replica *replica);
 
 /* digest_begin - have every replica take a digest, reading at most @bytes_per_second unless that is
@@ -49,22 +52,25 @@ bool digest_may_block(const struct replica *replica);
 int digest_begin(struct replica *replica, uint64_t bytes_per_second, uint64_t deadline_ns,
                  uint64_t *out_index) SKEIN_MUST_CHECK;
 
-/* digest_begin_range - the same for about half a second's rows of a table, so that no old version
- * is kept for long. Range 0 sets *@index, and the others continue that digest once every replica's
- * result is DIGEST_PARTIAL. A call for those may be repeated. Before every member knows ranges,
- * range 0 is the whole state. */
+/* digest_begin_range - like digest_begin, but hash only the next range of a table's rows, about
+ * half a second's worth, so that the table need not keep old row versions for long. The call for
+ * @range 0 starts a digest and sets *@index. Request each further range with that *@index, once
+ * every replica reports DIGEST_PARTIAL; those calls may be repeated. Until all members support
+ * ranges, range 0 covers the whole state. */
 int digest_begin_range(struct replica *replica, uint64_t bytes_per_second, uint32_t range,
                        uint64_t deadline_ns, uint64_t *index) SKEIN_MUST_CHECK;
 
-/* digest_result - of the digest at @index. A digest that nobody asks about is given up. */
+/* digest_result - return this replica's progress or result for the digest at log index @index. A
+ * digest in progress is abandoned if this function is not called for 30 seconds. */
 struct digest_result digest_result(struct replica *replica, uint64_t index);
 
-/* digest_flag_odd - keep the replica from leading and from being copied, or end that. */
+/* digest_flag_odd - if @is_odd, keep the replica from leading and from giving its state to peers,
+ * because its digest differs from theirs. Otherwise lift that restriction. */
 void digest_flag_odd(struct replica *replica, bool is_odd);
 
-/* digest_replace - quarantine the state whose digest at @index was odd, and copy that of a member
- * which is not among the @distrusted nodes. It does nothing if the state has been replaced since.
- */
+/* digest_replace - quarantine this replica's state, whose digest at @index differed from the
+ * others', and replace it with a copy from a member that is not in @distrusted. It does nothing if
+ * the state has already been replaced since that digest. */
 void digest_replace(struct replica *replica, uint64_t index, const uint16_t *distrusted,
                     uint32_t distrusted_count);
 

@@ -74,10 +74,10 @@ int divide_open(struct divide **out_divide, struct replica *replica,
                 const struct divide_options *options) SKEIN_MUST_CHECK;
 /* divide_close - free @divide, which may be NULL. Call it before the replica closes. */
 void divide_close(struct divide *divide);
-/* divide_flush - make a table on disk write the changes from before divide_open. Call it until it
- * returns true, and only then log the marker. While the marker's snapshot is open, each unwritten
- * removal would use up a page of the clients' disk space, and the previous split may have left very
- * many removals. */
+/* divide_flush - make a table on disk write out the changes that it buffered before divide_open.
+ * Call it until it returns true, and only then log the marker. The marker opens a snapshot of the
+ * table, and each removal that is written while it is open takes a new disk page. An earlier split
+ * may have left enough buffered removals to use up the space that clients need. */
 bool divide_flush(struct divide *divide);
 /* divide_put_marker - put the marker in the log, at most once. **Returns** as control_submit. */
 int divide_put_marker(struct divide *divide, uint64_t deadline_ns) SKEIN_MUST_CHECK;
@@ -111,8 +111,9 @@ int divide_collect(struct divide *divide, uint32_t generation) SKEIN_MUST_CHECK;
 /* divide_take_entry - take the next log entry for child @part. The result is empty if there is
  * none. **Ownership**: bytes_unref the result. */
 struct bytes divide_take_entry(struct divide *divide, uint32_t part);
-/* divide_has_caught_up - whether more deltas would no longer shorten the time for which requests
- * wait at the split's fence. */
+/* divide_has_caught_up - whether it is time to raise the fence that ends the split. Requests wait
+ * at the fence until the children have the remaining changes, and more deltas beforehand would no
+ * longer shorten that wait. */
 bool divide_has_caught_up(const struct divide *divide);
 
 #endif

@@ -30,8 +30,9 @@ void fatal_retry(struct replica *replica);
  * leave out. The lines name keys, or show the first bytes of a service's commands. */
 void fatal_list_writes(struct replica *replica, struct wire_writer *out);
 
-/* What a recovery has left out of an entry: the state machine's commands from `first` on, and the
- * writes of the transactions that the commands from `first` to `last` commit. */
+/* Describes the part of a fatal entry that a recovery did not apply. The recovery skipped all state
+ * machine commands from position `first` on. It also skipped the writes of each transaction whose
+ * commit is at a position from `first` to `last`. */
 struct left_out {
     uint64_t index, term;
     uint32_t first, last; /* ordinals in the entry */

@@ -23,7 +23,8 @@
 /* To initialize a parser for a new stream, zero it and set limit_bytes. */
 struct link_frame_parser {
     uint32_t limit_bytes;
-    bool trusted; /* the sender is authenticated: allocate once, and never copy to grow */
+    /* The sender is authenticated, so a frame's buffer is allocated at its full size at once. */
+    bool trusted;
     uint8_t header[LINK_FRAME_HEADER_BYTES];
     uint32_t header_count;
     struct bytes_buf *buf;
@@ -82,9 +83,11 @@ void link_claim_encode(struct wire_writer *out, const struct link_claim *claim);
 /* link_claim_decode - read a claim. If it is truncated, this sets the `failed` flag of @in. */
 void link_claim_decode(struct wire_reader *in, struct link_claim *out_claim);
 
-/* The first frame of a dialler. u64 magic | u16 highest version | u32 from | u32 to |
- * u8 name bytes | name | u16 lowest version | from version 5 on: a claim,
- * and what later ones add */
+/*
+ * The hello is the first frame that a dialler sends:
+ *   u64 magic | u16 highest version | u32 from | u32 to | u8 name bytes | name |
+ *   u16 lowest version | a claim (from version 5 on) | any fields of later versions
+ */
 #define LINK_HELLO_BYTES_MAX 128u
 struct link_hello {
     uint32_t from;

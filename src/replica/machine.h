@@ -54,9 +54,9 @@ struct replica_command {
     /* Set when a query runs again after it was abandoned as too slow. The peers then wait for up to
      * the resolver's long_ms. */
     bool is_long;
-    /* Only for apply: no caller waits here, and the reply is kept only in case the original is lost
-     * (replica/outcome.h). It may be left unfinished once it is longer than
-     * OUTCOME_REPLY_BYTES_MAX. */
+    /* Set only for apply, if no caller waits on this node. The reply is then a spare copy, kept in
+     * case the reply to the caller is lost (replica/outcome.h). The state machine may stop writing
+     * it once it exceeds OUTCOME_REPLY_BYTES_MAX. */
     bool is_spare;
     /*
      * If this is not NULL, call it every few milliseconds during long work. It lets other fibers
@@ -101,7 +101,8 @@ enum {
     REPLICA_RESOLVE_NEEDED = 1,
     REPLICA_RESOLVE_IN_SESSION = 2,
     REPLICA_RESOLVE_LONG = 4, /* the peers wait for up to long_ms (replica/send/busy.h) */
-    /* Used instead of NEEDED. The command is logged unchanged if `resolve` appends nothing. */
+    /* Replaces REPLICA_RESOLVE_NEEDED for a trial run, which checks whether the command must be
+     * refused. The command is logged unchanged if `resolve` appends nothing. */
     REPLICA_RESOLVE_TRIAL = 8
 };
 enum replica_resolved {
@@ -114,7 +115,7 @@ enum replica_resolved {
 /* Says which writes lie between the applied state and a command that is about to be logged. */
 enum replica_preceding {
     REPLICA_AFTER_APPLIED, /* no writes */
-    /* Only the last classified command and the writes before it, at most. */
+    /* No writes other than the command last passed to `classify` and the writes before it. */
     REPLICA_AFTER_CLASSIFIED,
     REPLICA_AFTER_UNKNOWN
 };
@@ -133,9 +134,9 @@ struct replica_resolver_ops {
      * dropped and it runs again. */
     bool (*gave_up)(void *machine);
     /*
-     * original_checksum - get the checksum by which sessions recognize a retry of @command; for a
-     * replacement, that of the original. If this returns false, the checksum is the CRC-32C of the
-     * bytes after head_bytes.
+     * original_checksum - get the checksum by which a session recognizes a retry of @command. If
+     * @command is a replacement that `resolve` made, get the checksum of the client's original
+     * command. If this returns false, the checksum is the CRC-32C of the bytes after head_bytes.
      */
     bool (*original_checksum)(struct bytes command, uint32_t *out_checksum);
     /*
@@ -272,8 +273,9 @@ struct replica_machine_ops {
      */
     int (*failure)(void *machine, char out_why[512]);
     /* digest - like snapshot_save, but write only what is the same on every member, whatever its
-     * storage (replica/digest.h). It may overlap snapshot_save. A machine that has it is repaired
-     * from a peer when its failure is -SKEIN_ECORRUPT, so its snapshot_load must end a failure. */
+     * storage (replica/digest.h). It may overlap snapshot_save. If a machine has this callback and
+     * its `failure` returns -SKEIN_ECORRUPT, its state is replaced from a peer, so its
+     * snapshot_load must clear that failure. */
     int (*digest)(void *machine, struct replica_sink *sink);
     /* measure - add the machine's tables to @size, after any entry. Returns false if it has no
      * tables. */

@@ -3,8 +3,8 @@
 #include "base/mem.h"
 #include "raft/internal.h"
 
-/* Data in flight beyond this size counts as a backlog. It takes a quarter of a second to send at
- * 500 kbit/s. */
+/* A peer has a backlog once this many bytes are in flight to it. Sending that much takes a quarter
+ * of a second on a slow link of 500 kbit/s. */
 #define BACKLOG_BYTES (16u << 10)
 
 static void

@@ -48,8 +48,8 @@ on_accepted(struct raft *raft, struct raft_progress *p, const struct raft_messag
         break;
     case RAFT_SNAPSHOTTING:
         sometimes_if(p->match < raft->log.base_index, "raft.ack_below_log_during_snapshot");
-        /* The leader's log can continue from the follower's position again, however the follower
-         * got there. */
+        /* Resume normal replication if the follower has reached the start of the leader's log,
+         * whether through the snapshot or in another way. */
         if (p->match >= raft->log.base_index)
             raft_progress_become_replicate(p);
         break;

@@ -45,9 +45,9 @@ raft_on_heartbeat(struct raft *raft, const struct raft_message *m)
     return raft_follow_commit(raft, m);
 }
 
-/* Returns whether to skip the empty append after this heartbeat. On a slow link, empty appends pile
- * up behind a large entry and then enter the link's queue all at once. The pauses between them
- * therefore double until the follower advances. */
+/* Returns whether to skip the empty append that normally follows a heartbeat response. On a slow
+ * link, empty appends would pile up behind a large entry. So while the follower has a backlog and
+ * does not advance, only the 1st, 2nd, 4th, 8th ... response triggers an empty append. */
 static bool
 skips_empty_append(struct raft_progress *p)
 {

@@ -249,7 +249,8 @@ send_append(struct raft *raft, struct raft_progress *p, bool even_empty)
     size_t count = 0;
     struct raft_entry *entries = NULL;
     uint64_t room = room_for(raft, p);
-    /* A probe need not carry entries. An empty probe leaves a follower's stale entries in place. */
+    /* A probe may be sent without entries, and the simulator sometimes forces that. Such a probe
+     * does not make the follower truncate its conflicting entries. */
     bool has_room = room && !raft_inflights_full(&p->inflights, &raft->options);
     if (p->state == RAFT_PROBE)
         has_room = (room || !raft->options.caller_catches_up) &&

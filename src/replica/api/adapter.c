@@ -32,7 +32,8 @@ struct skein_sink {
     bool flows;
     uint64_t cluster_id;
     uint16_t edition;
-    uint64_t captured_ns; /* when the first bytes were passed to `inner`, which may suspend */
+    /* The time when output first went to `inner`, by which the state must have been captured. */
+    uint64_t captured_ns;
 };
 
 struct skein_source {
@@ -147,7 +148,8 @@ skein_machine_fail(int code, const char *format, ...)
  * suspend, and is needed because struct skein_command has no field for the command's buffer. */
 static _Thread_local const struct bytes *applying;
 
-/* The machine whose `apply`, `query`, `migrate` or `next_timer_ms` runs. */
+/* The state machine that is inside its `apply`, `query`, `migrate` or `next_timer_ms` callback on
+ * this thread, or NULL. */
 static _Thread_local struct adapted *running;
 
 uint16_t
@@ -227,7 +229,8 @@ open_user(const struct adapter *adapter, const char *group_dir, void **out_user)
     char dir[4200];
     struct skein_stat stat;
     snprintf(dir, sizeof dir, "%.4000s/" ADAPTER_DIR, group_dir);
-    /* A witness persists nothing, but must use open_durable if the state machine has no `open`. */
+    /* Use open_durable if the state is kept on disk. Also use it if the state machine has no `open`
+     * callback, even on a witness, which persists nothing. */
     if (adapter->ops.persist || !adapter->user.open) {
         int rc = skein_file_mkdir(dir, 0700);
         if (rc == 0 || rc == -EEXIST)
@@ -380,7 +383,8 @@ adapter_migrate(void *machine, const struct replica_command *step, struct wire_w
     struct table_guard guard = {0};
     if (step->edition > adapter->upgrade.highest_edition)
         adapter->upgrade.highest_edition = step->edition;
-    if (!adapter->extras.migrate) { /* a timer may depend on the edition alone */
+    /* Even without a migration, the new edition may change when the next timer is due. */
+    if (!adapter->extras.migrate) {
         check_alarm(adapted, step->time_ms);
         return;
     }
@@ -654,8 +658,9 @@ adapter_init(struct adapter *adapter, const struct skein_machine_ops *ops,
         table_machine_complete(&adapter->user, &adapter->extras);
     else if (!extras)
         return;
-    /* A digest may run concurrently with snapshot_save, so a function that serves as both must
-     * already tolerate overlapping calls. */
+    /* Allow overlapping calls of snapshot_save for a table, and for a function that also serves as
+     * the digest callback. That function must already tolerate them, because a digest may run
+     * during a snapshot. */
     adapter->ops.saves_overlap =
         adapter->is_table || adapter->extras.digest == adapter->user.snapshot_save;
     adapter->ops.failure = adapter_failure;

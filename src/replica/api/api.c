@@ -22,8 +22,8 @@
 #include "skein/call.h"
 #include "skein/fiber.h"
 
-/* Rejects a handle that is borrowed from a node, because a node frames its commands and stops its
- * replica itself. */
+/* Rejects a handle that comes from skein_node_replica. Its node adds a prefix to each command and
+ * stops the replica itself, so the user must not bypass the node. */
 #define REQUIRE_NOT_LENT(replica)  \
     USAGE_REQUIRE(                 \
         !(replica)->node->is_lent, \

@@ -10,8 +10,8 @@
 #include "skein/call.h"
 #include "skein/fiber.h"
 
-/* The caller waits this long past its deadline, because the replica can report more precisely what
- * happened to a request that timed out. */
+/* The calling shard waits this long past the deadline for the replica's own result, which says more
+ * precisely than a plain timeout what happened to the request. */
 #define VERDICT_NS UINT64_C(1000000000)
 #define RETRY_NS UINT64_C(1000000)
 

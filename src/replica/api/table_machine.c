@@ -110,8 +110,8 @@ skein_table_migrate(struct skein_table *table, const struct skein_command *step,
 
 /* ---- the callbacks of a machine that is a table ---- */
 
-/* No buffer for the reason is needed, because skein_table_open reports a failure to the code that
- * opens the state machine. */
+/* Opens the table. It passes NULL for the error text, because skein_table_open also reports that
+ * text to the code that is opening the state machine. */
 static int
 open_durable(void **out_machine, const char *dir, void *config)
 {

@@ -32,9 +32,9 @@
 
 #include <inttypes.h>
 
-/* Stores a reply that its session has not kept, such as a long reply. This is done only if there is
- * a sequencer, which means that the state machine is the store. Only the store has blocked clients,
- * which need their replies at any length. */
+/* Keeps a reply in memory if its session did not store it, for example because it is too long. Only
+ * the key-value store needs this, because its blocked clients must get replies of any length. The
+ * store is recognized by its sequencer, which other state machines lack. */
 static void
 hold_long_reply(struct replica *replica, struct bytes reply)
 {
@@ -229,7 +229,8 @@ apply_commands(struct replica *replica, const struct raft_entry *entry, struct p
     }
     if (reader.time_ms > replica->log_time_ms)
         replica->log_time_ms = reader.time_ms;
-    /* This happens when replaying the log from before a restart. */
+    /* Advance the log clock if the entry is ahead of it, as when the log is replayed after a
+     * restart. */
     if (reader.time_ms > replica->clock.time_ms)
         log_clock_see(&replica->clock, reader.time_ms, skein_now_ns());
     const struct replica_upgrade_ops *upgrade = replica->host->options.machine_ops->upgrade;

@@ -1,12 +1,14 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Counts the deaths at each entry, and halts the replica before one that has caused too many.
+ * Counts how often the process has died (crashed or been killed) while applying each log entry, and
+ * halts the replica before an entry that has caused too many deaths.
  *
  * Invariants:
- * - A death is durable in the file before the replica applies anything, and is counted once.
- * - A count is gone from the file before the next entry is applied, so a death at a later entry
- *   never makes the replica halt at one that it has passed.
- * - Halting skips nothing. It only ever delays applying, so a wrong count cannot cost a write.
+ * - A death is stored durably in the file "fatal" before the replica applies anything, and is
+ *   counted only once.
+ * - An applied entry's count is removed from the file before the next entry is applied. So a later
+ *   death never makes the replica halt at an entry that it has applied successfully.
+ * - Halting skips no entry. It only delays applying, so a wrong count cannot lose a write.
  */
 #include "replica/apply/fatal.h"
 
@@ -30,7 +32,9 @@
 #define SUSPECT_COUNT_MAX 256u
 #define FILE_BYTES_MAX (32u + SUSPECT_COUNT_MAX * (64u + FATAL_CAUSE_BYTES))
 
-/* One crash may be chance, such as bad memory. Kills come from outside too, and need one more. */
+/* An entry counts as fatal after two crashes, or after three deaths of any kind. A single crash may
+ * be chance, such as bad memory, and a kill is weaker evidence, because it may come from
+ * outside. */
 #define CRASH_COUNT_FATAL 2u
 #define DEATH_COUNT_FATAL 3u
 #define RETRY_NS_MIN (15 * SECOND_NS)
@@ -42,7 +46,8 @@ lineage_of(const struct replica *replica)
     return running_place(replica, &(struct raft_entry){0}).lineage;
 }
 
-/* A node that is told to read another edition stands for another version, in tests. */
+/* Mixes the editions that this node supports into the id of its @build. Tests imitate another
+ * version by limiting a node's editions, and such a node must count as a different build. */
 static uint64_t
 with_editions(const struct replica *replica, uint64_t build)
 {
@@ -133,7 +138,8 @@ read_file(struct replica *replica)
 {
     struct bytes data = {0};
     char path[4200], why[512];
-    /* The file is rare, and reading it takes a buffer for the longest. */
+    /* Check first that the file exists. It rarely does, and smallfile_read would allocate a buffer
+     * for the largest possible file. */
     snprintf(path, sizeof path, "%.4000s/" FATAL_FILE_NAME, replica->dir);
     if (skein_file_stat(path, &(struct skein_stat){0}) < 0 ||
         smallfile_read(replica->dir, FATAL_FILE_NAME, MAGIC, VERSION, FILE_BYTES_MAX, &data, why) <
@@ -162,10 +168,12 @@ count_death(struct replica *replica, const struct crash_death *death)
     struct suspect *suspect = suspect_at(fatal, at->index);
     if (!suspect)
         suspect = fatal->count < SUSPECT_COUNT_MAX ? add_suspect(fatal) : &fatal->suspects[0];
-    /* A recovery also applies entries that are not committed, and so may have been replaced. */
+    /* Start a new count if the record is for another index or term. The term can differ because a
+     * recovery also applies uncommitted entries, which may since have been replaced. */
     if (suspect->entry.index != at->index || suspect->entry.term != at->term)
         *suspect = (struct suspect){.entry = {at->index, at->term, at->ordinal, at->ordinal}};
-    /* A kill says nothing against a command before the one that is known to crash. */
+    /* Update the range of suspected commands within the entry. Once a crash has identified a
+     * command, kills are ignored for this, because a kill can interrupt an innocent command. */
     bool names_command = death->is_crash || suspect->crash_count == 0;
     if (death->is_crash && suspect->crash_count == 0)
         suspect->entry.first = suspect->entry.last = at->ordinal;
@@ -182,7 +190,7 @@ count_death(struct replica *replica, const struct crash_death *death)
     fatal->counted_death = death->id;
 }
 
-/* **Returns** whether there were any. */
+/* Drops the suspects whose entries have been applied. **Returns** whether any was dropped. */
 static bool
 drop_passed(struct replica *replica)
 {
@@ -192,7 +200,8 @@ drop_passed(struct replica *replica)
     for (size_t i = 0; i < before; i++)
         if (fatal->suspects[i].entry.index > replica->applied_index)
             fatal->suspects[fatal->count++] = fatal->suspects[i];
-    /* A suspect may be passed by a snapshot, which shows only at the entry after that. */
+    /* Watch all entries while a suspect remains. A snapshot may skip the suspect's entry, and that
+     * is noticed only when a later entry is applied. */
     fatal->watched_index = fatal->count ? UINT64_MAX : fatal->replayed_index;
     return fatal->count < before;
 }
@@ -229,7 +238,8 @@ fatal_find(const struct replica *replica, const struct raft_entry *entry)
     const struct suspect *suspect = suspect_at(&replica->fatal, entry->index);
     if (!suspect || suspect->entry.term != entry->term)
         return NULL;
-    /* A log without a build belongs to a tool that lacks the machine, and only reports. */
+    /* Count only deaths of the current build. Build 0 matches any build, because it stands for a
+     * tool that lacks the state machine and only reports what the node has recorded. */
     uint64_t build = crash_log_build(replica->host->options.crash_log);
     return build == 0 || suspect->build == with_editions(replica, build) ? suspect : NULL;
 }
@@ -240,7 +250,7 @@ fatal_is_proven(const struct suspect *suspect)
     return suspect->crash_count >= CRASH_COUNT_FATAL || suspect->death_count >= DEATH_COUNT_FATAL;
 }
 
-/* ---- the slot ---- */
+/* ---- the crash log's slot, which names the entry that is being applied ---- */
 
 void
 fatal_set_slot(struct replica *replica, const struct raft_entry *entry)
@@ -250,7 +260,8 @@ fatal_set_slot(struct replica *replica, const struct raft_entry *entry)
     replica->fatal.slot = slot;
     if (!slot)
         return;
-    /* The index makes the slot valid, and a kill may come between any two stores. */
+    /* Clear the index first and set it last. A nonzero index makes the slot valid, and the process
+     * may be killed between any two stores. */
     slot->index = 0;
     slot->lineage = place.lineage;
     slot->term = place.term;
@@ -259,7 +270,8 @@ fatal_set_slot(struct replica *replica, const struct raft_entry *entry)
     slot->index = place.index;
 }
 
-/* A machine that fails ends the process as surely as one that crashes. */
+/* Clears the slot after an entry, unless the state machine has failed on that entry. Such a failure
+ * ends the process as a crash does, so the slot stays set and the next start counts a death. */
 void
 fatal_clear_slot(struct replica *replica)
 {
@@ -270,7 +282,8 @@ fatal_clear_slot(struct replica *replica)
         rc = options->machine_ops->failure(replica->machine, why);
     if (rc == -SKEIN_ENOMEM || rc == -ENOMEM)
         crash_note("the state machine ran out of memory");
-    /* The entry is not to blame for a version that is too old, nor for a damaged table. */
+    /* Clear the slot even after a failure if this program is too old or the table is damaged,
+     * because the entry did not cause that. */
     if (replica->fatal.slot && (rc == 0 || rc == -SKEIN_EFORMAT || rc == -SKEIN_ECORRUPT))
         replica->fatal.slot->index = 0;
     replica->fatal.slot = NULL;
@@ -311,7 +324,8 @@ fatal_check(struct replica *replica, const struct raft_entry *entry)
     quarantine_begin(replica, QUARANTINE_FATAL_ENTRY, why);
 }
 
-/* A peer's state that is being loaded ends the halt by itself. */
+/* Returns whether the replica is halted before a fatal entry. It does not count as halted while it
+ * loads a peer's snapshot, because that load ends the halt. */
 static bool
 is_halted(const struct replica *replica)
 {
@@ -337,7 +351,8 @@ fatal_is_halted(const struct replica *replica, struct fatal_halt *out_halt)
     return true;
 }
 
-/* The answer to the operator should leave before the process may end, so a tick does the rest. */
+/* Only schedules the retry, which fatal_tick runs half a second later. The retry may crash the
+ * process, so the reply to the operator must be sent first. */
 void
 fatal_retry(struct replica *replica)
 {

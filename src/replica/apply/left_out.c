@@ -200,9 +200,9 @@ left_out_begin(struct replica *replica, const struct raft_entry *entry)
     const struct suspect *suspect = fatal->count ? fatal_find(replica, entry) : NULL;
     if (!suspect || entry->type != RAFT_ENTRY_NORMAL || entry_is_word(entry->data))
         return false;
-    /* Leave out an entry that is proven fatal. Once an entry has been left out, a single crash is
-     * enough evidence, because clients repeat a command that got no reply, so more fatal entries
-     * often follow. */
+    /* Leave out an entry only if it is proven fatal. After the first such entry, a single crash is
+     * enough evidence against a later entry. Clients repeat a command that got no reply, so the
+     * same fatal command often appears again. */
     if (!fatal_is_proven(suspect) && !(fatal->has_left_out && suspect->crash_count > 0))
         return false;
     fatal->leaving = &suspect->entry;

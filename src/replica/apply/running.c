@@ -36,8 +36,8 @@ running_machine_command(struct bytes command, bool in_session)
     if (control_is(command))
         return control_untag(command, NULL, &tagged) ? tagged : (struct bytes){0};
     uint64_t sequence = wire_load(command.data + 8, 8);
-    /* Skip the opening and closing of sessions, and transaction requests, which use the same
-     * sequence numbers. */
+    /* The state machine gets nothing of a command that opens or closes a session. This test also
+     * excludes transaction requests, which carry the same special sequence numbers. */
     if (sequence == SESSIONS_OPEN || sequence == SESSIONS_CLOSE)
         return (struct bytes){0};
     return bytes_borrow(command.data + SESSIONS_HEAD_BYTES, command.count - SESSIONS_HEAD_BYTES);

@@ -157,8 +157,8 @@ make_room(struct replica *replica, uint64_t bytes)
     (void)room_expect_snapshot(replica, 0);
 }
 
-/* Returns the least by which a table's files grow when @bytes more are loaded. A load reuses free
- * pages, and the pages that an interrupted load has filled. */
+/* Returns a lower bound on how much the table's files grow when @bytes more are loaded. They can
+ * grow by less than @bytes, because a load reuses free pages and those of an interrupted load. */
 static uint64_t
 table_growth(const struct replica *replica, uint64_t bytes)
 {
@@ -290,7 +290,8 @@ take_chunk(struct replica *replica, const struct envelope_chunk *chunk, bool beg
     }
     answer->offset = checkpoint_receive_offset(receive->receiver);
     progress_reach(&receive->task, answer->offset);
-    if (persist_is_machines(replica)) { /* no disk space has been reserved for the table */
+    /* Report the space that loading will still need, because a table on disk reserves none. */
+    if (persist_is_machines(replica)) {
         uint64_t left_bytes = amount_less(checkpoint_expected_bytes(&receive->file),
                                           receive->early ? answer->offset : 0);
         (void)room_expect_snapshot(replica, table_growth(replica, left_bytes));

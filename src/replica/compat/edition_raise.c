@@ -72,9 +72,9 @@ wanted(const struct replica *replica)
 }
 
 /*
- * Returns whether this process founded the cluster together with @node, and so knows which edition
- * that node reads. An upgrade restarts the process and loses this knowledge, so a silent member
- * holds back every later edition.
+ * Returns whether this process founded the cluster together with @node, and so knows that node's
+ * edition without a report from it. The knowledge is not stored, so after a restart, as in an
+ * upgrade, the edition cannot rise until that member has reported.
  */
 static bool
 is_fellow_founder(const struct replica *replica, uint32_t node)
@@ -185,8 +185,9 @@ edition_admits(const struct replica *replica, uint32_t node)
 void
 edition_heard(struct host *host)
 {
-    /* If a peer has been downgraded, forget the founders' edition, so that the peer is not shut out
-     * when it next restarts. */
+    /* If a peer reports less than the edition that all founders supported, it has been downgraded.
+     * Stop assuming that edition, or it could come into force while the peer restarts and shut the
+     * peer out. */
     for (uint32_t i = 0; i < host->peer_count; i++) {
         struct replica_edition read = peer_at(host, i)->edition;
         if (read.log && !edition_covers(read, host->bootstrap.founders_edition))
@@ -280,8 +281,9 @@ has_member_below(const struct replica *replica, uint16_t log_edition)
     return edition_known(replica->host).log < log_edition;
 }
 
-/* Returns whether a user's state machine would apply a write by the rules of its first edition,
- * although all members are about to report a later edition. */
+/* Returns whether writes to a user's state machine should wait for its edition to rise above 1.
+ * That is so if no member is known to lack edition 2, and each member answers or founded the
+ * cluster with this process. A write would otherwise be applied by the rules of edition 1. */
 static bool
 awaits_first_rules(const struct replica *replica)
 {
@@ -332,8 +334,9 @@ edition_await_control(struct replica *replica, uint64_t deadline_ns)
         return -SKEIN_EFORMAT;
     int rc = control_submit(replica, CONTROL_PROBE, (struct bytes){0}, deadline_ns, &reply);
     bytes_unref(&reply);
-    /* The probe is meant to be rejected with -SKEIN_EINVALID. Report an unknown outcome of the
-     * probe as a definite error, because the caller's write has not been sent. */
+    /* The probe only asks the leader to raise the edition, so -SKEIN_EINVALID is its normal result.
+     * If its outcome is unknown, return a definite error, because the caller's own write has not
+     * been sent. */
     if (rc < 0 && rc != -SKEIN_EINVALID)
         return rc == -SKEIN_EUNKNOWN ? -SKEIN_ENOLEADER : rc;
     host->requests.local_count++; /* replica_stop waits for this fiber */

@@ -74,9 +74,9 @@ piece_key(uint8_t key[FENCE_PIECE_KEY_BYTES], uint64_t number)
     return key;
 }
 
-/* Stores one piece of a row that is too large for a single entry. The pieces wait in the session
- * table, because a checkpoint may be taken between them. Nothing else changes that table
- * meanwhile. */
+/* Stores one piece of a delta that is too large for a single log entry. The pieces are kept in the
+ * session table until the last arrives, so that a checkpoint between two pieces includes them. The
+ * table's key count can number them, because nothing else changes that table meanwhile. */
 static void
 keep_piece(struct table *table, struct bytes piece)
 {
@@ -218,8 +218,9 @@ apply_delta(struct replica *replica, struct bytes delta)
 int
 delta_take(struct replica *replica, struct bytes body)
 {
-    /* Refuse a delta once the partition has a generation. The last delta of a split sets the
-     * generation, so the partition may have served requests since. */
+    /* Refuse a delta once the split is complete, because it could overwrite what clients have
+     * written since. The split's last delta sets the generation, so a nonzero generation shows
+     * completion. */
     if (body.count == 0 || fence_offline_generation(replica) > 0)
         return -SKEIN_EINVALID;
     struct bytes piece = bytes_borrow(body.data + 1, body.count - 1);

@@ -39,8 +39,9 @@ meets_locks(const struct replica *replica)
     return !replica->load && replica->sessions->locks.held_count > 0;
 }
 
-/* If the partition has locks, this uses a longer form of the fence command. Only members that
- * support transactions can read that form, but only such members can hold locks. */
+/* If transactions hold locks in the partition, this appends one byte to the fence command. Older
+ * members cannot read that form, which is safe because locks exist only if all members support
+ * transactions. */
 int
 fence_raise_past_locks(struct replica *replica, uint32_t generation, uint64_t deadline_ns)
 {

@@ -54,8 +54,10 @@ enum job_state {
 struct job {
     struct recovery *recovery;
     struct txn_id id;
-    struct wire_writer participants; /* includes record numbers once a commit is known */
-    uint64_t time_ms;                /* the commit's log time, or 0 */
+    /* The encoded list of participants. Once a commit is known, it includes their record
+     * numbers. */
+    struct wire_writer participants;
+    uint64_t time_ms; /* the commit's log time, or 0 */
 };
 
 /* What the participants have answered. */
@@ -158,8 +160,9 @@ decide(struct job *job, enum job_state outcome)
     return outcome;
 }
 
-/* The FREEZE goes through the log, so it is ordered with the coordinator's last requests. A crash
- * after it leaves a frozen record, which keeps its locks until the next leader's job. */
+/* Freezes the local record, and chooses the next step from its state. The FREEZE goes through the
+ * log, so it is ordered with the coordinator's last requests. A crash after it leaves a frozen
+ * record, which keeps its locks until the next leader runs a job for it. */
 static enum job_state
 freeze_self(struct job *job)
 {
@@ -207,7 +210,8 @@ freeze_all(struct job *job)
     return JOB_DONE;
 }
 
-/* A crash here leaves at least one committed record, from which the next job learns the outcome. */
+/* Tells all participants to commit. A crash here leaves at least one committed record, from which
+ * the next job learns the outcome. */
 static enum job_state
 commit_all(struct job *job)
 {
@@ -217,7 +221,8 @@ commit_all(struct job *job)
     return JOB_DONE;
 }
 
-/* A crash here leaves committed records. They hold no locks, and their own jobs drop them. */
+/* Tells all participants to drop their records. A crash here leaves some committed records, which
+ * hold no locks and are dropped by later jobs. */
 static enum job_state
 forget_all(struct job *job)
 {
@@ -226,8 +231,8 @@ forget_all(struct job *job)
     return JOB_DONE;
 }
 
-/* After a crash between the two steps, the other participants' jobs find this record absent and
- * abort too. */
+/* Aborts in the local partition first, and then in all others. After a crash between the two steps,
+ * the other participants' jobs find the local record absent and abort too. */
 static enum job_state
 abort_all(struct job *job)
 {

@@ -44,7 +44,8 @@ struct digest_sink {
     uint8_t *piece; /* the hash of the previous piece, and up to PIECE_BYTES of the state */
     uint64_t bytes;
     struct table_range range;
-    uint64_t repeated_bytes; /* that the machine writes beside each range */
+    /* The bytes other than rows that the state machine wrote for the last range. */
+    uint64_t repeated_bytes;
     struct replica_pin pin;
     struct progress_task task;
 };
@@ -78,7 +79,9 @@ pause_after_piece(struct digest_sink *sink)
     return rc == 0 && is_wanted(sink) ? 0 : -SKEIN_ECANCELED;
 }
 
-/* A CRC would not do: it is the same for all values of one length that end with their own CRC. */
+/* Hashes the previous hash together with @count new bytes. It uses SHA-1, because a CRC would miss
+ * changes in values that end with their own CRC: all such values of one length have the same
+ * CRC. */
 static void
 hash_piece(struct digest_sink *sink, size_t count)
 {
@@ -109,15 +112,17 @@ add_bytes(struct replica_sink *base, const void *data, size_t count)
 static void
 await_entry(struct replica *replica)
 {
-    /* The driver may be paused in the middle of the entry, or of a read after it. */
+    /* Wait until the entry that requested the digest is fully applied. The driver may be paused in
+     * the middle of that entry, or of a read after it. */
     while (replica->applied_index < replica->digest.range_index && replica->digest.index != 0 &&
            !replica_is_halted(replica) && !replica->load &&
            skein_sleep(skein_deadline_in(replica->host->options.tick_ns)) == 0)
         continue;
-    /* The last range has shown that the callback is quick. */
+    /* The peers need no warning if the previous range has shown that the capture is quick. */
     if (replica->digest.result.range > 0 && busy_capture_ms(replica) < QUICK_CAPTURE_MS)
         return;
-    /* The verifier gets its reply first, and the peers a notice that covers any callback. */
+    /* The capture may block this thread. Sleep briefly so that the verifier's reply is sent, and
+     * then tell the peers to expect the longest allowed pause. */
     if (digest_may_block(replica) && skein_sleep(skein_deadline_in(REPLY_NS)) == 0)
         busy_expect(replica->host, BUSY_MS_MAX);
 }
@@ -147,7 +152,9 @@ read_range(struct digest_sink *sink, uint32_t number)
     return rc;
 }
 
-/* If another digest is wanted meanwhile, `awaits_capture` stays set for that one. */
+/* Waits for the entry that requests the next range, and returns false if this digest is no longer
+ * wanted. If a new digest has replaced it, `awaits_capture` stays set, so that the new digest runs
+ * next. */
 static bool
 await_range(struct digest_sink *sink)
 {
@@ -203,8 +210,9 @@ run(void *arg)
     skein_wake_all(&job->changed);
 }
 
-/* Whether the command for that range of the digest at @index makes this replica go on. A replica
- * that cannot do so now must never, because the others read the range as of this entry. */
+/* Returns whether this replica can now read @range of the digest at @index. If it is not ready for
+ * that range, it abandons the digest. It cannot read the range later, because all replicas must
+ * read it as of the same log entry. */
 static bool
 continues(struct digest_job *job, uint64_t index, uint32_t range)
 {

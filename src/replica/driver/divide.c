@@ -169,9 +169,9 @@ limit_writes(struct divide *divide, uint64_t rate)
     write_limit_tick(host, skein_now_ns());
 }
 
-/* Captures the parent's state at the fence, and ignores later changes. The parent's timers still
- * fire, but no client hears of their effects on the children's keys, so the children must fire
- * those timers themselves. */
+/* Captures the parent's state at the fence, and stops tracking changes. The parent's timers may
+ * still change keys that now belong to the children, but no client sees that. Those changes are not
+ * passed on, so that the children fire the timers themselves. */
 static void
 stop_at_fence(struct divide *divide)
 {
@@ -185,8 +185,8 @@ static void
 on_entry(struct fence_tap *tap, const struct raft_entry *entry)
 {
     struct divide *divide = BASE_CONTAINER_OF(tap, struct divide, tap);
-    /* Once a snapshot has skipped entries, the two indexes differ permanently, which
-     * divide_obstacle reports. */
+    /* Ignore all entries once an installed snapshot has skipped some. tapped_index then stays
+     * behind the log permanently, and divide_obstacle reports that. */
     if (entry->index != ++divide->tapped_index || entry->type != RAFT_ENTRY_NORMAL)
         return;
     /* A new edition ends the split, because the children keep the edition of their seeds. */
@@ -355,7 +355,7 @@ place_of(const struct divide *divide, uint32_t part, struct bytes key, const str
 
 /* ---- seeds ---- */
 
-/* Fails while the disk still has space for the log, as the receiver of a snapshot does. */
+/* Returns -ENOSPC if the disk is nearly full, so that the split fails while the log has space. */
 static int
 check_disk(const struct divide *divide)
 {
@@ -363,7 +363,8 @@ check_disk(const struct divide *divide)
     return disk.freeable_bytes < disk.reserve_bytes / 2 ? -ENOSPC : 0;
 }
 
-/* A seed in memory borrows the row, because that seed lives only until it is saved. */
+/* Adds a row to @seed. A seed in memory shares the parent's row instead of copying it. That is safe
+ * because such a seed lives only until it is saved. */
 static void
 add_row(const struct divide *divide, struct replica *seed, struct bytes key, struct bytes value)
 {
@@ -542,8 +543,9 @@ add_step(struct divide *divide, uint32_t part, enum delta_step kind, struct byte
     return 0;
 }
 
-/* Handles the rows under a changed row's prefix. They are either new, or have a new owner although
- * they have not changed themselves, as after a RENAME. */
+/* Moves the rows under @place's prefix to the child that gets their owning row, if they are not
+ * assigned to it yet. Such rows are either new, or have a new owner without having changed
+ * themselves, as after a RENAME. */
 static int
 follow_owner(struct divide *divide, const struct place *place)
 {
@@ -561,7 +563,7 @@ follow_owner(struct divide *divide, const struct place *place)
     while ((rc = table->ops->cursor_next(cursor, &key, &value)) == 0 && key.count >= prefix.count &&
            memcmp(key.data, prefix.data, prefix.count) == 0) {
         table_watch_mark(&divide->watch, key);
-        /* Count these rows, which the next sweep may send, so that this sweep is not short. */
+        /* Charge these unsent rows to the sweep, so that the split does not look caught up. */
         divide->sweep_bytes += value.count;
     }
     table->ops->cursor_close(cursor);
@@ -600,7 +602,8 @@ slow_writes_down(struct divide *divide)
         return;
     double bytes = (double)amount_min(logged_bytes, divide->sweep_bytes);
     uint64_t rate = (uint64_t)(bytes / seconds / 2);
-    /* Quarter an existing limit. If halving failed, short commands are changing large rows. */
+    /* If there is a limit already, cut it to a quarter or less. That limit did not suffice, which
+     * suggests that short commands are changing large rows. */
     if (replica->host->room.split_rate)
         rate = amount_min(rate, replica->host->room.split_rate / 4);
     rate = amount_max(rate, WRITE_RATE_MIN);
@@ -751,7 +754,7 @@ divide_collect(struct divide *divide, uint32_t generation)
         read_fields(divide);
     if (watch->was_cleared) {
         watch->was_cleared = false;
-        /* Count the sweep as fruitless, so that frequent clearing cannot postpone the fence. */
+        /* Count the aborted sweep, so that frequent clearing cannot postpone the fence forever. */
         divide->fruitless_sweep_count += divide->sweep_keys != NULL;
         end_sweep(divide);
         divide->owners->ops->clear(divide->owners);

@@ -69,7 +69,8 @@ serve(struct driver *driver, struct host *host)
         skein_timer_cancel(&schedule->timer);
     else if (due_ns != skein_timer_deadline_ns(&schedule->timer))
         skein_timer_arm(&schedule->timer, due_ns);
-    /* If a Raft group has work again, it has already signalled its host during the round. */
+    /* If a Raft group still has work, yield before this host's next round. The host needs no signal
+     * here, because the group signalled it during the round. */
     if (host->failure == 0 && !list_is_empty(&schedule->ready)) {
         skein_assert(schedule->is_signalled || host->ending);
         schedule->yield_count = driver->yield_count + 1;

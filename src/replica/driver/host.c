@@ -281,7 +281,7 @@ load_identity(struct host *host, const char *name, uint32_t node, char out_why[5
     struct identity *identity = &host->identity;
     int rc = identity_read(host->data_dir, identity, out_why);
     if (rc == -ENOENT) {
-        out_why[0] = '\0'; /* a new directory: nothing is wrong */
+        out_why[0] = '\0'; /* a missing identity file is normal in a new directory */
         rc = check_new(host, out_why);
         if (rc < 0)
             return rc;
@@ -413,8 +413,8 @@ host_free(struct host *host)
     mem_free(host);
 }
 
-/* Exports a shared log into this host's own directory, so that the quarantined state is
- * complete. */
+/* If this host shares a log with other hosts, copies its entries into its own directory, so that
+ * the quarantined files include them. Returns false if that fails. */
 static bool
 own_log(struct host *host)
 {

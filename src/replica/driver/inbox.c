@@ -150,8 +150,9 @@ is_genuine(struct replica *replica, uint32_t from, const struct raft_message *me
     return message->type != RAFT_STORAGE_APPENDED;
 }
 
-/* Returns whether more entries fit in memory. Entries stay in memory until a load has ended, and
- * all those written during the snapshot transfer may be waiting. */
+/* Returns whether the replica has memory for more log entries. While a snapshot is being loaded,
+ * entries cannot be applied and stay in memory, and the leader may send all that were written
+ * during the transfer. The log is then limited to half of the available memory. */
 static bool
 has_room_for_entries(const struct replica *replica)
 {

@@ -115,7 +115,8 @@ fire_due(struct log_timer *timer, uint64_t *least_ns)
     uint32_t due = 0;
     for (uint32_t i = 0; i < timer->group_count && due < ROUND_COMMANDS_MAX; i++) {
         struct replica *replica = group_of(timer, i);
-        /* Another entry may have advanced log time since the reads asked. */
+        /* If no reads are waiting any more, drop their request for a timer command. Another entry
+         * may have advanced log time and released them. */
         if (list_is_empty(&replica->reads.batches))
             replica->reads.time.is_wanted = false;
         if (replica->reads.time.is_wanted) {

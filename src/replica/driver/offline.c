@@ -95,7 +95,8 @@ offline_memory_bytes(const struct replica *replica)
     return persist_is_machines(replica) ? size.changed_bytes : size.stream_bytes;
 }
 
-/* The note that is persisted here has no meaning, because this state is never opened again. */
+/* The `persist` callback needs a note with the log position. This passes a dummy note, because an
+ * offline state is never opened again. */
 int
 offline_flush(struct replica *replica)
 {

@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* What a disk holds, and the first state of a new cluster made of it. */
+/* Recovery after the loss of a quorum: reads the state in one node's data directory, and makes it
+ * the initial state of a new cluster. */
 #include "replica/apply/apply.h"
 #include "disk/crash_log.h"
 #include "obs/log.h"
@@ -36,7 +37,8 @@ rescue_report_deinit(struct rescue_report *report)
     wire_writer_deinit(&report->lost_writes);
 }
 
-/* The log limits the lines of one event in a second, so each takes as many writes as fit. */
+/* Logs the list of lost writes in pieces of 500 bytes instead of one line for each write, because
+ * the logger limits how many lines an event may produce in a second. */
 void
 rescue_log_lost_writes(const struct rescue_report *report)
 {
@@ -50,7 +52,7 @@ rescue_log_lost_writes(const struct rescue_report *report)
     }
 }
 
-/* ---- what is there ---- */
+/* ---- reading the old state ---- */
 
 static uint64_t
 larger(uint64_t a, uint64_t b)
@@ -58,7 +60,7 @@ larger(uint64_t a, uint64_t b)
     return a > b ? a : b;
 }
 
-/* The entries behind the checkpoint, to the log's end: committed or not. */
+/* Applies all log entries after the checkpoint, whether or not they were committed. */
 static int
 take_entries(struct rescue *rescue, struct replica *replica, const struct wal_group_recovery *log)
 {
@@ -141,7 +143,8 @@ note_damage(struct rescue_report *report, const struct wal_inspect *log)
         report->groups[log->summary.group].promised_index = log->summary.last_index;
 }
 
-/* Of all groups; the machines hold it then. */
+/* Loads the checkpoint and applies the log of every Raft group, so that the state machines hold all
+ * the data of this directory. */
 static int
 take_all(struct rescue *rescue)
 {
@@ -214,8 +217,9 @@ stage_group(struct rescue *rescue, struct replica *replica, const struct identit
     return rc;
 }
 
-/* The cluster whose disks are to be told. Who is recovered again before others were admitted has
- * left nobody behind but those of the first time. */
+/* Returns the id of the old cluster, whose nodes must be told that it has been replaced. If this
+ * node was recovered before and is still the only member, those nodes belong to the cluster from
+ * before the earlier recovery. */
 static const uint8_t *
 left_behind(const struct host *host)
 {
@@ -223,7 +227,8 @@ left_behind(const struct host *host)
     return host->identity.recovered && alone ? host->identity.former : host->identity.map.cluster;
 }
 
-/* Whole when its identity is there. */
+/* Writes the new cluster's state to a staging directory. The identity file is written last, so its
+ * presence shows that the directory is complete. */
 static int
 stage(struct rescue *rescue)
 {
@@ -255,7 +260,7 @@ stage(struct rescue *rescue)
                : 0;
 }
 
-/* ---- in order ---- */
+/* ---- the sequence of steps ---- */
 
 static int
 look_and_make(struct rescue *rescue)
@@ -275,7 +280,8 @@ look_and_make(struct rescue *rescue)
     }
     if (rc < 0)
         return rc;
-    /* The host was made before the lock, and has one Raft group if that read has failed. */
+    /* rescue_run took the number of Raft groups from an earlier read of the identity file, before
+     * it had the lock. If that read failed, the host was created with only one group. */
     if (host->identity.group_count != host->group_count) {
         snprintf(rescue->why, 512,
                  "%.400s/identity: could not be read on the first attempt; try again",
@@ -294,7 +300,9 @@ look_and_make(struct rescue *rescue)
     report->state = host->identity.state;
     report->group_count = host->group_count;
     report->groups = mem_zalloc(host->group_count * sizeof report->groups[0]);
-    if (!rescue->options->is_foreign) /* a node's own is attached already */
+    /* Attach the crash log, unless this tool lacks the node's state machine (is_foreign). For a
+     * running node's log, which is attached already, the call does nothing. */
+    if (!rescue->options->is_foreign)
         crash_log_attach(host->options.crash_log, host->data_dir, false);
     struct crash_activity activity = running_activity();
     activity.subject = host;
@@ -350,7 +358,7 @@ rescue_run(const struct rescue_options *options, struct rescue_report *out_repor
         (int)sizeof rescue.dir)
         return -ENAMETOOLONG;
     if (identity_read(options->data_dir, &identity, why) < 0)
-        identity.group_count = 1; /* what is wrong with it is said under the lock */
+        identity.group_count = 1; /* look_and_make reports the error, once the lock is held */
     struct crash_log *own_log = options->crash_log ? NULL : crash_log_open();
     const struct replica_options replica = {.data_dir = options->data_dir,
                                             .crash_log = own_log ? own_log : options->crash_log,
@@ -366,7 +374,7 @@ rescue_run(const struct rescue_options *options, struct rescue_report *out_repor
     if (rc == 0)
         rc = go_on(&rescue);
     skein_shield(true);
-    crash_log_close(own_log); /* while the directory is locked */
+    crash_log_close(own_log); /* close it before host_free unlocks the directory */
     rescue.host->options.crash_log = NULL;
     host_free(rescue.host);
     skein_shield(false);

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* One group's replica: made, started, ended. */
+/* Creates and destroys the replica of one Raft group, and opens its state machine. */
 #include <inttypes.h>
 #include <stdio.h>
 #include <string.h>
@@ -58,7 +58,7 @@ replica_open_machine(struct replica *replica, char out_why[512])
     const struct replica_options *options = &replica->host->options;
     int rc = sessions_open(&replica->sessions);
     struct why_collector reason;
-    out_why[0] = '\0'; /* the store's machine explains its failures here */
+    out_why[0] = '\0'; /* cleared, so that the check below sees whether a reason was given */
     why_collect(&reason);
     if (rc == 0)
         rc = options->machine_ops->open(&replica->machine, replica->dir, options->machine_config);
@@ -75,7 +75,7 @@ void
 replica_destroy(struct replica *replica)
 {
     progress_end(&replica->replay.task);
-    /* The log holds pointers into a write until it has completed. */
+    /* No log write may be pending, because the log points into a write until it completes. */
     skein_assert(replica->writes.pending_count == 0);
     skein_assert(replica->host->ending && !replica->host->wal);
     driver_note_awaiting(replica);

@@ -275,10 +275,10 @@ end_batching(struct host *host, uint64_t now_ns)
 }
 
 /*
- * Returns when a dormant host next wakes. A dormant host answers a status message with its own, so
- * each node on a different schedule would cause an extra exchange. Aligning to the wall clock gives
- * all nodes the same schedule, and a wrong clock loses only that saving. The extra millisecond
- * keeps a slightly fast timer from firing twice.
+ * Returns when a dormant host next wakes: at the next multiple of BEAT_DORMANT_NS on the wall
+ * clock, so that all nodes wake together. A dormant host answers each status message with its own,
+ * so nodes that woke at different times would exchange more messages. A wrong clock costs only
+ * those messages. The extra millisecond keeps a slightly fast timer from firing twice.
  */
 static uint64_t
 dormant_deadline_ns(void)

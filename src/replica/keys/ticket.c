@@ -118,7 +118,8 @@ ticket_encode(struct wire_writer *out, const struct ticket *ticket, const struct
     wire_writer_deinit(&body);
 }
 
-/* Extracts the issuer's timing. Values outside the range of the flags are ignored. */
+/* Extracts the issuer's tick length and election ticks from the roster's ticket_floor field
+ * (ticket.h). Values that the command line would not accept are ignored. */
 static void
 take_timing(struct ticket *ticket)
 {

@@ -10,9 +10,9 @@
  * An invitation into a cluster: everything that a new node needs, signed by a member.
  *
  *   u8 version 1 | u8 flags (1 stays a learner, 2 TLS over TCP) | 16 bytes cluster id | u64 id
- *   | u64 expiry in seconds since 1970 | u32 groups | u16 issuer | u16 node | u8 bytes | cluster
- * name | u8 bytes | the node's address as text, or nothing | a roster of the members | 64 bytes
- * signature of "skein ticket" and all that precedes it
+ *   | u64 expiry in seconds since 1970 | u32 groups | u16 issuer | u16 node
+ *   | u8 bytes | cluster name | u8 bytes | the node's address as text, or nothing
+ *   | a roster of the members | 64 bytes signature of "skein ticket" and all that precedes it
  *
  * A ticket with relays has version 2, and before the roster:
  *
@@ -33,7 +33,8 @@ struct ticket {
     uint32_t group_count;
     uint64_t id; /* Never 0, and higher than the id of every ticket that the issuer knew of. */
     uint64_t expiry_s;
-    uint64_t tick_ns; /* this and the next are 0 if the ticket has no timing */
+    /* The issuer's timing options. Both are 0 if the ticket does not carry them. */
+    uint64_t tick_ns;
     uint32_t election_ticks;
     bool learner;
     bool over_tcp;

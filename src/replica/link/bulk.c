@@ -21,8 +21,8 @@
 #define STALL_NS (2 * SECOND_NS)
 #define STALL_LOOK_NS (100 * MS_NS)
 
-/* A larger entry is sent as bulk data. Raft's congestion control cannot split an entry, so a larger
- * one would exceed its delay target on the slowest links. */
+/* A committed entry above this size is sent as bulk data. Raft's congestion control cannot split an
+ * entry, so on the slowest links such an entry would delay other messages for too long. */
 #define ENTRY_BYTES_MAX (4u << 10)
 
 bool

@@ -225,8 +225,8 @@ judge(void *owner, const struct skein_public_key *key, struct bytes credential)
         verdict = tcp->handler->admit(tcp->handler->owner, LINK_RELAY_APPLICANT, key, credential);
     struct wire_reader in = wire_reader_of(credential.data, credential.count);
     uint16_t node = wire_get_u16(&in);
-    /* Identify the applicant by the node number that precedes its ticket, because a ticket is valid
-     * for any number of keys but for only one node number. */
+    /* Tell the relay to identify this client by the node number in its credential instead of by its
+     * key, because one ticket is valid for any number of keys but for only one node number. */
     if (verdict == LINK_WELCOME)
         return (struct quic_relay_grant){GUEST_BYTES_PER_SECOND, .is_guest = true, .party = node};
     struct quic_relay_grant refusal = {.reason = (uint8_t)verdict,
@@ -321,8 +321,9 @@ link_relay_start(struct link_tcp *tcp, const struct skein_addr *local)
         return 0;
     if (!quic)
         return -EOPNOTSUPP;
-    /* Give up on a silent path after half an election timeout. The other half is left for calling
-     * the peer, migrating the connection and the next heartbeat. */
+    /* Give up on a network path after half an election timeout of silence. That leaves the other
+     * half to reach the peer on another path, move the connection there and deliver a heartbeat
+     * before an election starts. */
     quic_relay_set_silence(quic, tcp->relaying.election_ns / 2);
     /* Switch to the critical scheduling group, which the new fibers inherit, because they carry
      * heartbeats. */

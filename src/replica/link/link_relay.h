@@ -47,8 +47,9 @@ typedef void link_explain_fn(void *owner, uint32_t node, const struct skein_publ
                              uint8_t out_details[LINK_REFUSAL_DETAILS_BYTES]);
 void link_relay_explain_refusals(struct replica_link *link, link_explain_fn *explain);
 
-/* Callbacks for refusals of nodes that present no credential and that only the link's guest knows.
- * The guest is the protocol that shares the link's port (link_tcp.h). */
+/* The link's guest is the protocol that shares its port (link_tcp.h). Some nodes are known only to
+ * the guest, and present no credential to a relay. These callbacks let the guest explain why a
+ * relay refuses such a node, and receive that explanation. */
 struct link_guest_refusals {
     /* Fills in what this node's relay tells a key that it refuses. */
     void (*explain)(struct link_guest *guest, uint8_t out_details[LINK_REFUSAL_DETAILS_BYTES]);

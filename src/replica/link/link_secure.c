@@ -180,7 +180,8 @@ open_endpoint(struct link_secure *secure, const struct skein_addr *local,
         const struct skein_addr ipv4 = {.ip = {[10] = 0xff, 0xff}, .port = local->port};
         rc = skein_quic_open(&secure->quic, &ipv4, options);
     }
-    /* Keep stateless resets valid if the node restarts at another address. */
+    /* Make QUIC's stateless resets depend on the node's key and not on its address, so that peers
+     * still accept them if the node restarts at another address. */
     if (rc == 0 && secure->has_relays)
         quic_reset_by_key(secure->quic, &secure->key);
     skein_group_switch(own);

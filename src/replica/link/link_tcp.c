@@ -569,8 +569,8 @@ link_tcp_open(struct replica_link **out_link, const struct link_tcp_options *opt
     }
     if (options->election_ns != 0)
         open_peer_table(tcp, options->election_ns);
-    /* Skip the wait for plaintext on loopback. That setup is for development, where a quick first
-     * start matters more. */
+    /* Make a new node wait for existing members to dial it, unless it uses plaintext on loopback.
+     * That setup is for development, where a quick first start matters more. */
     if (options->awaits_members && (options->key || !net_addr_is_loopback(&tcp->self.addr)))
         tcp->base.await_members_ns = await_members_ns(options);
     skein_scope_init(&tcp->scope);

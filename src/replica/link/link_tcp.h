@@ -58,8 +58,9 @@ struct link_tcp_options {
      * May be NULL. */
     const struct replica_relays *relays;
     const char *data_dir; /* where a link with relays keeps its peers' addresses; may be NULL */
-    uint64_t election_ns; /* the election timeout; 0: the link has no table of peers */
-    uint64_t tick_ns;     /* the heartbeat interval, for timeout_keep_alive_ns */
+    /* The election timeout. If it is 0, the link has no peer table (replica/peer_table.h). */
+    uint64_t election_ns;
+    uint64_t tick_ns; /* the heartbeat interval, for timeout_keep_alive_ns */
 };
 
 /*
@@ -98,7 +99,8 @@ struct skein_addr link_tcp_listen_addr(struct replica_link *link);
 void link_tcp_locate(struct replica_link *link, const struct skein_public_key *key,
                      struct skein_addr *addr);
 
-/* link_secure_quic - the endpoint of any started link, to serve other protocols on; or NULL. */
+/* link_secure_quic - return the QUIC endpoint of a started link, on which other protocols can be
+ * served too. Returns NULL if @link has none. */
 struct skein_quic *link_secure_quic(const struct replica_link *link);
 
 /* link_watch - let the kernel notice within 10 s that the socket's peer has vanished. */

@@ -60,8 +60,9 @@ link_tcp_conn_up(struct link_tcp_conn *conn, struct link_tcp_outbound *out, bool
             skein_wake_all(&LIST_ENTRY(link, struct link_tcp_outbound, link)->control_up);
     int handle = skein_stream_socket(conn->stream);
     link_watch(handle); /* this may suspend, so @out may be gone afterwards */
-    /* Enlarge the send buffer. With unsent bytes limited, it holds little but data in flight, so
-     * its size limits the throughput of a long link. */
+    /* Limit the socket's unsent bytes, and if that works, enlarge its send buffer. The buffer then
+     * holds mostly unacknowledged data, so its size limits the throughput on a link with a long
+     * round trip. */
     if (handle >= 0 && skein_net_set(handle, SKEIN_SOCKET_UNSENT_BYTES, LINK_TCP_UNSENT_BYTES) == 0)
         (void)!net_enlarge_send_buffer(handle);
 }
@@ -116,7 +117,8 @@ ssize_t
 link_tcp_conn_read(struct link_tcp_conn *conn, uint8_t **out_data, uint64_t deadline_ns)
 {
     size_t space_bytes = link_frame_space(&conn->parser, out_data);
-    /* A short remainder is read together with the frames that follow it. */
+    /* If little of the current frame remains, read into the connection's buffer instead of the
+     * frame's payload, so that the same read also gets the following frames. */
     if (space_bytes < LINK_TCP_RECEIVE_BYTES) {
         *out_data = conn->buffer;
         space_bytes = LINK_TCP_RECEIVE_BYTES;

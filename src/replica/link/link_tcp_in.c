@@ -60,8 +60,9 @@ authorize(const struct link_tcp_conn *conn, uint32_t node, struct bytes credenti
     return handler->admit(handler->owner, node, &conn->key, credential);
 }
 
-/* Returns whether a refused peer belongs to another cluster, judging by the claim in its hello. An
- * accepted peer sends its claims in status messages instead. */
+/* Returns whether a refused peer belongs to another cluster, judging by the cluster id (the claim)
+ * in its hello. Accepted peers are not checked here, because their status messages carry the same
+ * claim. */
 static bool
 is_of_other_cluster(const struct link_tcp *tcp, enum link_verdict verdict,
                     const struct link_hello *hello, struct bytes credential)

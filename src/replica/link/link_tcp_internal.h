@@ -25,8 +25,9 @@
 #define LINK_TCP_UNSENT_BYTES (128u << 10)
 #define LINK_TCP_BACKOFF_MIN_NS (50 * MS_NS)
 #define LINK_TCP_BACKOFF_MAX_NS (1000 * MS_NS)
-/* The longest pause between two packets of a peer that keeps dialling a node that is down. A QUIC
- * handshake is repeated after 1 s and 3 s, and begins anew after 5 s and a backoff. */
+/* The longest time between two connection attempts of a peer that keeps dialling a node that is
+ * down. It is longer with keys, because QUIC retransmits a handshake after 1 s and 3 s, and starts
+ * a new handshake only after 5 s and a backoff. */
 #define LINK_TCP_REDIAL_NS (LINK_TCP_BACKOFF_MAX_NS + 200 * MS_NS)
 #define LINK_TCP_REDIAL_KEYED_NS (LINK_TCP_REDIAL_NS + 2000 * MS_NS)
 
@@ -64,7 +65,7 @@ struct link_tcp_lane {
 };
 
 /* One channel to one peer. It has a fiber that dials the peer, and a queue of messages (a lane).
- * Plaintext and the control channel have a second lane. */
+ * Only the plaintext channel and the control channel use the second lane, `ahead`. */
 struct link_tcp_outbound {
     struct skein_list link;
     struct link_tcp *tcp;

@@ -23,8 +23,9 @@ transport_name(const struct link_tcp_outbound *out)
     return out->channel == LINK_PLAIN ? "tcp" : out->tcp->base.keys->over_tcp ? "tls" : "quic";
 }
 
-/* Logs a connection error when it changes. Only the control channel and plaintext log, because the
- * other channels connect and fail along with the control channel. */
+/* Logs a connection error if it differs from the previous error. Errors are logged only for the
+ * control channel and the plaintext channel, because the other channels connect and fail along with
+ * the control channel. */
 static void
 report(struct link_tcp_outbound *out, int rc, const char *what)
 {

@@ -16,8 +16,9 @@
 
 #define PEER_TABLE_BUCKETS 64u
 
-/* This byte follows LINK_GUEST_MAGIC in a ping connection's hello. The partitions' hello has its
- * version in the same position. */
+/* This byte follows LINK_GUEST_MAGIC in a ping connection's hello. A hello of the partitions' mesh
+ * has its version number in that byte, so these values are high enough not to collide with a
+ * version. */
 enum ping_protocol { PING_PLAINTEXT = 128, PING_KEYED = 129 };
 
 /* Other shards use only the constant and the atomic fields of these two structs. */
@@ -35,13 +36,14 @@ struct peer_entry {
     /* The state of the pings. */
     atomic_bool is_asked; /* a ping is wanted, or is unanswered */
     atomic_bool is_connected;
-    /* When the peer becomes doubtful, and when it counts as silent, if the current ping stays
-     * unanswered. */
+    /* If the current ping stays unanswered, the peer is probed on other paths from doubt_ns on, and
+     * is declared silent at verdict_ns. */
     _Atomic uint64_t doubt_ns, verdict_ns;
     _Atomic uint64_t outage_ns, unreliable_until_ns;
 
     /* The state for crash notices, which are also called alarms. */
-    atomic_bool has_key; /* never cleared, so a removed peer cannot use plaintext */
+    /* The peer has a key. This is never cleared, so that a removed peer cannot use plaintext. */
+    atomic_bool has_key;
     /* The peer has proved its key on a ping connection that it dialled. */
     atomic_bool has_proved_key;
     atomic_bool lacks_keyed_pings; /* the peer accepted only PING_PLAINTEXT at the last attempt */
@@ -93,8 +95,9 @@ struct peer_entry *peer_table_find(const struct peer_table *table, uint32_t node
 bool peer_entry_is_revoked(const struct peer_entry *peer);
 
 /* ---- ping_handshake.c; both suspend, and need a large stack with keys ---- */
-/* ping_greet - open the protocol on @handle. @out_seal is empty after PING_PLAINTEXT.
- * **Returns** 0; -SKEIN_EEOF if the peer refuses; an error of the socket or of TLS. */
+/* ping_greet - run the dialler's side of the ping handshake on @handle. @out_seal receives the
+ * secret that authenticates the pings, and is empty for PING_PLAINTEXT. **Returns** 0; -SKEIN_EEOF
+ * if the peer refuses; an error of the socket or of TLS. */
 int ping_greet(const struct peer_entry *peer, int handle, enum ping_protocol protocol,
                struct echo_seal *out_seal) SKEIN_MUST_CHECK;
 /* ping_accept - take over @handle, whose @hello names a ping_protocol. @table may be NULL. */

@@ -33,8 +33,8 @@ round_trip_ns(const struct peer_path *path)
     return peer_table_round_trip_ns(path->table, path->node);
 }
 
-/* Returns whether the unanswered probes are too old to count. Probes can be lost, so they prove
- * nothing unless further probes followed. */
+/* Returns whether the last probe was sent so long ago that the unanswered probes no longer count. A
+ * few probes may simply be lost, so they are evidence only while probing continues. */
 static bool
 has_lapsed(const struct peer_path *path, uint64_t now_ns)
 {
@@ -57,10 +57,10 @@ peer_path_grace_ns(const struct replica_options *options, uint64_t bytes, uint32
 /* ---- evidence ---- */
 
 /*
- * Gives the peer more time if the answer that has just arrived was late. The round trip is sampled
- * only every few seconds, whereas a slow line's queue fills within a few ticks. Behind that queue,
- * the repair of one lost packet would make a working path look mute, and a detour would cross the
- * same queue again.
+ * Flags the peer as slow if the answer that has just arrived was late, so that is_mute waits longer
+ * for it. The measured round trip cannot show this, because it is sampled every few seconds,
+ * whereas a slow link's queue fills within a few ticks. With a full queue, one retransmission would
+ * make a working path look mute, and a detour would only pass through the same queue.
  */
 static void
 note_delay(const struct peer_path *path, uint64_t now_ns)
@@ -146,8 +146,9 @@ can_time_probe(const struct peer_path *path, uint64_t now_ns)
     return evidence->unanswered_count == 0 && now_ns >= evidence->checked_ns + pause_ns;
 }
 
-/* Returns whether the round trip needs a new sample. A quiet cluster uses an old sample for
- * longer. */
+/* Returns whether the round trip must be measured again. If the keepalive interval is above one
+ * second, a sample stays valid for SAMPLE_KEEP_ALIVES more intervals, so that measuring adds little
+ * traffic to a cluster that is configured to send little. */
 static bool
 needs_round_trip(const struct peer_path *path, uint64_t now_ns)
 {
@@ -209,7 +210,8 @@ peer_path_reach(const struct peer_path *path, uint64_t now_ns)
     uint64_t patience_ns = election_ns(path) / 2 + DIAL_ROUND_TRIPS * round_trip_ns(path);
     if (evidence->asked_ns > path->heard_ns && now_ns >= evidence->asked_ns + patience_ns)
         return PEER_SILENT;
-    /* Allow two election timeouts, which is also how long a follower may trust its leader. */
+    /* The peer still counts as answering until it has been quiet for two election timeouts, which
+     * is also how long a follower may trust its leader. */
     return quiet_ns < 2 * election_ns(path) ? PEER_ANSWERS : PEER_ASKED;
 }
 

@@ -16,13 +16,13 @@
 #include "skein/group.h"
 #include "skein/shard.h"
 
-/* A timestamp in an entry is updated only when it is this old, because all shards read the entry's
- * cache line. */
+/* A timestamp in an entry is updated only once it is this old. All shards read the entry, and each
+ * write would invalidate their copies of its cache line. */
 #define GRAIN_NS (2 * MS_NS)
 /* After giving up on a peer, do not dial it for this long unless another path connects to it. */
 #define RETRY_NS (30 * SECOND_NS)
-/* How long a decision to decline leadership counts as recent. Dormant partitions repeat a complaint
- * only every ten seconds. */
+/* How long this node's decision not to lead counts as recent. It exceeds ten seconds, because a
+ * dormant partition repeats its complaint about an unreliable leader only that often. */
 #define RECENT_NS (11 * SECOND_NS)
 /* The round trip of a peer that has left is ignored after this long. */
 #define LEFT_NS (300 * SECOND_NS)
@@ -385,8 +385,9 @@ peer_table_await(struct peer_table *table, uint32_t node, uint64_t since_ns)
         return SKEIN_NEVER;
     uint64_t now_ns = skein_now_ns();
     since_ns = amount_max(since_ns, atomic_load(&peer->answered_ns));
-    /* Other messages from the peer postpone the ping, because the peer is probably just slow. They
-     * do so only briefly, because it may be unable to hear this node. */
+    /* Postpone the ping if other messages have come from the peer, because it is then probably just
+     * slow. Postpone it by at most four periods, because the peer may be able to send but not to
+     * receive. */
     since_ns = amount_min(amount_max(since_ns, atomic_load(&peer->heard_ns)),
                           since_ns + 4 * table->period_ns);
     /* No reply is overdue before a round trip has passed. */
@@ -452,8 +453,9 @@ peer_table_may_lead(const struct peer_table *table, uint32_t node)
 {
     if (peer_table_is_silent(table, node))
         return false;
-    /* Ignore the peer's unreliability while this node itself declines to lead, because all peers
-     * look unreliable to an unreliable node. */
+    /* An unreliable peer should not lead, except while this node has declined to lead because it is
+     * unreliable itself. All peers look unreliable to such a node, so its judgement does not
+     * count. */
     return !peer_table_is_unreliable(table, node) ||
            skein_now_ns() < peer_table_declines_until_ns(table);
 }

@@ -1,11 +1,12 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
  * The fiber that pings one peer. A peer is declared silent only if a ping on an established
- * connection goes unanswered while no other path completes a round trip. A failure to connect only
- * keeps a peer silent that already is, and only for a limited time.
+ * connection goes unanswered while no other path completes a round trip. A failure to connect never
+ * makes a peer silent, but a peer that is already silent stays so for a limited time.
  *
  * On one connection the answers come in the order of the pings, and never outnumber them. If the
- * peer has a key, only answers that are sealed with a secret agreed under that key count.
+ * peer has a key, an answer counts only if it is authenticated (sealed) with the secret that was
+ * exchanged in a handshake with that key.
  */
 #include "replica/link/peer_entry.h"
 
@@ -337,7 +338,8 @@ connect_once(struct peer_entry *peer, bool *out_was_accepted)
     if (peer_entry_is_revoked(peer))
         return -SKEIN_EIDENTITY;
     int rc = dial(&line, has_key ? PING_KEYED : PING_PLAINTEXT, &round_trip_ns);
-    /* A peer that hangs up before TLS has begun may be of release 0.7.0. */
+    /* Retry in plaintext if the peer hung up before TLS began, because it may run release 0.7.0,
+     * which has no keyed pings. */
     if (rc == -SKEIN_EEOF && has_key && !line.seal.mac) {
         is_trusted = false;
         rc = dial(&line, PING_PLAINTEXT, &round_trip_ns);
@@ -383,7 +385,8 @@ ping_main(void *arg)
         if (peer->must_redial)
             since_ns = skein_now_ns();
         peer->must_redial = false;
-        /* So that only a new connection ends the pause below. */
+        /* Set is_asked so that requests for a ping do not wake this fiber. Only a new connection to
+         * the peer should end the pause below. */
         atomic_store(&peer->is_asked, true);
         int rc = connect_once(peer, &was_accepted);
         if (was_accepted)

@@ -33,7 +33,8 @@ _Static_assert(ECHO_MAC_BYTES == DIGEST_BYTES, "a seal uses HMAC-SHA-256");
  */
 static const char label[16] = "skein-ping/1";
 
-/* A stream on a socket that outlives it. */
+/* A stream that borrows a socket for the TLS handshake. Closing the stream leaves the socket
+ * open. */
 struct lent_socket {
     struct skein_stream base;
     int handle; /* -1 once TLS must not write any more */
@@ -137,7 +138,8 @@ send_secret(const struct peer_entry *peer, int handle, struct echo_seal *out_sea
     return rc;
 }
 
-/* The deadline is long, so that attempts do not fill the listen queue of a process that hangs. */
+/* The handshake has a long deadline. With a short one, repeated attempts would fill the listen
+ * queue of a peer whose process hangs. */
 int
 ping_greet(const struct peer_entry *peer, int handle, enum ping_protocol protocol,
            struct echo_seal *out_seal)

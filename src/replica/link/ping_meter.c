@@ -13,8 +13,9 @@
 #define LONE_TIMEOUTS 10u
 /* A peer may be in outage for 1/LEAK_DIVISOR of the time without ever counting as unreliable. */
 #define LEAK_DIVISOR 50u
-/* These are in election timeouts. Outage time collects in a leaky bucket, which holds three long
- * outages. Two outages stay below the limit at which the peer counts as unreliable. */
+/* Outage time collects in a leaky bucket. These three values are in election timeouts: the bucket's
+ * capacity (three outages of maximum length), the level at which the peer counts as unreliable (two
+ * such outages stay below it), and how long after its last outage the peer remains unreliable. */
 #define BUCKET_TIMEOUTS 6u
 #define LIMIT_TIMEOUTS 5u
 #define UNRELIABLE_TIMEOUTS 10u
@@ -80,8 +81,9 @@ ping_meter_on_wait(struct ping_meter *meter, uint64_t waited_ns, uint64_t now_ns
         add_outage(meter, waited_ns - meter->counted_ns, now_ns);
 }
 
-/* A loss counts as an outage. Further pings repair a loss quickly, but a single request would have
- * waited for TCP's retransmission timeout. */
+/* Counts a lost packet as an outage, even if the ping was answered soon. The following pings make
+ * TCP retransmit quickly, but a single request would have waited for TCP's retransmission
+ * timeout. */
 void
 ping_meter_on_loss(struct ping_meter *meter, uint64_t now_ns)
 {

@@ -105,7 +105,8 @@ read_as(const char *dir, const char *name, struct identity *out_identity, char o
         return rc;
     struct wire_reader in = wire_reader_of(data.data, data.count);
     rc = identity_decode(&in, out_identity);
-    /* Its checksum is good, and later releases may add fields. */
+    /* Report undecodable content as an unknown format instead of as corruption. The file's checksum
+     * is correct, so a later release has probably added fields. */
     if (rc < 0)
         snprintf(
             out_why, 512,
