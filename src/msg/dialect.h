@@ -12,11 +12,12 @@ struct msg_outgoing {
     size_t queued_bytes; /* an upper bound of the message's size in a send queue */
     uint64_t stamp_us;
     uint64_t deadline_ns; /* sent along with the message in the msg dialect, or 0 */
-    /* A request's id, the size of `route` in a reply, or a publication's FEED_AUDIENCE_MASK
-     * flags. */
+    /* The meaning depends on the message. For a request this is its id, for a reply the size of
+     * `route`, and for a publication its FEED_AUDIENCE_MASK flags. */
     uint32_t id;
     bool is_error; /* an error reply */
-    /* Set after the first attempt, because the body is compressed once for all peers. */
+    /* Compression has been attempted. The body is compressed only once, and all peers share the
+     * result. */
     bool compress_tried;
     const uint8_t *route; /* the return route of a reply in SP and ZMTP */
     struct skein_bytes compressed;
@@ -107,9 +108,10 @@ int msg_native_put(struct msg_peer *peer, struct msg_outgoing *out) SKEIN_MUST_C
 int msg_sp_put(struct msg_peer *peer, const struct msg_outgoing *out) SKEIN_MUST_CHECK;
 int msg_zmtp_put(struct msg_peer *peer, const struct msg_outgoing *out) SKEIN_MUST_CHECK;
 
-/* msg_native_send_run - msg_peer_send for the small, plain messages at the start of @messages, to a
- * peer in ROLE_PLAIN whose writer is awake. It checks the limits once, and leaves the message that
- * comes near one to the caller. **Returns** how many were queued. */
+/* msg_native_send_run - queue the small, plain messages at the start of @messages, as msg_peer_send
+ * would. @peer must be in ROLE_PLAIN, and its writer must be awake. The available space is computed
+ * only once, and the function stops at the first message that might not fit. **Returns** how many
+ * messages were queued. */
 size_t msg_native_send_run(struct msg_peer *peer, const struct skein_msg *messages, size_t count);
 
 /* msg_peer_put - encode a message for a ready peer. The caller counts it and wakes the writer. */
@@ -141,8 +143,9 @@ void msg_native_consume(struct msg_peer *peer);
 void msg_sp_consume(struct msg_peer *peer);
 void msg_zmtp_consume(struct msg_peer *peer);
 
-/* msg_native_consume_split - if the input is exactly one header and @body is its body, deliver them
- * and take over the reference. **Returns** whether it did. */
+/* msg_native_consume_split - deliver a message whose body has arrived in the separate buffer @body.
+ * It does so only if the peer's input is exactly that message's header, and then takes over the
+ * reference to @body. **Returns** whether it delivered the message. */
 bool msg_native_consume_split(struct msg_peer *peer, struct skein_bytes body);
 
 /* These run each dialect's greeting, and return as msg_peer_meet. @first is the byte that a

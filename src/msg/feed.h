@@ -82,7 +82,7 @@ struct msg_feed {
      * Another subscriber's cancellations wait here until its earlier subscriptions are in
      * effect. */
     struct msg_store held;
-    /* At a proxy: the serials of its first and latest subscription. */
+    /* At a proxy, the serial numbers of this subscriber's first and latest subscriptions. */
     uint64_t first_serial, last_serial;
     /* The serial of the peer's fetch while this proxy's publishers have not all answered it, and
      * otherwise 0. */
@@ -90,19 +90,21 @@ struct msg_feed {
     struct skein_list link; /* in the socket's `unsettled` list */
 };
 
-/* A proxy's state for one of its publishers. A fetch is first asked for, then answered, and then
- * forwarded with all that precedes the answer, so forwarded_serial <= answered_serial <=
- * asked_serial. */
+/* A proxy's state for one of its publishers. A fetch (pattern/fetch.c) passes three stages: the
+ * proxy sends it, the publisher answers it, and the proxy forwards all publications that preceded
+ * the answer. So forwarded_serial <= answered_serial <= asked_serial. */
 struct msg_source {
     bool is_announced; /* the publisher was told that this socket is a proxy */
     bool is_lost;      /* the publisher's connection has ended, but it may still be publishing */
     uint8_t audience;  /* the audience flags of the publications that arrive now */
     uint64_t asked_serial, answered_serial, forwarded_serial;
     uint64_t stale_serial; /* the serial of the last fetch that was answered with FEED_STALE */
-    /* Subscriptions after this serial missed nothing in the last reconnect. */
+    /* Subscriptions with a higher serial than this lost no publications when the publisher last
+     * reconnected. */
     uint64_t reconnected_serial;
     uint64_t key; /* identifies the publisher across its connections */
-    /* The publisher's cached values up to this cache serial are deleted. */
+    /* The publisher's cached values up to this cache serial have already been deleted, so the next
+     * deletion can skip them. */
     uint64_t forgotten_serial;
 };
 
@@ -131,7 +133,8 @@ struct msg_proxy_state {
 
     /* The fields of both sockets. */
     size_t gathering_count; /* proxies that hold publications back to gather them */
-    bool is_about_to_close; /* no proxy may begin another pause */
+    /* The socket is about to close, so no proxy may pause again to gather publications. */
+    bool is_about_to_close;
 };
 
 #endif

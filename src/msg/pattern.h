@@ -34,9 +34,10 @@ void msg_requests_on_bad_reply(struct msg_peer *peer, uint32_t id, int error);
 /* msg_replies_send - answer @request, which this socket has received. */
 int msg_replies_send(struct skein_msg_socket *socket, const struct skein_msg *request,
                      struct msg_outgoing *out, uint64_t deadline_ns) SKEIN_MUST_CHECK;
-/* msg_replies_wait_for_room - wait while @peer reads, until it has room or is no longer ready. The
- * caller holds a reference. A peer that has stopped is disconnected, except by a ROUTER.
- * **Returns** 0; -ENOBUFS at a ROUTER; an error of msg_socket_wait. */
+/* msg_replies_wait_for_room - wait until @peer's send queue has space for @bytes, or the peer is no
+ * longer ready. The caller must hold a reference to @peer. A peer that has stopped reading is
+ * disconnected, except that a ROUTER whose overflow policy is not BLOCK returns -ENOBUFS instead.
+ * **Returns** 0; -ENOBUFS; an error of msg_socket_wait. */
 int msg_replies_wait_for_room(struct msg_peer *peer, size_t bytes,
                               uint64_t deadline_ns) SKEIN_MUST_CHECK;
 /* msg_replies_on_resendable - deliver a request from a peer that resends, unless it is a repeat. */
@@ -116,7 +117,8 @@ void msg_last_values_put(struct skein_msg_socket *socket, struct msg_entry *entr
 void msg_last_values_retire(struct skein_msg_socket *socket, struct msg_entry *entry);
 /* msg_last_values_unref - drop one subscriber's reference to @entry. */
 void msg_last_values_unref(struct skein_msg_socket *socket, struct msg_entry *entry);
-/* msg_last_values_enforce_budget - drop waiting values if they keep too much memory alive. */
+/* msg_last_values_enforce_budget - if the last values that are queued for subscribers take too much
+ * memory, drop those of the slowest subscribers. */
 void msg_last_values_enforce_budget(struct skein_msg_socket *socket);
 /* msg_last_values_find - add to @search the cached values that match @filter, except those that the
  * subscription with this @serial has already received. */
@@ -129,7 +131,8 @@ void msg_last_values_send(struct msg_search *search, struct msg_peer *peer);
  * cache's latest value. */
 uint64_t msg_last_values_forget_source(struct skein_msg_socket *socket, uint64_t key,
                                        uint64_t after_serial);
-/* msg_last_values_forget_uncovered - forget the values of @prefix that @sub no longer receives. */
+/* msg_last_values_forget_uncovered - delete the cached values under @prefix for the topics that the
+ * proxy's subscribing socket @sub no longer subscribes to. */
 void msg_last_values_forget_uncovered(struct skein_msg_socket *socket, struct skein_msg_socket *sub,
                                       struct skein_bytes prefix);
 void msg_last_values_deinit(struct skein_msg_socket *socket);
@@ -174,7 +177,8 @@ uint64_t msg_publisher_end_turn(const struct skein_msg_socket *socket, struct ms
 /* msg_publisher_on_filter - apply a subscriber's new or cancelled subscription. */
 void msg_publisher_on_filter(struct msg_peer *peer, bool add, enum topic_kind kind,
                              const void *text, size_t count);
-/* msg_publisher_acknowledge - tell a Skein subscriber if all its changes are in effect. */
+/* msg_publisher_acknowledge - acknowledge a Skein subscriber's changes to its subscriptions. It
+ * does nothing until all of those changes are in effect. */
 void msg_publisher_acknowledge(struct msg_peer *peer);
 /* msg_publisher_on_proxy - record that the subscriber has announced itself as a proxy. */
 void msg_publisher_on_proxy(struct msg_peer *peer);
@@ -192,8 +196,9 @@ void msg_sources_link(struct skein_msg_socket *socket, struct skein_msg_socket *
 void msg_sources_unlink(struct skein_msg_socket *socket);
 /* msg_sources_answer - whether a connected publisher answers fetches. */
 bool msg_sources_answer(const struct skein_msg_socket *socket);
-/* msg_sources_catch_up - settle the fetches that are answered, if the publications that preceded
- * the answer have all been forwarded. */
+/* msg_sources_catch_up - complete each fetch that the publishers have answered, once the proxy has
+ * forwarded all publications that preceded the answer. The fetch's subscriptions then count as
+ * being in effect. */
 void msg_sources_catch_up(struct skein_msg_socket *socket);
 /* msg_source_forward - publish a received message. **Returns** 0, or as msg_publish. */
 int msg_source_forward(struct skein_msg_socket *socket, struct skein_msg *message) SKEIN_MUST_CHECK;

@@ -15,7 +15,8 @@ struct table_guard {
     const char *(*refusal)(const void *arg, const void *key, size_t key_bytes);
     const void *arg;
     const char *refused; /* the latest refusal */
-    int failure;         /* the first storage error, after which this replica would diverge */
+    /* The first storage error. A replica that continued after it would diverge from the others. */
+    int failure;
 };
 
 /* The struct behind the handles of skein/table.h. It wraps an internal table (table/table.h), or a

@@ -6,11 +6,12 @@
 #include "table/overlay.h"
 #include "table/view.h"
 
-/* A dry run stops collecting misses once a pass has fewer than this many. The reads then depend on
- * each other, so waiting for each read is just as fast. */
+/* A dry run stops collecting misses once a pass has fewer than this many. So few misses suggest
+ * that each read depends on the previous read, so fetching them in batches gains nothing. */
 #define PARALLEL_MISSES_MIN 3u
-/* The limit on passes that do not come near TABLE_MISS_COUNT_MAX misses. It covers the levels of a
- * collection's tree, each of which may miss a branch and a leaf. */
+/* The limit on the passes that record fewer than half of TABLE_MISS_COUNT_MAX misses. Each such
+ * pass gets one page deeper into the data. This many are enough for all levels of a collection's
+ * tree, each of which may miss a branch page and a leaf page. */
 #define DEPTH_MAX 10u
 /* The limit on the passes of a dry run. Work that is larger than the page cache would otherwise
  * keep missing forever. */

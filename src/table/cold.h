@@ -24,8 +24,8 @@ enum table_miss {
 /* The most misses that a snapshot records for one fetch. */
 #define TABLE_MISS_COUNT_MAX 4096u
 
-/* The operations of a table that can foresee misses. If a table's disk operations have warm_from,
- * they are the first member of this struct. */
+/* The operations of a table that can foresee misses. A table whose table_disk_ops have `warm_from`
+ * must embed them in this struct, because table_cold_ops_of relies on that. */
 struct table_cold_ops {
     struct table_disk_ops disk;
     /* on_miss - set how @snapshot handles a miss. A NULL @snapshot stands for the current version,
@@ -95,8 +95,8 @@ void table_pulse_set(struct table_pulse *pulse);
 struct table_pulse *table_pulse_get(void);
 void table_pulse_beat(uint64_t expected_ms);
 
-/* The simulator's cold tables keep evicting their pages, and report each read that blocks to this
- * callback. */
+/* A callback that tells the simulator of each read that blocks the shard. Simulated tables that
+ * have this callback keep evicting their pages, in order to provoke such reads. */
 struct table_cold_judge {
     void (*on_blocking_read)(struct table_cold_judge *judge);
 };

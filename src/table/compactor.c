@@ -45,7 +45,8 @@
 #define PUBLISH_BYTES ((size_t)256 << 10)
 #define SEGMENT_BYTES_MIN ((size_t)64 << 10)
 #define TINY_SEGMENT_BYTES 1024u
-/* Only this many small heaps get huge pages, which make a table faster but waste up to 2 MiB. */
+/* At most this many heaps use huge pages while they are still small. Huge pages make a table
+ * faster, but waste up to 2 MiB in each heap. */
 #define HUGE_HEAP_COUNT_MAX 4u
 
 struct compactor {
@@ -56,8 +57,8 @@ struct compactor {
     bool is_working;        /* its last step had something to do */
     bool has_outgrown_gaps; /* since the last step, the heap has grown while its gaps were large */
     struct table_memory published;
-    /* The size of the gaps that no pass has tried to close yet. The other gaps may be too small for
-     * any block. */
+    /* The bytes of the gaps that no pass has tried to close yet. Only these can start a pass,
+     * because the gaps that an earlier pass has left may be too small for any block. */
     uint64_t untried_bytes;
     struct {
         uint64_t version, released_total, segment_total, hurry_count;
@@ -118,8 +119,9 @@ is_held(const struct memtable *table)
     return table->snapshot_count > 0 || table->cursor_count > 0;
 }
 
-/* Returns how much the heap has grown because a snapshot keeps removed rows. A full cache removes
- * as much as it adds, so during a snapshot it grows by all that is written. */
+/* Returns how much the heap has grown because a snapshot keeps removed rows alive, or 0 if few rows
+ * were removed. For example, a full cache evicts a row for each row that it adds, but during a
+ * snapshot those evictions free no memory. */
 static uint64_t
 turnover_bytes(const struct compactor *compactor)
 {
@@ -217,8 +219,8 @@ advance_pass(struct compactor *compactor, uint64_t now_ns)
         if (slabs_excess_bytes(&compactor->table->slabs, SMALL_DIVISOR) > 0)
             return memtable_merge_slabs(compactor->table);
         count_released(compactor);
-        /* Compact to three quarters of the threshold, so that the next deletion does not begin
-         * another pass. */
+        /* Continue until the gaps are a quarter below the threshold that starts a pass, so that the
+         * next deletion does not start another pass at once. */
         bool is_compact = heap_gap_bytes(compactor) <= heap->used_bytes / SMALL_DIVISOR / 4 * 3;
         if (is_compact || !heap_evacuation_begin(heap, compactor->pass.segment_total))
             end_pass(compactor, !is_compact, now_ns);
@@ -358,7 +360,8 @@ start(struct memtable *table)
     /* Map segments directly only outside simulations and leak checks, because those track only
      * memory from base/mem.h. */
     bool maps = !compactor->is_simulated && !sanitizer_present && !arena_owner(compactor);
-    /* Only fault injection causes this. */
+    /* A table this small gets a heap only through fault injection. It then gets tiny segments
+     * too. */
     bool is_tiny = table->memory_bytes < MEMTABLE_HEAP_BYTES_MIN;
     compactor->heap = table->slabs.heap = heap_open(&(struct heap_options){
         .segment_bytes_min = is_tiny ? TINY_SEGMENT_BYTES : SEGMENT_BYTES_MIN,

@@ -36,10 +36,11 @@ table_disk_size_add_row(struct table_disk_size *size, uint64_t key_bytes, uint64
     }
     bytes += bytes % 2;
     if (bytes > size->leaf_bytes) {
-        /* A new leaf, and its branch node. */
+        /* The row does not fit, so count a new leaf and the entry for it in its parent branch. */
         size->bytes += page_bytes + (NODE_BYTES + key_bytes) * 5 / 4;
-        /* Once a long key has created a later space, rows can no longer be appended. LMDB then
-         * splits the page, which moves the last row to the new leaf. */
+        /* The tail of a long key is stored in a key space that sorts after all ordinary rows
+         * (lmdb/lmdb_int.h), so later rows are inserted instead of appended. LMDB then splits a
+         * full page by moving its last row to the new leaf, where that row takes up space. */
         size->leaf_bytes =
             page_bytes - PAGE_HEAD_BYTES - (size->has_long_key ? size->last_bytes : 0);
     }
@@ -47,8 +48,8 @@ table_disk_size_add_row(struct table_disk_size *size, uint64_t key_bytes, uint64
     size->last_bytes = bytes;
 }
 
-/* Adds the rows of the stream chunk at @data. **Returns** the chunk's length, or 0 unless its rows
- * fill it exactly. */
+/* Adds the rows of the stream chunk at @data to @size. **Returns** the chunk's length, or 0 if
+ * @data is not a chunk that its rows fill exactly. */
 static uint64_t
 add_chunk(struct table_disk_size *size, const uint8_t *data, size_t count)
 {

@@ -23,12 +23,11 @@ struct table_disk_size {
 void table_disk_size_add_row(struct table_disk_size *size, uint64_t key_bytes,
                              uint64_t value_bytes);
 
-/*
- * table_disk_size_add_state - add the start of @data, which is a part of any machine's saved state.
- * Chunks of table/table_stream.h are recognized wherever the machine has put them, and other bytes
- * count as they are. @count is at least TABLE_DISK_SIZE_LOOKAHEAD_BYTES, unless the state ends
- * there. **Returns** how many bytes were added, which is more than @count within a long value.
- */
+/* table_disk_size_add_state - add the next piece of a state machine's saved state to the estimate.
+ * If @data begins with a chunk of table/table_stream.h, that chunk's rows are added. Otherwise one
+ * byte is consumed, and counts as one byte of the file. @count must be at least
+ * TABLE_DISK_SIZE_LOOKAHEAD_BYTES, unless the state ends sooner. **Returns** how many bytes of the
+ * state were consumed, which exceeds @count if the chunk ends in a long value. */
 uint64_t table_disk_size_add_state(struct table_disk_size *size, const uint8_t *data, size_t count);
 
 #endif

@@ -45,8 +45,9 @@ struct heap_block {
 
 struct heap_options {
     size_t segment_bytes_min; /* does not apply to a segment for a single block */
-    bool maps;                /* map segments from the system, not from mem_try_alloc */
-    bool has_huge_pages;      /* use huge pages even while the heap is small */
+    /* Get segments with mmap, instead of from mem_try_alloc. */
+    bool maps;
+    bool has_huge_pages; /* use huge pages even while the heap is small */
     /* Called after the heap has grown, and when released_total has reached notify_at. */
     void (*on_change)(void *arg);
     void *arg;

@@ -71,12 +71,13 @@ struct memtable {
     uint64_t version;
     struct memtable_hint *hints; /* NULL while the table is small */
     struct bytes_buf *loan;      /* the last copy of a packed value, reused once it is released */
-    /* This field and the next are for table/lend.h, and are usually NULL. */
+    /* The table whose records this table shares, and the record that table_lend_row currently
+     * offers (table/lend.h). Both are usually NULL. */
     struct memtable *lender;
     struct record *offered;
     const struct memtable_keeper *keeper; /* may be NULL */
     struct skein_shard *shard;            /* the shard on which the keeper runs */
-    /* The keeper's timer is stopped, so it must be woken when something is dropped. */
+    /* The compactor's timer is stopped, so dropping a node or a record must restart it. */
     bool wakes_keeper;
     struct {
         uint64_t heap_bytes; /* the heap's size when the snapshot was taken */
@@ -119,8 +120,8 @@ memtable_reclaim_step(struct memtable *table)
         memtable_reclaim(table, 1);
 }
 
-/* memtable_has_one_version - whether every record that is not freed belongs to the current version
- * alone. A cursor keeps the version of its snapshot alive. */
+/* memtable_has_one_version - whether all allocated records belong to the current version alone.
+ * Open cursors rule that out, because a cursor may keep a released snapshot's version alive. */
 static inline bool
 memtable_has_one_version(const struct memtable *table)
 {
@@ -141,8 +142,9 @@ memtable_is_page(const struct memtable *table, const uint8_t *key, size_t key_by
  * it. */
 struct node *memtable_own(struct memtable *table, struct node **slot);
 int memtable_put(struct table *base, const void *key, size_t key_bytes, struct bytes value);
-/* memtable_put_shared - as memtable_put, but a table with a heap also shares a large value. Later
- * calls copy that value into the heap once only its row holds it. */
+/* memtable_put_shared - like memtable_put, but reference a large value even where memtable_put
+ * would copy it into the table's heap. Later calls of this function move the value into the heap,
+ * once the row holds the only reference to it. */
 int memtable_put_shared(struct table *base, const void *key, size_t key_bytes, struct bytes value);
 int memtable_append(struct table *base, const void *key, size_t key_bytes, struct bytes value);
 int memtable_edit(struct table *base, const void *key, size_t key_bytes, size_t value_bytes,

@@ -8,8 +8,9 @@
 #include "table/memtable.h"
 #include "table/runs.h"
 
-/* A small edited value, such as a collection's page, gets a fixed amount of spare space. The usual
- * quarter of its size would stay unused for too long. */
+/* When an edit grows a value of up to EDIT_SMALL_BYTES, such as a collection's page, the value gets
+ * EDIT_SPARE_BYTES of spare space. Larger values get a quarter of their size, but in a small value
+ * that much would stay unused for too long. */
 #define EDIT_SMALL_BYTES 1024u
 #define EDIT_SPARE_BYTES 96u
 
@@ -256,7 +257,8 @@ find_owned(struct memtable *table, const void *key, size_t key_bytes,
     return record;
 }
 
-/* Like find_owned, but finds the record only through a shortcut, and gives no position. */
+/* Returns the record of @key if the table of shortcuts has it and no snapshot shares it, or else
+ * NULL. It is faster than find_owned, but does not give the record's position in the tree. */
 static inline struct record *
 owned_page(const struct memtable *table, const void *key, size_t key_bytes)
 {
@@ -300,7 +302,9 @@ borrow(struct memtable *table, const void *key, size_t key_bytes, struct bytes v
         return NULL;
     record->node_refs++;
     record_large(record)->was_lent = true;
-    table->memory_bytes -= record_memory_bytes(record); /* cancels what install adds */
+    /* A borrowed record counts as the lender's memory, so subtract the size that install() is about
+     * to add. */
+    table->memory_bytes -= record_memory_bytes(record);
     return record;
 }
 
@@ -332,7 +336,8 @@ memtable_put(struct table *base, const void *key, size_t key_bytes, struct bytes
     return 0;
 }
 
-/* Looks at the next shared value in turn, and moves it into the heap if only its row holds it. */
+/* Checks the next value in table->shared, in round-robin order. If its row holds the only remaining
+ * reference, the value is copied into the table's heap. */
 static void
 absorb_next_shared(struct memtable *table)
 {
@@ -368,7 +373,8 @@ memtable_put_shared(struct table *base, const void *key, size_t key_bytes, struc
     install(table, &place, record);
     table->key_count += !place.found;
     table->data_bytes += key_bytes + value.count - old_bytes;
-    /* Check two shared values for each value that is added, so that a backlog shrinks. */
+    /* Check two shared values for each value that is added, so that the list of shared values can
+     * shrink faster than it grows. */
     absorb_next_shared(table);
     absorb_next_shared(table);
     return 0;
@@ -621,8 +627,9 @@ belongs_at(const struct memtable_place *place, const uint8_t *key, size_t key_by
     return memcmp(key, record_key(next), amount_min(key_bytes, record_key_bytes(next))) < 0;
 }
 
-/* Puts the value of @original under @key. It moves no record. @next is the place after the previous
- * copy, or zeroed. Returns false if memory is short. */
+/* Stores a copy of @original's value under @key, without moving any record in memory. @next is the
+ * position after the previous copy, which often saves a search; zero it before the first call.
+ * Returns false if memory is short. */
 static bool
 add_copy(struct memtable *table, const struct record *original, const uint8_t *key, bool is_last,
          struct memtable_place *next)
@@ -633,8 +640,9 @@ add_copy(struct memtable *table, const struct record *original, const uint8_t *k
     struct bytes value = record_is_packed(original)
                              ? bytes_borrow(unpacked, record_unpack(original, unpacked))
                              : record_large_value(original);
-    /* Copy the value instead of sharing it. A restart would load two separate copies, which would
-     * take more memory than the write was admitted with. */
+    /* Clear `buf`, so that record_new copies the value instead of sharing it. After a restart the
+     * two rows would have separate copies anyway, and would then take more memory than was counted
+     * when the write was admitted. */
     value.buf = NULL;
     struct record *record = record_new(&table->slabs, key, key_bytes, value);
     if (!record)

@@ -102,9 +102,9 @@ memtable_suggest(struct memtable *table, const void *key, size_t key_bytes,
     *hint = path;
 }
 
-/* Looks for @key along the hint of the preceding page. That often works, because a collection's
- * pages are copied and removed in the order of their numbers, and new pages are often the table's
- * last rows. */
+/* Looks for the collection page @key along the tree path that was remembered for the page with the
+ * previous number. That often leads to the right leaf, because a collection's pages are copied and
+ * removed in the order of their numbers, and new pages are often the table's last rows. */
 static __attribute__((noinline)) bool
 follow_previous(struct memtable *table, const void *key, size_t key_bytes,
                 struct memtable_place *out_place)
@@ -208,7 +208,8 @@ memtable_remember(struct memtable *table, struct record *record)
     struct memtable_shortcuts *shortcuts = &table->shortcuts;
     if (record_is_packed(record) || table->lender)
         return;
-    /* A larger array starts empty, because moving the entries would stall the shard. */
+    /* If the array is crowded, replace it by an empty array of twice the size. The old shortcuts
+     * are dropped, because moving them would stall the shard. */
     if (is_crowded(shortcuts)) {
         size_t count = shortcuts->slots ? 2 * shortcuts->slot_count : SHORTCUT_COUNT_MIN;
         mem_free(shortcuts->slots);

@@ -36,12 +36,14 @@ prefetch_some(struct memtable *table, const struct bytes *keys, size_t count)
         }
     }
     for (size_t i = 0; i < count; i++) {
-        if (i + AHEAD_COUNT < count) /* prefetch again; the processor drops part of a burst */
+        /* Prefetch a later leaf again, because the processor drops some prefetches of a burst. */
+        if (i + AHEAD_COUNT < count)
             node_prefetch(nodes[i + AHEAD_COUNT]);
         at[i] = node_search_heads(nodes[i], keys[i].data, keys[i].count, &equal[i]);
         if (equal[i])
             __builtin_prefetch(node_records(nodes[i]) + at[i]);
-        else /* an insertion moves all later entries */
+        else
+            /* The key is absent, so prefetch the entries that inserting it would shift. */
             mem_prefetch(node_records(nodes[i]) + at[i],
                          (nodes[i]->count - at[i] + 1) * sizeof(struct record *));
     }

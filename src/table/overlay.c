@@ -49,14 +49,16 @@ struct overlay {
     struct table_gaps gaps; /* known runs of hidden rows in the base */
     int failure;            /* an error of `clear`, which cannot return it */
 
-    /* The store's keyspace reads this count to learn whether a put has added a key. */
+    /* The number of rows visible through the overlay. It must be exact, because the key-value store
+     * reads it to learn whether a put has added a key. */
     uint64_t row_count;
 
     struct journal of_base;  /* undoes the edits of the base since the overlay was opened */
     struct journal of_layer; /* undoes the layer's changes since table_overlay_savepoint */
     /* The journal whose last record undoes the last edit; NULL if that edit needs no record. */
     struct journal *edited;
-    /* The keys in `written` whose whole rows of_layer already restores; may be NULL. */
+    /* The keys in `written` whose old rows are already saved in of_layer, so that further changes
+     * to them need no undo record. It may be NULL. */
     struct table *kept;
     bool has_savepoint;
     /* The layer was empty at table_overlay_savepoint, so emptying it undoes all its changes. */
@@ -171,8 +173,9 @@ copy_bytes(size_t value_bytes)
     return value_bytes + value_bytes / 4;
 }
 
-/* Charges an edit of the base as if it copied the value, once for each key. The overlay edits in
- * place, but a replica whose table is on disk, or is being saved, will have to make that copy. */
+/* Counts an edit of a value in the base against the memory limit as if the value were copied, once
+ * for each key. The overlay edits in place, but a replica whose table is on disk, or is being
+ * saved, will have to make that copy. */
 static int
 count_copy(struct overlay *overlay, const void *key, size_t key_bytes, size_t value_bytes)
 {
@@ -317,7 +320,8 @@ overlay_edit(struct table *table, const void *key, size_t key_bytes, size_t valu
     return rc;
 }
 
-/* Succeeds only for a row in the overlay's own layer whose changes need no undo record. */
+/* Returns a value for changing in place, but only if the row is in the overlay's own layer and
+ * needs no undo record. The overlay does not see such changes, so it could not undo them. */
 static uint8_t *
 overlay_peek(struct table *table, const void *key, size_t key_bytes, size_t *out_value_bytes)
 {

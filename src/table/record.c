@@ -50,9 +50,9 @@ capacity_bytes(const struct record *record)
     return is_in_heap(buf) ? heap_block_bytes(buf) - sizeof(*buf) : buf->capacity_bytes;
 }
 
-/* Returns how many leading zeros to omit from a packed value. An unused expiry is eight zeros, or
- * seven zeros and a flag. Shorter runs of zeros are stored, so that other values can be changed in
- * place. */
+/* Returns how many leading zero bytes to omit from a packed value: 8, 7 or 0. Those counts match
+ * the store's values without an expiry time, which begin with eight zeros, or seven zeros and a
+ * flag. Shorter runs are kept, because a value with omitted zeros cannot be changed in place. */
 static size_t
 zeros_to_omit(struct bytes value)
 {
@@ -123,7 +123,8 @@ record_new(struct slabs *slabs, const void *key, size_t key_bytes, struct bytes 
         external ? record_external_offset(key_bytes) + sizeof(value) : key_bytes + value.count);
     if (!large)
         return NULL;
-    /* Prefetch the memory for a later record, because a growing table gets neighbouring blocks. */
+    /* Prefetch the memory 1 KiB ahead. A growing table is given consecutive blocks, so one of the
+     * next records will probably be written there. */
     if (key_bytes + value.count <= 1024)
         mem_prefetch((const void *)((uintptr_t)large + 1024),
                      sizeof(*large) + key_bytes + value.count);

@@ -4,11 +4,9 @@
 
 #include "table/table.h"
 
-/*
- * A table in memory can copy or remove neighbouring rows a leaf at a time, without a search for
- * each. A *run* is the consecutive rows, from the first with a prefix on, whose keys have that
- * prefix and one length, such as the pages of a collection.
- */
+/* A table in memory can copy or remove neighbouring rows a leaf at a time, without a search for
+ * each row. A *run* is a sequence of consecutive rows whose keys have the same prefix and the same
+ * length, such as the pages of a collection. It begins at the first row with that prefix. */
 
 #define TABLE_RUN_KEY_BYTES_MAX 32u
 

@@ -5,7 +5,8 @@
 #include "base/amount.h"
 #include "table/table.h"
 
-/* The disk space and memory that a state machine's tables take, for its node's account of both. */
+/* The disk space and memory that a state machine's tables take. The node uses these figures to
+ * track how much of each is available. */
 struct table_size {
     uint64_t stream_bytes;     /* a little more than table_stream_save would write */
     uint64_t old_memory_bytes; /* memory that the current versions do not need */
@@ -23,8 +24,9 @@ struct table_size {
 #define TABLE_SIZE_BYTES_PER_KEY 16u
 #define TABLE_STANDING_BYTES_MIN (UINT64_C(16) << 20)
 
-/* table_standing_bytes - the disk space that a table on disk keeps free for the pages of future
- * changes. Many small tables need much more of it than one large table does. */
+/* table_standing_bytes - return the disk space to reserve for the pages that future changes to a
+ * table will need. Small tables reserve a larger share of their size, so many small tables need
+ * much more in total than one large table does. */
 static inline uint64_t
 table_standing_bytes(uint64_t tree_bytes)
 {

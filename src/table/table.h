@@ -77,9 +77,9 @@ struct table_disk_ops {
      * changes down. **Returns** 1 if a persist is wanted soon; 0; the error of a persist.
      */
     int (*relieve)(struct table *table);
-    /* slow_down - use this instead of relieve if other work waits for the table's writer. It only
-     * sleeps for some milliseconds, if the changes in memory exceed the limit during a persist.
-     * Returns as relieve does. */
+    /* slow_down - a form of relieve that never waits long, for a writer that other work depends on.
+     * It only sleeps for some milliseconds, if the changes in memory exceed the limit during a
+     * persist. It returns the same values as relieve. */
     int (*slow_down)(struct table *table);
     /* is_full - whether changes must wait for the running persist. The memory limit rises to twice
      * its value as that persist progresses. Does not suspend. */

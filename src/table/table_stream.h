@@ -46,7 +46,9 @@ struct table_range {
     uint32_t divided_table; /* the divided table's position, from 1; 0 if there is none */
     bool has_more;
     uint64_t row_bytes; /* the bytes saved from the divided table in this round */
-    uint64_t rows_left; /* limits the rows, so that saving a growing table ends */
+    /* How many more rows may be saved. Without this limit, the rounds might never end for a table
+     * that keeps growing. */
+    uint64_t rows_left;
     /* The key at which the next round starts. Release it with bytes_unref at the end. */
     struct bytes next_key;
 };

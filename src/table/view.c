@@ -6,7 +6,8 @@
 #include "skein/fiber.h"
 #include "table/cold.h"
 
-/* Yield after reading this much, with ROW_BYTES added for each row: about a thousand small rows. */
+/* A view yields the shard after each slice of this many bytes read. Each row counts as its size
+ * plus ROW_BYTES, so a slice is about a thousand small rows. */
 #define SLICE_BYTES (128u << 10)
 #define ROW_BYTES 96u
 /* A dry run ends after this many slices without a miss, which is about half a million small rows.

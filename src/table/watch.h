@@ -12,7 +12,8 @@ struct table_watch {
     struct table_ops ops;
     const struct table_ops *inner;
     struct table *table;
-    /* The owner removes from the next two fields the changes that it has handled. */
+    /* The watch's owner removes a key from `changed`, or resets `was_cleared`, once it has handled
+     * that change. */
     struct table *changed; /* the changed keys, without values */
     bool was_cleared;      /* the table was cleared before all of those changes */
     int failure;           /* a change could not be recorded */

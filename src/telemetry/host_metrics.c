@@ -125,7 +125,8 @@ read_number(const char *path, const char *key)
 }
 
 /* Reads the process's start time from field 22 of /proc/self/stat, which is in ticks since boot.
- * The name in field 2 may contain any character. */
+ * Fields are counted from the last ')', because the program's name in field 2 may contain spaces
+ * and parentheses. */
 static uint64_t
 read_start_s(void)
 {

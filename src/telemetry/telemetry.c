@@ -99,7 +99,8 @@ drop_oldest(struct tracer *tracer, size_t count)
     }
 }
 
-/* The batch stays in the queue during the export, so the queue's limit bounds all spans. */
+/* Exports the oldest spans. They stay in the queue until the export ends, so that the queue's limit
+ * also covers the spans being exported. */
 static void
 export_batch(struct skein_telemetry *telemetry, const struct skein_span_data **batch)
 {
@@ -204,7 +205,9 @@ telemetry_options_complete(const struct skein_telemetry_options *options)
 {
     static const struct skein_telemetry_options usual = SKEIN_TELEMETRY_OPTIONS_INIT;
     struct skein_telemetry_options own = options ? *options : usual;
-    if (!own.queue_spans_max) { /* the options did not start from their _INIT value */
+    /* A sample_ratio of 0 is valid, so replace it only if the caller did not start from
+     * SKEIN_TELEMETRY_OPTIONS_INIT. A queue_spans_max of 0 indicates that. */
+    if (!own.queue_spans_max) {
         OPTION_DEFAULT(sample_ratio);
     }
     OPTION_DEFAULT(queue_spans_max);

@@ -6,8 +6,9 @@
 #include "msg/stats.h"
 
 #define BATCH_COUNT 64
-/* How long closing waits until the publications that a proxy holds back (pattern/gather.h) are
- * sent. Only a full queue under BLOCK delays them. */
+/* How long closing a socket waits for a proxy to send the publications that it has delayed to form
+ * a batch (pattern/gather.h). That takes long only if a queue is full and the overflow policy is
+ * BLOCK. */
 #define GATHERED_WAIT_NS SECOND_NS
 
 struct proxy {
@@ -83,7 +84,7 @@ forward_expiring(struct skein_msg_socket *to, const struct skein_msg *message)
     return 0;
 }
 
-/* **Returns** as count_failure. */
+/* Forwards one message to the socket @to. **Returns** 0, or the error that ends the proxy. */
 static int
 forward(struct skein_msg_socket *to, const struct skein_msg *message, bool has_topic)
 {
@@ -103,7 +104,9 @@ carries_feed(const struct direction *direction)
     return direction->from->pattern == SKEIN_MSG_SUB && direction->to->pattern == SKEIN_MSG_PUB;
 }
 
-/* Even after an error every message is sent or counted. **Returns** as count_failure. */
+/* Forwards @batch, and copies it to the capture socket, if any. It continues after an error, so
+ * that every message is either sent or counted as dropped. **Returns** 0, or the error that ends
+ * the proxy. */
 static int
 forward_batch(const struct direction *direction, struct skein_msg *batch, int count)
 {
@@ -125,7 +128,8 @@ forward_batch(const struct direction *direction, struct skein_msg *batch, int co
     return result;
 }
 
-/* **Returns** as msg_publisher_end_turn. */
+/* Counts the forwarded publications in @gather. **Returns** the time until which the proxy should
+ * pause to collect a larger batch, or 0 for no pause. */
 static uint64_t
 count_for_gathering(const struct direction *direction, struct msg_gather *gather,
                     const struct skein_msg *batch, int count)

@@ -150,8 +150,9 @@ skein_msg_release(struct skein_msg *messages, size_t count)
 
 /* ---- taking ---- */
 
-/* Takes @count messages from @lane. Paused readers resume only when half of their budget is free,
- * so that they have a batch to work on. **Returns** the bytes that were freed. */
+/* Takes @count messages from @lane. A peer whose reading was paused is resumed only once half of
+ * its receive budget is free, so that it can read a whole batch. **Returns** the bytes that were
+ * freed. */
 static inline uint64_t
 take_from(struct msg_lane *lane, struct skein_msg *out_messages, size_t count)
 {
@@ -225,7 +226,8 @@ wait_for_message(struct skein_msg_socket *socket, uint64_t deadline_ns)
     return rc;
 }
 
-/* **Returns** as skein_msg_recv_batch. */
+/* Receives messages on a socket that is a worker in a pool, skipping those that have expired. It
+ * returns the same values as skein_msg_recv_batch. */
 static __attribute__((noinline)) int
 take_work(struct skein_msg_socket *socket, struct skein_msg *out_messages, size_t count,
           uint64_t deadline_ns)

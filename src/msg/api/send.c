@@ -21,7 +21,9 @@ send_in_turn(struct skein_msg_socket *socket, struct msg_outgoing *out, uint64_t
         if (rc < 0)
             return rc;
     }
-    if (MSG_UNLIKELY(peer->role == ROLE_ASK)) /* a DEALER ignores the id that comes back */
+    /* A peer that replies expects a request id, so make one up. A DEALER ignores the id in the
+     * reply. */
+    if (MSG_UNLIKELY(peer->role == ROLE_ASK))
         out->id = peer->sequence = peer->sequence % INT32_MAX + 1;
     return msg_peer_send_work(peer, out, out->message->deadline_ns);
 }
@@ -61,8 +63,9 @@ dispatch(struct skein_msg_socket *socket, struct msg_outgoing *out, uint64_t dea
     }
 }
 
-/* A socket that deals to a single peer has nothing to choose, so the messages that follow one that
- * was sent can be queued together. **Returns** how many were. */
+/* A fast path that queues several of @messages at once, after the preceding message was sent
+ * normally. It applies only if the socket has a single peer, so that no peer has to be chosen for
+ * each message. **Returns** how many messages were queued. */
 static __attribute__((noinline)) size_t
 send_run(struct skein_msg_socket *socket, const struct skein_msg *messages, size_t count)
 {

@@ -227,7 +227,9 @@ delete_entry(struct msg_peer *peer, struct msg_entry *entry)
     msg_store_delete(&peer->backlog, entry);
 }
 
-/* Records the gap on the item that follows @entry, or else for the next item that is queued. */
+/* Drops @entry from the backlog. The loss is recorded on the item that follows @entry or, if there
+ * is none, on the next item to be queued, so that the subscriber learns of it at the right point of
+ * its stream. */
 static void
 drop_entry(struct msg_peer *peer, struct msg_entry *entry, enum skein_msg_drop reason)
 {
@@ -281,8 +283,9 @@ msg_backlog_offer(struct msg_peer *peer, struct msg_outgoing *out)
      * may since have used up the shared budget, but the message must not be dropped. */
     bool blocks = policy == SKEIN_MSG_OVERFLOW_BLOCK;
     if (msg_peer_has_backlog(peer) || displaces) {
-        /* The overflow policies that keep older messages use the backlog only while last values are
-         * queued ahead of the new message. */
+        /* A policy that never drops older messages gets here only if the peer already has a
+         * backlog, which queued last values have started. The new message must then wait behind
+         * that backlog. */
         bool fits =
             blocks || peer->backlog.count == 0 || msg_peer_has_room(peer, out->queued_bytes);
         sometimes_if(peer->feed.values.entry_count > 0, "msg.publication_behind_last_values");
@@ -332,8 +335,9 @@ encode_value(struct msg_peer *peer)
         encode_entry(peer, value.entry, value.flags);
         msg_last_values_unref(peer->socket, value.entry);
     } else if (value.flags == FEED_DONE) {
-        /* Keep `is_stale` while more is queued. The drop may then come after this frame in the
-         * stream, so the next FEED_DONE must be flagged as stale too. */
+        /* Tell the proxy that its fetch is answered, and whether it may have missed publications.
+         * `is_stale` stays set while more items are queued, because the loss may lie after this
+         * frame in the stream, and the next FEED_DONE must then report it too. */
         msg_control_put(peer, CONTROL_FEED, FEED_DONE | (feed->is_stale ? FEED_STALE : 0), 0);
         feed->is_stale &= msg_peer_has_backlog(peer);
         feed->is_fetching = false;

@@ -86,9 +86,12 @@ subscribe(struct msg_peer *peer, enum topic_kind kind, struct skein_bytes filter
     }
     struct topic_subscription *item =
         topic_find(&socket->topics, &peer->subscriber, kind, filter.data, filter.count);
-    item->ref_count = 1; /* msg-rs and ZeroMQ cancel only once, however often they subscribed */
-    /* Pass a repeated filter on, because a proxy before 0.8.0 repeats a filter in case it was
-     * refused further upstream. */
+    /* Do not count repeated subscriptions, because msg-rs and ZeroMQ cancel only once, however
+     * often they have subscribed. */
+    item->ref_count = 1;
+    /* If the peer already has this subscription, still pass it upstream. The peer may be a proxy
+     * from before 0.8.0, which repeats a filter in case a publisher further upstream has refused
+     * it. */
     if (rc == 0 && !peer->feed.is_proxy) {
         msg_xpub_ask_again(socket, kind, filter);
         return false;

@@ -22,8 +22,9 @@
 #include "table/lmdb/lmdb_int.h"
 
 #define RECORD_VERSION 1u
-/* The record has this version only while there is a journal. Releases before 0.4.0 would overlook
- * the journal, and the version makes them refuse the file. */
+/* The table's record is written with this version only while the file has a journal. Releases
+ * before 0.4.0 would overlook the journal, so this version, which they do not know, makes them
+ * refuse the file. */
 #define RECORD_VERSION_JOURNAL 2u
 #define READERS_MAX 1024u
 #define MAP_BYTES_MIN ((uint64_t)16 << 20)
@@ -187,9 +188,10 @@ open_env(struct lmdb_table *table, uint64_t map_bytes)
     return rc;
 }
 
-/* Returns the size of this table's map, which starts large because it cannot grow while a snapshot
- * is held. The number of tables is unknown, so each share is smaller than the last. The first share
- * is a quarter of the address space, and 4,000 shares still fit. */
+/* Returns this table's share of the address space, as the size of its map. The map starts large,
+ * because it cannot grow while a snapshot is held. The number of tables is not known in advance, so
+ * each table gets less than the table before. The first gets a quarter of the address space, and
+ * 4,000 tables still fit. */
 static uint64_t
 take_share(struct lmdb_table *table)
 {
@@ -351,8 +353,8 @@ lmdb_env_begin_writing(struct lmdb_table *table)
     return table->saves_memory && table->read_only ? reopen(table) : 0;
 }
 
-/* If the table has readers or reopening fails, the writable environment keeps its memory until the
- * next flush. */
+/* Reopens a table that saves memory as read-only. If the table has readers or reopening fails, it
+ * stays writable, and so keeps LMDB's write buffers until the next flush. */
 void
 lmdb_env_end_writing(struct lmdb_table *table)
 {
@@ -389,8 +391,8 @@ lmdb_view_renew(struct lmdb_table *table, uint64_t root)
     if (table->view)
         lmdb_view_unref(table, table->view);
     table->view = view;
-    /* A flush leaves its pages in memory. The simulated page cache cannot tell which, so it treats
-     * all pages as present. */
+    /* The pages that a flush has written are in the page cache. The simulated page cache cannot
+     * tell which pages those are, so make it treat all pages as present. */
     lmdb_model_forget(table);
     return 0;
 }
@@ -454,7 +456,9 @@ lmdb_map_grow(struct lmdb_table *table)
     if (rc == 0)
         table->map_bytes *= 2;
     int again = mdb_txn_begin(table->env, NULL, MDB_RDONLY, &view->txn);
-    skein_assert(again == 0); /* it reuses the reader slot and memory just freed */
+    /* This cannot fail, because the new transaction reuses the reader slot and the memory that were
+     * just freed. */
+    skein_assert(again == 0);
     view->pages = lmdb_pages_of(view->txn, table->dbi);
     return rc ? -ENOSPC : 0;
 }

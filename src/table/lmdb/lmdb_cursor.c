@@ -13,7 +13,7 @@ struct source {
     struct table_snapshot *snapshot;
     struct table_cursor *cursor;
     struct bytes key, value;
-    int rc; /* as in struct lmdb_walk */
+    int rc; /* 0 at an entry; -SKEIN_ENOTFOUND at the end; otherwise an error */
 };
 
 enum { ACTIVE_PUTS, ACTIVE_REMOVED, FROZEN_PUTS, FROZEN_REMOVED, SOURCE_COUNT };
@@ -160,7 +160,7 @@ failure(const struct table_cursor *cursor)
     return cursor->walk.rc < 0 && cursor->walk.rc != -SKEIN_ENOTFOUND ? cursor->walk.rc : 0;
 }
 
-/* Moves the sources from @top down, and the base, forward to @key. */
+/* Moves the cursors of the source @top, of all sources below it and of the base forward to @key. */
 static void
 seek_from(struct table_cursor *cursor, int top, struct bytes key)
 {
@@ -177,8 +177,9 @@ seek_from(struct table_cursor *cursor, int top, struct bytes key)
     lmdb_walk_open_with(&cursor->walk, &cursor->access, cursor->view->root, key);
 }
 
-/* Jumps over a known gap of removed rows at @key, or returns false if there is none. A snapshot's
- * cursor can use the gaps only until the table changes. */
+/* Skips the run of removed rows that continues at @key, if an earlier cursor has recorded that run
+ * (table/gaps.h). Returns false if it skips nothing. The recorded runs describe the current
+ * version, so a snapshot's cursor can use them only until the table changes. */
 static bool
 jump(struct table_cursor *cursor, struct table_gap_run *run, struct bytes key)
 {

@@ -78,7 +78,9 @@ lmdb_persist(struct table *base, struct bytes note)
     while (table->writing)
         (void)!skein_wait(&table->written, SKEIN_NEVER);
     if (table->persist_waits)
-        skein_wake_all(&table->written); /* the woken writers run only after the freeze below */
+        /* Wake the writers that wait in write_part. They run only when this fiber suspends, and by
+         * then write_active has frozen the active level. */
+        skein_wake_all(&table->written);
     table->persist_waits = false;
     int rc = write_active(table, &note);
     lmdb_shrink_release(table);

@@ -183,8 +183,8 @@ struct lmdb_waste {
     uint64_t base_bytes, note_bytes; /* the size of the rows in the file, and of its note */
     uint64_t pinned_bytes;           /* the file's growth that snapshots have caused */
     bool is_pinned; /* an old snapshot keeps the running flush from reusing pages */
-    /* The size of the free pages that flushes keep reusing, when a flush last needed them, and
-     * until when they do not count as waste. */
+    /* The bytes of free pages that flushes keep reusing, the time at which a flush last needed
+     * those pages, and the time until which they do not count as waste. */
     uint64_t working_bytes, working_ns, working_until_ns;
     /* The size and the time of the last copy to a smaller file, and the pause before the next
      * copy. */
@@ -222,7 +222,9 @@ struct lmdb_table {
     /* The root in the stored record. It differs from the view's root while a load is in
      * progress. */
     uint64_t persisted_root;
-    struct lmdb_rows flushed; /* the counts of the running flush, or else of the base */
+    /* The row counts that the file will have after the running flush, or has now if no flush is
+     * running. */
+    struct lmdb_rows flushed;
     struct lmdb_waste waste;
     /* The environment of the file from before it shrank, while views may still read it; otherwise
      * NULL. */
@@ -242,10 +244,13 @@ struct lmdb_table {
     struct lmdb_reader reader; /* handles the misses of the current version */
     struct lmdb_residence residence;
     uint64_t slow_until_ns;
-    uint64_t disk_reads;    /* the shard's lmdb_disk_reads at the last slow read */
-    uint32_t warming_count; /* the number of readers that will soon release their views */
+    /* The value of lmdb_disk_reads on the shard at the last slow read. */
+    uint64_t disk_reads;
+    /* The number of read-aheads and dry runs in progress. Each holds a view, but releases it
+     * soon. */
+    uint32_t warming_count;
     struct skein_waitq warmed;
-    bool growing; /* growing the map is waiting for those readers */
+    bool growing; /* lmdb_map_grow is waiting for warming_count to reach 0 */
     struct table_disk_stats counts;
 };
 
@@ -351,9 +356,10 @@ int lmdb_journal_drop(MDB_cursor *cursor, uint64_t space, uint64_t first,
 int lmdb_journal_replay(struct lmdb_table *table, uint64_t space) SKEIN_MUST_CHECK;
 
 /* ---- lmdb_write.c ---- */
-/* lmdb_write - write the frozen level, if any, and store the counts in table->flushed. Without a
- * @note, the write is part of a load. @added_bytes is by how much it makes the data grow.
- * *@out_root receives the space that was written to. Suspends. */
+/* lmdb_write - write the frozen level, if any, to the file, together with the row counts from
+ * table->flushed. If @note is NULL, the write is one part of a bulk load, and a crash discards it.
+ * @added_bytes is how much the table's data has grown since the previous flush. *@out_root receives
+ * the space that was written to. Suspends. */
 int lmdb_write(struct lmdb_table *table, const struct bytes *note, uint64_t added_bytes,
                uint64_t *out_root) SKEIN_MUST_CHECK;
 
@@ -397,10 +403,11 @@ struct bytes lmdb_large_lend(struct lmdb_table *table, struct lmdb_view *view, s
 /* ---- lmdb_waste.c ---- */
 /* The file is copied to shrink it only if that frees at least this much. */
 #define LMDB_GAIN_BYTES_MIN (UINT64_C(16) << 20)
-/* A table with more data than this is never shrunk, because the whole copy must take the place of
- * one flush. */
+/* The file of a table with more data than this is never shrunk. Shrinking copies all the data
+ * within a single flush, which would then take too long. */
 #define LMDB_COPY_BYTES_MAX (UINT64_C(512) << 20)
-/* At any time, the pages that this many transactions have freed are still waiting to be reused. */
+/* LMDB cannot reuse freed pages at once. This is the number of recent transactions whose freed
+ * pages are still unavailable. */
 #define LMDB_REUSE_STEPS 3u
 void lmdb_waste_init(struct lmdb_table *table);
 struct table_waste lmdb_waste(struct table *base, const struct table_disk_stats *stats);

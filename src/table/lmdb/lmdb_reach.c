@@ -16,9 +16,11 @@
 #include "table/lmdb/lmdb_page.h"
 
 #define AHEAD_PAGES_MAX 128u
-/* A cursor that blocks reads less ahead, because the shard itself has to start those reads. */
+/* The lower read-ahead limit of a cursor whose misses block the shard. The shard has to start those
+ * reads itself, instead of leaving that to a helper thread. */
 #define BLOCKING_AHEAD_PAGES_MAX 64u
-/* Up to this many misses below one page count as chance, and cause no read-ahead. */
+/* Up to this many misses among the children of one page are taken as coincidence, and cause no
+ * read-ahead. */
 #define CHANCE_MISSES 2u
 #define MISS_COUNTERS 4093u
 /* The limit on the pages fetched for one pass of a dry run, because they must all still be in
@@ -27,12 +29,14 @@
 #define TREE_DEPTH_MAX 32u
 #define FOUND_COUNT 4096u
 
-/* A cache of the nodes of recently found small values, indexed by a hash of their keys. It pays
- * because each pass of a dry run looks up the same rows, and then the real commands do so again. */
+/* A cache of the leaf nodes of recently found small values, indexed by a hash of their keys. It
+ * saves time because each pass of a dry run looks up the same rows, and the real commands then look
+ * them up again. */
 struct lmdb_found {
     uint64_t until_ns;
     const struct page_node *nodes[FOUND_COUNT];
-    /* More bits of the hash, so that another key's page is seldom touched. */
+    /* Further bits of each key's hash. They reject most colliding keys without touching the node's
+     * page. */
     uint8_t tags[FOUND_COUNT];
 };
 
@@ -287,8 +291,8 @@ lmdb_reach_next(struct lmdb_access *access, MDB_val current)
     return rc <= 0 ? rc : reach_next_leaf(access, &path);
 }
 
-/* A value that starts directly after a page header has pages of its own, because in a leaf the node
- * offsets lie there. */
+/* A value has pages of its own exactly if it starts directly after a page header. A value inside a
+ * leaf cannot start there, because a leaf keeps its node offsets in that position. */
 bool
 lmdb_has_own_pages(const struct lmdb_view *view, MDB_val stored)
 {
@@ -302,8 +306,9 @@ value_of(const struct page_node *node)
     return (MDB_val){node->words[0], (void *)(node->key + node->key_bytes)};
 }
 
-/* Goes to the leaf, and on to the value if the leaf has the key @at. It sets *@out_node, if given,
- * only for a value that lies within the leaf. */
+/* Handles the misses on the path to the leaf for the key @at and, if that key exists, on the pages
+ * of its value. If @out_node is not NULL and the value is stored inside the leaf, *@out_node
+ * receives the key's node. */
 static int
 reach_node(struct lmdb_access *access, MDB_val at, const struct page_node **out_node)
 {

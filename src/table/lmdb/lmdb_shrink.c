@@ -143,7 +143,8 @@ step_work(void *arg)
         rc = lmdb_code(mdb_txn_commit(txn));
     else
         mdb_txn_abort(txn);
-    /* As in lmdb_write.c, the meta page needs a sync of its own. */
+    /* Sync explicitly after the last step, because LMDB makes its meta page durable only through
+     * O_DSYNC, which a FUSE file system may ignore. */
     return rc == 0 && copy->is_done ? lmdb_code(mdb_env_sync(copy->to->env, 0)) : rc;
 }
 
@@ -245,8 +246,9 @@ lmdb_shrink(struct lmdb_table *table, struct bytes note, uint64_t *out_root)
     int rc = 0;
     skein_assert(table->writing);
     table->waste.note_bytes = note.count;
-    /* Do not shrink a table that saves memory while it has readers, because its views may already
-     * use two environments. */
+    /* Do not shrink a table that has readers if it is reopened for each flush
+     * (table_lmdb_save_memory). Its views may already be spread over two LMDB environments, and the
+     * copy would add a third. */
     if ((table->saves_memory && lmdb_has_readers(table)) || !lmdb_waste_is_due(table, &bytes))
         return 0;
     table->progress = 0;

@@ -113,8 +113,9 @@ lmdb_link_check(MDB_val key, MDB_val stored, uint64_t *out_space)
     return *out_space < SPACE_FIRST ? -SKEIN_ECORRUPT : 0;
 }
 
-/* Writes an entry, by appending if it is the last. Appending leaves pages full, whereas an ordinary
- * split moves the last row to the new page, which doubles the file if a page holds two rows. */
+/* Writes an entry. If @may_be_last is set, it first tries MDB_APPEND, which works only for a key
+ * above all others. Appending leaves pages full. An ordinary insert splits a full page by moving
+ * its last row to the new page, which doubles the file's size if a page holds only two rows. */
 static int
 write_entry(MDB_cursor *cursor, MDB_val at, struct bytes key, struct bytes value, bool may_be_last)
 {

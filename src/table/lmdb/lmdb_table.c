@@ -170,8 +170,9 @@ lmdb_table_edit(struct table *base, const void *key, size_t key_bytes, size_t va
     return rc;
 }
 
-/* Like below_get, for a key that the active level has. It returns -SKEIN_EAGAIN if the hidden row
- * is not in memory, because no read-ahead fetches the row beneath such a key. */
+/* Looks up the older row that the active level's row for @key hides. On a cold table it returns
+ * -SKEIN_EAGAIN instead of blocking on the disk, because read-ahead skips the keys that the active
+ * level has. */
 static int
 find_beneath(struct lmdb_table *table, struct bytes key, struct bytes *out_value)
 {
@@ -200,7 +201,9 @@ lmdb_table_remove(struct table *base, const void *key, size_t key_bytes)
     bytes_unref(&below);
     if (here < 0)
         return here;
-    /* A deletion with a value tells the flush that the row may not exist. */
+    /* If the older row could not be looked up without blocking, record the removal anyway. It is
+     * stored with a one-byte value, which tells the flush that the row may not exist in the
+     * file. */
     bool may_be_absent = here == 0 && beneath == -SKEIN_EAGAIN;
     if (may_be_absent)
         beneath = 0;
@@ -320,8 +323,9 @@ lmdb_note(struct table *base, struct bytes *out_note)
     return lmdb_note_read(lmdb_table_of(base), out_note);
 }
 
-/* Estimates the new pages that writing @level takes. A put may split its page. A removal only
- * copies a page, and the original is reused two steps later, unless a snapshot still reads it. */
+/* Estimates the bytes of new pages that writing @level to the file takes. A put may split its page.
+ * A removal only copies a page, and the original becomes reusable two transactions later, unless a
+ * snapshot still reads it. */
 static uint64_t
 page_bytes_of(const struct lmdb_table *table, const struct lmdb_level *level, uint64_t page_bytes)
 {
@@ -356,9 +360,9 @@ lmdb_disk_stats(struct table *base, struct table_disk_stats *out_stats)
     }
 }
 
-/* A simulated cold table loses its pages here, just before its machine reads ahead. A real cache
- * would not drop pages between a dry run and the real commands, so the simulation does not
- * either. */
+/* Calls lmdb_slow_down, and in a simulation of cold data sometimes evicts all pages first. Pages
+ * are evicted here because the state machine reads ahead just after this call. Evicting them
+ * between a dry run and the real commands would be unrealistic. */
 static int
 slow_down(struct table *base)
 {

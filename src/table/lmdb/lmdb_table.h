@@ -63,10 +63,10 @@ struct table_lmdb_options {
 int table_lmdb_open(struct table **out_table, const struct table_lmdb_options *options,
                     char out_why[512]) SKEIN_MUST_CHECK;
 
-/* table_lmdb_save_memory - from now on, keep the file open for writing only during a flush. LMDB
- * otherwise holds 3 MiB, and the pages of its largest transaction. This is for a tool with many
- * tables: reopening blocks the shard, the folder must keep its name, and one fiber uses the table.
- */
+/* table_lmdb_save_memory - from now on, keep the file open for writing only during a flush. While a
+ * file is open for writing, LMDB holds 3 MiB plus the pages of its largest transaction. This is
+ * meant for a tool that has many tables open, and has three restrictions. Each reopening blocks the
+ * shard, the table's folder must not be renamed, and only one fiber may use the table. */
 void table_lmdb_save_memory(struct table *base);
 
 /* table_lmdb_verify - read every entry of the table in @dir, which nobody may have open, and change

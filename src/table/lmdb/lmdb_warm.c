@@ -103,8 +103,9 @@ compare_runs(const void *left, const void *right)
     return (a->first > b->first) - (a->first < b->first);
 }
 
-/* Takes the wanted runs away from @reader, which other fibers may use during a fetch. They are
- * sorted and distinct. */
+/* Moves the runs of pages that @reader wants fetched to *@out_runs, sorted and without duplicates,
+ * and returns their number. This leaves @reader with an empty list, because other fibers may add to
+ * it during the fetch. */
 static size_t
 take_wanted(struct lmdb_reader *reader, struct lmdb_run **out_runs)
 {
@@ -274,7 +275,8 @@ lmdb_warm(struct table *base, const struct bytes *keys, size_t key_count)
     mem_free(warming.keys);
 }
 
-/* Reads ahead only in the base, including the rows that the levels hide. */
+/* Reads ahead in the file without consulting the levels in memory, so it also reads rows that those
+ * levels have replaced or removed. */
 void
 lmdb_warm_from(struct table *base, struct bytes key, uint64_t count)
 {

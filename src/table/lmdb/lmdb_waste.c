@@ -76,8 +76,8 @@ is_worth_a_copy(const struct lmdb_table *table, uint64_t file_bytes, uint64_t li
         table->simulator || table->replaced_env)
         return false;
     uint64_t now_ns = skein_now_ns();
-    /* Subtract the free pages that flushes keep reusing. Each flush needs at most enough to replace
-     * all rows. */
+    /* Do not count the free pages that flushes keep reusing as waste. Their size is capped, because
+     * a flush needs at most enough pages to rewrite all live rows. */
     if (now_ns < waste->working_until_ns)
         bytes = amount_less(bytes, amount_min(waste->working_bytes, LMDB_REUSE_STEPS * live));
     if (bytes < LMDB_GAIN_BYTES_MIN || is_paused(table, now_ns))
@@ -124,7 +124,9 @@ lmdb_waste_init(struct lmdb_table *table)
         (struct lmdb_waste){.base_bytes = flushed_bytes(table), .working_ns = skein_now_ns()};
 }
 
-/* These pages do not count as waste until the next such flush is long overdue. */
+/* Keeps @bytes of free pages from counting as waste, because the next similar flush will reuse
+ * them. That lasts for twice the interval since the previous such flush, and at least
+ * WORKING_NS_MIN. */
 void
 lmdb_waste_note_plan(struct lmdb_table *table, uint64_t bytes)
 {

@@ -38,8 +38,9 @@
 #define SWEEP_MIN 200000u
 /* A failed write is blamed on a full disk if less space than this is available. */
 #define ROOM_BYTES_MIN ((uint64_t)1 << 20)
-/* Views are not renewed between steps once this many are open, because LMDB limits the number of
- * readers, and each snapshot may keep one. */
+/* A flush stops renewing the table's view between its steps once this many views are open. Each
+ * view is an LMDB reader, of which only a limited number may exist, and each snapshot may keep an
+ * old view open. */
 #define STEP_VIEWS_MAX 16u
 
 enum phase { PHASE_JOURNAL, PHASE_APPLY, PHASE_DROP, PHASE_DONE };
@@ -152,7 +153,8 @@ step_apply(struct flush *flush, MDB_cursor *cursor, struct lmdb_record *record)
             rc = 0;
     }
     if (rc == -SKEIN_ENOTFOUND)
-        return -SKEIN_ECORRUPT; /* the key existed when it was removed in memory */
+        /* The file lacks a row that it had when the removal was recorded in memory. */
+        return -SKEIN_ECORRUPT;
     at->done_count += count;
     if (rc < 0 || at->done_count < flush->change_count)
         return rc;
@@ -268,7 +270,8 @@ plan(struct flush *flush, struct lmdb_table *table, uint64_t added_bytes)
     if (flush->at.root == 0)
         return;
 
-    /* Assume that the keys are scattered, as the store's are. */
+    /* Estimate how many pages the flush copies. Assume that each change falls into a different
+     * leaf, because the key-value store's keys are scattered. */
     (void)mdb_stat(table->view->txn, table->dbi, &tree);
     uint64_t page_count =
         flush->change_count < tree.ms_leaf_pages ? flush->change_count : tree.ms_leaf_pages;
@@ -278,8 +281,9 @@ plan(struct flush *flush, struct lmdb_table *table, uint64_t added_bytes)
         flush->step_bytes = copied / 4;
     if (flush->at.root != table->persisted_root)
         return;
-    /* Use a journal only if the flush copies many pages relative to its data. Large values cause
-     * few copies, and are not worth writing twice. */
+    /* Use a journal and several small transactions only if the copied pages exceed one step, and
+     * are large relative to the data. Otherwise use a single transaction. The journal writes all
+     * data twice, which is not worthwhile for large values, because they cause few page copies. */
     skein_assert(flush->note);
     if (copied > flush->step_bytes && copied > puts.data_bytes / 4) {
         flush->at.phase = PHASE_JOURNAL;

@@ -18,7 +18,8 @@
  * A question that must not be repeated uses ask_once, and brings its own encoding.
  */
 
-/* The values are sent between nodes. The file named gives the formats of the body and the reply. */
+/* The services that a node can be asked for. The numbers are part of the wire format. The file
+ * beside each service defines the formats of its request and its reply. */
 enum ask_service {
     ASK_REPLICAS = 0x01,      /* local_report.c */
     ASK_DIGEST = 0x80,        /* verify_call.c */
@@ -61,8 +62,9 @@ struct ask_reply ask_one(struct partition_shard *shard, uint32_t node, enum ask_
 
 /* ---- asking at most once ---- */
 
-/* The caller encodes the question and decodes the answers, because released nodes expect those
- * bytes and some questions travel on the root's link. No callback suspends. */
+/* A question that is sent to each node at most once. The caller encodes it and decodes the answers
+ * itself, because older releases expect particular formats, and some questions travel on the root's
+ * link instead of the mesh. No callback may suspend. */
 struct ask_once {
     uint32_t *nodes; /* borrowed, and reordered */
     uint32_t count;
@@ -71,7 +73,9 @@ struct ask_once {
      * for this long.
      */
     enum timeout patience;
-    bool is_hasty; /* give up on a silent node at once, because a wrong verdict costs little */
+    /* Give up at once on a node that answers no pings. Set this if wrongly giving up on a node does
+     * little harm. */
+    bool is_hasty;
 
     void *arg;
     /* Sends the question. Returns false if there is no connection, and the node is then left
@@ -86,9 +90,10 @@ struct ask_once {
     struct pending_call pending; /* private */
 };
 
-/* ask_once - send @question to its nodes, and wait until each has answered or is given up. A node
- * that has stopped answering delays the first questions, and no later ones. Suspends.
- * **Returns** 0, or a node that got the question and has not answered. */
+/* ask_once - send @question to its nodes, and wait until each has answered or timed out. The
+ * timeout includes earlier unanswered probes, so a node that has stopped answering delays only the
+ * first few questions. Suspends. **Returns** 0, or a node that got the question and has not
+ * answered. */
 uint32_t ask_once(struct pending_table *calls, struct ask_once *question, uint64_t deadline_ns);
 /*
  * ask_once_on_answer - **Returns** the `arg` of the question @id if that question still awaits an

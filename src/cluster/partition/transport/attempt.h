@@ -21,21 +21,26 @@ struct attempt {
     struct backoff backoff;
     uint64_t retry_ns, sent_ns, until_ns, deadline_ns;
     uint64_t patience_ns; /* the timeout of the first attempt, if the call is safe to repeat */
-    struct trace_stages *stages; /* the caller's, if it watches them */
+    /* Receives the time that the call has spent in each stage; NULL unless the caller measures
+     * that. */
+    struct trace_stages *stages;
     uint32_t node; /* the target; before sending, the node whose answer to a probe is awaited */
     uint32_t count, message_count, lane; /* `count` is the number of attempts that have failed */
-    const struct skein_trace_context *trace; /* the caller's, or NULL */
+    const struct skein_trace_context *trace; /* the caller's trace context, or NULL */
     struct order_stamp stamp;                /* the stamp of the call's last message */
     bool is_question; /* the last message only asks for the term and index that the write needs */
     enum texts_form texts_form;
-    uint64_t index;            /* for a numbered write, an outcome_index from before it */
-    uint64_t asked_id;         /* the attempt that a running inquiry is about, or 0 */
-    uint64_t trusted_until_ns; /* the target is not suspected before then */
-    bool is_long;              /* the other side has said that it is still working */
+    /* For a numbered write, a log index that precedes the write (replica/outcome.h); otherwise
+     * 0. */
+    uint64_t index;
+    uint64_t asked_id; /* the attempt that a running inquiry is about, or 0 */
+    /* Before this time, the target node is not suspected of having failed. */
+    uint64_t trusted_until_ns;
+    bool is_long; /* the other side has said that it is still working */
     struct {
         struct bytes_buf *buf;
         uint64_t tag, received_bytes, total_bytes;
-    } pieces; /* of a long reply */
+    } pieces; /* reassembles a reply that is too long for one message */
 };
 
 static inline bool
@@ -69,8 +74,9 @@ void call_choose(struct partition_shard *shard, struct attempt *attempt, uint64_
 /* call_watch - check whether the target of a waiting call seems to have failed, and if so tell the
  * delivery. **Returns** when to check again, if the call still waits. */
 uint64_t call_watch(struct partition_shard *shard, struct attempt *attempt, uint64_t now_ns);
-/* call_inquire - carry out each DELIVERY_INQUIRE. Suspends. **Returns** whether there was one,
- * after which the calls may need awaiting again. */
+/* call_inquire - send an inquiry for each attempt whose next action is DELIVERY_INQUIRE, and handle
+ * the answers. Suspends. **Returns** whether it sent any, in which case the caller must check all
+ * attempts again. */
 bool call_inquire(struct partition_shard *shard, struct attempt *attempts, uint32_t count,
                   uint64_t deadline_ns);
 

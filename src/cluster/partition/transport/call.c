@@ -20,10 +20,11 @@
 /* An inquiry is retried sooner, because its client has already waited, and an election is likely to
  * end soon. */
 #define INQUIRY_PAUSE_NS_MAX (15 * MS_NS)
-/* A hint's index expires after this long, because a replica that has restarted since that index
- * could not answer an inquiry. */
+/* The log index cached in a partition's hint is used for at most this long. An inquiry about a
+ * write names that index, and a replica that has restarted since then could not answer it. */
 #define HINT_NS (30 * SECOND_NS)
-/* A hint without an index expires sooner, because a higher log edition may provide one. */
+/* A hint without a log index expires sooner. The partition provides an index only from a certain
+ * log edition on, and may soon be upgraded to that edition. */
 #define OLDER_HINT_NS SECOND_NS
 /* After this node's own replica has refused a read, it is not tried first for this long. */
 #define OWN_PAUSE_NS SECOND_NS
@@ -31,8 +32,8 @@
 #define WORKING_NS (2 * SECOND_NS)
 #define LOSS_ONE_IN 8u
 #define STACK_CALL_COUNT 8u
-/* A message's id is its call's id, with the number of earlier messages in the bits from this
- * position up. */
+/* A message's id has its call's id in the low bits. The bits from this position up count the
+ * messages that the call has sent before. */
 #define MESSAGE_SHIFT 52u
 
 static bool
@@ -61,7 +62,8 @@ call_step(struct attempt *attempt, struct delivery_event event, struct bytes rep
         attempt->count++;
         attempt->retry_ns = skein_deadline_in(backoff_next(&attempt->backoff));
     }
-    /* The call keeps its id only while a reply can still count. */
+    /* Unregister the call's id once no reply to an earlier message can be accepted any more, so
+     * that late replies are dropped. */
     if (action == DELIVERY_FINISH || (action == DELIVERY_SEND && !delivery->has_open_attempt)) {
         pending_end(&attempt->pending);
         mem_free(attempt->pieces.buf);
@@ -87,9 +89,10 @@ note_sent(struct attempt *attempt, uint64_t id, enum delivery_form form)
     attempt->next = DELIVERY_WAIT;
 }
 
-/* Whether to retry a write that was refused as busy. A leader refuses a write that has waited for a
- * lock through most of its attempt, whereas a full queue refuses at once and is not retried. The
- * next attempt also needs enough time for its own refusal to arrive. */
+/* Whether to retry a write that was refused as busy. It is retried only if the refusal came late,
+ * which suggests that the write was waiting for a lock. A full queue refuses at once, and that is
+ * not retried. There must also be enough time before the deadline for another whole attempt,
+ * including its refusal. */
 static bool
 may_wait_again(const struct attempt *attempt)
 {
@@ -189,16 +192,18 @@ needs_stamp(const struct partition_call *call)
     return call->op == PARTITION_SUBMIT && call->call.kind == REPLICA_WRITE;
 }
 
-/* An inquiry is sent as a numbered call with the number 0. Release 0.6.0 drops such a call, whereas
- * it would pass an unnumbered inquiry to its state machine. */
+/* Whether the message to @node carries a write number (CALL_NUMBERED). An inquiry to another node
+ * always does, with the number 0. That makes release 0.6.0 drop the inquiry, whereas it would pass
+ * an unnumbered inquiry to its state machine. */
 static bool
 is_numbered(const struct partition_shard *shard, const struct attempt *attempt, uint32_t node)
 {
     return call_is_inquiry(attempt->call) ? node != shard->node : attempt->index != 0;
 }
 
-/* Sets the stamp and number of a write in @head, or turns the message into a question for the term
- * and index. **Returns** the bytes that it has added after CALL_HEAD_BYTES. */
+/* Writes a write's ordering stamp (replica/order.h) and its number into @head. If the write needs a
+ * log index and the partition's hint is missing or expired, the message instead becomes a question
+ * for the current term and index. **Returns** the bytes added after CALL_HEAD_BYTES. */
 static size_t
 put_stamp(struct partition_shard *shard, struct attempt *attempt, uint8_t *head, uint64_t now_ns)
 {
@@ -259,7 +264,8 @@ transmit(struct partition_shard *shard, struct attempt *attempt, uint64_t now_ns
     const struct replica_call *call = &outer->call;
     uint8_t head[CALL_HEAD_BYTES + ORDER_STAMP_BYTES + 8 + sizeof *attempt->trace];
     size_t head_bytes = CALL_HEAD_BYTES;
-    /* The other side gives up a little earlier, so that it can still say "not applied". */
+    /* The receiver is given only 7/8 of the remaining time (below), so that its reply "not applied"
+     * can arrive before this side times out. */
     uint64_t left_ns = attempt->until_ns - now_ns;
     skein_assert(attempt->node != 0 && now_ns < attempt->until_ns);
     if (!pending_is_open(&attempt->pending))
@@ -318,8 +324,8 @@ send_call(struct partition_shard *shard, struct attempt *attempt, uint64_t now_n
         transmit(shard, attempt, now_ns);
     else
         refuse(shard, attempt, -SKEIN_ENOLEADER);
-    /* Do not suspect a node that is already mute. It is chosen only if there is no other, so a
-     * repetition would just add load. */
+    /* If the chosen node is already known not to answer, keep waiting for it instead of resending
+     * early. Such a node is chosen only if there is no other, so resending would just add load. */
     if (attempt->next == DELIVERY_WAIT && delivery_is_repeatable(&attempt->delivery) &&
         attempt->node != shard->node && mesh_is_mute(shard, attempt->node, now_ns))
         attempt->trusted_until_ns = SKEIN_NEVER;
@@ -345,8 +351,9 @@ begin(struct partition_shard *shard, struct attempt *attempt, uint64_t now_ns, u
         attempt->is_local = true;
         return;
     }
-    /* A call that is safe to repeat goes elsewhere after a timeout that doubles with every second
-     * attempt. A poll gets a second more, because the root holds it for up to that long. */
+    /* A call that is safe to repeat is retried, possibly on another node, after a timeout that
+     * doubles with every second attempt. A poll for the map instead gets the base timeout plus one
+     * second, because the root may delay its answer for that long. */
     attempt->patience_ns = timeouts_ns(partition_timeouts(shard), TIMEOUT_BARRIER);
     uint64_t patience_ns = call->op == PARTITION_POLL
                                ? SECOND_NS + attempt->patience_ns
@@ -375,7 +382,8 @@ begin(struct partition_shard *shard, struct attempt *attempt, uint64_t now_ns, u
     }
 }
 
-/* The time that the other side does not account for is counted as forwarding. */
+/* Records the time that the call has spent in each stage, as @reported by the serving node. The
+ * rest of the call's duration is counted as forwarding. */
 static void
 note_stages(const struct attempt *attempt, const uint8_t *reported)
 {
@@ -391,7 +399,8 @@ note_stages(const struct attempt *attempt, const uint8_t *reported)
         *attempt->stages = stages;
 }
 
-/* **Returns** the call whose message @body names, if a reply with @status to that would count. */
+/* **Returns** the call that the reply @body belongs to, or NULL if that call has ended or does not
+ * accept this reply with @status. */
 static struct attempt *
 find_attempt(struct partition_shard *shard, const struct mesh_head *head, struct bytes body,
              int status)
@@ -405,7 +414,9 @@ find_attempt(struct partition_shard *shard, const struct mesh_head *head, struct
     return status == 0 || head->from == attempt->node ? attempt : NULL;
 }
 
-/* If @status refuses only the form of the message, changes that form and returns true. */
+/* Handles a refusal that only requires sending the call differently: with its script text, at
+ * another read level, or with a newer stamp. **Returns** true if the call has been adjusted and
+ * should be sent again. */
 static bool
 change_form(struct partition_shard *shard, struct attempt *attempt, struct partition_hint *hint,
             int status, struct bytes body)
@@ -425,7 +436,8 @@ change_form(struct partition_shard *shard, struct attempt *attempt, struct parti
     }
     if (status != -SKEIN_ESTALE || !needs_stamp(attempt->call))
         return false;
-    /* A question was answered, or a write was refused for its stamp. */
+    /* The reply holds the partition's term and log index. It either answers a question for them, or
+     * refuses a write whose stamp is outdated. */
     struct wire_reader in =
         wire_reader_of(body.data + REPLY_HEAD_BYTES, body.count - REPLY_HEAD_BYTES);
     hint->learned_ns = skein_now_ns();
@@ -443,8 +455,9 @@ call_on_reply(struct partition_shard *shard, const struct mesh_head *head, struc
     mesh_on_answer(shard, head->from, id == 0);
     int status = -(int)wire_load(body.data + 8, 2);
     struct attempt *attempt = find_attempt(shard, head, body, status);
-    /* Ignore -SKEIN_ETOOBIG while a reply is arriving in pieces. That status follows each such
-     * reply, and must not end a later reply that is still incomplete. */
+    /* Ignore -SKEIN_ETOOBIG while a reply is arriving in pieces. The sender follows the pieces of
+     * every long reply with that status, so it may belong to an earlier reply, and must not abort
+     * the incomplete reply. */
     if (!attempt || (status == -SKEIN_ETOOBIG && attempt->pieces.buf))
         return;
     uint32_t leader = (uint32_t)wire_load(body.data + 10, 2);
@@ -460,8 +473,8 @@ call_on_reply(struct partition_shard *shard, const struct mesh_head *head, struc
         transmit(shard, attempt, now_ns);
         return;
     }
-    /* A refusal of the message's form, which is also how a question is answered, is internal and
-     * must not reach the caller. */
+    /* Replace the statuses that only ask for a resend in another form, or that answer a question
+     * for the term. They are internal to the transport, and must not reach the caller. */
     if (is_reformed || (status == -SKEIN_ESTALE && needs_stamp(attempt->call)))
         status = -SKEIN_ENOLEADER;
     if (status == 0 && delivery_can_inquire(&attempt->delivery) && buggify("outcome.reply_lost"))
@@ -601,7 +614,9 @@ look(struct partition_shard *shard, struct attempt *attempt, uint64_t now_ns, ui
     if (attempt->next == DELIVERY_WAIT) {
         if (now_ns < attempt->until_ns)
             look_ns = amount_min(call_watch(shard, attempt, now_ns), attempt->until_ns);
-        else if (delivery_is_repeatable(&attempt->delivery)) /* any other call is at its deadline */
+        else if (delivery_is_repeatable(&attempt->delivery))
+            /* The attempt has timed out. A call that cannot be repeated gets here only at its final
+             * deadline, so it needs no event. */
             call_report(attempt, DELIVERY_ON_LOST, 0);
     }
     if (attempt->next == DELIVERY_SEND && now_ns < deadline_ns)
@@ -628,7 +643,8 @@ run(struct partition_shard *shard, struct attempt *attempts, uint32_t count, uin
         }
         submit_local(shard, attempts, count);
         now_ns = attempts->call->home ? 0 : skein_now_ns();
-        /* As without partitions, the time that a long read runs does not count. */
+        /* Extend the deadline by the time that a long read has run. That time does not count
+         * against the timeout in a cluster without partitions either. */
         for (struct attempt *attempt = attempts; attempt < attempts + count; attempt++)
             if (attempt->is_long && attempt->delivery.status == 0 && given_ns != SKEIN_NEVER) {
                 deadline_ns = amount_max(deadline_ns, given_ns + now_ns - attempt->sent_ns);
@@ -687,9 +703,9 @@ simulate_lost_reply(struct partition_call *calls, uint32_t count)
         calls[at].call.kind == REPLICA_READ ? -SKEIN_ENOLEADER : -SKEIN_EUNKNOWN;
 }
 
-/* Sets the call's result, and abandons its stamp if the delivery was abandoned. That raises the
- * origin's serial, and is skipped for a transaction and for a write that a local replica has
- * stamped. */
+/* Sets the call's result. If a copy of the write may still be on its way, this also raises this
+ * node's serial number (replica/order.h), so that the copy cannot be applied after later writes.
+ * That is skipped for a transaction, and for a write that a local replica has stamped. */
 static void
 end_call(const struct partition_shard *shard, struct attempt *attempt, int rc)
 {

@@ -131,8 +131,10 @@ is_avoided(struct partition_shard *shard, uint32_t node)
     return peer_table_is_unreliable(link_peer_table(shard->host->options.link), node);
 }
 
-/* A write is not sent to a silent node, because it could not simply be repeated. If a firewall lets
- * nobody dial this node, the write would even be applied without its client ever learning so. */
+/* Returns the node to call next, or 0 if there is none. A node that does not answer probes is the
+ * last resort, and only for a call that is safe to repeat. Any other write could not simply be
+ * resent. If a firewall keeps other nodes from dialling this node, the write would even be applied
+ * without its client ever learning so. */
 static uint32_t
 choose(struct partition_shard *shard, const struct choices *choices, const struct attempt *attempt,
        uint64_t now_ns)
@@ -162,8 +164,9 @@ choose(struct partition_shard *shard, const struct choices *choices, const struc
     return suspect || !delivery_is_repeatable(&attempt->delivery) ? suspect : silent;
 }
 
-/* Whether a read first tries this node's replica on another shard. That replica needs its link to
- * @best, so any trouble there is left to the usual choice. */
+/* Whether a read should first go to this node's own replica on another shard, instead of to @best,
+ * the preferred node. That replica depends on reaching @best, so it is tried only if choose() has
+ * found @best usable. */
 static bool
 tries_own_replica(struct partition_shard *shard, const struct attempt *attempt, uint32_t best,
                   uint64_t now_ns)

@@ -10,11 +10,12 @@
 #include "replica/audit.h"
 #include "replica/peer_table.h"
 
-/* A write that cannot be looked up waits this long for a node that may come back. */
+/* A write whose outcome cannot be looked up waits this many election timeouts for a node that does
+ * not answer, because the node may come back. */
 #define GIVE_UP_TIMEOUTS 2u
 
-/* A long poll is expected to stay unanswered, so it causes no probes. An idle cluster must send
- * none. */
+/* Whether the receiver may delay its answer to @call on purpose. The lack of an answer then
+ * triggers no probes, because an idle cluster must send none. */
 static bool
 is_long_poll(const struct partition_call *call)
 {
@@ -44,7 +45,8 @@ call_watch(struct partition_shard *shard, struct attempt *attempt, uint64_t now_
                              peer_table_await(link_peer_table(shard->host->options.link),
                                               attempt->node, attempt->sent_ns));
     } else if (attempt->call->partition < PARTITION_ASK) {
-        /* A client waits for this poll, and nothing else may reveal that the node hangs. */
+        /* Have the peer table watch the node, because a client is waiting for this long poll, and
+         * there may be no other traffic to reveal that the node hangs. */
         next_ns = peer_table_watch(link_peer_table(shard->host->options.link), attempt->node,
                                    attempt->sent_ns);
     }

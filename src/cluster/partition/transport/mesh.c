@@ -69,12 +69,11 @@ mesh_stop(struct mesh *mesh)
     mesh->closed = true;
     skein_scope_cancel(&mesh->fibers);
     skein_scope_join(&mesh->fibers);
-    /*
-     * Flush this shard's posts, which must not outlive the shards' state. An empty call does that,
-     * because it arrives after all earlier posts. The call has this effect even if it is refused
-     * for lack of a fiber. It is therefore not retried, which matters because the root may never
-     * free a fiber.
-     */
+    /* Wait until the other shards have handled the messages that this shard has posted to them,
+     * because those messages point to state that is about to be freed. An empty call to each shard
+     * does that, since it arrives after all earlier posts. This works even if the call is refused
+     * for lack of a fiber. A refused call is not retried, because the root may never free a
+     * fiber. */
     if (skein_shard_count() > 1)
         (void)!skein_call_others(do_nothing, NULL, NULL, SKEIN_NEVER);
 }
@@ -383,9 +382,9 @@ give_to_part_replica(struct part_replica *part_replica, uint32_t from, struct by
     uint32_t since = (uint32_t)wire_load(message.data, SINCE_BYTES);
     message.data += SINCE_BYTES;
     message.count -= SINCE_BYTES;
-    /* Drop a bootstrap message from an outdated replica. A node with a stale map may run a
-     * directory that it is going to delete, which must not be admitted in place of the replica that
-     * the map lists now. */
+    /* Drop a bootstrap message if its sender's replica is older than the replica that the map lists
+     * for that node. A node with a stale map may still run a replica that it is going to delete,
+     * and that replica must not be admitted in place of the listed replica. */
     struct partition *partition =
         message.data[0] == ENVELOPE_BOOTSTRAP
             ? partition_map_find(part_replica->shard->map, part_replica->id)

@@ -28,7 +28,7 @@
 #define MESH_VERSION 1
 #define MESH_BUCKETS 64u
 
-/* What a hello asks for (mesh_dial.c). */
+/* The kind of connection that a dialler requests in its hello (mesh_dial.c). */
 enum mesh_greeting { MESH_PLAINTEXT, MESH_KEYED, MESH_KEY_HISTORY };
 
 /* The acceptor's last byte in the handshake (mesh_dial.c). */
@@ -47,7 +47,7 @@ enum mesh_type {
     MESH_PIECE,       /* a part of a reply that is too long for one message (serve.c) */
     MESH_PLACE,       /* where the sender listens (mesh_dial.c) */
     MESH_PACKED_CALL, /* a call whose command is packed (replica/texts.h) */
-    MESH_OFFER_TEXTS, /* u16 the sender's shard, which offers to send MESH_PACKED_CALL */
+    MESH_OFFER_TEXTS, /* offers to send MESH_PACKED_CALL; body: u16 the sender's shard */
     MESH_TAKES_TEXTS, /* accepts MESH_OFFER_TEXTS, and echoes its bytes */
     MESH_TYPE_END
 };
@@ -89,10 +89,8 @@ struct mesh_peer {
      * listens.
      */
     struct skein_addr source, announced;
-    /*
-     * The peer's new key, which its key in the map has endorsed. It is valid only while the map has
-     * successor_epoch.
-     */
+    /* The peer's new key after a key rotation, endorsed by the old key that the map still lists. It
+     * is valid only while the map's epoch equals successor_epoch. */
     struct skein_public_key successor;
     uint32_t successor_epoch;
 };
@@ -144,8 +142,8 @@ extern const struct replica_link_ops mesh_link_ops;
 /* ---- mesh_probe.c ---- */
 /* mesh_reach - whether @node, which is connected, answers. It is probed if that is in doubt. */
 enum peer_reach mesh_reach(struct partition_shard *shard, uint32_t node, uint64_t now_ns);
-/* mesh_await_answer - wait while @node is PEER_ASKED. **Returns** 0, -SKEIN_ETIMEDOUT or
- * -SKEIN_ECANCELED. */
+/* mesh_await_answer - wait while a probe to @node is unanswered (PEER_ASKED), at most until
+ * @deadline_ns. **Returns** -SKEIN_ECANCELED if the fiber is cancelled, and otherwise 0. */
 int mesh_await_answer(struct partition_shard *shard, uint32_t node,
                       uint64_t deadline_ns) SKEIN_MUST_CHECK;
 void mesh_on_heard(struct partition_shard *shard, uint32_t node);
@@ -157,8 +155,8 @@ bool mesh_is_mute(struct partition_shard *shard, uint32_t node, uint64_t now_ns)
 void mesh_on_answer(struct partition_shard *shard, uint32_t node, bool is_probe);
 
 /* ---- mesh_dial.c ---- */
-/* mesh_on_place - handle a MESH_PLACE of @from. @is_hop says that another shard has passed it
- * on. */
+/* mesh_on_place - handle a MESH_PLACE message, in which the node @from announces its listening
+ * address. @is_hop is true if another shard of this node has passed the message on. */
 void mesh_on_place(struct partition_shard *shard, uint32_t from, bool is_hop, struct bytes message);
 /*
  * mesh_redial - connect to @node, or to every node if @node is 0, without waiting for the backoff

@@ -12,11 +12,9 @@
 #include "skein/stream.h"
 #include "skein/tls.h"
 
-/*
- * The receive buffer's size limits. A wave of writes that is read in several pieces costs several
- * log entries and syncs, so it needs a large buffer. Only connections that carry such waves get
- * one, because a node has many connections.
- */
+/* The receive buffer's size limits. A burst of writes that is read in several pieces costs several
+ * log entries and syncs, so bursts need a large buffer. A node has many connections, so each buffer
+ * starts small, and doubles only when a read fills it. */
 #define RECEIVE_BYTES_MIN ((size_t)32 << 10)
 #define RECEIVE_BYTES_MAX ((size_t)512 << 10)
 /*
@@ -75,10 +73,9 @@ say_refusal(struct skein_stream *stream, uint8_t verdict, uint32_t epoch)
         n = skein_stream_read(stream, bytes, sizeof bytes, deadline_ns);
 }
 
-/*
- * Only the root's leader declares a peer to be from another cluster, because only the leader knows
- * for sure that its own cluster is serving, and whether that cluster has a map.
- */
+/* Whether this node is the root's leader, and the dialler's map id shows that it belongs to another
+ * cluster. Only the leader makes that judgement, because only the leader knows for sure that its
+ * own cluster is serving, and whether that cluster has a map. */
 static bool
 leads_other_cluster(const struct inbound *in)
 {

@@ -119,11 +119,9 @@ say_hello(struct mesh_queue *queue, enum mesh_greeting greeting, uint64_t map_id
     return rc;
 }
 
-/*
- * On a data node, returns @peer with its address from the configured seed nodes. If all members
- * have moved, only a member can tell the node their new addresses, and only a seed address can
- * reach one.
- */
+/* On a data node, returns @peer with its address replaced by the address in the configured seed
+ * nodes, if they list it. This matters when all members have changed their addresses. The node can
+ * learn the new addresses only from a member, and can reach a member only at a seed address. */
 static struct replica_peer
 place_of_seed(const struct partition_shard *shard, struct replica_peer peer)
 {
@@ -135,16 +133,17 @@ place_of_seed(const struct partition_shard *shard, struct replica_peer peer)
     return place;
 }
 
-/* Every second attempt goes to another address at which the node may be. The node must prove its
- * key there too. */
+/* Chooses the address at which to dial @peer. Every second attempt uses an alternative to the
+ * listed address, in case the node has moved. The node must prove its key at that address too. */
 static struct replica_peer
 choose_place(struct partition_shard *shard, struct replica_peer peer, uint32_t failure_count)
 {
     struct skein_addr other = mesh_peer(shard, peer.node)->announced;
     if (failure_count % 2 == 0)
         return peer;
-    /* Alternate between the announced address and gossip's, because gossip may be outdated too, as
-     * while the nodes have different secrets. */
+    /* Alternate between the address that the node has announced and the address known from gossip.
+     * Gossip alone is not enough, because it may be outdated too, for example while the nodes have
+     * different secrets. */
     if (shard->index == 0 && shard->host->options.root && (!other.port || failure_count % 4 == 3))
         link_tcp_locate(shard->host->options.link, &peer.key, &other);
     /* Also try the seed's address, which may be newer than what the node announced before a

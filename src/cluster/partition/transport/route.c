@@ -194,9 +194,10 @@ call_batch(struct partition_shard *shard, struct batch *batch, struct partition_
     return rc;
 }
 
-/* Opens or closes a session in each partition, and then checks that the generation is still the
- * map's, because a split's child inherits only what precedes the fence. Opening or closing a
- * session a second time changes nothing. */
+/* Opens or closes a session in each partition of @batch, and then checks that none of them has
+ * split meanwhile, by comparing generations. A partition that was split off before the change lacks
+ * that change, so it is then made again with a newer map. Opening or closing a session a second
+ * time is harmless. */
 static int
 change_session(struct partition_shard *shard, struct batch *batch, void *arg, uint64_t deadline_ns)
 {

@@ -32,8 +32,9 @@ struct visit {
     uint64_t deadline_ns;
 };
 
-/* Runs on shard 0. If the root lacks a partition, that partition belongs to a map that has not
- * arrived yet. */
+/* Submits the calls directly to the root's Raft groups, for a node that has no partition map. It
+ * runs on shard 0. If the root lacks one of the partitions, all calls fail with -SKEIN_EMOVED,
+ * because that partition belongs to a map that has not arrived yet. */
 static int64_t
 call_groups(void *arg)
 {

@@ -104,8 +104,8 @@ report_working(void *arg)
                         (struct bytes){0}, true);
 }
 
-/* A long read has no time limit, so the caller needs periodic notices to distinguish it from a
- * silent node. */
+/* Runs a long read, and sends the caller periodic MESH_WORKING notices meanwhile. Such a read has
+ * no time limit, so the caller could not otherwise tell it from a node that hangs. */
 static int
 read_long(struct served *served)
 {
@@ -245,8 +245,8 @@ decode(struct bytes body, struct served *served)
     return true;
 }
 
-/* A replica refuses a call if it has no leader that answers, because it could only keep the call
- * waiting or lose it, while another node may reach a leader. */
+/* Whether the replica should accept the call. It refuses if it has no leader that answers, because
+ * it could only delay or lose the call, whereas another node may be able to reach a leader. */
 static bool
 can_finish(const struct served *served)
 {
@@ -316,8 +316,8 @@ serve_on_call(struct partition_shard *shard, const struct mesh_head *head, struc
     int rc = served->scope ? 0 : -SKEIN_ENOTLEADER;
     if (rc == 0 && head->type == MESH_PACKED_CALL)
         rc = unpack(served);
-    /* A write without a stamp is refused. It is either a question for the term, or comes from a
-     * release that is too old. */
+    /* Refuse a write that has no ordering stamp. Either the sender is asking for the current term,
+     * which the refusal carries, or it runs a release that is too old. */
     if (rc == 0 && call->kind == REPLICA_WRITE && !served->stamp.origin &&
         (served->call.op == PARTITION_SUBMIT || call->stale_ns == CALL_OFFERS_STAMP))
         rc = -SKEIN_ESTALE;
