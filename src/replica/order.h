@@ -52,8 +52,9 @@ order_next_number(struct order_origin *origin)
     return atomic_fetch_add_explicit(&origin->last_number, 1, memory_order_relaxed) + 1;
 }
 
-/* order_abandon - raise the serial above that of the abandoned @stamp (rule 2). Writes that time
- * out together raise the serial only once. */
+/* order_abandon - raise the origin's serial above that of the abandoned write's @stamp, so that the
+ * write cannot overtake later writes (rule 2). Writes that time out together raise the serial only
+ * once. */
 static inline void
 order_abandon(struct order_origin *origin, struct order_stamp stamp)
 {

@@ -11,10 +11,10 @@
  *
  * 1. A write that leaves its process has a number, which the leader logs with it.
  * 2. Every replica records the number and the reply when it executes the write.
- * 3. An inquiry goes through the log with a higher serial (replica/order.h). So the write precedes
- *    it, or is never applied.
+ * 3. The origin's inquiry about the write goes through the log with a higher serial
+ *    (replica/order.h). So the write either precedes the inquiry in the log, or is never applied.
  * 4. The answer is "void" (never applied) only if the replica has no record of the write, and
- * cannot have missed or dropped that record.
+ *    cannot have missed or dropped that record.
  * 5. Only a void write is sent again, and then with a new number.
  */
 

@@ -3,9 +3,10 @@
 #define REPLICA_PEER_KEYS_H
 
 /*
- * The pings trust a peer's key only while the member list or the partition map lists that key
- * (docs/design/0098-silence.md#the-protocol). A new connection is checked when it opens. Code that
- * changes either list reports the change here, so that open connections are checked too.
+ * The connections for pings accept a peer's key only while the member list or the partition map
+ * lists that key (docs/design/0098-silence.md#the-protocol). A new connection is checked when it
+ * opens. Code that changes either list reports the change here, so that open connections are
+ * checked too.
  */
 
 struct peer_table;

@@ -67,8 +67,8 @@ uint64_t peer_table_timeout_ns(const struct peer_table *table, uint32_t node, en
 
 /* peer_table_ping - ping @node until it answers. Frequent calls share their pings. */
 void peer_table_ping(struct peer_table *table, uint32_t node);
-/* peer_table_verdict_ns - when to check peer_table_is_silent again; SKEIN_NEVER if no verdict is
- * pending. */
+/* peer_table_verdict_ns - when to check peer_table_is_silent again, because unanswered pings may
+ * have made @node silent by then; SKEIN_NEVER if no such decision is pending. */
 uint64_t peer_table_verdict_ns(const struct peer_table *table, uint32_t node);
 /*
  * peer_table_await - combine peer_table_ping and peer_table_verdict_ns for a caller that has waited

@@ -30,9 +30,12 @@
 
 struct table;
 
-/* REGISTRY_SWAP replaces a record only if it still has the expected value, where an empty value
- * stands for no record. It uses up a note number even if it adds no note. Version 0.2.0 refuses it,
- * so the caller must know from an edition that no member runs that version. */
+/*
+ * REGISTRY_SWAP replaces a record only if it still has the expected value, where an empty value
+ * stands for no record. A swap advances the last note number even if it adds no note. Version 0.2.0
+ * refuses swaps, so the caller must first check that the cluster's edition rules out members of
+ * that version.
+ */
 enum registry_action { REGISTRY_KEEP, REGISTRY_PUT, REGISTRY_DELETE, REGISTRY_SWAP };
 
 /* One atomic change: a record, a note, or both. */

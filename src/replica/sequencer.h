@@ -24,8 +24,8 @@ struct sequenced_write {
 };
 
 struct sequencer_round {
-    /* All attempts that the leader holds. The array is empty if all of them are already
-     * released. */
+    /* All attempts of blocked clients that the leader has not applied yet, whether held or
+     * released. The array is empty if no attempt is still held. */
     struct sequenced_write *writes;
     size_t count;
     bool is_settled; /* A write that is released now would be the next write to be applied. */

@@ -14,11 +14,11 @@
 #define UNIT_NS_MIN SECOND_NS
 /* The manual advises an election timeout of at least this many round trips. */
 #define ROUND_TRIPS_PER_ELECTION 5u
-/* Opening a connection with TLS takes three round trips, and a read barrier at a follower takes up
- * to four more. */
+/* A unit of time lasts at least this many round trips, so that it covers opening a connection with
+ * TLS (three round trips) and a read barrier at a follower (up to four more). */
 #define ROUND_TRIPS_PER_UNIT 8u
-/* Home routers forget a UDP mapping after 30 s. Half of that leaves time to repeat a lost
- * packet. */
+/* The keepalive interval of a quiet cluster. Home routers forget an idle UDP mapping after 30 s,
+ * and half of that leaves time to repeat a lost packet. */
 #define QUIET_KEEP_ALIVE_NS (15 * SECOND_NS)
 
 uint64_t
@@ -39,9 +39,9 @@ unit_ns(uint64_t election_ns, uint64_t round_trip_ns)
     /* Without a measurement, assume the longest round trip that the election timeout suits. */
     if (round_trip_ns == 0)
         round_trip_ns = election_ns / ROUND_TRIPS_PER_ELECTION;
-    /* Allow extra time, because the peer may in turn wait for a more distant node. Cap that time by
-     * the round trip, because on a LAN a long election timeout only tolerates pauses, and should
-     * slow nothing else. */
+    /* Make the unit as long as the election timeout, because the peer may in turn wait for a more
+     * distant node. Limit that to 32 round trips, because on a LAN a long election timeout is meant
+     * only to tolerate pauses, and should not lengthen other waits. */
     uint64_t beyond_ns = amount_min(election_ns, 4 * ROUND_TRIPS_PER_UNIT * round_trip_ns);
     return amount_max(amount_max(UNIT_NS_MIN, beyond_ns), ROUND_TRIPS_PER_UNIT * round_trip_ns);
 }
@@ -81,8 +81,8 @@ timeouts_deadline(struct timeouts timeouts, enum timeout kind)
     return skein_deadline_in(timeouts_ns(timeouts, kind));
 }
 
-/* Raft picks each timeout at random between one and two election timeouts, so the ranges of two
- * nodes overlap if they differ by less than a factor of two. */
+/* The threshold is a factor of two. Raft picks each timeout at random between one and two election
+ * timeouts, so with a smaller factor the ranges of the two nodes still overlap. */
 bool
 timeouts_differ_much(uint64_t election_ns, uint64_t other_election_ns)
 {

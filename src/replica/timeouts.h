@@ -73,7 +73,7 @@ uint64_t timeouts_deadline(struct timeouts timeouts, enum timeout kind);
 bool timeouts_differ_much(uint64_t election_ns, uint64_t other_election_ns);
 
 /* timeout_keep_alive_ns - how often an idle node repeats its status and keeps its paths open. That
- * is once a second, unless a heartbeat interval of a second or more asks for a quiet cluster. */
+ * is once a second, or every 15 s if the heartbeat interval @tick_ns is a second or more. */
 uint64_t timeout_keep_alive_ns(uint64_t tick_ns);
 
 #endif

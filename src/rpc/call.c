@@ -49,8 +49,8 @@ rpc_end(struct skein_rpc_call *call, int code, const char *format, ...)
     set_text(call, format, arguments);
     va_end(arguments);
     call->code = code;
-    /* The abort wakes the client's other fiber. A server sends the status when its handler
-     * returns. */
+    /* On a client, abort the stream, which wakes any other fiber that waits on this call. A server
+     * does not abort, because it sends the status when its handler returns. */
     if (call->channel && call->x && !call->receiving_ended)
         skein_http_abort(call->x, SKEIN_HTTP_RESET_CANCEL);
     if (call->connector)
@@ -321,7 +321,8 @@ rpc_release_message(struct skein_rpc_call *call)
     call->in.end = 0;
 }
 
-/* Out of line, so that the error text is not on the stack of every call that waits. */
+/* This is not inlined, so that the buffer for the error text does not enlarge the stack of every
+ * fiber that waits for a message. */
 __attribute__((noinline)) static int
 decode(struct skein_rpc_call *call)
 {

@@ -147,7 +147,8 @@ skein_rpc_wait_for_ready(struct skein_rpc_call *call, bool wait)
     call->wait_for_ready = wait;
 }
 
-/* A working service gives these statuses when it judges a request or its credentials. */
+/* Returns whether @code means that a working service has rejected the request or its credentials,
+ * as opposed to having failed. */
 static bool
 is_refusal(int code)
 {

@@ -10,8 +10,9 @@
 #include "core/sched/internal.h"
 #include "skein/metrics.h"
 
-/* The most methods with their own metrics, on clients and on servers each. Further methods share
- * one set of series, as do methods that a server lacks. */
+/* The most methods that get their own metrics, counted separately for clients and servers. All
+ * further methods share one set of series, which also counts calls of methods that a server does
+ * not have. */
 #define METHOD_COUNT_MAX 256
 
 /* The names of the status codes, as grpc-go spells them. */
@@ -60,7 +61,8 @@ static const struct skein_metric client_rows[] = {
     {"grpc_client_handling_seconds", "The duration of calls on channels.", SKEIN_HISTOGRAM,
      SKEIN_FIELD(struct rpc_method_metrics, durations), .decimals = 9},
 };
-/* The histogram by status has a name of its own, because etcd's handling_seconds has no status. */
+/* The durations by status are named handled_seconds. They cannot be part of handling_seconds, which
+ * matches etcd's metric of that name and so has no status label. */
 static const struct skein_metric status_rows[][2] = {
     [RPC_SERVER] = {{"grpc_server_handled_total", "Calls that have ended on servers, by status.",
                      SKEIN_COUNTER, SKEIN_FIELD(struct status_metrics, count)},

@@ -104,8 +104,9 @@ run_handler(struct skein_rpc_call *call)
     return rc;
 }
 
-/* Nothing here needs cleanup, so an interceptor may catch what a handler throws. The exception is
- * stopped only where it would leave the whole chain. */
+/* A C++ exception from a handler may pass through this function, which needs no cleanup, so that an
+ * interceptor can catch it. The exception is stopped only if it leaves the outermost
+ * interceptor. */
 int
 skein_rpc_next(struct skein_rpc_call *call)
 {
@@ -121,8 +122,9 @@ skein_rpc_next(struct skein_rpc_call *call)
     /* A failure of the call itself takes precedence over the handler's result. */
     if (call->code != RPC_UNDECIDED)
         return call->code;
-    /* A handler that uses the older calls may return a back end's UNAVAILABLE unchanged. Treat that
-     * as the recorded failure, because the back end may have acted. */
+    /* A handler may pass on the UNAVAILABLE status of a call that it made to a back end. Replace it
+     * with that call's recorded error, so that the client is not invited to retry if the back end
+     * may have acted. */
     if (rc == SKEIN_RPC_UNAVAILABLE && !call->text && failure_find(-ENOTCONN))
         rc = -ENOTCONN;
     if (rc >= 0)
@@ -175,8 +177,9 @@ send_status(struct skein_rpc_call *call, int code)
                       (char)(code < 10 ? 0 : '0' + code - 10)};
     if (code != SKEIN_RPC_OK)
         call->out.bytes.end = 0;
-    /* Without a message the status goes into the head, which gRPC calls trailers-only. Clients
-     * take all of such a head for trailers. */
+    /* If there is no message and no metadata, send the status in the response headers, which gRPC
+     * calls trailers-only. Metadata rules that out, because clients treat every field of such a
+     * response as a trailer. */
     bool in_head = !call->head_sent && call->out.bytes.end == 0 && !call->has_metadata;
     int (*add)(struct skein_http_exchange *, const char *, const char *) =
         in_head ? skein_http_add_header : skein_http_add_trailer;

@@ -4,7 +4,8 @@
 
 #include "replica/link.h"
 
-/* A list of relays, and nodes that are reached only by key (docs/design/0096-relays.md). */
+/* The list of relays, and checks for nodes that have no address and so are reached by their key
+ * through a relay (docs/design/0096-relays.md). */
 
 #define REPLICA_RELAYS_MAX 8
 /* The text that is shown instead of an address for a node that has none. */

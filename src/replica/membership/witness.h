@@ -7,13 +7,14 @@
 /*
  * Witnesses vote but hold no data (docs/design/0040-formation.md).
  *
- * A directory is a witness's for life, and its incarnation says so: the upper 24 of its 48 bits are
- * a fixed tag. Every place that learns a Raft id therefore learns the role too.
+ * A witness's data directory stays a witness's permanently. Its incarnation, which is part of the
+ * Raft id, records that role: the upper 24 of the incarnation's 48 bits are a fixed tag. Any code
+ * that learns a Raft id therefore learns the role too.
  */
 
 #define WITNESS_TAG UINT64_C(0x574954)
 
-/* witness_is - @id is a Raft id or an incarnation. */
+/* witness_is - whether @id, which is a Raft id or an incarnation, belongs to a witness. */
 static inline bool
 witness_is(uint64_t id)
 {

@@ -13,9 +13,9 @@
 
 /* The load decays by 1/FADE each second. */
 #define FADE 8u
-/* How long a Raft group must be measured, in decayed time, which amounts to three measurements. A
- * Raft group that has been led for less time has no known load yet, and its node neither gives up
- * nor takes on leadership for balance. */
+/* A Raft group's load counts as known once its measured span reaches this time. The span decays
+ * like the load, so that takes three measurements, one each second. While the load of any group
+ * that it leads is unknown, a node neither gives up nor takes on leadership for balance. */
 #define KNOWN_MS 2500u
 /* A candidate transfer of leadership, and the improvement in balance that it would bring. */
 
@@ -104,9 +104,10 @@ has_most(const struct host *host, uint64_t now_ns)
 }
 
 /*
- * Returns by how much a transfer reduces the load of the busier of two nodes. A Raft group whose
- * load is most of the difference gains little, because it would only make the other node the
- * busier, so it stays. Under a constant load, a transferred group therefore never moves back.
+ * Returns by how much moving a Raft group with @load reduces the load of the busier of two nodes,
+ * whose loads differ by @difference. If @load is most of @difference, the gain is small, because
+ * the move would only make the other node the busier. Under a constant load, a transferred group
+ * therefore never moves back.
  */
 static uint64_t
 gain_of(uint64_t load, uint64_t difference)

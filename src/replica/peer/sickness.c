@@ -11,8 +11,8 @@
 #include "skein/error.h"
 #include "skein/shard.h"
 
-/* The minimum time between health checks (turns). It is below a second, because a status message
- * can be due early. */
+/* The minimum time between health checks (turns). The checks run with each periodic status message,
+ * about once a second. This is a little less, because that message can be due early. */
 #define TURN_NS UINT64_C(900000000)
 #define AFTER_WORK_NS UINT64_C(3000000000)
 /* A slow disk must be seen for this many turns, because when all disks recover together, one node
@@ -34,8 +34,8 @@ bool
 replica_peer_declines(const struct replica *replica, uint32_t node)
 {
     const struct peer *peer = host_peer(replica->host, node);
-    /* Consult the peer table too, because a peer that has just returned has not heard the
-     * complaints about it yet. */
+    /* Consult this node's peer table too. A peer that has just returned from an outage has not yet
+     * heard that others find it unreliable, so its own status does not decline yet. */
     return (peer && peer->declines) || !peer_table_may_lead(replica_peer_table(replica), node);
 }
 
@@ -73,13 +73,14 @@ is_outpaced(const struct host *host, struct sync_speed own, uint64_t now_ns)
     return false;
 }
 
-/* Returns true in every third consecutive turn with a slow disk. This also spaces out retries of a
- * failed transfer, which matters because writes pause during a transfer. */
+/* Returns true at every third consecutive health check that finds the disk slow. This also spaces
+ * out retries of a failed leadership transfer, which matters because writes pause during a
+ * transfer. */
 static bool
 confirms_slow_disk(struct host *host, uint64_t now_ns)
 {
-    /* Ignore slow syncs after long work on the shard. Such work delays their completions, and would
-     * move along with the leadership. */
+    /* Do not blame the disk shortly after long work on this shard. Such work makes syncs look slow
+     * by delaying their completions, and a new leader would have to do the same work. */
     bool is_busy = host->busy.worked_ns && now_ns < host->busy.worked_ns + AFTER_WORK_NS;
     if (is_busy || !is_outpaced(host, replica_sync_speed(host->groups[0]), now_ns)) {
         host->sickness.turn_count = 0;
@@ -161,9 +162,10 @@ hand_over(struct replica *replica, bool needs_faster_disk, uint64_t now_ns)
 }
 
 /*
- * Returns whether to give up leadership as unreliable. A partition follows the node's verdict,
- * because a dormant partition hears few complaints. The root Raft group requires current
- * complaints, so that it does not undo an operator's transfer to a node that has recovered.
+ * Returns whether to give up leadership because peers find this node unreliable. A partition relies
+ * on the verdict stored for the whole node, because a dormant partition hears few complaints
+ * itself. The root Raft group also requires current complaints, so that it does not undo an
+ * operator's transfer to a node that has recovered.
  */
 static bool
 yields_as_unreliable(const struct host *host, uint64_t now_ns)

@@ -33,7 +33,8 @@ static void
 depose(struct replica *replica, const struct peer *leader)
 {
     struct raft *raft = replica->raft;
-    /* A replica that could not serve leaves elections to the others. */
+    /* Do not start an election if this replica could not serve as the leader, or if the leader has
+     * announced that it is busy. */
     if (replica->load || quarantine_is_unfit(replica) || skein_now_ns() < leader->busy_until_ns)
         return;
     if (mutation_on(MUTATION_SILENCE_IS_PROOF)) {
@@ -86,9 +87,9 @@ misses_leader(const struct host *host, struct peer *peer, uint64_t now_ns)
     return now_ns >= due_ns;
 }
 
-/* Checks whether the leader is silent when another member campaigns. A leader that can send but not
- * receive wins its followers back with each heartbeat, so they must abandon it at the same time to
- * elect another. */
+/* When another member campaigns, this replica checks at once whether the leader is silent. A leader
+ * that can send but not receive wins its followers back with each heartbeat, so they can elect
+ * another leader only if they all abandon it at the same time. */
 void
 silence_on_pre_vote(struct replica *replica)
 {
@@ -152,11 +153,9 @@ misses_status(struct host *host, struct peer *peer, uint64_t now_ns)
     return host->link->ops->connected(host->link, peer->node);
 }
 
-/*
- * Returns whether this host probes the link when a ping is overdue. The link may work while the
- * ping connection does not, as with QUIC when TCP is blocked. The partitions' hosts are too many to
- * probe individually, so the mesh does it for them.
- */
+/* Returns whether this host should probe @peer over the Raft link when a ping is overdue. Pings use
+ * their own connection, which may fail while the link works, as with QUIC when TCP is blocked. The
+ * hosts of partitions are too many to probe individually, so the mesh probes for them. */
 static bool
 checks_pings(const struct host *host, const struct peer *peer)
 {

@@ -101,8 +101,9 @@ tell(struct host *host, struct peer *peer, bool only_news)
         peer->told = told;
     }
     envelope_put_status_msg(&out, &status_msg);
-    /* When reporting a duplicate process (twin.h), also use the standby connection. The duplicate
-     * has only the connection that it dialled, which may not be the one in use. */
+    /* If the status reports that two processes have the peer's node number (twin.h), send it on the
+     * standby connection too. The duplicate process has only the connection that it dialled, which
+     * may not be the connection in use. */
     if (status_msg.first && host->link->ops->send_aside) {
         struct bytes message = bytes_copy(out.data, out.count);
         (void)host->link->ops->send_aside(host->link, peer->node, message);
@@ -130,7 +131,8 @@ status_msg_tick(struct host *host, uint64_t now_ns)
     host->status_msg.reach_digest = digest;
     if (is_due) {
         host->status_msg.next_ns = now_ns + STATUS_MSG_NS;
-        (void)trusted_own_ms(&host->steady_clock); /* an idle node must notice jumps too */
+        /* Called so that an idle node detects wall clock jumps too. */
+        (void)trusted_own_ms(&host->steady_clock);
         balance_measure(host, now_ns);
         balance_turn(host, now_ns);
         sickness_turn(host, now_ns);

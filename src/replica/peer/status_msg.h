@@ -9,9 +9,9 @@
 #include "replica/replica.h"
 
 /*
- * The node status message, which each node sends to the others once a second. Between
- * quiet nodes (timeout_keep_alive_ns), an unchanged status is repeated more rarely. It is not
- * replicated state, but nodes do act on it:
+ * The node status message, which each node sends to the others once a second. If both nodes have a
+ * long heartbeat interval (timeout_keep_alive_ns), an unchanged status is repeated more rarely. The
+ * status is not replicated state, but nodes do act on it:
  *
  * - The client address is reported to clients as the leader's (docs/design/0024-leaders.md).
  * - The election rank, the load, the disk's speed and a complaint can cause a leadership transfer.

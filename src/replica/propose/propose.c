@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* From the queue into the log, the read index or the leader's hands. */
+/* Dispatches a replica's queued requests: writes go into the log, reads go to ReadIndex, and a
+ * follower forwards requests to the leader. */
 #include "base/audit_act.h"
 #include "base/amount.h"
 #include "base/mem.h"
@@ -30,19 +31,25 @@
 
 /* The longest wait for the peers' clocks, which each reports once a second. */
 #define CLOCKS_NS UINT64_C(1200000000)
-/* Entries that one turn proposes (each of at most ENTRY_BYTES_MAX, or of one command). */
+/* The most entries that one turn of the driver proposes. Each entry has at most ENTRY_BYTES_MAX,
+ * unless it holds a single command. */
 #define TURN_ENTRIES 16u
-/* So much does not wait for more (group_commit.c). */
+/* Once the queued writes reach this size, they are proposed without waiting for more
+ * (group_commit.c). */
 #define GROUP_COMMIT_BYTES ((size_t)64 << 10)
-/* A burst has ended when no write has come for this fraction of the time of a commit. */
+/* A burst of writes has ended when none has arrived for 1/BURST_GAPS_PER_COMMIT of the time that a
+ * commit takes. */
 #define BURST_GAPS_PER_COMMIT 32u
-/* With faster syncs, the replay costs more than resolving ahead gains (resolve.h). */
+/* Scripts run ahead of the entry in flight (resolve.h) only if a sync takes at least this long.
+ * With faster syncs, replaying that entry costs more time than running ahead saves. */
 #define SLOW_SYNC_NS (4 * MS_NS)
-/* The requests that one entry resolves, which bounds the time that it takes to read them. */
+/* The most bytes of requests that the leader executes (resolves) for one entry. This bounds the
+ * time that it takes to read them. */
 #define RESOLVED_BYTES_MAX ((size_t)16 << 20)
 
-/* The writes at the front that may share an entry, and the least that they log. They stay in the
- * queue. What replaces a script is known only once it has run, so resolve_build may take fewer. */
+/* Returns how many writes at the front of the queue may share one entry, and sets @out_bytes to
+ * that entry's minimum size. The writes stay in the queue. A script is logged as its effects, whose
+ * size is known only once it has run, so resolve_build may take fewer writes. */
 static uint32_t
 measure(struct replica *replica, bool classifies, size_t *out_bytes)
 {
@@ -67,7 +74,8 @@ measure(struct replica *replica, bool classifies, size_t *out_bytes)
         count++;
         if (fence_is_request(request))
             break;
-        /* Judging by the last entry, more will not fit, and would be read ahead in vain. */
+        /* Stop at twice the number of writes that filled the last resolved entry. Further writes
+         * would probably not fit, so prefetching their data would be wasted. */
         if (resolved_bytes >= FULL_ENTRY_BYTES && replica->filling_count > 0 &&
             count > 2 * replica->filling_count) {
             bytes = FULL_ENTRY_BYTES;
@@ -91,7 +99,7 @@ build(struct replica *replica, uint32_t count, size_t bytes)
             break;
         entry_add(&writer, request->command, request->in_session);
     }
-    /* The bytes that are left are those of the numbers. */
+    /* Fill the rest of the entry with the numbers of the writes (replica/outcome.h). */
     uint32_t ordinal = 0;
     for (struct skein_list *link = replica->queue.next; writer.count < bytes; link = link->next) {
         const struct request *request = LIST_ENTRY(link, struct request, link);
@@ -141,8 +149,12 @@ has_only_held_writes(const struct replica *replica)
     return true;
 }
 
-/* Behind an entry that is in flight, the next one collects writes; and after it, until most of
- * those who wrote it are back. A half that is complete goes as soon as the other is committed. */
+/*
+ * Returns whether to delay the next entry so that it collects more writes (group commit). It waits
+ * while the previous entry is in flight, and then until most of that entry's clients have sent
+ * their next write. If the clients alternate in two halves, a complete half is proposed as soon as
+ * the other half is committed.
+ */
 static bool
 is_early(struct replica *replica, uint32_t count, size_t bytes, uint64_t now_ns)
 {
@@ -161,9 +173,10 @@ is_early(struct replica *replica, uint32_t count, size_t bytes, uint64_t now_ns)
 }
 
 /*
- * A script that misses a resolved entry waits for that entry's whole commit. So the entry waits for
- * the end of a burst of calls, but only after a pause or on slow disks. Under steady load on fast
- * disks, it is better to commit some calls while the others are being read.
+ * Returns whether an entry with scripts should wait for the end of a burst of calls. A script that
+ * just misses such an entry has to wait for that entry's whole commit. The entry waits only after
+ * an idle period or on slow disks. Under steady load on fast disks, it is better to commit some
+ * calls while the others are being read.
  */
 static bool
 awaits_end_of_burst(struct replica *replica, uint32_t count, uint64_t now_ns)
@@ -188,8 +201,9 @@ awaits_end_of_burst(struct replica *replica, uint32_t count, uint64_t now_ns)
     return group_commit_until(replica, until_ns, now_ns);
 }
 
-/* Resolving ahead costs a replay, which pays only if syncs are slow. It begins midway through the
- * wait for the entry in flight, when many of the previous entry's clients have returned. */
+/* Returns whether to run the queued scripts now, before the entry in flight is applied (resolve.h).
+ * That requires replaying the entry, which pays only if syncs are slow. It begins half a sync into
+ * the wait for that entry, when many of the previous entry's clients have sent their next call. */
 static bool
 is_time_to_resolve_ahead(struct replica *replica, uint64_t now_ns)
 {
@@ -234,7 +248,8 @@ make_entry(struct replica *replica, uint32_t resolved_count, uint32_t count, siz
     return resolve_build(replica, resolved_count, count, false);
 }
 
-/* One entry. 0: all is proposed, or waits for more; 1: more may follow. */
+/* Proposes at most one entry. **Returns** 1 if more entries may follow; 0 if the queue has no
+ * writes or they must wait; or the error of raft_propose. */
 static int
 propose_entry(struct replica *replica, uint64_t now_ns)
 {
@@ -245,7 +260,8 @@ propose_entry(struct replica *replica, uint64_t now_ns)
     if (!write_limit_admits(replica, now_ns))
         return 0;
     uint32_t resolved_count = resolve_count(replica, count);
-    if (resolved_count > 0 && bytes >= GROUP_COMMIT_BYTES) { /* they may log far less */
+    /* Measure again: scripts may log far less. */
+    if (resolved_count > 0 && bytes >= GROUP_COMMIT_BYTES) {
         count = measure(replica, true, &bytes);
         if (is_early(replica, count, bytes, now_ns))
             return 0;
@@ -282,17 +298,20 @@ propose_entry(struct replica *replica, uint64_t now_ns)
     return 1;
 }
 
-/* False: not to this one, now. */
+/* Forwards @request to @node. Returns false if that is not possible now, for example because @node
+ * has just refused the request. */
 static bool
 hand_to(struct replica *replica, struct request *request, uint32_t node, uint64_t now_ns)
 {
-    /* A node on a detour that knew no leader may have become the leader since. */
+    /* Ignore a refusal from before the last change of leader, because the node that refused the
+     * request may have become the leader since. */
     bool refused = request->attempt.target == node && now_ns < request->refused_until_ns &&
                    request->timing.sent_ns >= replica->leader_since_ns;
     return node != 0 && !refused && forward_request(replica, request, node);
 }
 
-/* What other nodes handed to this one goes on to the leader at once, or back (detour.h). */
+/* Forwards the queued requests of a replica that does not lead. A request from another node is
+ * either passed on to the leader at once, or refused so that its origin can retry (detour.h). */
 static void
 hand_on(struct replica *replica, uint32_t leader, uint64_t now_ns)
 {
@@ -308,9 +327,9 @@ hand_on(struct replica *replica, uint32_t leader, uint64_t now_ns)
     }
 }
 
-/* A leader that has just started may not know the others' clocks yet. It would stamp writes as if
- * no time had passed while it was down: their keys would expire early, and a restore to a moment
- * before them would have them. */
+/* Returns whether a new leader should delay writes until it knows its peers' clocks. After a
+ * restart, it would otherwise stamp writes as if no time had passed while it was down. Their keys
+ * would then expire early, and a restore to an earlier moment would include them. */
 static bool
 awaits_clocks(struct replica *replica, uint64_t now_ns)
 {
@@ -326,7 +345,7 @@ propose_queue(struct replica *replica)
     uint64_t now_ns = skein_now_ns();
     if (foreign_cluster_holds_requests(replica->host, now_ns))
         return;
-    /* A quarantined leader keeps the requests for its heir. */
+    /* A quarantined leader leaves the requests in the queue, to forward them to its successor. */
     if (replica->quarantine.cause != QUARANTINE_NONE && replica_is_leader(replica))
         return;
     reads_take(replica, now_ns);
@@ -344,11 +363,13 @@ propose_queue(struct replica *replica)
     if (drains || !list_is_empty(&replica->parking.parked))
         txn_arrange_queue(replica);
     request_admit_writes(replica);
-    /* Group commit: while the log is busy with two writes, the next one collects writes. */
+    /* Propose nothing while REPLICA_WRITES_AHEAD log writes are in flight, so that the next entry
+     * collects more requests (group commit). */
     int rc = 1;
     for (uint32_t i = 0;
          i < TURN_ENTRIES && rc == 1 && replica->writes.ahead < REPLICA_WRITES_AHEAD; i++) {
-        /* Resolving an entry may suspend, and the writes that came meanwhile are unchecked. */
+        /* Check the queue again, because making the previous entry may have suspended, and writes
+         * that arrived meanwhile have not been admitted yet. */
         if (i > 0)
             request_admit_writes(replica);
         sequence_writes(replica, now_ns);

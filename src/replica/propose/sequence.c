@@ -161,8 +161,9 @@ sequence_writes(struct replica *replica, uint64_t now_ns)
     if (!is_in_force)
         return;
     if (has_undecided) {
-        /* Refuse stale attempts first, because they cannot be moved to the end of the queue. This
-         * ensures that no attempt is released after an attempt that will be refused. */
+        /* Refuse attempts with a stale stamp (replica/order.h) before the sequencer orders the
+         * rest. A stale attempt cannot be moved to the end of the queue, and no attempt may be
+         * released after an attempt that will be refused. */
         request_admit_writes(replica);
         gather(replica, &round);
     }

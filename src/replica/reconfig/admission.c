@@ -373,8 +373,9 @@ replica_invite_durably(struct replica *replica, const struct replica_invitation 
     struct open_ticket open;
     size_t begin = out_ticket->count;
     int rc;
-    /* The first use of the registry waits until every member has reported its edition. Allow only
-     * half of the time for that, and keep the rest for issuing the ticket without a record. */
+    /* Recording the ticket needs the registry, whose first use waits until every member has
+     * reported its edition. Allow only half of the time for that, so that the ticket can still be
+     * issued without a record before the deadline. */
     uint64_t now_ns = skein_now_ns();
     if (replica->host->groups[0]->edition.log < REPLICA_EDITION_CONTROL && deadline_ns > now_ns)
         deadline_ns = now_ns + (deadline_ns - now_ns) / 2;

@@ -74,8 +74,8 @@ fill_in(struct replica_peer *peer, const struct replica_peer *given)
         memcpy(peer->host, given->host, sizeof peer->host);
 }
 
-/* Whether this node is joining. A removed member is also in REPLICA_JOINING, but is excluded
- * because its roster is newer than its options. */
+/* Returns whether this node has a key and is still joining the cluster. A removed member is also in
+ * REPLICA_JOINING, but does not count, because its roster is newer than its options. */
 static bool
 is_catching_up(const struct host *host)
 {
@@ -88,7 +88,8 @@ keys_complete(struct host *host, struct roster *peers)
 {
     struct host_keys *keys = &host->keys;
     bool behind = keys->newer_index > host->groups[0]->applied_index;
-    /* A new node replays rosters that are older than the list that it was started with. */
+    /* A joining node trusts the peer list in its options over the rosters that it replays from the
+     * log, because those rosters are older. */
     keys->catching_up = is_catching_up(host);
     /* Stop preferring the options once the node has applied up to a roster that the leader sent,
      * because that roster may have rotated keys. */
@@ -293,8 +294,9 @@ keys_on_refused(void *owner, uint32_t node)
         peer->key_refused_ns = skein_now_ns();
 }
 
-/* Whether @peer's refusal of this node's key is evidence. Only the voters must have seen a
- * rotation. A learner may have missed it, and a node that is being added has just its options. */
+/* Returns whether a refusal by @peer counts as evidence that this node's key is wrong. On a running
+ * member, only voters count, because only they must have seen a key rotation. A learner may have
+ * missed it, and a node that is being added knows only the keys in its options. */
 static bool
 judges_key(const struct replica *first, const struct peer *peer)
 {

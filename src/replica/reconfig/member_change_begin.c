@@ -215,9 +215,8 @@ want_replaced(struct wanted *wanted, const struct replica_peer *old,
         sometimes("members.replacement_already_done");
         return 0;
     }
-    /* Refuse a successor that is already a voter, unless it is a witness. A witness is exempt
-     * because it becomes a voter at once, even before the leader that it replaces has handed
-     * over. */
+    /* Refuse a successor that is already a voter, unless it is a witness. A witness becomes a voter
+     * at once, so it may already vote when a new leader takes over an unfinished replacement. */
     if (at >= 0 && (config->roles[at] & RAFT_VOTER) && successor_at >= 0 &&
         (config->roles[successor_at] & RAFT_VOTER) && !witness_is(config->ids[successor_at]))
         return complain(

@@ -263,8 +263,8 @@ members_lonely(const struct replica *replica, uint64_t now_ns)
 }
 
 /* Whether @peer has done nothing but refuse this node since @since_ns. A new member is also refused
- * by peers that have not yet applied its admission, so it counts only peers that once accepted
- * it. */
+ * by peers that have not yet applied its admission, so for a new member only peers that once
+ * accepted it count. */
 static bool
 has_dropped(const struct host *host, const struct peer *peer, uint64_t since_ns)
 {
@@ -273,9 +273,9 @@ has_dropped(const struct host *host, const struct peer *peer, uint64_t since_ns)
     return peer->refused_ns > since_ns && peer->heard_ns <= since_ns && (peer->heard_ns || !is_new);
 }
 
-/* Whether a peer has sent a roster that lacks this node and is newer than the local commit index.
- * This covers a leader that is waiting to add this node's number again, and so does not refuse
- * it. */
+/* Returns whether a peer has sent a roster that lacks this node and is newer than the local commit
+ * index. This detects a removal even without refusals, as when the leader accepts this node's
+ * connection because it is waiting to add the same node number again. */
 static bool
 is_unlisted(const struct host *host)
 {
@@ -286,8 +286,9 @@ is_unlisted(const struct host *host)
            !roster_find(&host->keys.newer, host->options.node);
 }
 
-/* Whether this node is a learner that every voter refuses. Learners that were removed together
- * still accept each other, and may outnumber the voters. */
+/* Returns whether this node is a learner that every voter refuses. Counting a majority of all peers
+ * is not enough, because learners that were removed together still accept each other, and may
+ * outnumber the voters. */
 static bool
 is_dropped_learner(const struct replica *replica, uint64_t since_ns)
 {
@@ -341,8 +342,8 @@ is_forgotten(const struct replica *replica, uint64_t now_ns)
     uint32_t others = 0, refused = 0;
     if (is_turned_away(replica, now_ns))
         return true;
-    /* A joining node has a term as soon as a leader has admitted it, before its own log shows
-     * that. */
+    /* A term above 0 shows that a leader has admitted this joining node, even before the node's own
+     * log has the admission. */
     bool joins =
         replica->group == 0 && replica->phase == REPLICA_JOINING && raft_term(replica->raft) > 0;
     if ((replica->phase != REPLICA_RUNNING && !joins) || replica_is_leader(replica) ||

@@ -13,7 +13,7 @@ relay_users_are_barred(const struct host *host, const struct roster *target, cha
 {
     const struct roster *present = members_roster(host->groups[0]);
     /* If a member already needs a relay, all members have shown before that they support relays.
-     * Skip the check, so that a member that is down does not block its own replacement. */
+     * Skip the check then, so that a member that is down does not block its own replacement. */
     if (replica_find_relay_user(present->peers, present->count))
         return false;
     for (uint32_t i = 0; i < present->count; i++) {

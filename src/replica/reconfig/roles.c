@@ -119,8 +119,9 @@ describes(const struct roles_record *record, const struct roles_record *intended
     return has_all_voters(roster, record);
 }
 
-/* Returns whether a node that the record lists as a learner has since become a voter by other
- * means, such as a ticket. The founder does not count, because it is always a voter. */
+/* Returns whether the record is out of date, because a node that it lists as a learner has since
+ * become a voter, for example through a ticket. The cluster's founder is ignored, because a founder
+ * always starts as a voter. */
 static bool
 is_overtaken(const struct replica *replica, const struct roles_record *record)
 {

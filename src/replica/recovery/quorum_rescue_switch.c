@@ -13,7 +13,7 @@
 #include "skein/error.h"
 #include "skein/file.h"
 
-/* recovery/groups/N/file */
+/* The depth of the deepest path below recovery/, which is groups/N/file. */
 #define TREE_DEPTH 3
 
 static int
@@ -23,7 +23,8 @@ path_in(char out[RESCUE_PATH_BYTES], const char *dir, const char *name)
     return count < (int)RESCUE_PATH_BYTES ? 0 : -ENAMETOOLONG;
 }
 
-/* **Returns** 1, 0 or an error, which must not pass for absence: that would skip a step. */
+/* **Returns** 1 if @name exists in @dir, 0 if it does not, or an error. The caller must not treat
+ * an error as absence, because that would skip a step of the recovery. */
 static int
 look_for(const char *dir, const char *name)
 {
@@ -74,8 +75,8 @@ rescue_progress(struct rescue *rescue, enum rescue_progress *out_progress)
         *out_progress = RESCUE_COMPLETE;
         return rc < 0 ? rc : 0;
     }
-    /* recovery/ has no identity either before the state is complete or after it has been moved. The
-     * marker tells the two apart. */
+    /* recovery/ lacks an identity file in two cases: the new state is not complete yet, or it has
+     * already been moved into place. The marker file "moved" exists only in the second case. */
     struct skein_names names = {0};
     rc = skein_file_list(rescue->dir, &names);
     if (rc < 0)
@@ -228,7 +229,8 @@ rescue_switch(struct rescue *rescue)
     int rc = identity_read(staged ? rescue->dir : rescue->options->data_dir, &next, rescue->why);
     if (rc < 0)
         return rc;
-    /* Named after the new incarnation, so that every run finds the same name. */
+    /* Name the directory for the old state after the new incarnation, so that a run that resumes
+     * after a crash uses the same name. */
     snprintf(report->former_dir, sizeof report->former_dir, "before-%012" PRIx64, next.incarnation);
     memcpy(report->new_cluster, next.map.cluster, sizeof report->new_cluster);
     memcpy(report->cluster_name, next.name, sizeof report->cluster_name);

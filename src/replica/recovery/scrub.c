@@ -45,7 +45,8 @@ pause_reading(struct replica *replica, uint64_t index, uint64_t pause_ns)
     return rc == -SKEIN_ETIMEDOUT ? 0 : rc;
 }
 
-/* Verifies the newest checkpoint, at a rate that fills this group's share of the scrub period. */
+/* Verifies the newest checkpoint. It pauses between reads, so that the whole file takes this Raft
+ * group's share of the scrub period. */
 static int
 file_check(struct replica *replica, uint64_t index, uint64_t *out_bytes)
 {

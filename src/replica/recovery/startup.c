@@ -77,7 +77,8 @@ table_growth(const struct host *host, bool reads)
             continue;
         uint64_t bytes =
             reads ? backup_table_bytes(path, NULL) : TABLE_DISK_SIZE_FACTOR_MAX * stat.size_bytes;
-        /* The pages of an interrupted load are reused. */
+        /* Subtract the size of the table's existing file, because the pages that an interrupted
+         * load has left there are reused. */
         all_bytes += amount_less(bytes, size.file_bytes);
     }
     return all_bytes;
@@ -123,9 +124,11 @@ recover_checkpoint(struct replica *replica, struct raft_snapshot *out_snapshot, 
     if (own < 0 && own != -SKEIN_ENOTFOUND)
         return own;
     int rc = checkpoint_find(replica->dir, path, sizeof path, &index);
-    /* Use the machine's own state, unless a crash interrupted the loading of a newer snapshot. */
+    /* Use the state that the state machine has persisted itself, unless a checkpoint file is newer.
+     * A newer file means that a crash interrupted the loading of a snapshot. */
     if (own == 0 && (rc == -SKEIN_ENOTFOUND || (rc == 0 && index <= info.snapshot.index))) {
-        /* The next persist deletes this file. */
+        /* Remember the obsolete checkpoint file, if there is one, so that it is deleted when the
+         * state machine next persists its state. */
         replica->checkpoint.file_index = rc == 0 ? index : 0;
         *out_snapshot = info.snapshot;
         return 0;

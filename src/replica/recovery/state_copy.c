@@ -71,9 +71,9 @@ is_heir(const struct replica *replica, uint32_t place)
 /*
  * Delays an unfit replica's campaigns, and transfers its leadership to a fit voter, the *heir*. The
  * replica must still be able to win an election, because it may be the only survivor with the last
- * entries, which it then sends to its heir. Without an heir, a replica whose digest differs serves
- * as well as it can, while a quarantined replica leaves the Raft group leaderless, so that requests
- * fail cleanly.
+ * entries, which it then sends to its heir. If there is no heir, a replica whose digest differs
+ * keeps serving. A quarantined replica steps down instead and leaves the Raft group leaderless, so
+ * that requests fail cleanly.
  */
 static void
 avoid_leading(struct replica *replica, uint64_t now_ns)
@@ -88,8 +88,8 @@ avoid_leading(struct replica *replica, uint64_t now_ns)
         uint32_t ticks = CAMPAIGN_DELAY * options->election_ticks + 2 * stagger;
         raft_set_election_timeout(replica->raft, is_useless ? UINT32_MAX : ticks);
         quarantine->useless_since_ns = 0;
-        /* Forget a silent leader explicitly. Without an election timeout, the replica would keep
-         * following a leader that has stepped down. */
+        /* A quarantined replica without an heir has no election timeout, so it must forget a silent
+         * leader explicitly. It would otherwise keep following a leader that has stepped down. */
         if (is_useless && raft_leader(replica->raft) != RAFT_NONE &&
             now_ns > replica->leader_heard_ns + 2 * timeout_ns) {
             raft_step_down(replica->raft);
@@ -251,7 +251,7 @@ adopt_copy(struct replica *replica)
     const struct raft_snapshot copy = replica->receive.installed;
     enum raft_adoption adoption = raft_adopt_snapshot(replica->raft, &copy);
     if (adoption != RAFT_ADOPTED_IN_LOG)
-        return; /* a Ready will start the load, or the next turn tries again */
+        return; /* Raft's next Ready starts the load, or the next turn tries again */
     load_begin(replica, &copy);
     wal_compact(replica->host->wal, replica->log_group, copy.index, copy.term);
 }

@@ -18,9 +18,9 @@
  * most DEFERRED_APPEND_NS_MAX. That is also the longest extra delay of a commit when the quickest
  * follower stops answering.
  *
- * Each partition of a large cluster gets only an entry or two in that time. Its appends therefore
- * wait for further periods while the commits keep up, for about two ticks. While entries flow,
- * appends also take the place of most heartbeats.
+ * Each partition of a large cluster gets only an entry or two in that time. To batch more, its
+ * appends are deferred again and again, for up to about two ticks, as long as commits keep up
+ * without them. While entries flow, appends also take the place of most heartbeats.
  *
  * Nothing here suspends.
  */
@@ -37,9 +37,8 @@
  * up to @index. */
 void deferred_append_on_accepted(struct replica *replica, uint32_t node, uint64_t index);
 
-/* deferred_append_prefer - count @node as the quickest for the next append, provided that it has
- * caught up.
- */
+/* deferred_append_prefer - treat @node as the quickest follower, which gets the next append without
+ * delay, provided that it has caught up. */
 void deferred_append_prefer(struct replica *replica, uint32_t node);
 
 /* deferred_append_hurry - do not defer the next append to @node, which waits for it

@@ -106,8 +106,8 @@ outbox_send_raft(struct replica *replica, const struct raft_message *message)
         peer->lost = true;
         return;
     }
-    /* A catch-up is not deferred, because its congestion control would mistake the delay for
-     * queueing. */
+    /* Do not defer entries for a follower that is catching up. The congestion control of the
+     * catch-up would mistake the delay for queueing in the network. */
     if (is_catch_up(message))
         deferred_append_hurry(replica, peer->node);
     if (message->type == RAFT_APPEND)

@@ -10,7 +10,8 @@
 #define FENCE_GENERATION_KEY "pg"
 #define FENCE_MAP_KEY "pm"
 #define FENCE_MIGRATION_KEY "pe" /* replica/compat/migration.h */
-/* Holds an enum fence_child, until the child of a split has applied the fence. */
+/* The record with this key holds an enum fence_child. It exists in the child of a split until that
+ * child has applied the fence. */
 #define FENCE_CHILD_KEY "pc"
 /* Followed by a u32, this is the key of one piece of a delta (control/delta.c). */
 #define FENCE_PIECE_KEY "pd"

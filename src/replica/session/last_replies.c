@@ -91,8 +91,8 @@ last_replies_open(struct last_replies_pool **pool, _Atomic size_t *node_bytes)
     return replies;
 }
 
-/* Returns whether the node could spare another @bytes. Like the outcome records, the stored replies
- * grow only while that much memory is still available. */
+/* Returns whether the node could spare another @bytes of memory. The stored replies grow only while
+ * the node could spare their total size once more, as the records in state/outcomes.c do. */
 static bool
 has_room(const struct replica_machine_ops *ops, void *machine, size_t bytes)
 {

@@ -13,8 +13,8 @@
 /* One command removes at most this many expired sessions, so that a mass expiry is spread over many
  * commands. */
 #define EXPIRE_COUNT_MAX 16
-/* A reply up to this size holds only a tag and a number and no data, like that of a pop that found
- * nothing. */
+/* A reply up to this size counts as a mere status, because it holds only a tag and a number and no
+ * user data. An example is the reply to a pop that found nothing. */
 #define STATUS_BYTES_MAX 9u
 
 static size_t
@@ -292,8 +292,8 @@ find_reply(const struct sessions_record *record, uint64_t sequence, uint32_t pri
     return 0;
 }
 
-/* Falls back to the replies held in memory if @rc, the replicated state's verdict on the write
- * @data, says that its reply was not kept. */
+/* If @rc says that the write @data is a repetition whose reply the session has not kept, looks for
+ * that reply among those held in memory (last_replies.h). Returns 0 if it is found, or else @rc. */
 static int
 add_last_reply(struct sessions *sessions, struct bytes data, int rc, struct bytes *out_kept)
 {

@@ -137,8 +137,8 @@ struct backup_restore {
     const struct backup_progress *progress; /* may be NULL */
     /* If log time is ahead of this machine's clock, set it back to that clock. */
     bool resets_clock;
-    /* With resets_clock, this sets back the time in the first BACKUP_HEAD_BYTES of the state
-     * machine's snapshot. It may be NULL. */
+    /* With resets_clock, this callback overwrites the time that is stored in @head, the first
+     * BACKUP_HEAD_BYTES of the state machine's snapshot. It may be NULL. */
     void (*set_time)(uint8_t *head, uint64_t time_ms);
     /* A state machine that keeps its state on disk and needs no config; may be NULL. The state is
      * loaded directly into it. Restoring to a checkpoint instead would need space for both the

@@ -174,8 +174,8 @@ rewind_machine(void *arg, struct replica_source *source)
     return rc < 0 ? rc : checkpoint_write(rewind->writer, head, sizeof head);
 }
 
-/* Sets the machine's clock back. Its state follows the sessions, which must be parsed to find
- * it. */
+/* Sets the state machine's clock back. In a checkpoint, the machine's state follows the sessions,
+ * so the sessions must be parsed to find where it begins. */
 static int
 rewind_time(struct rewind *rewind)
 {
@@ -212,8 +212,9 @@ save_nothing(void *machine, struct replica_sink *sink)
     return 0;
 }
 
-/* Copies the sessions without the records of transactions. The backup itself held a lock on each
- * group, so no other transaction had writes left to apply, and its record is not needed. */
+/* Copies the sessions without the records of transactions. Those records are not needed: the backup
+ * held a lock on every Raft group while it captured them, so no other transaction was partly
+ * applied. */
 static int
 drop_transactions(struct rewind *copy)
 {
@@ -297,7 +298,7 @@ fill_table(struct filling *filling, bool drops_locks, const struct checkpoint_in
         rc = persist_write(ops, filling->machine, sessions, info);
     sessions_close(sessions);
     ops->close(filling->machine);
-    if (rc < 0) { /* clean up, so that the restore can be repeated, as on a larger disk */
+    if (rc < 0) { /* clean up, so that the restore can be tried again */
         char path[4200];
         snprintf(path, sizeof path, "%.4000s/%s", dir, ops->directory);
         (void)!skein_file_remove_tree(path);

@@ -42,7 +42,8 @@
 #define PIECE_BYTES ((uint64_t)256 << 10)
 #define FREEING_NS (20 * MS_NS)
 #define FREEING_TURNS_MAX 100u
-/* A spare file may be twice as long as the state, and this much more. */
+/* An old checkpoint file is kept as a spare for the next checkpoint to overwrite, unless it exceeds
+ * twice the latest checkpoint's size plus this slack. */
 #define SPARE_SLACK_BYTES (UINT64_C(1) << 20)
 #define RETRY_NS (1000 * MS_NS)
 
@@ -68,8 +69,9 @@ static int
 persist_now(struct replica *replica, struct raft_snapshot *out_snapshot)
 {
     struct checkpoint_info info;
-    /* A quarantine may have begun in the middle of an entry. Damage that a timer or a local read
-     * has met must lead to one too, and not to a failed persist, which would stop the node. */
+    /* Do not persist a quarantined state, which may have stopped in the middle of an entry. Also
+     * check for damage that a timer or a local read has found, so that it leads to a quarantine
+     * instead of a failed persist, which would stop the node. */
     if (replica->quarantine.cause != QUARANTINE_NONE || persist_machine_failed(replica))
         return -SKEIN_ECANCELED;
     checkpoint_describe(replica, &info);
@@ -105,7 +107,8 @@ write_piece(struct replica_sink *sink, const void *data, size_t count)
             checkpoint_pace_write_ns(&save->pace, save->written_bytes, skein_now_ns());
         save->replica->room.file.written_bytes = save->written_bytes;
         room_post(save->replica);
-        /* Where the table is on disk, the log can be cut without this file. */
+        /* If the table is on disk, the log can be truncated without this file, so the write may be
+         * abandoned when it pins too much space. Otherwise it must finish. */
         if (persist_is_machines(save->replica))
             rc = pin_check(pin, save->written_bytes, NULL, 0);
         else
@@ -118,7 +121,8 @@ write_piece(struct replica_sink *sink, const void *data, size_t count)
     return rc == 0 && save->replica->host->ending ? -SKEIN_ECANCELED : rc;
 }
 
-/* No sync of the log is needed first, because Raft applies only entries that are durable here. */
+/* Writes the state to a checkpoint file. The log need not be synced first, because Raft applies
+ * only entries that are already durable on this node. */
 static int
 save(struct replica *replica, struct save_sink *save)
 {
@@ -167,7 +171,8 @@ prune(struct replica *replica)
     checkpoint_pace_init(&pace, replica, skein_now_ns());
     const struct checkpoint_gently gently = {pause_removal, &pace,
                                              host->options.checkpoint_spare_bytes_min};
-    /* Or a crash could bring back a base that was deleted, after its bytes have been reused. */
+    /* Sync the history's directory before old files are recycled. Otherwise a crash could bring
+     * back a deleted base file of the history after its bytes have been overwritten. */
     if (host->options.history)
         (void)!skein_file_sync_directory(host->options.history->dir);
     /* A file that is being read may be unlinked, but must not be truncated or recycled. */
@@ -186,7 +191,8 @@ is_crowded(const struct replica *replica)
 {
     const struct account_disk disk = account_disk(replica->host->options.account);
     struct backend_space space;
-    /* The account does not know yet of what has just been deleted. */
+    /* Ask the file system for the free space, because the node's account does not yet reflect the
+     * files that were just deleted. */
     if (disk.total_bytes == 0 || file_space(replica->dir, &space) < 0)
         return false;
     return space.free_bytes + disk.items[ACCOUNT_HISTORY] + replica->room.spare_file_bytes <
@@ -194,7 +200,8 @@ is_crowded(const struct replica *replica)
                replica->room.state_bytes / 4 * 5;
 }
 
-/* The older files of checkpoints_kept give way, or no log could ever be cut again. */
+/* Keeps fewer old checkpoints than checkpoints_kept while the disk lacks space for the next
+ * checkpoint. Without a new checkpoint, the log could never be truncated again. */
 static void
 thin_out(struct replica *replica)
 {
@@ -209,7 +216,8 @@ thin_out(struct replica *replica)
                     count);
 }
 
-/* Tells the account of the file, and of the older file and the log that it replaces. */
+/* Records, for the node's account of disk space, the size of the new checkpoint file and the space
+ * that it will free: the previous file and the log since then. */
 static void
 begin_file(struct replica *replica)
 {
@@ -223,8 +231,9 @@ begin_file(struct replica *replica)
     room->file.freed_bytes = checkpoint->file_bytes + room_log_bytes(replica);
 }
 
-/* The next checkpoint's room is claimed only once the log has been freed, or writes would be
- * refused in between. */
+/* Ends the space accounting for a checkpoint. If space is short, it first waits for the old log to
+ * be freed. Reserving the next checkpoint's space before that would make the node refuse writes
+ * meanwhile. */
 static void
 end_file(struct replica *replica)
 {
@@ -291,7 +300,8 @@ checkpoint_describe(const struct replica *replica, struct checkpoint_info *out_i
     memcpy(out_info->cluster, replica->host->identity.map.cluster, 16);
 }
 
-/* A copy of a table on disk must not be why writes are refused. */
+/* Returns whether a checkpoint file of a table on disk would fit without leaving so little space
+ * that writes are refused. */
 static bool
 has_room_for_copy(const struct replica *replica)
 {
@@ -355,7 +365,8 @@ take(struct replica *replica)
     int rc = 0, file_rc = 0;
     if (is_file)
         rc = own && !has_room_for_copy(replica) ? -ENOSPC : take_file(replica, &snapshot);
-    /* The table is persisted all the same. Whoever still wants a file asks again. */
+    /* If there is no space for the file, drop the request for it, but still persist the table. A
+     * caller that still needs a file will ask again. */
     if (own && (rc == -ENOSPC || rc == -SKEIN_ENOMEM)) {
         is_file = replica->checkpoint.wanted = false;
         file_rc = rc;
@@ -428,7 +439,8 @@ take_turn(struct replica *replica)
     /* A failure is not fatal, because the log still has every entry. */
     if (!replica->host->ending && replica->quarantine.cause == QUARANTINE_NONE)
         note_outcome(replica, rc);
-    skein_wake_all(&replica->host->schedule.awakened); /* a dormant partition reports it too */
+    /* So that a dormant partition reports the outcome too. */
+    skein_wake_all(&replica->host->schedule.awakened);
     if (rc < 0 && !replica->host->ending)
         (void)!skein_sleep(skein_deadline_in(RETRY_NS));
     replica->checkpoint.busy = false;
@@ -442,7 +454,8 @@ checkpoint_run_claimed(void *arg)
 {
     struct replica *replica = arg;
     skein_assert(replica->checkpoint.busy);
-    /* The woken backup runs only when this fiber suspends, which is after the capture. */
+    /* Wake the backup that waits for the capture. It is safe to do so early, because the backup
+     * runs only once this fiber suspends, which is after the capture. */
     skein_wake_all(&replica->checkpoint.ended);
     if (!may_take(replica)) {
         replica->checkpoint.busy = false;

@@ -22,21 +22,23 @@ void checkpoint_run(void *arg);
 void checkpoint_run_claimed(void *arg);
 /* checkpoint_describe - the header for a checkpoint of the current state. */
 void checkpoint_describe(const struct replica *replica, struct checkpoint_info *out_info);
-/* checkpoint_note_applied - the log grew: @bytes at @index. */
+/* checkpoint_note_applied - count the applied entry @index, which has @bytes, toward the log's
+ * growth, and start a checkpoint if one is now due. */
 void checkpoint_note_applied(struct replica *replica, uint64_t index, uint64_t bytes);
 
 /* ---- checkpoint_policy.c ---- */
 /* checkpoint_is_time - whether a checkpoint is due, by the log's size or age or at the machine's
  * request. */
 bool checkpoint_is_time(const struct replica *replica);
-/* checkpoint_lacks_room - whether the disk would be tight with one more file of the state. */
+/* checkpoint_lacks_room - whether one more checkpoint file of the current state would leave less
+ * than the minimum of free disk space. */
 bool checkpoint_lacks_room(const struct replica *replica);
 /* checkpoint_interval_end_ns - when a checkpoint is due by time alone, or SKEIN_NEVER. */
 uint64_t checkpoint_interval_end_ns(const struct replica *replica);
 /* How fast one checkpoint is written and its predecessor is removed. */
 struct checkpoint_pace {
     const struct replica *replica;
-    bool is_wanted; /* somebody waits for it */
+    bool is_wanted; /* the checkpoint was requested, so a caller waits for it */
     uint64_t begun_log_bytes;
     struct disk_pace disk;
 };
@@ -52,7 +54,7 @@ uint64_t checkpoint_pace_remove_ns(struct checkpoint_pace *pace, uint64_t now_ns
 uint64_t checkpoint_keep_from(const struct replica *replica, uint64_t index,
                               uint64_t bytes_at_index);
 void checkpoint_forget_samples(struct replica *replica, uint64_t before);
-/* checkpoint_note_log - count @bytes of the entry at @index. */
+/* checkpoint_note_log - add the @bytes of the entry at @index to the log's total size. */
 void checkpoint_note_log(struct replica *replica, uint64_t index, uint64_t bytes);
 
 #endif

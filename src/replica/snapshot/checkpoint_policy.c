@@ -24,8 +24,8 @@
  * That limits write amplification to four. */
 #define LARGE_BYTES (UINT64_C(256) << 20)
 
-/* A checkpoint_log_bytes below this default asks for a short log, so checkpoints are not postponed
- * unless the state is large. */
+/* The default of checkpoint_log_bytes. An operator who sets a lower value wants a short log, so
+ * can_wait then postpones checkpoints only if the state is large. */
 #define DEFAULT_LOG_BYTES (UINT64_C(64) << 20)
 /* The log that a restart replays is limited to this many times checkpoint_log_bytes, or to the
  * checkpoint's size if that is larger. */
@@ -80,9 +80,12 @@ obsolete_bytes(const struct replica *replica)
     return amount_less(replica->checkpoint.file_bytes + log_bytes, replica->room.state_bytes);
 }
 
-/* Returns whether to postpone the checkpoint until the last of several splits. That is allowed if a
- * restart would have space to load the dropped keys, and the next children do not need the disk
- * space that those keys take. */
+/*
+ * Returns whether a partition that is being split several times should postpone its checkpoint
+ * until the last split. The keys that it has given away stay on disk until then. So it may wait
+ * only if a restart would have the memory to load those keys, and if the next splits do not need
+ * their disk space.
+ */
 static bool
 awaits_last_split(const struct replica *replica)
 {
@@ -141,9 +144,9 @@ is_log_padded(const struct replica *replica, uint64_t log_bytes)
            (persist_is_machines(replica) || bytes >= replica->room.state_bytes / 2);
 }
 
-/* Returns whether the log is long enough for a checkpoint. A checkpoint is due early once obsolete
- * data has taken half of the space that was available for it. Less than one segment of log does not
- * count, because only whole segments are freed. */
+/* Returns whether the log is long enough for a checkpoint. On a tight disk, a checkpoint is due
+ * early, once the obsolete data is as large as this replica's share of the remaining space. Less
+ * than one segment of log does not count, because only whole segments are freed. */
 static bool
 is_log_long(const struct replica *replica)
 {
@@ -347,8 +350,8 @@ drop_replicated(struct replica *replica, uint64_t index)
     uint64_t keep = amount_max(options->keep_log_bytes / REPLICATED_DIVISOR, REPLICATED_BYTES_MIN);
     from = amount_max(from, first_kept(replica, index, replica->checkpoint.log_bytes, keep));
     from = raft_drop_replicated(replica->raft, from);
-    /* Keep the last recorded log position at or before the first entry, so that a checkpoint can
-     * still keep that entry. */
+    /* Discard the samples of the dropped entries, except for the last sample at or before the first
+     * entry in memory. first_kept needs that sample to keep the entry at the next checkpoint. */
     while (replica->checkpoint.sample_count > 1 && replica->checkpoint.samples[1].index <= from)
         checkpoint_forget_samples(replica, replica->checkpoint.samples[0].index + 1);
 }

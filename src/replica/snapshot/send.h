@@ -23,7 +23,7 @@ struct snapshot_source {
     size_t chunk_bytes;
     /* These fields are for a file. */
     int handle;
-    struct read_ahead *ahead; /* continues at buffer_end */
+    struct read_ahead *ahead; /* prefetches the file from buffer_end on */
     uint8_t *buffer;
     uint64_t buffer_begin, buffer_end; /* offsets in the file */
     /* These fields are for a stream. `chunks` keeps the chunks that may have to be sent again. */

@@ -130,8 +130,8 @@ wait_for_ack(struct snapshot_send *send, uint32_t *expiry_count)
         return 0;
     uint64_t wait_ns = (snapshot_send_timeout_ns(send, TIMEOUT_ANSWER) / 2)
                        << amount_min(*expiry_count, DOUBLING_COUNT_MAX);
-    /* Allow time for the answer to an earlier probe. If it arrived during the next stall, it would
-     * be mistaken for a sign of loss. */
+    /* Add two round trips, so that the answer to an earlier probe arrives within this wait. If it
+     * arrived during the next stall, it would be mistaken for a sign of loss. */
     wait_ns += 2 * chunks->flow.window.round_ns_min;
     uint64_t acked = chunks->acked;
     enum send_phase phase = chunks->phase;
@@ -176,8 +176,9 @@ stream(struct snapshot_send *send)
         if (sent < 0)
             return (int)sent;
         progress_reach(&send->task, chunks->acked);
-        /* Progress resets the timeout here, because answers also arrive while send_chunk pauses.
-         * The timeout is not reset until a round trip is known, as in Karn's algorithm. */
+        /* Reset the backoff when more bytes are acknowledged. That is done here and not in
+         * wait_for_ack, because answers also arrive while send_chunk pauses. As in Karn's
+         * algorithm, the backoff stays until a round trip has been measured. */
         if (chunks->acked > acked && chunks->flow.window.round_ns_min != 0)
             expiry_count = 0;
     }
@@ -211,9 +212,10 @@ static void
 resume(struct snapshot_chunks *chunks, uint64_t offset)
 {
     /*
-     * While streaming, this answers a repeated probe that preceded the chunks in flight, so compare
-     * only with the acknowledged bytes. A follower that reports less than it has acknowledged lost
-     * data in a crash.
+     * Resend if the follower has fewer bytes than it should. While streaming, its report answers a
+     * repeated probe that was sent before the chunks in flight, so it need only cover the
+     * acknowledged bytes. A follower that reports less than it has acknowledged lost data in a
+     * crash.
      */
     uint64_t due = chunks->phase == SEND_STREAMING ? chunks->acked : chunks->sent;
     if (chunks->phase == SEND_PROBING)
@@ -247,8 +249,9 @@ take_ack(struct snapshot_send *send, const struct envelope_ack *ack)
         break;
     case ENVELOPE_ACK_WHOLE:
     case ENVELOPE_ACK_FAILED:
-        /* A follower that does not need a stream echoes the length from the stream's identity,
-         * which is not a real offset. */
+        /* An offset with the CHECKPOINT_STREAMED bit is not a real position, so use the bytes sent
+         * instead. A follower that does not need a stream merely echoes the placeholder length from
+         * the stream's identity. */
         chunks->acked = ack->offset & CHECKPOINT_STREAMED ? chunks->sent : ack->offset;
         chunks->state = ack->state;
         break;

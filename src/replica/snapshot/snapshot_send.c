@@ -59,8 +59,8 @@ snapshot_send_timeout_ns(const struct snapshot_send *send, enum timeout kind)
                        peer_table_round_trip_ns(replica_peer_table(send->replica), send->node));
 }
 
-/* The result exceeds the link's own timeout for a stuck connection, plus the time to dial a new
- * one. */
+/* The permitted silence is longer than the link needs to detect a stuck connection and dial a new
+ * one, so that a transfer survives a reconnection. */
 uint64_t
 snapshot_send_silence_ns(const struct snapshot_send *send)
 {
@@ -141,9 +141,12 @@ is_file_recent(struct replica *replica)
            log_hold_bytes_after(replica, replica->checkpoint.index) <= margin;
 }
 
-/* Returns whether to send the log rather than a snapshot, and after which index. The follower has
- * reported its commit index. If the log held on disk begins later, the follower may still have the
- * entry at which it begins. */
+/*
+ * Returns whether to send the log rather than a snapshot, and sets @out_index to the index after
+ * which to send. That is normally the commit index that the follower has reported. If the log held
+ * on disk begins later, its beginning is tried instead, because the follower may have entries
+ * beyond its commit index.
+ */
 static bool
 choose_log(const struct snapshot_send *send, uint64_t *out_index)
 {

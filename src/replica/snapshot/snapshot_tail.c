@@ -83,9 +83,9 @@ send_append(const struct snapshot_send *send, struct raft_message message)
     driver_signal(send->replica->host);
 }
 
-/* Sends an append below the follower's commit index, which the follower answers with that index.
- * Raft's match index cannot be used instead: a new leader has none, and a repaired log may have
- * become shorter. */
+/* Learns the follower's commit index by sending an empty append at index 0, which a follower
+ * answers with that commit index. Raft's match index cannot be used instead: a new leader has none,
+ * and a repaired log may have become shorter. */
 int
 snapshot_tail_ask(struct snapshot_send *send)
 {

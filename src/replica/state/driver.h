@@ -15,7 +15,8 @@
 
 #define PARTNER_COUNT 128u
 
-/* Another node that leads one of a set of partitions (replica/driver/partner.h). */
+/* A node that leads another partition with the same members, which members_hash identifies
+ * (replica/driver/partner.h). */
 struct partner {
     uint64_t members_hash, until_ns;
     uint32_t node;
@@ -79,7 +80,8 @@ struct replica_writes {
     uint64_t pending_count;      /* submitted, and not completed yet */
     uint64_t pending_since_ns;   /* the start of the current wait for a pending write to complete */
     uint64_t ahead;              /* writes with entries that are in flight */
-    uint64_t moved_ns; /* when the oldest of those began, or its predecessor became durable */
+    /* When the oldest write in flight began, or the write before it became durable. */
+    uint64_t moved_ns;
 };
 
 /* Once this many log writes with entries are in flight, new proposals are batched instead of

@@ -43,7 +43,7 @@ struct session {
     struct window *window;
 };
 
-/* The Raft ids of the members that a peer has ever reported hearing, and the peer's own id. */
+/* The Raft ids of the members that a peer has ever reported hearing, and the peer's own Raft id. */
 struct reach_met {
     uint64_t ids[RAFT_MEMBERS_MAX];
     uint32_t count;
@@ -71,7 +71,7 @@ struct peer {
      * process before it, and the addressee of the peer's last status message. */
     uint64_t process, process_before, named;
     uint64_t process_since_ns; /* when `process` was first heard */
-    bool before_spoke;         /* process_before sent the most recent status of the two */
+    bool before_spoke;         /* of the two processes, process_before sent the latest status */
     bool has_twin;             /* both processes are alive */
     /* The Raft id with which the peer asked to be admitted, and when it asked (lost_quorum.h). */
     uint64_t applicant, applied_ns;

@@ -21,8 +21,8 @@ struct host_keys {
     bool catching_up;      /* this node was still joining when its peers were last computed */
     uint64_t next_look_ns; /* when the leader may next begin an automatic change */
     struct bytes ticket;   /* the ticket that this node joins with */
-    /* last_ticket and the next field are the id and the node number of the last ticket that this
-     * process issued. */
+    /* The id (last_ticket) and the node number (last_invited) of the last ticket that this process
+     * issued. */
     uint64_t last_ticket;
     uint32_t last_invited;
     struct ticket_recording *recordings; /* tickets that are still being recorded in the log */

@@ -17,14 +17,15 @@
 
 #define BLOCK_BYTES ((size_t)8 << 10)
 #define SHORT_REPLY_BYTES_MAX 1024u
-/* This holds two seconds of records at 100,000 writes a second. An inquiry comes within one
- * second. */
+/* The limit on each queue. It holds two seconds of records at 100,000 writes a second, which is
+ * enough because an origin asks about a lost reply within one second. */
 #define QUEUE_BYTES_MAX ((size_t)8 << 20)
 /* A node that is short of memory still keeps this much. */
 #define QUEUE_BYTES_MIN ((size_t)256 << 10)
 /* How long records are kept, which by default is at least twice the command timeout. */
 #define KEPT_ELECTION_TIMEOUTS 20u
-/* Four processes for each node of the largest cluster. */
+/* The most origins whose dropped records are tracked. It allows four processes for each node of the
+ * largest cluster. */
 #define ORIGINS_MAX 1024u
 #define NO_REPLY UINT32_MAX
 
@@ -58,7 +59,8 @@ record_bytes(uint32_t reply_bytes)
 
 /* ---- dropping ---- */
 
-/* Each hit moves the entry halfway to the front, so that running processes are found quickly. */
+/* Finds the entry of @origin in `dropped`. Each hit moves the entry halfway to the front, so that
+ * the origins that are still active are found quickly. */
 static struct outcome_dropped *
 find_dropped(struct outcomes *outcomes, uint64_t origin)
 {
@@ -150,8 +152,9 @@ outcomes_skip(struct replica *replica)
     replica->outcomes.missed_index = replica->applied_index;
 }
 
-/* Advances missed_index after `dropped` was emptied, because no write up to and including the
- * current entry can then be proved void. */
+/* If `dropped` has overflowed and been emptied, advances missed_index past the current entry. The
+ * replica no longer knows which records it has dropped, so it cannot prove of any earlier write
+ * that it was never applied. */
 static void
 follow_epoch(struct replica *replica)
 {
@@ -248,7 +251,8 @@ outcome_inquire(struct order_origin *origin, struct order_stamp stamp, uint64_t 
     wire_store(out_body + 24, index, 8);
 }
 
-/* Searches from the newest block back to one with a record that precedes the write. */
+/* Finds the record of the write in @inquiry, or returns NULL. It searches from the newest block
+ * backward, and stops after a block with a record from before the write was sent. */
 static const struct record *
 find(const struct outcome_queue *queue, uint32_t group, const struct inquiry *inquiry)
 {

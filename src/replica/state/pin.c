@@ -84,10 +84,12 @@ memory_usage(const struct replica_pin *pin, const struct table_size *size)
     return usage_of(amount_less(size->old_memory_bytes, pin->begun.old_memory_bytes), room_bytes);
 }
 
-/* Returns the disk space that the pin takes in a table on disk, where no page that is freed after
+/*
+ * Returns the disk space that the pin takes in a table on disk, where no page that is freed after
  * the capture can be reused. The next flush is counted in advance, because a flush that finds no
- * space would stop the node. The account has already reserved space for the first flush, if it
- * fits. */
+ * space would stop the node. The first flush after the capture is not counted if it fits, because
+ * the account has already reserved its space.
+ */
 static struct usage
 table_usage(struct replica_pin *pin, const struct table_size *size, const struct account_disk *disk)
 {

@@ -143,9 +143,9 @@ reach_own_place(struct host *host, uint32_t node, struct replica_peer *out_peer)
     return given != NULL;
 }
 
-/* A node with an emptied directory keeps asking to be admitted. Once admitted, it sends status
- * messages, in which the upper half of the process id is the lower half of its Raft id
- * (peer/twin.c). */
+/* Compares @id with the Raft id that the node uses now. A node with an emptied directory gives its
+ * new id when it asks to be admitted. After its admission, its status messages reveal the id: the
+ * upper half of their process id is the lower half of the Raft id (peer/twin.c). */
 bool
 reach_has_other_disk(struct host *host, uint64_t id)
 {

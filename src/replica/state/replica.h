@@ -16,11 +16,11 @@
 #include "replica/state/signal.h"
 
 /*
- * The inside of a replica, shared by the folders of src/replica.
+ * The internal state of a replica, which the folders of src/replica share.
  *
- * The driver owns the raft core and the machine. Everybody else (link callbacks,
- * submitters, the log's completions, the snapshot fibers) puts something into a queue here and
- * signals it. A round of the driver:
+ * Only the driver touches the Raft core and the state machine. All other code (link callbacks,
+ * submitters, the log's completions, the snapshot fibers) adds work to a queue here and signals the
+ * driver. A round of the driver runs these steps:
  *
  *   ticks -> membership -> inbox -> durable writes -> lost peers -> queue of requests
  *         -> Readies until there is none -> flush forwards and replies
@@ -31,71 +31,83 @@
 /* The current or the last change of members. Its arrays are parallel to target.peers. */
 struct member_change {
     struct replica_change_status status;
-    uint64_t term; /* this node led in it when it last came on */
+    uint64_t term; /* the term in which this node last drove the change as the leader */
     bool force;
     bool is_automatic;                     /* no operator has asked for it */
     bool has_found_nodes, replaces_absent; /* as in struct guard_target */
     struct roster target;
     uint8_t target_roles[REPLICA_NODES_MAX]; /* RAFT_VOTER or RAFT_LEARNER */
-    uint64_t candidates[REPLICA_NODES_MAX]; /* disks of nodes that are no members yet; 0: unheard */
-    uint64_t round_index[REPLICA_NODES_MAX]; /* a learner's round of catching up */
+    /* The Raft ids of the nodes that are not members yet; 0 until such a node is heard. */
+    uint64_t candidates[REPLICA_NODES_MAX];
+    /* The index that ends each learner's current round of catching up. */
+    uint64_t round_index[REPLICA_NODES_MAX];
     uint64_t round_begun_ns[REPLICA_NODES_MAX];
     uint64_t matched[REPLICA_NODES_MAX];
-    uint64_t awaited_index;   /* until that is applied, only a tick takes a step */
-    uint64_t proposed_index;  /* of its last entry, or that of a change which it has replaced */
-    uint64_t moved_ns;        /* when it last came on */
-    uint64_t sent_ns;         /* when a state was last being sent: it has yet to be loaded then */
-    uint64_t progress_count;  /* of the node's board, at the last turn */
-    bool waits_for_groups;    /* on the first one's leader: the others go on by themselves */
-    uint64_t settled_boot_ns; /* the first group is as it is since then; 0: to be noted */
+    uint64_t awaited_index; /* until this is applied, the change advances only at ticks */
+    /* The last entry proposed by this change, or by one that it replaced. */
+    uint64_t proposed_index;
+    uint64_t moved_ns; /* when the change last made progress */
+    /* When a snapshot was last being sent. That extends the timeout, because the receiver still has
+     * to load it. */
+    uint64_t sent_ns;
+    uint64_t progress_count; /* the count of the node's progress board at the last turn */
+    /* The first Raft group's leader waits for the other groups to follow the change. */
+    bool waits_for_groups;
+    /* Since when, by the boot clock, the first Raft group's members are unchanged; 0 if that is not
+     * recorded yet. */
+    uint64_t settled_boot_ns;
 };
 
-/* What one group knows of another node; beside host.peers. */
+/* What one Raft group knows about another node. The array of views is parallel to host.peers. */
 struct peer_view {
-    bool beat_answered;      /* the last tick's beat, so far */
-    bool awaits_append;      /* deferred_append.h: its own log waits for the next one */
+    bool beat_answered;      /* it has answered the last tick's heartbeat */
+    bool awaits_append;      /* deferred_append.h: the next append to it must not be deferred */
     bool is_dense;           /* deferred_append.h: the last two appends were close together */
-    uint8_t idle_tick_count; /* deferred_append.h: since it last acknowledged new entries */
-    uint8_t omitted_count;   /* deferred_append.h: heartbeats in a row */
-    uint32_t beat_rank_next; /* how many answered that one before it */
-    uint64_t beat_rank;      /* the same of the beat before; REPLICA_NO_RANK: did not answer */
-    uint64_t accepted_index; /* deferred_append.h: what it acknowledged last, */
-    uint64_t accepted_order; /* and replica.accepted_count then */
+    uint8_t idle_tick_count; /* deferred_append.h: ticks since it acknowledged new entries */
+    uint8_t omitted_count;   /* deferred_append.h: heartbeats omitted in a row */
+    uint32_t beat_rank_next; /* how many peers answered the last tick's heartbeat before it */
+    /* beat_rank_next for the previous tick; REPLICA_NO_RANK if the peer did not answer. */
+    uint64_t beat_rank;
+    uint64_t accepted_index; /* deferred_append.h: the last index that it acknowledged */
+    uint64_t accepted_order; /* the value of replica.accepted_count at that acknowledgement */
     struct snapshot_send *send;
-    uint32_t send_refusals;  /* transfers in a row that it did not take to their end */
-    uint64_t send_after_ns;  /* the next one */
-    uint64_t unserved_index; /* the log on disk has failed to bring it this entry */
+    uint32_t send_refusals;  /* consecutive snapshot transfers that were refused or failed */
+    uint64_t send_after_ns;  /* the earliest time for the next transfer */
+    uint64_t unserved_index; /* an entry that could not be sent to it from the log on disk */
     struct quarantine_view quarantine;
 };
 
-/* Committed entries that wait for the machine (backlog.c). */
+/* Committed entries that wait to be applied to the state machine (backlog.c). */
 struct backlog {
     struct raft_entry *entries;
     size_t count, capacity;
-    uint64_t logged_bytes; /* went into the log since then */
+    uint64_t logged_bytes; /* the bytes appended to the log while entries were waiting here */
 };
 
-/* One group's replica in this process. What a tick and a beat look at comes first. */
+/* One Raft group's replica in this process. The fields that each tick and heartbeat reads come
+ * first. */
 struct replica {
     struct host *host;
     uint32_t group, log_group; /* its numbers in the host, and in the log */
     enum replica_phase phase;
     struct raft *raft;
-    struct load *load; /* a snapshot on its way into the machine, or NULL */
+    struct load *load; /* the snapshot that is being loaded into the state machine, or NULL */
 
     /* the driver */
     struct skein_list ready_link, awake_link; /* host_schedule.ready and .awake */
     bool ready, awake;
     bool repairing;     /* recovery/log_repair.h */
-    bool is_batching;   /* what is queued waits for more (group_commit.c) */
+    bool is_batching;   /* queued requests wait for more to join them (group_commit.c) */
     bool resolve_waits; /* a write waits until the whole log is applied */
     bool awaits;        /* requests wait for a disk or a peer */
     struct replica_follow follow;
     struct replica_writes writes;
     struct commit_notice commit_notice;
-    uint64_t leader_since_ns; /* who leads, as far as is known here, last changed */
-    uint64_t leader_heard_ns; /* it spoke as the leader, which its node may do no more */
-    uint64_t next_yield_ns;   /* status_msg.h */
+    uint64_t leader_since_ns; /* when this replica last saw the leader change */
+    /* When the last message from this Raft group's leader arrived. Other messages from its node do
+     * not count, because that node may no longer lead. */
+    uint64_t leader_heard_ns;
+    uint64_t next_yield_ns; /* the earliest time to transfer leadership (status_msg.h) */
 
     /* requests */
     struct skein_list queue;
@@ -108,7 +120,8 @@ struct replica {
     struct replica_outcomes outcomes;
     struct txn_parking parking;
     struct replica_sequence sequence;
-    uint32_t filling_count; /* the writes that filled the last resolved entry; 0: it had room */
+    /* How many writes filled the last resolved entry (propose/resolve.h); 0 if it was not full. */
+    uint32_t filling_count;
 
     /* the machine */
     void *machine;
@@ -122,22 +135,22 @@ struct replica {
     struct replica_edition edition; /* as of the last applied entry */
     uint64_t next_edition_ns;
     struct fence fence;
-    bool wants_control;                /* REPLICA_EDITION_CONTROL is to be set */
+    bool wants_control;                /* the edition should rise to REPLICA_EDITION_CONTROL */
     uint64_t edition_awaited_until_ns; /* see edition_holds_sessions; 0: not begun */
     uint64_t edition_drain_until_ns;   /* see edition_drains_locks; 0: not begun */
 
     struct peer_view views[REPLICA_NODES_MAX];
-    uint64_t accepted_count; /* acknowledgements by all of them */
+    uint64_t accepted_count; /* the number of acknowledgements from all peers */
     struct returning writers;
     struct member_change change;
     struct replica_pending_change pending_change;
     struct replica_removal removal;
     struct raft_config config; /* as of the last applied entry */
     struct roster roster;      /* as of the last applied entry */
-    struct wal_damage promise; /* of the disk, before it was damaged */
+    struct wal_damage promise; /* what the log had promised before it was damaged */
 
     /* checkpoints */
-    char *dir; /* the host's; beyond group 0 one below it */
+    char *dir; /* the host's directory for group 0, and a subdirectory of it for other groups */
     struct replica_checkpoint checkpoint;
     struct log_hold hold;
     struct snapshot_receive receive;
@@ -147,25 +160,26 @@ struct replica {
     struct digest_job digest;
     struct quarantine quarantine;
 
-    struct replica_status counters; /* only its counts */
+    struct replica_status counters; /* only its counters are used */
     uint64_t leader_changes, entries_applied;
     struct group_load load_now;
 };
 
-/* replica_view - NULL: @node is no peer. */
+/* replica_view - this Raft group's view of @node, or NULL if @node is not a peer. */
 struct peer_view *replica_view(struct replica *replica, uint32_t node);
-/* replica_has_quorum_before - this node and the voters of a lower rank than @node's are a quorum.
- * @ranks: beside host.peers. Never in a joint configuration or with witnesses, nor when @node is no
- * peer. */
+/* replica_has_quorum_before - whether this node and the voters with a lower rank than @node form a
+ * quorum. @ranks is parallel to host.peers. It returns false in a joint configuration, with
+ * witnesses, and if @node is not a peer. */
 bool replica_has_quorum_before(struct replica *replica, uint32_t node, const uint64_t *ranks);
 
-/* backlog_is_long - so much has come into the log meanwhile that nothing more is to. */
+/* backlog_is_long - whether so much was logged while committed entries waited to be applied that
+ * the log should take no more entries. */
 bool backlog_is_long(const struct replica *replica);
 
 /* persist_is_machines - whether the state machine keeps its state on disk itself. */
 bool persist_is_machines(const struct replica *replica);
-/* persist_machine_failed - it cannot go on: the replica has failed or is quarantined, and what it
- * replied last counts for nothing. */
+/* persist_machine_failed - whether the state machine reports a failure. If so, this fails or
+ * quarantines the replica, and the machine's last reply must be discarded. */
 bool persist_machine_failed(struct replica *replica);
 /* replica_is_halted - whether it has failed or is quarantined, so that its machine must not run. */
 static inline bool
@@ -174,14 +188,15 @@ replica_is_halted(const struct replica *replica)
     return replica->phase == REPLICA_FAILED || replica->quarantine.cause != QUARANTINE_NONE;
 }
 
-/* members_roster - the one that counts. */
+/* members_roster - the current roster, or the peers in the options if the log has recorded no
+ * roster yet. */
 const struct roster *members_roster(const struct replica *replica);
-/* members_find - where @node's disk stands in the configuration, or -1. */
+/* members_find - the position of @node in the Raft configuration, or -1. */
 int members_find(const struct replica *replica, uint32_t node);
-/* members_answers - @node was heard within an election timeout, or is this one. */
+/* members_answers - whether @node was heard within an election timeout, or is this node. */
 bool members_answers(const struct replica *replica, uint32_t node);
 
-/* witness_is_self - this node is one. */
+/* witness_is_self - whether this node is a witness. */
 bool witness_is_self(const struct replica *replica);
 
 #endif

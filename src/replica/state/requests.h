@@ -13,12 +13,12 @@
 
 /* ---- request/request.h ---- */
 
-/* What the requests of all Raft groups of a host count against. */
+/* The totals of the pending requests of all Raft groups of a host, and the limits on them. */
 struct host_requests {
     bool refuses_long_replies;
     uint64_t pending_bytes;
     uint64_t local_count;
-    struct skein_waitq idle_wake; /* replica_stop */
+    struct skein_waitq idle_wake; /* replica_stop waits here for the requests to end */
 };
 
 /* ---- request/forward.h ---- */
@@ -27,11 +27,11 @@ struct host_requests {
 
 /* The requests of all Raft groups that were forwarded to a leader and wait for its reply. */
 struct host_forwarding {
-    struct skein_list buckets[REPLICA_FORWARD_BUCKETS]; /* by attempt */
+    struct skein_list buckets[REPLICA_FORWARD_BUCKETS]; /* a hash table, keyed by attempt id */
     struct skein_list long_replies;                     /* forward_long.c */
     uint64_t next_attempt;
-    uint64_t session;           /* of this process */
-    struct order_origin origin; /* unless replica_options has one */
+    uint64_t session;           /* this process's forwarding session */
+    struct order_origin origin; /* used unless replica_options supplies an origin */
 };
 
 /* ---- order.h ---- */
@@ -46,16 +46,19 @@ struct replica_order {
 
 /* ---- request/group_commit.h ---- */
 
-/* Who is likely to ask again soon (group_commit.c). */
+/* Group commit's estimate of the clients that were just answered and will soon send their next
+ * request (group_commit.c). */
 struct returning {
-    uint32_t count;  /* so many requests are then queued ... */
-    uint64_t end_ns; /* ... before that, or they are not waited for */
-    bool in_halves;  /* that is one half of them, which need not wait for the other's answers */
-    /* Of those who were answered last: when, how many are timed, how many are back, the last. */
+    uint32_t count;  /* the next batch waits until this many requests are queued */
+    uint64_t end_ns; /* the time at which it stops waiting for them */
+    bool in_halves;  /* `count` is half of the clients, because two halves take turns */
+    /* For the last batch that was answered: when it was answered, how many of its clients are
+     * expected to send again, how many have done so, and when the latest of those did. */
     uint64_t answered_ns;
     uint32_t awaited_count, back_count;
     uint64_t last_ns;
-    uint64_t round_ns, pace_ns; /* smoothed: a round takes so long; one comes back every so often */
+    /* Moving averages of the duration of a round, and of the interval between returning clients. */
+    uint64_t round_ns, pace_ns;
 };
 
 /* ---- request/reads.h ---- */
@@ -64,11 +67,13 @@ struct returning {
 struct read_time {
     struct log_timer *timer; /* NULL: reads never wait */
     bool is_wanted;          /* reads wait for the timer's next command */
-    uint64_t advanced_ns;    /* a command that was submitted then has been applied here; or 0 */
+    /* When a timer command was submitted that has since been applied here; or 0. */
+    uint64_t advanced_ns;
     uint64_t next_ms, next_index; /* the machine's earliest timer, as of that applied index */
 };
 
-/* What the leader has yet to hear of a follower's reads (request/read_report.h). */
+/* The data about a follower's reads that it has not yet reported to the leader
+ * (request/read_report.h). */
 struct read_report {
     struct wire_writer usage_records;
     uint64_t load_bytes; /* as in struct group_load */
@@ -77,13 +82,14 @@ struct read_report {
 /* The reads of one Raft group, and the rounds of heartbeats that confirm them. */
 struct replica_reads {
     struct skein_list batches;
-    /* It starts at a random number, so that a reply to an earlier process' read matches none. */
+    /* The id of the next ReadIndex request. It starts at a random number, so that a late reply to
+     * an earlier process's read matches no read of this process. */
     uint64_t next_context;
     /* The state holds what was committed before this time, by the boot clock; 0: unknown. */
     uint64_t fresh_ns;
     bool proof_wanted;
-    bool more;         /* apply_reads had enough for this turn */
-    bool beat_for_all; /* this round's heartbeats are a tick's */
+    bool more;         /* more reads may be ready to answer in the next turn */
+    bool beat_for_all; /* this round's heartbeats come from a tick, so all peers get them */
     uint32_t beat_answer_count;
     struct read_time time;
     struct read_report report;
@@ -108,35 +114,38 @@ struct replica_detour {
 struct wave {
     struct group_commit commit; /* held requests are also in their groups' queues */
     struct skein_timer timer;
-    /* A bit for each node, modulo 64, to which the last wave forwarded a write; and those of them
-     * from which no entry has come since. */
+    /* Sets of nodes, with one bit per node number modulo 64. `asked` has the nodes to which the
+     * last wave forwarded a write, and `awaited` has those of them that have sent no entry
+     * since. */
     uint64_t asked, awaited;
-    uint64_t linger_end_ns; /* when they are awaited no longer */
+    uint64_t linger_end_ns; /* when the wave stops waiting for those nodes */
 };
 
 /* ---- peer/balance.h ---- */
 
-/* So many bytes of a command and its reply count as one more request. */
+/* In the load of a Raft group, this many bytes of commands and replies weigh as much as one
+ * request. */
 #define BALANCE_REQUEST_BYTES 1024u
 
-/* What a leader has to do. */
+/* The load on a Raft group's leader, in bytes (see BALANCE_REQUEST_BYTES). */
 struct group_load {
-    uint64_t bytes; /* since from_ns */
+    uint64_t bytes; /* the load since from_ns */
     uint64_t from_ns;
-    uint64_t faded_bytes, span_ms;       /* before */
-    uint64_t own_bytes, faded_own_bytes; /* of those, in writes submitted on this node */
+    uint64_t faded_bytes, span_ms;       /* the decayed load before from_ns, and its time span */
+    uint64_t own_bytes, faded_own_bytes; /* the part caused by this node's own clients' writes */
 };
 
 /* ---- control/internal.h ---- */
 
 struct fence {
     uint64_t proposed_index, proposed_term; /* of the last fence that this node proposed */
-    bool holds_writes;                      /* until more is applied */
-    /* Below this generation the group is the copy in a split, and takes no writes of its own. */
+    bool holds_writes;                      /* writes wait until more entries are applied */
+    /* While its generation is below this, the Raft group is the child of an unfinished split, and
+     * refuses clients' writes. */
     uint32_t least_generation;
     bool is_disposable; /* see fence_set_disposable */
     bool is_shrinking;  /* see fence_set_shrinking */
-    bool has_pruned;    /* and has put off the checkpoint that would free the keys */
+    bool has_pruned;    /* keys were dropped, and the checkpoint that frees them is postponed */
     struct fence_tap *tap;
     struct fence_guard *guard;
     struct skein_waitq *map_changed; /* woken when a new map is applied; may be NULL */
@@ -151,14 +160,15 @@ struct replica_sequence {
 
 /* ---- txn/participant.h ---- */
 
-/* Nothing of this is replicated. */
+/* The requests that wait for the locks of transactions. This state is not replicated. */
 struct txn_parking {
-    struct skein_list parked; /* in their order */
+    struct skein_list parked; /* the waiting requests, by their wait.order */
     uint64_t order_count, recovered_count;
-    /* Until then, transactions behind the request of that order are held back. */
+    /* Until starved_until_ns, new transactions may not overtake the waiting request whose
+     * wait.order is starved_order, so that it does not starve. */
     uint64_t starved_until_ns, starved_order;
-    bool has_released;        /* since txn_unpark */
-    struct skein_waitq begun; /* woken by a new record */
+    bool has_released;        /* a lock was released since the last txn_unpark */
+    struct skein_waitq begun; /* woken when a transaction's record is created */
 };
 
 #endif

@@ -89,8 +89,8 @@ room_withdraw(struct replica *replica)
     account_post(account, ACCOUNT_HELD_LOG, &replica->room.held, 0);
 }
 
-/* Uses the larger of the padded and unpadded sizes, because the padding in log that an earlier
- * process wrote is unknown. */
+/* Uses the larger of the padded and unpadded sizes. The padded size alone may be too small, because
+ * it counts only the log that this process has written. */
 uint64_t
 room_log_bytes(const struct replica *replica)
 {
@@ -110,8 +110,8 @@ room_share_of(const struct replica *replica, uint64_t bytes)
     return (uint64_t)((double)bytes * (own / (own + (double)others_bytes)));
 }
 
-/* The history is deleted before a log that is held for a lagging member, because without that log
- * the member would need a snapshot, which takes even more space. */
+/* When space is short, the history is deleted first, and the log that is held for a lagging member
+ * only after it. Without that log the member would need a snapshot, which takes even more space. */
 bool
 room_may_hold_log(struct replica *replica, uint64_t bytes)
 {

@@ -40,7 +40,9 @@ struct replica_checkpoint {
     uint32_t sample_count;
     int failure; /* the error of the last attempt, or 0 */
     uint64_t failures;
-    uint32_t stream_count; /* state_stream.h; each wakes `ended` when it lets go of the machine */
+    /* The number of running streams (state_stream.h). Each wakes `ended` when it no longer uses the
+     * state machine. */
+    uint32_t stream_count;
     bool busy;
     bool is_claimed;        /* only the backup that holds the claim may begin a checkpoint */
     uint64_t claimed_index; /* the index that this backup has captured; 0 before that */
@@ -55,12 +57,14 @@ struct replica_checkpoint {
 
 struct log_hold {
     uint64_t index; /* the members that can still catch up from the log all have this entry */
-    /* The newest checkpoint that is not after it. Its own entry may be gone. */
+    /* The index and term of the newest checkpoint at or before `index`. The log may no longer have
+     * the entry at start_index. */
     uint64_t start_index, start_term;
-    /* After a lack of room, nothing is held for absent members until all have this entry. */
+    /* After disk space ran short, no log is held for absent members until all members have this
+     * entry. */
     uint64_t resume_index;
-    uint32_t transfer_count; /* of running transfers, which hold the log too */
-    bool is_set;             /* in the write-ahead log */
+    uint32_t transfer_count; /* the number of running transfers, which hold the log too */
+    bool is_set;             /* whether the hold is in force in the write-ahead log */
 };
 
 /* ---- snapshot/transfer.h ---- */
@@ -71,7 +75,8 @@ struct host_sends {
     uint32_t silent; /* active transfers whose receiver does not answer */
 };
 
-/* Chunks of a snapshot that wait for the disk: twice the most that a sender has in flight. */
+/* The most received chunks of a snapshot that may wait for the disk. This is twice the most that a
+ * sender has in flight. */
 #define REPLICA_CHUNKS_PENDING 128u
 
 /* A snapshot coming in (snapshot_receive.c). */

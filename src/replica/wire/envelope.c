@@ -10,7 +10,7 @@
 #include "skein/error.h"
 
 #define FORWARD_HAS_NUMBER 0x08u
-#define FORWARD_PACKED 7u /* sent as an extra byte before the kind, which has no free bit */
+#define FORWARD_PACKED 7u /* an extra byte before the kind byte, which has no free bit */
 #define FORWARD_HAS_STAMP 0x10u
 #define FORWARD_HAS_GENERATION 0x20u
 #define FORWARD_WANTS_STAGES 0x40u

@@ -91,7 +91,7 @@ struct envelope_forward {
     uint32_t generation;
     uint64_t left_ns;
     struct bytes command;
-    /* Each of the next two fields, if set, sets a high bit of the kind. */
+    /* If wants_stages is true, the kind has bit 6 set. If there is a trace, it has bit 7 set. */
     bool wants_stages;
     const struct skein_trace_context *trace; /* 25 bytes after the command; a view, or NULL */
     /* The stamp is encoded only if its origin is not 0. It then precedes left_ns, and the kind has
@@ -224,8 +224,10 @@ struct envelope_status_msg {
     uint64_t load;                  /* see balance.h; UINT64_MAX if not reported */
     struct replica_edition edition; /* the newest edition that the sender reads */
     /* Process ids that detect duplicate nodes (twin.h). Each is 0 if it is not reported. */
-    uint64_t process;   /* the sender's process */
-    uint64_t named;     /* the process that the addressee's last status message was for */
+    uint64_t process; /* the sender's process */
+    /* The `addressee` field of the last status message that the sender received from the
+     * recipient. */
+    uint64_t named;
     uint64_t addressee; /* the process that this message is for */
     uint64_t first;     /* a live process with the addressee's node number that started before it */
     uint64_t wall_ms;   /* the sender's clock (trusted_time.h); 0: not reported */

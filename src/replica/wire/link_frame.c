@@ -50,7 +50,7 @@ make_room(struct link_frame_parser *parser, size_t want)
 static void
 take(void *to, const uint8_t **data, size_t *count, size_t take_count)
 {
-    if (to != *data) /* else it was received in place */
+    if (to != *data) /* skip the copy if the data was received in place */
         memcpy(to, *data, take_count);
     *data += take_count;
     *count -= take_count;
