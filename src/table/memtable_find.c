@@ -104,7 +104,8 @@ memtable_suggest(struct memtable *table, const void *key, size_t key_bytes,
 
 /* Looks for the collection page @key along the tree path that was remembered for the page with the
  * previous number. That often leads to the right leaf, because a collection's pages are copied and
- * removed in the order of their numbers, and new pages are often the table's last rows. */
+ * removed in the order of their numbers. A new page is often the table's last row, so the path also
+ * serves if it ends in the last leaf. */
 static __attribute__((noinline)) bool
 follow_previous(struct memtable *table, const void *key, size_t key_bytes,
                 struct memtable_place *out_place)

@@ -1,14 +1,16 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * How a remote keyspace gets its keys (kv/server/txn/remote.h). They come in rounds:
+ * How a remote keyspace gets its keys (kv/server/txn/remote.h). It fetches them in
+ * rounds of requests to the partitions. A run is one execution of the transaction's commands.
  *
  *   unknown --want--> wanted --a round--> fetched --show--> visible to this run
  *
- * A run that has used up its misses *guesses* that further wanted keys are absent, and goes on to
- * learn more names. They all come in one round when it is rewound.
+ * A run may wait for only a few missing keys. After that it *guesses* that further wanted keys are
+ * absent, and continues only to learn more names. One round then fetches all those keys, and the
+ * commands run again from the start, which is called a rewind.
  *
  * Invariants:
- * 1. A key is either read under its lock, or its version is kept with a query that checks it.
+ * 1. A key is either read under its lock, or a later query checks that its version is the same.
  * 2. Only the first round sets the transaction's time, and only a rewind advances it.
  * 3. While locks are held, no round waits for another lock for long, so there is no deadlock.
  */

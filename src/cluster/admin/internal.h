@@ -106,7 +106,7 @@ struct skein_admin {
     struct replica *replica;            /* NULL on a data node */
     struct partition_shard *partitions; /* NULL if the node runs without partitions */
     struct skein_shard *shard;
-    uint32_t node, group_count; /* group_count: the root's Raft groups on this node */
+    uint32_t node, group_count; /* group_count: this node's Raft groups, not counting partitions */
     const char *data_dir;
     struct skein_quic *quic; /* the peer port's endpoint; may be NULL */
     struct skein_admin_options options;

@@ -290,7 +290,8 @@ take_chunk(struct replica *replica, const struct envelope_chunk *chunk, bool beg
     }
     answer->offset = checkpoint_receive_offset(receive->receiver);
     progress_reach(&receive->task, answer->offset);
-    /* Report the space that loading will still need, because a table on disk reserves none. */
+    /* A table on disk grows only as it is loaded. Announce the disk space that it will still need,
+     * so that the history and held logs are deleted in time to make room. */
     if (persist_is_machines(replica)) {
         uint64_t left_bytes = amount_less(checkpoint_expected_bytes(&receive->file),
                                           receive->early ? answer->offset : 0);
