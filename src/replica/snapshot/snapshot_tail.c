@@ -161,8 +161,11 @@ extend_run(struct tail *tail, uint64_t first_in_memory)
     uint64_t from = run->entries[run->entry_count - 1].index + 1;
     if (from >= first_in_memory)
         return 0;
+    uint64_t moved_ns = tail->moved_ns;
     int rc = read_segment(tail, from, first_in_memory, &next);
     if (rc < 0) {
+        /* A failed read is repeated at every poll, so it must not hide the follower's silence. */
+        tail->moved_ns = moved_ns;
         wal_group_recovery_deinit(&next);
         return rc == -SKEIN_ENOTFOUND ? 0 : rc; /* read_run decides when they are due */
     }
