@@ -99,7 +99,7 @@ link_flow_restart(struct link_flow *flow)
 {
     flow->window = (struct link_window){0};
     flow->first = flow->count = 0;
-    flow->flight_bytes = 0;
+    flow->flight_bytes = flow->late_ns = 0;
 }
 
 /*
@@ -117,7 +117,8 @@ follow_epoch(struct link_flow *flow, uint64_t now_ns)
         flow->window = link_window_of(PIECE_BYTES_MIN, LINK_FLOW_BYTES_MAX);
         flow->window.bytes = 2 * PIECE_BYTES_MIN;
         flow->phase = LINK_FLOW_SENDING;
-        flow->epoch_round_ns_min = 0;
+        flow->epoch_round_ns_min = flow->late_ns = 0;
+        flow->was_late = false;
     } else if (epoch != flow->epoch && flow->phase == LINK_FLOW_SENDING) {
         flow->phase = LINK_FLOW_DRAINING;
     }
@@ -162,6 +163,19 @@ link_flow_send(struct link_flow *flow, uint64_t end, uint64_t bytes, uint64_t no
                             .window_bytes = (uint32_t)flow->window.bytes};
 }
 
+/*
+ * Returns whether a late acknowledgement of @piece may be due to a lost packet. The transport holds
+ * back everything behind such a packet until it has resent it, which looks like a queue for one
+ * round trip. A real queue also delays the pieces that are sent afterwards.
+ */
+static bool
+may_be_loss(struct link_flow *flow, const struct link_piece *piece, uint64_t round_ns)
+{
+    if (flow->late_ns == 0)
+        flow->late_ns = piece->sent_ns + round_ns;
+    return piece->sent_ns < flow->late_ns;
+}
+
 static void
 note_round(struct link_flow *flow, const struct link_piece *piece, uint64_t round_ns)
 {
@@ -173,6 +187,18 @@ note_round(struct link_flow *flow, const struct link_piece *piece, uint64_t roun
     keep_least(&window->round_ns_min, round_ns);
     keep_least(&flow->epoch_round_ns_min, round_ns);
     uint64_t aim_ns = window->round_ns_min + amount_max(TARGET_NS, window->round_ns_min / 2);
+    /*
+     * A transfer often begins behind the handshakes of its connection, and takes their queue for
+     * the path. At its first late acknowledgement it measures again, without waiting for the epoch.
+     */
+    if (round_ns >= aim_ns && flow->phase == LINK_FLOW_SENDING && !flow->was_late) {
+        flow->was_late = true;
+        flow->phase = LINK_FLOW_DRAINING;
+    }
+    if (round_ns < aim_ns)
+        flow->late_ns = 0;
+    else if (flow->phase != LINK_FLOW_MEASURING && may_be_loss(flow, piece, round_ns))
+        return;
     /*
      * Raise the window's lower limit to a quarter of what the link has carried within the target
      * time, because so few bytes cannot cause a queue. Without this limit, a busy receiver would be

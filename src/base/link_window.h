@@ -54,6 +54,8 @@ struct link_flow {
     enum link_flow_phase phase;
     uint64_t epoch, epoch_round_ns_min;
     uint64_t flight_bytes;
+    uint64_t late_ns; /* since when all acknowledgements have been late; 0 if the last was not */
+    bool was_late;    /* whether any acknowledgement has been late since the flow began */
     uint32_t first, count;
     struct link_piece pieces[LINK_FLOW_PIECES_MAX];
 };

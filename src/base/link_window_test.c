@@ -59,6 +59,7 @@ struct line {
     uint64_t now_ms, bytes_per_ms, trip_ms;
     uint64_t free_us; /* when the queue will be empty */
     uint32_t flow_count;
+    uint32_t loss_gap; /* one piece in so many needs another round trip; 0: none */
     struct sender {
         struct link_flow flow;
         uint64_t sent_count, acked_count, due_ms[LINK_FLOW_PIECES_MAX];
@@ -81,6 +82,8 @@ take_turn(struct line *line, struct sender *sender)
             amount_max(line->free_us, line->now_ms * 1000) + bytes * 1000 / line->bytes_per_ms;
         sender->due_ms[sender->sent_count % LINK_FLOW_PIECES_MAX] =
             line->free_us / 1000 + line->trip_ms;
+        if (line->loss_gap && (sender->sent_count + 1) % line->loss_gap == 0)
+            sender->due_ms[sender->sent_count % LINK_FLOW_PIECES_MAX] += line->trip_ms;
         link_flow_send(&sender->flow, ++sender->sent_count, bytes, now_ns);
         line->queue_ms_max = amount_max(line->queue_ms_max, line->free_us / 1000 - line->now_ms);
         sum += bytes;
@@ -160,6 +163,31 @@ test_flow_survives_a_busy_receiver(void **state)
     assert_true(line.used_percent >= 10);
 }
 
+/* A resent packet delays the pieces behind it once, which is no reason to shrink the window. */
+static void
+test_flow_tells_loss_from_a_queue(void **state)
+{
+    struct line line = {1, 500, 90, .flow_count = 1, .loss_gap = 12};
+    carry(&line, 60000);
+    assert_in_range(line.used_percent, 70, 101);
+    assert_in_range(line.queue_ms_max, 0, 250);
+}
+
+/* Handshakes add 200 ms to the first round trips, and then the flow's own queue replaces theirs. */
+static void
+test_flow_begins_behind_a_queue(void **state)
+{
+    struct line line = {1, 62, 40, .flow_count = 1};
+    while (line.now_ms < 800) {
+        line.free_us = amount_max(line.free_us, (line.now_ms + 200) * 1000);
+        carry(&line, 1);
+    }
+    carry(&line, 3200);
+    carry(&line, 5000);
+    assert_in_range(line.queue_ms_max, 0, 150);
+    assert_in_range(line.used_percent, 85, 101);
+}
+
 int
 main(void)
 {
@@ -169,6 +197,8 @@ main(void)
                                        cmocka_unit_test(test_flow_starts_quickly_on_a_lan),
                                        cmocka_unit_test(test_latecomers),
                                        cmocka_unit_test(test_flow_follows_the_path),
-                                       cmocka_unit_test(test_flow_survives_a_busy_receiver)};
+                                       cmocka_unit_test(test_flow_survives_a_busy_receiver),
+                                       cmocka_unit_test(test_flow_tells_loss_from_a_queue),
+                                       cmocka_unit_test(test_flow_begins_behind_a_queue)};
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

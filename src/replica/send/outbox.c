@@ -9,6 +9,11 @@
 #include "skein/shard.h"
 #include "skein/timer.h"
 
+/* A piece of a catch-up ends its link message once that has this size. A follower acknowledges a
+ * message only when all of it has arrived, so a whole window in one message would leave the line
+ * idle for a round trip after each. */
+#define CATCH_UP_MESSAGE_BYTES 1024u
+
 static int
 send_message(struct host *host, uint32_t node, struct wire_writer *out,
              int (*send)(struct replica_link *link, uint32_t node, struct bytes message))
@@ -117,4 +122,6 @@ outbox_send_raft(struct replica *replica, const struct raft_message *message)
     envelope_add_raft(out, replica->group, message);
     if (yields && send_message(host, peer->node, out, link_send_bulk) < 0)
         peer->lost = true;
+    if (is_catch_up(message) && out->count >= CATCH_UP_MESSAGE_BYTES)
+        flush_peer(host, peer);
 }

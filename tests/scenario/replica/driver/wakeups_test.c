@@ -245,3 +245,39 @@ REPLICA_SCENARIO(dropped_append_is_reported, 2)
     *ops = working;
     skein_scope_join(&scope);
 }
+
+#define PIECE_ENTRY_BYTES 2500
+static uint32_t piece_count;
+
+static bool
+counts_pieces(uint32_t from, uint32_t to, struct bytes message)
+{
+    if (message.count >= PIECE_ENTRY_BYTES && fixture_raft_count(message, RAFT_APPEND) > 0) {
+        struct envelope_rafts items;
+        struct bytes encoded;
+        uint32_t group, large_count = 0;
+        EXPECT(envelope_open_raft(&items, message) == 0);
+        for (uint32_t left = fixture_raft_count(message, RAFT_APPEND); left > 0; left--) {
+            EXPECT(envelope_next_raft(&items, &group, &encoded) >= 0);
+            large_count += encoded.count >= PIECE_ENTRY_BYTES;
+        }
+        EXPECT(large_count == 1);
+        piece_count++;
+    }
+    return true;
+}
+
+/* A piece of a catch-up is acknowledged without waiting for the next one to cross the line. */
+REPLICA_SCENARIO(catch_up_pieces_travel_apart, 3)
+{
+    uint32_t leader = fixture_start_all(cluster), follower = leader % 3 + 1;
+    test_stop(cluster, follower);
+    for (uint32_t id = 0; id < 20; id++)
+        EXPECT(fixture_write(fixture_replica(cluster, leader), id, PIECE_ENTRY_BYTES) == 0);
+    sleep_ms(2 * FIXTURE_TICK_MS);
+    piece_count = 0;
+    fixture.passes = counts_pieces;
+    fixture_start(cluster, follower);
+    fixture_await(cluster, fixture_has_caught_up, follower);
+    EXPECT(piece_count > 2);
+}
