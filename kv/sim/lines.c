@@ -26,6 +26,10 @@
 #define QUEUE_NS_MAX (250 * MS_NS)
 #define WRITE_NS_MAX (500 * MS_NS)
 #define LINE_PERCENT_MIN 40u
+/* A copy yields, so it gets less of a line that is full anyway. At 500 kbit/s, the heartbeats and
+ * writes that a relaying member sends and passes on can take 60 % of its line. */
+#define FULL_PERCENT 80u
+#define FULL_LINE_PERCENT_MIN 25u
 /* The headers of a relay and of TCP can double the size of a heartbeat, but not more. */
 #define PATH_FACTOR_MAX 2u
 /* A relay over TCP adds a third layer of headers to each packet, and acknowledgements of its own.
@@ -347,6 +351,16 @@ judge_bytes(struct sim_lines *lines)
                       task_names[lines->task], DATA_BYTES, bytes);
 }
 
+/* Returns how much of the busiest node's uplink was in use during the last @took_ns. */
+static uint64_t
+busy_percent(const struct sim_cluster *cluster, uint64_t took_ns)
+{
+    uint64_t bytes = 0;
+    for (uint32_t number = 1; number <= cluster->plan.node_count; number++)
+        bytes = amount_max(bytes, sim_line_stats(cluster->world.net, number)->sent_bytes);
+    return bytes * 8 * SECOND_NS / cluster->plan.line_bits_per_second * 100 / took_ns;
+}
+
 static void
 judge_copy(struct sim_lines *lines)
 {
@@ -356,11 +370,12 @@ judge_copy(struct sim_lines *lines)
     uint64_t rate = cluster->plan.line_bits_per_second;
     uint64_t took_ns = cluster->world.now_ns - lines->stage_ns;
     uint64_t wait_ns = sim_line_stats(net, lines->leader->host->number)->wait_ns_max;
+    uint64_t busy = busy_percent(cluster, took_ns);
     sim_trace_text(&cluster->world.trace, 0, "copy",
                    "%s of %u-byte values at %" PRIu64 " kbit/s and %" PRIu64 " ms: %" PRIu64
-                   " ms; queue %" PRIu64 " ms, write %" PRIu64 " ms",
+                   " ms; queue %" PRIu64 " ms, write %" PRIu64 " ms, line %" PRIu64 " %% busy",
                    name, lines->value_bytes, rate / 1000, 4 * lines->line.delay_ns / MS_NS,
-                   took_ns / MS_NS, wait_ns / MS_NS, lines->write_ns_max / MS_NS);
+                   took_ns / MS_NS, wait_ns / MS_NS, lines->write_ns_max / MS_NS, busy);
     /* A path through a relay is longer, and one datagram in a hundred is lost on each part. */
     uint64_t factor = cluster->plan.routers ? 2 : 1;
     if (lines->write_ns_max > factor * WRITE_NS_MAX)
@@ -369,9 +384,10 @@ judge_copy(struct sim_lines *lines)
     if (wait_ns > factor * QUEUE_NS_MAX)
         sim_violation(cluster, SIM_LIVENESS, "%s makes the line's queue %" PRIu64 " ms long", name,
                       wait_ns / MS_NS);
+    uint64_t percent_min = busy >= FULL_PERCENT ? FULL_LINE_PERCENT_MIN : LINE_PERCENT_MIN;
     /* The allowance includes 10 s because an emptied node stays down for a while, and must then be
      * admitted. */
-    if (took_ns > 10 * SECOND_NS + DATA_BYTES * 8 * SECOND_NS / rate * 100 / LINE_PERCENT_MIN)
+    if (took_ns > 10 * SECOND_NS + DATA_BYTES * 8 * SECOND_NS / rate * 100 / percent_min)
         sim_violation(cluster, SIM_LIVENESS, "%s at %" PRIu64 " bit/s takes %" PRIu64 " ms", name,
                       rate, took_ns / MS_NS);
 }
