@@ -20,12 +20,16 @@
 #define WRITE_GAP_NS (100 * MS_NS)
 #define DATA_BYTES 1000000u
 
-/* The limits that the checks allow. The bytes include all headers, also those of the second QUIC
- * layer through a relay. */
+/* The limits that a copy over a slow line must meet. The bytes sent are compared with the size of
+ * the data. They include all headers, also those of the second QUIC layer through a relay. */
 #define SENT_PERCENT_MAX 130u
 #define QUEUE_NS_MAX (250 * MS_NS)
 #define WRITE_NS_MAX (500 * MS_NS)
 #define LINE_PERCENT_MIN 40u
+/* A copy yields, so it gets less of a line that is full anyway. At 500 kbit/s, the heartbeats and
+ * writes that a relaying member sends and passes on can take 60 % of its line. */
+#define FULL_PERCENT 80u
+#define FULL_LINE_PERCENT_MIN 25u
 /* The headers of a relay and of TCP can double the size of a heartbeat, but not more. */
 #define PATH_FACTOR_MAX 2u
 /* A relay over TCP adds a third layer of headers to each packet, and acknowledgements of its own.
@@ -205,8 +209,10 @@ back_up(struct kv_client *client)
     return rc;
 }
 
-/* If the leader is the only relay, the handshakes of the restarted node with both other nodes cross
- * its line. They are not bulk data, and fill 500 kbit/s for a few seconds. */
+/* Whether the leader's line may be busy with relayed handshakes at @at_ns, which excuses a slow
+ * write. If the leader is the only relay, the restarted node's handshakes with both other nodes
+ * pass through it. They are not treated as bulk data, and saturate a 500 kbit/s line for a few
+ * seconds. */
 static bool
 relays_handshakes(const struct sim_lines *lines, uint64_t at_ns)
 {
@@ -214,7 +220,8 @@ relays_handshakes(const struct sim_lines *lines, uint64_t at_ns)
            at_ns < lines->stage_ns + HANDSHAKES_NS;
 }
 
-/* Writes through a follower during the copy, which crosses the leader's queue twice. */
+/* Measures the latency of writes during the copy. The writes are sent to a follower, so each of
+ * them waits twice in the queue of the leader's line. */
 static void
 write_meanwhile(void *arg)
 {
@@ -278,7 +285,8 @@ choose_nodes(struct sim_lines *lines)
     struct sim_cluster *cluster = lines->cluster;
     lines->leader = sim_leader_of(cluster, 0);
     lines->target = lines->bystander = NULL;
-    /* Node 1 may be the relay, and then receives what it passes on. */
+    /* Choose the target from the highest numbers. Node 1 may be the relay, whose received bytes
+     * would include the traffic that it forwards. */
     for (uint32_t i = cluster->plan.node_count; i-- > 0;) {
         struct sim_node *node = &cluster->nodes[i];
         if (!sim_node_group(node, 0))
@@ -325,9 +333,10 @@ received_bytes(const struct sim_lines *lines, const struct sim_host *host)
     return sim_line_stats(lines->cluster->world.net, host->number)->received_bytes;
 }
 
-/* The bystander shows what the target would have received without a copy. Their paths may have
- * different headers, so the bystander's bytes are scaled by the ratio of what the two have received
- * since the copy. */
+/* Checks that the copy has sent little more than the data. The traffic of the bystander, a follower
+ * that got no copy, is subtracted from the target's as background traffic. Their paths may have
+ * different headers, so the bystander's bytes are first scaled by the ratio of what the two have
+ * received since the copy. */
 static void
 judge_bytes(struct sim_lines *lines)
 {
@@ -347,6 +356,16 @@ judge_bytes(struct sim_lines *lines)
                       task_names[lines->task], DATA_BYTES, bytes);
 }
 
+/* Returns how much of the busiest node's uplink was in use during the last @took_ns. */
+static uint64_t
+busy_percent(const struct sim_cluster *cluster, uint64_t took_ns)
+{
+    uint64_t bytes = 0;
+    for (uint32_t number = 1; number <= cluster->plan.node_count; number++)
+        bytes = amount_max(bytes, sim_line_stats(cluster->world.net, number)->sent_bytes);
+    return bytes * 8 * SECOND_NS / cluster->plan.line_bits_per_second * 100 / took_ns;
+}
+
 static void
 judge_copy(struct sim_lines *lines)
 {
@@ -356,12 +375,14 @@ judge_copy(struct sim_lines *lines)
     uint64_t rate = cluster->plan.line_bits_per_second;
     uint64_t took_ns = cluster->world.now_ns - lines->stage_ns;
     uint64_t wait_ns = sim_line_stats(net, lines->leader->host->number)->wait_ns_max;
+    uint64_t busy = busy_percent(cluster, took_ns);
     sim_trace_text(&cluster->world.trace, 0, "copy",
                    "%s of %u-byte values at %" PRIu64 " kbit/s and %" PRIu64 " ms: %" PRIu64
-                   " ms; queue %" PRIu64 " ms, write %" PRIu64 " ms",
+                   " ms; queue %" PRIu64 " ms, write %" PRIu64 " ms, line %" PRIu64 " %% busy",
                    name, lines->value_bytes, rate / 1000, 4 * lines->line.delay_ns / MS_NS,
-                   took_ns / MS_NS, wait_ns / MS_NS, lines->write_ns_max / MS_NS);
-    /* A path through a relay is longer, and one datagram in a hundred is lost on each part. */
+                   took_ns / MS_NS, wait_ns / MS_NS, lines->write_ns_max / MS_NS, busy);
+    /* Double the limits for a path through a relay, because that path is longer and each leg loses
+     * one datagram in a hundred. */
     uint64_t factor = cluster->plan.routers ? 2 : 1;
     if (lines->write_ns_max > factor * WRITE_NS_MAX)
         sim_violation(cluster, SIM_LIVENESS, "during %s, a write takes %" PRIu64 " ms", name,
@@ -369,9 +390,10 @@ judge_copy(struct sim_lines *lines)
     if (wait_ns > factor * QUEUE_NS_MAX)
         sim_violation(cluster, SIM_LIVENESS, "%s makes the line's queue %" PRIu64 " ms long", name,
                       wait_ns / MS_NS);
+    uint64_t percent_min = busy >= FULL_PERCENT ? FULL_LINE_PERCENT_MIN : LINE_PERCENT_MIN;
     /* The allowance includes 10 s because an emptied node stays down for a while, and must then be
      * admitted. */
-    if (took_ns > 10 * SECOND_NS + DATA_BYTES * 8 * SECOND_NS / rate * 100 / LINE_PERCENT_MIN)
+    if (took_ns > 10 * SECOND_NS + DATA_BYTES * 8 * SECOND_NS / rate * 100 / percent_min)
         sim_violation(cluster, SIM_LIVENESS, "%s at %" PRIu64 " bit/s takes %" PRIu64 " ms", name,
                       rate, took_ns / MS_NS);
 }
@@ -426,7 +448,8 @@ open_copies(struct sim_lines *lines)
 {
     static const uint32_t sizes[] = {2500, 10000, 100000};
     struct sim_cluster *cluster = lines->cluster;
-    /* routers.c chooses the relays by seed % 3, and each task must meet each choice. */
+    /* Choose the task so that every task occurs with every arrangement of relays, which routers.c
+     * selects by seed % 3. */
     uint64_t seed = cluster->plan.seed;
     lines->task = (enum task)((seed % TASK_COUNT + seed / TASK_COUNT) % TASK_COUNT);
     lines->value_bytes = sizes[prng_below(&lines->random, BASE_COUNT_OF(sizes))];

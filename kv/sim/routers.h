@@ -24,7 +24,8 @@ uint32_t sim_routers_relay_host(const struct sim_cluster *cluster);
 bool sim_routers_is_only_relay(const struct sim_node *node);
 /* sim_routers_block_udp - whether some router blocks UDP, so that its node must use TCP. */
 bool sim_routers_block_udp(const struct sim_cluster *cluster);
-/* sim_routers_check_members - judge the leader's @members, as of the applied @index. */
+/* sim_routers_check_members - check that the only relay was not removed while a member still needs
+ * it. @members is the leader's list as of the applied @index. */
 void sim_routers_check_members(struct sim_cluster *cluster, const struct roster *members,
                                uint64_t index);
 /* sim_routers_isolate - like sim_faults_isolate, for the path to the separate relay. */

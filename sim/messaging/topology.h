@@ -119,8 +119,8 @@ batch_count(size_t left_count)
     return count < left_count ? count : left_count;
 }
 
-/* The wall clock is the true time. The machines' monotonic clocks differ, but no seed lets their
- * wall clocks jump. */
+/* A time that can be compared between machines. This is the wall clock, which no seed here lets
+ * jump, whereas the machines' monotonic clocks differ. */
 static inline uint64_t
 true_ns(void)
 {

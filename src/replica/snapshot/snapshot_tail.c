@@ -85,9 +85,9 @@ send_append(const struct snapshot_send *send, struct raft_message message)
     driver_signal(send->replica->host);
 }
 
-/* Sends an append below the follower's commit index, which the follower answers with that index.
- * Raft's match index cannot be used instead: a new leader has none, and a repaired log may have
- * become shorter. */
+/* Learns the follower's commit index by sending an empty append at index 0, which a follower
+ * answers with that commit index. Raft's match index cannot be used instead: a new leader has none,
+ * and a repaired log may have become shorter. */
 int
 snapshot_tail_ask(struct snapshot_send *send)
 {
@@ -161,8 +161,11 @@ extend_run(struct tail *tail, uint64_t first_in_memory)
     uint64_t from = run->entries[run->entry_count - 1].index + 1;
     if (from >= first_in_memory)
         return 0;
+    uint64_t moved_ns = tail->moved_ns;
     int rc = read_segment(tail, from, first_in_memory, &next);
     if (rc < 0) {
+        /* A failed read is repeated at every poll, so it must not hide the follower's silence. */
+        tail->moved_ns = moved_ns;
         wal_group_recovery_deinit(&next);
         return rc == -SKEIN_ENOTFOUND ? 0 : rc; /* read_run decides when they are due */
     }
