@@ -33,6 +33,8 @@
 #define CARELESS_SEED UINT64_C(0x736c697073)
 #define SHUTDOWN_NS (30 * SECOND_NS)
 #define CONVERGE_NS (60 * SECOND_NS)
+/* A split takes about 15 round trips and a move about 22, if the root's leader is far away. */
+#define ROUND_TRIPS_PER_PARTITION 40
 
 static uint64_t
 pick(struct prng *random, const uint64_t *values, size_t count)
@@ -519,6 +521,15 @@ run_liveness(struct sim_cluster *cluster)
     }
 }
 
+/* The time that a rebalancing may add. It splits off and moves the partitions one after another,
+ * and the planner decides how many there are, so at a distance no fixed time is enough. */
+static uint64_t
+rebalancing_ns(const struct sim_cluster *cluster)
+{
+    const struct partition_map *map = sim_newest_map(cluster);
+    return map ? cluster->plan.round_trip_ns_max * ROUND_TRIPS_PER_PARTITION * map->count : 0;
+}
+
 static void
 run_convergence(struct sim_cluster *cluster)
 {
@@ -531,7 +542,8 @@ run_convergence(struct sim_cluster *cluster)
     sim_members_stop(cluster);
     sim_workload_stop(cluster);
     sim_operator_stop(cluster);
-    while (cluster->verdict == SIM_PASSED && cluster->world.now_ns < until_ns) {
+    while (cluster->verdict == SIM_PASSED &&
+           cluster->world.now_ns < until_ns + rebalancing_ns(cluster)) {
         run_until(cluster, cluster->world.now_ns + 100 * MS_NS);
         if (sim_workload_done(cluster) && sim_commands_done(cluster) &&
             !sim_operator_doing(cluster) && sim_transactions_are_over(cluster, false) &&

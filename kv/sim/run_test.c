@@ -158,6 +158,19 @@ sessions_open_on_many_distant_partitions(void **state)
     assert_true(result.once_ops > 0 && result.once_attempts < 10 * result.once_ops);
 }
 
+/* Seven nodes with one copy of each partition need 32 of them. Even without faults, that many
+ * splits and moves can outlast the time that a cluster on a LAN gets to converge. */
+static void
+a_distant_rebalancing_has_time_to_finish(void **state)
+{
+    struct sim_run_result result =
+        RUN("partitions=on,replicas=1,layout-gap-ms=300,distant=on,round-trip-ms=99,"
+            "transactions=off,commands=off,lines=off,quic=off",
+            .seed = 6, .seconds = SECONDS, .node_count = 7, .group_count = 1, .client_count = 1,
+            .faults_off = NO_FAULTS);
+    assert_true(result.group_count >= 16);
+}
+
 /* The leader changes just as the deadline of a pop passes, and every sync takes 2 s. */
 static void
 a_pop_outwaits_a_slow_election(void **state)
@@ -596,6 +609,7 @@ main(void)
         cmocka_unit_test(distance_and_firewalls_are_no_faults),
         cmocka_unit_test(a_cluster_is_calm_again_after_an_outage),
         cmocka_unit_test(sessions_open_on_many_distant_partitions),
+        cmocka_unit_test(a_distant_rebalancing_has_time_to_finish),
         cmocka_unit_test(a_pop_outwaits_a_slow_election),
         cmocka_unit_test(all_sizes_of_a_cluster_serve),
         cmocka_unit_test(groups_are_drawn_and_sleep),
