@@ -33,6 +33,13 @@
  * ahead on a helper thread for a while. While everything is in memory, `warm` does nothing.
  */
 
+/* Describes the keys of collections. Rows whose keys begin with the byte `kind` belong to the same
+ * collection if their first `bytes` bytes are equal. A lookup in one collection does not read ahead
+ * into another. */
+struct table_lmdb_collections {
+    uint8_t kind, bytes;
+};
+
 struct table_lmdb_options {
     const char *dir; /* created if absent */
     /* Fail with -SKEIN_EBUSY if the table is already open. Without this option, the caller must
@@ -47,12 +54,7 @@ struct table_lmdb_options {
     uint64_t map_bytes;
     /* The size below which `relieve` keeps the active level; 0 means 64 MiB. */
     uint64_t memory_bytes_max;
-    /* Describes the keys of collections. Rows whose keys begin with the byte `kind` belong to the
-     * same collection if their first `bytes` bytes are equal. A lookup in one collection does not
-     * read ahead into another. */
-    struct table_lmdb_collections {
-        uint8_t kind, bytes;
-    } collections;
+    struct table_lmdb_collections collections;
 };
 
 /*
