@@ -141,7 +141,12 @@ def memory(session: Session) -> None:
             peak = peak or status_bytes(server.pids()[0], "VmHWM")
             if server.name == "Skein":
                 server.call("SAVE")  # a checkpoint that still runs would keep old pages alive
+            elif words[0] == b"SET":
+                # Valkey holds two tables while it rehashes, and each lookup moves a part of the old one.
+                server.fill(count, b"EXISTS", words[1])
             sizes.append((server.used_memory() - before) / count)
+        if min(sizes) <= 0:
+            raise Failed(f"{server.name} has freed the memory of one load during the next, so the sizes are wrong")
         if server.call("DBSIZE") != keys + len(loads) - 1:
             raise Failed(f"{server.name} has lost keys")
         return sizes, peak / 1e6
