@@ -599,6 +599,35 @@ REPLICA_SCENARIO(tail_too_long, 3)
     wire_writer_deinit(&t.lost);
 }
 
+/* The flow's window grows beyond one entry before such a segment has been sent. */
+static void
+tune_large_segments(struct replica_options *options)
+{
+    tune(options);
+    options->segment_bytes = 256 << 10;
+}
+
+/* The next segment is gone, and the last entry before it is lost on the way. The sender must notice
+ * the loss although it tries to read that segment at every poll. */
+REPLICA_SCENARIO(tail_gone_with_loss, 3)
+{
+    fixture.tune = tune_large_segments;
+    write_meanwhile(cluster, 20);
+    t.loses_appends = true;
+    fixture_await(cluster, has_installed, 1);
+    sleep_ms(FIXTURE_TICK_MS);
+    for (uint32_t id = 30; id < 60; id++)
+        EXPECT(fixture_write(fixture_replica(cluster, t.leader), id, ENTRY_BYTES) == 0);
+    fixture_checkpoint(cluster, t.leader);
+    t.lost_append = t.append_count + 8; /* the last entry of the first segment */
+    t.loses_appends = false;
+    /* Each of the two losses costs one timeout. */
+    EXPECT_IN(fixture_await(cluster, has_installed, 2), 1000, 2200);
+    EXPECT(t.append_count == t.lost_append + 1 && logged_count("the log after it is gone") == 1);
+    EXPECT(test_machine(cluster, t.follower)->total == 60);
+    wire_writer_deinit(&t.lost);
+}
+
 REPLICA_SCENARIO(tail_from_memory, 3)
 {
     cluster->catchup_log_bytes = 40 * ENTRY_BYTES;
