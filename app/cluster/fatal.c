@@ -79,8 +79,11 @@ retry(struct cluster *cluster)
                    admin_integer(entry, "group"));
     }
     json_decref(answer);
+    fflush(stdout);
     if (count == 0)
         fprintf(stderr, "skein cluster: no node that answers has halted at a fatal entry\n");
+    else if (!cluster->options.json)
+        fprintf(stderr, "The nodes do not confirm this order. See the result with: skein status\n");
     return count == 0;
 }
 

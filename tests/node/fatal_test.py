@@ -154,7 +154,8 @@ def killed():
         magic, version, count, deaths, crashes, cause = struct.unpack("<8sI24xH24xII9x7p", stored)
         assert (magic, version, count, deaths, crashes, cause) == (b"SKEINFTL", 1, 1, 3, 0, b"killed")
         (cluster.dir / "fixed").touch()
-        assert "tries entry" in cluster.manage("cluster", "retry-entry", "0").stdout
+        ordered = cluster.manage("cluster", "retry-entry", "0")
+        assert "tries entry" in ordered.stdout and "skein status" in ordered.stderr, ordered
         assert cluster.lengths()[0] == 6
         assert not (cluster.dir / "1/fatal").exists()
 
