@@ -238,6 +238,7 @@ static void
 draw_job(struct consumer *self)
 {
     uint64_t bytes_max = self->cluster->plan.job_bytes_max;
+    skein_assert(bytes_max > 0); /* a run without jobs starts no consumer */
     size_t bytes;
     do {
         bytes = thresholds[transactions_below(BASE_COUNT_OF(thresholds))];

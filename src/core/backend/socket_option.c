@@ -193,7 +193,7 @@ get_health(int fd, int64_t *out_value)
 static int
 get_unacked(int fd, int64_t *out_bytes)
 {
-    union plain_sockaddr peer;
+    union plain_sockaddr peer = {0};
     socklen_t peer_bytes = sizeof peer;
     int bytes = 0;
     if (getpeername(fd, (struct sockaddr *)&peer, &peer_bytes) < 0 ||
