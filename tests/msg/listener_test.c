@@ -12,6 +12,7 @@
 #include <unistd.h>
 
 #include "base/assert.h"
+#include "base/have.h"
 #include "core/process/limits.h"
 #include "skein/msg_quic.h"
 #include "skein/msg_tls.h"
@@ -361,6 +362,6 @@ main(int argc, char **argv)
         return run_crowd(&(struct crowd){argv[1], strtoul(argv[2], NULL, 10)});
     struct skein_runtime_options options = {.fiber_count_max = 100};
     MUST_BE(run(resources, NULL, options), 0);
-    options.backend = SKEIN_BACKEND_EPOLL;
+    options.backend = HAVE_EPOLL ? SKEIN_BACKEND_EPOLL : SKEIN_BACKEND_POLL;
     return run(resources, NULL, options);
 }
