@@ -98,9 +98,10 @@ begin_spell(struct sim_cluster *cluster)
     if (dice < 2) {
         uint64_t delay_ns = amount_min(SYNC_DELAY_NS_MAX, election_ns / 3);
         uint32_t some = (uint32_t)prng_next(&spells->random);
+        /* Each draw has its own statement, because compilers order arguments differently. */
+        delay_ns = prng_range(&spells->random, delay_ns / 4, delay_ns);
         spells->kind = SIM_SPELL_DISKS;
-        delay_syncs(cluster, prng_chance(&spells->random, 3, 4) ? UINT32_MAX : some,
-                    prng_range(&spells->random, delay_ns / 4, delay_ns));
+        delay_syncs(cluster, prng_chance(&spells->random, 3, 4) ? UINT32_MAX : some, delay_ns);
     } else if (dice == 2) {
         uint64_t latency_ns = amount_min(LATENCY_NS_MAX, election_ns / 10);
         spells->kind = SIM_SPELL_LINKS;
