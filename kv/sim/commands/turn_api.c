@@ -186,9 +186,10 @@ turn_api(struct command_client *client)
                                                      is_observer ? client->observer_token : NULL};
     const struct admin_target target = {sim_host_addr(client->line.node, SIM_API_PORT),
                                         "localhost"};
+    json_t *args = draw_arguments(client, operation); /* initializers have no fixed order */
     const struct admin_request request = {
         .operation = operation,
-        .args = draw_arguments(client, operation),
+        .args = args,
         .value = bytes_borrow("42", operation->flags & ADMIN_TAKES_BYTES ? 2 : 0),
         .follow = (operation->flags & ADMIN_FOLLOWS) && client_below(client, 2)};
     if (client_below(client, 3) == 0)
