@@ -20,8 +20,22 @@ build() { # SOURCE PROGRAM PACKAGE...
     cc -std=gnu11 -Werror=implicit-function-declaration -Werror=incompatible-pointer-types -Werror=int-conversion \
         -o "$2" "$1" "${flags[@]}" >"$dir/out" 2>&1
 }
-# build_cpp SOURCE PROGRAM: with the C and C++ messages of the .proto file beside it.
-build_cpp() {
+# build_simulation SOURCE PROGRAM PACKAGE...: with a shared object for each file in the source's folder.
+build_simulation() {
+    local flags part
+    read -ra flags < <(pkg-config --cflags --libs skein)
+    for part in "${1%.c}"/*.c; do
+        cc -std=gnu11 -shared -fPIC -o "$dir/$name/$(basename "$part" .c).so" "$part" "${flags[@]}" >"$dir/out" 2>&1 || return
+    done
+    build "$@"
+}
+build_cpp() { # SOURCE PROGRAM PACKAGE...
+    local flags
+    read -ra flags < <(pkg-config --cflags --libs "${@:3}")
+    c++ -std=c++17 -o "$2" "$1" "${flags[@]}" >"$dir/out" 2>&1
+}
+# build_protobuf SOURCE PROGRAM: with the C and C++ messages of the .proto file beside it.
+build_protobuf() {
     local flags proto=${1%.cc}.proto
     read -ra flags < <(pkg-config --cflags --libs skein libprotobuf-c protobuf)
     (cd "$(mktemp -d -p "$dir")" &&
@@ -33,6 +47,8 @@ build_cpp() {
 for source in "$here"/*/programs/*.{c,cc}; do
     name=${source#"$here"/} name=${name//\//-} packages=(skein) builder=build programs=$((programs + 1))
     [[ $source != *.cc ]] || builder=build_cpp
+    [ ! -e "${source%.cc}.proto" ] || builder=build_protobuf
+    [ ! -d "${source%.c}" ] || builder=build_simulation
     grep -q skein/sim.h "$source" && packages+=(skein-sim)
     grep -q skein/test/ "$source" && packages+=(skein-test)
     grep -q sqlite3.h "$source" && packages+=(sqlite3)

@@ -28,17 +28,19 @@ test('wrap', bash, args: files('wrap_test.sh'),
 # What was written against the releases, what they stored, and their running clusters.
 foreach name, arguments : {
     'api': ['api'], 'data': ['data'], 'abi': ['abi'],
-    'abi_0.7.0': ['abi', '0.7.0'], 'abi_0.6.0': ['abi', '0.6.0'],
+    'abi_0.8.0': ['abi', '0.8.0'], 'abi_0.7.0': ['abi', '0.7.0'],
     'stopped': ['stopped', 'whole'], 'stopped_one_lost': ['stopped', 'one-lost'],
+    'upgrade_0.8.0': ['upgrade', '0.8.0'],
+    'upgrade_0.8.0_lmdb': ['upgrade', '0.8.0', '--store', 'lmdb'],
+    'upgrade_0.8.0_keys_partitions': ['upgrade', '0.8.0', '--keys', '--partitions', '4'],
+    'upgrade_0.8.0_etcd': ['upgrade-etcd', '0.8.0'],
     'upgrade_0.7.0': ['upgrade', '0.7.0'],
+    'upgrade_0.7.0_groups': ['upgrade', '0.7.0', '--groups', '4'],
     'upgrade_0.7.0_lmdb': ['upgrade', '0.7.0', '--store', 'lmdb'],
     'upgrade_0.7.0_keys_partitions': ['upgrade', '0.7.0', '--keys', '--partitions', '4'],
     'upgrade_0.7.0_etcd': ['upgrade-etcd', '0.7.0'],
-    'upgrade_0.6.0': ['upgrade', '0.6.0'],
-    'upgrade_0.6.0_groups': ['upgrade', '0.6.0', '--groups', '4'],
-    'upgrade_0.6.0_lmdb': ['upgrade', '0.6.0', '--store', 'lmdb'],
-    'upgrade_0.6.0_keys_partitions': ['upgrade', '0.6.0', '--keys', '--partitions', '4'],
-    'upgrade_0.6.0_etcd': ['upgrade-etcd', '0.6.0'],
+    'refusal_0.6.0': ['refusal', '0.6.0'],
+    'refusal_0.6.0_keys_partitions': ['refusal', '0.6.0', '--keys', '--partitions', '4'],
     'refusal_0.5.0': ['refusal', '0.5.0', '--store', 'lmdb'],
     'refusal_0.5.0_keys_partitions': ['refusal', '0.5.0', '--keys', '--partitions', '4'],
     'refusal_0.5.0_etcd': ['refusal', '0.5.0', '--etcd'],
@@ -49,7 +51,7 @@ foreach name, arguments : {
     'refusal_0.1.0': ['refusal', '0.1.0'],
     'shard_logs_0.2.0': ['with', '0.2.0', files('../cluster/shard_log_test.py'), skein_exe, 'downgrade']}
   # The gate builds only the last release.
-  tier = name in ['api', 'data'] or '0.7.0' in arguments ? 'long' : 'full'
+  tier = name in ['api', 'data'] or '0.8.0' in arguments ? 'long' : 'full'
   test('compat_' + name, bash, args: [files('../compat/run.sh'), build_root, arguments],
     depends: installable, suite: ['program', tier, 'unsanitized'], timeout: 600,
     priority: name == 'data' ? 2 : 0)
@@ -57,7 +59,7 @@ endforeach
 # The last release's own tests, with today's libraries. Those of its suite `long` take minutes.
 foreach tier, arguments : {'long': [], 'full': ['--suite', 'long']}
   test('compat_behaviour_' + tier, bash,
-    args: [files('../compat/run.sh'), build_root, 'behaviour', '0.7.0', arguments],
+    args: [files('../compat/run.sh'), build_root, 'behaviour', '0.8.0', arguments],
     depends: installable, suite: ['program', tier, 'unsanitized'], timeout: 900, priority: 2)
 endforeach
 test('units_prepare', find_program('prepare_test.sh'), suite: 'unsanitized')
