@@ -199,8 +199,8 @@ enum skein_msg_overflow {
 /* How much a busy sender queues before it lets the socket write. */
 enum skein_msg_profile {
     SKEIN_MSG_BALANCED,
-    SKEIN_MSG_LATENCY,    /* small batches, no gathering, and skein_hurry while it is open */
-    SKEIN_MSG_THROUGHPUT, /* large batches */
+    SKEIN_MSG_LATENCY,    /* small batches, and skein_hurry while it is open */
+    SKEIN_MSG_THROUGHPUT, /* large batches, and a dense feed gathers (SKEIN_MSG_GATHER_NS) */
 };
 
 enum skein_msg_compression {
@@ -420,7 +420,7 @@ enum skein_msg_option_name {
      * PUB and XPUB, in a proxy or for threads: how long the publications of a dense feed may wait
      * to share a write. A feed is dense if it keeps sending 8 or more messages in that time, to a
      * proxy or to at least 4 subscribers. At most 1 s; SKEIN_NEVER turns gathering off. The default
-     * is 1 ms, or SKEIN_NEVER with the profile SKEIN_MSG_LATENCY.
+     * is SKEIN_NEVER, or 1 ms with the profile SKEIN_MSG_THROUGHPUT.
      */
     SKEIN_MSG_GATHER_NS
 };
