@@ -138,8 +138,7 @@ bool kv_exec_elements_ok(struct kv_exec *exec, const struct kv_arg *argv, uint32
 #define KV_BLOCKED '!'
 #define KV_BLOCKED_BYTES 9u
 /* The value of kv_exec.waiter when a blocked XREAD runs again with the ids that it has saved. As in
- * Redis, a key whose type has changed meanwhile then counts as an empty stream. Releases up to
- * 0.4.0 reply WRONGTYPE instead. */
+ * Redis, a key whose type has changed meanwhile then counts as an empty stream. */
 #define KV_WAITER_RESUMED UINT64_MAX
 bool kv_exec_block(struct kv_exec *exec, enum kv_type type, const struct kv_arg *keys,
                    uint32_t key_count, struct kv_arg group, bool claims, uint64_t timeout_ms);

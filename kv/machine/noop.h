@@ -6,8 +6,8 @@
 
 /*
  * A write that changes nothing, such as SADD of a present member, has only read. A linearizable
- * query can answer it without a log entry. A query that would change something gets an error, as
- * every write does from release 0.3.0, and the server then submits it as a write.
+ * query can answer it without a log entry. A query that would change something gets an error, and
+ * the server then submits it as a write.
  */
 
 /* kv_noop_is_known - whether a query may have this write. Its reply 0 means that nothing changed.

@@ -26,7 +26,7 @@
  *                       nothing if the key has changed
  *                       request: u64 its version | u64 wanted number | u64 sweep from | u64 bytes
  *   META [name [hash]]  (list: name | list: value)*, for one row that is no key or for all. The
- *                       value is left empty if it has that XXH3-128, which release 0.6.0 ignores
+ *                       value is left empty if it has that XXH3-128
  *
  * The times are: u64 log time | u64 the next expiry among the keys or their fields, or UINT64_MAX.
  * With KV_FETCH_PEEK the query waits for no lock, and VERSIONS and KEYS end with a u8

@@ -18,7 +18,7 @@
  *
  * All waiters for which there is something get their turns at once, and the leader puts their
  * attempts in order (blocking_order.c). It cannot do so for transactions, for clients that
- * blocked before it started, or while a member runs release 0.6.0. Turns then pass from one node to
+ * blocked before it started, or while the log edition is below 7. Turns then pass from one node to
  * the next, commit by commit.
  */
 

@@ -12,14 +12,13 @@
  * means the same on all replicas (feed/follower.h; docs/design/0100-feeds.md).
  *
  *   request   u8 KV_SERVE_FEED | u8 KV_FEED_ bits | u32 event mask | position |
- *             u32 bytes at which the reply is cut short, from release 0.5.0 on
+ *             u32 bytes at which the reply is cut short
  *   reply     u8 KV_FEED_ bits | the position reached | for each class, the last position that
  *             the replica lacks | records
  *   position  u32 generation | u64 log index
  *   record    u8 kind | u8 database | u32 bytes of name | u32 bytes of text | name | text
  *
- * From release 0.7.0 on, one shared request covers all the partitions that a shard leads. It is
- * addressed to any one of them.
+ * One shared request covers all the partitions that a shard leads, and goes to any one of them.
  *
  *   request   u8 KV_SERVE_FEEDS | u8 KV_FEED_ bits | u32 event mask | u32 bytes of the reply |
  *             u64 reader | update of the reader's filter (feed/filter.h) |

@@ -12,7 +12,7 @@
  *
  *   request: u8 KV_SERVE_WAIT | u32 generation | u64 id | u64 timeout ms | u8 db | u8 type |
  *            u32 count | (count + 1) x ( u32 bytes | a key, and last the consumer group ) |
- *            for a read, its batch; for a client that claims, u8 1, which 0.4.0 ignores
+ *            for a read, its batch; for a client that claims, u8 1
  *   reply:   u8 whether to attempt the command again
  */
 

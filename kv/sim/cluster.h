@@ -230,7 +230,7 @@ struct sim_node {
     bool damaged;     /* a bit of its disk was flipped: it may refuse to start */
     bool late;        /* its disk is not among those that founded the cluster (members.c) */
     bool spare;       /* not a member: it has an empty disk and waits to be added (members.c) */
-    bool older;       /* it runs the former build, which reads only the editions of release 0.6.0 */
+    bool older;       /* it runs the former build, which reads only earlier editions */
     bool replaced;    /* its disk was wiped, and the cluster has not admitted the new disk yet */
     bool lone;        /* the node was emptied, and by mistake is given no peers */
     bool is_misnamed; /* a careless operator has given it a wrong key */

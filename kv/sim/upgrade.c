@@ -1,5 +1,4 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-#include "replica/compat/oldest.h"
 #include "replica/edition.h"
 #include "kv/command/edition.h"
 #include "kv/sim/cluster.h"
@@ -67,7 +66,7 @@ sim_upgrade_close(struct sim_cluster *cluster)
 struct replica_edition
 sim_upgrade_edition(const struct sim_node *node)
 {
-    /* An older node has the editions of the oldest release that this build can run beside. */
-    static const struct replica_edition former = {OLDEST_PEER_LOG_EDITION, KV_EDITION_BOUNDED};
+    /* An older node lacks the newest log edition, so that the edition rises during the run. */
+    static const struct replica_edition former = {REPLICA_EDITION_LOG - 1, KV_EDITION_BOUNDED};
     return node->older ? former : (struct replica_edition){0};
 }

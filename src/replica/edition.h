@@ -22,18 +22,14 @@
 
 /* The newest that this build's replica reads; the machine says its own (replica/machine.h). */
 #define REPLICA_EDITION_LOG 7u
-#define REPLICA_EDITION_COMPARES 2u /* sessions_compare */
-#define REPLICA_EDITION_KEYS 3u     /* rosters of version 2; in force only where they are needed */
-#define REPLICA_EDITION_CONTROL 4u  /* replica/control.h; in force from its first use */
-#define REPLICA_EDITION_DIGESTS 5u  /* replica/digest.h; it comes with the one before */
-#define REPLICA_EDITION_RANGES 6u   /* digest_begin_range; likewise */
-#define REPLICA_EDITION_DELTAS 6u   /* replica/divide.h */
-#define REPLICA_EDITION_OUTCOMES                                                                   \
-    7u                               /* replica/outcome.h; in force as soon as all members read it \
-                                      */
+#define REPLICA_EDITION_COMPARES 2u  /* sessions_compare */
+#define REPLICA_EDITION_KEYS 3u      /* rosters of version 2; in force only where they are needed */
+#define REPLICA_EDITION_CONTROL 4u   /* replica/control.h; in force from its first use */
+#define REPLICA_EDITION_DIGESTS 5u   /* replica/digest.h; it comes with the one before */
+#define REPLICA_EDITION_RANGES 6u    /* digest_begin_range; likewise */
+#define REPLICA_EDITION_DELTAS 6u    /* replica/divide.h */
+#define REPLICA_EDITION_OUTCOMES 7u  /* replica/outcome.h; in force once all members read it */
 #define REPLICA_EDITION_SEQUENCER 7u /* replica/sequencer.h */
-/* A peer that reads this edition takes ENVELOPE_READ_REPORT, whichever edition is in force. */
-#define REPLICA_EDITION_READ_REPORTS 7u
 #define REPLICA_EDITION_FIRST ((struct replica_edition){1, 1})
 
 /* edition_covers - @edition reads all that @other does. */

@@ -117,6 +117,7 @@ struct replica_options {
     /* 0.0: all that this build and the machine read. Less makes a node of a former build, which
      * says that it reads no more, and stops when it meets more. */
     struct replica_edition edition_max;
+    uint32_t release; /* the release that such a node reports; 0 means SKEIN_VERSION_NUMBER */
     /* The ticket that this node joins with (replica/keys/ticket.h), decoded from its text; copied.
      * Empty: none. */
     struct bytes ticket;

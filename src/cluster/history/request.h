@@ -10,7 +10,7 @@
  * A "lent" base is a checkpoint that a node provides temporarily for a tool. A lent base with the
  * index 0 names a stream: reading it returns a checkpoint of the partition's current state, and a
  * short reply signals its end. The reader picks the name's kept_ms at random. A node that cannot
- * stream, such as one of release 0.5.0, reports that the file does not exist.
+ * stream reports that the file does not exist.
  */
 static inline bool
 history_name_is_stream(const struct history_name *name)

@@ -22,7 +22,7 @@
 #include "skein/file.h"
 #include "skein/shard.h"
 
-/* The pseudo-partition of a node's own services (transport/ask.h). Version 0.2.0 lacks it. */
+/* The pseudo-partition of a node's own services (transport/ask.h). */
 #define PARTITION_ASK (UINT32_MAX - 1)
 #define PARTITION_REPLICA_BUCKETS 256u
 #define PARTITION_HINT_COUNT 1024u
@@ -543,7 +543,7 @@ void serve_on_call(struct partition_shard *shard, const struct mesh_head *head, 
  *
  * A write without a stamp may set its stale_ns to CALL_OFFERS_STAMP, as releases up to 0.7.0 do
  * before they send their first stamp. Such a write is refused with -SKEIN_ESTALE. A reply with that
- * error holds a u64 term and, from release 0.7.0 on, a u64 outcome_index (replica/outcome.h).
+ * error holds a u64 term and a u64 outcome_index (replica/outcome.h).
  */
 #define CALL_STAMPED 0x40u
 /* This bit of the op says that a u64 number follows the stamp, and that a successful reply has an

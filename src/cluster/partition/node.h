@@ -226,7 +226,7 @@ bool partition_node_is_up(const struct partition_shard *shard, uint32_t node);
 uint64_t partition_sent_bytes(const struct partition_shard *shard);
 
 /* partition_note - send @first + @rest to shard 0 of @node, which may be this one. Notes of one
- * shard arrive in order, or not at all. It does not suspend. Version 0.2.0 ignores the flag. */
+ * shard arrive in order, or not at all. It does not suspend. */
 void partition_note(struct partition_shard *shard, uint32_t node, bool is_flagged,
                     struct bytes first, struct bytes rest);
 
@@ -362,7 +362,7 @@ int partition_api_request(struct skein_partitions *node,
                           const struct skein_partition_request *request, struct bytes *out_reply,
                           uint64_t deadline_ns) SKEIN_MUST_CHECK;
 struct partition_editions {
-    uint16_t lowest, highest; /* 0 stands for a leader of release 0.5.0 or earlier */
+    uint16_t lowest, highest;
     bool is_migrating;
 };
 /*

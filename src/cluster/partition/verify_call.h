@@ -15,7 +15,7 @@ enum verify_action {
     VERIFY_FLAG_ODD,
     VERIFY_UNFLAG,
     VERIFY_REPLACE,
-    VERIFY_BEGIN_RANGE, /* like VERIFY_BEGIN; releases up to 0.5.0 do not answer */
+    VERIFY_BEGIN_RANGE, /* like VERIFY_BEGIN, for one range of the data */
     VERIFY_ACTION_END
 };
 

@@ -31,7 +31,7 @@ bool edition_drains_locks(const struct replica *replica);
  * at edition 1. The wait is bounded, because a member that is down keeps the edition low. */
 bool edition_holds_sessions(struct replica *replica, uint64_t now_ns);
 /* edition_await_control - have the edition of control commands set, and wait for it. **Returns** 0;
- * -SKEIN_EFORMAT if a member runs 0.1.0 or stays silent; else as control_submit. */
+ * -SKEIN_EFORMAT if a member is too old or stays silent; else as control_submit. */
 int edition_await_control(struct replica *replica, uint64_t deadline_ns) SKEIN_MUST_CHECK;
 
 #endif

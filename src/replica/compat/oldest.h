@@ -6,15 +6,16 @@
  * The oldest release that a node accepts as a peer (docs/design/0026-editions.md). The data of
  * every release stays readable.
  *
- * A peer's release is recognized by the log edition that it reports. The state machine's edition
- * cannot be used for that, because each service numbers its own editions.
+ * A node reports its release in its status messages, in the form of SKEIN_VERSION_NUMBER.
  */
 
-#define OLDEST_PEER_LOG_EDITION 6u
-#define OLDEST_PEER_RELEASE "0.6.0"
-#define OLDEST_PEER_REMEDY                                                                      \
-    "install release 0.6.0 or 0.7.0 on all nodes first, or stop all nodes and start them with " \
-    "this program"
+#define OLDEST_PEER_NUMBER 700u
+#define OLDEST_PEER_RELEASE "0.7.0"
+/* No refused release reads this log edition. */
+#define OLDEST_PEER_LOG_EDITION 7u
+/* Release 0.7.0 runs beside every earlier release. */
+#define OLDEST_PEER_REMEDY \
+    "install release 0.7.0 on all nodes first, or stop all nodes and start them with this program"
 
 /* The format of the message with which a node stops. Its argument is the peer's node number. */
 #define OLDEST_PEER_FAILURE                                       \

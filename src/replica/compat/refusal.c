@@ -6,13 +6,19 @@
 #include "replica/state/log.h"
 #include "replica/state/replica.h"
 #include "skein/error.h"
+#include "skein/version.h"
+
+uint32_t
+refusal_own_release(const struct host *host)
+{
+    return host->options.release ? host->options.release : SKEIN_VERSION_NUMBER;
+}
 
 bool
-refusal_applies(const struct host *host, struct replica_edition edition)
+refusal_applies(const struct host *host, uint32_t release)
 {
-    /* A host that itself imitates an old release (edition_max) accepts old peers. */
-    return edition.log != 0 && edition.log < OLDEST_PEER_LOG_EDITION &&
-           edition_known(host).log >= OLDEST_PEER_LOG_EDITION;
+    /* A host that itself imitates an old release accepts old peers. */
+    return release < OLDEST_PEER_NUMBER && refusal_own_release(host) >= OLDEST_PEER_NUMBER;
 }
 
 /*
@@ -34,7 +40,7 @@ is_outnumbered(struct host *host)
         if (!(replica->config.roles[i] & RAFT_VOTER))
             continue;
         voter_count++;
-        refused_count += peer && refusal_applies(host, peer->edition);
+        refused_count += peer && peer->is_refused;
     }
     return refused_count > 0 && 2 * refused_count >= voter_count;
 }
@@ -42,11 +48,11 @@ is_outnumbered(struct host *host)
 void
 refusal_note(struct host *host, struct peer *peer, struct replica_edition edition)
 {
-    skein_assert(refusal_applies(host, edition));
-    if (!refusal_applies(host, peer->edition))
+    if (!peer->is_refused)
         host_log(host, OBS_ERROR, "refusing a peer of a release before " OLDEST_PEER_RELEASE,
                  "peer=%u reads=%u.%u remedy=\"" OLDEST_PEER_REMEDY "\"", peer->node, edition.log,
                  edition.machine);
+    peer->is_refused = true;
     peer->edition = edition;
     peer->heard_ns = 0; /* its status messages must not make it count as up */
     if (is_outnumbered(host))

@@ -19,11 +19,13 @@
 struct host;
 struct peer;
 
-/* refusal_applies - whether a peer that reads up to @edition is too old. Edition 0.0 is not too
- * old, because it stands for a peer that has not reported yet. */
-bool refusal_applies(const struct host *host, struct replica_edition edition);
+/* refusal_own_release - the release that @host reports, in the form of SKEIN_VERSION_NUMBER. */
+uint32_t refusal_own_release(const struct host *host);
 
-/* refusal_note - record that @peer has reported @edition, which is too old. If the remaining voters
+/* refusal_applies - whether a peer that reports @release is too old. */
+bool refusal_applies(const struct host *host, uint32_t release);
+
+/* refusal_note - record that @peer, which reads up to @edition, is too old. If the remaining voters
  * do not form a majority, the host fails with -SKEIN_EFORMAT, because it could never serve. */
 void refusal_note(struct host *host, struct peer *peer, struct replica_edition edition);
 

@@ -6,7 +6,6 @@
 #include "raft/codec.h"
 #include "replica/apply/snapshot_receive.h"
 #include "replica/audit.h"
-#include "replica/compat/refusal.h"
 #include "replica/control.h"
 #include "replica/control/internal.h"
 #include "replica/driver/inbox.h"
@@ -71,7 +70,7 @@ inbox_on_message(void *owner, uint32_t from, struct bytes message)
     if (message.count == 0 || host->failure < 0 || host->ending ||
         (!host->link->ops->set_peer && !peer))
         return;
-    if (peer && message.data[0] != ENVELOPE_STATUS_MSG && refusal_applies(host, peer->edition))
+    if (peer && message.data[0] != ENVELOPE_STATUS_MSG && peer->is_refused)
         return;
     if (peer)
         peer->is_down = false;
@@ -111,6 +110,7 @@ inbox_on_lost(void *owner, uint32_t node)
     peer->pauses = false;
     peer->shares_timing = false;
     peer->edition = (struct replica_edition){0}; /* the peer may return with another build */
+    peer->is_refused = false;
     for (uint32_t g = 0; g < host->group_count; g++)
         read_round_on_lost(host->groups[g], (uint32_t)(peer - host->peers));
     driver_signal(host);

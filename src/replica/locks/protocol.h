@@ -45,7 +45,7 @@ enum {
     TXN_ONCE = 2,       /* the transaction is a write in a session */
     TXN_FORCED = 4,     /* another participant has committed, so a frozen record commits too */
     TXN_TIMED = 8,      /* a LOCK asks for the log time, and a COMMIT gives the transaction's */
-    TXN_ASKS_ORDER = 16 /* for txn_reply.order_version; release 0.5.0 ignores it */
+    TXN_ASKS_ORDER = 16 /* for txn_reply.order_version */
 };
 
 enum txn_verdict {

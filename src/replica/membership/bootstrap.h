@@ -48,8 +48,8 @@ struct bootstrap_map {
 };
 
 #define BOOTSTRAP_NAME_BYTES_MAX 64
-/* Releases up to 0.6.0 refuse a longer message, but ignore the echo of a node that does not ask to
- * join. So the edition is sent in its place, under this tag, with which no challenge begins. */
+/* A node that does not ask to join needs no echo. It sends its edition in that field, under this
+ * tag, with which no challenge begins. */
 #define BOOTSTRAP_EDITION_TAG UINT64_C(0x45444954)
 
 struct bootstrap_message {

@@ -93,6 +93,7 @@ tell(struct host *host, struct peer *peer, bool only_news)
     twin_tell(host, peer, &status_msg);
     foreign_cluster_claim(host, &status_msg.claim);
     status_msg.is_quiet = is_quiet(host);
+    status_msg.release = refusal_own_release(host);
     if (peer->told.is_quiet) {
         const struct peer_told told = {true, digest_without_clock(status_msg), skein_now_ns(),
                                        status_msg.wall_ms};
@@ -145,15 +146,6 @@ status_msg_tick(struct host *host, uint64_t now_ns)
     }
 }
 
-/* Returns whether the peer has the same tick and election timeout. Releases up to 0.6.0 do not
- * report their timing, so the operator is trusted to have set it alike. */
-static bool
-shares_timing(const struct replica_options *options, const struct envelope_status_msg *status_msg)
-{
-    return status_msg->tick_ns == 0 || (status_msg->tick_ns == options->tick_ns &&
-                                        status_msg->election_ticks == options->election_ticks);
-}
-
 /* Warns if this node's election timeout differs much from the leader's. A follower with a much
  * shorter timeout deposes a healthy leader, and a much longer timeout delays a failover. */
 static void
@@ -184,10 +176,11 @@ status_msg_on_message(struct host *host, uint32_t from, struct bytes message)
     }
     if (!peer)
         return;
-    if (refusal_applies(host, status_msg.edition)) {
+    if (refusal_applies(host, status_msg.release)) {
         refusal_note(host, peer, status_msg.edition);
         return;
     }
+    peer->is_refused = false;
     foreign_cluster_on_claim(host, from, &status_msg.claim);
     /* Reply at once to a peer's first status, because the peer may not know this node's status
      * yet. */
@@ -205,7 +198,8 @@ status_msg_on_message(struct host *host, uint32_t from, struct bytes message)
     peer->sync_us = status_msg.sync_us;
     peer->declines = status_msg.declines;
     peer->complains = status_msg.complains;
-    peer->shares_timing = shares_timing(&host->options, &status_msg);
+    peer->shares_timing = status_msg.tick_ns == host->options.tick_ns &&
+                          status_msg.election_ticks == host->options.election_ticks;
     compare_timing(host, from, &status_msg);
     bool news = !edition_covers(peer->edition, status_msg.edition);
     peer->edition = status_msg.edition;

@@ -56,8 +56,8 @@ can_ask_leader(struct replica *replica, uint64_t now_ns)
 {
     struct replica_link *link = replica->host->link;
     const struct peer *leader = host_peer(replica->host, beat_leader(replica));
-    if (!leader || leader->edition.log < REPLICA_EDITION_READ_REPORTS ||
-        !link->ops->connected(link, leader->node) || !shares_clock(replica->host, leader))
+    if (!leader || leader->edition.log == 0 || !link->ops->connected(link, leader->node) ||
+        !shares_clock(replica->host, leader))
         return false;
     return !detour_is_mute(replica, leader->node, now_ns) &&
            detour_target(replica, leader->node, now_ns) == leader->node;

@@ -19,7 +19,7 @@ send_report(struct replica *replica)
     struct read_report *report = &replica->reads.report;
     const struct peer *leader = host_peer(host, replica_raft_node(raft_leader(replica->raft)));
     skein_assert(report->usage_records.count <= REPLICA_USAGE_BYTES_MAX);
-    if (leader && leader->edition.log >= REPLICA_EDITION_READ_REPORTS) {
+    if (leader) {
         struct wire_writer out = {0};
         struct envelope_read_report message = {
             .group = replica->group,

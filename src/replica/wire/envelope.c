@@ -16,10 +16,10 @@
 #define FORWARD_WANTS_STAGES 0x40u
 #define FORWARD_HAS_TRACE 0x80u
 #define REPLY_HAS_STAGES 0x80u
-#define STATUS_MSG_VERSION 13
+#define STATUS_MSG_VERSION 14
+#define STATUS_MSG_VERSION_RELEASE 14
 #define STATUS_MSG_VERSION_QUIET 13
-#define STATUS_MSG_VERSION_COMPLAINT 12
-#define STATUS_MSG_VERSION_OLDEST 11 /* the version of the release in replica/compat/oldest.h */
+#define STATUS_MSG_VERSION_OLDEST 12 /* the version of the release in replica/compat/oldest.h */
 #define STATUS_MSG_VERSION_EDITION 3
 #define PENDING_CHANGE_VERSION 1
 
@@ -409,6 +409,7 @@ envelope_put_status_msg(struct wire_writer *out, const struct envelope_status_ms
     wire_put_u64(out, status_msg->tick_ns);
     wire_put_u32(out, status_msg->election_ticks);
     wire_put_u8(out, status_msg->is_quiet);
+    wire_put_u32(out, status_msg->release);
 }
 
 /* Reads the fields after the edition. **Returns** false if a name or a list is invalid. */
@@ -433,13 +434,15 @@ get_status_details(struct wire_reader *in, uint8_t version, struct envelope_stat
     status_msg->write_rate = wire_get_u64(in);
     status_msg->sync_us = wire_get_u32(in);
     status_msg->declines = wire_get_u8(in) != 0;
-    if (version >= STATUS_MSG_VERSION_COMPLAINT) {
-        status_msg->complains = wire_get_u8(in) != 0;
-        status_msg->tick_ns = wire_get_u64(in);
-        status_msg->election_ticks = wire_get_u32(in);
-    }
+    status_msg->complains = wire_get_u8(in) != 0;
+    status_msg->tick_ns = wire_get_u64(in);
+    status_msg->election_ticks = wire_get_u32(in);
     if (version >= STATUS_MSG_VERSION_QUIET)
         status_msg->is_quiet = wire_get_u8(in) != 0;
+    if (version >= STATUS_MSG_VERSION_RELEASE)
+        status_msg->release = wire_get_u32(in);
+    else
+        status_msg->release = version == STATUS_MSG_VERSION_QUIET ? 800 : 700;
     return version > STATUS_MSG_VERSION || wire_done(in);
 }
 

@@ -217,7 +217,7 @@ struct envelope_reach {
 };
 
 /* A node's status message, whose layout is in docs/design/0024-leaders.md. For a release before
- * 0.6.0, only the rank, the client address, the load and the edition are decoded. */
+ * 0.7.0, only the rank, the client address, the load and the edition are decoded. */
 struct envelope_status_msg {
     uint8_t rank; /* up to RAFT_RANK_MAX */
     struct skein_addr client;
@@ -240,11 +240,14 @@ struct envelope_status_msg {
     /* replica/peer/sickness.h */
     uint32_t sync_us;
     bool declines;
-    bool complains; /* from version 12 on: the sender finds the addressee unreliable */
-    /* The sender's timing options, on which leases depend. They are 0 before version 12. */
+    bool complains; /* the sender finds the addressee unreliable */
+    /* The sender's timing options, on which leases depend. */
     uint64_t tick_ns;
     uint32_t election_ticks;
     bool is_quiet; /* from version 13 on: an unchanged status may be repeated rarely */
+    /* The sender's SKEIN_VERSION_NUMBER. For 0.7.0 and 0.8.0, which do not send it, it follows from
+     * the message's version. It is 0 for earlier releases. */
+    uint32_t release;
 };
 void envelope_put_status_msg(struct wire_writer *out, const struct envelope_status_msg *status_msg);
 int envelope_get_status_msg(struct bytes frame,

@@ -190,8 +190,8 @@ test_status_msg(void **state)
     check_whole(&out);
     out.data[1] = 99; /* a later one has something behind it, which is skipped */
     assert_int_equal(envelope_check(bytes_borrow(out.data, out.count)), 0);
-    out.count -= 96; /* of a release that is too old, nothing after the edition is read */
-    for (out.data[1] = 3; out.data[1] < 11; out.data[1]++) {
+    out.count -= 100; /* of a release that is too old, nothing after the edition is read */
+    for (out.data[1] = 3; out.data[1] < 12; out.data[1]++) {
         assert_int_equal(envelope_get_status_msg(bytes_borrow(out.data, out.count), &back), 0);
         assert_true(back.edition.machine == 5 && back.process == 0);
     }
@@ -202,13 +202,13 @@ test_status_msg(void **state)
     wire_writer_deinit(&out);
 }
 
-/* Version 11, of release 0.6.0, as it is on the wire. */
+/* Version 12, of release 0.7.0, as it is on the wire. */
 static void
 test_status_msg_sample(void **state)
 {
-    static const char head[] = "\x09\x0b\x03"
+    static const char head[] = "\x09\x0c\x03"
                                "\0\0\0\0\0\0\0\0\0\0\xff\xff\x0a\0\0\x01\x59\x1b"
-                               "\x09\0\0\0\0\0\0\0\x06\0\x08\0"
+                               "\x09\0\0\0\0\0\0\0\x07\0\x08\0"
                                "\x01\0\0\0\0\0\0\0\x02\0\0\0\0\0\0\0"
                                "\x03\0\0\0\0\0\0\0\x04\0\0\0\0\0\0\0"
                                "\x00\x10\xa5\xd4\xe8\0\0\0\x02\x04"
@@ -217,7 +217,8 @@ test_status_msg_sample(void **state)
                                "\x01\x02\x02\0\x09\x01"
                                "\0\0\0\0\0\0\0\0\0\0\0\0\0\0\0\0\xbd\x1b\x02"
                                "db"
-                               "\x01\x02\0\0\0\0\0\0\x02\x02\0\0\0\0\0\0\x03\x02\0\0\x01";
+                               "\x01\x02\0\0\0\0\0\0\x02\x02\0\0\0\0\0\0\x03\x02\0\0\x01"
+                               "\x01\x04\x02\0\0\0\0\0\0\x0a\0\0\0";
     const size_t head_bytes = sizeof head - 1, heard_count_at = head_bytes + 18;
     struct wire_writer out = {0};
     struct envelope_status_msg status_msg;
@@ -225,7 +226,7 @@ test_status_msg_sample(void **state)
     wire_put_raw(&out, tail, sizeof tail - 1);
     assert_int_equal(envelope_get_status_msg(bytes_borrow(out.data, out.count), &status_msg), 0);
     assert_int_equal(status_msg.client.port, 7001);
-    assert_true(status_msg.edition.log == 6 && status_msg.edition.machine == 8);
+    assert_true(status_msg.edition.log == 7 && status_msg.edition.machine == 8);
     assert_int_equal(status_msg.first, 4);
     assert_int_equal(status_msg.wall_ms, 1000000000000);
     assert_int_equal(status_msg.shortage, 2);
@@ -237,24 +238,28 @@ test_status_msg_sample(void **state)
     assert_int_equal(status_msg.reach.addr.port, 7101);
     assert_string_equal(status_msg.reach.host, "db");
     assert_true(status_msg.room_bytes == 513 && status_msg.write_rate == 514);
-    assert_true(status_msg.sync_us == 515 && status_msg.declines && !status_msg.complains);
+    assert_true(status_msg.sync_us == 515 && status_msg.declines && status_msg.complains);
     check_whole(&out);
     out.count--;
     out.data[head_bytes - 1] = '\n'; /* the name goes into replies */
     assert_int_equal(envelope_check(bytes_borrow(out.data, out.count)), -SKEIN_EPROTO);
     out.data[head_bytes - 1] = '1';
-    out.data[1] = 12; /* version 12 adds the complaint and the timing */
-    wire_put_raw(&out, "\x01\x04\x02\0\0\0\0\0\0\x0a\0\0\0", 13);
+    assert_true(status_msg.tick_ns == 516 && status_msg.election_ticks == 10);
+    assert_true(!status_msg.is_quiet && status_msg.release == 700);
+    out.data[1] = 11;
     assert_int_equal(envelope_get_status_msg(bytes_borrow(out.data, out.count), &status_msg), 0);
-    assert_true(status_msg.complains && status_msg.tick_ns == 516 &&
-                status_msg.election_ticks == 10 && !status_msg.is_quiet);
+    assert_int_equal(status_msg.release, 0);
     out.data[1] = 13;
     wire_put_u8(&out, 1);
     assert_int_equal(envelope_get_status_msg(bytes_borrow(out.data, out.count), &status_msg), 0);
-    assert_true(status_msg.is_quiet);
+    assert_true(status_msg.is_quiet && status_msg.release == 800);
+    out.data[1] = 14;
+    wire_put_u32(&out, 10203);
+    assert_int_equal(envelope_get_status_msg(bytes_borrow(out.data, out.count), &status_msg), 0);
+    assert_int_equal(status_msg.release, 10203);
     out.data[heard_count_at] = REPLICA_NODES_MAX + 1;
     assert_int_equal(envelope_check(bytes_borrow(out.data, out.count)), -SKEIN_EPROTO);
-    out.data[1] = 11;
+    out.data[1] = 12;
     for (size_t bytes = REPLICA_HOST_BYTES - 1; bytes <= REPLICA_HOST_BYTES; bytes++) {
         out.count = sizeof head - sizeof "db-1" - 1;
         wire_put_u8(&out, (uint8_t)bytes);

@@ -92,8 +92,7 @@ struct partition_split {
     uint32_t parent;
     /* Its first holder also has the source replica of the parent, and performs the split. */
     struct partition child;
-    /* Further children, with ascending starts and the same holders. Releases up to 0.5.0 cannot
-     * read a map that has any. */
+    /* Further children, with ascending starts and the same holders. */
     uint32_t sibling_count;
     struct partition siblings[PARTITION_SPLIT_CHILDREN_MAX - 1];
     bool is_seeding; /* the holders are writing the children's first states, so none opens yet */

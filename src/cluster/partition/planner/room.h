@@ -20,11 +20,11 @@
 #define PARTITION_REASON_BYTES 240
 
 struct partition_room {
-    bool is_known;    /* the node has reported its available space */
-    bool is_on_disk;  /* it keeps the data on disk, and not in memory */
-    bool divides;     /* a split gives each child only its own keys */
-    bool evicts;      /* it evicts at its limit instead of refusing writes; since release 0.7.0 */
-    uint16_t percent; /* the bytes that its store uses for 100 bytes of data; 0 if unknown */
+    bool is_known;       /* the node has reported its available space */
+    bool is_on_disk;     /* it keeps the data on disk, and not in memory */
+    bool divides;        /* a split gives each child only its own keys */
+    bool evicts;         /* it evicts at its limit instead of refusing writes */
+    uint16_t percent;    /* the bytes that its store uses for 100 bytes of data; 0 if unknown */
     uint64_t held_bytes; /* the data of all its replicas */
     /* Beyond this size, the store evicts or refuses writes; 0 means no limit. */
     uint64_t limit_bytes;

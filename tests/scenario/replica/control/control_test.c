@@ -3,6 +3,7 @@
  * Goal: control commands wait for the edition that brings them, fences and maps take effect as
  * replica/fence.h says, and a backup refuses a partitioned cluster.
  */
+#include "skein/version.h"
 #include "tests/scenario/fixture/replicas.h"
 
 #include "raft/inspect.h"
@@ -67,8 +68,8 @@ REPLICA_SCENARIO(edition_rises_in_sleep, 3)
     struct wire_writer out = {0};
     sleep_ms(FIXTURE_TIMEOUT_MS);
     EXPECT(!leader->awake && replica_edition(leader).machine == 1);
-    envelope_put_status_msg(&out,
-                            &(struct envelope_status_msg){.edition = {REPLICA_EDITION_LOG, 2}});
+    envelope_put_status_msg(&out, &(struct envelope_status_msg){.edition = {REPLICA_EDITION_LOG, 2},
+                                                                .release = SKEIN_VERSION_NUMBER});
     fixture_inject(cluster, 3, 1, &out);
     sleep_ms(2 * FIXTURE_TICK_MS);
     EXPECT(replica_edition(leader).machine == 2);

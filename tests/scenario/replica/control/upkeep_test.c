@@ -3,6 +3,7 @@
  * Goal: a replica's background work begins when it is due: waking a leader, checkpoints, backups
  * and the expiry of sessions.
  */
+#include "skein/version.h"
 #include "tests/scenario/fixture/replicas.h"
 
 #include "replica/control.h"
@@ -19,7 +20,8 @@ REPLICA_SCENARIO(restart_wakes_leader, 2)
     sleep_ms(2000);
     EXPECT(raft_asleep(leader->raft) && !host->schedule.is_dormant);
     host_peer(host, 2)->has_status_msg = false;
-    envelope_put_status_msg(&out, &(struct envelope_status_msg){.edition = edition_known(host)});
+    envelope_put_status_msg(&out, &(struct envelope_status_msg){.edition = edition_known(host),
+                                                                .release = SKEIN_VERSION_NUMBER});
     host->schedule.is_dormant = true;
     status_msg_on_message(host, 2, bytes_borrow(out.data, out.count));
     host->schedule.is_dormant = false;
