@@ -105,7 +105,7 @@ subdir('packaging/parts')
 archives = custom_target('archives', input: libskein_parts + libskein_sim_parts + testkit_lib,
   output: pack_outputs,
   command: [find_program('tools/pack-libraries'), meson.project_version(), '@OUTDIR@', pack_arguments],
-  env: {'AR': find_program('ar').full_path(), 'NM': find_program('nm').full_path(),
+  env: {'AR': find_program('ar').full_path(), 'READELF': find_program('readelf').full_path(),
     'OBJCOPY': find_program('objcopy').full_path()},
   install: not meson.is_subproject(), install_dir: pack_folders)
 
