@@ -25,6 +25,8 @@ def sources(folder: str) -> list[str]:
 def scenario_file(path: str) -> pathlib.Path:
     if path.startswith("kv/"):
         return ROOT / "kv/tests/scenario" / path.removeprefix("kv/")
+    if path.startswith("src/"):
+        return ROOT / path
     return ROOT / "tests/scenario" / path
 
 
@@ -33,7 +35,8 @@ def scenarios() -> list[str]:
     paths = [line.split()[0] for line in lines_of("../tests/scenario/TESTS")]
     return [f"tests/scenario/transcript_test {shlex.quote(str(scenario_file(path)))} SEED"
             if path.endswith(".txt")
-            else f"tests/scenario/{path.removeprefix('src/').removesuffix('.c').replace('/', '_')} SEED"
+            else f"tests/scenario/{path.removeprefix('src/').split('/')[0]}_test "
+                 f"{scenario_file(path).relative_to(ROOT)} SEED"
             for path in paths]
 
 

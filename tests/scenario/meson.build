@@ -1,6 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
-# TESTS lists the tests. replica/txn/parking_test.c becomes the program replica_txn_parking_test and
-# the test scenario/replica/txn/parking. The program transcript_test runs the .txt files.
+# TESTS lists the tests. replica/txn/parking_test.c becomes the test scenario/replica/txn/parking, and
+# a part of the program replica_test: a layer's files share a program, because every edit of the
+# libraries links each program again. The program transcript_test runs the .txt files.
 if not have_cluster
   subdir_done()
 endif
@@ -24,31 +25,50 @@ scenario_layers = {
   'kv': [sim],
 }
 
+scenario_rows = []
+scenario_sources = {}
+scenario_objects = {}
 foreach line : fs.read('TESTS').split('\n')
   if line == '' or line.startswith('#') or (line.startswith('http/h2/') and not have_http2)
     continue
   endif
-  words = line.split()
-  path = words[0]
+  path = line.split()[0]
+  name = path.replace('src/', '').replace('_test.c', '').replace('.txt', '')
+  layer = name.split('/')[0]
+  if path in replica_cluster_tests
+    scenario_objects += {layer: scenario_objects.get(layer, []) + [replica_cluster_tests[path]]}
+  else
+    path = layer == 'kv' ? 'kv/tests/scenario' / path.substring(3) : 'tests/scenario' / path
+    if path.endswith('.c')
+      scenario_sources += {layer: scenario_sources.get(layer, []) + ['../..' / path]}
+    endif
+  endif
+  scenario_rows += {'name': name, 'layer': layer, 'path': path, 'words': line.split()}
+endforeach
+
+scenario_programs = {}
+foreach layer, sources : scenario_sources
+  scenario_programs += {layer: executable(layer + '_test', sources,
+    link_whole: scenario_objects.get(layer, []), link_with: scenario_fixtures,
+    c_args: scenario_args, dependencies: [scenario_runner, scenario_layers.get(layer, sim)],
+    override_options: 'optimization=0')} # the time goes into the libraries
+endforeach
+
+foreach row : scenario_rows
+  name = row['name']
+  words = row['words']
   counts = {'seeds': 1, 'soak': 50}
   foreach word : words
     if word.contains('=')
       counts += {word.split('=')[0]: word.split('=')[1].to_int()}
     endif
   endforeach
-  name = path.replace('src/', '').replace('_test.c', '').replace('.txt', '')
-  if path.startswith('kv/')
-    path = '../../kv/tests/scenario' / path.substring(3)
-  endif
-  if path.endswith('.txt')
+  if row['path'].endswith('.txt')
     program = transcript_test
-    args = files(path)
+    args = files('../..' / row['path'])
   else
-    program = executable(name.underscorify() + '_test', path in replica_cluster_tests ? [] : path,
-      link_whole: replica_cluster_tests.get(path, []), link_with: scenario_fixtures,
-      c_args: scenario_args, dependencies: [scenario_runner, scenario_layers.get(name.split('/')[0], sim)],
-      override_options: 'optimization=0') # the time goes into the libraries
-    args = []
+    program = scenario_programs[row['layer']]
+    args = row['path']
   endif
   # A simulated crash cannot free what GnuTLS has allocated, which a sanitizer would report.
   suites = ['unit'] + ('long' in words ? ['long'] : []) + ('full' in words ? ['full'] : [])

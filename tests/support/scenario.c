@@ -11,12 +11,13 @@
 #include "base/units.h"
 #include "skein/shard.h"
 
-#define SCENARIO_COUNT_MAX 128
+#define SCENARIO_COUNT_MAX 4096
 #define REPORTED_LOG_BYTES 1024
 
 struct scenario scenario;
 
 static struct entry {
+    const char *file;
     const char *name;
     void (*run)(void);
 } entries[SCENARIO_COUNT_MAX];
@@ -27,10 +28,10 @@ static char log_lines[16 << 20];
 static size_t log_bytes;
 
 void
-scenario_add(const char *name, void (*run)(void))
+scenario_add(const char *file, const char *name, void (*run)(void))
 {
     EXPECT(entry_count < SCENARIO_COUNT_MAX);
-    entries[entry_count++] = (struct entry){name, run};
+    entries[entry_count++] = (struct entry){file + strspn(file, "./"), name, run};
 }
 
 /* A failure on the real kernel cannot be replayed, so its report must be enough. */
@@ -150,8 +151,26 @@ passes_in_child(const char *program, const struct entry *entry, uint64_t seed)
     if (WIFSIGNALED(status))
         printf("%s: %s\n", entry->name, strsignal(WTERMSIG(status)));
     if (status != 0)
-        printf("replay: %s --log %s %" PRIu64 "\n", program, entry->name, seed);
+        printf("replay: %s --log %s %s %" PRIu64 "\n", program, entry->file, entry->name, seed);
     return status == 0;
+}
+
+/* Whether the entry's path ends with the whole components @file. NULL stands for any file. */
+static bool
+is_in_file(const struct entry *entry, const char *file)
+{
+    if (!file || strcmp(entry->file, file) == 0)
+        return true;
+    for (const char *slash = strchr(entry->file, '/'); slash; slash = strchr(slash + 1, '/'))
+        if (strcmp(slash + 1, file) == 0)
+            return true;
+    return false;
+}
+
+static bool
+is_chosen(const struct entry *entry, const char *file, const char *name)
+{
+    return is_in_file(entry, file) && (!name || strcmp(name, entry->name) == 0);
 }
 
 int
@@ -161,22 +180,26 @@ main(int argc, char **argv)
     setvbuf(stdout, NULL, _IOLBF, 0); /* so that no output is lost in a crash, or forked */
     scenario.shows_log = *argv && strcmp(*argv, "--log") == 0;
     argv += scenario.shows_log;
+    const char *file = *argv && strchr(*argv, '.') ? *argv++ : NULL;
     const char *only = *argv && !isdigit((uint8_t)argv[0][0]) ? *argv++ : NULL;
     uint64_t first = *argv ? strtoull(*argv++, NULL, 10) : 1;
     uint64_t count = *argv ? strtoull(*argv, NULL, 10) : 1;
-    uint32_t run_count = 0, passed_count = 0;
+    uint32_t run_count = 0, passed_count = 0, chosen_count = 0;
+    for (size_t i = 0; i < entry_count; i++)
+        chosen_count += is_chosen(&entries[i], file, only);
     for (size_t i = 0; i < entry_count; i++) {
-        if (only && strcmp(only, entries[i].name) != 0)
+        if (!is_chosen(&entries[i], file, only))
             continue;
-        if (only && count == 1) /* a debugger then has no child to follow */
+        if (only && chosen_count == 1 && count == 1) /* a debugger then has no child to follow */
             run_and_exit(&entries[i], first);
         for (uint64_t seed = first; seed < first + count; seed++, run_count++)
             passed_count += passes_in_child(program, &entries[i], seed);
     }
     if (run_count == 0) {
-        fprintf(stderr, "usage: %s [--log] [SCENARIO] [FIRST_SEED [COUNT]]\nscenarios:\n", program);
+        fprintf(stderr, "usage: %s [--log] [FILE.c] [SCENARIO] [FIRST_SEED [COUNT]]\nscenarios:\n",
+                program);
         for (size_t i = 0; i < entry_count; i++)
-            fprintf(stderr, "  %s\n", entries[i].name);
+            fprintf(stderr, "  %s %s\n", entries[i].file, entries[i].name);
         return 64;
     }
     printf("%u of %u runs passed\n", passed_count, run_count);

@@ -11,7 +11,7 @@
 #include "skein/fiber.h"
 
 /*
- * The runner and the checks of scenario tests. A file of scenarios is a program:
+ * The runner and the checks of scenario tests. A program holds one or more files of scenarios:
  *
  *     REPLICA_SCENARIO(a_write_commits, 3)
  *     {
@@ -19,7 +19,9 @@
  *         EXPECT_IS(test_write(cluster, leader, 7), 0);
  *     }
  *
- *     PROGRAM [--log] [SCENARIO] [FIRST_SEED [COUNT]]
+ *     PROGRAM [--log] [FILE.c] [SCENARIO] [FIRST_SEED [COUNT]]
+ *
+ * FILE.c chooses the files whose paths end with it.
  *
  * Each scenario runs in a process of its own, so it finds all static variables fresh. A failed
  * check ends that process. Unlike cmocka's checks, which jump, these therefore work in any fiber.
@@ -37,10 +39,10 @@
     }                                                                  \
     __attribute__((constructor)) static void scenario_add_##name(void) \
     {                                                                  \
-        scenario_add(#name, scenario_run_##name);                      \
+        scenario_add(__FILE__, #name, scenario_run_##name);            \
     }                                                                  \
     static void name(parameter)
-void scenario_add(const char *name, void (*run)(void));
+void scenario_add(const char *file, const char *name, void (*run)(void));
 
 /* The scenario in progress. */
 extern struct scenario {
