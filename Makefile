@@ -18,12 +18,12 @@ TEST   :=
 
 .DEFAULT_GOAL := help
 .PHONY: help run build test check sim hunt soak bench fuzz fmt docs manual install uninstall deb dist clean
-.PHONY: release diagrams lint pins instructions coverage mutants installable configure-tests
+.PHONY: release diagrams lint pins instructions coverage mutants program installable configure-tests
 
 help:  ## this list
 	@awk -F ':.*## ' '/^[a-z]+:.*## / { printf "make %-12s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
 
-run: build  ## start a three-node cluster; installs what is missing and builds first
+run: program  ## start a three-node cluster; installs what is missing and builds first
 	@exec $(BUILD)/skein dev --redis-mode standalone
 
 build: deps-build $(BUILD)/build.ninja  ## build the libraries and build/skein (PROFILE=dev, bench or maxperf: build-PROFILE/skein)
@@ -49,7 +49,7 @@ lint: deps-check configure-tests  ## clang-tidy, shellcheck, ruff and mypy on ev
 	@ninja -C $(BUILD) $(NINJA_QUIET) skein
 	@tools/lint $(BUILD) --all
 
-pins: build deps-test  ## hunt for ten minutes on two cores, and pin a seed for each mark and each known bug
+pins: program deps-test  ## hunt for ten minutes on two cores, and pin a seed for each mark and each known bug
 	@tools/sim-seeds --build $(BUILD) --pin 1200
 	@tools/mutation-gate --pin $(BUILD)
 
@@ -57,10 +57,11 @@ instructions: configure-tests  ## record the instructions per operation that a t
 	@ninja -C $(BUILD) $(NINJA_QUIET) skein examples/http_server tests/refuse_io_uring
 	@tests/instructions/instructions_test.py $(BUILD) --record
 
-sim: build  ## simulate one seed (SEED=7), or SEEDS=100 of them
+sim: program  ## simulate one seed (SEED=7), or SEEDS=100 of them
 	@$(BUILD)/skein sim $(if $(SEED),--seed $(SEED),--seeds $(SEEDS))
 
-hunt: build  ## fresh seeds of both programs on all cores, for 300 s (HUNT="--seconds 1800"; see tools/hunt)
+hunt: program  ## fresh seeds of both programs on all cores, for 300 s (HUNT="--seconds 1800"; see tools/hunt)
+	@-ninja -C $(BUILD) $(NINJA_QUIET) etcd/skein-etcd
 	@-ninja -C $(BUILD) $(NINJA_QUIET) sim/messaging/sim_messaging
 	@tools/hunt --build $(BUILD) $(HUNT)
 
@@ -89,7 +90,7 @@ docs: deps-docs  ## build the manual and the reference as a site in build/docs
 diagrams: deps-diagrams  ## draw docs/diagrams/*.svg from their sources
 	@tools/diagrams $(BUILD)/docs
 
-manual: build  ## regenerate the manual's references from the code's tables
+manual: program  ## regenerate the manual's references from the code's tables
 	@tools/update-manual $(BUILD)/skein
 
 install: installable  ## install to PREFIX (/usr/local), below DESTDIR
@@ -118,20 +119,30 @@ clean:  ## remove the build folder
 deps-%:
 	@tools/install-deps $*
 
+# The program does not use the installed libraries, so what only starts it need not wait for them.
+program: deps-build $(BUILD)/build.ninja
+	@$(if $(filter maxperf,$(PROFILE)),tools/pgo $(BUILD),ninja -C $(BUILD) $(NINJA_QUIET) skein)
+
 installable: build
 	@meson introspect $(BUILD) --buildoptions | grep -q '"prefix", "value": "$(PREFIX)"' || \
-	    meson setup --reconfigure $(BUILD) --prefix "$(PREFIX)" >/dev/null
+	    $(MESON_SETUP) --reconfigure $(BUILD) --prefix "$(PREFIX)" >/dev/null
 	@ninja -C $(BUILD) $(NINJA_QUIET) installable
 
 # Tests need more packages than the program: they are switched on when first asked for.
 configure-tests: deps-build deps-test $(BUILD)/build.ninja
-	@meson introspect $(BUILD) --buildoptions | grep -q '"tests", "value": true' || \
-	    meson setup --reconfigure $(BUILD) -Dtests=true >/dev/null
+	@grep -q '"tests", "value": true' $(BUILD)/meson-info/intro-buildoptions.json || \
+	    $(MESON_SETUP) --reconfigure $(BUILD) -Dtests=true >/dev/null
 
 $(BUILD)/build.ninja: | deps-build
 	@: $(if $(filter-out dev bench maxperf,$(PROFILE)),$(error PROFILE is dev, bench or maxperf))
-	@meson setup $(BUILD) -Dtests=false $(MESON_$(PROFILE)) >/dev/null || \
-	    { meson setup $(BUILD) -Dtests=false $(MESON_$(PROFILE)); exit 1; }
+	@$(MESON_SETUP) $(BUILD) -Dtests=false $(MESON_$(PROFILE)) >/dev/null || \
+	    { $(MESON_SETUP) $(BUILD) -Dtests=false $(MESON_$(PROFILE)); exit 1; }
+
+# mold links several times faster, and is used if the compiler can start it. Releases keep the
+# system's linker, and CC_LD chooses any other.
+HAS_MOLD     = $(shell $(CC) -fuse-ld=mold -Wl,--version 2>/dev/null)
+LINKER       = $(if $(CC_LD)$(filter maxperf,$(PROFILE)),,$(if $(HAS_MOLD),CC_LD=mold CXX_LD=mold))
+MESON_SETUP  = $(LINKER) meson setup
 
 MESON_dev     := --buildtype=debug
 MESON_bench   := --buildtype=release

@@ -33,7 +33,7 @@ BLOCK = re.compile(r"(?:^<!-- test: ([^\n]*) -->\n+)?^```(\w*)\n(.*?)^```$", re.
 STEP = re.compile(r"^\$ ((?:.*\\\n)*.*)\n((?:(?!\$ ).*\n)*)", re.M)
 # make skips the build, and redis-cli prints as it does on a terminal.
 PRELUDE = """
-make() { command make --silent -f "$TOP/Makefile" --old-file build "$@"; }
+make() { command make --silent -f "$TOP/Makefile" --old-file build --old-file program "$@"; }
 redis-cli() { command redis-cli --no-raw "$@"; }
 cc() { command cc -Wall -Werror -DSKEIN_NO_OLD_FORMS "$@"; }
 ip link set lo up
