@@ -2,7 +2,7 @@
 #ifndef KV_FANOUT_LINK_H
 #define KV_FANOUT_LINK_H
 
-#include "kv/server/fanout.h"
+#include "kv/server/nodes/fanout.h"
 
 /* Frames travel on the root's link until there is a partition map, and then on the connections of
  * the partition library, which also reach data nodes. */

@@ -37,21 +37,24 @@ kv_folders = {
     'turn_place', 'turn_submit'],
   'rdb': ['crc64', 'import', 'input', 'module', 'packed', 'read_file', 'read_value', 'stream_read',
     'stream_write', 'write'],
-  'server': ['access', 'acl_cache', 'acl_log', 'shortcut_gate', 'blocking', 'blocking_order', 'capacity',
-    'census', 'combine', 'command_stats', 'fanout', 'functions', 'lag', 'notify', 'pubsub',
-    'pubsub_remote', 'server', 'server_metrics', 'server_workers', 'slowlog', 'submit', 'tracking',
-    'users', 'wait', 'wait_serve', 'write_target'],
-  'server/conn': ['block_session', 'conn', 'conn_access', 'conn_block', 'conn_buffer', 'conn_crash',
-    'conn_error', 'conn_evict', 'conn_input', 'conn_login', 'conn_migrate', 'conn_migrate_push',
-    'conn_multi', 'conn_output', 'conn_pause', 'conn_permit', 'conn_push', 'conn_redirect',
-    'conn_scatter', 'conn_scatter_reply', 'conn_session', 'conn_shortage', 'conn_snapshot',
-    'conn_sync', 'conn_turn', 'conn_turn_end', 'conn_turn_repeat', 'conn_turn_submit', 'conn_watch',
-    'conn_witness', 'moves', 'turn_plan'],
-  'server/feed': ['catch_up', 'fetch', 'filter', 'follower', 'stream'],
+  'server': ['capacity', 'server', 'server_workers', 'write_target'],
+  'server/access': ['access', 'acl_cache', 'acl_log', 'conn_access', 'conn_login', 'conn_permit',
+    'conn_witness', 'users'],
+  'server/blocking': ['block_session', 'blocking', 'blocking_order', 'conn_block', 'lag', 'moves',
+    'wait', 'wait_serve'],
+  'server/conn': ['conn', 'conn_buffer', 'conn_crash', 'conn_error', 'conn_evict', 'conn_input',
+    'conn_migrate', 'conn_migrate_push', 'conn_multi', 'conn_output', 'conn_pause', 'conn_redirect',
+    'conn_session', 'conn_shortage', 'conn_snapshot', 'conn_sync', 'conn_watch'],
   'server/local': ['command_local', 'local_acl', 'local_client', 'local_cluster', 'local_command',
     'local_config', 'local_dispatch', 'local_docs', 'local_fanout', 'local_info', 'local_latency',
     'local_manage', 'local_monitor', 'local_pubsub', 'local_running', 'local_save', 'local_script',
     'local_sentinel', 'local_session', 'local_skein', 'local_slots', 'local_tracking'],
+  'server/nodes': ['census', 'fanout', 'functions'],
+  'server/pubsub': ['conn_push', 'notify', 'pubsub', 'pubsub_remote', 'tracking'],
+  'server/pubsub/feed': ['catch_up', 'fetch', 'filter', 'follower', 'stream'],
+  'server/stats': ['command_stats', 'server_metrics', 'slowlog'],
+  'server/turn': ['combine', 'conn_scatter', 'conn_scatter_reply', 'conn_turn', 'conn_turn_end',
+    'conn_turn_repeat', 'conn_turn_submit', 'shortcut_gate', 'submit', 'turn_plan'],
   'server/txn': ['attempt', 'contention', 'divide', 'execute', 'explain', 'forecast', 'forward',
     'large', 'remote', 'remote_emit', 'remote_keys', 'remote_pages', 'request'],
 }
@@ -98,20 +101,22 @@ if build_tests
   test('kv/tree', executable('kv_tree_test', 'machine/types/tree_test.c', dependencies: [kv_machine_fixture, kv, cmocka]),
     args: files('machine/types/tree_test_snapshot.bin'), suite: 'unit', protocol: 'exitcode', timeout: 120)
   # The server over sockets, with a fake in place of replica and machine.
-  foreach t : ['caller', 'server/client', 'server/combine', 'server/conn/conn_migrate', 'server/conn/conn_multi', 'server/server',
-    'server/groups', 'server/local/local', 'server/local/local_fence', 'server/local/local_report', 'server/split', 'server/submit']
+  foreach t : ['caller', 'server/client', 'server/turn/combine', 'server/conn/conn_migrate', 'server/conn/conn_multi', 'server/server',
+    'server/groups', 'server/local/local', 'server/local/local_fence', 'server/local/local_report', 'server/turn/split', 'server/turn/submit']
     test('kv/' + fs.name(t), executable('kv_' + fs.name(t) + '_test', t + '_test.c',
       dependencies: [server_fake, kv, cmocka]), suite: ['unit'] + (t == 'server/server' ? ['threads'] : []),
       protocol: 'exitcode')
   endforeach
   # In virtual time. A function that a test defines replaces the library's.
-  foreach t : ['conn/conn_block', 'conn/conn_limits', 'conn/conn_login', 'conn/conn_snapshot',
-    '../compat/server/server_edition', 'fanout', 'feed/filter', 'feed/follower', 'functions', 'acl_cache', '../partition/turn_order', 'conn/turn_plan', 'txn/attempt', 'wait']
+  foreach t : ['blocking/conn_block', 'conn/conn_limits', 'access/conn_login', 'conn/conn_snapshot',
+    '../compat/server/server_edition', 'nodes/fanout', 'pubsub/feed/filter', 'pubsub/feed/follower',
+    'nodes/functions', 'access/acl_cache', '../partition/turn_order', 'turn/turn_plan', 'txn/attempt',
+    'blocking/wait']
     test('kv/' + fs.name(t), executable('kv_' + fs.name(t) + '_test', 'server' / t + '_test.c',
       dependencies: [kv_machine_fixture, kv, cmocka], link_args: '-Wl,--allow-multiple-definition'),
       suite: 'unit', protocol: 'exitcode')
   endforeach
-  foreach t : ['server/blocking', 'server/capacity', 'shortage']
+  foreach t : ['server/blocking/blocking', 'server/capacity', 'shortage']
     test('kv/' + fs.name(t), executable('kv_' + fs.name(t) + '_test', t + '_test.c',
       dependencies: [kv_machine_fixture, kv, cmocka]), suite: 'unit', protocol: 'exitcode')
   endforeach
@@ -121,7 +126,7 @@ if build_tests
   endforeach
 endif
 if build_tests and have_tls
-  test('kv/users', executable('kv_users_test', 'server/users_test.c', dependencies: [kv, cmocka]),
+  test('kv/users', executable('kv_users_test', 'server/access/users_test.c', dependencies: [kv, cmocka]),
     suite: 'unit', protocol: 'exitcode')
 endif
 

@@ -6,7 +6,7 @@
 
 #include "base/units.h"
 #include "cluster/partition/transport/router.h"
-#include "kv/server/acl_cache.h"
+#include "kv/server/access/acl_cache.h"
 #include "kv/command/budget.h"
 #include "kv/lua/vm.h"
 #include "kv/directory.h"
@@ -14,7 +14,7 @@
 #include "kv/fanout_link.h"
 #include "kv/group/expire.h"
 #include "kv/group/long_read.h"
-#include "kv/server/feed/follower.h"
+#include "kv/server/pubsub/feed/follower.h"
 #include "kv/server/server.h"
 #include "kv/group/node_metrics.h"
 #include "kv/partition/shards.h"

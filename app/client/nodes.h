@@ -8,7 +8,7 @@
 
 #include "app/flags.h"
 #include "db/redis/client.h"
-#include "kv/server/users.h"
+#include "kv/server/access/users.h"
 #include "replica/membership/relays.h"
 #include "skein/dns.h"
 #include "skein/key.h"

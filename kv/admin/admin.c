@@ -12,7 +12,7 @@
 #include "cluster/admin/internal.h"
 #include "kv/server/conn.h"
 #include "kv/server/conn/evict.h"
-#include "kv/server/submit.h"
+#include "kv/server/turn/submit.h"
 #include "kv/shortage.h"
 #include "resp/resp_reply.h"
 #include "skein/memory.h"

@@ -3,7 +3,7 @@
 #define KV_ADMIN_H
 
 #include "kv/node.h"
-#include "kv/server/guard.h"
+#include "kv/server/access/guard.h"
 
 /* The management API of a store node: skein/admin.h, given the store's keys, users and figures. */
 struct kv_admin {

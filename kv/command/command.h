@@ -20,7 +20,7 @@
 enum kv_command_kind { KV_LOCAL, KV_READ, KV_WRITE };
 
 /* How a command is handled if its keys are in several Raft groups, or if it addresses all of
- * them (kv/server/conn/conn_scatter.c). One part for each group is executed in parallel, and the
+ * them (kv/server/turn/conn_scatter.c). One part for each group is executed in parallel, and the
  * replies are merged. */
 enum kv_scatter {
     KV_SCATTER_REFUSED, /* it must be atomic, so it cannot be divided: CROSSSLOT */
@@ -101,7 +101,7 @@ enum kv_growth {
     KV_GROWS_UNKNOWN /* the growth depends on other keys or on encoded data */
 };
 
-/* What the client of a blocking command waits for (kv/server/conn/conn_block.c). */
+/* What the client of a blocking command waits for (kv/server/blocking/conn_block.c). */
 enum kv_blocks {
     KV_BLOCKS_NEVER,
     KV_BLOCKS_POP,   /* an element of any of its lists */
@@ -112,7 +112,7 @@ enum kv_blocks {
 };
 
 /* What a LOCAL command needs from its node. A witness, which votes but stores no data, lacks these
- * things (kv/server/conn/conn_witness.c). */
+ * things (kv/server/access/conn_witness.c). */
 enum kv_needs {
     KV_NEEDS_NOTHING,
     KV_NEEDS_DATA,

@@ -24,7 +24,7 @@ enum kv_feature {
     KV_FEATURE_FUNCTIONS = KV_EDITION_TYPES,
     KV_FEATURE_PARTITIONS = KV_EDITION_TYPES,
     /* Added in release 0.3.0. */
-    KV_FEATURE_FEEDS = KV_EDITION_FIELDS,    /* see kv/server/feed.h */
+    KV_FEATURE_FEEDS = KV_EDITION_FIELDS,    /* see kv/server/pubsub/feed.h */
     KV_FEATURE_METADATA = KV_EDITION_FIELDS, /* writes to partitions carry metadata */
     KV_FEATURE_ORIGINS = KV_EDITION_FIELDS,  /* a batch names its tracking client */
     KV_FEATURE_USERS = KV_EDITION_USERS,
@@ -34,7 +34,7 @@ enum kv_feature {
     KV_FEATURE_SCRIPT_SHORTAGE = KV_EDITION_REDIS_8, /* a script carries an enum kv_lack */
     KV_FEATURE_TXN_TIME = KV_EDITION_TXN_TIME,       /* every transaction needs this */
     /* Added in release 0.5.0. */
-    KV_FEATURE_SHARED_BATCHES = KV_EDITION_SHARED, /* kv/server/conn/turn.h */
+    KV_FEATURE_SHARED_BATCHES = KV_EDITION_SHARED, /* kv/server/turn/turn.h */
     KV_FEATURE_JOINED = KV_EDITION_JOINED,         /* kv_context.is_joined */
     KV_FEATURE_WEIGH = KV_EDITION_WEIGH,           /* kv/machine/txn_commands.h */
 };

@@ -182,8 +182,8 @@ enum {
     /* In a query: the edition in force in this Raft group, as an integer. Earlier releases reply
      * that the command is unknown. */
     KV_INTERNAL_EDITION,
-    /* u64: the rest of the batch comes from this client, for NOLOOP (kv/server/tracking.h). There
-     * is no reply. */
+    /* u64: the rest of the batch comes from this client, for NOLOOP (kv/server/pubsub/tracking.h).
+     * There is no reply. */
     KV_INTERNAL_ORIGIN,
     KV_INTERNAL_FETCH, /* txn_commands.h, as are the next two */
     KV_INTERNAL_INSTALL,

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The feed of one replica (kv/server/feed.h). Every replica records its feed, even if nobody asks
- * for it, so that a node which follows the feed can continue at any other replica. The feeds of a
- * shard share one memory limit. */
+/* The feed of one replica (kv/server/pubsub/feed.h). Every replica records its feed, even if nobody
+ * asks for it, so that a node which follows the feed can continue at any other replica. The feeds
+ * of a shard share one memory limit. */
 #include <string.h>
 
 #include "base/audit_act.h"
@@ -9,7 +9,7 @@
 #include "base/sometimes.h"
 #include "base/spare.h"
 #include "kv/partition/shards.h"
-#include "kv/server/feed/filter.h"
+#include "kv/server/pubsub/feed/filter.h"
 #include "replica/inspect.h"
 #include "replica/control.h"
 #include "replica/fence.h"

@@ -3,10 +3,11 @@
 #define KV_PARTITION_FEED_H
 
 #include "base/list.h"
-#include "kv/server/feed.h"
+#include "kv/server/pubsub/feed.h"
 #include "skein/fiber.h"
 
-/* Recording and serving the feeds of one shard's replicas. kv/server/feed.h has the formats. */
+/* Recording and serving the feeds of one shard's replicas. kv/server/pubsub/feed.h has the formats.
+ */
 
 struct kv_feed_filter;
 struct kv_part_replica;

@@ -1,15 +1,15 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * One request for the feeds of all the partitions that this shard leads (kv/server/feed.h). The
- * positions come with each request. Only the filter is kept between them, and its owner sends it
- * again if it is lost.
+ * One request for the feeds of all the partitions that this shard leads (kv/server/pubsub/feed.h).
+ * The positions come with each request. Only the filter is kept between them, and its owner sends
+ * it again if it is lost.
  */
 #include "base/amount.h"
 #include "base/audit_act.h"
 #include "base/sometimes.h"
 #include "base/units.h"
 #include "kv/partition/shards.h"
-#include "kv/server/feed/filter.h"
+#include "kv/server/pubsub/feed/filter.h"
 #include "replica/control.h"
 #include "replica/inspect.h"
 #include "skein/shard.h"

@@ -14,7 +14,7 @@
 #include "base/units.h"
 #include "cluster/partition/node_list.h"
 #include "kv/partition/shards.h"
-#include "kv/server/fanout.h"
+#include "kv/server/nodes/fanout.h"
 #include "skein/shard.h"
 
 #define SHORTAGE_REPEAT_NS (500 * MS_NS)

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* PARTITION_SERVE requests. Their first byte is an enum kv_service. */
 #include "kv/partition/shards.h"
-#include "kv/server/wait.h"
+#include "kv/server/blocking/wait.h"
 
 int
 kv_serve(void *shards, uint32_t id, struct replica *replica, struct bytes request,

@@ -5,7 +5,7 @@
 
 #include "base/units.h"
 #include "core/housekeeping.h"
-#include "kv/server/functions.h"
+#include "kv/server/nodes/functions.h"
 #include "skein/file.h"
 #include "skein/shard.h"
 

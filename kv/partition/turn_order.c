@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-#include "kv/server/conn/turn_order.h"
+#include "kv/server/turn/turn_order.h"
 
 #include "base/mutation.h"
 #include "base/sometimes.h"

@@ -6,7 +6,7 @@
 #include <stddef.h>
 #include <cmocka.h>
 
-#include "kv/server/conn/turn_order.h"
+#include "kv/server/turn/turn_order.h"
 
 #define LENGTH 6
 #define PARTITION_COUNT 3u

@@ -1,12 +1,12 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Collecting a turn for several partitions (kv/server/conn/turn_partitions.h): which batch takes a
+/* Collecting a turn for several partitions (kv/server/turn/turn_partitions.h): which batch takes a
  * command, and when the rest of a pipeline becomes a transaction. */
 #include <string.h>
 
 #include "base/sometimes.h"
 #include "kv/compat/features.h"
 #include "kv/machine/exec.h"
-#include "kv/server/conn/turn_partitions.h"
+#include "kv/server/turn/turn_partitions.h"
 #include "resp/resp.h"
 #include "skein/timer.h"
 

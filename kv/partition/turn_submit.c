@@ -1,10 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Submitting a turn to several partitions (kv/server/conn/turn_partitions.h): in parallel, in two
+/* Submitting a turn to several partitions (kv/server/turn/turn_partitions.h): in parallel, in two
  * phases, or as a transaction. */
 #include "base/mem.h"
 #include "base/sometimes.h"
 #include "kv/machine/txn_commands.h"
-#include "kv/server/conn/turn_partitions.h"
+#include "kv/server/turn/turn_partitions.h"
 #include "kv/server/conn/watch.h"
 #include "skein/shard.h"
 #include "skein/timer.h"

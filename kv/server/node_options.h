@@ -3,10 +3,10 @@
 #define KV_NODE_OPTIONS_H
 
 #include "kv/machine/machine.h"
-#include "kv/server/access.h"
+#include "kv/server/access/access.h"
 #include "kv/server/server.h"
 #include "kv/server/shortage.h"
-#include "kv/server/slowlog.h"
+#include "kv/server/stats/slowlog.h"
 #include "node/replicas.h"
 #include "obs/log.h"
 #include "replica/replica.h"

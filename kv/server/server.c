@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "kv/command/budget.h"
-#include "kv/server/feed/follower.h"
+#include "kv/server/pubsub/feed/follower.h"
 #include "kv/server/server.h"
 
 #include <errno.h>
@@ -15,11 +15,11 @@
 #include "skein/socket.h"
 #include "kv/lua/vm.h"
 #include "kv/machine/machine.h"
-#include "kv/server/blocking.h"
+#include "kv/server/blocking/blocking.h"
 #include "kv/server/conn.h"
-#include "kv/server/fanout.h"
-#include "kv/server/lag.h"
-#include "kv/server/pubsub_remote.h"
+#include "kv/server/nodes/fanout.h"
+#include "kv/server/blocking/lag.h"
+#include "kv/server/pubsub/pubsub_remote.h"
 #include "kv/server/shortage.h"
 #include "net/addr.h"
 #include "net/listen.h"

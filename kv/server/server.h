@@ -12,24 +12,24 @@
 #include "skein/fiber.h"
 #include "kv/command/batch.h"
 #include "kv/command/budget.h"
-#include "kv/server/access.h"
+#include "kv/server/access/access.h"
 #include "kv/server/clients.h"
-#include "kv/server/shortcut_gate.h"
-#include "kv/server/combine.h"
-#include "kv/server/command_stats.h"
-#include "kv/server/conn/block.h"
+#include "kv/server/turn/shortcut_gate.h"
+#include "kv/server/turn/combine.h"
+#include "kv/server/stats/command_stats.h"
+#include "kv/server/blocking/block.h"
 #include "kv/server/conn/buffer.h"
 #include "kv/server/conn/download.h"
 #include "kv/server/conn/script.h"
-#include "kv/server/conn/turn.h"
+#include "kv/server/turn/turn.h"
 #include "kv/server/pause.h"
-#include "kv/server/pubsub.h"
+#include "kv/server/pubsub/pubsub.h"
 #include "kv/server/sentinel.h"
 #include "kv/server/server_edition.h"
-#include "kv/server/server_metrics.h"
-#include "kv/server/slowlog.h"
-#include "kv/server/stats.h"
-#include "kv/server/tracking.h"
+#include "kv/server/stats/server_metrics.h"
+#include "kv/server/stats/slowlog.h"
+#include "kv/server/stats/stats.h"
+#include "kv/server/pubsub/tracking.h"
 #include "kv/server/txn.h"
 #include "kv/server/workers.h"
 #include "kv/group/layout.h"
@@ -121,8 +121,8 @@ struct kv_server_options {
     struct kv_access_options access;
     struct kv_slowlog_options slowlog;
     struct kv_acl_cache *acl_cache; /* NULL if the only users are those from files */
-    struct kv_guard *guard;         /* kv/server/guard.h; NULL: nothing is audited */
-    /* The kinds of keyspace notifications to send (kv/server/pubsub.h). */
+    struct kv_guard *guard;         /* kv/server/access/guard.h; NULL: nothing is audited */
+    /* The kinds of keyspace notifications to send (kv/server/pubsub/pubsub.h). */
     uint32_t event_mask;
     struct skein_config *config; /* for CONFIG GET and SET; may be NULL */
 };

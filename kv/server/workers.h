@@ -5,7 +5,7 @@
 #include <stdatomic.h>
 
 #include "base/list.h"
-#include "kv/server/conn/block.h"
+#include "kv/server/blocking/block.h"
 #include "skein/fiber.h"
 
 struct kv_server;

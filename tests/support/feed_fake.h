@@ -8,9 +8,9 @@
 
 #include "cluster/partition/node.h"
 #include "kv/command/service.h"
-#include "kv/server/feed.h"
-#include "kv/server/feed/filter.h"
-#include "kv/server/feed/follower.h"
+#include "kv/server/pubsub/feed.h"
+#include "kv/server/pubsub/feed/filter.h"
+#include "kv/server/pubsub/feed/follower.h"
 #include "kv/server/server.h"
 #include "replica/control.h"
 #include "replica/fence.h"

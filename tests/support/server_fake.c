@@ -8,8 +8,8 @@
 
 #include "base/units.h"
 #include "core/backend.h"
-#include "kv/server/wait.h"
-#include "kv/server/functions.h"
+#include "kv/server/blocking/wait.h"
+#include "kv/server/nodes/functions.h"
 #include "kv/server/local.h"
 #include "kv/backup/export.h"
 #include "kv/command/command.h"

@@ -3,7 +3,7 @@
 #include <string.h>
 
 #include "kv/command/edition.h"
-#include "kv/server/submit.h"
+#include "kv/server/turn/submit.h"
 #include "tests/support/clock_cases.h"
 #include "tests/support/lan_timeouts.h"
 

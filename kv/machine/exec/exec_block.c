@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The state machine's part in blocking commands. It never waits and stores nothing about waiting
- * clients: it only reports them, in log order, to each node's server (kv/server/blocking.h). */
+ * clients: it only reports them, in log order, to each node's server
+ * (kv/server/blocking/blocking.h). */
 #include "kv/machine/exec.h"
 
 KV_EXEC_COMMAND(waiter)

@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* PUBLISH changes nothing. Each node passes it to its own subscribers (kv/server/pubsub.h). */
+/* PUBLISH changes nothing. Each node passes it to its own subscribers (kv/server/pubsub/pubsub.h).
+ */
 #include "kv/machine/publish.h"
 
 void

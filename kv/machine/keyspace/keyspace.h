@@ -76,7 +76,7 @@ struct keyspace_listener {
     void (*loaded)(void *owner);
 };
 
-/* What the server needs to serve blocked clients (kv/server/blocking.h). Nothing that is
+/* What the server needs to serve blocked clients (kv/server/blocking/blocking.h). Nothing that is
  * replicated depends on it. Handlers must not suspend or use the keyspace. */
 struct keyspace_waiter {
     uint64_t id;

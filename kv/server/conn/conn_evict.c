@@ -7,7 +7,7 @@
 #include "kv/machine/evict.h"
 #include "kv/machine/exec.h"
 #include "kv/server/conn/evict.h"
-#include "kv/server/submit.h"
+#include "kv/server/turn/submit.h"
 #include "kv/server/shortage.h"
 #include "skein/timer.h"
 

@@ -9,7 +9,7 @@
 #include "kv/command/edition.h"
 #include "kv/lua/vm.h"
 #include "kv/server/local.h"
-#include "kv/server/acl_cache.h"
+#include "kv/server/access/acl_cache.h"
 #include "kv/server/conn/migrate.h"
 #include "kv/server/conn/watch.h"
 #include "kv/server/shortage.h"

@@ -9,7 +9,7 @@
  */
 #include "base/sometimes.h"
 #include "cluster/partition/node.h"
-#include "kv/server/acl_cache.h"
+#include "kv/server/access/acl_cache.h"
 #include "kv/server/conn.h"
 #include "kv/server/conn/migrate.h"
 #include "kv/server/conn/watch.h"

@@ -11,7 +11,7 @@
 #include "kv/server/conn.h"
 #include "kv/machine/exec.h"
 #include "kv/server/conn/evict.h"
-#include "kv/server/conn/moves.h"
+#include "kv/server/blocking/moves.h"
 #include "kv/server/conn/watch.h"
 #include "kv/server/local.h"
 #include "kv/server/monitor.h"

@@ -11,7 +11,7 @@
 #include "kv/server/conn.h"
 #include "kv/server/conn/session.h"
 #include "kv/server/local.h"
-#include "kv/server/submit.h"
+#include "kv/server/turn/submit.h"
 #include "kv/server/txn/outcome.h"
 #include "kv/server/write_target.h"
 #include "replica/session/sessions.h"

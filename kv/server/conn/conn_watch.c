@@ -29,7 +29,7 @@
 #include "kv/machine/exec.h"
 #include "kv/server/conn/watch.h"
 #include "kv/server/local.h"
-#include "kv/server/submit.h"
+#include "kv/server/turn/submit.h"
 #include "skein/error.h"
 #include "skein/timer.h"
 

@@ -5,7 +5,7 @@
 #include <string.h>
 
 #include "kv/compat/features.h"
-#include "kv/server/acl_cache.h"
+#include "kv/server/access/acl_cache.h"
 #include "kv/server/local.h"
 #include "skein/shard.h"
 

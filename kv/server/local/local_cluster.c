@@ -5,7 +5,7 @@
 #include <string.h>
 
 #include "cluster/partition/operator.h"
-#include "kv/server/census.h"
+#include "kv/server/nodes/census.h"
 #include "kv/server/local.h"
 #include "resp/resp.h"
 #include "kv/command/route.h"

@@ -11,7 +11,7 @@
 #include <strings.h>
 
 #include "kv/command/glob.h"
-#include "kv/server/feed/follower.h"
+#include "kv/server/pubsub/feed/follower.h"
 #include "kv/server/local.h"
 #include "kv/server/shortage.h"
 #include "obs/log.h"

@@ -5,7 +5,7 @@
 #include <string.h>
 
 #include "kv/server/local.h"
-#include "kv/server/fanout.h"
+#include "kv/server/nodes/fanout.h"
 
 #define NAME_BYTES 32
 #define QUOTED_BYTES_MAX 128

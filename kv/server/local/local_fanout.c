@@ -1,13 +1,14 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Local commands that involve the other nodes: what they ask, and the answers (kv/server/fanout.h).
+/* Local commands that involve the other nodes: what they ask, and the answers
+ * (kv/server/nodes/fanout.h).
  */
 #include <string.h>
 
-#include "kv/server/census.h"
-#include "kv/server/fanout.h"
+#include "kv/server/nodes/census.h"
+#include "kv/server/nodes/fanout.h"
 #include "kv/server/local.h"
 #include "kv/server/monitor.h"
-#include "kv/server/pubsub_remote.h"
+#include "kv/server/pubsub/pubsub_remote.h"
 #include "kv/lua/vm.h"
 
 /* ---- a subcommand on every node: the request is a batch, and the answer its reply ---- */

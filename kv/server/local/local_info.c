@@ -9,7 +9,7 @@
 #include "skein/call.h"
 #include "skein/shard.h"
 #include "kv/group/group_stats.h"
-#include "kv/server/census.h"
+#include "kv/server/nodes/census.h"
 #include "kv/server/local.h"
 #include "kv/machine/keyspace/keyspace.h"
 #include "kv/machine/machine.h"

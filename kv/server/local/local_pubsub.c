@@ -1,11 +1,11 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* SUBSCRIBE, UNSUBSCRIBE, their relatives, and PUBSUB (kv/server/pubsub.h). */
+/* SUBSCRIBE, UNSUBSCRIBE, their relatives, and PUBSUB (kv/server/pubsub/pubsub.h). */
 #include <string.h>
 
 #include "kv/command/glob.h"
-#include "kv/server/feed/follower.h"
+#include "kv/server/pubsub/feed/follower.h"
 #include "kv/server/local.h"
-#include "kv/server/pubsub_remote.h"
+#include "kv/server/pubsub/pubsub_remote.h"
 
 /* Shard channels are routed like keys. */
 static enum kv_topic_kind

@@ -2,7 +2,7 @@
 /* FUNCTION STATS while a script runs. Any node may lead the script's Raft group, so all are asked.
  */
 #include "kv/machine/script_report.h"
-#include "kv/server/fanout.h"
+#include "kv/server/nodes/fanout.h"
 #include "kv/server/local.h"
 #include "kv/server/monitor.h"
 #include "skein/shard.h"

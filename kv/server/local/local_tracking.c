@@ -1,10 +1,11 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* CLIENT TRACKING, CACHING, GETREDIR and TRACKINGINFO (kv/server/tracking.h), with Redis' errors.
+/* CLIENT TRACKING, CACHING, GETREDIR and TRACKINGINFO (kv/server/pubsub/tracking.h), with Redis'
+ * errors.
  */
 #include <string.h>
 
 #include "kv/compat/features.h"
-#include "kv/server/feed/follower.h"
+#include "kv/server/pubsub/feed/follower.h"
 #include "kv/server/local.h"
 
 #define FIRST_OPTION 3u

@@ -24,7 +24,7 @@
 #include "kv/command/room.h"
 #include "kv/machine/scripting.h"
 #include "kv/machine/tap.h"
-#include "kv/server/submit.h"
+#include "kv/server/turn/submit.h"
 #include "kv/server/timeouts.h"
 #include "resp/resp_reply.h"
 #include "skein/shard.h"

@@ -9,7 +9,7 @@
 #include "kv/compat/features.h"
 #include "kv/machine/long_work.h"
 #include "kv/machine/trial.h"
-#include "kv/server/conn/scatter.h"
+#include "kv/server/turn/scatter.h"
 #include "kv/server/txn/attempt.h"
 
 /* Only an MSET up to this size is split into single pairs. A longer MSET has several keys for each

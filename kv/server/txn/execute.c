@@ -10,7 +10,7 @@
 #include "kv/command/edition.h"
 #include "kv/machine/scripting.h"
 #include "kv/machine/trial.h"
-#include "kv/server/conn/scatter.h"
+#include "kv/server/turn/scatter.h"
 #include "kv/server/txn/remote.h"
 #include "kv/server/write_target.h"
 #include "skein/shard.h"

@@ -3,7 +3,7 @@
  * node asks afterwards which of the command's keys are locked. */
 #include "base/mem.h"
 #include "kv/compat/features.h"
-#include "kv/server/submit.h"
+#include "kv/server/turn/submit.h"
 #include "kv/server/timeouts.h"
 #include "kv/server/txn/attempt.h"
 #include "skein/shard.h"

@@ -21,7 +21,7 @@
 #include "cluster/partition/transport/router.h"
 #include "kv/compat/features.h"
 #include "kv/machine/shared.h"
-#include "kv/server/submit.h"
+#include "kv/server/turn/submit.h"
 #include "kv/server/txn/attempt.h"
 #include "skein/shard.h"
 #include "skein/timer.h"

@@ -164,7 +164,7 @@ sim_commands_on_start(struct sim_cluster *cluster, struct sim_host *host,
         options->resources.measure_headroom = measure_headroom;
     }
     /* Some seeds use standalone mode, because only in that mode do the servers query each other
-     * (kv/server/fanout.h). */
+     * (kv/server/nodes/fanout.h). */
     if (cluster->plan.seed % 3 == 2)
         options->server.redis_mode = KV_REDIS_STANDALONE;
 }

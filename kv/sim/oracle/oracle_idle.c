@@ -2,7 +2,7 @@
 /* A node keeps many running totals, which decide what it admits and when it waits. A total that
  * drifts would do harm only after hours, but each must be back at zero once the clients have
  * gone. */
-#include "kv/server/feed/follower.h"
+#include "kv/server/pubsub/feed/follower.h"
 #include "replica/inspect.h"
 #include "kv/sim/oracle/oracle.h"
 

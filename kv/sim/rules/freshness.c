@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "cluster/history/catalog.h"
-#include "kv/server/feed/internal.h"
+#include "kv/server/pubsub/feed/internal.h"
 #include "kv/sim/rules/record.h"
 
 /*

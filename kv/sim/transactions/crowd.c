@@ -1,8 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
  * Several clients of one node send short pipelines at the same time, so that the node combines
- * their batches (kv/server/combine.h). Each counter has a step of its own. So a reply shows whether
- * it is another client's, whether it is stale, and whether an increment was lost or repeated.
+ * their batches (kv/server/turn/combine.h). Each counter has a step of its own. So a reply shows
+ * whether it is another client's, whether it is stale, and whether an increment was lost or
+ * repeated.
  */
 #include <inttypes.h>
 #include <stdio.h>

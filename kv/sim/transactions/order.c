@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Checks the order in which a pipeline's commands take effect (kv/server/conn/turn_order.h). A
+ * Checks the order in which a pipeline's commands take effect (kv/server/turn/turn_order.h). A
  * writer creates new keys with every kind of command that has its own ordering rule. The order in
  * which replicas first apply the commands is checked against those rules, so even the briefest
  * reordering is found.

@@ -46,7 +46,7 @@ def every_command_wakes(shape):
 
 @case(sampled=True)
 def each_gets_one(shape):
-    """A node that stalls loses its turn, so kv/tests/scenario/server/blocking_order.txt has the order."""
+    """A node that stalls loses its turn, so kv/tests/scenario/server/blocking/blocking_order.txt has the order."""
     clients = [block(shape, number, "BLPOP", "q", 0) for number in (2, 1, 3, 3, 1, 2)]
     expect(shape.client(1)("RPUSH", "q", *range(6)), 6)
     got = [int(client.read()[1]) for client in clients]

@@ -3,7 +3,7 @@
 through any node, and also when its node misses changes.
 
 On a busy machine a node may invalidate all keys at any time. That it does not do so without cause is
-checked in virtual time, by kv/tests/scenario/server/caching_modes.txt."""
+checked in virtual time, by kv/tests/scenario/server/pubsub/caching_modes.txt."""
 import functools
 import random
 import signal

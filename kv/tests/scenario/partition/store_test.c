@@ -4,7 +4,7 @@
 #include "kv/command/edition.h"
 #include "kv/compat/features.h"
 #include "kv/partition/shards.h"
-#include "kv/server/feed.h"
+#include "kv/server/pubsub/feed.h"
 #include "kv/server/shortage.h"
 #include "node/replicas.h"
 #include "replica/white_box.h"

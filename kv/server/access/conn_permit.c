@@ -1,0 +1,523 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Judging a connection's commands by its rules, and auditing them (kv/server/access/login.h). */
+#include <ctype.h>
+#include <inttypes.h>
+#include <stdio.h>
+#include <string.h>
+
+#include "kv/server/access/acl_cache.h"
+#include "kv/server/nodes/fanout.h"
+#include "kv/server/access/guard.h"
+#include "kv/server/local.h"
+#include "obs/log.h"
+#include "replica/control.h"
+#include "skein/call.h"
+#include "skein/shard.h"
+
+#define ONCE_COMMAND_INDEX 4 /* SKEIN ONCE session sequence command */
+#define AUDIT_BYTES_MAX 2048
+#define ACTOR_BYTES (KV_USER_NAME_BYTES_MAX + 32)
+#define ROLE_CATEGORIES (KV_ACL_OBSERVER | KV_ACL_MONITOR | KV_ACL_MEMBER_MANAGER)
+
+static struct kv_arg
+arg_of(const char *text)
+{
+    return (struct kv_arg){(const uint8_t *)text, strlen(text)};
+}
+
+/* A management operation needs its role by every route. */
+static struct kv_request
+request_of(const struct kv_command *command, const struct kv_arg *argv, uint32_t argc)
+{
+    static const uint32_t by_role[] = {
+        [SKEIN_ROLE_NONE] = ROLE_CATEGORIES | KV_ACL_READ_ONLY | KV_ACL_READ_WRITE,
+        [SKEIN_ROLE_OBSERVER] = ROLE_CATEGORIES | KV_ACL_READ_ONLY | KV_ACL_READ_WRITE,
+        [SKEIN_ROLE_MONITOR] = KV_ACL_MONITOR | KV_ACL_MEMBER_MANAGER,
+        [SKEIN_ROLE_MEMBER_MANAGER] = KV_ACL_MEMBER_MANAGER,
+        [SKEIN_ROLE_ADMIN] = KV_ACL_READS_ALL | KV_ACL_WRITES_ALL};
+    struct kv_request request = kv_request_of(command, argv, argc);
+    enum skein_role role;
+    bool changes;
+    if (command->local == kv_local_skein && kv_manage_rule(argv, argc, &role, &changes))
+        request.categories = by_role[role] | KV_ACL_SLOW | KV_ACL_MANAGEMENT |
+                             (role > SKEIN_ROLE_OBSERVER ? KV_ACL_ADMIN | KV_ACL_DANGEROUS : 0) |
+                             (changes ? KV_ACL_AUDITED : 0);
+    return request;
+}
+
+/* The action that an alias stands for, whose rules must allow it too. False if it is no alias. */
+static bool
+resolve_alias(struct kv_request *request)
+{
+    const struct kv_arg *action = kv_sentinel_failover_argv;
+    if (request->command->local != kv_local_sentinel || request->argc < 2 ||
+        !kv_local_is(&request->argv[1], "failover"))
+        return false;
+    *request =
+        request_of(kv_command_find(action[0]), action, BASE_COUNT_OF(kv_sentinel_failover_argv));
+    return true;
+}
+
+/* These subcommands of SKEIN make the changes of others. A rule that denies such a change by name
+ * denies them too, unless another rule allows them by name. False if @request is not denied so;
+ * otherwise it becomes the denied part. */
+static bool
+find_denied_part(struct kv_arg rules, struct kv_request *request)
+{
+#define ARG(literal)                                    \
+    {                                                   \
+        (const uint8_t *)(literal), sizeof(literal) - 1 \
+    }
+#define PART(whole, part)                     \
+    {                                         \
+        whole, "skein|" whole, "skein|" part, \
+        {                                     \
+            ARG("skein"), ARG(part)           \
+        }                                     \
+    }
+    static const struct {
+        const char *verb, *whole_rule, *part_rule;
+        struct kv_arg argv[2];
+    } parts[] = {PART("replace", "add"), PART("replace", "remove"), PART("set", "add"),
+                 PART("set", "remove"),  PART("set", "promote"),    PART("invite", "add")};
+    if (request->command->local != kv_local_skein || request->argc < 2)
+        return false;
+    for (size_t i = 0; i < BASE_COUNT_OF(parts); i++) {
+        if (!kv_local_is(&request->argv[1], parts[i].verb) ||
+            !kv_rules_have(rules, KV_RULE_DENY_COMMAND, parts[i].part_rule) ||
+            kv_rules_have(rules, KV_RULE_ALLOW_COMMAND, parts[i].whole_rule))
+            continue;
+        struct kv_request part = request_of(request->command, parts[i].argv, 2);
+        if (kv_rules_check(rules, &part).refusal != KV_ALLOWED) {
+            *request = part;
+            return true;
+        }
+    }
+    return false;
+}
+
+/* The write within SKEIN ONCE; NULL for any other command. */
+static const struct kv_command *
+inner_write(const struct kv_command *command, const struct kv_arg *argv, uint32_t argc)
+{
+    if (command->local != kv_local_skein || argc <= ONCE_COMMAND_INDEX ||
+        !kv_local_is(&argv[1], "once"))
+        return NULL;
+    const struct kv_command *inner = kv_command_find(argv[ONCE_COMMAND_INDEX]);
+    return inner && inner->kind == KV_WRITE ? inner : NULL;
+}
+
+struct kv_verdict
+kv_access_judge(struct kv_arg rules, const struct kv_command *command, const struct kv_arg *argv,
+                uint32_t argc, struct kv_request *out_request)
+{
+    *out_request = request_of(command, argv, argc);
+    /* Without its subcommand a command only reports that one is missing. */
+    if (command->kind == KV_LOCAL && (command->flags & KV_FLAG_NO_AUTH ||
+                                      (command->subcommands && command->arity < -1 && argc < 2)))
+        return (struct kv_verdict){KV_ALLOWED};
+    struct kv_verdict verdict = kv_rules_check(rules, out_request);
+    if (verdict.refusal == KV_ALLOWED && resolve_alias(out_request))
+        return kv_rules_check(rules, out_request);
+    if (verdict.refusal == KV_ALLOWED && find_denied_part(rules, out_request))
+        return (struct kv_verdict){KV_REFUSED_COMMAND};
+    const struct kv_command *inner = inner_write(command, argv, argc);
+    if (verdict.refusal != KV_ALLOWED || !inner)
+        return verdict;
+    *out_request = kv_request_of(inner, argv + ONCE_COMMAND_INDEX, argc - ONCE_COMMAND_INDEX);
+    return kv_rules_check(rules, out_request);
+}
+
+static enum kv_preset
+anonymous_role(const struct kv_server *server)
+{
+    struct kv_acl_cache *cache = server->options.acl_cache;
+    struct kv_guard *guard = server->options.guard;
+    if (!cache)
+        return KV_PRESET_ADMIN;
+    bool is_reported = guard && server->admin && !cache->view(cache).registry;
+    return (enum kv_preset)(is_reported ? guard->reported_role(guard)
+                                        : cache->anonymous_role(cache));
+}
+
+/* A node without the cluster's users takes every client for "default" with all rights. So there the
+ * anonymous role, which it hears from the leader, limits all that only an admin may do. */
+static bool
+is_limited_by_anonymous_role(const struct kv_server *server, uint32_t categories)
+{
+    struct kv_acl_cache *cache = server->options.acl_cache;
+    if (categories & KV_ACL_MANAGEMENT)
+        return true;
+    return cache && !(categories & (KV_ACL_READ_ONLY | KV_ACL_READ_WRITE)) &&
+           !cache->view(cache).registry && server->options.is_member;
+}
+
+/* @out_preset: whose rules have decided. */
+static struct kv_verdict
+judge(const struct kv_conn *conn, const struct kv_command *command, struct kv_request *out_request,
+      enum kv_preset *out_preset)
+{
+    const struct kv_resp *parser = &conn->parser;
+    struct kv_verdict verdict = kv_access_judge(kv_login_rules(&conn->user), command, parser->argv,
+                                                parser->argc, out_request);
+    *out_preset = conn->user.preset;
+    if (verdict.refusal != KV_ALLOWED || conn->user.proof != KV_BY_DEFAULT ||
+        command->kind != KV_LOCAL || command->flags & KV_FLAG_NO_AUTH ||
+        !is_limited_by_anonymous_role(conn->server, out_request->categories))
+        return verdict;
+    /* A witness refuses a change to everybody, with an error after which tools try another node. */
+    enum skein_role role;
+    bool changes;
+    if (conn->server->options.is_witness && command->local == kv_local_skein &&
+        kv_manage_rule(parser->argv, parser->argc, &role, &changes) && role > SKEIN_ROLE_MONITOR)
+        return verdict;
+    *out_preset = anonymous_role(conn->server);
+    return kv_rules_check(kv_preset_rules(*out_preset), out_request);
+}
+
+bool
+kv_conn_permit(struct kv_conn *conn, const struct kv_command **command)
+{
+    struct kv_request request;
+    enum kv_preset preset;
+    if (conn->user.proof == KV_BY_NOTHING)
+        return *command && (*command)->flags & KV_FLAG_NO_AUTH;
+    if (!*command)
+        return true;
+    if (kv_conn_witness_lacks(conn, *command))
+        return false;
+    /* Applications usually have this preset. It has all keys and channels, so the category decides.
+     */
+    if (conn->user.preset == KV_PRESET_READ_WRITE && (*command)->kind != KV_LOCAL &&
+        !(*command)->subcommands && kv_command_categories(*command, NULL) & KV_ACL_READ_WRITE)
+        return true;
+    /* The machine then refuses any write that the script attempts. */
+    if (conn->user.preset == KV_PRESET_READ_ONLY && (*command)->counts_keys &&
+        !((*command)->flags & KV_FLAG_READONLY)) {
+        char name[KV_REQUEST_NAME_BYTES];
+        snprintf(name, sizeof(name), "%s_ro", (*command)->name);
+        *command = kv_command_find(arg_of(name));
+        conn->parser.argv[0] = arg_of((*command)->name);
+    }
+    return judge(conn, *command, &request, &preset).refusal == KV_ALLOWED;
+}
+
+bool
+kv_conn_may_see_key(const struct kv_conn *conn, struct kv_arg key)
+{
+    return kv_rules_reveal_key(kv_login_rules(&conn->user), key, KV_REVEAL_IN_EVENT);
+}
+
+bool
+kv_conn_may_monitor(const struct kv_conn *conn)
+{
+    const struct kv_arg name = arg_of("monitor");
+    struct kv_request request = kv_request_of(kv_command_find(name), &name, 1);
+    return kv_rules_check(kv_login_rules(&conn->user), &request).refusal == KV_ALLOWED;
+}
+
+/* ---- a node that has just started ---- */
+
+/* Such as CLIENT KILL, which the other nodes run without judging the client again. A member without
+ * a leader cannot learn more, and its operator may need these commands. */
+static bool
+acts_on_other_nodes(const struct kv_conn *conn, const struct kv_command *command)
+{
+    const struct replica *root = conn->server->options.replica;
+    if (!kv_fanout_is_on(conn->server) ||
+        (command->local != kv_local_client && command->local != kv_local_script) ||
+        (root && !control_figures(root).leader))
+        return false;
+    struct kv_request request = kv_request_of(command, conn->parser.argv, conn->parser.argc);
+    return !(request.categories & (KV_ACL_READ_ONLY | KV_ACL_READ_WRITE));
+}
+
+/* A stale read is answered from this node's own state, which is as old as its users. */
+bool
+kv_conn_must_settle(const struct kv_conn *conn, const struct kv_command *command)
+{
+    const struct kv_acl_cache *cache = conn->server->options.acl_cache;
+    const struct kv_resp *parser = &conn->parser;
+    if (!cache || cache->is_settled || conn->user.proof != KV_BY_DEFAULT || !command)
+        return false;
+    if (command->kind != KV_LOCAL)
+        return command->kind == KV_WRITE || conn->reads.level != REPLICA_STALE;
+    return command->counts_keys || command->local == kv_local_sync ||
+           kv_conn_is_snapshot(parser->argv, parser->argc) ||
+           inner_write(command, parser->argv, parser->argc) || acts_on_other_nodes(conn, command);
+}
+
+bool
+kv_conn_settle(struct kv_conn *conn, const struct kv_command *command)
+{
+    struct kv_server *server = conn->server;
+    struct kv_acl_cache *cache = server->options.acl_cache;
+    uint64_t timeout_ns = server->options.command_timeout_ns;
+    /* The commands that arrived together share one timeout. */
+    int rc = cache->settle(cache, conn->active_ns + timeout_ns);
+    /* Without a leader, a stale backup is judged by the users that this node knows, like a stale
+     * read. */
+    if (rc != -SKEIN_ECANCELED && kv_conn_wants_stale_snapshot(conn))
+        rc = 0;
+    kv_access_follow(server, false);
+    if (conn->closing)
+        kv_reply_error(conn_buffer_out(conn), "NOAUTH Authentication required.");
+    else if (rc < 0 && kv_conn_is_snapshot(conn->parser.argv, conn->parser.argc))
+        kv_conn_refuse_snapshot(conn, rc);
+    else if (rc < 0)
+        kv_conn_error(conn_buffer_out(conn), rc, command->kind == KV_READ, timeout_ns);
+    if (rc < 0 && conn->multi.open)
+        kv_conn_multi_spoil(conn);
+    return rc == 0 && !conn->closing;
+}
+
+/* ---- the audit log ---- */
+
+static const char *
+actor_of(const struct kv_conn *conn, char out[ACTOR_BYTES])
+{
+    const struct kv_login *user = &conn->user;
+    if (user->proof == KV_BY_TOKEN)
+        snprintf(out, ACTOR_BYTES, "token:%s:%016" PRIx64, user->name, user->token_id);
+    else
+        snprintf(out, ACTOR_BYTES, "user:%s", user->name);
+    return user->proof == KV_BY_DEFAULT ? "anonymous" : out;
+}
+
+static bool
+is_user(const struct kv_server *server, struct kv_arg name)
+{
+    struct kv_account account;
+    bool exists = kv_access_find(server, name, &account);
+    bytes_unref(&account.record);
+    return exists;
+}
+
+static bool
+is_deluser(const struct kv_request *request)
+{
+    return request->command->local == kv_local_acl && kv_local_is(&request->argv[1], "deluser");
+}
+
+/* A slip can put a password anywhere in CONFIG SET or ACL, so an argument of theirs is recorded
+ * only if it is known to be something else. */
+static bool
+may_record(const struct kv_server *server, const struct kv_request *request, uint32_t index,
+           bool done)
+{
+    struct kv_arg arg = request->argv[index];
+    if (index == 1) /* only known subcommands are audited */
+        return true;
+    if (request->command->local == kv_local_config)
+        return index % 2 == 0 && kv_local_is_setting(server, &arg);
+    if (request->command->local != kv_local_acl)
+        return true;
+    if (is_deluser(request))
+        return is_user(server, arg);
+    if (index == 2)
+        return done || is_user(server, arg);
+    return done && arg.count > 0 && !kv_account_may_hold_password(arg);
+}
+
+/* **Ownership**: wire_writer_deinit. */
+static struct wire_writer
+describe_arguments(const struct kv_server *server, const struct kv_request *request, bool done)
+{
+    const struct kv_arg *argv = request->argv;
+    struct wire_writer text = {0};
+    for (uint32_t i = 1; i < request->argc && text.count + argv[i].count < AUDIT_BYTES_MAX; i++) {
+        if (!may_record(server, request, i, done))
+            continue;
+        wire_put_raw(&text, " ", i > 1);
+        wire_put_raw(&text, argv[i].data, argv[i].count);
+    }
+    return text;
+}
+
+static void
+write_record(struct kv_guard *guard, const char *actor, const struct kv_command *command,
+             const struct wire_writer *arguments, bool done)
+{
+    char operation[KV_REQUEST_NAME_BYTES] = "";
+    for (size_t i = 0; command->name[i]; i++)
+        operation[i] = (char)toupper(command->name[i]);
+    if (guard)
+        guard->audit(guard, actor, operation, bytes_borrow(arguments->data, arguments->count),
+                     done);
+}
+
+static void
+audit(struct kv_server *server, const char *actor, const struct kv_request *request, bool done)
+{
+    if (!(request->categories & KV_ACL_AUDITED))
+        return;
+    struct wire_writer arguments = describe_arguments(server, request, done);
+    write_record(server->options.guard, actor, request->command, &arguments, done);
+    wire_writer_deinit(&arguments);
+}
+
+/* The reply to these comes from a batch or is streamed, and what they did cannot be undone. */
+static bool
+is_audited_early(const struct kv_request *request)
+{
+    return request->command->kind != KV_LOCAL || request->command->local == kv_local_sync ||
+           kv_conn_is_snapshot(request->argv, request->argc);
+}
+
+void
+kv_conn_audit_early(struct kv_conn *conn, const struct kv_command *command,
+                    const struct kv_arg *argv, uint32_t argc)
+{
+    char actor[ACTOR_BYTES];
+    const struct kv_command *inner = inner_write(command, argv, argc);
+    struct kv_request request =
+        inner ? kv_request_of(inner, argv + ONCE_COMMAND_INDEX, argc - ONCE_COMMAND_INDEX)
+              : kv_request_of(command, argv, argc);
+    if (request.categories & KV_ACL_AUDITED && is_audited_early(&request))
+        audit(conn->server, actor_of(conn, actor), &request, true);
+}
+
+struct script_record {
+    struct kv_guard *guard; /* it outlives all servers */
+    const struct kv_command *command;
+};
+
+static void
+write_script_record(void *arg)
+{
+    struct script_record *record = arg;
+    write_record(record->guard, "script", record->command, &(struct wire_writer){0}, true);
+    mem_free(record);
+}
+
+/* A script runs on any shard and cannot suspend, and the audit log belongs to shard 0. */
+void
+kv_server_audit_script(struct kv_server *server, const struct kv_command *command)
+{
+    struct script_record *record = mem_alloc(sizeof(*record));
+    *record = (struct script_record){
+        server->worker.main ? server->worker.guard : server->options.guard, command};
+    if (!server->worker.main) {
+        write_script_record(record);
+    } else if (skein_post(0, write_script_record, record) < 0) {
+        obs_log(OBS_WARN, "audit", "cannot record a command of a script", "command=%s",
+                command->name);
+        mem_free(record);
+    }
+}
+
+void
+kv_conn_run_local(struct kv_local *local, const struct kv_command *command,
+                  const struct kv_arg *argv, uint32_t argc)
+{
+    struct kv_server *server = local->server;
+    struct kv_request request = request_of(command, argv, argc);
+    struct wire_writer arguments = {0};
+    char actor[ACTOR_BYTES];
+    size_t at = local->out->count;
+    if (!(request.categories & KV_ACL_AUDITED) || is_audited_early(&request)) {
+        command->local(local, argv, argc);
+        return;
+    }
+    if (is_deluser(&request)) { /* its users can be recognized only beforehand */
+        kv_access_learn(server);
+        arguments = describe_arguments(server, &request, false);
+    }
+    command->local(local, argv, argc);
+    enum kv_error_code error =
+        kv_reply_error_code(bytes_borrow(local->out->data + at, local->out->count - at));
+    bool done = error == KV_NO_ERROR || error == KV_ERROR_UNKNOWN;
+    if (!is_deluser(&request))
+        arguments = describe_arguments(server, &request, done);
+    /* Clients try each node until one leads, which is no attempt worth recording. */
+    if (error != KV_ERROR_NOTLEADER && error != KV_ERROR_BUSY)
+        write_record(server->options.guard, actor_of(local->conn, actor), command, &arguments,
+                     done);
+    wire_writer_deinit(&arguments);
+}
+
+/* ---- refusing ---- */
+
+static enum kv_preset
+least_role(uint32_t categories)
+{
+    return categories & KV_ACL_OBSERVER         ? KV_PRESET_OBSERVER
+           : categories & KV_ACL_MONITOR        ? KV_PRESET_MONITOR
+           : categories & KV_ACL_MEMBER_MANAGER ? KV_PRESET_MEMBER_MANAGER
+                                                : KV_PRESET_ADMIN;
+}
+
+static void
+explain(struct kv_conn *conn, const struct kv_request *request, struct kv_verdict verdict,
+        enum kv_preset preset)
+{
+    static const char head[] = "NOPERM this user has no permissions to";
+    struct wire_writer *out = conn_buffer_out(conn);
+    char name[KV_REQUEST_NAME_BYTES], actor[ACTOR_BYTES];
+    const char *what = verdict.refusal == KV_REFUSED_KEY ? "keys" : "channels";
+    bool may_write = request->categories & KV_ACL_READ_WRITE;
+    kv_request_name(request, name);
+    if (preset <= KV_PRESET_ADMIN)
+        kv_reply_errorf(
+            out, "%s run the '%s' command: it needs the role %s, and %s has the role %s", head,
+            request->command->name, kv_preset_name(least_role(request->categories)),
+            actor_of(conn, actor), kv_preset_name(preset));
+    else if (preset != KV_PRESET_CUSTOM)
+        kv_reply_errorf(out, "%s run the '%s' command: it needs %s rights, and %s has %s rights",
+                        head, request->command->name,
+                        kv_preset_name(may_write ? KV_PRESET_READ_WRITE : KV_PRESET_ADMIN),
+                        conn->user.name, kv_preset_name(preset));
+    else if (verdict.refusal == KV_REFUSED_COMMAND)
+        kv_reply_errorf(out, "%s run the '%s' command", head, name);
+    else if (verdict.needs_all)
+        kv_reply_errorf(out, "%s run the '%s' command: it needs access to all %s", head, name,
+                        what);
+    else
+        kv_reply_errorf(out, "%s access one of the %s used as arguments", head, what);
+}
+
+void
+kv_conn_deny(struct kv_conn *conn, const struct kv_command *command)
+{
+    char name[KV_REQUEST_NAME_BYTES], actor[ACTOR_BYTES];
+    struct kv_request request;
+    enum kv_preset preset;
+    const char *lack =
+        conn->user.proof == KV_BY_NOTHING ? NULL : kv_conn_witness_lacks(conn, command);
+    if (lack) {
+        kv_reply_errorf(conn_buffer_out(conn),
+                        "WITNESS this node is a witness and %s; use another node", lack);
+        if (conn->multi.open)
+            kv_conn_multi_spoil(conn);
+        return;
+    }
+    conn->server->access.denied_count++;
+    if (conn->user.proof == KV_BY_NOTHING) {
+        kv_reply_error(conn_buffer_out(conn), "NOAUTH Authentication required.");
+        kv_conn_count_refusal(conn);
+        return;
+    }
+    struct kv_verdict verdict = judge(conn, command, &request, &preset);
+    /* The rules may have changed while the commands before this one were running. */
+    if (verdict.refusal == KV_ALLOWED)
+        verdict.refusal = KV_REFUSED_COMMAND;
+    if (verdict.refusal == KV_REFUSED_COMMAND)
+        verdict.object = arg_of(kv_request_name(&request, name));
+    /* Libraries try subcommands that a server may lack whenever they connect. */
+    bool is_unknown = command->subcommands && command->local != kv_local_skein &&
+                      conn->parser.argc > 1 &&
+                      kv_subcommand_arity(command, conn->parser.argv[1]) == 0;
+    if (!is_unknown)
+        kv_acl_log_add(
+            conn, &(struct kv_refused){verdict.refusal, arg_of(conn->user.name), verdict.object});
+    audit(conn->server, actor_of(conn, actor), &request, false);
+    /* The certificate may have a user who is allowed this, so a tool must try another node. */
+    if (conn->server->options.is_witness && conn->user.proof == KV_BY_DEFAULT && conn->tls &&
+        conn->server->options.access.tls_client_ca_file)
+        kv_reply_error(conn_buffer_out(conn), "WITNESS this node is a witness and does not know "
+                                              "the users of certificates; use another node");
+    else
+        explain(conn, &request, verdict, preset);
+    if (conn->multi.open)
+        kv_conn_multi_spoil(conn);
+}

@@ -1,0 +1,140 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "kv/server/blocking/block_session.h"
+
+#include "base/mem.h"
+#include "base/mutation.h"
+#include "base/units.h"
+#include "cluster/partition/node.h"
+#include "kv/server/blocking/lag.h"
+#include "kv/server/timeouts.h"
+#include "skein/error.h"
+#include "skein/timer.h"
+
+#define RETRY_NS (20 * MS_NS)
+/* How long a node keeps asking about an attempt whose outcome is unknown. Replicas keep a long
+ * reply for this time, and the session lasts longer. */
+#define DOUBT_NS (60 * SECOND_NS)
+/* The pause between retries, which can fail at once, as when there is no memory for the reply. */
+#define DOUBT_PAUSE_NS (100 * MS_NS)
+/* A session that was idle for longer than this is abandoned, so that no session expires while it is
+ * in use. */
+#define SESSION_IDLE_NS (30000 * MS_NS)
+#define SPARE_SESSIONS_MAX 1024u
+
+bool
+kv_block_session_borrow(struct kv_blocked *blocked, struct kv_block_session *session,
+                        uint64_t now_ns)
+{
+    for (size_t i = blocked->session_count; i-- > 0;) {
+        struct kv_block_session spare = blocked->sessions[i];
+        bool is_old = now_ns - spare.used_ns > SESSION_IDLE_NS;
+        if (!is_old && spare.partition != session->partition)
+            continue;
+        blocked->sessions[i] = blocked->sessions[--blocked->session_count];
+        if (is_old)
+            continue;
+        *session = spare;
+        return true;
+    }
+    return false;
+}
+
+void
+kv_block_session_return(struct kv_blocked *blocked, const struct kv_block_session *session)
+{
+    if (blocked->session_count == SPARE_SESSIONS_MAX)
+        return;
+    mem_grow(&blocked->sessions, &blocked->session_capacity, blocked->session_count,
+             sizeof(*session));
+    blocked->sessions[blocked->session_count++] = *session;
+}
+
+bool
+kv_block_may_learn_outcome(struct kv_server *server, uint16_t slot, uint64_t begun_ns)
+{
+    /* Allow a whole failover timeout for a leader to appear. With slow disks, even a planned change
+     * of leader leaves the partition leaderless for seconds. */
+    uint64_t election_end_ns = timeouts_deadline(kv_server_timeouts(server), TIMEOUT_FAILOVER);
+    while (!server->stopping && skein_now_ns() < begun_ns + DOUBT_NS &&
+           skein_sleep(skein_deadline_in(DOUBT_PAUSE_NS)) == 0) {
+        if (kv_leader_is_known(server, slot) || kv_leader_answers(server, slot))
+            return true;
+        if (skein_now_ns() >= election_end_ns)
+            break;
+    }
+    return false;
+}
+
+/* Retries until the outcome is certain. A call that had to send its write twice reports a
+ * refusal as an unknown outcome, whereas a new call reports the refusal itself. */
+static int
+submit_until_certain(struct kv_server *server, struct kv_slots slots, struct replica_call *call,
+                     uint64_t deadline_ns)
+{
+    for (;;) {
+        uint64_t until_ns = skein_deadline_in(server->options.command_timeout_ns / 4);
+        int rc = kv_submit(server, slots, call, until_ns);
+        if ((rc != -SKEIN_EUNKNOWN && rc != -SKEIN_ENOLEADER) || server->stopping ||
+            skein_now_ns() >= deadline_ns)
+            return rc;
+        (void)skein_sleep(skein_deadline_in(RETRY_NS));
+    }
+}
+
+int
+kv_block_session_settle(struct kv_server *server, struct kv_slots slots,
+                        struct replica_call *attempt, struct bytes leave, uint64_t deadline_ns)
+{
+    struct replica_call rival = *attempt;
+    skein_assert(attempt->session != 0);
+    rival.command = leave;
+    /* Submit to the first slot only. A split may have separated the keys, but this batch touches no
+     * key. The lower half keeps the session, and the fence keeps the attempt from being applied
+     * after the split. */
+    slots.last = slots.first;
+    skein_shield(true);
+    int rc = submit_until_certain(server, slots, &rival, deadline_ns);
+    bool was_applied = rc == -SKEIN_EINVALID;
+    if (was_applied)
+        rc = kv_submit(server, slots, attempt,
+                       skein_deadline_in(server->options.command_timeout_ns));
+    skein_shield(false);
+    bytes_unref(&rival.reply);
+    if (rc < 0)
+        return rc == -SKEIN_EREPEATED ? rc : -SKEIN_EUNKNOWN;
+    if (was_applied && mutation_on(MUTATION_APPLIED_POP_WITHDRAWN)) {
+        bytes_unref(&attempt->reply);
+        return -SKEIN_ECANCELED;
+    }
+    return was_applied ? 0 : -SKEIN_ECANCELED;
+}
+
+/* Asks every replica in turn, because a follower may still hold a reply that the leader lacks. A
+ * follower forwards the repeated attempt to the leader, and then supplies the reply itself. */
+int
+kv_block_session_recover(struct kv_server *server, uint16_t slot, struct replica_call *attempt)
+{
+    const struct kv_part *part = kv_layout_owner(server->layout, slot);
+    const struct partition *found =
+        server->layout->epoch
+            ? partition_map_find(partition_shard_map(server->partitions), part->id)
+            : NULL;
+    if (!found)
+        return -SKEIN_EREPEATED;
+    const struct partition partition = *found; /* the map may change during the calls */
+    struct replica_call copy = *attempt;
+    int rc = -SKEIN_EREPEATED;
+    skein_assert(attempt->session != 0 && attempt->reply.count == 0);
+    copy.generation = part->generation;
+    skein_shield(true);
+    for (uint32_t i = 0; i < partition.holder_count && rc < 0 && !server->stopping; i++) {
+        struct partition_call call = {PARTITION_SUBMIT, partition.id, partition.holders[i].node,
+                                      copy};
+        partition_call_all(server->partitions, &call, 1,
+                           skein_deadline_in(server->options.command_timeout_ns));
+        attempt->reply = call.call.reply;
+        rc = call.call.status == 0 ? 0 : -SKEIN_EREPEATED;
+    }
+    skein_shield(false);
+    return rc;
+}

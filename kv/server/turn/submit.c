@@ -1,0 +1,191 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "kv/server/turn/submit.h"
+
+#include <errno.h>
+
+#include "base/mem.h"
+#include "cluster/partition/node.h"
+#include "kv/group/long_read.h"
+#include "replica/audit.h"
+#include "replica/session/sessions.h"
+#include "skein/shard.h"
+
+#define STACK_CALL_COUNT 4u
+
+static bool
+are_long_reads(const struct kv_long_reads *reads, const struct partition_call *calls,
+               uint32_t count)
+{
+    for (const struct partition_call *one = calls; one < calls + count; one++)
+        if (one->call.kind != REPLICA_READ || !one->home || !reads || !reads->is_long(&one->call))
+            return false;
+    return true;
+}
+
+static bool
+may_follower_answer(const struct kv_call *one)
+{
+    return one->call.kind == REPLICA_READ && one->call.level == REPLICA_LINEARIZABLE &&
+           !one->call.is_unconfirmed && !one->needs_leader;
+}
+
+static void
+dispatch(struct kv_server *server, struct kv_call *calls, uint32_t count, uint64_t deadline_ns)
+{
+    struct partition_call on_stack[STACK_CALL_COUNT];
+    struct partition_call *inner =
+        count <= STACK_CALL_COUNT ? on_stack : mem_alloc(count * sizeof(*inner));
+    struct kv_long_reads *reads = server->options.long_reads;
+    uint32_t inner_count = 0;
+    for (struct kv_call *one = calls; one < calls + count; one++) {
+        if (!one->is_pending)
+            continue;
+        one->call.replica = one->part.replica;
+        inner[inner_count] = (struct partition_call){PARTITION_SUBMIT, one->part.id, 0, one->call,
+                                                     one->part.replica};
+        inner[inner_count++].call.prefers_local = may_follower_answer(one);
+    }
+    skein_assert(inner_count > 0);
+    if (!inner->home && !server->layout->epoch && !server->options.is_member) {
+        for (uint32_t i = 0; i < inner_count; i++) /* a data node before its first map */
+            inner[i].call.status = -SKEIN_EMOVED;
+    } else if (inner_count == count && are_long_reads(reads, inner, count)) {
+        /* The time that a long read runs does not count. */
+        uint64_t begun_ns = skein_now_ns();
+        for (uint32_t i = 0; i < count; i++)
+            reads->read(reads, &inner[i].call, deadline_ns + (skein_now_ns() - begun_ns));
+    } else {
+        partition_call_all(server->partitions, inner, inner_count, deadline_ns);
+    }
+    for (uint32_t i = 0, at = 0; i < count && at < inner_count; i++) {
+        if (calls[i].is_pending) {
+            calls[i].call.status = inner[at].call.status;
+            calls[i].call.is_doubtful = inner[at].call.is_doubtful;
+            calls[i].call.reply = inner[at++].call.reply;
+        }
+    }
+    if (inner != on_stack)
+        mem_free(inner);
+}
+
+/* A leader cannot send a follower a reply of more than one message. The follower can answer the
+ * read itself, and it stays linearizable. */
+static void
+repeat_long_reads(struct kv_server *server, struct kv_call *calls, uint32_t count,
+                  uint64_t deadline_ns)
+{
+    for (struct kv_call *one = calls; one < calls + count; one++) {
+        if (!one->is_pending || one->call.status != -SKEIN_ETOOBIG ||
+            one->call.kind != REPLICA_READ || one->call.level >= REPLICA_FOLLOWER)
+            continue;
+        one->call.level = REPLICA_FOLLOWER;
+        dispatch(server, one, 1, deadline_ns);
+    }
+}
+
+static void
+finish(struct kv_call *call, int status)
+{
+    bool is_certain = status == 0 || status == -SKEIN_EREPEATED || status == -SKEIN_ECANCELED;
+    call->call.status = call->call.is_doubtful && !is_certain ? -SKEIN_EUNKNOWN : status;
+    call->is_pending = false;
+    if (audit_is_on())
+        audit_offer(&call->call, true);
+}
+
+/* **Returns** 0 if there is a call to make, -EINPROGRESS if they must wait, or -SKEIN_ENOTFOUND. */
+static int
+route(const struct kv_layout *layout, struct kv_call *calls, uint32_t count)
+{
+    int rc = -SKEIN_ENOTFOUND;
+    for (struct kv_call *call = calls; call < calls + count; call++) {
+        const struct kv_part *part = call->is_pending ? kv_layout_find(layout, call->slots) : NULL;
+        if (!part) {
+            if (call->is_pending)
+                finish(call, -SKEIN_EMOVED);
+            continue;
+        }
+        call->part = *part;
+        call->call.generation = part->generation;
+        if (rc != -EINPROGRESS)
+            rc = call->awaits_pruning && part->pruning ? -EINPROGRESS : 0;
+    }
+    return rc;
+}
+
+/* **Returns** whether any call is to be made again. */
+static bool
+judge(const struct kv_server *server, struct kv_call *calls, uint32_t count)
+{
+    bool again = false;
+    for (struct kv_call *call = calls; call < calls + count; call++) {
+        int status = call->call.status;
+        if (!call->is_pending)
+            continue;
+        /* A write in a session reports a refusal after an attempt in doubt as unknown. */
+        bool in_doubt = status == -SKEIN_EUNKNOWN && call->call.session;
+        if (server->partitions && (status == -SKEIN_EMOVED || in_doubt))
+            call->call.is_doubtful |= in_doubt;
+        else
+            finish(call, status);
+        again |= call->is_pending;
+    }
+    return again;
+}
+
+void
+kv_submit_all(struct kv_server *server, struct kv_call *calls, uint32_t count, uint64_t deadline_ns)
+{
+    int rc = 0;
+    for (uint32_t i = 0; i < count; i++) {
+        calls[i].is_pending = true;
+        calls[i].call.is_doubtful = false;
+        if (audit_is_on())
+            audit_offer(&calls[i].call, false);
+        calls[i].call.reply = (struct bytes){0};
+    }
+    while (rc == 0) {
+        uint32_t epoch = server->layout->epoch;
+        int routed = route(server->layout, calls, count);
+        if (routed == 0) {
+            dispatch(server, calls, count, deadline_ns);
+            repeat_long_reads(server, calls, count, deadline_ns);
+        }
+        if (routed != -EINPROGRESS && !judge(server, calls, count))
+            return;
+        rc = partition_await_map(server->partitions, epoch, deadline_ns);
+        if (rc == -SKEIN_ENOLEADER && routed == -EINPROGRESS)
+            rc = routed;
+    }
+    for (uint32_t i = 0; i < count; i++)
+        if (calls[i].is_pending)
+            finish(&calls[i], rc);
+}
+
+int
+kv_submit(struct kv_server *server, struct kv_slots slots, struct replica_call *call,
+          uint64_t deadline_ns)
+{
+    struct kv_call outer = {.slots = slots, .call = *call};
+    kv_submit_all(server, &outer, 1, deadline_ns);
+    call->reply = outer.call.reply;
+    call->is_doubtful = outer.call.is_doubtful;
+    return call->status = outer.call.status;
+}
+
+int
+kv_submit_session(struct kv_server *server, struct kv_slots slots, uint64_t ttl_ms,
+                  uint64_t deadline_ns, uint64_t *out_session)
+{
+    uint8_t ttl[8] = {0};
+    struct replica_call call = {.kind = REPLICA_WRITE,
+                                .sequence = SESSIONS_OPEN,
+                                .command = bytes_borrow(ttl, sizeof(ttl))};
+    wire_store(ttl, ttl_ms, sizeof(ttl));
+    while (call.session == 0)
+        skein_entropy(&call.session, sizeof(call.session));
+    *out_session = call.session;
+    int rc = kv_submit(server, slots, &call, deadline_ns);
+    bytes_unref(&call.reply);
+    return rc;
+}
