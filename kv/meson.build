@@ -16,9 +16,10 @@ kv_folders = {
   'group': ['expire', 'group_stats', 'layout', 'long_read', 'node_metrics'],
   'lua': ['heap', 'lib_bit', 'lib_json', 'lib_json_decode', 'lib_msgpack', 'lib_redis',
     'lib_struct', 'library', 'limits', 'pattern', 'reply', 'sandbox', 'script_cache', 'vm'],
-  'machine': ['changes', 'classify', 'locking', 'long_work', 'machine', 'machine_disk',
-    'machine_divide', 'machine_open', 'machine_prepare', 'machine_resolve', 'noop', 'dry_run',
-    'repeats', 'reply_bound', 'scratch', 'script_report', 'shared', 'summary', 'takes', 'trial',
+  'machine': ['changes', 'classify', 'dry_run', 'locking', 'machine', 'machine_disk',
+    'machine_divide', 'machine_open', 'machine_prepare', 'machine_resolve', 'noop', 'scratch',
+    'script_report', 'summary'],
+  'machine/cost': ['long_work', 'repeats', 'reply_bound', 'shared', 'takes', 'trial',
     'trial_resolve'],
   'machine/exec': ['command_data', 'exec', 'exec_args', 'exec_bit', 'exec_bitmap', 'exec_block',
     'exec_combine', 'exec_dump', 'exec_evict', 'exec_expire', 'exec_float', 'exec_function',
@@ -90,7 +91,7 @@ if build_tests
   endforeach
   test('kv/limits', executable('kv_limits_test', 'lua/limits_test.c', dependencies: [kv_machine_fixture, kv, cmocka]),
     suite: ['unit', 'long', 'sanitized'], protocol: 'exitcode', timeout: 300)
-  test('kv/growth', executable('kv_growth_test', 'machine/growth_test.c', dependencies: [kv_machine_fixture, kv, cmocka],
+  test('kv/growth', executable('kv_growth_test', 'machine/cost/growth_test.c', dependencies: [kv_machine_fixture, kv, cmocka],
     link_args: '-Wl,--wrap=mdb_get,--wrap=mdb_cursor_get'),
     suite: ['unit', 'full'], protocol: 'exitcode', timeout: 300)
   test('kv/fields', executable('kv_fields_test', 'machine/types/fields_test.c', dependencies: [kv_machine_fixture, kv, cmocka]),

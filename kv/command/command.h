@@ -33,7 +33,7 @@ enum kv_scatter {
     KV_SCATTER_ANYWHERE /* not divided: any one group will do, and by default the first */
 };
 
-/* How many elements a command visits, from which kv/machine/long_work.c estimates its time. */
+/* How many elements a command visits, from which kv/machine/cost/long_work.c estimates its time. */
 enum kv_reach {
     KV_REACH_FEW,
     KV_REACH_WHOLE,    /* all elements of each of its keys */

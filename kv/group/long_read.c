@@ -6,7 +6,7 @@
 #include "base/spare.h"
 #include "core/fiber/crash.h"
 #include "kv/machine/keyspace/keyspace.h"
-#include "kv/machine/long_work.h"
+#include "kv/machine/cost/long_work.h"
 #include "kv/machine/machine.h"
 #include "replica/audit.h"
 #include "replica/fence.h"

@@ -7,11 +7,11 @@
 #include "kv/command/edition.h"
 #include "kv/compat/scripts.h"
 #include "kv/machine/exec.h"
-#include "kv/machine/long_work.h"
+#include "kv/machine/cost/long_work.h"
 #include "kv/machine/machine_internal.h"
 #include "kv/machine/dry_run.h"
-#include "kv/machine/shared.h"
-#include "kv/machine/trial.h"
+#include "kv/machine/cost/shared.h"
+#include "kv/machine/cost/trial.h"
 #include "table/cold.h"
 
 /* Enough for most commands, so that the array seldom grows. */

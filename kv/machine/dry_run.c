@@ -5,10 +5,10 @@
 
 #include "kv/command/budget.h"
 #include "kv/machine/keyspace/rows.h"
-#include "kv/machine/long_work.h"
+#include "kv/machine/cost/long_work.h"
 #include "kv/machine/noop.h"
 #include "kv/machine/scripting.h"
-#include "kv/machine/trial.h"
+#include "kv/machine/cost/trial.h"
 #include "kv/machine/types/fields.h"
 #include "table/cold.h"
 #include "table/overlay.h"

@@ -13,7 +13,7 @@
 #include "kv/machine/machine_internal.h"
 #include "kv/machine/noop.h"
 #include "kv/machine/scripting.h"
-#include "kv/machine/trial.h"
+#include "kv/machine/cost/trial.h"
 #include "kv/machine/txn_commands.h"
 #include "kv/machine/watcher.h"
 #include "replica/outcome.h"

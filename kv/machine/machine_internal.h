@@ -4,7 +4,7 @@
 
 #include "kv/machine/keyspace/keyspace.h"
 #include "kv/machine/machine.h"
-#include "kv/machine/reply_bound.h"
+#include "kv/machine/cost/reply_bound.h"
 #include "kv/machine/tap.h"
 
 /* The internals of the built-in machine, shared by the files kv/machine/machine*.c. */

@@ -5,7 +5,7 @@
 #include <stdarg.h>
 #include <stdio.h>
 
-#include "kv/machine/trial.h"
+#include "kv/machine/cost/trial.h"
 #include "kv/rdb/format.h"
 
 #define ENCODED 3 /* the top two bits of a length that stands for a special string */

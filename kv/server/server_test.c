@@ -45,7 +45,7 @@ batches_body(struct fake *fake)
     fake_exchange(fake, "get a\r\nset b c\r\nget d\r\nmset e f\r\n",
                   "$1\r\na\r\n+OK\r\n$1\r\nd\r\n:3\r\n");
     CHECK(&fake->check, fake->batch_count == 2);
-    /* The fifth command is a mark (kv/machine/shared.h). */
+    /* The fifth command is a mark (kv/machine/cost/shared.h). */
     CHECK(&fake->check, fake->batches[1].kind == REPLICA_WRITE && fake->batches[1].count == 5);
     for (int i = 0; i < 2; i++) {
         CHECK(&fake->check, fake->batches[i].limits.key_bytes_max == 3);

@@ -10,8 +10,8 @@
 #include "kv/acl/rules.h"
 #include "kv/command/room.h"
 #include "kv/compat/commands.h"
-#include "kv/machine/long_work.h"
-#include "kv/machine/repeats.h"
+#include "kv/machine/cost/long_work.h"
+#include "kv/machine/cost/repeats.h"
 
 /* An upper bound on the bytes that RESP puts before and after a bulk string. */
 #define BULK_FRAME_BYTES 32

@@ -3,8 +3,8 @@
 #include "kv/machine/types/bits.h"
 #include "kv/machine/exec.h"
 #include "kv/machine/exec/steps.h"
-#include "kv/machine/repeats.h"
-#include "kv/machine/trial.h"
+#include "kv/machine/cost/repeats.h"
+#include "kv/machine/cost/trial.h"
 
 #define BIT_OFFSET_MAX ((INT64_C(1) << 32) - 1)
 

@@ -9,8 +9,8 @@
 #include <stdlib.h>
 
 #include "kv/machine/types/collection.h"
-#include "kv/machine/repeats.h"
-#include "kv/machine/trial.h"
+#include "kv/machine/cost/repeats.h"
+#include "kv/machine/cost/trial.h"
 
 /* The estimated memory of a result's member beyond its name, allowing for partly filled pages. */
 #define MEMBER_BYTES 32u

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* GEOADD, GEOPOS, GEOHASH and GEODIST. */
 #include "kv/machine/exec/exec_geo.h"
-#include "kv/machine/trial.h"
+#include "kv/machine/cost/trial.h"
 
 #include <math.h>
 #include <stdio.h>

@@ -4,7 +4,7 @@
 
 #include "kv/machine/types/collection.h"
 #include "kv/machine/exec/exec_geo.h"
-#include "kv/machine/trial.h"
+#include "kv/machine/cost/trial.h"
 
 /* The most that a reply spends on a match beside its name. */
 #define MATCH_FRAME_BYTES 128

@@ -11,7 +11,7 @@
 
 #include "kv/machine/types/bits.h"
 #include "kv/machine/exec.h"
-#include "kv/machine/repeats.h"
+#include "kv/machine/cost/repeats.h"
 
 #define INDEX_BITS 14
 #define REGISTERS KV_REGISTER_COUNT

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* LCS: the longest common subsequence of two strings, by dynamic programming. */
 #include "kv/machine/exec.h"
-#include "kv/machine/trial.h"
+#include "kv/machine/cost/trial.h"
 
 #define CELL_NS 4u
 

@@ -7,7 +7,7 @@
 #include "base/mem.h"
 #include "kv/acl/rules.h"
 #include "kv/machine/publish.h"
-#include "kv/machine/long_work.h"
+#include "kv/machine/cost/long_work.h"
 #include "table/cold.h"
 #include "table/overlay.h"
 #include "kv/machine/script_report.h"

@@ -5,7 +5,7 @@
 
 #include "base/mutation.h"
 #include "kv/machine/types/collection.h"
-#include "kv/machine/trial.h"
+#include "kv/machine/cost/trial.h"
 
 #define GOLDEN UINT64_C(0x9e3779b97f4a7c15)
 /* The least that an element adds to a reply: "$0\r\n\r\n". */

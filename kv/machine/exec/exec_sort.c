@@ -5,7 +5,7 @@
 
 #include "kv/machine/types/collection.h"
 #include "kv/machine/exec/steps.h"
-#include "kv/machine/trial.h"
+#include "kv/machine/cost/trial.h"
 
 /* The most that SORT with STORE may write. Without a limit, its GET option could copy one long
  * value for every element. */

@@ -3,7 +3,7 @@
 #include <stdlib.h>
 
 #include "kv/machine/exec_stream.h"
-#include "kv/machine/trial.h"
+#include "kv/machine/cost/trial.h"
 
 #define NOGROUP_HINT " in XREADGROUP with GROUP option"
 /* The shortest interval at which a blocked XREADGROUP with CLAIM polls for entries that were

@@ -7,11 +7,11 @@
 #include "base/mem.h"
 #include "kv/command/budget.h"
 #include "kv/machine/types/fields.h"
-#include "kv/machine/long_work.h"
+#include "kv/machine/cost/long_work.h"
 #include "table/overlay.h"
 #include "kv/machine/types/page.h"
 #include "kv/machine/scripting.h"
-#include "kv/machine/trial.h"
+#include "kv/machine/cost/trial.h"
 #include "kv/machine/txn_commands.h"
 #include "replica/locks/locks.h"
 

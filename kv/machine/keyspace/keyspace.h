@@ -132,7 +132,7 @@ struct keyspace {
 
     /* The remaining fields are not replicated. */
     /* Upper bounds on the length of any string and of any page of a collection
-     * (kv/machine/reply_bound.h). They decrease only when the table is cleared. */
+     * (kv/machine/cost/reply_bound.h). They decrease only when the table is cleared. */
     uint64_t string_bytes_max, page_bytes_max;
     bool loading;                   /* a snapshot is half loaded, so the table must not be read */
     uint64_t hit_count, miss_count; /* counts of the keys that read commands looked up */

@@ -2,7 +2,7 @@
 /* Changes part of a string. A large string is changed in place, if the table allows that. */
 #include "kv/machine/changes.h"
 #include "kv/machine/keyspace/rows.h"
-#include "kv/machine/trial.h"
+#include "kv/machine/cost/trial.h"
 
 /* Below this size, copying a string costs no more than the extra lookup of an in-place edit. */
 #define IN_PLACE_BYTES_MIN 1024

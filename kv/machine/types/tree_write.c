@@ -8,7 +8,7 @@
  * are made in place instead, with the same bytes as their result.
  */
 #include "kv/machine/types/page.h"
-#include "kv/machine/trial.h"
+#include "kv/machine/cost/trial.h"
 
 #define MERGED_BYTES_MAX (TREE_PAGE_BYTES * 3 / 4)
 #define MERGE_BELOW_BYTES (TREE_PAGE_BYTES / 4)

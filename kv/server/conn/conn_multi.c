@@ -184,7 +184,8 @@ queue(struct kv_conn *conn, const struct kv_command *command, const struct kv_ar
             kv_tracking_tag(conn, &multi->batch);
         struct kv_context context = kv_conn_context(conn);
         context.db = multi->db;
-        /* This flag makes the leader refuse the whole MULTI or none of it (kv/machine/trial.h). */
+        /* This flag makes the leader refuse the whole MULTI or none of it
+         * (kv/machine/cost/trial.h). */
         context.in_multi = !multi->has_multi_flag && command->kind == KV_WRITE &&
                            !command->publishes && kv_room_is_limited(conn->server->options.room) &&
                            kv_server_has(conn->server, KV_FEATURE_MULTI_FLAG);

@@ -113,7 +113,7 @@ is_large_for_room(const struct kv_conn *conn, const struct kv_command *command,
 }
 
 /* Only the leader can tell whether a command really makes a large value. Its trial of the batch
- * (kv/machine/trial.h) can enforce the allowance, but a transaction's coordinator does not. */
+ * (kv/machine/cost/trial.h) can enforce the allowance, but a transaction's coordinator does not. */
 static bool
 may_leave_to_leader(const struct kv_conn *conn, const struct kv_turn *turn)
 {

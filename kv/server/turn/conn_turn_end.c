@@ -7,7 +7,7 @@
 #include "base/spare.h"
 #include "kv/command/room.h"
 #include "kv/machine/exec.h"
-#include "kv/machine/shared.h"
+#include "kv/machine/cost/shared.h"
 #include "kv/server/turn/turn_end.h"
 #include "kv/server/conn/watch.h"
 #include "kv/server/turn/replies.h"

@@ -68,7 +68,7 @@ struct kv_turn_plan {
     bool may_try_as_reads; /* its writes need no log entry if they change nothing */
 };
 
-/* What the marks of a batch ask of its leader (kv/machine/shared.h). */
+/* What the marks of a batch ask of its leader (kv/machine/cost/shared.h). */
 enum kv_batch_check { KV_CHECK_NOTHING, KV_CHECK_ESTIMATE, KV_CHECK_STRICT };
 
 /* kv_turn_traits_of - the traits of a single command of the machine. */

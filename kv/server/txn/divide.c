@@ -7,8 +7,8 @@
 #include "base/mem.h"
 #include "base/sometimes.h"
 #include "kv/compat/features.h"
-#include "kv/machine/long_work.h"
-#include "kv/machine/trial.h"
+#include "kv/machine/cost/long_work.h"
+#include "kv/machine/cost/trial.h"
 #include "kv/server/turn/scatter.h"
 #include "kv/server/txn/attempt.h"
 
@@ -89,7 +89,7 @@ add_check(struct kv_attempt *attempt, struct kv_sub_batch *sub, uint8_t db,
 }
 
 /* A commit must not fail, so the final LOCK runs a trial of the writes that may need much memory
- * (kv/machine/trial.h). */
+ * (kv/machine/cost/trial.h). */
 static void
 note_growth(struct kv_attempt *attempt, struct kv_sub_batch *sub, const struct kv_context *context,
             const struct kv_command *command, const struct kv_arg *argv, uint32_t argc)

@@ -9,7 +9,7 @@
 #include "base/sometimes.h"
 #include "kv/command/edition.h"
 #include "kv/machine/scripting.h"
-#include "kv/machine/trial.h"
+#include "kv/machine/cost/trial.h"
 #include "kv/server/turn/scatter.h"
 #include "kv/server/txn/remote.h"
 #include "kv/server/write_target.h"

@@ -20,7 +20,7 @@
 #include "base/sometimes.h"
 #include "cluster/partition/transport/router.h"
 #include "kv/compat/features.h"
-#include "kv/machine/shared.h"
+#include "kv/machine/cost/shared.h"
 #include "kv/server/turn/submit.h"
 #include "kv/server/txn/attempt.h"
 #include "skein/shard.h"

@@ -157,7 +157,7 @@ sim_commands_on_start(struct sim_cluster *cluster, struct sim_host *host,
     options->tap = sim_reference_tap(cluster->commands->reference, host);
     options->resources.is_watched = true;
     /* Some seeds get a memory limit, under which the leader runs trials of some batches
-     * (kv/machine/trial.h). */
+     * (kv/machine/cost/trial.h). */
     if (cluster->plan.seed % 4 == 3) {
         options->resources.process_bytes_max = SIM_MEMORY_BYTES;
         options->resources.maxmemory_bytes = 0;

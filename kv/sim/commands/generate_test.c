@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
  * The generator makes sense of every command: on a machine, each succeeds now and then. The model
- * agrees with that machine, and no reply exceeds its bound (kv/machine/reply_bound.h).
+ * agrees with that machine, and no reply exceeds its bound (kv/machine/cost/reply_bound.h).
  *
  *     sim_generate_test [SEED [SCRIPTS]]
  */

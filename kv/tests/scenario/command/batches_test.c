@@ -6,7 +6,7 @@
 #include <inttypes.h>
 
 #include "kv/command/edition.h"
-#include "kv/machine/long_work.h"
+#include "kv/machine/cost/long_work.h"
 #include "kv/machine/machine_internal.h"
 #include "kv/machine/scripting.h"
 #include "kv/machine/txn_commands.h"

@@ -8,7 +8,7 @@
 
 #include "base/units.h"
 #include "kv/lua/vm.h"
-#include "kv/machine/long_work.h"
+#include "kv/machine/cost/long_work.h"
 #include "tests/scenario/fixture/store.h"
 
 #define LATE "-ERR the script was stopped and has written nothing: it ran for too long\r\n"

@@ -8,7 +8,7 @@
 #include "kv/command/edition.h"
 #include "kv/machine/evict.h"
 #include "kv/machine/types/fields.h"
-#include "kv/machine/long_work.h"
+#include "kv/machine/cost/long_work.h"
 #include "kv/machine/machine_internal.h"
 #include "kv/machine/types/object.h"
 #include "kv/machine/types/page.h"

@@ -1,19 +1,19 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
  * The time that a command is expected to take is in proportion to the elements that it visits
- * (kv/machine/long_work.h). Too little causes elections, and too much delays a failover. The price
- * of an element is a heuristic, so it is taken from the first row of each table.
+ * (kv/machine/cost/long_work.h). Too little causes elections, and too much delays a failover. The
+ * price of an element is a heuristic, so it is taken from the first row of each table.
  *
- * The bound on replies (kv/machine/reply_bound.h) is never too low, and spares usual batches a
+ * The bound on replies (kv/machine/cost/reply_bound.h) is never too low, and spares usual batches a
  * trial.
  */
 #include <inttypes.h>
 #include <stdio.h>
 #include <string.h>
 
-#include "kv/machine/long_work.h"
+#include "kv/machine/cost/long_work.h"
 #include "kv/machine/machine_internal.h"
-#include "kv/machine/shared.h"
+#include "kv/machine/cost/shared.h"
 #include "tests/scenario/fixture/store.h"
 
 /* Of each collection; the stream's group has read the first quarter. */

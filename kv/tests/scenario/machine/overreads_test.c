@@ -12,7 +12,7 @@
 #include "kv/command/edition.h"
 #include "kv/command/glob.h"
 #include "kv/lua/vm_internal.h"
-#include "kv/machine/long_work.h"
+#include "kv/machine/cost/long_work.h"
 #include "kv/machine/types/page.h"
 #include "kv/machine/txn_commands.h"
 #include "kv/compat/script/script_internal.h"

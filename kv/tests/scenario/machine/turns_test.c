@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The machine among other fibers: its long work lets them run, and an early expiry wakes them. */
 #include "kv/machine/evict.h"
-#include "kv/machine/long_work.h"
+#include "kv/machine/cost/long_work.h"
 #include "tests/scenario/fixture/store.h"
 #include "tests/support/clock_world.h"
 

@@ -1,13 +1,13 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-#include "kv/machine/shared.h"
+#include "kv/machine/cost/shared.h"
 
 #include "base/mem.h"
 #include "kv/command/edition.h"
 #include "kv/command/room.h"
 #include "kv/machine/exec.h"
-#include "kv/machine/long_work.h"
+#include "kv/machine/cost/long_work.h"
 #include "kv/machine/types/object.h"
-#include "kv/machine/takes.h"
+#include "kv/machine/cost/takes.h"
 
 /* The argument of the growth limit marker is a u64 followed by the byte KV_INTERNAL_SHARED, so that
  * every batch with markers ends with that byte. */

@@ -1,14 +1,14 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-#include "kv/machine/trial.h"
+#include "kv/machine/cost/trial.h"
 
 #include "base/amount.h"
 #include "kv/command/budget.h"
 #include "kv/machine/exec.h"
-#include "kv/machine/long_work.h"
+#include "kv/machine/cost/long_work.h"
 #include "kv/machine/types/object.h"
 #include "kv/machine/keyspace/rows.h"
-#include "kv/machine/shared.h"
-#include "kv/machine/takes.h"
+#include "kv/machine/cost/shared.h"
+#include "kv/machine/cost/takes.h"
 
 /* Many batches without a trial can be in flight together, so each may take only a small part of the
  * available memory. The replica limits their total size, but not the memory that they take beyond

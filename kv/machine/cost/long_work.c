@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-#include "kv/machine/long_work.h"
+#include "kv/machine/cost/long_work.h"
 
 #include <math.h>
 #include <stdlib.h>
@@ -15,8 +15,8 @@
 #include "kv/machine/types/page.h"
 #include "kv/machine/dry_run.h"
 #include "kv/machine/scripting.h"
-#include "kv/machine/takes.h"
-#include "kv/machine/trial.h"
+#include "kv/machine/cost/takes.h"
+#include "kv/machine/cost/trial.h"
 #include "resp/resp.h"
 #include "table/cold.h"
 #include "table/view.h"

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-#include "kv/machine/reply_bound.h"
+#include "kv/machine/cost/reply_bound.h"
 
 #include "base/amount.h"
 #include "base/mem.h"

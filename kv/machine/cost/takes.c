@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-#include "kv/machine/takes.h"
+#include "kv/machine/cost/takes.h"
 
 #include "base/crc32c.h"
 #include "kv/machine/exec_stream.h"

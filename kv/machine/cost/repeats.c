@@ -1,10 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-#include "kv/machine/repeats.h"
+#include "kv/machine/cost/repeats.h"
 
 #include <stdlib.h>
 
 #include "kv/machine/exec.h"
-#include "kv/machine/trial.h"
+#include "kv/machine/cost/trial.h"
 
 struct place {
     const struct kv_arg *name;

@@ -5,8 +5,8 @@
 #include "kv/machine/machine_internal.h"
 #include "table/overlay.h"
 #include "kv/machine/scripting.h"
-#include "kv/machine/shared.h"
-#include "kv/machine/trial.h"
+#include "kv/machine/cost/shared.h"
+#include "kv/machine/cost/trial.h"
 #include "skein/shard.h"
 
 /* A reservation ends after this time. An entry that is not applied by then was lost in a change of
