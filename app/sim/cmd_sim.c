@@ -12,7 +12,7 @@
 #include "base/escape.h"
 #include "base/mutation.h"
 #include "kv/sim/draw.h"
-#include "kv/sim/faults.h"
+#include "kv/sim/faults/faults.h"
 #include "sim/runner/runner.h"
 #include "kv/sim/scenario.h"
 #include "kv/sim/shrink.h"

@@ -8,9 +8,9 @@
 #include "replica/link_frame.h"
 #include "sim/world/disk.h"
 #include "kv/sim/distances.h"
-#include "kv/sim/faults.h"
+#include "kv/sim/faults/faults.h"
 #include "kv/sim/link.h"
-#include "kv/sim/spells.h"
+#include "kv/sim/faults/spells.h"
 #include "skein/linear.h"
 #include "sim/world/net.h"
 #include "sim/world/world.h"
@@ -531,7 +531,7 @@ struct skein_addr sim_group_addr(const struct sim_cluster *cluster, uint32_t num
 
 /* ---- faults_disk.c ---- */
 /* sim_faults_may_lose - whether @node's disk may now lose data that was synced
- * (kv/sim/faults.h). */
+ * (kv/sim/faults/faults.h). */
 bool sim_faults_may_lose(const struct sim_node *node);
 /* sim_faults_lost_count - the nodes whose disks are damaged, or new and not yet admitted. */
 uint32_t sim_faults_lost_count(const struct sim_cluster *cluster);

@@ -7,7 +7,7 @@
 #include "cluster/partition/map/map.h"
 #include "replica/white_box.h"
 #include "kv/sim/commands/commands.h"
-#include "kv/sim/faults.h"
+#include "kv/sim/faults/faults.h"
 #include "kv/sim/inspection.h"
 #include "kv/sim/lines.h"
 #include "kv/sim/routers.h"

@@ -13,7 +13,7 @@
 
 #include "base/mutation.h"
 #include "kv/sim/draw.h"
-#include "kv/sim/faults.h"
+#include "kv/sim/faults/faults.h"
 #include "kv/sim/shrink.h"
 #include "kv/sim/sweep.h"
 

@@ -2,7 +2,7 @@
 #include "kv/sim/shrink.h"
 
 #include "kv/sim/cluster.h"
-#include "kv/sim/faults.h"
+#include "kv/sim/faults/faults.h"
 #include "sim/runner/shrinker.h"
 #include "kv/sim/sweep.h"
 #include "skein/error.h"

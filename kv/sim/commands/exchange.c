@@ -10,7 +10,7 @@
 #include "db/redis/client.h"
 #include "db/redis/reply.h"
 #include "kv/sim/commands/client.h"
-#include "kv/sim/workload.h"
+#include "kv/sim/workload/workload.h"
 #include "skein/socket.h"
 
 #define CONNECT_NS (400 * MS_NS)

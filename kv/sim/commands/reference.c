@@ -9,7 +9,7 @@
 #include "kv/command/command.h"
 #include "kv/command/room.h"
 #include "kv/machine/exec.h"
-#include "kv/sim/cold.h"
+#include "kv/sim/faults/cold.h"
 #include "kv/sim/transactions/transactions.h"
 
 /* The most reference machines, which is more than there are Raft groups and partitions. Beyond

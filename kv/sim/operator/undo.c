@@ -10,7 +10,7 @@
 
 #include "cluster/history/fetch.h"
 #include "kv/backup/past.h"
-#include "kv/sim/cold.h"
+#include "kv/sim/faults/cold.h"
 #include "kv/sim/operator/operator.h"
 #include "kv/sim/transactions/transactions.h"
 #include "skein/file.h"

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-#include "kv/sim/cold.h"
+#include "kv/sim/faults/cold.h"
 #include "kv/sim/oracle/oracle.h"
 
 #include "cluster/partition/map/map.h"

@@ -4,7 +4,7 @@
 #include <string.h>
 
 #include "kv/machine/noop.h"
-#include "kv/sim/cold.h"
+#include "kv/sim/faults/cold.h"
 #include "kv/sim/oracle/oracle.h"
 #include "sim/world/raft_judge.h"
 #include "table/overlay.h"

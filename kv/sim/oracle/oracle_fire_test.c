@@ -14,7 +14,7 @@
 #include "replica/white_box.h"
 #include "kv/sim/operator/operator.h"
 #include "kv/sim/oracle/oracle.h"
-#include "kv/sim/workload.h"
+#include "kv/sim/workload/workload.h"
 
 #define ID(node) ((uint64_t)(node) << 48 | 7)
 #define TERM 5

@@ -2,7 +2,7 @@
 #include "cluster/partition/map/map.h"
 #include "kv/group/layout.h"
 #include "kv/machine/keyspace/keyspace.h"
-#include "kv/sim/cold.h"
+#include "kv/sim/faults/cold.h"
 #include "kv/sim/oracle/oracle.h"
 
 void

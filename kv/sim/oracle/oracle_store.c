@@ -2,7 +2,7 @@
 /* Replicas that leak a page or miscount their keys do so alike, so no comparison finds it. This
  * checks one keyspace by itself, as fsck does a file system: a restart would accept its rows, its
  * counters add up, and every page is either in one collection's tree or listed as garbage. */
-#include "kv/sim/cold.h"
+#include "kv/sim/faults/cold.h"
 #include "kv/sim/oracle/oracle.h"
 
 #include "kv/machine/types/page.h"

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "kv/machine/keyspace/keyspace.h"
-#include "kv/sim/cold.h"
+#include "kv/sim/faults/cold.h"
 #include "kv/sim/rules/record.h"
 #include "kv/sim/rules/rules.h"
 

@@ -5,7 +5,7 @@
 #include <stdio.h>
 
 #include "base/audit.h"
-#include "kv/sim/cold.h"
+#include "kv/sim/faults/cold.h"
 #include "kv/sim/rules/rules.h"
 
 #define FIRST_SLOT_COUNT 4096u

@@ -4,7 +4,7 @@
 
 #include "kv/machine/tap.h"
 #include "kv/sim/transactions/serial.h"
-#include "kv/sim/workload.h"
+#include "kv/sim/workload/workload.h"
 
 /*
  * With plan.transactions, the clients also work on many keys at once, without a {tag}. These keys

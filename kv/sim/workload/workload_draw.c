@@ -3,7 +3,7 @@
 #include <string.h>
 
 #include "base/decimal.h"
-#include "kv/sim/workload.h"
+#include "kv/sim/workload/workload.h"
 
 static void
 put_arg(struct workload_op *op, const char *text)

@@ -7,7 +7,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "kv/sim/workload.h"
+#include "kv/sim/workload/workload.h"
 
 #define TEXT_BYTES 24
 #define FIELD_COUNT 4

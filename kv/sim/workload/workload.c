@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-#include "kv/sim/workload.h"
+#include "kv/sim/workload/workload.h"
 
 #include <errno.h>
 #include <stdio.h>

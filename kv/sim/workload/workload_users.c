@@ -7,7 +7,7 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "kv/sim/workload.h"
+#include "kv/sim/workload/workload.h"
 
 #define TEXT_BYTES 32
 

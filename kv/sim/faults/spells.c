@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-#include "kv/sim/spells.h"
+#include "kv/sim/faults/spells.h"
 
 #include <string.h>
 

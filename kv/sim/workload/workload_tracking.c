@@ -8,7 +8,7 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "kv/sim/workload.h"
+#include "kv/sim/workload/workload.h"
 
 #define TEXT_BYTES 24
 /* A node waits this long to catch up with a write, and then answers without the invalidation. */

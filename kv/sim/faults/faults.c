@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-#include "kv/sim/faults.h"
+#include "kv/sim/faults/faults.h"
 
 #include <stdio.h>
 #include <string.h>

@@ -12,7 +12,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "kv/sim/workload.h"
+#include "kv/sim/workload/workload.h"
 
 #define TEXT_BYTES 48
 #define CROWD_COUNT 15u
