@@ -4,7 +4,7 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "cluster/partition/owner.h"
+#include "cluster/partition/replica/owner.h"
 #include "disk/explain.h"
 #include "kv/machine/machine.h"
 #include "obs/log.h"

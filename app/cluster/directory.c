@@ -8,7 +8,7 @@
 #include "app/folder/folder.h"
 #include "app/log/check.h"
 #include "cluster/admin/health/replaced.h"
-#include "cluster/partition/owner.h"
+#include "cluster/partition/replica/owner.h"
 #include "replica/membership/cluster_id.h"
 #include "replica/membership/identity.h"
 #include "replica/membership/witness.h"

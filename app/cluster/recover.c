@@ -9,7 +9,7 @@
 #include "app/log/check.h"
 #include "app/snapshot/origin.h"
 #include "base/escape.h"
-#include "cluster/partition/owner.h"
+#include "cluster/partition/replica/owner.h"
 #include "kv/machine/machine.h"
 #include "node/machine.h"
 #include "node/put_back.h"

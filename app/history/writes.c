@@ -113,7 +113,7 @@ scan_command(struct write_scan *scan, struct origin *origin, struct bytes comman
         return;
     }
     /* A service's own commands begin with a zero byte. Skip the others, which are the library's
-     * (cluster/partition/api.c). */
+     * (cluster/partition/api/api.c). */
     if (command.count == 0 || command.data[0] != 0)
         return;
     origin->write.bytes = command.count - 1;

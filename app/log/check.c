@@ -7,7 +7,7 @@
 #include <string.h>
 
 #include "cluster/partition/map/map.h"
-#include "cluster/partition/owner.h"
+#include "cluster/partition/replica/owner.h"
 #include "disk/checkpoint/checkpoint.h"
 #include "kv/machine/machine.h"
 #include "replica/recovery/machine_name.h"

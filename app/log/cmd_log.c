@@ -9,7 +9,7 @@
 #include "app/json.h"
 #include "app/log/check.h"
 #include "app/world.h"
-#include "cluster/partition/owner.h"
+#include "cluster/partition/replica/owner.h"
 #include "disk/explain.h"
 #include "obs/log.h"
 #include "replica/control.h"

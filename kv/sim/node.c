@@ -3,7 +3,7 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "cluster/partition/replica_reports.h"
+#include "cluster/partition/report/replica_reports.h"
 #include "kv/machine/evict.h"
 #include "replica/link/link_tcp.h"
 #include "replica/white_box.h"

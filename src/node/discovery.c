@@ -9,7 +9,7 @@
 #include "node/node.h"
 #include "base/utf8.h"
 #include "cluster/recovery/reconciler.h"
-#include "cluster/partition/owner.h"
+#include "cluster/partition/replica/owner.h"
 #include "net/addr.h"
 #include "obs/log.h"
 #include "replica/membership/member_change.h"

@@ -6,7 +6,7 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "cluster/partition/owner.h"
+#include "cluster/partition/replica/owner.h"
 #include "disk/explain.h"
 #include "disk/wal/wal_shared.h"
 #include "replica/recovery/put_back.h"

@@ -6,7 +6,7 @@
 #include <string.h>
 
 #include "cluster/partition/node.h"
-#include "cluster/partition/owner.h"
+#include "cluster/partition/replica/owner.h"
 #include "core/housekeeping.h"
 #include "disk/account.h"
 #include "disk/crash_log.h"

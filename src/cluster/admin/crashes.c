@@ -5,7 +5,7 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "cluster/partition/halted.h"
+#include "cluster/partition/report/halted.h"
 #include "cluster/partition/node.h"
 #include "disk/crash_log.h"
 #include "skein/shard.h"

@@ -5,7 +5,7 @@
 
 #include "cluster/admin/internal.h"
 #include "cluster/admin/crashes.h"
-#include "cluster/partition/news.h"
+#include "cluster/partition/report/news.h"
 #include "core/housekeeping.h"
 #include "replica/reconfig/roles.h"
 #include "replica/reconfig/steer.h"

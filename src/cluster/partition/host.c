@@ -6,7 +6,7 @@
 
 #include "cluster/compat/peers.h"
 #include "cluster/partition/internal.h"
-#include "cluster/partition/owner.h"
+#include "cluster/partition/replica/owner.h"
 #include "cluster/partition/timeouts.h"
 #include "disk/explain.h"
 #include "disk/wal/wal_shared.h"

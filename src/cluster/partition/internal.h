@@ -7,9 +7,9 @@
 #include "base/list.h"
 #include "base/mem.h"
 #include "base/units.h"
-#include "cluster/partition/replica_reports.h"
+#include "cluster/partition/report/replica_reports.h"
 #include "cluster/partition/transport/mesh.h"
-#include "cluster/partition/news.h"
+#include "cluster/partition/report/news.h"
 #include "cluster/partition/node.h"
 #include "cluster/partition/transport/router.h"
 #include "cluster/partition/transport/succession.h"
@@ -187,8 +187,8 @@ struct partition_host {
     struct news_queue news;
     struct fence_guard guard;
     struct bytes pending_map; /* borrowed while the leader stores it (map/drain.h) */
-    bool owner_recorded;      /* the owner record has been written (cluster/partition/owner.h) */
-    bool lacks_owner_file;    /* the node had replicas but no owner record when it started */
+    bool owner_recorded; /* the owner record has been written (cluster/partition/replica/owner.h) */
+    bool lacks_owner_file; /* the node had replicas but no owner record when it started */
     struct node_admission admission;
     struct stop_watch stops;
     struct key_history key_history;

@@ -1,10 +1,10 @@
 # SPDX-License-Identifier: Apache-2.0
 partition_lib = static_library('skein_partition',
-  'admission.c', 'api.c', 'api_map.c', 'api_table.c', 'api_transaction.c', 'damage.c', 'delta.c',
-  'halted.c', 'host.c', 'local_links.c', 'local_report.c', 'move.c', 'operator.c', 'owner.c',
-  'part_replica.c', 'part_replica_dir.c', 'part_replica_lead.c', 'redundancy.c',
-  'replica_reports.c', 'reserve.c', 'retire.c', 'shard_log.c', 'split.c', 'verify_call.c',
-  'news.c', 'split_copy.c', 'split_seed.c',
+  'admission.c', 'api/api.c', 'api/api_map.c', 'api/api_table.c', 'api/api_transaction.c', 'replica/damage.c', 'split/delta.c',
+  'report/halted.c', 'host.c', 'report/local_links.c', 'report/local_report.c', 'replica/move.c', 'operator.c', 'replica/owner.c',
+  'replica/part_replica.c', 'replica/part_replica_dir.c', 'replica/part_replica_lead.c', 'report/redundancy.c',
+  'report/replica_reports.c', 'reserve.c', 'replica/retire.c', 'replica/shard_log.c', 'split/split.c', 'report/verify_call.c',
+  'report/news.c', 'split/split_copy.c', 'split/split_seed.c',
   'map/agent.c', 'map/change.c', 'map/directory.c', 'map/drain.c', 'map/map.c', 'map/map_codec.c',
   'map/map_status.c', 'map/scheme.c',
   'planner/controller.c', 'planner/load.c', 'planner/plan.c', 'planner/plan_leaders.c',
@@ -15,7 +15,7 @@ partition_lib = static_library('skein_partition',
   'transport/succession.c', 'transport/ask.c', 'transport/ask_once.c', 'node_list.c',
   'backup/transfer_fetch.c', 'backup/transfer_snapshot.c', 'backup/transfer_source.c',
   'backup/transfer_stale.c',
-  'outlook.c', 'part_replica_room.c', 'planner/measure.c', 'planner/plan_room.c', 'planner/room.c',
+  'report/outlook.c', 'replica/part_replica_room.c', 'planner/measure.c', 'planner/plan_room.c', 'planner/room.c',
   'planner/plan_moves.c', 'planner/plan_relief.c',
   '../compat/partition/probe.c',
   include_directories: inc)
@@ -29,7 +29,7 @@ if build_tests
     dependencies: [partition, cmocka]), suite: 'unit', protocol: 'exitcode')
   test('partition/plan_room', executable('partition_plan_room_test', 'planner/plan_room_test.c',
     dependencies: [partition, cmocka]), suite: 'unit', protocol: 'exitcode')
-  test('partition/replica_reports', executable('partition_replica_reports_test', 'replica_reports_test.c',
+  test('partition/replica_reports', executable('partition_replica_reports_test', 'report/replica_reports_test.c',
     dependencies: [partition, cmocka]), suite: 'unit', protocol: 'exitcode')
 endif
 if build_tests and have_tls

@@ -8,7 +8,7 @@
 #include "cluster/partition/internal.h"
 #include "cluster/partition/map/drain.h"
 #include "cluster/partition/planner/plan.h"
-#include "cluster/partition/redundancy.h"
+#include "cluster/partition/report/redundancy.h"
 #include "cluster/partition/timeouts.h"
 #include "replica/control.h"
 #include "replica/reconfig/steer.h"

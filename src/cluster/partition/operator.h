@@ -2,7 +2,7 @@
 #ifndef PARTITION_OPERATOR_H
 #define PARTITION_OPERATOR_H
 
-#include "cluster/partition/replica_reports.h"
+#include "cluster/partition/report/replica_reports.h"
 #include "replica/membership/member_change.h"
 
 /*

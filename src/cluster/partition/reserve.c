@@ -22,7 +22,7 @@
 #include "cluster/partition/internal.h"
 #include "cluster/partition/operator.h"
 #include "cluster/partition/planner/plan.h"
-#include "cluster/partition/redundancy.h"
+#include "cluster/partition/report/redundancy.h"
 #include "cluster/partition/timeouts.h"
 #include "obs/log.h"
 #include "replica/control.h"

@@ -4,7 +4,7 @@
 #include <stdio.h>
 
 #include "cluster/admin/internal.h"
-#include "cluster/partition/replica_reports.h"
+#include "cluster/partition/report/replica_reports.h"
 #include "cluster/partition/timeouts.h"
 #include "replica/inspect.h"
 #include "skein/config.h"

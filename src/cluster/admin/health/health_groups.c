@@ -2,7 +2,7 @@
 /* The problems of Raft groups and partitions: which are unavailable, and how many more failures the
  * others can survive. */
 #include "cluster/admin/internal.h"
-#include "cluster/partition/redundancy.h"
+#include "cluster/partition/report/redundancy.h"
 
 #define RESTART_FIX "bring the missing nodes back; if they are lost, run skein cluster "
 

@@ -2,7 +2,7 @@
 /* Whether the loss of one zone would stop a Raft group. With fewer than three zones no placement
  * could prevent that, so it is not reported. */
 #include "cluster/admin/internal.h"
-#include "cluster/partition/redundancy.h"
+#include "cluster/partition/report/redundancy.h"
 
 #define ZONE_COUNT_MIN 3u
 

@@ -3,7 +3,7 @@
 #define ADMIN_VERIFY_H
 
 #include "cluster/admin/admin.h"
-#include "cluster/partition/verify_call.h"
+#include "cluster/partition/report/verify_call.h"
 
 /*
  * Comparing the replicas of every Raft group (docs/design/0081-digests.md).

@@ -3,7 +3,7 @@
 
 #include "cluster/compat/peers.h"
 #include "cluster/partition/internal.h"
-#include "cluster/partition/owner.h"
+#include "cluster/partition/replica/owner.h"
 #include "cluster/partition/timeouts.h"
 #include "cluster/partition/transport/ask.h"
 #include "replica/compat/oldest.h"

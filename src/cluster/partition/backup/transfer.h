@@ -5,7 +5,7 @@
 #include "base/link_window.h"
 #include "base/list.h"
 #include "cluster/partition/node.h"
-#include "cluster/partition/replica_reports.h"
+#include "cluster/partition/report/replica_reports.h"
 #include "replica/state/throttle.h"
 #include "skein/fiber.h"
 

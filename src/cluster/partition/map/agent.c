@@ -16,9 +16,9 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "cluster/partition/delta.h"
+#include "cluster/partition/split/delta.h"
 #include "cluster/partition/internal.h"
-#include "cluster/partition/owner.h"
+#include "cluster/partition/replica/owner.h"
 #include "cluster/partition/timeouts.h"
 #include "core/housekeeping.h"
 #include "disk/smallfile.h"

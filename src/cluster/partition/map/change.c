@@ -5,7 +5,7 @@
 #include <stdio.h>
 
 #include "cluster/partition/internal.h"
-#include "cluster/partition/halted.h"
+#include "cluster/partition/report/halted.h"
 #include "cluster/partition/map/drain.h"
 #include "cluster/partition/operator.h"
 #include "cluster/partition/planner/plan.h"

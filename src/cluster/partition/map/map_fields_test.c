@@ -10,7 +10,7 @@
 #include <cmocka.h>
 
 #include "base/mem.h"
-#include "cluster/partition/delta.h"
+#include "cluster/partition/split/delta.h"
 #include "cluster/partition/planner/plan.h"
 
 /* The root's group keeps the keys before @start, and a partition replica on node 1 gets the others.

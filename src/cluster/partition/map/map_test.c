@@ -10,7 +10,7 @@
 #include <cmocka.h>
 
 #include "base/mem.h"
-#include "cluster/partition/delta.h"
+#include "cluster/partition/split/delta.h"
 #include "cluster/partition/planner/plan.h"
 
 static uint8_t health[SKEIN_PARTITION_NODES_MAX];

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The answering side of a call. Each call gets a fiber, except for a plain command to a replica. */
 #include "cluster/partition/internal.h"
-#include "cluster/partition/split_seed.h"
+#include "cluster/partition/split/split_seed.h"
 #include "cluster/partition/timeouts.h"
 #include "cluster/partition/transport/ask.h"
 #include "replica/control.h"

@@ -2,7 +2,7 @@
 /* Goal: the root's leader records what nodes say of themselves, rebalances when one arrives or
  * returns, and splits a large partition only while every node is up and has room. */
 #include "cluster/partition/operator.h"
-#include "cluster/partition/owner.h"
+#include "cluster/partition/replica/owner.h"
 #include "tests/scenario/fixture/partitions.h"
 
 #define GIB (UINT64_C(1) << 30)

@@ -1,8 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Goal: no directory that may have the only copy of a write is deleted, a recovery finds the best
  * one wherever it is, and what a crash leaves behind is cleared away. */
-#include "cluster/partition/owner.h"
-#include "cluster/partition/redundancy.h"
+#include "cluster/partition/replica/owner.h"
+#include "cluster/partition/report/redundancy.h"
 #include "disk/smallfile.h"
 #include "tests/scenario/fixture/partitions.h"
 #include "sim/world/disk.h"

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Goal: a node deals with whatever it finds in its folder for replicas: a corrupt log of a shard,
  * directories that were moved while it was down, and several copies of one partition. */
-#include "cluster/partition/owner.h"
+#include "cluster/partition/replica/owner.h"
 #include "disk/wal/wal_shared.h"
 #include "tests/scenario/fixture/partitions.h"
 #include "sim/world/disk.h"

@@ -2,7 +2,7 @@
 /* Goal: whatever nodes join, fail and drain, and however long their work takes, each step of the
  * planner keeps the rules of docs/store/scaling.md, and it comes to rest at an even placement. The
  * nodes are a model here, so a run has clusters of a size and a load that the store's runs lack. */
-#include "cluster/partition/delta.h"
+#include "cluster/partition/split/delta.h"
 #include "cluster/partition/planner/plan.h"
 #include "tests/scenario/fixture/partitions.h"
 

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-#include "cluster/partition/outlook.h"
+#include "cluster/partition/report/outlook.h"
 
 #include <stdio.h>
 #include <string.h>

@@ -8,7 +8,7 @@
 #include <cmocka.h>
 
 #include "cluster/partition/internal.h"
-#include "cluster/partition/redundancy.h"
+#include "cluster/partition/report/redundancy.h"
 
 /* Partition 7 since epoch 9, current, lineage 5, at term 2 and index 40, with 3 keys and one voter.
  */

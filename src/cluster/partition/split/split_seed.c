@@ -18,7 +18,7 @@
  *            16 bytes of cluster id for each child
  *   reply:   u8 enum seeding_state | the reason of a failure
  */
-#include "cluster/partition/split_seed.h"
+#include "cluster/partition/split/split_seed.h"
 
 #include <errno.h>
 #include <stdio.h>

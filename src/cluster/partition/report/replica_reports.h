@@ -3,7 +3,7 @@
 #define PARTITION_REPLICA_REPORTS_H
 
 #include "cluster/partition/node.h"
-#include "cluster/partition/outlook.h"
+#include "cluster/partition/report/outlook.h"
 #include "disk/sync_meter.h"
 #include "replica/membership/relays.h"
 #include "replica/reconfig/reservations.h"

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-#include "cluster/partition/api_table.h"
+#include "cluster/partition/api/api_table.h"
 
 #include "replica/divide.h"
 #include "table/api.h"

@@ -2,7 +2,7 @@
 /* Goal: a partition's replica gets its shard's part of the node's limits, follows a reload and the
  * policy's rate, is reported, and counts for the node's readiness. A poll of the root brings only
  * what is new. */
-#include "cluster/partition/delta.h"
+#include "cluster/partition/split/delta.h"
 #include "raft/internal.h"
 #include "replica/white_box.h"
 #include "tests/scenario/fixture/partitions.h"

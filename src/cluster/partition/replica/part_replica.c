@@ -13,7 +13,7 @@
 #include "base/crc32c.h"
 #include "base/sometimes.h"
 #include "cluster/partition/internal.h"
-#include "cluster/partition/split_seed.h"
+#include "cluster/partition/split/split_seed.h"
 #include "cluster/partition/timeouts.h"
 #include "core/backoff.h"
 #include "core/housekeeping.h"

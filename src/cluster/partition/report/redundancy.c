@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-#include "cluster/partition/redundancy.h"
+#include "cluster/partition/report/redundancy.h"
 
 #include <limits.h>
 #include <stdio.h>

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-#include "cluster/partition/delta.h"
+#include "cluster/partition/split/delta.h"
 
 #include <string.h>
 

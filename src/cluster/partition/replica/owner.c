@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-#include "cluster/partition/owner.h"
+#include "cluster/partition/replica/owner.h"
 
 #include <errno.h>
 #include <stdio.h>

@@ -10,7 +10,7 @@
  * and abort are both a compare-and-swap of the map, so exactly one of them happens. The comment on
  * each step says what a crash in it leaves behind.
  */
-#include "cluster/partition/split.h"
+#include "cluster/partition/split/split.h"
 
 #include <stdio.h>
 #include <string.h>
@@ -18,7 +18,7 @@
 #include "base/mutation.h"
 #include "base/sometimes.h"
 #include "base/spare.h"
-#include "cluster/partition/split_seed.h"
+#include "cluster/partition/split/split_seed.h"
 #include "cluster/partition/timeouts.h"
 #include "core/backoff.h"
 #include "obs/log.h"

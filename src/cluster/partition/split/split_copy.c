@@ -10,7 +10,7 @@
 #include <string.h>
 
 #include "base/mutation.h"
-#include "cluster/partition/split.h"
+#include "cluster/partition/split/split.h"
 #include "cluster/partition/timeouts.h"
 #include "replica/control.h"
 #include "replica/inspect.h"

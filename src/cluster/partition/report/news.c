@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-#include "cluster/partition/news.h"
+#include "cluster/partition/report/news.h"
 
 #include <string.h>
 

@@ -6,7 +6,7 @@
  *            | only to begin a range: u64 index | u32 range
  *   reply:   u8 state | u64 index | u64 hash | u16 machine edition | since 0.6.0: u32 range
  */
-#include "cluster/partition/verify_call.h"
+#include "cluster/partition/report/verify_call.h"
 
 #include "cluster/partition/internal.h"
 #include "cluster/partition/timeouts.h"

@@ -9,7 +9,7 @@
 #include <string.h>
 
 #include "cluster/partition/internal.h"
-#include "cluster/partition/owner.h"
+#include "cluster/partition/replica/owner.h"
 #include "disk/wal/wal_shared.h"
 #include "skein/file.h"
 

@@ -2,7 +2,7 @@
 #ifndef PARTITION_REDUNDANCY_H
 #define PARTITION_REDUNDANCY_H
 
-#include "cluster/partition/replica_reports.h"
+#include "cluster/partition/report/replica_reports.h"
 #include "replica/membership/quorum.h"
 
 /*

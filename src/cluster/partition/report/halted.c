@@ -7,7 +7,7 @@
  *   reply:   for each replica, u32 group | u64 index | u32 deaths | u32 seconds until it retries |
  *            u8 bytes | cause | u32 bytes | lines of writes
  */
-#include "cluster/partition/halted.h"
+#include "cluster/partition/report/halted.h"
 
 #include <string.h>
 
