@@ -14,7 +14,7 @@
 #include <string.h>
 
 #include "base/units.h"
-#include "cluster/node/node.h"
+#include "cluster/gossip/node/node.h"
 #include "sim/library_tests.h"
 #include "skein/cluster.h"
 #include "skein/fiber.h"

@@ -1,7 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
 # One folder and one static library for each topic.
 subdir('gossip')
-subdir('node')
+subdir('gossip/node')
 subdir('failure')
 subdir('partition')
 subdir('history')

@@ -5,7 +5,7 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "cluster/discovery/source.h"
+#include "cluster/gossip/discovery/source.h"
 #include "config/origin.h"
 #include "net/addr.h"
 #include "node/settings.h"

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Goal: the formation machine decides once, whatever the network and the nodes' views do. */
-#include "cluster/formation/formation.h"
-#include "cluster/formation/placement.h"
+#include "cluster/gossip/formation/formation.h"
+#include "cluster/gossip/formation/placement.h"
 #include "tests/cluster/cases.h"
 
 #define NODES_MAX 9u

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Goal: automatic recovery picks the right change, and never one that weakens the cluster. */
-#include "cluster/formation/formation.h"
+#include "cluster/gossip/formation/formation.h"
 #include "cluster/recovery/reconciler.h"
 #include "cluster/recovery/plan.h"
 #include "replica/membership/cluster_id.h"

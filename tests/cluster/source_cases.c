@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Goal: the text of `discover` and mDNS packets are read correctly, or refused with a reason. */
-#include "cluster/discovery/mdns_wire.h"
-#include "cluster/discovery/source.h"
+#include "cluster/gossip/discovery/mdns_wire.h"
+#include "cluster/gossip/discovery/source.h"
 #include "tests/cluster/cases.h"
 
 static struct sources sources;

@@ -3,10 +3,10 @@
  * Fuzz target: the decoders of src/cluster. The first byte picks one. Gossip and formation take a
  * sequence of packets, each after a length byte, so that their state is exercised too.
  */
-#include "cluster/discovery/mdns_wire.h"
-#include "cluster/discovery/source.h"
-#include "cluster/formation/formation.h"
-#include "cluster/message/post.h"
+#include "cluster/gossip/discovery/mdns_wire.h"
+#include "cluster/gossip/discovery/source.h"
+#include "cluster/gossip/formation/formation.h"
+#include "cluster/gossip/message/post.h"
 #include "cluster/recovery/reconciler.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t count);

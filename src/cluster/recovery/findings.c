@@ -4,7 +4,7 @@
 #include <stdio.h>
 
 #include "cluster/admin/insight.h"
-#include "cluster/discovery/discovery.h"
+#include "cluster/gossip/discovery/discovery.h"
 #include "cluster/member_list.h"
 #include "cluster/recovery/internal.h"
 #include "net/addr.h"

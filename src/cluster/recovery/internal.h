@@ -2,7 +2,7 @@
 #ifndef CLUSTER_RECOVERY_INTERNAL_H
 #define CLUSTER_RECOVERY_INTERNAL_H
 
-#include "cluster/node/node.h"
+#include "cluster/gossip/node/node.h"
 #include "cluster/recovery/reconciler.h"
 #include "replica/membership/cluster_id.h"
 

@@ -5,8 +5,8 @@
  * say whom to send them to, because gossip passes a record on for some time after its node has
  * died.
  */
-#include "cluster/discovery/discovery.h"
-#include "cluster/formation/formation.h"
+#include "cluster/gossip/discovery/discovery.h"
+#include "cluster/gossip/formation/formation.h"
 #include "cluster/recovery/internal.h"
 #include "net/addr.h"
 #include "obs/log.h"

@@ -2,7 +2,7 @@
 #ifndef CLUSTER_PLAN_H
 #define CLUSTER_PLAN_H
 
-#include "cluster/formation/placement.h"
+#include "cluster/gossip/formation/placement.h"
 
 /* The next membership change of automatic recovery, as a pure function. */
 

@@ -6,7 +6,7 @@
  */
 #include <errno.h>
 
-#include "cluster/formation/formation.h"
+#include "cluster/gossip/formation/formation.h"
 #include "cluster/gossip/internal.h"
 #include "cluster/recovery/internal.h"
 #include "replica/api/api.h"

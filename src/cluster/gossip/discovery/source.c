@@ -1,0 +1,189 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "cluster/gossip/discovery/source.h"
+
+#include <arpa/inet.h>
+#include <stdio.h>
+#include <stdlib.h>
+
+#include "cluster/gossip/node/node.h"
+#include "net/dns/dns_wire.h"
+
+#define LOOKUP_NS (3 * SECOND_NS)
+#define SPACE " \t\r\n"
+#define FORMS "write seeds:HOST:PORT,HOST:PORT or dns:NAME[:PORT] or srv:NAME or mdns"
+
+static size_t
+trim(const char **text, size_t count)
+{
+    for (; count && strchr(SPACE, **text); count--)
+        (*text)++;
+    while (count && strchr(SPACE, (*text)[count - 1]))
+        count--;
+    return count;
+}
+
+/* HOST, HOST:PORT, [IPV6] or [IPV6]:PORT. Returns what is wrong, or NULL. */
+static const char *
+parse_place(char *text, struct source_item *item)
+{
+    char checked[SKEIN_DNS_NAME_BYTES], *host = text, *port;
+    struct in6_addr ip;
+    if (*text == '[' && (port = strchr(++host, ']'))) {
+        *port++ = '\0';
+        if (inet_pton(AF_INET6, host, &ip) != 1 || (*port && *port != ':'))
+            return "not an IPv6 address in brackets";
+    } else {
+        port = text + strcspn(text, ":");
+    }
+    if (*port == ':') {
+        char *end;
+        *port++ = '\0';
+        unsigned long number = strtoul(port, &end, 10);
+        if (*port < '0' || *port > '9' || *end || number < 1 || number > UINT16_MAX)
+            return "the port must be a number from 1 to 65535, and an IPv6 address needs brackets";
+        item->port = (uint16_t)number;
+    }
+    if (!strchr(host, ':') && dns_name_check(host, checked) < 0)
+        return "not a host name or an address";
+    snprintf(item->host, sizeof item->host, "%.255s", host);
+    return item->kind == SOURCE_SRV && item->port ? "SRV records name the port themselves" : NULL;
+}
+
+static int
+add_item(struct sources *sources, enum source_kind kind, const char *text, size_t count,
+         char out_why[SKEIN_CLUSTER_WHY_BYTES])
+{
+    char place[SKEIN_DNS_NAME_BYTES + 16];
+    count = trim(&text, count);
+    snprintf(place, sizeof place, "%.*s", (int)count, text);
+    /* Only names of services begin with an underscore (RFC 2782). */
+    struct source_item item = {.kind = kind == SOURCE_DNS && *place == '_' ? SOURCE_SRV : kind};
+    const char *wrong = sources->count == SOURCE_ITEMS_MAX ? "more than 64 entries"
+                        : count >= sizeof place            ? "too long for a host name"
+                                                           : parse_place(place, &item);
+    if (wrong)
+        return cluster_explain(out_why, -SKEIN_EINVALID, "discover \"%.*s\": %s",
+                               (int)(count < 80 ? count : 80), text, wrong);
+    sources->items[sources->count++] = item;
+    return 0;
+}
+
+static int
+add_source(struct sources *sources, const char *text, size_t count,
+           char out_why[SKEIN_CLUSTER_WHY_BYTES])
+{
+    static const char *const prefixes[] = {
+        [SOURCE_SEED] = "seeds:", [SOURCE_DNS] = "dns:", [SOURCE_SRV] = "srv:"};
+    count = trim(&text, count);
+    if (count == 4 && memcmp(text, "mdns", 4) == 0) {
+        sources->mdns = true;
+        return 0;
+    }
+    for (size_t kind = 0; kind < BASE_COUNT_OF(prefixes); kind++) {
+        size_t at = strlen(prefixes[kind]);
+        if (count <= at || memcmp(text, prefixes[kind], at) != 0)
+            continue;
+        int rc = 0;
+        for (size_t length; rc == 0 && at < count; at += length + 1) {
+            const char *comma = memchr(text + at, ',', count - at);
+            length = comma ? (size_t)(comma - text) - at : count - at;
+            rc = add_item(sources, (enum source_kind)kind, text + at, length, out_why);
+        }
+        return rc;
+    }
+    return count ? cluster_explain(out_why, -SKEIN_EINVALID, "discover \"%.*s\": " FORMS,
+                                   (int)(count < 80 ? count : 80), text)
+                 : 0;
+}
+
+int
+sources_parse(const char *text, struct sources *out_sources, char out_why[SKEIN_CLUSTER_WHY_BYTES])
+{
+    int rc = 0;
+    out_sources->count = 0;
+    out_sources->mdns = false;
+    while (rc == 0 && *text) {
+        size_t count = strcspn(text, ";");
+        rc = add_source(out_sources, text, count, out_why);
+        text += count + (text[count] != '\0');
+    }
+    if (rc == 0 && !out_sources->count && !out_sources->mdns)
+        rc = cluster_explain(out_why, -SKEIN_EINVALID, "discover names no source: " FORMS);
+    return rc;
+}
+
+/* One family only, so that a node with both does not count twice. */
+static int
+look_up(struct skein_dns *dns, const char *host, struct skein_dns_addresses *out_addresses)
+{
+    int rc = skein_dns_lookup(dns, host, SKEIN_DNS_V4, out_addresses, skein_deadline_in(LOOKUP_NS));
+    if (rc == -SKEIN_ENOTFOUND)
+        rc = skein_dns_lookup(dns, host, SKEIN_DNS_V6, out_addresses, skein_deadline_in(LOOKUP_NS));
+    return rc;
+}
+
+static void
+add_found(struct skein_cluster_found *found, struct skein_addr addr, uint16_t port)
+{
+    addr.port = port;
+    for (uint32_t i = 0; i < found->count; i++)
+        if (cluster_same_addr(&found->addrs[i], &addr))
+            return;
+    found->listed_count++;
+    if (found->count < SKEIN_CLUSTER_FOUND_MAX)
+        found->addrs[found->count++] = addr;
+}
+
+static int
+find_host(struct skein_dns *dns, const char *host, uint16_t port, struct skein_cluster_found *found)
+{
+    struct skein_dns_addresses addresses;
+    int rc = look_up(dns, host, &addresses);
+    if (rc == 0)
+        add_found(found, addresses.list[0], port);
+    else
+        found->listed_count++;
+    return rc == -SKEIN_ENOTFOUND ? 0 : rc; /* a node that has not started may have no name yet */
+}
+
+static int
+find_item(const struct source_item *item, struct skein_dns *dns, uint16_t port,
+          struct skein_cluster_found *found)
+{
+    struct skein_dns_addresses addresses;
+    struct skein_dns_services services;
+    int rc = 0;
+    switch (item->kind) {
+    case SOURCE_SEED:
+        rc = find_host(dns, item->host, port, found);
+        break;
+    case SOURCE_DNS:
+        rc = look_up(dns, item->host, &addresses);
+        for (uint32_t i = 0; rc == 0 && i < addresses.count; i++)
+            add_found(found, addresses.list[i], port);
+        break;
+    case SOURCE_SRV:
+        rc = skein_dns_service(dns, item->host, &services, skein_deadline_in(LOOKUP_NS));
+        for (uint32_t i = 0; rc == 0 && i < services.count; i++)
+            (void)find_host(dns, services.list[i].name, services.list[i].port, found);
+        break;
+    }
+    return rc;
+}
+
+int
+sources_find(const struct sources *sources, struct skein_dns *dns, uint16_t own_port,
+             struct skein_cluster_found *out_found, struct source_failure *out_failure)
+{
+    int failure = 0;
+    *out_failure = (struct source_failure){0};
+    for (uint32_t i = 0; i < sources->count; i++) {
+        const struct source_item *item = &sources->items[i];
+        int rc = find_item(item, dns, item->port ? item->port : own_port, out_found);
+        if (rc < 0)
+            *out_failure = (struct source_failure){rc, item->host};
+        if (rc < 0 && item->kind != SOURCE_SEED)
+            failure = rc;
+    }
+    return failure;
+}

@@ -1,0 +1,277 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * Connections between nodes: TLS with raw public keys, then admission, then the protocol that ALPN
+ * has named. The dialer proves first, so that an unknown peer learns nothing about the secret.
+ *
+ *   dialer:   u8 SHOWS_SECRET | proof        or   u8 SHOWS_TICKET | token, padded to 32 bytes
+ *   listener: u8 admitted     | proof, or after a ticket the cluster's key
+ */
+#include "base/usage.h"
+#include "cluster/gossip/node/node.h"
+#include "net/addr.h"
+#include "net/local_addr.h"
+#include "obs/log.h"
+#include "skein/file.h"
+#include "skein/tls.h"
+
+#define SHOWS_SECRET 1
+#define SHOWS_TICKET 2
+#define SERVE_NS (10 * SECOND_NS)
+#define STATE_BYTES_MAX (16384u * GOSSIP_RECORD_BYTES_MAX)
+
+struct visitor {
+    struct skein_cluster *cluster;
+    int handle;
+    struct skein_addr addr;
+};
+
+static struct skein_public_key
+peer_key(struct skein_stream *stream)
+{
+    struct skein_identity identity;
+    struct skein_public_key key;
+    skein_stream_identity(stream, &identity);
+    memcpy(key.bytes, identity.key, sizeof key.bytes);
+    return key;
+}
+
+/* TLS has proved both keys, so a proof is worthless on a connection between any others. */
+static void
+make_proof(const struct skein_cluster *cluster, char role, const struct skein_public_key *prover,
+           const struct skein_public_key *verifier, uint8_t out_proof[DIGEST_BYTES])
+{
+    uint8_t text[1 + 2 * SKEIN_PUBLIC_KEY_BYTES] = {(uint8_t)role};
+    memcpy(text + 1, prover, sizeof *prover);
+    memcpy(text + 1 + sizeof *prover, verifier, sizeof *verifier);
+    digest_hmac_sha256(cluster->cluster_key, DIGEST_BYTES, text, sizeof text, out_proof);
+}
+
+static enum cluster_reach
+reach_of(const struct skein_addr *local, const struct skein_addr *remote)
+{
+    static const uint8_t link_local[] = {[10] = 0xff, 0xff, 169, 254};
+    if (net_addr_is_loopback(local))
+        return CLUSTER_REACH_LOOPBACK;
+    if (memcmp(local->ip, remote->ip, sizeof local->ip) == 0)
+        return CLUSTER_REACH_HOST;
+    if (memcmp(local->ip, link_local, sizeof link_local) == 0)
+        return CLUSTER_REACH_LINK;
+    return CLUSTER_REACH_NETWORK;
+}
+
+/* A node that listens on a wildcard learns its address from its connections. It keeps the address
+ * until a connection shows a better one or the host loses it, so two networks do not take turns. */
+static void
+learn_address(struct skein_cluster *cluster, const struct skein_addr *local,
+              const struct skein_addr *remote)
+{
+    struct skein_addr *addr = &cluster->self.member.addr;
+    enum cluster_reach reach = reach_of(local, remote);
+    bool is_new = memcmp(addr->ip, local->ip, sizeof addr->ip) != 0;
+    if (cluster->reach == CLUSTER_REACH_CONFIGURED)
+        return;
+    if (reach <= cluster->reach) {
+        const struct skein_addr old = *addr;
+        /* The question suspends, and another connection may replace the address meanwhile. */
+        if (!is_new || reach == CLUSTER_REACH_LOOPBACK || !net_host_lacks_addr(old) ||
+            (!cluster_same_addr(addr, &old) && reach <= cluster->reach))
+            return;
+    }
+    cluster->reach = reach;
+    memcpy(addr->ip, local->ip, sizeof addr->ip);
+    if (is_new)
+        cluster_announce(cluster);
+}
+
+static int
+seek_admission(struct skein_cluster *cluster, struct skein_stream *stream, const uint8_t *token,
+               uint64_t deadline_ns)
+{
+    struct skein_public_key peer = peer_key(stream);
+    uint8_t frame[1 + DIGEST_BYTES] = {token ? SHOWS_TICKET : SHOWS_SECRET}, proof[DIGEST_BYTES];
+    if (token)
+        memcpy(frame + 1, token, CLUSTER_TOKEN_BYTES);
+    else
+        make_proof(cluster, 'd', &cluster->key.public_key, &peer, frame + 1);
+    int rc = skein_stream_write(stream, frame, sizeof frame, deadline_ns);
+    if (rc == 0)
+        rc = skein_stream_read_all(stream, frame, sizeof frame, deadline_ns);
+    if (rc < 0)
+        return rc;
+    if (frame[0] != 1)
+        return -SKEIN_EIDENTITY;
+    if (token) {
+        memcpy(cluster->cluster_key, frame + 1, DIGEST_BYTES);
+        return 0;
+    }
+    make_proof(cluster, 'l', &peer, &cluster->key.public_key, proof);
+    return digest_equal(proof, frame + 1, DIGEST_BYTES) ? 0 : -SKEIN_EIDENTITY;
+}
+
+static int
+judge_admission(struct skein_cluster *cluster, struct skein_stream *stream, uint64_t deadline_ns)
+{
+    struct skein_public_key peer = peer_key(stream);
+    uint8_t frame[1 + DIGEST_BYTES], answer[1 + DIGEST_BYTES] = {0}, proof[DIGEST_BYTES];
+    int rc = skein_stream_read_all(stream, frame, sizeof frame, deadline_ns);
+    if (rc < 0)
+        return rc;
+    make_proof(cluster, 'd', &peer, &cluster->key.public_key, proof);
+    if (frame[0] == SHOWS_SECRET && digest_equal(proof, frame + 1, DIGEST_BYTES)) {
+        answer[0] = 1;
+        make_proof(cluster, 'l', &cluster->key.public_key, &peer, answer + 1);
+    } else if (frame[0] == SHOWS_TICKET && cluster_ticket_redeem(cluster, frame + 1, &peer)) {
+        answer[0] = 1;
+        memcpy(answer + 1, cluster->cluster_key, DIGEST_BYTES);
+    }
+    rc = skein_stream_write(stream, answer, sizeof answer, deadline_ns);
+    return answer[0] ? rc : -SKEIN_EIDENTITY;
+}
+
+/* A context offers all of its protocols, so a dialer needs one that has only the wanted one. */
+static int
+secure_dial(struct skein_cluster *cluster, struct skein_stream **stream,
+            const struct skein_public_key *key, const char *protocol, uint64_t deadline_ns)
+{
+    struct skein_tls *tls = cluster->dial_tls[strcmp(protocol, CLUSTER_ALPN_MESSAGE) == 0];
+    return skein_tls_connect(tls, stream, key ? &(struct skein_tls_peer){.key = key} : NULL, NULL,
+                             deadline_ns);
+}
+
+int
+cluster_dial(struct skein_cluster *cluster, const struct skein_addr *addr,
+             const struct skein_public_key *key, const char *protocol, const uint8_t *token,
+             struct skein_stream **out_stream, uint64_t deadline_ns)
+{
+    struct skein_addr local;
+    int handle = skein_socket_connect(addr, deadline_ns);
+    if (handle < 0)
+        return handle;
+    struct skein_stream *stream = skein_stream_from_socket(handle);
+    int rc = skein_socket_local_addr(handle, &local);
+    if (rc == 0)
+        rc = secure_dial(cluster, &stream, key, protocol, deadline_ns);
+    if (rc == 0 && (rc = seek_admission(cluster, stream, token, deadline_ns)) == -SKEIN_EIDENTITY)
+        cluster->refusal = (struct cluster_refusal){*addr, skein_now_ns()};
+    if (rc < 0) {
+        skein_stream_close(stream);
+        return rc;
+    }
+    learn_address(cluster, &local, addr);
+    *out_stream = stream;
+    return 0;
+}
+
+static int
+send_state(struct skein_cluster *cluster, struct skein_stream *stream, uint64_t deadline_ns)
+{
+    struct wire_writer out = {0};
+    wire_put_u32(&out, 0);
+    gossip_state_encode(cluster->gossip, &out);
+    wire_store(out.data, out.count - 4, 4);
+    int rc = skein_stream_write(stream, out.data, out.count, deadline_ns);
+    wire_writer_deinit(&out);
+    return rc;
+}
+
+static int
+receive_state(struct skein_cluster *cluster, struct skein_stream *stream, uint64_t deadline_ns)
+{
+    uint8_t head[4];
+    int rc = skein_stream_read_all(stream, head, sizeof head, deadline_ns);
+    if (rc < 0)
+        return rc;
+    size_t count = wire_load(head, sizeof head);
+    if (count == 0 || count > STATE_BYTES_MAX)
+        return -SKEIN_EPROTO;
+    uint8_t *state = mem_try_alloc(count);
+    if (!state)
+        return -SKEIN_ENOMEM;
+    rc = skein_stream_read_all(stream, state, count, deadline_ns);
+    if (rc == 0)
+        rc = gossip_state_merge(cluster->gossip, bytes_borrow(state, count), skein_now_ns());
+    mem_free(state);
+    cluster->counts.exchanges += rc == 0;
+    cluster_wake(cluster);
+    return rc;
+}
+
+int
+cluster_exchange(struct skein_cluster *cluster, const struct skein_addr *addr,
+                 struct skein_public_key *out_id, uint64_t deadline_ns)
+{
+    struct skein_stream *stream;
+    int rc = cluster_dial(cluster, addr, NULL, CLUSTER_ALPN_DISCOVERY, NULL, &stream, deadline_ns);
+    if (rc < 0)
+        return rc;
+    *out_id = peer_key(stream);
+    /* Discovery finds this node too, and there is nothing to learn from it. */
+    if (!skein_public_key_equal(out_id, &cluster->key.public_key)) {
+        rc = send_state(cluster, stream, deadline_ns);
+        if (rc == 0)
+            rc = receive_state(cluster, stream, deadline_ns);
+    }
+    skein_stream_close(stream);
+    return rc;
+}
+
+int
+skein_cluster_join(struct skein_cluster *cluster, const struct skein_addr *addr,
+                   uint64_t deadline_ns)
+{
+    OBJECT_CHECK(cluster);
+    struct skein_public_key id;
+    OWNER_CHECK(cluster->shard);
+    return cluster_exchange(cluster, addr, &id, deadline_ns);
+}
+
+static void
+serve(void *arg)
+{
+    struct visitor visitor = *(struct visitor *)arg;
+    struct skein_cluster *cluster = visitor.cluster;
+    struct skein_stream *stream = skein_stream_from_socket(visitor.handle);
+    uint64_t deadline_ns = skein_deadline_in(SERVE_NS);
+    struct skein_addr local;
+    char text[NET_ADDR_TEXT_BYTES];
+    mem_free(arg);
+    int rc = skein_socket_local_addr(visitor.handle, &local);
+    if (rc == 0)
+        rc = skein_tls_accept(cluster->tls, &stream, NULL, deadline_ns);
+    if (rc == 0 && (rc = judge_admission(cluster, stream, deadline_ns)) == -SKEIN_EIDENTITY)
+        cluster->refusal = (struct cluster_refusal){visitor.addr, skein_now_ns()};
+    if (rc == -SKEIN_EIDENTITY) {
+        cluster->counts.refused++;
+        obs_log(OBS_WARN, "cluster", "refused a node",
+                "from=%s why=\"another secret or cluster name, or a ticket that is not valid\"",
+                net_addr_format(&visitor.addr, text));
+    }
+    const char *protocol = rc == 0 ? skein_stream_protocol(stream) : NULL;
+    if (protocol)
+        learn_address(cluster, &local, &visitor.addr);
+    if (protocol && strcmp(protocol, CLUSTER_ALPN_MESSAGE) == 0) {
+        cluster->take_message_stream(cluster->post, stream);
+    } else {
+        if (protocol && receive_state(cluster, stream, deadline_ns) == 0)
+            (void)send_state(cluster, stream, deadline_ns); /* the dialer tries again */
+        skein_stream_close(stream);
+    }
+    skein_acceptor_release(&cluster->acceptor);
+}
+
+void
+cluster_accept_run(void *arg)
+{
+    struct skein_cluster *cluster = arg;
+    struct skein_addr addr;
+    int handle;
+    while ((handle = skein_acceptor_accept(&cluster->acceptor, &addr, SKEIN_NEVER)) >= 0) {
+        struct visitor *visitor = mem_alloc(sizeof *visitor);
+        *visitor = (struct visitor){cluster, handle, addr};
+        if (skein_spawn(&cluster->scope, "cluster-serve", serve, visitor, SKEIN_STACK_LARGE) == 0)
+            continue;
+        mem_free(visitor);
+        skein_close(handle);
+        skein_acceptor_release(&cluster->acceptor);
+    }
+}

@@ -1,0 +1,340 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Goal: messages of skein/cluster.h get the outcome that it names, in time and within its limits.
+ */
+#include <errno.h>
+
+#include "cluster/gossip/message/post.h"
+#include "tests/scenario/fixture/cluster.h"
+#include "sim/world/disk.h"
+
+#define SOON (20 * MS_NS)
+
+static struct peer a, b;
+static char large[SKEIN_CLUSTER_MESSAGE_BYTES_MAX + 1];
+
+static int
+on_message(void *arg, const struct skein_cluster_message *message)
+{
+    struct peer *peer = arg;
+    if (peer->handling_ns && skein_sleep(skein_deadline_in(peer->handling_ns)) < 0)
+        return -SKEIN_ECANCELED;
+    if (peer->refusals_left > 0 && *(const char *)message->data == '!') {
+        peer->refusals_left--;
+        return -SKEIN_EAGAIN;
+    }
+    EXPECT(message->id > peer->last_id && skein_public_key_equal(&message->from, &a.self.id));
+    peer->last_id = message->id;
+    if (peer->received_count++ < sizeof peer->received - 1)
+        strncat(peer->received, message->data, 1);
+    return 0;
+}
+
+static void
+on_outcome(void *arg, uint64_t id, const struct skein_public_key *to, int status)
+{
+    struct peer *peer = arg;
+    peer->outcome_count++;
+    peer->failure_count += status != 0;
+    peer->outcome = status;
+    peer->outcome_id = id;
+}
+
+static void
+open_sender(const char *dir, size_t queue_bytes_max)
+{
+    OPEN(&a, 1, .data_dir = dir, .queue_bytes_max = queue_bytes_max, .on_message = on_message,
+         .on_outcome = on_outcome, .tags = "w");
+}
+
+static void
+open_receiver(void)
+{
+    const struct skein_key key = fixture_key(2);
+    OPEN(&b, 2, .key = &key, .on_message = on_message, .tags = "w,b");
+    peer_join(&b, &a);
+}
+
+static void
+close_sender(void)
+{
+    const struct post *post = a.cluster->post;
+    EXPECT(post->undelivered_count == a.failure_count &&
+           post->delivered_count == a.outcome_count - a.failure_count);
+    skein_cluster_close(a.cluster);
+}
+
+static void
+close_receiver(void)
+{
+    EXPECT_IS(b.cluster->post->received_count, b.received_count);
+    skein_cluster_close(b.cluster);
+}
+
+static int
+send_text(const char *text, struct skein_cluster_send_options options)
+{
+    return skein_cluster_send(a.cluster, &b.self.id, text, strlen(text), &options, NULL, 0);
+}
+
+#define TRY_SEND(text, ...) send_text(text, (struct skein_cluster_send_options){__VA_ARGS__})
+#define SEND(text, ...) EXPECT_IS(TRY_SEND(text, __VA_ARGS__), 0)
+#define FLUSH(ns) EXPECT_IS(skein_cluster_flush(a.cluster, skein_deadline_in(ns)), 0)
+
+HOST_SCENARIO(delivery)
+{
+    const struct skein_cluster_send_options any = {.any_one = true};
+    uint64_t id = 0;
+    OPEN(&a, 1, .listen = "0.0.0.0:7301", .on_message = on_message, .on_outcome = on_outcome);
+    EXPECT_IS(skein_cluster_send(a.cluster, &a.self.id, "s", 1, NULL, &id, 0), 0);
+    FLUSH(SOON);
+    EXPECT(a.last_id == id && a.outcome_id == id && a.outcome == 0);
+    close_sender();
+    sleep_ns(MS_NS);
+    open_sender(NULL, 0);
+    EXPECT_IS(TRY_SEND("x", 0), -SKEIN_ENOTFOUND);
+    open_receiver();
+    EXPECT_IS(TRY_SEND("x", SKEIN_CLUSTER_ORDERED + 1), -SKEIN_EINVALID);
+    EXPECT_IS(TRY_SEND("x", SKEIN_CLUSTER_ORDERED, .durable = true), -SKEIN_EINVALID);
+    EXPECT_IS(skein_cluster_send(a.cluster, &b.self.id, large, sizeof large, NULL, NULL, 0),
+              -SKEIN_ETOOBIG);
+    EXPECT_IS(skein_cluster_send_tag(a.cluster, "v", "x", 1, NULL, NULL, 0), -SKEIN_ENOTFOUND);
+    for (int i = 0; i < 40; i++)
+        EXPECT_IS(skein_cluster_send_tag(a.cluster, "w", "x", 1, &any, NULL, 0), 1);
+    FLUSH(SOON);
+    EXPECT(a.received_count + b.received_count == 40 && a.received_count > 0 &&
+           b.received_count > 0);
+    EXPECT(a.outcome_id > id + 40); /* ids rise across restarts */
+
+    /* A queue of any length and size goes in requests that the addressee accepts. */
+    for (int i = 0; i < 3; i++)
+        EXPECT_IS(skein_cluster_send_tag(a.cluster, "b", large, sizeof large - 1, NULL, NULL, 0),
+                  1);
+    FLUSH(SECOND_NS);
+    for (int i = 0; i < 3000; i++)
+        SEND("x", SKEIN_CLUSTER_ORDERED);
+    FLUSH(100 * MS_NS);
+    EXPECT(a.outcome_count == 3043 && a.failure_count == 0);
+    sleep_ns(SECOND_NS);
+    SEND("x", 0);
+    FLUSH(5 * MS_NS);
+
+    /* An idle queue ends after a minute, and a new one begins. */
+    sleep_ns(59 * SECOND_NS);
+    EXPECT(channel_find(a.cluster->post, &b.self.id));
+    sleep_ns(2 * SECOND_NS);
+    EXPECT(!channel_find(a.cluster->post, &b.self.id));
+    SEND("x", 0);
+    FLUSH(SOON);
+    close_receiver();
+    AWAIT(skein_cluster_find(a.cluster, &b.self.id, &b.self) == 0 &&
+              b.self.state == SKEIN_CLUSTER_LEFT,
+          SOON);
+    EXPECT_IS(skein_cluster_send_tag(a.cluster, "w", "x", 1, NULL, NULL, 0), 1);
+    close_sender();
+}
+
+HOST_SCENARIO(refusals)
+{
+    open_sender("/a", 0);
+    open_receiver();
+    EXPECT_IS(TRY_SEND("x", SKEIN_CLUSTER_AT_MOST_ONCE, .durable = true), -SKEIN_EINVALID);
+    b.refusals_left = 3;
+    SEND("1", SKEIN_CLUSTER_AT_LEAST_ONCE);
+    SEND("!", SKEIN_CLUSTER_ORDERED);
+    SEND("2", SKEIN_CLUSTER_ORDERED);
+    sleep_ns(200 * MS_NS); /* it is offered again, but not in a loop */
+    EXPECT(strcmp(b.received, "1") == 0 && a.outcome_count == 1 && b.refusals_left < 3);
+    FLUSH(SECOND_NS);
+    EXPECT(strcmp(b.received, "1!2") == 0 && a.failure_count == 0);
+    b.refusals_left = UINT32_MAX;
+    SEND("!", SKEIN_CLUSTER_AT_MOST_ONCE);
+    FLUSH(SOON);
+    EXPECT(a.outcome == -SKEIN_EUNKNOWN && b.refusals_left == UINT32_MAX - 1);
+    SEND("!", SKEIN_CLUSTER_AT_LEAST_ONCE, .timeout_ns = SECOND_NS);
+    FLUSH(1300 * MS_NS);
+    EXPECT_IS(a.outcome, -SKEIN_EUNKNOWN);
+
+    /* A slow handler gets a message once, even if its sender stops waiting. */
+    b.handling_ns = 10 * SECOND_NS;
+    SEND("3", SKEIN_CLUSTER_AT_LEAST_ONCE, .timeout_ns = SECOND_NS);
+    FLUSH(1500 * MS_NS);
+    EXPECT_IS(a.outcome, -SKEIN_EUNKNOWN);
+    SEND("4", SKEIN_CLUSTER_AT_LEAST_ONCE);
+    FLUSH(20 * SECOND_NS);
+    EXPECT(strcmp(b.received, "1!234") == 0 && a.outcome == 0);
+    close_receiver();
+
+    const struct skein_key key = fixture_key(2);
+    OPEN(&b, 2, .key = &key); /* without a handler */
+    for (int durable = 0; durable < 2; durable++) {
+        SEND("x", SKEIN_CLUSTER_ORDERED, .durable = durable);
+        FLUSH(3 * SECOND_NS);
+        EXPECT_IS(a.outcome, durable ? -SKEIN_EUNKNOWN : -SKEIN_EREFUSED);
+    }
+    close_receiver();
+    open_receiver();
+    b.handling_ns = 10 * SECOND_NS;
+    SEND("x", SKEIN_CLUSTER_ORDERED);
+    sleep_ns(3 * SECOND_NS);
+    close_sender();
+    EXPECT_IS(a.outcome, -SKEIN_EUNKNOWN);
+    close_receiver();
+}
+
+HOST_SCENARIO(limits)
+{
+    const size_t quarter = 2 * mailbox_msg_cost(1);
+    open_sender(NULL, 4 * quarter);
+    open_receiver();
+    close_receiver();
+    EXPECT_IS(TRY_SEND(fixture_text(4 * quarter - mailbox_msg_cost(0) + 1), 0), -SKEIN_ETOOBIG);
+    SEND(fixture_text(4 * quarter - mailbox_msg_cost(0)), .timeout_ns = SECOND_NS);
+    EXPECT_IS(skein_cluster_send(a.cluster, &a.self.id, "s", 1, NULL, NULL, 0), -SKEIN_ETIMEDOUT);
+    FLUSH(1300 * MS_NS);
+
+    /* A dead node takes a quarter. Each message waits for its own time, a minute by default. */
+    uint64_t begun_ns = skein_now_ns();
+    SEND("x", 0);
+    SEND("y", .timeout_ns = 2 * SECOND_NS);
+    EXPECT_IS(TRY_SEND("z", 0), -SKEIN_ETIMEDOUT);
+    EXPECT_IS(skein_cluster_send(a.cluster, &a.self.id, "s", 1, NULL, NULL, 0), 0);
+    EXPECT_IS(skein_cluster_send(a.cluster, &b.self.id, "z", 1,
+                                 &(struct skein_cluster_send_options){.timeout_ns = SKEIN_NEVER},
+                                 NULL, SKEIN_NEVER),
+              0);
+    EXPECT_IN(skein_now_ns() - begun_ns, 2 * SECOND_NS, 2300 * MS_NS);
+    EXPECT(a.outcome == -SKEIN_ETIMEDOUT && a.failure_count == 2 && a.received_count == 1);
+    AWAIT(a.failure_count == 3, 60 * SECOND_NS);
+    EXPECT_IN(skein_now_ns() - begun_ns, 60 * SECOND_NS, 60300 * MS_NS);
+    EXPECT_IS(skein_cluster_flush(a.cluster, skein_deadline_in(10 * SECOND_NS)), -SKEIN_ETIMEDOUT);
+    close_sender();
+    EXPECT_IS(a.outcome, -SKEIN_ECLOSED);
+}
+
+/* **Returns** their number, and the path of one. */
+static size_t
+list_outbox(char out_path[128])
+{
+    struct skein_names names = {0};
+    EXPECT_IS(skein_file_list("/a/outbox", &names), 0);
+    size_t count = names.count;
+    snprintf(out_path, 128, "/a/outbox/%.64s", count ? names.names[0] : "");
+    skein_names_deinit(&names);
+    return count;
+}
+
+static int
+fail_all(void *owner, const struct backend_op *op)
+{
+    return -EIO;
+}
+
+HOST_SCENARIO(outbox)
+{
+    struct sim_disk_faults *faults = sim_disk_faults(fixture_host()->disk);
+    char path[128], other[140];
+    open_sender("/a", 0);
+    open_receiver();
+    SEND("0", SKEIN_CLUSTER_ORDERED, true);
+    FLUSH(SOON);
+    AWAIT(list_outbox(path) == 0, 100 * MS_NS);
+    faults->intercept = fail_all;
+    EXPECT_IS(TRY_SEND("x", SKEIN_CLUSTER_ORDERED, true), -EIO);
+    faults->intercept = NULL;
+    FLUSH(0);
+    sleep_ns(SECOND_NS);
+    EXPECT(b.received_count == 1 && a.outcome_count == 1);
+    close_receiver();
+    for (char text[] = "1"; text[0] <= '6'; text[0]++)
+        SEND(text, SKEIN_CLUSTER_ORDERED, true,
+             .timeout_ns = text[0] == '2'   ? 5 * SECOND_NS
+                           : text[0] == '4' ? 15 * SECOND_NS
+                           : text[0] == '5' ? 0
+                                            : SKEIN_NEVER);
+    close_sender();
+    EXPECT(a.outcome_count == 1 && list_outbox(path) == 6);
+
+    /* Their time runs on while the sender is down, and ids rise although its clock goes back. */
+    snprintf(other, sizeof other, "%s.new", path);
+    EXPECT_IS(skein_file_store(other, "x", 1, 0600), 0);
+    EXPECT_IS(skein_file_store("/a/outbox/notes", "x", 1, 0600), 0);
+    sleep_ns(10 * SECOND_NS);
+    open_sender("/a", 0);
+    AWAIT(a.outcome_count == 1, SOON);
+    sleep_ns(4 * SECOND_NS);
+    EXPECT(a.outcome_count == 1 && a.outcome == -SKEIN_EUNKNOWN);
+    AWAIT(a.outcome_count == 2, 2 * SECOND_NS);
+    close_sender();
+    fixture_host()->wall_offset_ns -= (int64_t)(100 * SECOND_NS);
+    open_sender("/a", 0);
+    open_receiver();
+    SEND("7", SKEIN_CLUSTER_ORDERED);
+    FLUSH(2 * SECOND_NS);
+    EXPECT(strcmp(b.received, "13567") == 0);
+
+    /* What a restart sends again is recognized. */
+    b.handling_ns = SECOND_NS;
+    SEND("8", SKEIN_CLUSTER_ORDERED, true);
+    sleep_ns(500 * MS_NS);
+    close_sender();
+    open_sender("/a", 0);
+    peer_join(&a, &b);
+    FLUSH(3 * SECOND_NS);
+    EXPECT(strcmp(b.received, "135678") == 0 && a.outcome == 0 &&
+           b.cluster->post->repeated_count == 1);
+    close_receiver();
+    close_sender();
+    EXPECT(list_outbox(other) == 1 && strcmp(other, "/a/outbox/notes") == 0);
+
+    EXPECT_IS(cluster_file_store("/a/outbox", strrchr(path, '/') + 1, bytes_borrow(large, 62)), 0);
+    EXPECT(TRY_OPEN(&a, 1, .data_dir = "/a") == -SKEIN_ECORRUPT && strstr(a.why, path));
+    EXPECT_IS(skein_file_store(path, "x", 1, 0600), 0);
+    EXPECT(TRY_OPEN(&a, 1, .data_dir = "/a") == -SKEIN_ECORRUPT && strstr(a.why, path));
+}
+
+static bool has_unlinked;
+
+static int
+fail_unlinks(void *owner, const struct backend_op *op)
+{
+    return op->kind == BACKEND_UNLINK ? -EIO : 0;
+}
+
+static int
+fail_syncs_after_unlink(void *owner, const struct backend_op *op)
+{
+    has_unlinked |= op->kind == BACKEND_UNLINK;
+    return has_unlinked && op->kind == BACKEND_SYNC ? -EIO : 0;
+}
+
+/* Until a delivered message is gone from the disk permanently, no later one may follow it. */
+HOST_SCENARIO(spent_messages)
+{
+    struct sim_disk_faults *faults = sim_disk_faults(fixture_host()->disk);
+    char path[128];
+    open_sender("/a", 0);
+    open_receiver();
+    for (uint32_t turn = 0; turn < 2; turn++) {
+        has_unlinked = false;
+        faults->intercept = turn ? fail_syncs_after_unlink : fail_unlinks;
+        SEND("1", SKEIN_CLUSTER_ORDERED, true);
+        FLUSH(SECOND_NS);
+        SEND("2", SKEIN_CLUSTER_ORDERED);
+        sleep_ns(2 * SECOND_NS);
+        EXPECT_IS(b.received_count, 2 * turn + 1);
+        faults->intercept = NULL;
+        FLUSH(SECOND_NS);
+        EXPECT(list_outbox(path) == 0 &&
+               list_is_empty(&channel_find(a.cluster->post, &b.self.id)->spent));
+    }
+
+    /* A node that closes tries once more. */
+    faults->intercept = fail_unlinks;
+    SEND("3", SKEIN_CLUSTER_ORDERED, true);
+    FLUSH(SECOND_NS);
+    sleep_ns(SOON);
+    faults->intercept = NULL;
+    close_sender();
+    EXPECT(list_outbox(path) == 0 && strcmp(b.received, "12123") == 0);
+    close_receiver();
+}
