@@ -9,20 +9,20 @@ app_sources += files('client/cmd_client.c', 'client/cmd_metrics.c', 'client/node
 app_sources += files('cluster/names.c', 'cluster/restart.c', 'cluster/restart_check.c',
   'cluster/directory.c', 'cluster/rebuild.c', 'cluster/rebuild_plan.c', 'cluster/rebuild_site.c',
   'cluster/rebuild_backup.c', 'cluster/spare.c')
-app_sources += files('folder/folder.c', 'folder/lines.c', 'folder/sync.c', 'folder/check.c',
-  'folder/login.c', 'folder/remote.c', 'folder/revision.c', 'folder/served.c', 'folder/backups.c')
+app_sources += files('setup/folder/folder.c', 'setup/folder/lines.c', 'setup/folder/sync.c', 'setup/folder/check.c',
+  'setup/folder/login.c', 'setup/folder/remote.c', 'setup/folder/revision.c', 'setup/folder/served.c', 'setup/folder/backups.c')
 app_sources += files('cluster/ask.c', 'cluster/cmd_cluster.c', 'cluster/cmd_status.c',
   'cluster/fatal.c', 'cluster/init.c', 'cluster/invite.c', 'cluster/members.c',
   'cluster/map.c', 'cluster/rebalance.c', 'cluster/recover.c', 'cluster/recover_all.c',
   'cluster/replicas.c', 'cluster/settings.c', 'cluster/show.c', 'cluster/tell.c', 'cluster/transfer.c',
   'cluster/referral.c', 'cluster/verify.c')
-app_sources += files('bucket/age.c', 'bucket/cluster.c', 'bucket/cmd_backup.c', 'bucket/fetch.c',
-  'bucket/folder.c', 'bucket/nightly.c', 'bucket/remote.c', 'bucket/tool.c', 'bucket/guard.c',
-  'bucket/restore.c', 'bucket/settings.c', 'bucket/work.c', 'history/cmd_undo.c', 'history/left_out.c',
-  'history/places.c')
+app_sources += files('backup/bucket/age.c', 'backup/bucket/cluster.c', 'backup/bucket/cmd_backup.c', 'backup/bucket/fetch.c',
+  'backup/bucket/folder.c', 'backup/bucket/nightly.c', 'backup/bucket/remote.c', 'backup/bucket/tool.c', 'backup/bucket/guard.c',
+  'backup/bucket/restore.c', 'backup/bucket/settings.c', 'backup/bucket/work.c', 'backup/history/cmd_undo.c', 'backup/history/left_out.c',
+  'backup/history/places.c')
 app_sources += files('dev/cmd_dev.c', 'dev/log.c', 'dev/node.c', 'dev/screen.c', 'dev/status.c')
-app_sources += files('history/cmd_history.c', 'history/bursts.c', 'history/companions.c', 'history/damage.c',
-  'history/list.c', 'history/save.c', 'history/source.c', 'history/suspect.c', 'history/writes.c')
+app_sources += files('backup/history/cmd_history.c', 'backup/history/bursts.c', 'backup/history/companions.c', 'backup/history/damage.c',
+  'backup/history/list.c', 'backup/history/save.c', 'backup/history/source.c', 'backup/history/suspect.c', 'backup/history/writes.c')
 app_sources += files('log/check.c', 'log/cmd_log.c')
 app_sources += files('manage/call.c', 'manage/cmd_api.c', 'manage/cmd_events.c', 'manage/cmd_top.c',
   'manage/data.c', 'manage/patience.c', 'manage/resp.c', 'manage/wait.c')
@@ -30,9 +30,9 @@ app_sources += files('relay/cmd_relay.c')
 app_sources += files('local/cmd_completion.c', 'local/cmd_config.c', 'local/cmd_iotune.c',
   'local/cmd_key.c', 'local/cmd_version.c')
 app_sources += files('sim/cmd_check_history.c', 'sim/cmd_sim.c', 'sim/cmd_sim_hunt.c')
-app_sources += files('snapshot/cmd_snapshot.c', 'snapshot/download.c', 'snapshot/fit.c', 'snapshot/load.c',
-  'snapshot/merge.c', 'snapshot/origin.c', 'snapshot/pipe.c', 'snapshot/pipeline.c', 'snapshot/room.c',
-  'snapshot/rdb.c', 'snapshot/staging.c')
+app_sources += files('backup/snapshot/cmd_snapshot.c', 'backup/snapshot/download.c', 'backup/snapshot/fit.c', 'backup/snapshot/load.c',
+  'backup/snapshot/merge.c', 'backup/snapshot/origin.c', 'backup/snapshot/pipe.c', 'backup/snapshot/pipeline.c', 'backup/snapshot/room.c',
+  'backup/snapshot/rdb.c', 'backup/snapshot/staging.c')
 app_version = vcs_tag(command: ['git', 'rev-parse', '--short=12', 'HEAD'],
   input: 'version.h.in', output: 'version.h', fallback: 'unknown revision')
 app_args = ['-DSKEIN_VERSION="@0@"'.format(meson.project_version())]
@@ -45,7 +45,7 @@ app_sources += files('kit/bench.c', 'kit/chaos.c', 'kit/chaos_cluster.c', 'kit/c
 app_dependencies += testkit
 
 if have_tls
-  app_sources += files('folder/authority.c', 'folder/issued.c', 'setup/cmd_setup.c',
+  app_sources += files('setup/folder/authority.c', 'setup/folder/issued.c', 'setup/cmd_setup.c',
     'setup/machine.c', 'setup/members.c', 'setup/plan.c', 'setup/secrets.c', 'setup/show.c',
     'setup/backups.c')
   app_sources += custom_target('unit', output: 'unit.h', capture: true,

@@ -8,7 +8,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-#include "app/folder/folder.h"
+#include "app/setup/folder/folder.h"
 #include "app/manage/call.h"
 #include "skein/shard.h"
 

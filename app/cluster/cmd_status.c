@@ -6,7 +6,7 @@
 
 #include "app/cluster/cluster.h"
 #include "app/commands.h"
-#include "app/history/history.h"
+#include "app/backup/history/history.h"
 #include "skein/shard.h"
 #include "net/addr.h"
 #include "skein/error.h"

@@ -5,7 +5,7 @@
 #include <time.h>
 
 #include "app/cluster/rebuild.h"
-#include "app/folder/folder.h"
+#include "app/setup/folder/folder.h"
 #include "app/log/check.h"
 #include "cluster/admin/health/replaced.h"
 #include "cluster/partition/replica/owner.h"

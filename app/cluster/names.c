@@ -4,7 +4,7 @@
 #include <stdio.h>
 
 #include "app/cluster/cluster.h"
-#include "app/folder/folder.h"
+#include "app/setup/folder/folder.h"
 
 static bool
 is_among(const char *action, const char *list)

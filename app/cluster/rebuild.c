@@ -5,7 +5,7 @@
 #include <sys/mman.h>
 #include <unistd.h>
 
-#include "app/folder/revision.h"
+#include "app/setup/folder/revision.h"
 #include "base/mem.h"
 
 /* Stops the nodes of the old cluster. Each machine is inspected afterwards, because the exit status

@@ -3,7 +3,7 @@
 #define APP_CLUSTER_REBUILD_H
 
 #include "app/cluster/cluster.h"
-#include "app/folder/remote.h"
+#include "app/setup/folder/remote.h"
 
 /*
  * The commands skein cluster restore and recover, run in a folder of skein setup. Both start a new

@@ -5,9 +5,9 @@
 #include <strings.h>
 
 #include "app/cluster/rebuild.h"
-#include "app/folder/revision.h"
-#include "app/snapshot/origin.h"
-#include "app/snapshot/rdb.h"
+#include "app/setup/folder/revision.h"
+#include "app/backup/snapshot/origin.h"
+#include "app/backup/snapshot/rdb.h"
 #include "base/mem.h"
 #include "cluster/admin/fingerprints.h"
 #include "cluster/history/moment.h"
@@ -15,7 +15,7 @@
 
 #define PIECE_BYTES ((size_t)1 << 20)
 /* The disk space that loading needs beyond the backup's size. The backup's temporary copy is freed
- * only in steps while it is restored (app/snapshot/pipe.c). */
+ * only in steps while it is restored (app/backup/snapshot/pipe.c). */
 #define LOAD_SLACK_BYTES (UINT64_C(8) << 20)
 /* A running node needs this many times the size of its data: for its last checkpoint, the
  * checkpoint that is being written, a log that may be as large, and the reserve below which it

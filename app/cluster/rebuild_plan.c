@@ -5,9 +5,9 @@
 #include <strings.h>
 
 #include "app/cluster/rebuild.h"
-#include "app/folder/backups.h"
-#include "app/folder/check.h"
-#include "app/folder/revision.h"
+#include "app/setup/folder/backups.h"
+#include "app/setup/folder/check.h"
+#include "app/setup/folder/revision.h"
 #include "skein/shard.h"
 
 #define ASK_NS (3000 * MS_NS)

@@ -4,7 +4,7 @@
 #include <unistd.h>
 
 #include "app/cluster/rebuild.h"
-#include "app/folder/revision.h"
+#include "app/setup/folder/revision.h"
 
 static bool
 run_for(const struct rebuild *rebuild, const struct site *site, struct shell shell,

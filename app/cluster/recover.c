@@ -7,7 +7,7 @@
 
 #include "app/cluster/cluster.h"
 #include "app/log/check.h"
-#include "app/snapshot/origin.h"
+#include "app/backup/snapshot/origin.h"
 #include "base/escape.h"
 #include "cluster/partition/replica/owner.h"
 #include "kv/machine/machine.h"

@@ -16,7 +16,7 @@
 #include <stdlib.h>
 
 #include "app/cluster/restart.h"
-#include "app/folder/remote.h"
+#include "app/setup/folder/remote.h"
 #include "base/units.h"
 #include "replica/membership/relays.h"
 #include "skein/shard.h"

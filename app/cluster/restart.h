@@ -3,7 +3,7 @@
 #define APP_CLUSTER_RESTART_H
 
 #include "app/cluster/cluster.h"
-#include "app/folder/revision.h"
+#include "app/setup/folder/revision.h"
 #include "app/progress.h"
 
 /* skein cluster restart: restart.c has its course, and restart_check.c what it checks. A function

@@ -5,9 +5,9 @@
 #include <unistd.h>
 
 #include "app/cluster/restart.h"
-#include "app/folder/backups.h"
-#include "app/folder/check.h"
-#include "app/folder/remote.h"
+#include "app/setup/folder/backups.h"
+#include "app/setup/folder/check.h"
+#include "app/setup/folder/remote.h"
 #include "skein/shard.h"
 
 #define ASK_NS (3000 * MS_NS)

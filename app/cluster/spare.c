@@ -7,7 +7,7 @@
 #include <unistd.h>
 
 #include "app/cluster/cluster.h"
-#include "app/folder/folder.h"
+#include "app/setup/folder/folder.h"
 #include "base/mem.h"
 #include "cluster/admin/health/replaced.h"
 #include "disk/checkpoint/checkpoint.h"

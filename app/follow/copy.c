@@ -6,7 +6,7 @@
 #include <stdio.h>
 
 #include "app/follow/follow.h"
-#include "app/snapshot/rdb.h"
+#include "app/backup/snapshot/rdb.h"
 #include "kv/backup/commands.h"
 #include "kv/machine/machine.h"
 #include "kv/rdb/format.h"

@@ -4,7 +4,7 @@
 #include <stdio.h>
 
 #include "app/follow/follow.h"
-#include "app/snapshot/rdb.h"
+#include "app/backup/snapshot/rdb.h"
 
 /* The first byte of a row of follow->left_out is a key's database, or one of these values. */
 enum { OF_AUXILIARY_DATA = KV_DB_COUNT, OF_COMMAND };

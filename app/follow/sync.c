@@ -8,7 +8,7 @@
 #include <unistd.h>
 
 #include "app/follow/follow.h"
-#include "app/snapshot/rdb.h"
+#include "app/backup/snapshot/rdb.h"
 #include "kv/machine/keyspace/keyspace.h"
 #include "skein/file.h"
 #include "skein/shard.h"

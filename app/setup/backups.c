@@ -1,11 +1,11 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* skein setup backups: the files of the machine that takes the backups. */
-#include "app/folder/backups.h"
+#include "app/setup/folder/backups.h"
 
 #include <stdio.h>
 #include <string.h>
 
-#include "app/folder/revision.h"
+#include "app/setup/folder/revision.h"
 #include "app/manage/call.h"
 #include "app/setup/setup.h"
 #include "skein/file.h"

@@ -7,9 +7,9 @@
 #include <unistd.h>
 
 #include "app/commands.h"
-#include "app/folder/backups.h"
-#include "app/folder/remote.h"
-#include "app/folder/revision.h"
+#include "app/setup/folder/backups.h"
+#include "app/setup/folder/remote.h"
+#include "app/setup/folder/revision.h"
 #include "app/setup/setup.h"
 #include "app/world.h"
 

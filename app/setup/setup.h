@@ -2,7 +2,7 @@
 #ifndef APP_FOLDER_SETUP_H
 #define APP_FOLDER_SETUP_H
 
-#include "app/folder/authority.h"
+#include "app/setup/folder/authority.h"
 
 /* skein setup: what its files share. Errors are reported as in folder.h. */
 

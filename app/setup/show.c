@@ -3,10 +3,10 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "app/folder/backups.h"
-#include "app/folder/check.h"
-#include "app/folder/remote.h"
-#include "app/folder/revision.h"
+#include "app/setup/folder/backups.h"
+#include "app/setup/folder/check.h"
+#include "app/setup/folder/remote.h"
+#include "app/setup/folder/revision.h"
 #include "app/setup/setup.h"
 #include "app/manage/call.h"
 

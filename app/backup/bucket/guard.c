@@ -1,0 +1,111 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* A removal cannot be undone, so a job does not rely on its own clock and settings alone. */
+#include <inttypes.h>
+#include <stdlib.h>
+
+#include "app/backup/bucket/bucket.h"
+#include "app/manage/call.h"
+
+#define CLOCK_ERROR_MS_MAX ((int64_t)(10 * MINUTE_MS))
+
+int64_t
+bucket_clock_error_ms(const json_t *cluster)
+{
+    int64_t now_ms = admin_integer(cluster, "own_clock_ms"),
+            theirs_ms = admin_integer(cluster, "now_ms");
+    return theirs_ms > 0 && imaxabs(theirs_ms - now_ms) > CLOCK_ERROR_MS_MAX ? theirs_ms - now_ms
+                                                                             : 0;
+}
+
+static bool
+keeps_less(const struct backups *settings, const json_t *recorded)
+{
+    return settings->keep_days < admin_integer(recorded, "keep_days") ||
+           settings->keep_count < admin_integer(recorded, "keep_count");
+}
+
+static bool
+removes_more(const struct backups *settings, const json_t *recorded)
+{
+    return strcmp(admin_text(recorded, "place"), settings->label) == 0 &&
+           keeps_less(settings, recorded);
+}
+
+/* The job has the files of an older copy of the folder, or has not been restarted with the new. */
+static bool
+is_outdated(const struct bucket *bucket, const json_t *recorded)
+{
+    const struct backups *settings = &bucket->settings;
+    const char *theirs = admin_text(recorded, "revision");
+    if (!theirs[0])
+        return false;
+    /* An edit that was copied by hand leaves the revision as it was, so nothing tells it from an
+     * older copy. A file that keeps less therefore needs a new revision, unlike a unit's override.
+     */
+    if (strcmp(theirs, settings->revision) == 0)
+        return keeps_less(settings, recorded) && keeps_less(&bucket->in_file, recorded);
+    return strtoul(theirs, NULL, 10) >= strtoul(settings->revision, NULL, 10);
+}
+
+/* The nodes may share a wrong clock with this machine. That looks like a long time without backups.
+ */
+static bool
+has_time_leapt(const struct backups *settings, uint64_t gap_ms)
+{
+    uint64_t usual_ms = 2 * DAY_MS + settings->age_hours_max * HOUR_MS;
+    /* A job that runs this rarely must still get to remove something. */
+    if (usual_ms < settings->keep_days * DAY_MS)
+        usual_ms = settings->keep_days * DAY_MS;
+    return gap_ms > usual_ms;
+}
+
+bool
+bucket_may_remove(struct bucket *bucket, const json_t *cluster, uint64_t gap_ms)
+{
+    const json_t *recorded = json_object_get(cluster, "backup_files");
+    const struct backups *settings = &bucket->settings;
+    struct bucket_text why;
+    if (admin_integer(cluster, "now_ms") > 0)
+        gap_ms = (uint64_t)admin_integer(cluster, "backup_gap_ms");
+    if (bucket->ignored.count > 0)
+        why = bucket_text("until you correct this: %s", bucket->ignored.list[0]);
+    else if (bucket_clock_error_ms(cluster) != 0)
+        why = bucket_text("while this machine's clock differs from the nodes' by %jd min",
+                          imaxabs(bucket_clock_error_ms(cluster)) / (int64_t)MINUTE_MS);
+    else if (is_outdated(bucket, recorded) && removes_more(settings, recorded))
+        why = bucket_text(
+            "with these settings, because the cluster has recorded KEEP_DAYS=%" PRId64
+            " and KEEP_COUNT=%" PRId64 "; copy snapshot.* from the current folder, and restart the "
+            "job. To keep less, run skein setup backups there first",
+            admin_integer(recorded, "keep_days"), admin_integer(recorded, "keep_count"));
+    else if (has_time_leapt(settings, gap_ms))
+        why = bucket_text("for three days after %" PRIu64
+                          " days without a backup, because the clocks may be "
+                          "wrong; if that interval is usual, raise BACKUP_MAX_AGE_HOURS",
+                          gap_ms / DAY_MS);
+    else
+        return true;
+    place_say(&bucket->place, PLACE_ERROR, "nothing old is removed %s", why.text);
+    return false;
+}
+
+void
+bucket_announce_settings(struct bucket *bucket, const json_t *cluster)
+{
+    const json_t *recorded = json_object_get(cluster, "backup_files");
+    const struct backups *settings = &bucket->settings;
+    struct lines differences = {0};
+    if (!recorded || !settings->revision[0])
+        return;
+    bool is_old = is_outdated(bucket, recorded);
+    backups_compare(recorded, settings, &differences);
+    for (size_t i = 0; i < differences.count; i++)
+        place_say(&bucket->place, PLACE_WARNING, "warning: %s %s",
+                  is_old ? "these settings are out of date, and undo" : "these settings change",
+                  differences.list[i]);
+    bool is_news =
+        differences.count > 0 || strcmp(admin_text(recorded, "revision"), settings->revision) != 0;
+    if (is_news && !is_old && !bucket->is_by_hand && bucket->ignored.count == 0)
+        bucket_tell_settings(bucket);
+    lines_deinit(&differences);
+}

@@ -1,0 +1,507 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * The second replay of skein undo. When a write of the mistake changes a key, the key's old value
+ * is appended to an RDB file. The replay then goes on to the end of the history, to learn which of
+ * those keys a client has written since, and what the others hold now.
+ *
+ * - A key's old value is the one just before the mistake reached that key, and not the one before
+ *   the mistake began, so the other clients' writes in between are kept.
+ * - If the mistake changed only a key's expiry, later writes that leave that expiry alone count as
+ *   part of the old value. That needs a wrong expiry by which to recognize the key, so it does not
+ *   hold after a PERSIST.
+ * - A key may be in the file several times, and its record names the value that counts.
+ */
+#include <stdio.h>
+#include <stdlib.h>
+
+#include "app/backup/history/mistake.h"
+#include "app/backup/snapshot/staging.h"
+#include "base/amount.h"
+#include "base/units.h"
+#include "disk/explain.h"
+#include "kv/machine/machine.h"
+#include "kv/rdb/rdb.h"
+#include "skein/file.h"
+#include "skein/shard.h"
+
+#define FLUSH_BYTES ((size_t)256 << 10)
+/* Keys that are created up to this long after a burst's end may still belong to it, because the
+ * recorded end is only the last write that harmed an existing key. */
+#define CREATION_SLACK_MS 100u
+/* A larger value is never compared or overwritten, because a node computes a value's digest without
+ * yielding. */
+#define COMPARED_BYTES_MAX ((size_t)16 << 20)
+/* The limit on extra replays. Each may find one more command of a faulty loop (companions.c). */
+#define COMPANION_ROUNDS_MAX 8u
+
+struct record {
+    uint64_t offset; /* where the old value begins in the file */
+    uint64_t old_expiry_ms;
+    uint64_t unsaved_write; /* the identity of the last write, if the file lacks its result */
+    /* If the key was created in the mistake's first millisecond, this is write_count at that time.
+     * Otherwise it is 0. */
+    uint64_t early_count;
+    struct kv_key_state wrong;   /* the key's state just after the mistake */
+    struct kv_probe wrong_probe; /* a probe of that state; set only with has_gap */
+    bool is_created, exists;
+    struct snapshot_guard guard;
+};
+
+static void
+note_failure(struct damage *damage, int rc)
+{
+    if (rc < 0 && damage->failure == 0)
+        damage->failure = rc;
+}
+
+/* ---- the index ---- */
+
+static void
+set_row_key(struct damage *damage, uint8_t db, struct kv_arg key)
+{
+    damage->row_key.count = 0;
+    wire_put_u8(&damage->row_key, db);
+    wire_put_raw(&damage->row_key, key.data, key.count);
+}
+
+static bool
+get_record(struct damage *damage, uint8_t db, struct kv_arg key, struct record *out_record)
+{
+    struct bytes value;
+    set_row_key(damage, db, key);
+    int rc =
+        damage->index->ops->get(damage->index, damage->row_key.data, damage->row_key.count, &value);
+    if (rc < 0) {
+        note_failure(damage, rc == -SKEIN_ENOTFOUND ? 0 : rc);
+        return false;
+    }
+    skein_assert(value.count == sizeof *out_record);
+    memcpy(out_record, value.data, sizeof *out_record);
+    bytes_unref(&value);
+    return true;
+}
+
+/* Stores the record of the key that was looked up last. */
+static void
+put_record(struct damage *damage, const struct record *record)
+{
+    struct table *index = damage->index;
+    note_failure(damage, index->ops->put(index, damage->row_key.data, damage->row_key.count,
+                                         bytes_borrow(record, sizeof *record)));
+    if (index->ops->disk)
+        note_failure(damage, index->ops->disk->relieve(index));
+}
+
+/* Advances row_key, which is empty at first, to the next record. No cursor stays open, so the
+ * caller may change the index. */
+static bool
+next_record(struct damage *damage, struct kv_arg *out_key, struct record *out_record)
+{
+    const struct table_ops *ops = damage->index->ops;
+    struct wire_writer *row_key = &damage->row_key;
+    struct bytes key, value;
+    if (row_key->count > 0)
+        wire_put_u8(row_key, 0);
+    struct table_cursor *cursor = ops->cursor_open(
+        damage->index, NULL, row_key->count ? (const void *)row_key->data : "", row_key->count);
+    int rc = ops->cursor_next(cursor, &key, &value);
+    if (rc == 0) {
+        row_key->count = 0;
+        wire_put_raw(row_key, key.data, key.count);
+        memcpy(out_record, value.data, sizeof *out_record);
+        *out_key = (struct kv_arg){row_key->data + 1, row_key->count - 1};
+    }
+    ops->cursor_close(cursor);
+    note_failure(damage, rc == -SKEIN_ENOTFOUND ? 0 : rc);
+    snapshot_yield();
+    return rc == 0 && damage->failure == 0;
+}
+
+/* ---- the file ---- */
+
+static bool
+flush(struct rdb_writer *writer)
+{
+    struct damage *damage = BASE_CONTAINER_OF(writer, struct damage, writer);
+    if (damage->failure == 0 && writer->out.count > 0)
+        note_failure(damage, skein_file_pwrite(damage->handle, writer->out.data, writer->out.count,
+                                               damage->file_bytes, 0));
+    damage->file_bytes += writer->out.count;
+    rdb_writer_take(writer);
+    return damage->failure == 0;
+}
+
+static void
+save_value(struct damage *damage, struct keyspace *keys, const struct kv_change *change,
+           struct record *record)
+{
+    struct keyspace_entry entry;
+    uint8_t selected = keys->db;
+    keys->db = change->db;
+    record->unsaved_write = 0;
+    record->offset = damage->file_bytes + damage->writer.out.count;
+    if (damage->path && kv_keyspace_get(keys, change->key, &entry)) {
+        const struct keyspace_item item = {.key = change->key,
+                                           .value = {entry.value, entry.value_bytes},
+                                           .expiry_ms = record->old_expiry_ms,
+                                           .type = entry.type};
+        rdb_write_key(&damage->writer, keys, &item, damage->file_db != change->db);
+        damage->file_db = change->db;
+        (void)rdb_goes_on(&damage->writer);
+        kv_keyspace_entry_deinit(&entry);
+    }
+    keys->db = selected;
+}
+
+/* ---- comparing values ---- */
+
+static bool
+discard(struct rdb_writer *writer)
+{
+    rdb_writer_take(writer);
+    return true;
+}
+
+static uint64_t
+checksum_of(struct keyspace *keys, const struct kv_change *change)
+{
+    struct rdb_writer writer = {.flush = discard, .flush_bytes = FLUSH_BYTES};
+    struct keyspace_entry entry;
+    uint8_t selected = keys->db;
+    keys->db = change->db;
+    if (kv_keyspace_get(keys, change->key, &entry)) {
+        rdb_write_value(&writer, keys, change->key, &entry);
+        kv_keyspace_entry_deinit(&entry);
+    }
+    keys->db = selected;
+    rdb_writer_take(&writer);
+    wire_writer_deinit(&writer.out);
+    return writer.checksum;
+}
+
+static bool
+keeps_value(const struct kv_write *write, const struct kv_change *change)
+{
+    return kv_change_keeps_row(change) &&
+           checksum_of(write->before, change) == checksum_of(write->after, change);
+}
+
+static struct kv_probe
+probe_of(struct keyspace *keys, uint8_t db, struct kv_arg key, size_t bytes_max)
+{
+    uint8_t selected = keys->db;
+    keys->db = db;
+    const struct kv_probe probe = kv_probe_of(keys, key, bytes_max);
+    keys->db = selected;
+    return probe;
+}
+
+/* ---- the replay ---- */
+
+static void
+on_wrong_change(void *arg, const struct kv_write *write, const struct kv_change *change)
+{
+    struct damage *damage = arg;
+    struct record record;
+    if (!mistake_selects(damage->search, change->db, change->key))
+        return;
+    bool is_known = get_record(damage, change->db, change->key, &record);
+    bool keeps_expiry = change->before.expiry_ms == change->after.expiry_ms;
+    if (!is_known && keeps_expiry && keeps_value(write, change))
+        return;
+    /* Save the old value when the mistake first reaches the key. Save it again if the mistake had
+     * left the key absent and a client has written it since. Any other value that a client wrote
+     * may be derived from the wrong value, so it is not saved. */
+    bool is_first = !is_known || (record.guard.is_superseded && record.wrong.type == KV_NONE);
+    /* Start over if the key was created in the mistake's first millisecond, long before this write.
+     * That creation was probably one of the last valid writes that filled the keys. */
+    is_first |= is_known && record.early_count != 0 &&
+                record.early_count + FOLLOW_WRITES < damage->write_count;
+    if (is_first) {
+        record = (struct record){.old_expiry_ms = change->before.expiry_ms,
+                                 .is_created = change->before.type == KV_NONE,
+                                 .guard.has_only_expiry = true};
+        save_value(damage, write->before, change, &record);
+    }
+    bool is_early = record.is_created && !damage->mistake->has_all_writes &&
+                    write->time_ms <= damage->mistake->first.time_ms;
+    record.early_count = is_first && is_early ? damage->write_count : 0;
+    record.guard.has_only_expiry &=
+        !keeps_expiry && change->after.expiry_ms != 0 && keeps_value(write, change);
+    record.guard.left.expiry_ms = change->after.expiry_ms;
+    record.wrong = change->after;
+    if (damage->has_gap)
+        record.wrong_probe = probe_of(write->after, change->db, change->key, FLUSH_BYTES);
+    put_record(damage, &record);
+}
+
+static int
+compare_identities(const void *left, const void *right)
+{
+    const uint64_t *a = left, *b = right;
+    return (*a > *b) - (*a < *b);
+}
+
+/* Whether to save the key's value after this write. A small value is always saved, but saving a
+ * large value after each write would take too long. A large value is saved at the end of the
+ * history or, if it has expired by then, in another replay that knows its last write. */
+static bool
+saves_after(const struct damage *damage, const struct kv_write *write,
+            const struct kv_change *change)
+{
+    if (damage->sorted_count > 0 &&
+        bsearch(&write->identity, damage->last_writes, damage->sorted_count, sizeof write->identity,
+                compare_identities))
+        return true;
+    return !probe_of(write->after, change->db, change->key, FLUSH_BYTES).is_length;
+}
+
+static void
+on_other_change(void *arg, const struct kv_write *write, const struct kv_change *change)
+{
+    struct damage *damage = arg;
+    struct record record;
+    if (!get_record(damage, change->db, change->key, &record))
+        return;
+    struct snapshot_guard *guard = &record.guard;
+    if (change->before.type == KV_NONE || change->after.type == KV_NONE ||
+        change->after.expiry_ms != guard->left.expiry_ms)
+        guard->has_only_expiry = false;
+    guard->is_superseded |= !guard->has_only_expiry;
+    record.unsaved_write = guard->is_superseded ? 0 : write->identity;
+    if (!guard->is_superseded && saves_after(damage, write, change))
+        save_value(damage, write->after, change, &record);
+    put_record(damage, &record);
+}
+
+/* Handles a write that an earlier skein undo made, which does not count as a client's write. If it
+ * brings back the value that this mistake had left, the key is wrong again. */
+static void
+on_undone_change(void *arg, const struct kv_write *write, const struct kv_change *change)
+{
+    struct damage *damage = arg;
+    struct record record;
+    if (!get_record(damage, change->db, change->key, &record))
+        return;
+    const struct kv_change since = {.before = record.wrong, .after = change->after};
+    if (kv_change_keeps_row(&since) && since.after.is_summed_whole &&
+        since.before.expiry_ms == since.after.expiry_ms)
+        record.guard.is_superseded = false;
+    put_record(damage, &record);
+}
+
+static void
+on_late_change(void *arg, const struct kv_write *write, const struct kv_change *change)
+{
+    struct damage *damage = arg;
+    struct record record;
+    if (get_record(damage, change->db, change->key, &record))
+        on_other_change(damage, write, change);
+    else if (change->before.type == KV_NONE &&
+             mistake_selects(damage->search, change->db, change->key))
+        put_record(damage, &(struct record){.is_created = true});
+}
+
+static void
+on_write(struct kv_write_visitor *visitor, const struct kv_write *write)
+{
+    struct damage *damage = BASE_CONTAINER_OF(visitor, struct damage, visitor);
+    const struct mistake *mistake = damage->mistake;
+    if (damage->failure)
+        return;
+    bool is_wrong = write->before && mistake_has(mistake, damage->search, write, 0);
+    companions_see(damage->companions, write, is_wrong);
+    if (is_wrong) {
+        damage->write_count++;
+        kv_write_each_change(write, on_wrong_change, damage);
+    } else if (write->before && mistake_has(mistake, damage->search, write, CREATION_SLACK_MS)) {
+        kv_write_each_change(write, on_late_change, damage);
+    } else if (damage->write_count > 0) {
+        kv_write_each_change(write, write->is_signed ? on_undone_change : on_other_change, damage);
+    }
+}
+
+static void
+on_begin(struct kv_write_visitor *visitor)
+{
+    struct damage *damage = BASE_CONTAINER_OF(visitor, struct damage, visitor);
+    damage->index->ops->clear(damage->index);
+    companions_begin(damage->companions);
+    damage->last_write_count = damage->sorted_count;
+    damage->write_count = damage->file_bytes = damage->writer.checksum = 0;
+    damage->writer.out.count = 0;
+    damage->file_db = -1;
+    if (!damage->path)
+        return;
+    if (damage->handle >= 0)
+        skein_close(damage->handle);
+    damage->handle =
+        skein_file_open(damage->path, SKEIN_FILE_RDWR | SKEIN_FILE_CREATE | SKEIN_FILE_TRUNC, 0600);
+    note_failure(damage, damage->handle);
+    rdb_write_head(&damage->writer);
+}
+
+/* Whether a key whose final state is @left may have been written in a gap of the history. */
+static bool
+may_have_changed(const struct record *record, const struct kv_probe *left)
+{
+    const struct kv_probe *wrong = &record->wrong_probe;
+    if (left->type == KV_NONE)
+        return wrong->type != KV_NONE && !staging_has_expired(wrong);
+    if (left->type != wrong->type || left->expiry_ms != wrong->expiry_ms)
+        return true;
+    return !record->guard.has_only_expiry &&
+           (wrong->is_length || memcmp(left->digest, wrong->digest, SHA1_BYTES) != 0);
+}
+
+static int
+on_end(struct kv_write_visitor *visitor, struct keyspace *const *by_slot, char out_why[512])
+{
+    struct damage *damage = BASE_CONTAINER_OF(visitor, struct damage, visitor);
+    struct record record;
+    struct kv_arg key;
+    for (damage->row_key.count = 0; next_record(damage, &key, &record);) {
+        struct keyspace *keys = by_slot[kv_slot(key)];
+        const struct kv_change change = {damage->row_key.data[0], key};
+        const struct kv_probe left = probe_of(keys, change.db, key, COMPARED_BYTES_MAX);
+        if (damage->has_gap && may_have_changed(&record, &left)) {
+            record.guard.is_superseded = true;
+            record.guard.has_only_expiry = false;
+            record.unsaved_write = 0;
+            put_record(damage, &record);
+        }
+        if (left.type == KV_NONE && record.unsaved_write) {
+            mem_grow(&damage->last_writes, &damage->last_write_capacity, damage->last_write_count,
+                     sizeof *damage->last_writes);
+            damage->last_writes[damage->last_write_count++] = record.unsaved_write;
+        }
+        if (left.type == KV_NONE)
+            continue;
+        if (record.unsaved_write || (damage->has_gap && record.guard.has_only_expiry))
+            save_value(damage, keys, &change, &record);
+        record.exists = true;
+        record.guard.left = left;
+        put_record(damage, &record);
+    }
+    if (damage->path) {
+        rdb_write_end(&damage->writer);
+        (void)flush(&damage->writer);
+    }
+    if (damage->failure)
+        return disk_explain(damage->failure, "cannot write the old values beside",
+                            damage->search->dir, out_why);
+    return 0;
+}
+
+static int
+replay(struct damage *damage, char out_why[512])
+{
+    const struct mistake *mistake = damage->mistake;
+    const char *history = damage->search->listing->history;
+    /* Allow for clock skew, because each part of a transaction has its own partition's time. */
+    uint64_t skew_ms = mistake->first.is_transaction ? HISTORY_SKEW_MS : 0;
+    uint64_t from_ms = amount_less(mistake->from_ms, skew_ms);
+    damage->visitor = (struct kv_write_visitor){amount_less(from_ms, FOLLOW_MS),
+                                                from_ms,
+                                                mistake->until_ms + skew_ms + CREATION_SLACK_MS,
+                                                on_begin,
+                                                on_write,
+                                                on_end};
+    struct moment until = {MOMENT_LATEST};
+    int rc = kv_writes_replay(history, &until, damage->search->dir, &damage->visitor, out_why);
+    /* If the replay to the end of the history has failed or missed the mistake, a gap may lie in
+     * between. Then replay only as far as the search went. */
+    if ((rc < 0 || damage->visitor.seen_from_ms > mistake->from_ms) && !damage->failure) {
+        until = (struct moment){MOMENT_TIME, mistake->searched_ms};
+        rc = kv_writes_replay(history, &until, damage->search->dir, &damage->visitor, out_why);
+    }
+    const struct kv_write_visitor *seen = &damage->visitor;
+    bool is_in_gap =
+        mistake->from_ms < seen->gap_until_ms && mistake->until_ms >= seen->gap_from_ms;
+    if (rc < 0 || (seen->seen_from_ms <= mistake->from_ms && !is_in_gap))
+        return rc;
+    char time[MOMENT_TEXT_BYTES];
+    snprintf(out_why, 512, "the history of some partition lacks the writes before %s",
+             moment_format_time(is_in_gap ? seen->gap_until_ms : seen->seen_from_ms, time));
+    return -SKEIN_ENOTFOUND;
+}
+
+int
+damage_find(struct damage *damage, char out_why[512])
+{
+    damage->writer = (struct rdb_writer){.flush = flush, .flush_bytes = FLUSH_BYTES};
+    damage->handle = -1;
+    int rc = snapshot_open_scratch(&damage->scratch, 1, out_why);
+    if (rc < 0)
+        return rc;
+    damage->index = kv_machine_keys(damage->scratch.machines[0])->table;
+    damage->companions = companions_open(damage->mistake, damage->search);
+    rc = replay(damage, out_why);
+    damage->has_gap = damage->visitor.gap_until_ms > damage->mistake->from_ms;
+    if (rc == 0 && damage->path && damage->has_gap) {
+        printf("The history lacks some writes just after a split. Keys that differ from what the "
+               "mistake left are kept, but a key that was written and deleted again then would "
+               "return.\n");
+        rc = replay(damage, out_why);
+    }
+    for (unsigned round = 0; rc == 0 && damage->path && companions_adopt(damage->companions);
+         round++) {
+        if (round == COMPANION_ROUNDS_MAX) {
+            snprintf(out_why, 512,
+                     "too many kinds of writes go with the mistake to tell which belong to it; "
+                     "give its times with --at and --until");
+            return -SKEIN_EREFUSED;
+        }
+        rc = replay(damage, out_why);
+    }
+    if (rc < 0 || !damage->path || damage->last_write_count == 0)
+        return rc;
+    damage->sorted_count = damage->last_write_count;
+    qsort(damage->last_writes, damage->sorted_count, sizeof *damage->last_writes,
+          compare_identities);
+    return replay(damage, out_why);
+}
+
+void
+damage_deinit(struct damage *damage)
+{
+    companions_close(damage->companions);
+    mem_free(damage->last_writes);
+    damage->companions = NULL;
+    damage->last_writes = NULL;
+    if (damage->index && damage->handle >= 0)
+        skein_close(damage->handle);
+    kv_scratch_close(&damage->scratch);
+    wire_writer_deinit(&damage->row_key);
+    wire_writer_deinit(&damage->writer.out);
+    damage->index = NULL;
+}
+
+/* ---- the results ---- */
+
+bool
+damage_guard(void *damage, uint8_t db, struct kv_arg key, size_t offset,
+             struct snapshot_guard *out_guard)
+{
+    struct record record;
+    if (!get_record(damage, db, key, &record) || record.is_created || offset <= record.offset)
+        return false;
+    *out_guard = record.guard;
+    return true;
+}
+
+void
+damage_each_left(struct damage *damage,
+                 void (*visit)(void *arg, enum damage_left why, uint8_t db, struct kv_arg key),
+                 void *arg)
+{
+    uint64_t now_ms = skein_wall_ns() / MS_NS;
+    struct record record;
+    struct kv_arg key;
+    for (damage->row_key.count = 0; damage->index && next_record(damage, &key, &record);) {
+        bool has_expired = record.old_expiry_ms != 0 && record.old_expiry_ms <= now_ms;
+        if (record.exists && (record.is_created || has_expired))
+            visit(arg, record.is_created ? DAMAGE_CREATED : DAMAGE_EXPIRED, damage->row_key.data[0],
+                  key);
+    }
+}

@@ -1,0 +1,125 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "app/backup/snapshot/origin.h"
+
+#include <inttypes.h>
+#include <stdio.h>
+#include <string.h>
+
+#include "app/backup/snapshot/rdb.h"
+#include "base/mem.h"
+#include "kv/machine/machine.h"
+
+/* Enough for the store's head and the first entries of its table. */
+#define LOOK_BYTES ((size_t)64 << 10)
+
+struct memory_source {
+    struct replica_source base;
+    struct wire_reader in;
+};
+
+static int
+read_memory(struct replica_source *source, void *data, size_t count)
+{
+    const uint8_t *from =
+        wire_get_raw(&BASE_CONTAINER_OF(source, struct memory_source, base)->in, count);
+    if (from)
+        memcpy(data, from, count);
+    return from ? 0 : -SKEIN_EEOF;
+}
+
+static int
+look(void *arg, const struct checkpoint_info *info, struct checkpoint_reader *reader)
+{
+    struct snapshot_origin *origin = arg;
+    uint8_t *head = mem_alloc(LOOK_BYTES);
+    size_t have = 0, count;
+    int rc = 0;
+    while (have < LOOK_BYTES &&
+           (rc = checkpoint_read_some(reader, head + have, LOOK_BYTES - have, &count)) == 0)
+        have += count;
+    struct memory_source source = {{read_memory}, wire_reader_of(head, have)};
+    char name[NODE_NAME_BYTES_MAX + 1];
+    if (rc < 0 && rc != -SKEIN_EEOF) {
+        origin->kind = SNAPSHOT_UNREADABLE;
+    } else if (node_snapshot_get_head(&source.base, name, &(uint32_t){0}) == 0) {
+        origin->kind = SNAPSHOT_SERVICE;
+        snprintf(origin->machine, sizeof origin->machine, NODE_MACHINE_PREFIX "%s", name);
+    } else {
+        origin->kind =
+            kv_machine_is_snapshot(head, have, rc == -SKEIN_EEOF) ? SNAPSHOT_STORE : SNAPSHOT_OTHER;
+    }
+    mem_free(head);
+    return 0;
+}
+
+struct snapshot_origin
+snapshot_origin(const char *path)
+{
+    struct snapshot_origin origin = {SNAPSHOT_UNREADABLE};
+    char why[512];
+    (void)!backup_read_state(path, look, &origin, why);
+    return origin;
+}
+
+void
+snapshot_print_start(const struct snapshot_origin *origin, const struct backup_restore *target,
+                     uint64_t index, uint32_t group_count)
+{
+    char groups[32] = "";
+    if (group_count > 1)
+        snprintf(groups, sizeof groups, " --groups %" PRIu32, group_count);
+    printf("restored index %" PRIu64 " to %s; ", index, target->data_dir);
+    if (origin->kind == SNAPSHOT_STORE)
+        printf("start it with: skein serve%s", target->table_ops ? " --store lmdb" : "");
+    else if (origin->kind == SNAPSHOT_SERVICE)
+        printf("start the program of the service \"%s\" with:",
+               origin->machine + strlen(NODE_MACHINE_PREFIX));
+    else {
+        printf("it is not the store's state: open it with the program that made the backup, as "
+               "node %u of the cluster \"%s\" with %" PRIu32 " Raft group%s\n",
+               target->node, target->cluster_name, group_count, group_count > 1 ? "s" : "");
+        return;
+    }
+    printf(" --node %u --cluster %s --data %s%s --peers ...\n" SNAPSHOT_DISCOVER_HINT, target->node,
+           target->cluster_name, target->data_dir, groups);
+}
+
+static int
+open_nothing(void **out_machine, const char *dir, void *config)
+{
+    static char nothing;
+    *out_machine = &nothing;
+    return 0;
+}
+
+static void
+ignore_command(void *machine, const struct replica_command *command, struct wire_writer *reply)
+{
+}
+
+/* A source gives exactly what it is asked for, and the snapshot's length is not known. */
+static int
+skip_snapshot(void *machine, struct replica_source *source)
+{
+    int rc;
+    while ((rc = source->read(source, &(char){0}, 1)) == 0)
+        continue;
+    return rc == -SKEIN_EEOF ? 0 : rc;
+}
+
+static void
+close_nothing(void *machine)
+{
+}
+
+struct replica_machine_ops
+snapshot_skipping_machine(const char *name)
+{
+    return (struct replica_machine_ops){.name = name,
+                                        .edition = UINT16_MAX,
+                                        .open = open_nothing,
+                                        .apply = ignore_command,
+                                        .query = ignore_command,
+                                        .snapshot_load = skip_snapshot,
+                                        .close = close_nothing};
+}

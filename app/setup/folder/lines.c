@@ -1,0 +1,217 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "app/setup/folder/lines.h"
+
+#include <ctype.h>
+#include <errno.h>
+#include <stdarg.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "base/mem.h"
+#include "skein/error.h"
+
+#define FILE_BYTES_MAX ((size_t)1 << 20)
+#define BYTE_ORDER_MARK "\xef\xbb\xbf"
+#define NAME_CHARACTERS "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789_"
+
+int
+lines_read_file(const char *path, char **out_data, size_t *out_bytes)
+{
+    FILE *file = fopen(path, "re");
+    if (!file)
+        return -errno;
+    char *data = mem_alloc(FILE_BYTES_MAX + 1);
+    size_t bytes = fread(data, 1, FILE_BYTES_MAX + 1, file);
+    int rc = ferror(file) ? -errno : 0;
+    fclose(file);
+    if (rc == 0 && bytes > FILE_BYTES_MAX)
+        rc = -SKEIN_ETOOBIG;
+    if (rc < 0) {
+        mem_free(data);
+        return rc;
+    }
+    data[bytes] = '\0';
+    *out_data = data;
+    *out_bytes = bytes;
+    return 0;
+}
+
+int
+lines_load(struct lines *out_lines, const char *path)
+{
+    char *data = NULL;
+    size_t bytes = 0;
+    *out_lines = (struct lines){0};
+    int rc = lines_read_file(path, &data, &bytes);
+    if (rc < 0 || !data)
+        return rc;
+    if (strlen(data) != bytes)
+        rc = -SKEIN_EFORMAT;
+    const char *at = data + (strncmp(data, BYTE_ORDER_MARK, 3) == 0 ? 3 : 0);
+    while (rc == 0 && *at) {
+        size_t count = strcspn(at, "\r\n");
+        lines_add(out_lines, "%.*s", (int)count, at);
+        at += count;
+        at += *at == '\r';
+        at += *at == '\n';
+    }
+    mem_free(data);
+    return rc;
+}
+
+char *
+lines_join(const struct lines *lines)
+{
+    size_t bytes = 1;
+    for (size_t i = 0; i < lines->count; i++)
+        bytes += strlen(lines->list[i]) + 1;
+    char *text = mem_zalloc(bytes), *at = text;
+    for (size_t i = 0; i < lines->count; i++) {
+        at = stpcpy(at, lines->list[i]);
+        *at++ = '\n';
+    }
+    return text;
+}
+
+void
+lines_deinit(struct lines *lines)
+{
+    for (size_t i = 0; i < lines->count; i++)
+        mem_free(lines->list[i]);
+    mem_free(lines->list);
+    *lines = (struct lines){0};
+}
+
+void
+lines_add(struct lines *lines, const char *format, ...)
+{
+    va_list arguments;
+    va_start(arguments, format);
+    size_t bytes = (size_t)vsnprintf(NULL, 0, format, arguments) + 1;
+    va_end(arguments);
+    char *line = mem_alloc(bytes);
+    va_start(arguments, format);
+    vsnprintf(line, bytes, format, arguments);
+    va_end(arguments);
+    mem_grow(&lines->list, &lines->capacity, lines->count, sizeof(*lines->list));
+    lines->list[lines->count++] = line;
+}
+
+void
+lines_remove(struct lines *lines, size_t at)
+{
+    skein_assert(at < lines->count);
+    mem_free(lines->list[at]);
+    lines->count--;
+    memmove(lines->list + at, lines->list + at + 1, (lines->count - at) * sizeof(*lines->list));
+}
+
+bool
+lines_contain(const struct lines *lines, const char *line)
+{
+    for (size_t i = 0; i < lines->count; i++)
+        if (strcmp(lines->list[i], line) == 0)
+            return true;
+    return false;
+}
+
+static int
+compare_lines(const void *a, const void *b)
+{
+    return strcmp(*(char *const *)a, *(char *const *)b);
+}
+
+void
+lines_sort(struct lines *lines)
+{
+    if (lines->count > 0)
+        qsort(lines->list, lines->count, sizeof(*lines->list), compare_lines);
+}
+
+void
+lines_unfold(struct lines *lines)
+{
+    for (size_t i = lines->count; i-- > 1;) {
+        char *line = lines->list[i - 1];
+        size_t bytes = strlen(line), backslash_count = 0;
+        while (backslash_count < bytes && line[bytes - 1 - backslash_count] == '\\')
+            backslash_count++;
+        if (backslash_count % 2 == 0 || strchr("#;", line[strspn(line, " \t")]))
+            continue;
+        lines_add(lines, "%.*s%s", (int)bytes - 1, line, lines->list[i]);
+        lines->list[i - 1] = lines->list[--lines->count];
+        lines->list[i][0] = '\0';
+        mem_free(line);
+    }
+}
+
+char *
+lines_trim(char *line)
+{
+    line += strspn(line, " \t");
+    size_t count = *line == '#' || *line == ';' ? 0 : strlen(line);
+    while (count > 0 && isspace((unsigned char)line[count - 1]))
+        count--;
+    line[count] = '\0';
+    return line;
+}
+
+bool
+lines_parse(const char *line, struct lines_variable *out_variable)
+{
+    const char *name = line + strspn(line, " \t");
+    size_t name_bytes = strspn(name, NAME_CHARACTERS);
+    const char *value = name + name_bytes + strspn(name + name_bytes, " \t");
+    if (name_bytes == 0 || name_bytes >= sizeof(out_variable->name) || *value++ != '=')
+        return false;
+    value += strspn(value, " \t");
+    size_t bytes = strlen(value);
+    while (bytes > 0 && isspace((unsigned char)value[bytes - 1]))
+        bytes--;
+    if (bytes >= 2 && strchr("'\"", value[0]) && value[bytes - 1] == value[0]) {
+        value++;
+        bytes -= 2;
+    }
+    snprintf(out_variable->name, sizeof(out_variable->name), "%.*s", (int)name_bytes, name);
+    snprintf(out_variable->value, sizeof(out_variable->value), "%.*s", (int)bytes, value);
+    return true;
+}
+
+static size_t
+find_last(const struct lines *lines, const char *name, struct lines_variable *out_variable)
+{
+    for (size_t i = lines->count; i-- > 0;)
+        if (lines_parse(lines->list[i], out_variable) && strcmp(out_variable->name, name) == 0)
+            return i;
+    return SIZE_MAX;
+}
+
+bool
+lines_get(const struct lines *lines, const char *name, struct lines_variable *out_variable)
+{
+    return find_last(lines, name, out_variable) != SIZE_MAX;
+}
+
+void
+lines_set(struct lines *lines, const char *name, const char *value)
+{
+    struct lines_variable old;
+    size_t at = find_last(lines, name, &old);
+    if (!value) {
+        for (; at != SIZE_MAX; at = find_last(lines, name, &old))
+            lines_remove(lines, at);
+        return;
+    }
+    if (at != SIZE_MAX && strcmp(old.value, value) == 0)
+        return;
+    /* In these quotes, systemd and a shell read the same text. */
+    const char *quote = "";
+    if (strpbrk(value, " \t\"'\\$`;&|<>()#"))
+        quote = strchr(value, '\'') ? "\"" : "'";
+    lines_add(lines, "%s=%s%s%s", name, quote, value, quote);
+    if (at == SIZE_MAX)
+        return;
+    mem_free(lines->list[at]);
+    lines->list[at] = lines->list[--lines->count];
+}
