@@ -5,7 +5,7 @@
 
 #include "cluster/partition/report/replica_reports.h"
 #include "kv/machine/evict.h"
-#include "replica/link/link_tcp.h"
+#include "replica/transport/link_tcp.h"
 #include "replica/white_box.h"
 #include "kv/sim/cluster.h"
 #include "kv/sim/commands/commands.h"

@@ -2,7 +2,7 @@
 #include "kv/sim/routers.h"
 
 #include "net/quic/relay.h"
-#include "replica/link/link_tcp.h"
+#include "replica/transport/link_tcp.h"
 #include "sim/world/nat.h"
 #include "skein/quic.h"
 

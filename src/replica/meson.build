@@ -8,9 +8,9 @@ replica_lib = static_library('skein_replica',
   'link/addresses.c', 'reconfig/open_tickets.c', 'reconfig/refusals.c',
   'keys/join.c', 'keys/ticket.c', 'timeouts.c',
   'wire/edition.c', 'wire/entry.c', 'wire/envelope.c', 'wire/link_frame.c',
-  'link/bulk.c', 'link/link_secure.c', 'link/link_tcp.c', 'link/link_tcp_conn.c', 'link/link_tcp_in.c',
-  'link/link_tcp_out.c', 'link/link_tcp_write.c', 'link/peer_table.c', 'link/peer_path.c',
-  'link/ping.c', 'link/ping_handshake.c', 'link/ping_meter.c',
+  'link/bulk.c', 'transport/link_secure.c', 'link/link_tcp.c', 'link/link_tcp_conn.c', 'link/link_tcp_in.c',
+  'link/link_tcp_out.c', 'link/link_tcp_write.c', 'liveness/peer_table.c', 'liveness/peer_path.c',
+  'liveness/ping.c', 'liveness/ping_handshake.c', 'liveness/ping_meter.c', 'transport/socket.c',
   'locks/locks.c', 'locks/locks_stream.c', 'locks/protocol.c',
   'session/control_command.c', 'session/fence_record.c', 'session/registry.c', 'session/sessions.c', 'session/last_replies.c',
   'session/sessions_record.c', 'session/sessions_stream.c',
@@ -60,7 +60,7 @@ replica = declare_dependency(link_with: replica_lib, include_directories: inc,
   dependencies: [quic, tls, config, net, table, disk, core, obs, raft, base, lz4])
 
 if build_tests
-  foreach t : ['apply/fatal', 'control/exhaustion', 'history/packing', 'locks/locks', 'wire/envelope', 'wire/formats', 'wire/texts', 'request/group_commit', 'membership/bootstrap', 'link/link_tcp', 'link/peer_table', 'state/log_clock', 'request/read_round', 'request/detour', 'request/timing', 'membership/roster', 'reconfig/roles', 'reconfig/open_tickets', 'session/registry', 'session/sessions', 'send/deferred_append', 'state/throttle', 'state/trusted_time', 'timeouts', 'peer/twin']
+  foreach t : ['apply/fatal', 'control/exhaustion', 'history/packing', 'locks/locks', 'wire/envelope', 'wire/formats', 'wire/texts', 'request/group_commit', 'membership/bootstrap', 'link/link_tcp', 'liveness/peer_table', 'state/log_clock', 'request/read_round', 'request/detour', 'request/timing', 'membership/roster', 'reconfig/roles', 'reconfig/open_tickets', 'session/registry', 'session/sessions', 'send/deferred_append', 'state/throttle', 'state/trusted_time', 'timeouts', 'peer/twin']
     test('replica/' + fs.name(t),
       executable('replica_' + fs.name(t) + '_test', t + '_test.c', dependencies: [replica, cmocka]),
       suite: 'unit', protocol: 'exitcode')

@@ -4,7 +4,7 @@
 
 #include "skein/fiber.h"
 #include "skein/file.h"
-#include "replica/link/link_tcp.h"
+#include "replica/transport/link_tcp.h"
 #include "replica/membership/member_change.h"
 #include "replica/replica.h"
 #include "tests/support/scenario.h"

@@ -4,7 +4,7 @@
 #include <string.h>
 
 #include "kv/rdb/import.h"
-#include "replica/link/link_tcp.h"
+#include "replica/transport/link_tcp.h"
 #include "replica/snapshot/backup.h"
 #include "replica/txn/participant.h"
 #include "kv/sim/operator/operator.h"

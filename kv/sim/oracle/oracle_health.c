@@ -7,7 +7,7 @@
 #include "cluster/admin/health/health.h"
 #include "kv/sim/operator/operator.h"
 #include "kv/sim/oracle/oracle.h"
-#include "replica/peer_table.h"
+#include "replica/liveness/peer_table.h"
 
 #define PAUSE_NS_MAX (6 * SECOND_NS)
 /* Nodes are assigned to the zones round-robin, by their numbers (kv/sim/node.c). */

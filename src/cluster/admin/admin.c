@@ -7,7 +7,7 @@
 #include "cluster/admin/relays.h"
 #include "cluster/partition/node.h"
 #include "replica/api/api.h"
-#include "replica/link/link_tcp.h"
+#include "replica/transport/link_tcp.h"
 #include "skein/http.h"
 #include "skein/metrics.h"
 

@@ -25,7 +25,7 @@
 #include "replica/apply/shortfall.h"
 #include "replica/membership/member_change.h"
 #include "replica/peer/claim.h"
-#include "replica/peer_table.h"
+#include "replica/liveness/peer_table.h"
 #include "replica/peer/sickness.h"
 #include "skein/call.h"
 #include "skein/file.h"

@@ -3,7 +3,7 @@
 
 #include "base/amount.h"
 #include "replica/control.h"
-#include "replica/peer_table.h"
+#include "replica/liveness/peer_table.h"
 #include "skein/shard.h"
 
 uint64_t

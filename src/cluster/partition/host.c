@@ -13,7 +13,7 @@
 #include "obs/log.h"
 #include "obs/metric.h"
 #include "replica/peer_keys.h"
-#include "replica/peer_table.h"
+#include "replica/liveness/peer_table.h"
 #include "skein/file.h"
 
 /*

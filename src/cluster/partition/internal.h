@@ -17,7 +17,7 @@
 #include "replica/order.h"
 #include "core/pending.h"
 #include "core/trace/trace.h"
-#include "replica/link/link_tcp.h"
+#include "replica/transport/link_tcp.h"
 #include "skein/call.h"
 #include "skein/file.h"
 #include "skein/shard.h"

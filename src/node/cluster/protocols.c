@@ -16,7 +16,7 @@
 #include "node/service.h"
 #include "obs/log.h"
 #include "replica/link/link_relay.h"
-#include "replica/link/link_tcp.h"
+#include "replica/transport/link_tcp.h"
 #include "replica/reconfig/steer.h"
 #include "skein/dns.h"
 

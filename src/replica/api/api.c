@@ -14,7 +14,7 @@
 #include "replica/snapshot/backup.h"
 #include "replica/keys/join.h"
 #include "replica/control.h"
-#include "replica/link/link_tcp.h"
+#include "replica/transport/link_tcp.h"
 #include "replica/membership/peers.h"
 #include "replica/options.h"
 #include "replica/recovery/quorum_rescue.h"

@@ -3,7 +3,7 @@
 
 #include "replica/control.h"
 #include "replica/link/link_relay.h"
-#include "replica/link/link_secure.h"
+#include "replica/transport/link_secure.h"
 #include "replica/send/beat.h"
 #include "replica/state/replica.h"
 #include "skein/shard.h"

@@ -4,7 +4,7 @@
 #include "disk/crash_log.h"
 #include "replica/driver/host.h"
 #include "replica/driver/inbox.h"
-#include "replica/peer_table.h"
+#include "replica/liveness/peer_table.h"
 #include "replica/membership/indexes.h"
 #include "replica/peer/foreign_cluster.h"
 #include "replica/log_timer.h"

@@ -14,7 +14,7 @@
 #include "replica/peer/silence.h"
 #include "replica/peer/status_msg.h"
 #include "replica/peer/former.h"
-#include "replica/peer_table.h"
+#include "replica/liveness/peer_table.h"
 #include "replica/reconfig/hint.h"
 #include "replica/reconfig/keys.h"
 #include "replica/reconfig/removal.h"

@@ -2,7 +2,7 @@
 #ifndef REPLICA_LINK_RELAY_H
 #define REPLICA_LINK_RELAY_H
 
-#include "replica/link/link_tcp.h"
+#include "replica/transport/link_tcp.h"
 
 /*
  * How a link uses relays, and how it serves as a relay (docs/design/0096-relays.md). These

@@ -9,7 +9,7 @@
 #include "net/addr.h"
 #include "net/listen.h"
 #include "replica/link/bulk.h"
-#include "replica/link/peer_entry.h"
+#include "replica/liveness/peer_entry.h"
 #include "replica/membership/indexes.h"
 #include "replica/membership/roster.h"
 #include "replica/wire/envelope.h"

@@ -12,7 +12,7 @@
 #include "skein/file.h"
 #include "skein/socket.h"
 #include "obs/log.h"
-#include "replica/link/peer_entry.h"
+#include "replica/liveness/peer_entry.h"
 #include "skein/error.h"
 
 void

@@ -10,8 +10,8 @@
 #include "replica/link_frame.h"
 #include "replica/link/addresses.h"
 #include "replica/link/link_relay.h"
-#include "replica/link/link_secure.h"
-#include "replica/link/link_tcp.h"
+#include "replica/transport/link_secure.h"
+#include "replica/transport/link_tcp.h"
 #include "replica/membership/roster.h"
 
 #define LINK_TCP_INBOUND_MAX 64u
@@ -19,7 +19,6 @@
 #define LINK_TCP_INBOUND_KEYED (REPLICA_NODES_MAX * (LINK_CHANNEL_END - 1u))
 #define LINK_TCP_RECEIVE_BYTES ((size_t)32 << 10)
 #define LINK_TCP_HELLO_NS (5 * SECOND_NS)
-#define LINK_TCP_SEND_NS (10 * SECOND_NS)
 /* The limit on unsent bytes in a socket's buffer. It is small, so that the link's own queue shows
  * nearly all the data that a new message has to wait for. */
 #define LINK_TCP_UNSENT_BYTES (128u << 10)

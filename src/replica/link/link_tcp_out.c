@@ -13,7 +13,7 @@
 #include "net/addr.h"
 #include "skein/fiber.h"
 #include "obs/log.h"
-#include "replica/peer_table.h"
+#include "replica/liveness/peer_table.h"
 #include "replica/outage.h"
 #include "skein/error.h"
 

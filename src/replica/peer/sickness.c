@@ -3,7 +3,7 @@
 
 #include "base/units.h"
 #include "obs/log.h"
-#include "replica/peer_table.h"
+#include "replica/liveness/peer_table.h"
 #include "replica/membership/indexes.h"
 #include "replica/peer/status_msg.h"
 #include "replica/state/reach.h"

@@ -6,7 +6,7 @@
 #include "base/mutation.h"
 #include "base/sometimes.h"
 #include "base/units.h"
-#include "replica/peer_table.h"
+#include "replica/liveness/peer_table.h"
 #include "replica/membership/indexes.h"
 #include "replica/request/follower_reads.h"
 #include "replica/request/forward.h"

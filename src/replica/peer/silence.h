@@ -5,8 +5,8 @@
 #include "replica/state/replica.h"
 
 /*
- * How a host uses the node's table of peers (replica/peer_table.h). The host pings a peer when a
- * message is overdue, probes the link if a ping is overdue too, and starts elections.
+ * How a host uses the node's table of peers (replica/liveness/peer_table.h). The host pings a peer
+ * when a message is overdue, probes the link if a ping is overdue too, and starts elections.
  */
 
 /* silence_on_leader - record that @peer has sent an append or a heartbeat as the leader of

@@ -10,7 +10,7 @@
 #include "obs/log.h"
 #include "replica/compat/edition_raise.h"
 #include "replica/compat/refusal.h"
-#include "replica/peer_table.h"
+#include "replica/liveness/peer_table.h"
 #include "replica/membership/indexes.h"
 #include "replica/membership/peers.h"
 #include "replica/peer/balance.h"

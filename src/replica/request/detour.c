@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "replica/request/detour.h"
 
-#include "replica/peer_table.h"
+#include "replica/liveness/peer_table.h"
 #include "replica/membership/indexes.h"
 #include "replica/request/forward.h"
 #include "replica/state/reach.h"

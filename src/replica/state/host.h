@@ -7,7 +7,7 @@
 #include "replica/membership/bootstrap.h"
 #include "replica/membership/identity.h"
 #include "replica/membership/roster.h"
-#include "replica/peer_path.h"
+#include "replica/liveness/peer_path.h"
 #include "replica/replica.h"
 #include "replica/state/driver.h"
 #include "replica/state/fatal.h"

@@ -10,7 +10,7 @@
 #include "base/mutation.h"
 #include "base/sometimes.h"
 #include "replica/audit.h"
-#include "replica/peer_table.h"
+#include "replica/liveness/peer_table.h"
 #include "replica/state/log.h"
 #include "replica/state/replica.h"
 #include "skein/shard.h"

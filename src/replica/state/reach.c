@@ -5,7 +5,7 @@
 
 #include "replica/link/link_relay.h"
 #include "replica/membership/indexes.h"
-#include "replica/peer_table.h"
+#include "replica/liveness/peer_table.h"
 #include "replica/state/replica.h"
 #include "skein/shard.h"
 

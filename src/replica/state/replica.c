@@ -7,7 +7,7 @@
 #include "replica/control.h"
 #include "replica/fence.h"
 #include "replica/membership/indexes.h"
-#include "replica/peer_table.h"
+#include "replica/liveness/peer_table.h"
 #include "replica/session/fence_record.h"
 #include "replica/session/sessions_internal.h"
 #include "replica/timeouts.h"

@@ -14,7 +14,7 @@
 #include "kv/server/nodes/fanout.h"
 #include "kv/server/pubsub/feed/internal.h"
 #include "kv/server/timeouts.h"
-#include "replica/peer_table.h"
+#include "replica/liveness/peer_table.h"
 
 /* The pause before a stream shares requests again. This shard may be wrong about a leader for a
  * while, and must not spin meanwhile. */

@@ -5,7 +5,7 @@
 #include "cluster/partition/node.h"
 #include "cluster/partition/node_list.h"
 #include "core/pending.h"
-#include "replica/peer_path.h"
+#include "replica/liveness/peer_path.h"
 #include "replica/timeouts.h"
 
 /*

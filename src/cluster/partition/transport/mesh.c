@@ -6,7 +6,7 @@
 #include "base/spare.h"
 #include "cluster/partition/internal.h"
 #include "replica/link/bulk.h"
-#include "replica/peer_table.h"
+#include "replica/liveness/peer_table.h"
 #include "replica/wire/envelope.h"
 #include "skein/call.h"
 #include "skein/dns.h"

@@ -5,7 +5,7 @@
 #include "base/list.h"
 #include "base/wire.h"
 #include "replica/link.h"
-#include "replica/peer_path.h"
+#include "replica/liveness/peer_path.h"
 #include "replica/texts.h"
 #include "skein/fiber.h"
 
@@ -147,7 +147,7 @@ enum peer_reach mesh_reach(struct partition_shard *shard, uint32_t node, uint64_
 int mesh_await_answer(struct partition_shard *shard, uint32_t node,
                       uint64_t deadline_ns) SKEIN_MUST_CHECK;
 void mesh_on_heard(struct partition_shard *shard, uint32_t node);
-/* mesh_watch - probe @node, because a call to it is overdue (replica/peer_path.h). */
+/* mesh_watch - probe @node, because a call to it is overdue (replica/liveness/peer_path.h). */
 void mesh_watch(struct partition_shard *shard, uint32_t node, uint64_t now_ns);
 /* mesh_is_mute - whether @node, which is another node, is known not to answer calls. */
 bool mesh_is_mute(struct partition_shard *shard, uint32_t node, uint64_t now_ns);

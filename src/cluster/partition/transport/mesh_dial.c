@@ -26,7 +26,7 @@
 #include "obs/log.h"
 #include "replica/link/bulk.h"
 #include "replica/link/link_relay.h"
-#include "replica/peer_table.h"
+#include "replica/liveness/peer_table.h"
 #include "replica/reconfig/steer.h"
 #include "skein/call.h"
 #include "skein/dial.h"

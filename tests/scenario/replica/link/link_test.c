@@ -6,7 +6,7 @@
 #include <errno.h>
 
 #include "base/arena.h"
-#include "replica/link/link_tcp.h"
+#include "replica/transport/link_tcp.h"
 #include "replica/wire/envelope.h"
 #include "tests/scenario/fixture/host.h"
 #include "skein/quic.h"

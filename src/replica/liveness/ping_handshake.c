@@ -16,7 +16,7 @@
  * only while the cluster lists that key. Once it knows a key, it accepts no plaintext from that
  * peer. So the connection of a stranger or of a removed node never reaches the thread.
  */
-#include "replica/link/peer_entry.h"
+#include "replica/liveness/peer_entry.h"
 
 #include <string.h>
 

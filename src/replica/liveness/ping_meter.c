@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-#include "replica/link/ping_meter.h"
+#include "replica/liveness/ping_meter.h"
 
 #include "base/amount.h"
 #include "base/units.h"

@@ -1,10 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-#include "replica/peer_path.h"
+#include "replica/liveness/peer_path.h"
 
 #include "base/amount.h"
 #include "base/units.h"
 #include "replica/options.h"
-#include "replica/peer_table.h"
+#include "replica/liveness/peer_table.h"
 #include "skein/fiber.h"
 
 /* How long a peer counts as slow after it has answered slightly too late. A slow peer is allowed a
@@ -17,7 +17,7 @@
 #define DIAL_ROUND_TRIPS 6u
 #define GRACE_DOUBLINGS_MAX 10u
 /* After a pause in the probing, this many probes must confirm that the path is still mute
- * (replica/peer_path.h). */
+ * (replica/liveness/peer_path.h). */
 #define CONFIRMING_COUNT 3u
 #define SAMPLE_KEEP_ALIVES 3u
 

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-#include "replica/link/link_secure.h"
+#include "replica/transport/link_secure.h"
 
 #include <errno.h>
 #include <string.h>

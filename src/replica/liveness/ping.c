@@ -8,7 +8,7 @@
  * peer has a key, an answer counts only if it is authenticated (sealed) with the secret that was
  * exchanged in a handshake with that key.
  */
-#include "replica/link/peer_entry.h"
+#include "replica/liveness/peer_entry.h"
 
 #include <errno.h>
 #include <inttypes.h>

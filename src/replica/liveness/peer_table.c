@@ -6,7 +6,7 @@
  * - Other shards touch only an entry's atomic fields, and post all other work to the link's shard.
  * - Only a peer's ping fiber declares it silent. Any shard may clear that state.
  */
-#include "replica/link/peer_entry.h"
+#include "replica/liveness/peer_entry.h"
 
 #include "base/amount.h"
 #include "base/mem.h"

@@ -2,7 +2,7 @@
 #ifndef REPLICA_LINK_SECURE_H
 #define REPLICA_LINK_SECURE_H
 
-#include "replica/link/link_tcp.h"
+#include "replica/transport/link_tcp.h"
 #include "skein/stream.h"
 
 /*

@@ -6,10 +6,10 @@
 
 #include "base/wire.h"
 #include "core/io/echo.h"
-#include "replica/link/link_secure.h"
-#include "replica/link/ping_meter.h"
+#include "replica/transport/link_secure.h"
+#include "replica/liveness/ping_meter.h"
 #include "replica/peer_keys.h"
-#include "replica/peer_table.h"
+#include "replica/liveness/peer_table.h"
 #include "skein/fiber.h"
 
 /* The internals of the peer table, for the link and the pings. */

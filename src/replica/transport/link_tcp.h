@@ -2,6 +2,7 @@
 #ifndef REPLICA_LINK_TCP_H
 #define REPLICA_LINK_TCP_H
 
+#include "base/units.h"
 #include "replica/link.h"
 #include "replica/link_frame.h"
 #include "replica/membership/relays.h"
@@ -58,7 +59,8 @@ struct link_tcp_options {
      * May be NULL. */
     const struct replica_relays *relays;
     const char *data_dir; /* where a link with relays keeps its peers' addresses; may be NULL */
-    /* The election timeout. If it is 0, the link has no peer table (replica/peer_table.h). */
+    /* The election timeout. If it is 0, the link has no peer table (replica/liveness/peer_table.h).
+     */
     uint64_t election_ns;
     uint64_t tick_ns; /* the heartbeat interval, for timeout_keep_alive_ns */
 };
@@ -102,6 +104,8 @@ void link_tcp_locate(struct replica_link *link, const struct skein_public_key *k
 /* link_secure_quic - return the QUIC endpoint of a started link, on which other protocols can be
  * served too. Returns NULL if @link has none. */
 struct skein_quic *link_secure_quic(const struct replica_link *link);
+
+#define LINK_TCP_SEND_NS (10 * SECOND_NS)
 
 /* link_watch - let the kernel notice within 10 s that the socket's peer has vanished. */
 void link_watch(int handle);

@@ -16,9 +16,9 @@
  *     while (!has_reply && !peer_table_is_silent(table, node))
  *         rc = skein_wait(&replied, peer_table_await(table, node, sent_ns));
  *
- * Whether one particular path answers is tracked separately (replica/peer_path.h), because a shard
- * can hang alone. The evidence may be false, so it affects only timing, and safety never depends on
- * it.
+ * Whether one particular path answers is tracked separately (replica/liveness/peer_path.h), because
+ * a shard can hang alone. The evidence may be false, so it affects only timing, and safety never
+ * depends on it.
  *
  * These functions run on any shard, do not suspend, and accept a NULL @table and any @node.
  */
