@@ -1,6 +1,11 @@
 # SPDX-License-Identifier: Apache-2.0
 # tests/meson.build explains the suites, and tests/scenario builds the folder scenario.
 subdir('shapes')
+if have_cluster
+  subdir('backup')
+  subdir('partition')
+  subdir('setup')
+endif
 
 # Each row is a name, a script, its arguments after the program, and suites.
 foreach t : [

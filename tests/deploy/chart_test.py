@@ -22,7 +22,7 @@ sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1]))
 from harness import ROOMY_DISK, replace_file, until
 from chart import CHART, EVERYTHING, HELM_4, TOP, commands, conda, etcd_beside, run
 
-sys.path.insert(0, str(TOP / "tests/cluster"))
+sys.path.insert(0, str(TOP / "kv/tests/setup"))
 import serve_test
 from serve_test import SMALL, Node, name_server, skein
 

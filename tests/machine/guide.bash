@@ -2,7 +2,7 @@
 # shellcheck shell=bash disable=SC2016
 # Runs the commands of docs/store/secure-cluster.md, which $guide names, and checks their effects.
 # The caller supplies the machines, "ssh", an rclone.conf, and the functions say and fail. Both the
-# virtual machine (guest.sh) and tests/cluster/guide_test.py do so.
+# virtual machine (guest.sh) and kv/tests/setup/guide_test.py do so.
 
 # session COMMANDS: runs them in a new shell, as an operator does on another day.
 session() {

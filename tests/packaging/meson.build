@@ -49,7 +49,7 @@ foreach name, arguments : {
     'refusal_0.2.0': ['refusal', '0.2.0', '--store', 'lmdb'],
     'refusal_0.2.0_keys_partitions': ['refusal', '0.2.0', '--keys', '--partitions', '4'],
     'refusal_0.1.0': ['refusal', '0.1.0'],
-    'shard_logs_0.2.0': ['with', '0.2.0', files('../cluster/shard_log_test.py'), skein_exe, 'downgrade']}
+    'shard_logs_0.2.0': ['with', '0.2.0', files('../../kv/tests/partition/shard_log_test.py'), skein_exe, 'downgrade']}
   # The gate builds only the last release.
   tier = name in ['api', 'data'] or '0.8.0' in arguments ? 'long' : 'full'
   test('compat_' + name, bash, args: [files('../compat/run.sh'), build_root, arguments],
