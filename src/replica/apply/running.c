@@ -9,6 +9,7 @@
 #include "disk/crash_log.h"
 #include "replica/apply/fatal.h"
 #include "replica/control.h"
+#include "replica/liveness/internal.h"
 #include "replica/liveness/peer_table.h"
 #include "replica/request/request.h"
 #include "replica/state/log.h"

@@ -48,7 +48,7 @@ static void
 tell_all(struct host *host, bool join)
 {
     for (uint32_t i = 0; i < host->peer_count; i++)
-        if (!peer_at(host, i)->gone)
+        if (!peer_at(host, i)->is_removed)
             tell(host, peer_at(host, i)->node, join);
 }
 

@@ -73,7 +73,7 @@ inbox_on_message(void *owner, uint32_t from, struct bytes message)
     if (peer && message.data[0] != ENVELOPE_STATUS_MSG && peer->is_refused)
         return;
     if (peer)
-        peer->is_down = false;
+        peer->has_hung_up = false;
     if (peer && !host->options.driver) /* for partitions, the mesh reports that a peer was heard */
         peer_table_on_heard(host->driver->peer_table, from, skein_coarse_now_ns());
     if (message.data[0] == ENVELOPE_BEAT) {
@@ -105,7 +105,7 @@ inbox_on_lost(void *owner, uint32_t node)
     struct peer *peer = host_peer(host, node);
     if (!peer)
         return;
-    peer->lost = true;
+    peer->has_dropped_messages = true;
     peer->busy_until_ns = 0;
     peer->pauses = false;
     peer->shares_timing = false;
@@ -120,9 +120,9 @@ void
 inbox_on_down(void *owner, uint32_t node)
 {
     struct peer *peer = host_peer(owner, node);
-    if (!peer || peer->is_down)
+    if (!peer || peer->has_hung_up)
         return;
-    peer->is_down = true;
+    peer->has_hung_up = true;
     inbox_on_lost(owner, node);
 }
 

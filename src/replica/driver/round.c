@@ -185,7 +185,7 @@ report_lost_to(struct replica *replica, const struct peer *peer)
         if (replica_raft_node(id_at(&replica->config, v)) == node)
             raft_report_unreachable(replica->raft, id_at(&replica->config, v));
     /* A replica that is loading a snapshot leaves elections to the others, as in tick_replica. */
-    if (peer->is_down && replica->raft && !replica->load && !quarantine_is_unfit(replica) &&
+    if (peer->has_hung_up && replica->raft && !replica->load && !quarantine_is_unfit(replica) &&
         replica_raft_node(raft_leader(replica->raft)) == node)
         raft_report_down(replica->raft, raft_leader(replica->raft));
     /* The reports above may have woken the Raft core. */
@@ -198,11 +198,11 @@ report_lost(struct host *host)
 {
     for (uint32_t i = 0; i < host->peer_count; i++) {
         struct peer *peer = peer_at(host, i);
-        if (!peer->lost)
+        if (!peer->has_dropped_messages)
             continue;
         forward_forget_token(host, peer);
         peer_path_forget(&peer->path);
-        peer->lost = false;
+        peer->has_dropped_messages = false;
         for (uint32_t g = 0; g < host->group_count; g++)
             report_lost_to(host->groups[g], peer);
     }

@@ -3,6 +3,7 @@
 
 #include "base/amount.h"
 #include "base/units.h"
+#include "replica/liveness/internal.h"
 #include "replica/options.h"
 #include "replica/liveness/peer_table.h"
 #include "skein/fiber.h"

@@ -64,12 +64,6 @@ void peer_path_forget(struct path_evidence *evidence);
 
 /* peer_path_probe - send a probe because a reply is overdue, but at most once per tick. */
 void peer_path_probe(const struct peer_path *path, uint64_t now_ns);
-/* peer_path_check - send a probe if the peer table needs it, either to check a peer that the pings
- * find silent or to measure the round trip. */
-void peer_path_check(const struct peer_path *path, uint64_t now_ns);
-/* peer_path_check_ns - when peer_path_check must next run, so that a peer that answers on this path
- * is not wrongly declared silent; or SKEIN_NEVER. */
-uint64_t peer_path_check_ns(const struct peer_path *path);
 
 /* ---- deciding whether to send a request on the path ---- */
 
@@ -82,9 +76,6 @@ enum peer_reach peer_path_reach(const struct peer_path *path, uint64_t now_ns);
  * answer, or 0. */
 uint64_t peer_path_unanswered_ns(const struct peer_path *path, uint64_t now_ns);
 
-/* peer_path_patience_ticks - how many probes, sent one per tick, a path with a short round trip may
- * leave unanswered. With more than that, the path counts as mute. */
-uint32_t peer_path_patience_ticks(const struct replica_options *options);
 /*
  * peer_path_grace_ns - how long a request of @bytes waits for a silent peer before it tries another
  * route. The time doubles for each of the @suspicion_count peers that it has already given up on,

@@ -12,6 +12,7 @@
 #include "base/mem.h"
 #include "base/units.h"
 #include "obs/log.h"
+#include "replica/liveness/internal.h"
 #include "skein/call.h"
 #include "skein/group.h"
 #include "skein/shard.h"

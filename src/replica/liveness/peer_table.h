@@ -47,15 +47,7 @@ void peer_table_on_connected(struct peer_table *table, uint32_t node, const stru
 /* peer_table_on_heard - record that a message from @node has arrived. This does not end its
  * silence, because @node may be unable to hear this node. */
 void peer_table_on_heard(struct peer_table *table, uint32_t node, uint64_t now_ns);
-/* peer_table_on_answer - record that @node has answered a message of this node, which ends its
- * silence. */
-void peer_table_on_answer(struct peer_table *table, uint32_t node, uint64_t now_ns);
-/* peer_table_on_round_trip - record a round trip sample, from an answer that needed no work by the
- * peer. */
-void peer_table_on_round_trip(struct peer_table *table, uint32_t node, uint64_t round_trip_ns);
 
-/* peer_table_heard_ns - roughly when the last message of @node arrived, or 0. */
-uint64_t peer_table_heard_ns(const struct peer_table *table, uint32_t node);
 /* peer_table_round_trip_ns - the measured round trip to @node, or 0 if it is unknown. */
 uint64_t peer_table_round_trip_ns(const struct peer_table *table, uint32_t node);
 /* peer_table_round_trip_max_ns - the longest round trip to any peer that has not left, or 0. */
@@ -65,14 +57,9 @@ uint64_t peer_table_timeout_ns(const struct peer_table *table, uint32_t node, en
 
 /* ---- gathering evidence ---- */
 
-/* peer_table_ping - ping @node until it answers. Frequent calls share their pings. */
-void peer_table_ping(struct peer_table *table, uint32_t node);
-/* peer_table_verdict_ns - when to check peer_table_is_silent again, because unanswered pings may
- * have made @node silent by then; SKEIN_NEVER if no such decision is pending. */
-uint64_t peer_table_verdict_ns(const struct peer_table *table, uint32_t node);
 /*
- * peer_table_await - combine peer_table_ping and peer_table_verdict_ns for a caller that has waited
- * for @node since @since_ns. A short wait causes no ping, a long one causes few, and none is sent
+ * peer_table_await - ping @node as needed on behalf of a caller that has waited for it
+ * since @since_ns. A short wait causes no ping, a long one causes few, and none is sent
  * while other answers arrive.
  * **Returns** when to call it again, which is in the future and may be SKEIN_NEVER.
  */
@@ -80,27 +67,16 @@ uint64_t peer_table_await(struct peer_table *table, uint32_t node, uint64_t sinc
 /* peer_table_watch - as peer_table_await, for a wait that is meant to be long. All such waits for
  * one node together cause at most two pings in each election timeout. */
 uint64_t peer_table_watch(struct peer_table *table, uint32_t node, uint64_t since_ns);
-/* peer_table_doubt_ns - return when to start probing the other paths to @node, or SKEIN_NEVER if no
- * ping is pending. An overdue ping may mean that only the ping connection has failed. */
-uint64_t peer_table_doubt_ns(const struct peer_table *table, uint32_t node);
-/* peer_table_needs_round_trip - whether a probe should measure the round trip to @node, because no
- * pings are measuring it. */
-bool peer_table_needs_round_trip(const struct peer_table *table, uint32_t node, uint64_t now_ns);
 
 /* ---- deciding whether to send a request to a peer ---- */
 
 bool peer_table_is_silent(const struct peer_table *table, uint32_t node);
-/* peer_table_silent_since_ns - when the pings of a silent @node began; otherwise SKEIN_NEVER. */
-uint64_t peer_table_silent_since_ns(const struct peer_table *table, uint32_t node);
 /* peer_table_is_unreliable - whether @node, or the network path to it, keeps failing, even if it
  * answers now. A detour through a third node is then faster. */
 bool peer_table_is_unreliable(const struct peer_table *table, uint32_t node);
 
 /* ---- deciding whether a node should lead ---- */
 
-bool peer_table_may_lead(const struct peer_table *table, uint32_t node);
-/* peer_table_decline - record for all shards that this node is too unreliable to lead. */
-void peer_table_decline(struct peer_table *table, uint64_t until_ns);
 uint64_t peer_table_declines_until_ns(const struct peer_table *table);
 /* peer_table_has_just_declined - whether this node declined to lead so recently that the cause
  * probably persists. */
@@ -114,20 +90,5 @@ uint64_t replica_keep_alive_ns(const struct replica *replica, uint32_t node);
 /* replica_lapse_ns - for how long a message from @node, or a report about it, counts as evidence
  * that it is up. */
 uint64_t replica_lapse_ns(const struct replica *replica, uint32_t node);
-
-/* ---- deciding whether a write has crashed a peer (replica/outcome.h) ---- */
-
-/* peer_table_announce_crash - tell the peers that this process is crashing, possibly because of a
- * write that is not in any log. It may run in a signal handler. */
-void peer_table_announce_crash(struct peer_table *table);
-/* peer_table_has_heard_crash - whether any peer has announced a crash since @since_ns. */
-bool peer_table_has_heard_crash(const struct peer_table *table, uint64_t since_ns);
-/* peer_table_could_miss_crash - whether @node has a key, but lacks the authenticated
- * connection on which it would announce a crash. */
-bool peer_table_could_miss_crash(const struct peer_table *table, uint32_t node);
-/* peer_table_has_kept_answering - whether @node has answered well after @since_ns, with no outage
- * of its pings. */
-bool peer_table_has_kept_answering(const struct peer_table *table, uint32_t node,
-                                   uint64_t since_ns);
 
 #endif

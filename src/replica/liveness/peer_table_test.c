@@ -17,6 +17,7 @@
 #include "base/units.h"
 #include "core/io/echo.h"
 #include "net/identity/digest.h"
+#include "replica/liveness/internal.h"
 #include "replica/liveness/peer_entry.h"
 #include "replica/options.h"
 #include "replica/liveness/peer_path.h"

@@ -18,6 +18,7 @@
 #include "base/sometimes.h"
 #include "base/units.h"
 #include "obs/log.h"
+#include "replica/liveness/internal.h"
 #include "skein/shard.h"
 
 /* How long to keep dialling. It exceeds the timeouts of the link's and the mesh's connections. */

@@ -84,7 +84,7 @@ balance_told(const struct host *host)
 static bool
 has_load(const struct host *host, const struct peer *peer, uint64_t now_ns)
 {
-    return !peer->gone && peer->has_status_msg && peer->load != BALANCE_UNKNOWN &&
+    return !peer->is_removed && peer->has_status_msg && peer->load != BALANCE_UNKNOWN &&
            reach_has_fresh_status(host, peer, now_ns);
 }
 

@@ -3,6 +3,7 @@
 
 #include "base/units.h"
 #include "obs/log.h"
+#include "replica/liveness/internal.h"
 #include "replica/liveness/peer_table.h"
 #include "replica/membership/indexes.h"
 #include "replica/peer/status_msg.h"
@@ -56,7 +57,7 @@ sickness_declines(const struct host *host)
 static bool
 is_much_faster(const struct host *host, const struct peer *peer, uint32_t own_us, uint64_t now_ns)
 {
-    return !peer->gone && reach_has_fresh_status(host, peer, now_ns) &&
+    return !peer->is_removed && reach_has_fresh_status(host, peer, now_ns) &&
            sync_is_much_faster(peer->sync_us, own_us);
 }
 
@@ -98,7 +99,7 @@ is_found_unreliable(const struct host *host, uint64_t now_ns)
     uint32_t count = 0;
     for (uint32_t i = 0; i < host->peer_count; i++) {
         const struct peer *peer = peer_at(host, i);
-        if (peer->gone || !peer->complains || !reach_has_fresh_status(host, peer, now_ns))
+        if (peer->is_removed || !peer->complains || !reach_has_fresh_status(host, peer, now_ns))
             continue;
         int at = members_find(host->groups[0], peer->node);
         count += at >= 0 && (config->roles[at] & RAFT_VOTER);
@@ -141,7 +142,7 @@ hand_over(struct replica *replica, bool needs_faster_disk, uint64_t now_ns)
     uint32_t group = host->options.is_partition ? host->options.partition : replica->group;
     for (uint32_t i = 0; i < host->peer_count; i++) {
         const struct peer *peer = peer_at(host, (group + i) % host->peer_count);
-        if (peer->gone || (needs_faster_disk && !is_much_faster(host, peer, own_us, now_ns)))
+        if (peer->is_removed || (needs_faster_disk && !is_much_faster(host, peer, own_us, now_ns)))
             continue;
         if ((!best || peer->rank < best->rank) && status_msg_heir(replica, peer->node) != RAFT_NONE)
             best = peer;

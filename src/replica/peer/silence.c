@@ -6,6 +6,7 @@
 #include "base/mutation.h"
 #include "base/sometimes.h"
 #include "base/units.h"
+#include "replica/liveness/internal.h"
 #include "replica/liveness/peer_table.h"
 #include "replica/membership/indexes.h"
 #include "replica/request/follower_reads.h"
@@ -169,7 +170,7 @@ silence_turn(struct host *host, uint64_t now_ns)
     struct peer_table *table = host->driver->peer_table;
     for (uint32_t i = 0; table && i < host->peer_count; i++) {
         struct peer *peer = peer_at(host, i);
-        if (peer->gone)
+        if (peer->is_removed)
             continue;
         if (misses_leader(host, peer, now_ns) || misses_status(host, peer, now_ns))
             peer_table_ping(table, peer->node);
@@ -191,7 +192,7 @@ silence_due_ns(struct host *host)
     uint64_t due_ns = SKEIN_NEVER;
     for (uint32_t i = 0; table && !host->schedule.is_dormant && i < host->peer_count; i++) {
         struct peer *peer = peer_at(host, i);
-        if (peer->gone)
+        if (peer->is_removed)
             continue;
         if (peer->silence.overdue_ns != 0)
             due_ns = amount_min(due_ns, peer->silence.overdue_ns);

@@ -140,7 +140,7 @@ status_msg_tick(struct host *host, uint64_t now_ns)
     }
     for (uint32_t i = 0; i < host->peer_count; i++) {
         uint32_t node = peer_at(host, i)->node;
-        if (!peer_at(host, i)->gone && roster_find(&host->known, node) &&
+        if (!peer_at(host, i)->is_removed && roster_find(&host->known, node) &&
             host->link->ops->connected(host->link, node))
             tell(host, peer_at(host, i), has_same_links);
     }
@@ -283,7 +283,7 @@ is_up(const struct host *host, const struct peer *peer, uint64_t now_ns)
 static bool
 is_live_voter(const struct host *host, const struct peer *peer, uint64_t now_ns)
 {
-    if (peer->gone || !is_up(host, peer, now_ns))
+    if (peer->is_removed || !is_up(host, peer, now_ns))
         return false;
     int at = members_find(host->groups[0], peer->node);
     return at >= 0 && !(host->groups[0]->config.roles[at] & RAFT_LEARNER);
@@ -353,7 +353,7 @@ replica_nodes(struct replica *replica, struct replica_node out_nodes[REPLICA_NOD
                                                .is_up = true};
     for (uint32_t i = 0; i < host->peer_count; i++) {
         const struct peer *peer = peer_at(host, i);
-        if (peer->gone || !peer->has_status_msg || members_find(replica, peer->node) < 0)
+        if (peer->is_removed || !peer->has_status_msg || members_find(replica, peer->node) < 0)
             continue;
         out_nodes[count++] = (struct replica_node){
             .node = peer->node,

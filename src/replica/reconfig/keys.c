@@ -300,7 +300,7 @@ keys_on_refused(void *owner, uint32_t node)
 static bool
 judges_key(const struct replica *first, const struct peer *peer)
 {
-    if (peer->gone)
+    if (peer->is_removed)
         return false;
     if (first->phase != REPLICA_RUNNING)
         return true; /* this node has no vote to lose, and may not know the voters yet */

@@ -51,7 +51,7 @@ forget_peer(struct host *host, struct peer *peer)
         host->link->ops->drop_peer(host->link, peer->node);
     for (uint32_t i = 0; i < host->group_count; i++)
         forward_lost(host->groups[i], peer->node);
-    peer->gone = true;
+    peer->is_removed = true;
     host_log(host, OBS_INFO, "a node is no longer a peer", "peer=%u", peer->node);
 }
 
@@ -74,12 +74,12 @@ slot_for(struct host *host, uint32_t node)
     for (uint32_t i = 0; i < host->peer_count; i++) {
         if (peer_at(host, i)->node == node)
             return peer_at(host, i);
-        if (peer_at(host, i)->gone && is_idle(host, i))
+        if (peer_at(host, i)->is_removed && is_idle(host, i))
             free_slot = peer_at(host, i);
     }
     if (host->peer_count < REPLICA_NODES_MAX) {
         free_slot = &host->peers[host->peer_count++];
-        *free_slot = (struct peer){.gone = true};
+        *free_slot = (struct peer){.is_removed = true};
     }
     return free_slot;
 }
@@ -90,13 +90,13 @@ take_peer(struct host *host, const struct replica_peer *wanted)
     struct peer *peer = slot_for(host, wanted->node);
     if (!peer)
         return; /* a change of members never needs more slots than there are */
-    if (peer->gone && peer->node != wanted->node) {
+    if (peer->is_removed && peer->node != wanted->node) {
         host_peer_deinit(peer);
         *peer = (struct peer){.node = wanted->node};
         for (uint32_t i = 0; i < host->group_count; i++)
             read_round_on_lost(host->groups[i], (uint32_t)(peer - host->peers));
     }
-    peer->gone = false;
+    peer->is_removed = false;
     peer->leaving_ns = 0;
     int rc = host->link->ops->set_peer ? host->link->ops->set_peer(host->link, wanted) : 0;
     if (rc < 0)
@@ -140,7 +140,7 @@ sync_peers(struct host *host)
     bootstrap_set_nodes(&host->bootstrap, nodes, all.count);
     for (uint32_t i = 0; i < host->peer_count; i++) {
         struct peer *peer = peer_at(host, i);
-        if (peer->gone || roster_find(&all, peer->node) || peer->leaving_ns ||
+        if (peer->is_removed || roster_find(&all, peer->node) || peer->leaving_ns ||
             roster_find(&host->former.left_behind, peer->node))
             continue;
         /* At startup, drop the peer at once. Otherwise a removed member that the options still list
@@ -300,7 +300,7 @@ is_dropped_learner(const struct replica *replica, uint64_t since_ns)
         if (node == replica->host->options.node)
             return false;
         const struct peer *peer = host_peer(replica->host, node);
-        if (!peer || peer->gone || !has_dropped(replica->host, peer, since_ns))
+        if (!peer || peer->is_removed || !has_dropped(replica->host, peer, since_ns))
             return false;
     }
     return replica->config.count > 0;
@@ -360,7 +360,7 @@ is_forgotten(const struct replica *replica, uint64_t now_ns)
         const struct peer *peer = peer_at(replica->host, i);
         /* A joining node's configuration may be far out of date, so such a node counts the peers
          * that have responded instead. */
-        if (peer->gone ||
+        if (peer->is_removed ||
             (joins ? !peer->heard_ns && !peer->refused_ns : members_find(replica, peer->node) < 0))
             continue;
         others++;
@@ -411,7 +411,7 @@ members_tick(struct host *host, uint64_t now_ns)
     const struct replica *replica = host->groups[0];
     for (uint32_t i = 0; i < host->peer_count; i++) {
         struct peer *peer = peer_at(host, i);
-        if (!peer->gone && peer->leaving_ns && now_ns >= peer->leaving_ns)
+        if (!peer->is_removed && peer->leaving_ns && now_ns >= peer->leaving_ns)
             forget_peer(host, peer);
     }
     if (!replica->raft)

@@ -26,7 +26,7 @@ tell_all(struct replica *replica)
     snprintf(report.note, sizeof report.note, "%.200s", status->note);
     for (uint32_t i = 0; i < host->peer_count; i++) {
         struct wire_writer out = {0};
-        if (peer_at(host, i)->gone)
+        if (peer_at(host, i)->is_removed)
             continue;
         envelope_put_pending_change(&out, &report);
         (void)!outbox_send_writer(host, peer_at(host, i)->node, &out);

@@ -185,7 +185,7 @@ announce(struct replica *replica, uint64_t now_ns)
      * current leader. */
     for (uint32_t i = 0; i < host->peer_count; i++) {
         const struct peer *peer = peer_at(host, i);
-        if (peer->gone || peer->edition.log < REPLICA_EDITION_DIGESTS)
+        if (peer->is_removed || peer->edition.log < REPLICA_EDITION_DIGESTS)
             continue;
         envelope_put_quarantine(&out, &message);
         (void)!outbox_send_writer(host, peer->node, &out);

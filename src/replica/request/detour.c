@@ -65,7 +65,7 @@ is_available(const struct replica *replica, const struct peer *peer, uint64_t no
      * was sent to it would end with an unknown outcome. */
     if (replica->host->options.is_partition && !roster_find(members_roster(replica), peer->node))
         return false;
-    if (peer->gone || detour_is_mute(replica, peer->node, now_ns))
+    if (peer->is_removed || detour_is_mute(replica, peer->node, now_ns))
         return false;
     /* For a partition a connection is enough, because idle followers hardly ever hear each
      * other. */

@@ -34,7 +34,7 @@ flush_peer(struct host *host, struct peer *peer)
         return;
     /* A message that the link refuses is treated like one that was lost with its connection. */
     if (outbox_send_writer(host, peer->node, &peer->forwards) < 0)
-        peer->lost = true;
+        peer->has_dropped_messages = true;
 }
 
 static enum envelope_request

@@ -71,7 +71,7 @@ weigh(const struct request *request, uint32_t route, uint64_t now_ns)
     uint32_t node = request->attempt.target, leader = replica_raft_node(raft_leader(replica->raft));
     const struct peer *target = host_peer(replica->host, node);
     uint64_t sent_ns = request->timing.sent_ns, led_ns = now_ns - replica->leader_since_ns;
-    bool is_down = target && target->is_down;
+    bool is_down = target && target->has_hung_up;
     bool is_mute = is_down || detour_is_mute(replica, node, now_ns);
     bool has_successor = leader != 0 && leader != node && !detour_goes_through(replica, node);
     /* Suspect the target if another node leads and a prompt reply would have arrived by now. */

@@ -8,6 +8,7 @@
 #include "base/sometimes.h"
 #include "base/spare.h"
 #include "replica/audit.h"
+#include "replica/liveness/internal.h"
 #include "replica/request/answer.h"
 #include "replica/request/forward.h"
 #include "replica/request/group_commit.h"

@@ -63,13 +63,13 @@ beat_tick(struct host *host, uint64_t now_ns)
         return;
     for (uint32_t i = 0; i < host->peer_count; i++) {
         struct peer *peer = peer_at(host, i);
-        if (peer->gone)
+        if (peer->is_removed)
             continue;
         if (beats)
             say_here(host, peer, now_ns);
         /* While it is silent a group may still be told to sleep by what it said before. */
-        peer->silent = now_ns - peer->heard_ns > timeout_ns;
-        if (peer->silent)
+        peer->has_missed_beats = now_ns - peer->heard_ns > timeout_ns;
+        if (peer->has_missed_beats)
             wake_led_by(host, peer->node);
     }
 }
@@ -123,7 +123,7 @@ beat_leader(const struct replica *replica)
         return leader;
     /* A leader that sleeps sends no heartbeats, so only its node can be watched. */
     if (host->options.quiesce_ticks)
-        return peer->silent ? 0 : leader;
+        return peer->has_missed_beats ? 0 : leader;
     /* A voter has begun an election by then. The time is the driver's, which stands still while
      * long work keeps it from reading the leader's messages. */
     uint64_t patience_ns = 2 * host->options.election_ticks * host->options.tick_ns;

@@ -26,7 +26,7 @@ send_notices(struct host *host, uint64_t ms)
     struct wire_writer out = {0};
     uint32_t sent_count = 0;
     for (uint32_t i = 0; i < host->peer_count && host->link_started; i++) {
-        if (peer_at(host, i)->gone)
+        if (peer_at(host, i)->is_removed)
             continue;
         wire_put_u8(&out, ENVELOPE_BEAT);
         wire_put_u16(&out, (uint16_t)ms);

@@ -49,7 +49,7 @@ flush_peer(struct host *host, struct peer *peer)
     if (peer->signs.count > 0)
         (void)!outbox_send_ahead(host, peer->node, &peer->signs);
     if (peer->appends.count > 0 && outbox_send_writer(host, peer->node, &peer->appends) < 0)
-        peer->lost = true;
+        peer->has_dropped_messages = true;
 }
 
 void
@@ -108,7 +108,7 @@ outbox_send_raft(struct replica *replica, const struct raft_message *message)
     /* If memory is short, drop the message. Raft sends the entries again, as it does after a full
      * queue. */
     if (!spare_reserve(out, entry_bytes)) {
-        peer->lost = true;
+        peer->has_dropped_messages = true;
         return;
     }
     /* Do not defer entries for a follower that is catching up. The congestion control of the
@@ -121,7 +121,7 @@ outbox_send_raft(struct replica *replica, const struct raft_message *message)
         envelope_begin_raft(out, host->identity.map.cluster);
     envelope_add_raft(out, replica->group, message);
     if (yields && send_message(host, peer->node, out, link_send_bulk) < 0)
-        peer->lost = true;
+        peer->has_dropped_messages = true;
     if (is_catch_up(message) && out->count >= CATCH_UP_MESSAGE_BYTES)
         flush_peer(host, peer);
 }

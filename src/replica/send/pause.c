@@ -15,7 +15,7 @@ static bool
 send_notice(struct host *host, const struct peer *peer, enum notice notice)
 {
     struct wire_writer out = {0};
-    if (peer->gone || !host->link_started)
+    if (peer->is_removed || !host->link_started)
         return false;
     wire_put_u8(&out, ENVELOPE_BEAT);
     wire_put_u8(&out, notice);

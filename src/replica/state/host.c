@@ -15,7 +15,7 @@ struct peer *
 host_peer(struct host *host, uint32_t node)
 {
     for (uint32_t i = 0; i < host->peer_count; i++)
-        if (peer_at(host, i)->node == node && !peer_at(host, i)->gone)
+        if (peer_at(host, i)->node == node && !peer_at(host, i)->is_removed)
             return peer_at(host, i);
     return NULL;
 }

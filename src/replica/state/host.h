@@ -52,19 +52,19 @@ struct reach_met {
 /* What this host knows about another node, apart from the bootstrap state. */
 struct peer {
     uint32_t node;
-    bool gone;               /* the node is no longer a peer, and the slot may be reused */
+    bool is_removed;         /* the node is no longer a peer, and the slot may be reused */
     uint64_t leaving_ns;     /* when a node that left the roster is dropped; 0 if it stays */
     uint64_t heard_ns;       /* when its last message arrived; 0 if none has */
     uint64_t refused_ns;     /* when it last refused this node as unknown; 0 if never */
     uint64_t key_refused_ns; /* when it last refused this node's key; 0 if never */
     uint64_t busy_until_ns;  /* the end of the long work that it announced (replica/send/busy.h) */
     bool pauses;             /* that long work can be interrupted (replica/send/pause.h) */
-    bool lost;
-    bool is_down;     /* the link reported it down, and no message has arrived since */
-    bool silent;      /* it was not heard for an election timeout, so its groups were woken */
-    uint64_t sent_ns; /* when the last message was sent to it */
-    int64_t clock_offset_ms; /* see replica/state/trusted_time.h; 0 if it reported no clock */
-    bool shares_timing;      /* its last status had this node's tick and election ticks */
+    bool has_dropped_messages; /* a message to it may be lost, and the next round must react */
+    bool has_hung_up;          /* the link reported it down, and no message has arrived since */
+    bool has_missed_beats;     /* not heard for an election timeout, so its groups were woken */
+    uint64_t sent_ns;          /* when the last message was sent to it */
+    int64_t clock_offset_ms;   /* see replica/state/trusted_time.h; 0 if it reported no clock */
+    bool shares_timing;        /* its last status had this node's tick and election ticks */
     struct peer_told told;
     bool has_status_msg; /* it has sent a status message (status_msg.h) */
     /* Process ids for twin.h, each 0 if unknown: the newest process with this node number, the

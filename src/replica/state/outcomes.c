@@ -10,6 +10,7 @@
 #include "base/mutation.h"
 #include "base/sometimes.h"
 #include "replica/audit.h"
+#include "replica/liveness/internal.h"
 #include "replica/liveness/peer_table.h"
 #include "replica/state/log.h"
 #include "replica/state/replica.h"

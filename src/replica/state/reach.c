@@ -62,7 +62,7 @@ reach_hears(struct host *host, uint32_t node)
     const struct peer *peer = host_peer(host, node);
     if (node == host->options.node)
         return true;
-    return peer && !peer->gone && is_recent(host, peer, peer->heard_ns, skein_now_ns()) &&
+    return peer && !peer->is_removed && is_recent(host, peer, peer->heard_ns, skein_now_ns()) &&
            host->link->ops->connected(host->link, node);
 }
 
@@ -90,7 +90,7 @@ reach_digest(struct host *host)
     _Static_assert(2 * REPLICA_NODES_MAX <= 32, "two bits for each peer");
     for (uint32_t i = 0; i < host->peer_count; i++) {
         const struct peer *peer = &host->peers[i];
-        if (peer->gone || !host->link->ops->connected(host->link, peer->node))
+        if (peer->is_removed || !host->link->ops->connected(host->link, peer->node))
             continue;
         digest |= (!host->options.is_partition && reach_hears(host, peer->node) ? 3u : 1u) << 2 * i;
     }

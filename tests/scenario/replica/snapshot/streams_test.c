@@ -10,6 +10,7 @@
 #include "disk/read_ahead.h"
 #include "replica/control.h"
 #include "replica/history/folder.h"
+#include "replica/liveness/internal.h"
 #include "replica/liveness/peer_entry.h"
 #include "replica/snapshot/backup.h"
 #include "skein/file.h"
