@@ -4,7 +4,7 @@
 
 #include <string.h>
 
-#include "node/help.h"
+#include "node/process.h"
 
 /* clang-format off */
 #define COMMON(...) (const struct help_common[]){__VA_ARGS__, {0}}

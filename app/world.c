@@ -3,7 +3,7 @@
 
 #include <stdio.h>
 
-#include "node/runtime.h"
+#include "node/process.h"
 
 int
 world_run(const char *command, int (*main_fn)(void *arg), void *arg)

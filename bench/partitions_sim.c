@@ -10,6 +10,7 @@
 #include <stdlib.h>
 
 #include "cluster/partition/internal.h"
+#include "replica/replica.h"
 #include "sim/world/disk.h"
 #include "sim/partitions/partitions.h"
 

@@ -3,7 +3,7 @@
 #define KV_CALLER_H
 
 #include "db/redis/client.h"
-#include "replica/replica.h"
+#include "replica/submit.h"
 
 /*
  * The Redis client (skein/redis.h) as the program's commands, the drills and the simulator use it:

@@ -14,7 +14,6 @@
 
 #include "base/units.h"
 #include "kv/caller.h"
-#include "kv/command/command.h"
 #include "tests/support/server_fake.h"
 #include "resp/resp.h"
 #include "skein/error.h"

@@ -1,11 +1,12 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-#include "kv/evictor.h"
+#include "kv/node_parts.h"
 
 #include "base/units.h"
 #include "cluster/member_list.h"
 #include "kv/server/conn/evict.h"
 #include "kv/server/shortage.h"
 #include "replica/control.h"
+#include "replica/replica.h"
 #include "skein/timer.h"
 
 #define ROUND_GAP_NS (10 * MS_NS)

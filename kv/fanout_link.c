@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-#include "kv/fanout_link.h"
+#include "kv/node_parts.h"
 
 #include "cluster/partition/node.h"
 #include "cluster/partition/node_list.h"
@@ -7,6 +7,7 @@
 #include "kv/server/server.h"
 #include "replica/control.h"
 #include "replica/liveness/peer_table.h"
+#include "replica/replica.h"
 
 _Static_assert(KV_FANOUT_TAG == CONTROL_SIDE_SERVICE, "the root passes these frames to the server");
 

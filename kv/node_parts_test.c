@@ -20,6 +20,7 @@
 #include "kv/server/server.h"
 #include "replica/locks/locks.h"
 #include "replica/locks/protocol.h"
+#include "replica/replica.h"
 #include "replica/snapshot/backup.h"
 #include "skein/file.h"
 #include "skein/log.h"

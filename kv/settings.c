@@ -7,7 +7,7 @@
 
 #include "base/units.h"
 #include "config/origin.h"
-#include "config/rows.h"
+#include "config/program.h"
 #include "core/process/limits.h"
 #include "kv/command/budget.h"
 #include "kv/command/route.h"

@@ -13,6 +13,7 @@
 #include "base/units.h"
 #include "disk/account.h"
 #include "kv/shortage.h"
+#include "replica/open.h"
 #include "skein/metrics.h"
 #include "tests/support/check.h"
 #include "tests/support/clock_world.h"

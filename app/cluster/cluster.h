@@ -4,7 +4,6 @@
 
 #include "app/cluster/tell.h"
 #include "app/manage/call.h"
-#include "app/manage/wait.h"
 #include "base/units.h"
 #include "replica/membership/member_change.h"
 #include "skein/partition.h"
@@ -15,7 +14,7 @@
 
 /* The timeout of a request that changes the cluster. It is longer than the node's own timeout, so
  * that the node's error message still arrives. Like the other timeouts of skein cluster, it suits a
- * LAN and grows with the network latency (app/manage/patience.h). */
+ * LAN and grows with the network latency (app/manage/call.h). */
 #define CLUSTER_ORDER_NS (15000 * MS_NS)
 
 enum cluster_policy {

@@ -11,7 +11,7 @@
 #include "cluster/admin/transport/command.h"
 #include "cluster/partition/operator.h"
 #include "kv/command/route.h"
-#include "node/owner.h"
+#include "node/process.h"
 #include "replica/reconfig/invite.h"
 #include "skein/error.h"
 #include "skein/process.h"

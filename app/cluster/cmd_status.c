@@ -125,7 +125,7 @@ ask_api(uint32_t at, json_t *node, uint64_t deadline_ns)
 }
 
 /* The timeout of one request. An explicit --timeout-ms sets the fixed deadline_ns. The default sets
- * lan_ns, which grows with the network latency (patience.h). */
+ * lan_ns, which grows with the network latency (patience.c). */
 struct limit {
     uint64_t lan_ns, deadline_ns;
 };

@@ -7,7 +7,7 @@
 #include "app/cluster/rebuild.h"
 #include "app/setup/folder/folder.h"
 #include "app/log/check.h"
-#include "cluster/admin/health/replaced.h"
+#include "cluster/admin/health/health.h"
 #include "cluster/partition/replica/owner.h"
 #include "replica/membership/cluster_id.h"
 #include "replica/membership/identity.h"

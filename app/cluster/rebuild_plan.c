@@ -6,7 +6,7 @@
 
 #include "app/cluster/rebuild.h"
 #include "app/setup/folder/backups.h"
-#include "app/setup/folder/check.h"
+#include "app/setup/folder/folder.h"
 #include "app/setup/folder/revision.h"
 #include "skein/shard.h"
 

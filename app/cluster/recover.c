@@ -12,7 +12,7 @@
 #include "cluster/partition/replica/owner.h"
 #include "kv/machine/machine.h"
 #include "node/machine.h"
-#include "node/put_back.h"
+#include "node/process.h"
 #include "replica/recovery/machine_name.h"
 #include "replica/replica.h"
 #include "replica/recovery/quorum_rescue.h"

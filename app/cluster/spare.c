@@ -9,7 +9,7 @@
 #include "app/cluster/cluster.h"
 #include "app/setup/folder/folder.h"
 #include "base/mem.h"
-#include "cluster/admin/health/replaced.h"
+#include "cluster/admin/health/health.h"
 #include "disk/checkpoint/checkpoint.h"
 
 #define BLOCK_BYTES 512u

@@ -11,6 +11,7 @@
 #include "disk/checkpoint/checkpoint.h"
 #include "kv/machine/machine.h"
 #include "replica/recovery/machine_name.h"
+#include "replica/replica.h"
 #include "table/lmdb/lmdb_table.h"
 
 #define PATH_BYTES 4200

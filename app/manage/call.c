@@ -15,7 +15,7 @@
 
 #define PAUSE_NS UINT64_C(100000000)
 /* The timeouts for connecting and for a read request. They keep a node that hangs from using up the
- * time for trying the next node. Both suit a LAN, and grow with the latency (patience.h). */
+ * time for trying the next node. Both suit a LAN, and grow with the latency (patience.c). */
 #define CONNECT_NS UINT64_C(2000000000)
 #define READ_NS UINT64_C(6000000000)
 #define HEDGE_NS UINT64_C(400000000)

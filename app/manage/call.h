@@ -2,9 +2,12 @@
 #ifndef APP_MANAGE_CALL_H
 #define APP_MANAGE_CALL_H
 
+#include <stdbool.h>
+#include <stdint.h>
+
 #include "app/client/tour.h"
 #include "app/manage/manage.h"
-#include "app/manage/patience.h"
+#include "app/progress.h"
 #include "cluster/admin/transport/client.h"
 
 /* The flag definitions for a command that speaks HTTP by default. The variable SKEIN_CONNECT may
@@ -37,7 +40,7 @@ struct manage_result {
 /* manage_send_to - ask one node. **Returns** whether that succeeded. */
 bool manage_send_to(uint32_t node, const struct admin_request *request,
                     struct manage_result *out_result, uint64_t deadline_ns);
-/* manage_send_within - manage_send_to, which also ends after @lan_ns (patience.h) unless that is
+/* manage_send_within - manage_send_to, which also ends after @lan_ns (patience.c) unless that is
  * SKEIN_NEVER. **Returns** the deadline for reading the body. */
 uint64_t manage_send_within(uint32_t node, const struct admin_request *request,
                             struct manage_result *out_result, uint64_t lan_ns,
@@ -85,5 +88,32 @@ int manage_complain(const struct manage_result *result);
 void manage_print_text(const char *text, size_t width);
 /* manage_print_time - the local time, in the format of strftime. */
 void manage_print_time(const char *format, int64_t time_ms);
+
+/* ---- patience.c ---- */
+
+/* Timeouts that grow with the network latency. Each @lan_ns is a timeout that suits a LAN, and each
+ * @node is an index into --connect. */
+
+/* patience_ns - @lan_ns, lengthened according to the latency that is known so far. */
+uint64_t patience_ns(uint64_t lan_ns);
+/* patience_ask_ns - like patience_ns, but it first asks @node for the cluster's timeout unit if no
+ * node has answered that question yet. Suspends. */
+uint64_t patience_ask_ns(uint32_t node, uint64_t lan_ns);
+/* patience_run - run @step, which waits for @node, and cancel it after patience_ns(@lan_ns). If the
+ * step is slow, the latency is measured meanwhile, which may extend that timeout. **Returns** false
+ * if the time ran out. */
+bool patience_run(uint32_t node, uint64_t lan_ns, void (*step)(void *arg), void *arg);
+
+/* ---- wait.c ---- */
+
+/* Waiting for the cluster's long work, of the @kinds in disk/progress.h. */
+
+/* manage_follow - progress_wait_follow with a fresh view. It asks at most once a second. */
+void manage_follow(struct progress_wait *wait, unsigned kinds);
+
+/* manage_send_patiently - manage_send for a request that is answered only after long work. It gives
+ * up when that work has not advanced for @patience_ns. */
+bool manage_send_patiently(const struct admin_request *request, unsigned kinds,
+                           uint64_t patience_ns, struct manage_result *out_result);
 
 #endif

@@ -5,7 +5,6 @@
 
 #include "app/commands.h"
 #include "app/manage/call.h"
-#include "app/manage/wait.h"
 #include "base/wire.h"
 #include "skein/shard.h"
 

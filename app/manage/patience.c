@@ -3,9 +3,8 @@
  * nodes. So commands state their timeouts for a LAN, and those are scaled by the cluster's timeout
  * unit (replica/timeouts.h), which is a second on a LAN and grows with the latency. A command asks
  * for the unit only when it is kept waiting, so a prompt node gets no additional request. */
-#include "app/manage/patience.h"
-
 #include "app/manage/call.h"
+
 #include "base/amount.h"
 #include "base/units.h"
 #include "replica/timeouts.h"

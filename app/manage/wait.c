@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-#include "app/manage/wait.h"
+#include "app/manage/call.h"
 
 #include <inttypes.h>
 #include <stdio.h>

@@ -1,8 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* skein serve: a process that runs one node of the store. */
 #include "app/commands.h"
-#include "app/serve/headroom.h"
-#include "app/serve/resources.h"
 #include "app/serve/serve.h"
 #include "base/mem_cache.h"
 #include "kv/daemon/daemon.h"

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Fits malloc to the process's memory limit, and judges large buffers by its headroom. */
-#include "app/serve/headroom.h"
+#include "app/serve/serve.h"
 
 #include <malloc.h>
 #include <stdlib.h>

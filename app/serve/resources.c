@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-#include "app/serve/resources.h"
+#include "app/serve/serve.h"
 
 #include <inttypes.h>
 #include <stdio.h>
@@ -9,7 +9,6 @@
 #include <sys/utsname.h>
 #include <unistd.h>
 
-#include "app/serve/headroom.h"
 #include "base/mem_trim.h"
 #include "core/process/limits.h"
 #include "obs/log.h"

@@ -3,6 +3,8 @@
 #define APP_SERVE_SERVE_H
 
 #include "app/flags.h"
+#include "kv/node.h"
+#include "kv/server/shortage.h"
 #include "kv/settings.h"
 
 /* serve_command - `skein serve` with all its rows: those of every node, and the store's. */
@@ -14,5 +16,21 @@ const struct flags_command *serve_command(void);
  * **Returns** 0; -SKEIN_EINVALID with the problems in node.config.
  */
 int serve_load(struct kv_settings *out_settings, int argc, char **argv) SKEIN_MUST_CHECK;
+
+/* ---- headroom.c ---- */
+
+/* serve_headroom_prepare - note the limit and fit malloc to it, before other threads start. */
+void serve_headroom_prepare(void);
+
+/* serve_headroom_find - read the process's memory limits, fit malloc to them, and set
+ * resources->measure_headroom and the judge of base/spare.h. resources->process_bytes_max must be
+ * set. */
+void serve_headroom_find(struct kv_resources *resources);
+
+/* ---- resources.c ---- */
+
+/* serve_resources_find - raise the descriptor limit as far as it goes, and fill in what
+ * @options->resources says about this machine. */
+void serve_resources_find(struct kv_node_options *options);
 
 #endif

@@ -4,7 +4,7 @@
 #include <string.h>
 
 #include "app/setup/folder/backups.h"
-#include "app/setup/folder/check.h"
+#include "app/setup/folder/folder.h"
 #include "app/setup/folder/remote.h"
 #include "app/setup/folder/revision.h"
 #include "app/setup/setup.h"

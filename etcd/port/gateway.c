@@ -6,7 +6,7 @@
 #include <stdio.h>
 
 #include "etcd/api/server.h"
-#include "etcd/port/probes.h"
+#include "etcd/port/port.h"
 #include "etcd/wire/json.h"
 #include "skein/fiber.h"
 

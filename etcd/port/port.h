@@ -25,4 +25,10 @@ void etcd_port_read_metadata(struct etcd_call *call, struct skein_http_exchange 
 /* etcd_gateway_serve - answer a request that is not gRPC, as a skein_http_handler does. */
 int etcd_gateway_serve(struct skein_http_exchange *x, struct etcd_server *server);
 
+/* ---- probes.c ---- */
+
+/* etcd_probes_serve - answer /version, /metrics, /health, /livez and /readyz, as a
+ * skein_http_handler does. They need no login. Any other path gives -SKEIN_ENOTFOUND. */
+int etcd_probes_serve(struct skein_http_exchange *x, struct etcd_server *server);
+
 #endif

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-#include "etcd/port/probes.h"
+#include "etcd/port/port.h"
 
 #include <jansson.h>
 #include <stdio.h>

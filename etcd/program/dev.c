@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* `skein-etcd dev`: three nodes on loopback, as child processes. */
-#include "etcd/program/dev.h"
+#include "etcd/program/commands.h"
 
 #include <errno.h>
 #include <limits.h>

@@ -4,14 +4,13 @@
  * revision. It only reads the source. The target refuses clients until the last call, which is made
  * only after the source has shown that no client wrote to it meanwhile. Every step may be repeated.
  */
-#include "etcd/program/import.h"
+#include "etcd/program/commands.h"
 
 #include <inttypes.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <sysexits.h>
 
-#include "etcd/program/import_users.h"
 #include "etcd/program/remote.h"
 #include "etcd/proto/import.pb-c.h"
 #include "etcd/proto/kv.pb-c.h"

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* etcd's API gives out no password hashes, so a user arrives with a password that nobody knows. */
-#include "etcd/program/import_users.h"
+#include "etcd/program/commands.h"
 
 #include <stdio.h>
 

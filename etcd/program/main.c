@@ -1,8 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include <stdio.h>
 
-#include "etcd/program/dev.h"
-#include "etcd/program/import.h"
+#include "etcd/program/commands.h"
 #include "etcd/service/service.h"
 #include "etcd/sim/sim.h"
 #include "skein/version.h"

@@ -7,6 +7,7 @@
 #include <strings.h>
 
 #include "cluster/admin/access.h"
+#include "kv/command/command.h"
 #include "net/identity/digest.h"
 
 #define PASSWORD_COUNT_MAX 32u

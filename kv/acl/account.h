@@ -2,6 +2,7 @@
 #ifndef KV_ACCOUNT_H
 #define KV_ACCOUNT_H
 
+#include "base/bytes.h"
 #include "kv/acl/rules.h"
 
 /*
@@ -12,6 +13,8 @@
  *
  * The management API reads the first three bytes (cluster/admin/access.h).
  */
+
+struct wire_writer;
 
 #define KV_USER_NAME_BYTES_MAX 64
 #define KV_PASSWORD_BYTES_MAX 512

@@ -11,6 +11,7 @@
 #include <cmocka.h>
 
 #include "kv/acl/account.h"
+#include "kv/command/command.h"
 #include "replica/registry.h"
 #include "skein/error.h"
 #include "table/table.h"

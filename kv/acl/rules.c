@@ -5,6 +5,7 @@
 #include <string.h>
 #include <strings.h>
 
+#include "kv/command/command.h"
 #include "kv/command/glob.h"
 
 #define ITEM_HEAD_BYTES 3u

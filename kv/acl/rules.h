@@ -2,7 +2,7 @@
 #ifndef KV_RULES_H
 #define KV_RULES_H
 
-#include "kv/command/command.h"
+#include "resp/arg.h"
 #include "skein/admin.h"
 
 /*
@@ -17,6 +17,8 @@
  * command, all of its keys and all of its channels. Of the items that match a command the last one
  * decides. Reading stops at a malformed item, so bytes from a peer need no other check.
  */
+
+struct kv_command;
 
 enum kv_rule {
     KV_RULE_ALLOW_CATEGORY = 1, /* u8: the number of its bit, or KV_RULE_ALL */

@@ -6,9 +6,9 @@
 
 #include "cluster/admin/admin.h"
 #include "kv/backup/export.h"
-#include "kv/admin/dashboard.h"
+#include "kv/command/command.h"
 #include "kv/compat/features.h"
-#include "kv/group/group_stats.h"
+#include "kv/group/group.h"
 #include "cluster/admin/internal.h"
 #include "kv/server/conn.h"
 #include "kv/server/conn/evict.h"

@@ -2,6 +2,7 @@
 #ifndef KV_ADMIN_H
 #define KV_ADMIN_H
 
+#include "cluster/admin/insight.h"
 #include "kv/node.h"
 #include "kv/server/access/guard.h"
 
@@ -27,5 +28,19 @@ int kv_admin_open(struct kv_admin *admin, struct kv_node *node, struct skein_adm
 
 /* kv_admin_close - before kv_node_stop_replica. Suspends. */
 void kv_admin_close(struct kv_admin *admin);
+
+/* ---- dashboard ---- */
+
+/* The store's part of the dashboard. The `arg` of these functions is a struct kv_admin. */
+
+extern const struct admin_store kv_dashboard;
+
+int kv_browse_keys(void *arg, struct admin_browse *browse);
+int kv_browse_value(void *arg, struct admin_browse *browse);
+int kv_browse_contended(void *arg, struct admin_browse *browse);
+
+struct kv_server;
+/* kv_report_contended - add the node's "contended_keys" to @report, if it has any. */
+void kv_report_contended(const struct kv_server *server, struct json_t *report);
 
 #endif

@@ -14,7 +14,7 @@
 #include "db/redis/client.h"
 #include "kv/acl/rules.h"
 #include "kv/admin/admin.h"
-#include "kv/admin/dashboard.h"
+#include "kv/command/command.h"
 #include "kv/server/conn.h"
 #include "resp/resp.h"
 #include "skein/shard.h"

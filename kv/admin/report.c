@@ -4,7 +4,6 @@
 
 #include "cluster/admin/operation.h"
 #include "kv/admin/admin.h"
-#include "kv/admin/dashboard.h"
 #include "kv/server/server.h"
 #include "skein/shard.h"
 

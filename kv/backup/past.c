@@ -11,6 +11,7 @@
 #include "kv/machine/scratch.h"
 #include "kv/rdb/backup_format.h"
 #include "kv/rdb/rdb.h"
+#include "replica/replica.h"
 #include "skein/file.h"
 
 /* Before KV_EDITION_JOINED nothing tells a MULTI from a pipeline, so all of the batch stays out. */

@@ -6,6 +6,7 @@
 #include "kv/machine/machine.h"
 #include "kv/rdb/rdb.h"
 #include "replica/control.h"
+#include "replica/replica.h"
 #include "replica/snapshot/state_stream.h"
 #include "skein/error.h"
 #include "table/view.h"

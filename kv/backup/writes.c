@@ -7,11 +7,13 @@
 #include "base/crc32c.h"
 #include "kv/backup/commands.h"
 #include "kv/backup/past.h"
+#include "kv/command/command.h"
 #include "kv/command/route.h"
 #include "kv/machine/exec.h"
 #include "kv/machine/machine.h"
 #include "kv/machine/txn_commands.h"
 #include "kv/machine/watcher.h"
+#include "replica/replica.h"
 
 /* A row's checksum covers only this many bytes, so that a small change to a large string stays
  * cheap. */

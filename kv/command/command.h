@@ -203,6 +203,15 @@ kv_command_has_keys(const struct kv_command *command)
     return command->first_key || command->counts_keys || command->find_keys;
 }
 
+/* kv_routes_by_first_argument - true if that is the only key that @command touches. SORT_RO has one
+ * key too, but reads others through its patterns. */
+static inline bool
+kv_routes_by_first_argument(const struct kv_command *command)
+{
+    return command->first_key == 1 && command->last_key == 1 && !command->find_keys &&
+           !(command->name[0] == 's' && command->name[1] == 'o');
+}
+
 /* The two halves of the table, each in alphabetical order. */
 extern const struct kv_command kv_data_commands[]; /* READ and WRITE: data_rows.h */
 extern const size_t kv_data_command_count;
@@ -244,53 +253,5 @@ struct kv_key_range kv_keys_counted_pairs(const struct kv_arg *argv, uint32_t ar
 struct kv_key_range kv_keys_streams(const struct kv_arg *argv, uint32_t argc);
 struct kv_key_range kv_keys_sort(const struct kv_arg *argv, uint32_t argc);
 struct kv_key_range kv_keys_georadius(const struct kv_arg *argv, uint32_t argc);
-
-/* Redis' error for keys of several Raft groups in a command that must run in one group. */
-#define KV_REPLY_CROSSSLOT "CROSSSLOT Keys in request don't hash to the same slot"
-/* The CROSSSLOT error for a client that has not asked for redirections, and so expects a
- * transaction across partitions. */
-#define KV_REPLY_NO_TRANSACTIONS                                                                \
-    KV_REPLY_CROSSSLOT ", and transactions across partitions begin only once every member has " \
-                       "run version 0.4.0 or later; start, upgrade or remove the others"
-
-/* Client libraries recognize the text of these errors. */
-#define KV_REPLY_OOM "OOM command not allowed when used memory > 'maxmemory'."
-#define KV_REPLY_NOSPACE \
-    "NOSPACE command not allowed when the disk is nearly full; delete keys or free disk space."
-
-/* This byte, followed by one error, is the reply to a batch that has reached a limit on the
- * leader. No part of the batch was applied. A MULTI then fails, and a pipeline is divided and
- * sent again. */
-#define KV_DISCARDED '?'
-
-#define KV_REPLY_NOTYET \
-    "NOTYET not every node of the cluster runs a version that knows this command"
-
-/* RESP2 replies, appended to @out. */
-void kv_reply_simple(struct wire_writer *out, const char *text); /* +text */
-void kv_reply_simplef(struct wire_writer *out, const char *format, ...)
-    __attribute__((format(printf, 2, 3)));
-void kv_reply_error(struct wire_writer *out, const char *text); /* -text; CR and LF become spaces */
-void kv_reply_errorf(struct wire_writer *out, const char *format, ...)
-    __attribute__((format(printf, 2, 3)));
-void kv_reply_integer(struct wire_writer *out, int64_t value);               /* :value */
-void kv_reply_bulk(struct wire_writer *out, const void *data, size_t count); /* $count data */
-void kv_reply_null(struct wire_writer *out);                                 /* $-1 */
-void kv_reply_array(struct wire_writer *out, uint64_t count); /* *count, elements follow */
-/* kv_reply_aggregate - the head of RESP3's map ('%') or set ('~'). */
-void kv_reply_aggregate(struct wire_writer *out, char kind, uint64_t count);
-/* "ERR unknown command 'x', with args beginning with: ..." and "ERR wrong number of arguments for
- * 'x' command", as Redis 7. */
-void kv_reply_unknown_command(struct wire_writer *out, const struct kv_arg *argv, uint32_t argc);
-void kv_reply_wrong_arity(struct wire_writer *out, const struct kv_command *command);
-/* kv_reply_too_large - append the error that replaces a reply above @limits. */
-void kv_reply_too_large(struct wire_writer *out, const struct kv_limits *limits);
-/* kv_reply_has_no_room - whether @replies contain the error of kv_reply_too_large or
- * KV_REPLY_NO_ROOM. A command gets these errors when earlier commands of its batch have used up
- * the space for replies. The match may be false, because a value may contain the same text. */
-bool kv_reply_has_no_room(struct bytes replies, const struct kv_limits *limits);
-/* kv_reply_has_too_large - whether the error of kv_reply_too_large occurs in @replies, possibly
- * within a value. */
-bool kv_reply_has_too_large(struct bytes replies, const struct kv_limits *limits);
 
 #endif

@@ -7,6 +7,7 @@
 #include "base/copy.h"
 #include "base/decimal.h"
 #include "kv/command/command.h"
+#include "kv/command/reply.h"
 #include "kv/command/room.h"
 
 /* What of an unknown command is shown, as in Redis. */

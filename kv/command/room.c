@@ -5,6 +5,7 @@
 #include "base/assert.h"
 #include "base/mem.h"
 #include "kv/command/batch.h"
+#include "kv/command/command.h"
 #include "skein/shard.h"
 
 /* A shard cannot fill more than a few megabytes in this time. */

@@ -6,6 +6,7 @@
 #include <stdbool.h>
 #include <stdint.h>
 
+#include "base/bytes.h"
 #include "core/process/admission.h"
 #include "kv/command/route.h"
 

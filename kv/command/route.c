@@ -4,6 +4,7 @@
 #include <string.h>
 
 #include "base/hash_slot.h"
+#include "kv/command/command.h"
 
 uint32_t
 kv_slot(struct kv_arg key)

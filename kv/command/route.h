@@ -2,9 +2,10 @@
 #ifndef KV_ROUTE_H
 #define KV_ROUTE_H
 
+#include <stdbool.h>
 #include <stdint.h>
 
-#include "kv/command/command.h"
+#include "resp/arg.h"
 
 /*
  * Which group a key belongs to (docs/design/0046-the-store-on-partitions.md).
@@ -14,6 +15,8 @@
  * Slots are Redis Cluster's, so that keys which its users made to meet in one slot by a {tag} meet
  * here in one group. A group has a contiguous range of slots; the ranges differ by one at most.
  */
+
+struct kv_command;
 
 #define KV_SLOT_COUNT 16384u
 /* SCAN's cursor names the group in 5 bits above the 48 of a place (kv/machine/keyspace/keyspace.h):
@@ -57,15 +60,6 @@ kv_slots_of(struct kv_arg key)
 {
     uint16_t slot = (uint16_t)kv_slot(key);
     return (struct kv_slots){slot, slot};
-}
-
-/* kv_routes_by_first_argument - true if that is the only key that @command touches. SORT_RO has one
- * key too, but reads others through its patterns. */
-static inline bool
-kv_routes_by_first_argument(const struct kv_command *command)
-{
-    return command->first_key == 1 && command->last_key == 1 && !command->find_keys &&
-           !(command->name[0] == 's' && command->name[1] == 'o');
 }
 
 /* kv_route - the slots of a command of the machine: those of its keys; all if it is about every

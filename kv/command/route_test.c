@@ -11,6 +11,7 @@
 #include <cmocka.h>
 
 #include "cluster/partition/map/map.h"
+#include "kv/command/command.h"
 #include "kv/group/layout.h"
 
 static struct kv_arg

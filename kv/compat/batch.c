@@ -2,6 +2,8 @@
 /* Raises the edition of a new batch as @command needs, but never above the edition in force. */
 #include "kv/compat/commands.h"
 
+#include "kv/command/command.h"
+
 void
 kv_compat_raise(struct wire_writer *batch, const struct kv_command *command, uint32_t in_force)
 {

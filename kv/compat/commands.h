@@ -2,7 +2,6 @@
 #ifndef KV_COMPAT_COMMANDS_H
 #define KV_COMPAT_COMMANDS_H
 
-#include "kv/command/command.h"
 #include "kv/command/edition.h"
 
 /*
@@ -16,6 +15,9 @@
  *   which handles the calls whose result has changed. If only one step deep in the command differs,
  *   make that step a parameter (kv/machine/exec/steps.h).
  */
+
+struct kv_command;
+struct kv_exec;
 
 /* kv_compat_exec - execute exec->command by the rules of its batch's edition. */
 void kv_compat_exec(struct kv_exec *exec, const struct kv_arg *argv, uint32_t argc);

@@ -2,10 +2,15 @@
 #ifndef KV_COMPAT_SCRIPTS_H
 #define KV_COMPAT_SCRIPTS_H
 
-#include "kv/command/command.h"
+#include <stdbool.h>
+#include <stdint.h>
 
 /* Scripts in logs and clusters of earlier releases. 0.1.0 ran each script on every member, in its
  * own interpreter. 0.2.0 has no transactions, so a script must keep to one Raft group there. */
+
+struct kv_arg;
+struct kv_command;
+struct kv_exec;
 
 /* kv_script_edition - the edition under which a script's commands run, given the editions of the
  * script's batch and of its Raft group. */

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-#include "kv/group/expire.h"
+#include "kv/group/group.h"
 
 #include "kv/machine/keyspace/keyspace.h"
 #include "kv/machine/machine.h"

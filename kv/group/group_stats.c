@@ -1,5 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-#include "kv/group/group_stats.h"
+#include "kv/group/group.h"
+
+#include "replica/replica.h"
 
 void
 kv_stats_add(struct kv_machine_stats *to, const struct kv_machine_stats *from)

@@ -6,7 +6,7 @@
 #include <string.h>
 #include <cmocka.h>
 
-#include "kv/group/group_stats.h"
+#include "kv/group/group.h"
 
 /* Every field is a 64-bit number, except one flag that takes the room of one. */
 union words {

@@ -2,6 +2,7 @@
 #ifndef KV_LAYOUT_H
 #define KV_LAYOUT_H
 
+#include "base/assert.h"
 #include "kv/command/route.h"
 
 /*

@@ -10,6 +10,8 @@
 #include "kv/machine/machine.h"
 #include "replica/audit.h"
 #include "replica/fence.h"
+#include "replica/replica.h"
+#include "replica/submit.h"
 #include "replica/txn/participant.h"
 #include "skein/error.h"
 #include "skein/shard.h"

@@ -2,7 +2,6 @@
 #ifndef KV_LONG_READ_H
 #define KV_LONG_READ_H
 
-#include "replica/replica.h"
 #include "skein/fiber.h"
 
 /*
@@ -10,6 +9,8 @@
  * yields. Writes, heartbeats and other clients go on meanwhile. An empty read first makes sure that
  * the replica's state is as fresh as the call's level asks.
  */
+
+struct replica_call;
 
 /* The functions are pointers so that the server links without a state machine. */
 struct kv_long_reads {

@@ -1,7 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-#include "kv/group/node_metrics.h"
+#include "kv/group/group.h"
 
-#include "kv/group/group_stats.h"
 #include "replica/replica.h"
 #include "skein/metrics.h"
 #include "skein/shard.h"

@@ -5,8 +5,9 @@
 #include <string.h>
 #include <strings.h>
 
-#include "kv/command/command.h"
 #include "kv/lua/vm_internal.h"
+
+#include "kv/command/reply.h"
 
 #define NAME_BYTES_MAX 256
 #define NAME_RULE                                                                          \

@@ -15,7 +15,7 @@
 
 #include "base/mem.h"
 #include "core/stack/context.h"
-#include "kv/command/command.h"
+#include "kv/command/reply.h"
 #include "kv/lua/vm_internal.h"
 
 /* The stack space that on_own_stack still occupies after a normal run, because it never returns. */

@@ -4,7 +4,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "kv/command/command.h"
+#include "kv/command/reply.h"
 #include "kv/lua/vm_internal.h"
 #include "resp/resp.h"
 

@@ -4,7 +4,6 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "kv/command/command.h"
 #include "kv/lua/vm_internal.h"
 #include "kv/lua/script_cache.h"
 

@@ -4,6 +4,7 @@
  * decide most batches, and otherwise select the guards that must look at the keys. */
 #include "base/mem.h"
 #include "base/sometimes.h"
+#include "kv/command/command.h"
 #include "kv/command/edition.h"
 #include "kv/compat/scripts.h"
 #include "kv/machine/exec.h"

@@ -4,6 +4,7 @@
 #include <string.h>
 
 #include "kv/command/budget.h"
+#include "kv/command/command.h"
 #include "kv/machine/keyspace/rows.h"
 #include "kv/machine/cost/long_work.h"
 #include "kv/machine/noop.h"

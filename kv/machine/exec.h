@@ -5,7 +5,6 @@
 #include <stdbool.h>
 #include <stdint.h>
 
-#include "kv/command/command.h"
 #include "kv/machine/exec_commands.h"
 #include "kv/machine/keyspace/keyspace.h"
 #include "kv/machine/machine.h"

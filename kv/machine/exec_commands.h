@@ -2,7 +2,8 @@
 #ifndef KV_EXEC_COMMANDS_H
 #define KV_EXEC_COMMANDS_H
 
-#include "kv/command/command.h"
+struct kv_arg;
+struct kv_exec;
 
 /* The functions that execute commands, in kv/machine/exec_*.c. Related commands share one. */
 #define KV_EXEC_COMMAND(name) \

@@ -3,6 +3,7 @@
  * log's meaning. A lock covers its key in all databases. */
 #include <string.h>
 
+#include "kv/command/command.h"
 #include "kv/machine/txn_commands.h"
 #include "replica/locks/locks.h"
 

@@ -4,6 +4,8 @@
 #include "base/audit.h"
 #include "base/crc32c.h"
 #include "base/mem.h"
+#include "kv/command/command.h"
+#include "kv/command/reply.h"
 #include "kv/compat/plain_layout.h"
 #include "kv/machine/changes.h"
 #include "kv/machine/evict.h"

@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Prefetches the keys of several commands together, before the commands are executed. */
+#include "kv/command/command.h"
 #include "kv/machine/exec.h"
 #include "kv/machine/machine_internal.h"
 #include "kv/machine/noop.h"

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "kv/machine/noop.h"
 
+#include "kv/command/command.h"
 #include "kv/machine/types/object.h"
 
 #define ZERO_REPLY ":0\r\n"

@@ -3,6 +3,7 @@
 #define KV_MACHINE_SCRATCH_H
 
 #include "kv/command/route.h"
+#include "skein/error.h"
 
 /* Machines on disk, for a tool whose data may not fit in its memory. All functions suspend. */
 struct kv_scratch {

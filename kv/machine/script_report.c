@@ -1,6 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "kv/machine/script_report.h"
 
+#include "kv/command/command.h"
+#include "kv/command/reply.h"
 #include "kv/machine/libraries.h"
 #include "kv/machine/machine_internal.h"
 

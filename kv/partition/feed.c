@@ -13,6 +13,7 @@
 #include "replica/inspect.h"
 #include "replica/control.h"
 #include "replica/fence.h"
+#include "replica/replica.h"
 #include "skein/shard.h"
 #include "skein/timer.h"
 

@@ -12,6 +12,7 @@
 #include "kv/server/pubsub/feed/filter.h"
 #include "replica/control.h"
 #include "replica/inspect.h"
+#include "replica/replica.h"
 #include "skein/shard.h"
 #include "skein/timer.h"
 

@@ -4,13 +4,13 @@
 
 #include "base/amount.h"
 #include "kv/command/edition.h"
-#include "kv/group/group_stats.h"
+#include "kv/group/group.h"
 #include "kv/machine/exec.h"
-#include "kv/group/node_metrics.h"
 #include "kv/partition/shards.h"
 #include "replica/driver/offline.h"
 #include "replica/fence.h"
 #include "replica/inspect.h"
+#include "replica/replica.h"
 #include "skein/metrics.h"
 #include "skein/shard.h"
 

@@ -6,6 +6,7 @@
 #include "base/units.h"
 #include "core/housekeeping.h"
 #include "kv/server/nodes/functions.h"
+#include "replica/replica.h"
 #include "skein/file.h"
 #include "skein/shard.h"
 

@@ -5,7 +5,7 @@
 #include "cluster/partition/node.h"
 #include "kv/backup/export.h"
 #include "kv/command/service.h"
-#include "kv/group/expire.h"
+#include "kv/group/group.h"
 #include "kv/group/long_read.h"
 #include "kv/partition/feed.h"
 #include "kv/server/server.h"

@@ -3,6 +3,7 @@
 
 #include "base/mutation.h"
 #include "base/sometimes.h"
+#include "kv/command/command.h"
 
 static bool
 has_data_elsewhere(const struct kv_turn_order *order, enum kv_phase phase, uint32_t partition)

@@ -8,6 +8,8 @@
 
 #include "kv/server/turn/turn_order.h"
 
+#include "kv/command/command.h"
+
 #define LENGTH 6
 #define PARTITION_COUNT 3u
 #define CHOICE_COUNT (2 * PARTITION_COUNT)

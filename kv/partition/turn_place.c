@@ -4,6 +4,7 @@
 #include <string.h>
 
 #include "base/sometimes.h"
+#include "kv/command/command.h"
 #include "kv/compat/features.h"
 #include "kv/machine/exec.h"
 #include "kv/server/turn/turn_partitions.h"

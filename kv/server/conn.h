@@ -4,7 +4,7 @@
 
 #include "base/bytes.h"
 #include "core/fiber/crash.h"
-#include "kv/command/command.h"
+#include "kv/command/reply.h"
 #include "kv/server/conn/multi.h"
 #include "kv/server/conn/redirect.h"
 #include "kv/server/server.h"

@@ -4,10 +4,11 @@
 
 #include <stdarg.h>
 
-#include "kv/command/command.h"
 #include "kv/server/conn.h"
 #include "kv/server/server.h"
 #include "kv/command/version.h"
+#include "raft/raft.h"
+#include "replica/link.h"
 #include "skein/admin.h"
 
 /*

@@ -2,12 +2,15 @@
 #ifndef KV_MONITOR_H
 #define KV_MONITOR_H
 
-#include "kv/command/command.h"
+#include <stdbool.h>
 
 /* Watching scripts, wherever they run (kv/machine/script_report.h). */
 
+struct bytes;
+struct kv_command;
 struct kv_conn;
 struct kv_server;
+struct wire_writer;
 
 /* kv_monitor_traces - whether @command is to get kv_context.is_traced. The replies to its batch
  * must then pass through kv_monitor_unwrap. */

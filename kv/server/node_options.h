@@ -9,7 +9,7 @@
 #include "kv/server/stats/slowlog.h"
 #include "node/replicas.h"
 #include "obs/log.h"
-#include "replica/replica.h"
+#include "replica/open.h"
 #include "skein/admin.h"
 #include "skein/partition.h"
 

@@ -2,7 +2,6 @@
 #ifndef KV_PAUSE_H
 #define KV_PAUSE_H
 
-#include "kv/command/command.h"
 #include "skein/fiber.h"
 
 /*
@@ -10,7 +9,10 @@
  * Commands in flight and expiry go on. In standalone mode every node gets the command.
  */
 
+struct kv_arg;
+struct kv_command;
 struct kv_conn;
+struct kv_local;
 
 struct kv_pause {
     uint64_t until_ns; /* 0: there is no pause */

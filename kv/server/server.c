@@ -8,8 +8,9 @@
 #include <string.h>
 
 #include "base/units.h"
-#include "core/fiber/trim.h"
+#include "core/fiber/fiber.h"
 #include "kv/compat/features.h"
+#include "replica/replica.h"
 #include "skein/fiber.h"
 #include "skein/file.h"
 #include "skein/socket.h"

@@ -34,7 +34,6 @@
 #include "kv/server/workers.h"
 #include "kv/group/layout.h"
 #include "kv/machine/machine.h"
-#include "replica/replica.h"
 #include "skein/net.h"
 #include "skein/partition.h"
 

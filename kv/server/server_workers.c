@@ -2,6 +2,7 @@
 /* The servers on the other shards. They have no port, and serve the connections that shard 0
  * migrates to them (conn_migrate.c). Their metrics are their own, and a scrape sums them. */
 #include "cluster/partition/node.h"
+#include "kv/command/command.h"
 #include "kv/server/server.h"
 #include "skein/call.h"
 #include "skein/metrics.h"

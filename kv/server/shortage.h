@@ -7,7 +7,6 @@
 #include "kv/machine/evict.h"
 #include "kv/machine/machine.h"
 #include "kv/server/capacity.h"
-#include "replica/replica.h"
 #include "skein/fiber.h"
 
 /*
@@ -63,7 +62,9 @@ struct kv_process {
     char os[200];
 };
 
+struct account;
 struct kv_shortage;
+struct replica_options;
 
 /* What a program knows about the resources of its computer. The simulator's nodes leave it
  * zeroed. */

@@ -3,6 +3,7 @@
 
 #include "base/amount.h"
 #include "base/mem.h"
+#include "kv/command/command.h"
 #include "kv/machine/exec.h"
 
 typedef void visit_fn(void *arg, struct kv_slots slots);

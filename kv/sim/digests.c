@@ -6,6 +6,7 @@
  * its state again.
  */
 #include "cluster/admin/internal.h"
+#include "replica/replica.h"
 #include "replica/white_box.h"
 #include "kv/sim/cluster.h"
 

@@ -1,7 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-#include "kv/group/expire.h"
+#include "kv/group/group.h"
 #include "kv/server/server.h"
 #include "kv/sim/cluster.h"
+#include "replica/replica.h"
 
 #define SEND_TIMEOUT_NS (60 * SECOND_NS)
 

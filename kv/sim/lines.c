@@ -9,6 +9,7 @@
 #include "db/redis/client.h"
 #include "kv/sim/cluster.h"
 #include "kv/sim/routers.h"
+#include "replica/replica.h"
 #include "replica/white_box.h"
 #include "sim/world/net_line.h"
 

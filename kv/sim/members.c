@@ -14,6 +14,7 @@
 
 #include "db/redis/client.h"
 #include "replica/membership/member_change.h"
+#include "replica/replica.h"
 #include "replica/white_box.h"
 #include "kv/sim/cluster.h"
 #include "skein/error.h"

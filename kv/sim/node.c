@@ -5,6 +5,7 @@
 
 #include "cluster/partition/report/replica_reports.h"
 #include "kv/machine/evict.h"
+#include "replica/replica.h"
 #include "replica/transport/link_tcp.h"
 #include "replica/white_box.h"
 #include "kv/sim/cluster.h"
@@ -334,8 +335,8 @@ die(struct sim_node *node, int code)
     return skein_sleep(SKEIN_NEVER);
 }
 
-/* Notes that the node has quarantined its damaged directory (replica/recovery/aside.h), so that its
- * new incarnation waits to be admitted. */
+/* Notes that the node has quarantined its damaged directory (replica/recovery/recovery.h), so that
+ * its new incarnation waits to be admitted. */
 static void
 note_quarantined(struct sim_node *node)
 {

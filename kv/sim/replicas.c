@@ -4,6 +4,7 @@
 #include <stdio.h>
 
 #include "cluster/partition/internal.h"
+#include "replica/replica.h"
 #include "replica/white_box.h"
 #include "kv/sim/cluster.h"
 

@@ -9,6 +9,7 @@
 #include <string.h>
 
 #include "base/mem.h"
+#include "kv/command/command.h"
 #include "kv/sim/commands/generate.h"
 #include "skein/runtime.h"
 #include "skein/shard.h"

@@ -14,6 +14,7 @@
 #include <inttypes.h>
 
 #include "base/amount.h"
+#include "replica/replica.h"
 
 #define MOMENT_COUNT 4u
 

@@ -3,6 +3,7 @@
 #define SIM_SMALL_REPLAY_H
 
 #include "cluster/history/replay.h"
+#include "replica/machine.h"
 #include "sim/small/small.h"
 
 /* What the files of the world `replay` share. Steps number the model's actions in their true

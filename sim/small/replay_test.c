@@ -3,6 +3,8 @@
  * partition too, and refuses the moment if that partition's entries break off before its COMMIT. */
 #include "sim/small/replay.h"
 
+#include "replica/replica.h"
+
 #define START_MS 1000000u
 #define MOMENT_MS (START_MS + 100u)
 

@@ -2,7 +2,7 @@
 /* The runtime's diagnostics for a simulated program: its log lines, and stalls. */
 #include <inttypes.h>
 
-#include "core/fiber/overflow.h"
+#include "core/fiber/fiber.h"
 #include "core/sched/watch.h"
 #include "sim/user/user.h"
 

@@ -8,7 +8,7 @@
 #include "base/usage.h"
 #include "base/utf8.h"
 #include "config/internal.h"
-#include "config/rows.h"
+#include "config/program.h"
 
 /*
  * Replaces the option table with a copy that lacks the shadowed rows, which are rows that yield to

@@ -6,7 +6,7 @@
 
 #include "base/mem.h"
 #include "config/internal.h"
-#include "config/rows.h"
+#include "config/program.h"
 
 #define HELP_COLUMNS 70
 #define ROFF_COLUMNS 90

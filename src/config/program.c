@@ -8,7 +8,6 @@
 #include "base/usage.h"
 #include "config/help.h"
 #include "config/internal.h"
-#include "config/variables.h"
 
 void
 config_print_problems(const char *program, const struct skein_config *config)

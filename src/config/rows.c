@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-#include "config/rows.h"
+#include "config/program.h"
 
 #include <string.h>
 

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-#include "config/variables.h"
+#include "config/program.h"
 
 #include <fnmatch.h>
 #include <unistd.h>

@@ -5,7 +5,7 @@
 #include <string.h>
 
 #include "base/mem.h"
-#include "core/fiber/expire.h"
+#include "core/fiber/fiber.h"
 #include "core/io/splice.h"
 
 /* A deadline that never comes, but unlike SKEIN_NEVER gives a wait a timer. The calls below use it,

@@ -4,7 +4,7 @@
 #include <jansson.h>
 #include <string.h>
 
-#include "core/json/writer.h"
+#include "core/json/json.h"
 #include "http/json.h"
 
 #define REAL_BYTES 40

@@ -6,7 +6,7 @@
 #include "base/list.h"
 #include "base/mem.h"
 #include "base/usage.h"
-#include "core/fiber/admission.h"
+#include "core/fiber/fiber.h"
 #include "core/smp/mailbox_board.h"
 #include "core/why.h"
 #include "skein/file.h"

@@ -8,6 +8,7 @@
 #include "replica/control.h"
 #include "replica/fence.h"
 #include "replica/edition.h"
+#include "replica/replica.h"
 #include "replica/snapshot/backup.h"
 #include "replica/snapshot/state_stream.h"
 #include "skein/shard.h"

@@ -2,7 +2,7 @@
 #ifndef NODE_DEPARTURE_H
 #define NODE_DEPARTURE_H
 
-#include "replica/replica.h"
+#include "replica/link.h"
 #include "skein/fiber.h"
 
 /*
@@ -11,6 +11,8 @@
  * up. Nothing is stored and no safety depends on it: a node that misses the notice is removed all
  * the same, and one that hears no more of its removal serves again.
  */
+
+struct replica;
 
 struct node_departure {
     struct replica *root; /* NULL unless the service has a callback */

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-#include "node/help.h"
+#include "node/process.h"
 
 const struct help_common node_help_common[] = {
     {"node", "this node's number"},

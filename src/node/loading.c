@@ -5,6 +5,7 @@
 #include <string.h>
 
 #include "base/mem.h"
+#include "disk/progress.h"
 #include "net/addr.h"
 #include "net/listen.h"
 #include "net/notify.h"

@@ -13,6 +13,7 @@
 #include "replica/inspect.h"
 #include "replica/membership/member_change.h"
 #include "replica/membership/witness.h"
+#include "replica/replica.h"
 #include "replica/snapshot/backup.h"
 #include "skein/shard.h"
 #include "skein/timer.h"

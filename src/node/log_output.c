@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-#include "node/log_output.h"
+#include "node/process.h"
 
 #include "obs/log_thread.h"
 

@@ -7,6 +7,7 @@
 #include "cluster/partition/node.h"
 #include "obs/log.h"
 #include "replica/api/table_machine.h"
+#include "replica/replica.h"
 
 #define MAGIC "SKEINND1"
 #define MAGIC_BYTES 8u

@@ -7,8 +7,9 @@
 
 #include "cluster/admin/insight.h"
 #include "cluster/admin/settings.h"
-#include "config/rows.h"
+#include "config/program.h"
 #include "core/backend.h"
+#include "disk/progress.h"
 #include "net/addr.h"
 #include "net/local_addr.h"
 #include "node/scrape.h"

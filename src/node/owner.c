@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The directory's owner controls its contents, so this works on descriptors and follows no link. */
-#include "node/owner.h"
+#include "node/process.h"
 
 #include <dirent.h>
 #include <errno.h>

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-#include "node/put_back.h"
+#include "node/process.h"
 
 #include <ctype.h>
 #include <errno.h>

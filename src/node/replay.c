@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-#include "node/replay.h"
+#include "node/process.h"
 
 #include <errno.h>
 #include <stdio.h>
@@ -7,6 +7,7 @@
 #include "cluster/partition/node.h"
 #include "disk/explain.h"
 #include "replica/history/folder.h"
+#include "replica/replica.h"
 #include "replica/snapshot/backup.h"
 #include "skein/file.h"
 #include "skein/shard.h"

@@ -12,6 +12,7 @@
 #include "disk/crash_log.h"
 #include "net/addr.h"
 #include "node/loading.h"
+#include "replica/replica.h"
 #include "skein/shard.h"
 
 /* replica.h has no call to wait for a failure; the failed replica serves nothing meanwhile. */

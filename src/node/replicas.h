@@ -6,7 +6,6 @@
 #include "cluster/failure/detector.h"
 #include "cluster/history/keeper.h"
 #include "replica/membership/peers.h"
-#include "replica/replica.h"
 #include "cluster/partition/planner/load.h"
 
 /*
@@ -14,8 +13,10 @@
  * calls these functions in their order here, on shard 0, and does its own work between them.
  */
 
+struct crash_log;
 struct partition_hooks;
 struct partition_host;
+struct progress_board;
 
 struct node_partition_options {
     bool enabled;           /* the node can follow a partition map, and uses all shards */

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-#include "node/runtime.h"
+#include "node/process.h"
 
 #include <stdio.h>
 

@@ -7,7 +7,7 @@
 #include "base/mem.h"
 #include "cluster/admin/admin.h"
 #include "cluster/partition/timeouts.h"
-#include "config/rows.h"
+#include "config/program.h"
 #include "net/addr.h"
 #include "replica/control.h"
 #include "replica/options.h"

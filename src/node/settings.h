@@ -6,6 +6,7 @@
 #include "node/keys.h"
 #include "node/names.h"
 #include "node/replicas.h"
+#include "replica/open.h"
 #include "skein/backend.h"
 #include "skein/config.h"
 #include "skein/log.h"

@@ -13,6 +13,7 @@
 #include "replica/control.h"
 #include "replica/inspect.h"
 #include "replica/reconfig/steer.h"
+#include "replica/replica.h"
 #include "replica/snapshot/backup.h"
 #include "skein/shard.h"
 

@@ -5,6 +5,7 @@
 #include "node/service.h"
 #include "replica/control.h"
 #include "replica/inspect.h"
+#include "replica/replica.h"
 #include "replica/snapshot/backup.h"
 #include "skein/shard.h"
 

@@ -3,11 +3,12 @@
 #define REPLICA_AUDIT_H
 
 #include "base/audit.h"
+#include "base/bytes.h"
 #include "replica/order.h"
-#include "replica/replica.h"
 
 /* What a replica tells the simulator (base/audit.h). Call these only if audit_is_on. */
 
+struct replica_call;
 struct request;
 
 /* ---- state/audit.c ---- */

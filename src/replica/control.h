@@ -3,7 +3,6 @@
 #define REPLICA_CONTROL_H
 
 #include "replica/registry.h"
-#include "replica/replica.h"
 #include "skein/proposal.h"
 
 /*
@@ -15,6 +14,9 @@
  * and executes it from that edition on. No session filters out duplicates, so it is resent only if
  * the earlier attempt is known never to be applied.
  */
+
+struct raft_entry;
+struct replica;
 
 enum control_kind {
     CONTROL_PROBE,  /* asks the leader to raise the log edition */

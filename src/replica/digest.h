@@ -2,7 +2,10 @@
 #ifndef REPLICA_DIGEST_H
 #define REPLICA_DIGEST_H
 
-#include "replica/replica.h"
+#include <stdbool.h>
+#include <stdint.h>
+
+#include "skein/error.h"
 
 /*
  * Digests (hashes) of a Raft group's state, and the actions that a verifier can take against a
@@ -12,6 +15,8 @@
  * digest_begin, on any member, puts an entry in the log. Every replica hashes its state as of that
  * entry's index, and the verifier then collects digest_result from each.
  */
+
+struct replica;
 
 /* These numbers are sent between nodes, so they must not change. */
 enum digest_state {

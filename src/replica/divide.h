@@ -2,7 +2,7 @@
 #ifndef REPLICA_DIVIDE_H
 #define REPLICA_DIVIDE_H
 
-#include "replica/replica.h"
+#include "base/bytes.h"
 
 /*
  * Divides the rows of a replica among the children of a split (docs/design/0094-splits.md).
@@ -24,7 +24,9 @@
 
 struct identity;
 struct progress_task;
+struct replica;
 struct table;
+struct wire_writer;
 
 /* ---- callbacks of a state machine whose state is one table; none of them suspends ---- */
 

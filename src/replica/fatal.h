@@ -3,13 +3,14 @@
 #define REPLICA_FATAL_H
 
 #include "base/wire.h"
-#include "replica/replica.h"
 
 /*
  * Handles log entries that crash the process when they are applied
  * (docs/design/0080-fatal-entries.md). A replica that has a crash log halts before such an entry.
  * These functions run on its shard, and do not suspend.
  */
+
+struct replica;
 
 #define FATAL_CAUSE_BYTES 256
 

@@ -2,7 +2,7 @@
 #ifndef REPLICA_FENCE_H
 #define REPLICA_FENCE_H
 
-#include "replica/replica.h"
+#include "base/bytes.h"
 
 /*
  * What partitioning needs of a replica (docs/design/0045-partitions.md). Everything runs on the
@@ -22,7 +22,10 @@
 
 #define FENCE_MAP_BYTES_MAX (256u << 10)
 
+struct raft_entry;
+struct replica;
 struct roster;
+struct skein_waitq;
 
 /* Sees each entry right after it was applied. It must not suspend. */
 struct fence_tap {

@@ -11,6 +11,8 @@
 #include "base/wire.h"
 #include "obs/log.h"
 #include "raft/internal.h"
+#include "replica/replica.h"
+#include "replica/submit.h"
 #include "tests/support/replica_cluster.h"
 #include "replica/state/replica.h"
 #include "skein/error.h"

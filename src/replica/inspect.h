@@ -2,7 +2,7 @@
 #ifndef REPLICA_INSPECT_H
 #define REPLICA_INSPECT_H
 
-#include "replica/replica.h"
+#include "replica/status.h"
 
 /* Questions about one Raft group. They run on its shard and do not suspend. Unlike replica_status,
  * they are cheap enough to be asked for every request. */

@@ -96,7 +96,7 @@ struct replica_link_handler {
     /* Whether this node waits to be admitted, so that peers rightly do not know it yet. */
     bool (*is_joining)(void *owner);
 
-    /* Only a link with keys calls the rest (replica/reconfig/admission.h). None may suspend. */
+    /* Only a link with keys calls the rest (replica/reconfig/reconfig.h). None may suspend. */
     /* Append what this node shows to a peer that does not know its key. */
     void (*credential)(void *owner, struct wire_writer *out);
     /* The holder of @key claims to be @node, but set_peer has not named that key for that node.
@@ -152,7 +152,7 @@ struct replica_link_ops {
      * is plaintext or there is none. Only a link with keys needs this. */
     bool (*peer_key)(struct replica_link *link, uint32_t node, struct skein_public_key *out_key);
     /* send_aside - as send_ahead, but by the connection to @node that is not in use, if there is
-     * one. A second process of that node may be at its end (replica/peer/twin.h). May be NULL. */
+     * one. A second process of that node may be at its end (replica/peer/peer.h). May be NULL. */
     int (*send_aside)(struct replica_link *link, uint32_t node, struct bytes message);
     /* is_dialled - whether a connection that was dialled at the address of @node is up. For this
      * node itself, whether any peer has dialled one. NULL in a link without addresses. */

@@ -2,7 +2,6 @@
 #ifndef REPLICA_LOG_TIMER_H
 #define REPLICA_LOG_TIMER_H
 
-#include "replica/replica.h"
 #include "skein/fiber.h"
 
 /*
@@ -22,6 +21,8 @@
 #define LOG_TIMER_GAP_NS UINT64_C(10000000)
 
 struct log_timer;
+struct replica;
+struct wire_writer;
 
 struct log_timer_ops {
     /* next_ms - the log time of the earliest timer, or UINT64_MAX. */
@@ -30,7 +31,7 @@ struct log_timer_ops {
     void (*set_alarm)(void *machine, struct skein_waitq *alarm);
     /* put_command - append the command to submit. */
     void (*put_command)(struct log_timer *timer, struct wire_writer *out);
-    /* Reads wait for a timer that is overdue (replica/request/read_time.h). Any member may then
+    /* Reads wait for a timer that is overdue (replica/request/internal.h). Any member may then
      * submit the command, and it may come early. */
     bool holds_reads;
 };

@@ -61,7 +61,7 @@ struct replica_command {
     /*
      * If this is not NULL, call it every few milliseconds during long work. It lets other fibers
      * run, but nothing is applied meanwhile. It returns true if the work must be abandoned
-     * (replica/send/pause.h).
+     * (replica/send/send.h).
      */
     bool (*pause)(void *owner);
     void *pause_owner;

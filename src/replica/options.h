@@ -2,7 +2,7 @@
 #ifndef REPLICA_OPTIONS_H
 #define REPLICA_OPTIONS_H
 
-#include "replica/replica.h"
+#include "replica/open.h"
 #include "skein/config.h"
 
 /* The tuning options of a replica, for `skein serve` and for skein/replica.h alike. */

@@ -10,6 +10,7 @@
 #include <unistd.h>
 
 #include "base/mem.h"
+#include "replica/submit.h"
 #include "skein/shard.h"
 #include "obs/log.h"
 #include "tests/support/replica_cluster.h"

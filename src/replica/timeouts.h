@@ -20,6 +20,7 @@
  */
 
 struct replica;
+struct txn_coordinator;
 
 enum timeout {
     /* The first three kinds are the failure detector's, and use the round trip to the peer in
@@ -75,5 +76,8 @@ bool timeouts_differ_much(uint64_t election_ns, uint64_t other_election_ns);
 /* timeout_keep_alive_ns - how often an idle node repeats its status and keeps its paths open. That
  * is once a second, or every 15 s if the heartbeat interval @tick_ns is a second or more. */
 uint64_t timeout_keep_alive_ns(uint64_t tick_ns);
+
+/* txn_timeout_ms - the length of a wait of this @kind in a transaction. */
+uint32_t txn_timeout_ms(struct txn_coordinator *coordinator, enum timeout kind);
 
 #endif

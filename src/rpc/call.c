@@ -10,7 +10,7 @@
 #include "base/mem.h"
 #include "base/usage.h"
 #include "core/failure.h"
-#include "core/fiber/expire.h"
+#include "core/fiber/fiber.h"
 #include "core/why.h"
 #include "http/trace.h"
 #include "rpc/gzip.h"

@@ -4,7 +4,7 @@
  * messages without a limit, and stores a string without its length, so a NUL byte would shorten it.
  */
 #include "core/failure.h"
-#include "core/fiber/deep_stack.h"
+#include "core/fiber/fiber.h"
 #include "core/why.h"
 #include "rpc/protobuf.h"
 #include "skein/rpc.h"

@@ -4,7 +4,7 @@
 
 #include "base/mem.h"
 #include "base/usage.h"
-#include "core/fiber/admission.h"
+#include "core/fiber/fiber.h"
 #include "skein/fiber.h"
 #include "skein/rpc.h"
 

@@ -9,7 +9,7 @@
 
 #include "base/callback.h"
 #include "base/mem.h"
-#include "core/fiber/running.h"
+#include "core/fiber/fiber.h"
 #include "core/process/plugin.h"
 #include "core/why.h"
 #include "skein/fiber.h"

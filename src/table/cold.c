@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "table/cold.h"
 
-#include "core/fiber/running.h"
+#include "core/fiber/fiber.h"
 #include "skein/fiber.h"
 #include "table/overlay.h"
 #include "table/view.h"

@@ -8,6 +8,7 @@
 #include <string.h>
 
 #include "kv/backup/commands.h"
+#include "kv/command/command.h"
 #include "kv/machine/exec.h"
 #include "kv/machine/machine.h"
 #include "kv/rdb/import.h"

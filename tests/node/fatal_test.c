@@ -16,6 +16,8 @@
 #include "replica/api/api.h"
 #include "replica/control.h"
 #include "replica/fatal.h"
+#include "replica/replica.h"
+#include "replica/status.h"
 #include "skein/fiber.h"
 #include "skein/http_client.h"
 #include "skein/log.h"

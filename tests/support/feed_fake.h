@@ -14,6 +14,8 @@
 #include "kv/server/server.h"
 #include "replica/control.h"
 #include "replica/fence.h"
+#include "replica/replica.h"
+#include "replica/status.h"
 #include "tests/support/clock_cases.h"
 
 #define ARG(literal) ((struct kv_arg){(const uint8_t *)(literal), sizeof(literal) - 1})

@@ -7,6 +7,8 @@
 
 #include "base/mem.h"
 #include "base/units.h"
+#include "replica/replica.h"
+#include "replica/submit.h"
 #include "skein/error.h"
 #include "skein/fiber.h"
 #include "skein/file.h"

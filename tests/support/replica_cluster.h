@@ -2,11 +2,12 @@
 #ifndef REPLICA_TEST_CLUSTER_H
 #define REPLICA_TEST_CLUSTER_H
 
+#include "replica/open.h"
+#include "replica/status.h"
 #include "skein/fiber.h"
 #include "skein/file.h"
 #include "replica/transport/link_tcp.h"
 #include "replica/membership/member_change.h"
-#include "replica/replica.h"
 #include "tests/support/scenario.h"
 
 /*

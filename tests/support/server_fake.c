@@ -15,6 +15,8 @@
 #include "kv/command/command.h"
 #include "kv/machine/exec.h"
 #include "kv/machine/machine.h"
+#include "replica/replica.h"
+#include "replica/status.h"
 #include "resp/resp.h"
 #include "replica/control.h"
 #include "replica/fence.h"

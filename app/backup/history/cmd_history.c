@@ -7,7 +7,6 @@
 #include "app/flags.h"
 #include "app/backup/history/history.h"
 #include "app/manage/call.h"
-#include "app/manage/wait.h"
 #include "app/output.h"
 #include "cluster/history/archive.h"
 #include "disk/explain.h"

@@ -13,7 +13,6 @@
 #include "base/escape.h"
 #include "base/units.h"
 #include "core/process/limits.h"
-#include "kv/command/command.h"
 #include "kv/machine/machine.h"
 #include "skein/file.h"
 #include "skein/shard.h"

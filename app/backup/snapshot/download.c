@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-#include "app/backup/snapshot/download.h"
+#include "app/backup/snapshot/internal.h"
 
 #include <stdio.h>
 #include <stdlib.h>
@@ -9,6 +9,7 @@
 #include "app/progress.h"
 #include "base/amount.h"
 #include "base/mem.h"
+#include "base/wire.h"
 #include "skein/shard.h"
 
 #define PIECE_BYTES ((size_t)256 << 10)

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-#include "app/backup/snapshot/room.h"
+#include "app/backup/snapshot/internal.h"
 
 #include <inttypes.h>
 #include <libgen.h>

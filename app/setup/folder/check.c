@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-#include "app/setup/folder/check.h"
+#include "app/setup/folder/folder.h"
 
 #include <stdlib.h>
 #include <string.h>

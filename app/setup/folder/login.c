@@ -3,7 +3,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "app/setup/folder/check.h"
+#include "app/setup/folder/folder.h"
 #include "base/mem.h"
 #include "net/dial.h"
 #include "skein/shard.h"

@@ -2,6 +2,7 @@
 /* The syntax that releases 0.1.0 to 0.4.0 lack, and the edition that a call needs. */
 #include "kv/compat/commands.h"
 
+#include "kv/command/command.h"
 #include "kv/compat/machine/revisions.h"
 #include "kv/machine/exec_stream.h"
 #include "kv/rdb/format.h"

@@ -2,6 +2,7 @@
 /* The results that commands had in releases 0.2.0 to 0.4.0, where those have changed since. */
 #include "kv/compat/machine/revisions.h"
 
+#include "kv/command/command.h"
 #include "kv/compat/commands.h"
 #include "kv/machine/types/collection.h"
 #include "kv/machine/exec/steps.h"

@@ -2,6 +2,7 @@
 /* Which rules a script follows while a cluster has members of 0.1.0, 0.2.0 or 0.3.0. */
 #include "kv/compat/scripts.h"
 
+#include "kv/command/command.h"
 #include "kv/command/edition.h"
 #include "kv/machine/scripting.h"
 

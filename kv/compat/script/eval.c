@@ -7,6 +7,8 @@
 #include <string.h>
 
 #include "base/mem.h"
+#include "kv/command/command.h"
+#include "kv/command/reply.h"
 #include "kv/compat/commands.h"
 #include "kv/compat/scripts.h"
 #include "kv/machine/scripting.h"

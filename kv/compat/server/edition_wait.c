@@ -2,6 +2,7 @@
 /* Handles commands that need a later edition than the edition in force. */
 #include "kv/compat/features.h"
 #include "kv/server/conn.h"
+#include "replica/replica.h"
 #include "skein/timer.h"
 
 #define LOOK_NS UINT64_C(5000000)

@@ -5,6 +5,7 @@
 #include "kv/machine/keyspace/keyspace.h"
 #include "kv/machine/machine.h"
 #include "kv/server/server.h"
+#include "replica/replica.h"
 
 /* The partitions in which this server has turned key versions on. A partition can be
  * recovered empty, which changes the map, so the flags are valid for one map epoch only. */

@@ -15,6 +15,7 @@
 #include "kv/server/server.h"
 #include "kv/server/turn/submit.h"
 #include "kv/server/timeouts.h"
+#include "replica/replica.h"
 #include "resp/resp.h"
 #include "skein/shard.h"
 #include "skein/timer.h"

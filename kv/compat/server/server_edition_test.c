@@ -4,6 +4,7 @@
 
 #include "kv/command/edition.h"
 #include "kv/server/turn/submit.h"
+#include "replica/replica.h"
 #include "tests/support/clock_cases.h"
 #include "tests/support/lan_timeouts.h"
 

@@ -18,6 +18,7 @@
 #include <cmocka.h>
 
 #include "base/arena.h"
+#include "kv/command/command.h"
 #include "kv/command/edition.h"
 #include "kv/machine/exec.h"
 #include "kv/rdb/rdb.h"

@@ -7,6 +7,7 @@
 
 #include "base/mem.h"
 #include "base/sometimes.h"
+#include "kv/command/command.h"
 #include "kv/machine/exec.h"
 #include "kv/machine/exec_stream.h"
 #include "kv/machine/types/stream_idempotence.h"

@@ -3,6 +3,7 @@
 
 #include <stdlib.h>
 
+#include "kv/command/command.h"
 #include "kv/machine/exec.h"
 #include "kv/machine/cost/trial.h"
 

@@ -3,6 +3,7 @@
 
 #include "base/amount.h"
 #include "base/mem.h"
+#include "kv/command/command.h"
 #include "kv/machine/exec.h"
 
 /* Any command may reply with an error, and some with a few numbers for each argument. */

@@ -2,9 +2,11 @@
 #ifndef KV_REPLY_BOUND_H
 #define KV_REPLY_BOUND_H
 
-#include "kv/command/command.h"
+#include "base/bytes.h"
+#include "resp/arg.h"
 
 struct keyspace;
+struct kv_command;
 
 /*
  * An upper bound on the replies of a batch, with which a leader proves that they fit without

@@ -2,6 +2,7 @@
 #include "kv/machine/cost/shared.h"
 
 #include "base/mem.h"
+#include "kv/command/command.h"
 #include "kv/command/edition.h"
 #include "kv/command/room.h"
 #include "kv/machine/exec.h"

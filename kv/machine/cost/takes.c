@@ -2,6 +2,7 @@
 #include "kv/machine/cost/takes.h"
 
 #include "base/crc32c.h"
+#include "kv/command/command.h"
 #include "kv/machine/exec_stream.h"
 #include "kv/machine/types/object.h"
 

@@ -2,9 +2,13 @@
 #ifndef KV_TAKES_H
 #define KV_TAKES_H
 
-#include "kv/command/command.h"
+#include <stdbool.h>
+#include <stdint.h>
+
+#include "resp/arg.h"
 
 struct keyspace;
+struct kv_command;
 
 /*
  * The commands of a batch that take elements from a known place: pops, and XREADGROUP in its usual

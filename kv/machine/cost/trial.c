@@ -3,6 +3,7 @@
 
 #include "base/amount.h"
 #include "kv/command/budget.h"
+#include "kv/command/command.h"
 #include "kv/machine/exec.h"
 #include "kv/machine/cost/long_work.h"
 #include "kv/machine/types/object.h"

@@ -2,7 +2,6 @@
 #ifndef KV_TRIAL_H
 #define KV_TRIAL_H
 
-#include "kv/command/command.h"
 #include "kv/command/room.h"
 #include "kv/machine/keyspace/keyspace.h"
 #include "skein/error.h"

@@ -1,7 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The leader's side of a trial (trial.h): the memory limit around each command, the handling of
  * commands that exceed it, and the memory that is reserved for an entry until it is applied. */
+#include "kv/command/command.h"
 #include "kv/command/edition.h"
+#include "kv/command/reply.h"
 #include "kv/machine/machine_internal.h"
 #include "table/overlay.h"
 #include "kv/machine/scripting.h"

@@ -2,6 +2,7 @@
 /* The machine's half of the command table, and the lookup of its names. */
 #include <string.h>
 
+#include "kv/command/command.h"
 #include "kv/command/edition.h"
 #include "kv/machine/exec.h"
 

@@ -8,6 +8,8 @@
 
 #include "base/spare.h"
 #include "kv/acl/rules.h"
+#include "kv/command/command.h"
+#include "kv/command/reply.h"
 #include "kv/command/room.h"
 #include "kv/compat/commands.h"
 #include "kv/machine/cost/long_work.h"

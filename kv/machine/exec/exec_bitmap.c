@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* BITOP and BITFIELD. Bit 0 is the highest of the first byte, as in exec_bit.c. */
+#include "kv/command/command.h"
 #include "kv/machine/types/bits.h"
 #include "kv/machine/exec.h"
 #include "kv/machine/exec/steps.h"

@@ -4,6 +4,8 @@
  * (kv/server/blocking/blocking.h). */
 #include "kv/machine/exec.h"
 
+#include "kv/command/command.h"
+
 KV_EXEC_COMMAND(waiter)
 {
     struct keyspace_observer *observer = exec->keys->observer;

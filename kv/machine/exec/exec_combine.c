@@ -8,6 +8,7 @@
 #include <math.h>
 #include <stdlib.h>
 
+#include "kv/command/command.h"
 #include "kv/machine/types/collection.h"
 #include "kv/machine/cost/repeats.h"
 #include "kv/machine/cost/trial.h"

@@ -2,6 +2,8 @@
 /* When keys expire. "Now" is log time. */
 #include "kv/machine/exec.h"
 
+#include "kv/command/reply.h"
+
 struct conditions {
     bool nx, xx, gt, lt;
 };

@@ -4,7 +4,9 @@
 #include <ctype.h>
 #include <string.h>
 
+#include "kv/command/command.h"
 #include "kv/command/glob.h"
+#include "kv/command/reply.h"
 #include "kv/machine/libraries.h"
 #include "kv/machine/script_report.h"
 #include "kv/rdb/rdb.h"

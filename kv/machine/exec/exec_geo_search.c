@@ -2,6 +2,7 @@
 /* GEOSEARCH, GEOSEARCHSTORE, and the older GEORADIUS and GEORADIUSBYMEMBER. */
 #include <stdlib.h>
 
+#include "kv/command/command.h"
 #include "kv/machine/types/collection.h"
 #include "kv/machine/exec/exec_geo.h"
 #include "kv/machine/cost/trial.h"

@@ -2,6 +2,8 @@
 /* HEXPIRE, HTTL, HPERSIST, HSETEX and their relatives (kv/machine/types/fields.h). */
 #include "kv/machine/types/collection.h"
 
+#include "kv/command/command.h"
+
 /* Around a string in a reply. */
 #define FRAMING_BYTES_MAX 16u
 

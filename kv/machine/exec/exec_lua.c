@@ -6,6 +6,8 @@
 
 #include "base/mem.h"
 #include "kv/acl/rules.h"
+#include "kv/command/command.h"
+#include "kv/command/reply.h"
 #include "kv/machine/publish.h"
 #include "kv/machine/cost/long_work.h"
 #include "table/cold.h"

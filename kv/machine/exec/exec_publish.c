@@ -3,6 +3,8 @@
  */
 #include "kv/machine/publish.h"
 
+#include "kv/command/command.h"
+
 void
 kv_exec_cmd_publish(struct kv_exec *exec, const struct kv_arg *argv, uint32_t argc)
 {

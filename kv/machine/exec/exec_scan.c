@@ -4,6 +4,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "kv/command/reply.h"
 #include "kv/compat/commands.h"
 #include "kv/machine/exec.h"
 #include "kv/machine/keyspace/names.h"

@@ -3,6 +3,7 @@
  * members store the same list. */
 #include <stdlib.h>
 
+#include "kv/command/command.h"
 #include "kv/machine/types/collection.h"
 #include "kv/machine/exec/steps.h"
 #include "kv/machine/cost/trial.h"

@@ -2,6 +2,7 @@
 /* XREAD and XREADGROUP. */
 #include <stdlib.h>
 
+#include "kv/command/command.h"
 #include "kv/machine/exec_stream.h"
 #include "kv/machine/cost/trial.h"
 

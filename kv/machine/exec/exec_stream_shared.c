@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "base/decimal.h"
+#include "kv/command/command.h"
 #include "kv/machine/exec_stream.h"
 
 /* What a reply spends on an entry and on a field, beside their bytes. */

@@ -4,6 +4,7 @@
 
 #include "base/decimal.h"
 #include "base/mem.h"
+#include "kv/command/command.h"
 #include "kv/machine/exec.h"
 
 static void

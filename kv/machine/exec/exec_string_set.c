@@ -7,6 +7,8 @@
 
 #include "kv/machine/exec.h"
 
+#include "kv/command/reply.h"
+
 #define DIGEST_DIGITS 16
 
 /* From IFEQ on, a condition compares the stored value or its digest with an operand. */

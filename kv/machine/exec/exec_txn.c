@@ -6,6 +6,8 @@
 
 #include "base/mem.h"
 #include "kv/command/budget.h"
+#include "kv/command/command.h"
+#include "kv/command/reply.h"
 #include "kv/machine/types/fields.h"
 #include "kv/machine/cost/long_work.h"
 #include "table/overlay.h"

@@ -4,6 +4,7 @@
 #include <math.h>
 #include <stdlib.h>
 
+#include "kv/command/command.h"
 #include "kv/machine/types/collection.h"
 #include "kv/machine/exec/steps.h"
 

@@ -2,6 +2,7 @@
 #ifndef KV_ACCESS_H
 #define KV_ACCESS_H
 
+#include "base/wire.h"
 #include "kv/server/access/login.h"
 #include "kv/server/access/users.h"
 #include "net/tls/watch.h"

@@ -3,6 +3,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "kv/command/command.h"
 #include "kv/server/access/acl_cache.h"
 #include "kv/server/conn.h"
 #include "kv/server/conn/migrate.h"

@@ -5,6 +5,7 @@
  */
 #include <string.h>
 
+#include "kv/command/command.h"
 #include "kv/command/edition.h"
 #include "kv/server/access/guard.h"
 #include "kv/server/local.h"

@@ -5,6 +5,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "kv/command/command.h"
 #include "kv/server/access/acl_cache.h"
 #include "kv/server/nodes/fanout.h"
 #include "kv/server/access/guard.h"

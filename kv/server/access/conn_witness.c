@@ -5,6 +5,7 @@
  * cluster. It cannot judge a client by the cluster's users either, so it must not act on other
  * nodes for one. Its replica refuses the commands of the state machine.
  */
+#include "kv/command/command.h"
 #include "kv/server/nodes/fanout.h"
 #include "kv/server/local.h"
 

@@ -3,7 +3,6 @@
 #define KV_CONN_BLOCK_H
 
 #include "base/bytes.h"
-#include "kv/command/command.h"
 #include "kv/group/layout.h"
 #include "kv/server/blocking/blocking.h"
 

@@ -42,8 +42,8 @@
 #include "base/spare.h"
 #include "base/units.h"
 #include "cluster/partition/node.h"
-#include "core/fiber/admission.h"
-#include "core/fiber/recall.h"
+#include "core/fiber/fiber.h"
+#include "kv/command/command.h"
 #include "kv/machine/exec.h"
 #include "kv/machine/types/stream.h"
 #include "kv/server/conn.h"
@@ -53,6 +53,7 @@
 #include "kv/server/turn/submit.h"
 #include "kv/server/timeouts.h"
 #include "kv/server/blocking/wait.h"
+#include "replica/status.h"
 #include "skein/error.h"
 #include "skein/timer.h"
 

@@ -5,6 +5,7 @@
  */
 #include <string.h>
 
+#include "kv/command/command.h"
 #include "kv/machine/exec.h"
 #include "kv/server/conn.h"
 #include "kv/server/conn/migrate.h"

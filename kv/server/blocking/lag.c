@@ -8,6 +8,7 @@
 #include "kv/server/timeouts.h"
 #include "kv/server/blocking/wait.h"
 #include "replica/control.h"
+#include "replica/status.h"
 #include "skein/shard.h"
 
 #define LOOK_NS (500 * MS_NS)

@@ -5,6 +5,7 @@
 #include "kv/server/blocking/wait.h"
 #include "replica/control.h"
 #include "replica/fence.h"
+#include "replica/replica.h"
 #include "replica/timeouts.h"
 #include "skein/shard.h"
 

@@ -7,6 +7,7 @@
 #include "kv/server/blocking/wait.h"
 #include "replica/control.h"
 #include "replica/fence.h"
+#include "replica/replica.h"
 #include "tests/support/clock_cases.h"
 #include "tests/support/lan_timeouts.h"
 

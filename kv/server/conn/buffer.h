@@ -5,9 +5,10 @@
 #include <sys/types.h>
 
 #include "base/bytes.h"
-#include "kv/command/command.h"
+#include "base/wire.h"
 #include "skein/fiber.h"
 
+struct kv_command;
 struct kv_conn;
 
 /*

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-#include "core/fiber/admission.h"
+#include "core/fiber/fiber.h"
 #include "kv/server/blocking/moves.h"
 #include "kv/server/pubsub/feed/follower.h"
 #include "kv/server/nodes/functions.h"
@@ -13,7 +13,6 @@
 #include "skein/timer.h"
 #include "skein/file.h"
 #include "skein/socket.h"
-#include "core/fiber/trim.h"
 #include "kv/command/command.h"
 #include "kv/command/edition.h"
 #include "kv/machine/txn_commands.h"

@@ -3,6 +3,7 @@
 #include <string.h>
 
 #include "base/spare.h"
+#include "kv/command/command.h"
 #include "kv/server/conn.h"
 #include "resp/resp3.h"
 

@@ -4,6 +4,7 @@
 
 #include "cluster/admin/access.h"
 #include "core/fiber/crash.h"
+#include "kv/command/command.h"
 #include "kv/server/conn.h"
 #include "net/addr.h"
 

@@ -3,7 +3,6 @@
 
 #include <inttypes.h>
 
-#include "kv/command/command.h"
 #include "kv/command/room.h"
 #include "kv/server/conn.h"
 #include "kv/server/txn/outcome.h"

@@ -3,6 +3,7 @@
  * (kv/machine/evict.h). It begins below the limit, so that no node has to refuse a write. */
 #include "base/amount.h"
 #include "base/units.h"
+#include "kv/command/command.h"
 #include "kv/compat/features.h"
 #include "kv/machine/evict.h"
 #include "kv/machine/exec.h"

@@ -6,6 +6,7 @@
 #include <errno.h>
 #include <string.h>
 
+#include "kv/command/command.h"
 #include "kv/command/edition.h"
 #include "kv/lua/vm.h"
 #include "kv/server/local.h"

@@ -9,6 +9,7 @@
  */
 #include "base/sometimes.h"
 #include "cluster/partition/node.h"
+#include "kv/command/command.h"
 #include "kv/server/access/acl_cache.h"
 #include "kv/server/conn.h"
 #include "kv/server/conn/migrate.h"

@@ -2,6 +2,7 @@
 #include <string.h>
 
 #include "base/units.h"
+#include "kv/command/command.h"
 #include "kv/server/local.h"
 #include "skein/shard.h"
 #include "kv/server/conn/session.h"

@@ -4,6 +4,7 @@
 #include <string.h>
 
 #include "cluster/partition/node.h"
+#include "kv/command/command.h"
 #include "kv/server/local.h"
 #include "kv/server/timeouts.h"
 #include "skein/shard.h"

@@ -3,6 +3,7 @@
 #include <stdio.h>
 
 #include "base/sometimes.h"
+#include "kv/command/command.h"
 #include "kv/compat/features.h"
 #include "kv/machine/exec.h"
 #include "kv/server/conn.h"

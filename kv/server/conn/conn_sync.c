@@ -10,6 +10,7 @@
 #include "kv/rdb/rdb.h"
 #include "kv/server/local.h"
 #include "obs/log.h"
+#include "replica/replica.h"
 #include "replica/snapshot/state_stream.h"
 #include "skein/error.h"
 #include "skein/shard.h"

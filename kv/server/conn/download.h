@@ -2,8 +2,9 @@
 #ifndef KV_CONN_DOWNLOAD_H
 #define KV_CONN_DOWNLOAD_H
 
-#include "kv/command/command.h"
+#include "skein/error.h"
 
+struct kv_arg;
 struct kv_conn;
 
 /* Copies of the whole store: SKEIN SNAPSHOT (conn_snapshot.c) and SYNC (conn_sync.c). */

@@ -3,7 +3,7 @@
 #define KV_CONN_MULTI_H
 
 #include "base/bytes.h"
-#include "kv/command/command.h"
+#include "base/wire.h"
 #include "kv/group/layout.h"
 
 struct kv_conn;

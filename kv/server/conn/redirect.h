@@ -2,8 +2,9 @@
 #ifndef KV_CONN_REDIRECT_H
 #define KV_CONN_REDIRECT_H
 
-#include "kv/command/command.h"
+#include <stdbool.h>
 
+struct kv_command;
 struct kv_conn;
 
 /* MOVED and ASK (conn_redirect.c). The functions judge the command just parsed. */

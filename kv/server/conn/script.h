@@ -3,9 +3,9 @@
 #define KV_CONN_SCRIPT_H
 
 #include "kv/command/batch.h"
-#include "kv/command/command.h"
 #include "kv/lua/script_cache.h"
 
+struct kv_command;
 struct kv_conn;
 
 /* The scripts that clients have sent to this server (local/local_script.c). */

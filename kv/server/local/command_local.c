@@ -3,6 +3,7 @@
 #include "kv/server/local.h"
 
 /* Last, because its names are short. */
+#include "kv/command/command.h"
 #include "kv/command/row_words.h"
 
 #define ROW(name_, function, arity_, flags_, keys, group_, syntax_, summary_, ...) \

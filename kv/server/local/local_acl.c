@@ -4,6 +4,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "kv/command/command.h"
 #include "kv/compat/features.h"
 #include "kv/server/access/acl_cache.h"
 #include "kv/server/local.h"

@@ -3,6 +3,7 @@
 #include <string.h>
 
 #include "base/units.h"
+#include "kv/command/command.h"
 #include "skein/shard.h"
 #include "kv/server/local.h"
 #include "net/addr.h"

@@ -7,6 +7,8 @@
 #include "cluster/partition/operator.h"
 #include "kv/server/nodes/census.h"
 #include "kv/server/local.h"
+#include "replica/replica.h"
+#include "replica/status.h"
 #include "resp/resp.h"
 #include "kv/command/route.h"
 #include "net/addr.h"

@@ -3,6 +3,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "kv/command/command.h"
 #include "kv/command/glob.h"
 #include "kv/server/local.h"
 

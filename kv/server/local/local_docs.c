@@ -6,6 +6,8 @@
 
 #include "kv/server/local.h"
 
+#include "kv/command/command.h"
+
 struct span {
     const char *at, *end;
 };

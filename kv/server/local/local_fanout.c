@@ -4,6 +4,7 @@
  */
 #include <string.h>
 
+#include "kv/command/command.h"
 #include "kv/server/nodes/census.h"
 #include "kv/server/nodes/fanout.h"
 #include "kv/server/local.h"

@@ -10,6 +10,7 @@
 #include <string.h>
 #include <cmocka.h>
 
+#include "kv/command/command.h"
 #include "kv/server/local.h"
 #include "tests/support/server_fake.h"
 #include "tests/support/fence.h"

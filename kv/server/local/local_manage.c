@@ -5,6 +5,7 @@
 #include <stdio.h>
 
 #include "cluster/admin/internal.h"
+#include "kv/command/command.h"
 #include "kv/server/local.h"
 #include "skein/shard.h"
 

@@ -5,6 +5,7 @@
 #include <string.h>
 
 #include "base/spare.h"
+#include "kv/command/command.h"
 #include "kv/machine/script_report.h"
 #include "kv/server/local.h"
 #include "kv/server/monitor.h"

@@ -2,6 +2,7 @@
 /* SUBSCRIBE, UNSUBSCRIBE, their relatives, and PUBSUB (kv/server/pubsub/pubsub.h). */
 #include <string.h>
 
+#include "kv/command/command.h"
 #include "kv/command/glob.h"
 #include "kv/server/pubsub/feed/follower.h"
 #include "kv/server/local.h"

@@ -5,6 +5,7 @@
 #include "kv/server/nodes/fanout.h"
 #include "kv/server/local.h"
 #include "kv/server/monitor.h"
+#include "replica/replica.h"
 #include "skein/shard.h"
 #include "skein/timer.h"
 

@@ -2,6 +2,8 @@
 /* SAVE: a checkpoint of this node, on request. */
 #include "kv/server/local.h"
 #include "replica/control.h"
+#include "replica/replica.h"
+#include "replica/status.h"
 #include "skein/error.h"
 #include "skein/shard.h"
 #include "skein/timer.h"

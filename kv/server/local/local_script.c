@@ -4,12 +4,14 @@
 #include <string.h>
 
 #include "cluster/partition/node.h"
+#include "kv/command/command.h"
 #include "kv/machine/publish.h"
 #include "kv/compat/commands.h"
 #include "kv/lua/vm.h"
 #include "kv/server/conn/migrate.h"
 #include "kv/server/local.h"
 #include "kv/server/write_target.h"
+#include "replica/replica.h"
 #include "skein/call.h"
 #include "skein/shard.h"
 #include "skein/timer.h"

@@ -9,6 +9,8 @@
 #include "kv/server/local.h"
 #include "net/addr.h"
 #include "replica/membership/member_change.h"
+#include "replica/replica.h"
+#include "replica/status.h"
 #include "skein/shard.h"
 #include "skein/socket.h"
 #include "skein/timer.h"

@@ -5,10 +5,12 @@
 #include <strings.h>
 
 #include "base/spare.h"
+#include "kv/command/command.h"
 #include "kv/command/room.h"
 #include "kv/compat/features.h"
 #include "kv/server/conn/watch.h"
 #include "kv/server/local.h"
+#include "replica/status.h"
 #include "skein/shard.h"
 
 #define SHOWN_BYTES_MAX 128

@@ -4,6 +4,8 @@
 
 #include "cluster/partition/map/leaders.h"
 #include "kv/server/local.h"
+#include "replica/replica.h"
+#include "replica/status.h"
 #include "resp/resp.h"
 
 #define HELP_HEADING                                                                            \

@@ -11,6 +11,7 @@
 #include <string.h>
 #include <cmocka.h>
 
+#include "kv/command/command.h"
 #include "tests/support/server_fake.h"
 #include "skein/error.h"
 

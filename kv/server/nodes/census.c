@@ -20,6 +20,7 @@
 #include "kv/server/server.h"
 #include "kv/server/timeouts.h"
 #include "replica/inspect.h"
+#include "replica/replica.h"
 #include "skein/shard.h"
 
 #define AGE_NS_MAX SECOND_NS

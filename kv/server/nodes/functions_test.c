@@ -5,6 +5,7 @@
 #include "kv/command/edition.h"
 #include "kv/server/nodes/functions.h"
 #include "replica/fence.h"
+#include "replica/replica.h"
 #include "tests/support/clock_cases.h"
 #include "tests/support/lan_timeouts.h"
 

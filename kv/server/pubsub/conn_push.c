@@ -3,7 +3,7 @@
  * command or a reply (kv/server/pubsub/pubsub.h). */
 #include <inttypes.h>
 
-#include "core/fiber/admission.h"
+#include "core/fiber/fiber.h"
 #include "kv/command/budget.h"
 #include "kv/command/room.h"
 #include "kv/server/conn.h"

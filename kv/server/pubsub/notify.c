@@ -9,6 +9,7 @@
 #include "kv/machine/machine.h"
 #include "kv/server/pubsub/feed.h"
 #include "kv/server/server.h"
+#include "replica/replica.h"
 
 /* A letter's bit is its place here. "A" stands for the first ALL_COUNT. */
 static const char letters[] = "g$lshzxetdnKEm";

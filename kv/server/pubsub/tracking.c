@@ -5,6 +5,7 @@
 
 #include "base/amount.h"
 #include "base/units.h"
+#include "kv/command/command.h"
 #include "kv/compat/features.h"
 #include "kv/machine/exec.h"
 #include "kv/server/conn.h"

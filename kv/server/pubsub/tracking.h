@@ -2,8 +2,9 @@
 #ifndef KV_TRACKING_H
 #define KV_TRACKING_H
 
+#include "base/bytes.h"
 #include "base/list.h"
-#include "kv/command/command.h"
+#include "base/wire.h"
 #include "skein/fiber.h"
 #include "skein/timer.h"
 
@@ -24,6 +25,8 @@
 /* The total size of one client's prefixes. */
 #define KV_TRACKING_PREFIX_BYTES_MAX ((size_t)64 << 10)
 
+struct kv_arg;
+struct kv_command;
 struct kv_conn;
 struct kv_server;
 

@@ -3,6 +3,8 @@
 
 #include <string.h>
 
+#include "kv/command/command.h"
+
 #define NAME_OF(code) #code,
 static const char *const codes[KV_STATS_ERROR_CODES] = {KV_ERROR_CODES(NAME_OF)};
 
@@ -54,4 +56,11 @@ kv_stats_combine(struct kv_command_stats *stats, const struct kv_command_stats *
     }
     for (size_t i = 0; i < KV_STATS_ERROR_CODES; i++)
         stats->error_counts[i] += factor * other->error_counts[i];
+}
+
+size_t
+kv_stats_row(const struct kv_command *command)
+{
+    return command->kind == KV_LOCAL ? KV_STATS_DATA_ROWS + (size_t)(command - kv_local_commands)
+                                     : (size_t)(command - kv_data_commands);
 }

@@ -2,10 +2,15 @@
 #ifndef KV_COMMAND_STATS_H
 #define KV_COMMAND_STATS_H
 
-#include "kv/command/command.h"
+#include <stdbool.h>
+#include <stdint.h>
+
+#include "base/bytes.h"
 
 /* What INFO commandstats and errorstats report beside the calls, which are metrics. Zeroed memory
  * has counted nothing. */
+
+struct kv_command;
 
 #define KV_STATS_DATA_ROWS 256u
 #define KV_STATS_ROWS (KV_STATS_DATA_ROWS + 64u)
@@ -22,12 +27,7 @@ struct kv_command_stats {
 };
 
 /* kv_stats_row - the index in `rows` of a command that clients can name. */
-static inline size_t
-kv_stats_row(const struct kv_command *command)
-{
-    return command->kind == KV_LOCAL ? KV_STATS_DATA_ROWS + (size_t)(command - kv_local_commands)
-                                     : (size_t)(command - kv_data_commands);
-}
+size_t kv_stats_row(const struct kv_command *command);
 
 /* kv_stats_count_reply - count @reply if it begins with an error. @command is NULL if it is
  * unknown; @rejected: it was refused without being executed. */

@@ -6,6 +6,7 @@
 #include <stdio.h>
 
 #include "base/decimal.h"
+#include "kv/command/command.h"
 #include "kv/server/local.h"
 #include "net/addr.h"
 #include "skein/shard.h"

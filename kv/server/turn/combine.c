@@ -7,6 +7,7 @@
 #include "base/mem.h"
 #include "base/sometimes.h"
 #include "core/trace/trace.h"
+#include "kv/command/reply.h"
 #include "kv/server/turn/replies.h"
 #include "kv/server/turn/submit.h"
 #include "skein/shard.h"

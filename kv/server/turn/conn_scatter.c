@@ -6,6 +6,7 @@
 
 #include "base/mem.h"
 #include "base/spare.h"
+#include "kv/command/command.h"
 #include "kv/command/edition.h"
 #include "kv/compat/features.h"
 #include "kv/machine/exec.h"

@@ -6,6 +6,7 @@
 #include <string.h>
 
 #include "base/spare.h"
+#include "kv/command/command.h"
 #include "kv/command/room.h"
 #include "kv/compat/commands.h"
 #include "kv/machine/keyspace/keyspace.h"

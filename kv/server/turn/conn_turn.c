@@ -3,6 +3,7 @@
 #include <string.h>
 
 #include "base/mem.h"
+#include "kv/command/command.h"
 #include "kv/machine/exec.h"
 #include "kv/server/turn/turn_partitions.h"
 #include "kv/server/conn/watch.h"

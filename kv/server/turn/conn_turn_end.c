@@ -5,6 +5,7 @@
 #include "base/copy.h"
 #include "base/mem.h"
 #include "base/spare.h"
+#include "kv/command/command.h"
 #include "kv/command/room.h"
 #include "kv/machine/exec.h"
 #include "kv/machine/cost/shared.h"

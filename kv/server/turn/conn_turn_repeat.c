@@ -5,6 +5,7 @@
 
 #include "base/mem.h"
 #include "base/spare.h"
+#include "kv/command/command.h"
 #include "kv/machine/exec.h"
 #include "kv/server/turn/scatter.h"
 #include "kv/server/turn/turn_end.h"

@@ -9,6 +9,7 @@
 #include <cmocka.h>
 
 #include "cluster/partition/map/map.h"
+#include "kv/command/reply.h"
 #include "kv/server/turn/submit.h"
 #include "tests/support/server_fake.h"
 #include "tests/support/fence.h"

@@ -11,6 +11,7 @@
 #include <string.h>
 #include <cmocka.h>
 
+#include "kv/command/command.h"
 #include "kv/command/edition.h"
 #include "kv/machine/txn_commands.h"
 #include "kv/server/conn.h"

@@ -3,7 +3,7 @@
 #define KV_CONN_TURN_H
 
 #include "base/bytes.h"
-#include "kv/command/command.h"
+#include "base/wire.h"
 #include "kv/group/layout.h"
 #include "kv/server/turn/turn_order.h"
 #include "kv/server/turn/turn_plan.h"

@@ -2,7 +2,8 @@
 #ifndef KV_CONN_TURN_ORDER_H
 #define KV_CONN_TURN_ORDER_H
 
-#include "kv/command/command.h"
+#include <stdbool.h>
+#include <stdint.h>
 
 /*
  * The order of pipelined commands for different partitions. A turn's batches run in two phases,
@@ -18,6 +19,8 @@
  * queues in several partitions, these rules end a turn every few commands. The rest of a long
  * pipeline then runs as one transaction, which is atomic and so satisfies both.
  */
+
+struct kv_command;
 
 enum kv_phase { KV_PHASE_EARLY, KV_PHASE_LATE, KV_PHASE_NEXT_TURN };
 #define KV_PHASE_COUNT 2

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "kv/server/turn/turn_plan.h"
 
+#include "kv/command/command.h"
 #include "kv/command/edition.h"
 #include "kv/machine/noop.h"
 

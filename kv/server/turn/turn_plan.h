@@ -2,12 +2,16 @@
 #ifndef KV_CONN_TURN_PLAN_H
 #define KV_CONN_TURN_PLAN_H
 
-#include "kv/command/command.h"
+#include <stdbool.h>
+#include <stdint.h>
 
 /*
  * How a turn (turn.h) is carried out. The functions here are pure, and turn_plan_test.c lists their
  * answers. A new rule about turns is a trait, a term in turn_plan.c and a row in that test.
  */
+
+struct kv_arg;
+struct kv_command;
 
 /* A turn has a trait if any of its entries has it. */
 enum kv_trait {

@@ -8,6 +8,7 @@
 #include <cmocka.h>
 
 #include "base/mem.h"
+#include "kv/command/command.h"
 #include "kv/command/edition.h"
 #include "kv/server/turn/turn_plan.h"
 

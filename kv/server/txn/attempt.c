@@ -20,6 +20,7 @@
 #include "base/sometimes.h"
 #include "cluster/partition/node.h"
 #include "cluster/partition/transport/router.h"
+#include "kv/command/command.h"
 #include "kv/command/edition.h"
 #include "kv/command/room.h"
 #include "kv/machine/scripting.h"

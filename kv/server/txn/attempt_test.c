@@ -6,6 +6,7 @@
  */
 #include <string.h>
 
+#include "kv/command/command.h"
 #include "kv/command/room.h"
 #include "kv/command/edition.h"
 #include "kv/machine/keyspace/rows.h"

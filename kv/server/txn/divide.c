@@ -6,6 +6,7 @@
  */
 #include "base/mem.h"
 #include "base/sometimes.h"
+#include "kv/command/command.h"
 #include "kv/compat/features.h"
 #include "kv/machine/cost/long_work.h"
 #include "kv/machine/cost/trial.h"

@@ -7,6 +7,7 @@
 #include "base/amount.h"
 #include "base/mem.h"
 #include "base/sometimes.h"
+#include "kv/command/command.h"
 #include "kv/command/edition.h"
 #include "kv/machine/scripting.h"
 #include "kv/machine/cost/trial.h"

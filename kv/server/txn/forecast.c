@@ -7,6 +7,7 @@
  * A forecast counts only what the command is certain to read or write, and the limits themselves
  * stay in force. So one that is too low only makes the refusal come later.
  */
+#include "kv/command/command.h"
 #include "kv/machine/types/page.h"
 #include "kv/server/txn/remote.h"
 #include "skein/shard.h"

@@ -17,6 +17,7 @@
 #include "base/mem.h"
 #include "base/mutation.h"
 #include "base/sometimes.h"
+#include "kv/command/command.h"
 #include "kv/machine/types/page.h"
 #include "kv/server/txn/remote.h"
 #include "skein/shard.h"

@@ -19,6 +19,7 @@
 #include "base/mem.h"
 #include "base/sometimes.h"
 #include "cluster/partition/transport/router.h"
+#include "kv/command/command.h"
 #include "kv/compat/features.h"
 #include "kv/machine/cost/shared.h"
 #include "kv/server/turn/submit.h"

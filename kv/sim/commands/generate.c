@@ -10,6 +10,7 @@
 
 #include "base/mem.h"
 #include "db/redis/reply.h"
+#include "kv/command/command.h"
 #include "kv/rdb/rdb.h"
 #include "kv/lua/script_cache.h"
 

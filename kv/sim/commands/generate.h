@@ -3,7 +3,8 @@
 #define SIM_GENERATE_H
 
 #include "base/prng.h"
-#include "kv/command/command.h"
+#include "base/wire.h"
+#include "resp/arg.h"
 #include "skein/redis.h"
 
 /*
@@ -13,6 +14,8 @@
  *
  * Keys are "{tag}type0" and so on. No other workload has such keys.
  */
+
+struct kv_command;
 
 /* Zeroed: empty. It owns its arguments. */
 struct sim_request {

@@ -16,6 +16,7 @@
 #include <cmocka.h>
 
 #include "db/redis/reply.h"
+#include "kv/command/command.h"
 #include "kv/command/edition.h"
 #include "kv/machine/machine_internal.h"
 

@@ -28,6 +28,7 @@
 #include "base/crc32c.h"
 #include "db/redis/reply.h"
 #include "kv/acl/rules.h"
+#include "kv/command/command.h"
 #include "kv/command/edition.h"
 #include "kv/machine/machine.h"
 #include "kv/rdb/rdb.h"

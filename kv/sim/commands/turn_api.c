@@ -8,7 +8,7 @@
 #include "cluster/admin/transport/command.h"
 #include "cluster/admin/operation.h"
 #include "kv/sim/commands/client.h"
-#include "kv/sim/transcript/schema.h"
+#include "kv/sim/transcript/transcript.h"
 
 #define EVENT_COUNT_MAX 3
 #define EVENT_NS (300 * MS_NS)

@@ -5,6 +5,7 @@
 #include <string.h>
 
 #include "db/redis/reply.h"
+#include "kv/command/command.h"
 #include "kv/command/route.h"
 #include "kv/sim/commands/client.h"
 #include "kv/sim/transactions/transactions.h"

@@ -6,6 +6,7 @@
 
 #include "base/units.h"
 #include "cluster/partition/map/map.h"
+#include "replica/replica.h"
 #include "replica/wire/envelope.h"
 #include "replica/white_box.h"
 #include "kv/sim/cluster.h"

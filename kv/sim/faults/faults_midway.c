@@ -5,6 +5,7 @@
  * its log still has a stale tail beyond the matched index.
  */
 #include "cluster/partition/map/map.h"
+#include "replica/replica.h"
 #include "replica/white_box.h"
 #include "kv/sim/cluster.h"
 #include "kv/sim/sites.h"

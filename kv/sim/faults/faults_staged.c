@@ -3,6 +3,7 @@
  * Faults of several stages, for schedules that independent random faults hardly ever produce. Each
  * is a function that is polled until it returns true. No other fault begins meanwhile.
  */
+#include "replica/replica.h"
 #include "replica/white_box.h"
 #include "kv/sim/cluster.h"
 

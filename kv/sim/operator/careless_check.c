@@ -5,6 +5,7 @@
 
 #include "replica/fence.h"
 #include "kv/sim/operator/careless.h"
+#include "replica/replica.h"
 
 #define LOOK_NS (50 * MS_NS)
 #define FOLLOW_NS (2 * SECOND_NS)

@@ -8,6 +8,7 @@
 #include <string.h>
 
 #include "base/arena.h"
+#include "replica/replica.h"
 #include "replica/white_box.h"
 #include "kv/sim/operator/operator.h"
 

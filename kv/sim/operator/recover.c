@@ -10,6 +10,7 @@
 #include "raft/internal.h"
 #include "replica/recovery/quorum_rescue.h"
 #include "kv/sim/operator/operator.h"
+#include "replica/replica.h"
 #include "skein/file.h"
 
 #define POLL_NS (200 * MS_NS)

@@ -5,6 +5,7 @@
 #include "cluster/partition/map/map.h"
 #include "core/sched/internal.h"
 #include "kv/sim/rules/rules.h"
+#include "replica/replica.h"
 
 #include <stdarg.h>
 #include <stdio.h>

@@ -3,6 +3,7 @@
  * that needs the store's state machine. */
 #include <string.h>
 
+#include "kv/command/command.h"
 #include "kv/machine/noop.h"
 #include "kv/sim/faults/cold.h"
 #include "kv/sim/oracle/oracle.h"

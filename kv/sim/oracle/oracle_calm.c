@@ -12,6 +12,7 @@
 #include <string.h>
 
 #include "cluster/partition/map/map.h"
+#include "replica/replica.h"
 
 #define SETTLED_NS (2 * SECOND_NS)
 /* The longest time for a reply, which is shorter than any tick. */

@@ -7,7 +7,9 @@
 #include <string.h>
 
 #include "cluster/partition/map/map.h"
+#include "kv/command/command.h"
 #include "kv/sim/oracle/oracle.h"
+#include "replica/replica.h"
 
 /* A group without a leader for this long counts as leaderless. A planned transfer between healthy
  * nodes is shorter. */

@@ -11,6 +11,7 @@
 #include "kv/server/conn/evict.h"
 #include "kv/server/server.h"
 #include "raft/internal.h"
+#include "replica/replica.h"
 
 /* The first total that is not zero. */
 struct finding {

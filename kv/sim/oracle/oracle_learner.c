@@ -2,6 +2,7 @@
 /* A learner never gets a vote in a partition, and one that was a voter loses its votes. */
 #include "cluster/partition/map/map.h"
 #include "kv/sim/oracle/oracle.h"
+#include "replica/replica.h"
 
 static bool
 is_learner(const struct raft_config *root, uint32_t node)

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "raft/membership/confchange.h"
 #include "kv/sim/oracle/oracle.h"
+#include "replica/replica.h"
 
 void
 oracle_members(const struct oracle_view *view)

@@ -1,6 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "kv/sim/rules/record.h"
 
+#include "replica/replica.h"
+
 /* The rules for log time (replica/state/trusted_time.h) and for the failure detector. The bounds
  * are those that the design notes promise, and deliberately not the product's constants. */
 

@@ -3,6 +3,7 @@
 #include "kv/sim/faults/cold.h"
 #include "kv/sim/rules/record.h"
 #include "kv/sim/rules/rules.h"
+#include "replica/replica.h"
 
 /* Checks that data does not change while a slow reader holds it, despite writes in place, flushes
  * and heap compaction. Checkpoints do not test this, because they read a small simulated state in

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "replica/reconfig/reservations.h"
 #include "kv/sim/rules/record.h"
+#include "replica/replica.h"
 
 /* Checks where replicas are placed, by comparing each new partition map and each new Raft
  * configuration with the one before. */

@@ -11,6 +11,7 @@
 #include <stdio.h>
 
 #include "kv/server/server.h"
+#include "replica/replica.h"
 #include "replica/white_box.h"
 #include "kv/sim/transactions/transactions.h"
 

@@ -13,7 +13,6 @@
 #include "db/redis/client.h"
 #include "replica/membership/relays.h"
 #include "kv/sim/transcript/transcript.h"
-#include "kv/sim/transcript/schema.h"
 #include "sim/world/net.h"
 #include "skein/fiber.h"
 #include "skein/quic.h"

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-#include "kv/sim/transcript/schema.h"
+#include "kv/sim/transcript/transcript.h"
 
 #include <ctype.h>
 #include <stdio.h>

@@ -8,7 +8,7 @@
 #include "db/redis/client.h"
 #include "db/redis/reply.h"
 #include "kv/caller.h"
-#include "kv/command/command.h"
+#include "kv/command/batch.h"
 #include "replica/link_frame.h"
 #include "kv/sim/transcript/transcript.h"
 #include "sim/world/net.h"

@@ -5,6 +5,7 @@
 #include <stdio.h>
 
 #include "base/wire.h"
+#include "cluster/admin/operation.h"
 #include "sim/world/world.h"
 
 /*
@@ -134,5 +135,11 @@ struct skein_tls *transcript_open_tls(struct transcript *transcript);
 /* transcript_receive - receive more bytes. **Returns** as skein_stream_read. */
 ssize_t transcript_receive(struct transcript_connection *connection, uint64_t deadline_ns);
 void transcript_disconnect(struct transcript_connection *connection);
+
+/* ---- schema.c ---- */
+
+/* sim_schema_misfit - **Returns** the name of a field, at any depth, that @object lacks or has with
+ * another type than the management API's @schema says, or that the schema lacks; else NULL. */
+const char *sim_schema_misfit(json_t *object, const char *schema, char out_name[ADMIN_NAME_MAX]);
 
 #endif

@@ -7,6 +7,7 @@
 #include <string.h>
 
 #include "http/text.h"
+#include "replica/replica.h"
 #include "skein/shard.h"
 
 #define RECORD_VERSION 1

@@ -7,6 +7,8 @@
 #include "cluster/admin/relays.h"
 #include "cluster/partition/node.h"
 #include "replica/api/api.h"
+#include "replica/replica.h"
+#include "replica/status.h"
 #include "replica/transport/link_tcp.h"
 #include "skein/http.h"
 #include "skein/metrics.h"

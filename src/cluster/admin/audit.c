@@ -8,6 +8,7 @@
 
 #include "cluster/admin/internal.h"
 #include "replica/edition.h"
+#include "replica/replica.h"
 
 #define QUEUE_COUNT_MAX 1024
 #define RETRY_NS (2 * SECOND_NS)

@@ -9,6 +9,7 @@
 #include "cluster/partition/node.h"
 #include "cluster/partition/timeouts.h"
 #include "replica/membership/member_change.h"
+#include "replica/replica.h"
 #include "skein/file.h"
 #include "replica/snapshot/backup.h"
 

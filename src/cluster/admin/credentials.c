@@ -7,6 +7,7 @@
 #include "cluster/admin/internal.h"
 #include "core/housekeeping.h"
 #include "obs/log.h"
+#include "replica/replica.h"
 #include "skein/http.h"
 
 #define NOTICE_S (7 * DAY_S)

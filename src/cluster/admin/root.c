@@ -8,6 +8,7 @@
 #include "cluster/partition/node.h"
 #include "cluster/partition/timeouts.h"
 #include "replica/inspect.h"
+#include "replica/replica.h"
 #include "skein/shard.h"
 #include "table/view.h"
 

@@ -4,6 +4,7 @@
 
 #include "cluster/admin/access.h"
 #include "replica/membership/cluster_id.h"
+#include "replica/submit.h"
 #include "skein/fiber.h"
 
 /*

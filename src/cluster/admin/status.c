@@ -4,6 +4,8 @@
 
 #include "cluster/admin/internal.h"
 #include "cluster/admin/relays.h"
+#include "replica/replica.h"
+#include "replica/status.h"
 
 static const char *
 role_name(uint8_t roles)

@@ -9,6 +9,7 @@
 #include "core/housekeeping.h"
 #include "replica/reconfig/roles.h"
 #include "replica/reconfig/steer.h"
+#include "replica/replica.h"
 #include "skein/config.h"
 
 #define LOOK_NS (100 * MS_NS)

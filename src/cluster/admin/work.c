@@ -2,6 +2,7 @@
 /* Long work (disk/progress.h): a node's tasks in its report, and all nodes' in get-cluster. */
 #include "cluster/admin/internal.h"
 #include "cluster/partition/node.h"
+#include "replica/replica.h"
 
 #define TASK_COUNT_MAX 16
 /* A shorter task would be over before anybody could read of it. */

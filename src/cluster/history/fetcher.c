@@ -9,6 +9,7 @@
 #include "disk/explain.h"
 #include "replica/driver/offline.h"
 #include "replica/wire/entry.h"
+#include "skein/fiber.h"
 #include "skein/file.h"
 #include "skein/shard.h"
 

@@ -15,6 +15,7 @@
 #include "core/housekeeping.h"
 #include "disk/smallfile.h"
 #include "obs/log.h"
+#include "replica/replica.h"
 #include "skein/file.h"
 #include "skein/metrics.h"
 #include "skein/shard.h"

@@ -3,7 +3,6 @@
 #define HISTORY_KEEPER_H
 
 #include "cluster/history/request.h"
-#include "replica/replica.h"
 
 /*
  * The keeper owns a node's history folder (docs/design/0086-history.md). It deletes files that are
@@ -13,8 +12,12 @@
  *   open -> (the replicas open) -> start -> stop -> (the replicas stop) -> close
  */
 
+struct account;
+struct history_folder;
 struct history_keeper;
 struct partition_host;
+struct replica;
+struct replica_options;
 
 struct history_options {
     uint64_t window_ms; /* how long history is kept; 0 turns it off */

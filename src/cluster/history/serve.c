@@ -15,6 +15,7 @@
 #include "cluster/partition/transport/ask.h"
 #include "replica/control.h"
 #include "replica/inspect.h"
+#include "replica/replica.h"
 #include "skein/file.h"
 
 #define FLUSH_NS (1500 * MS_NS)

@@ -21,6 +21,7 @@
 #include "disk/explain.h"
 #include "replica/control.h"
 #include "replica/fence.h"
+#include "replica/replica.h"
 #include "replica/session/sessions.h"
 #include "skein/file.h"
 

@@ -14,6 +14,7 @@
 #include "obs/metric.h"
 #include "replica/peer_keys.h"
 #include "replica/liveness/peer_table.h"
+#include "replica/replica.h"
 #include "skein/file.h"
 
 /*

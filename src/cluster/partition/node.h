@@ -3,8 +3,9 @@
 #define PARTITION_NODE_H
 
 #include "cluster/partition/planner/load.h"
+#include "replica/open.h"
 #include "replica/recovery/quorum_rescue.h"
-#include "replica/replica.h"
+#include "replica/submit.h"
 
 /*
  * A node of a partitioned cluster, as skein/partition.h and the store use it

@@ -12,6 +12,7 @@
 #include "cluster/partition/timeouts.h"
 #include "replica/control.h"
 #include "replica/reconfig/steer.h"
+#include "replica/replica.h"
 
 #define MEMBERS_POLL_NS (SECOND_NS / 50)
 #define NO_MAP "the cluster is not partitioned; skein cluster rebalance partitions it"

@@ -27,6 +27,7 @@
 #include "obs/log.h"
 #include "replica/control.h"
 #include "replica/reconfig/steer.h"
+#include "replica/replica.h"
 #include "replica/timeouts.h"
 
 #define ATTEMPT_COUNT_MAX 3

@@ -8,6 +8,7 @@
 #include "cluster/member_list.h"
 #include "cluster/recovery/internal.h"
 #include "net/addr.h"
+#include "replica/replica.h"
 
 /* Longer than the pause between two rounds of discovery, so a refused node comes again in time. */
 #define REFUSAL_NS (20 * SECOND_NS)

@@ -15,6 +15,8 @@
 #include "replica/peer/claim.h"
 #include "replica/reconfig/steer.h"
 #include "replica/recovery/quorum_rescue.h"
+#include "replica/replica.h"
+#include "replica/status.h"
 #include "replica/timeouts.h"
 #include "skein/file.h"
 

@@ -5,7 +5,6 @@
 #include "cluster/admin/insight.h"
 #include "cluster/failure/detector.h"
 #include "replica/membership/roster.h"
-#include "replica/replica.h"
 #include "skein/cluster.h"
 
 /*
@@ -17,6 +16,8 @@
  * Raft leader sends it one, except that a restored node assigns itself a number. An assignment
  * is stored before it is used, so a restart needs no other node.
  */
+
+struct replica_machine_ops;
 
 struct assignment {
     enum {

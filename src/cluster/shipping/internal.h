@@ -2,6 +2,8 @@
 #ifndef SHIPPING_INTERNAL_H
 #define SHIPPING_INTERNAL_H
 
+#include <stddef.h>
+
 #include "base/units.h"
 #include "cluster/shipping/shipper.h"
 #include "skein/fiber.h"
@@ -54,5 +56,13 @@ int ship_upload(struct shipper *shipper, const struct history_export *export, en
                 uint64_t number, struct ship_piece *out_piece) SKEIN_MUST_CHECK;
 /* ship_maintain - look at the place, store a backup if one is due, and remove what is old. */
 enum ship_outcome ship_maintain(struct shipper *shipper);
+
+/* ---- sha256.c ---- */
+
+#define SHA256_TEXT_BYTES 65u
+
+/* sha256_text - as sha256sum prints it. The file `cursor` has this checksum also in a build without
+ * GnuTLS. Anything that concerns security uses net/identity/digest.h. */
+const char *sha256_text(const void *data, size_t count, char out[SHA256_TEXT_BYTES]);
 
 #endif

@@ -8,7 +8,7 @@
 
 #include "base/amount.h"
 #include "base/crc32c.h"
-#include "cluster/shipping/sha256.h"
+#include "cluster/shipping/internal.h"
 
 /* In these patterns, 0 stands for any digit. */
 #define SECOND_PATTERN "0000-00-00T000000"

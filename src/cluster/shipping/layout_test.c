@@ -8,7 +8,7 @@
 #include <cmocka.h>
 
 #include "cluster/shipping/layout.h"
-#include "cluster/shipping/sha256.h"
+#include "cluster/shipping/internal.h"
 
 #define TIMELINE "01000000000000000000000000000000"
 #define OTHER_TIMELINE "02000000000000000000000000000000"

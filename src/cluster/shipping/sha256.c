@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* FIPS 180-4, section 6.2. */
-#include "cluster/shipping/sha256.h"
+#include "cluster/shipping/internal.h"
 
 #include <inttypes.h>
 #include <stdio.h>

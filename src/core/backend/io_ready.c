@@ -11,7 +11,7 @@
 #include "base/mem.h"
 #include "core/backend/io_plain.h"
 #include "core/backend/io_ready_try.h"
-#include "core/fiber/overflow.h"
+#include "core/fiber/fiber.h"
 #include "skein/error.h"
 #include "skein/shard.h"
 

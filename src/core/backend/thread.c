@@ -6,7 +6,7 @@
 
 #include "base/amount.h"
 #include "base/page.h"
-#include "core/fiber/overflow.h"
+#include "core/fiber/fiber.h"
 
 #if HAVE_MEMPOLICY
 #include <sys/syscall.h>

@@ -8,7 +8,7 @@
 #include <unistd.h>
 
 #include "base/mem.h"
-#include "core/fiber/overflow.h"
+#include "core/fiber/fiber.h"
 #include "core/backend/uring_internal.h"
 #include "skein/error.h"
 #include "skein/file.h"

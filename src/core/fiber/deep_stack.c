@@ -6,7 +6,7 @@
  *
  * The mapping belongs to no arena, because in the simulator it serves all nodes and outlives them.
  */
-#include "core/fiber/deep_stack.h"
+#include "core/fiber/fiber.h"
 
 #include <pthread.h>
 #include <signal.h>

@@ -1,14 +1,11 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "base/callback.h"
-#include "core/fiber/trim.h"
+#include "core/fiber/fiber.h"
 #include "skein/fiber.h"
 
 #include <errno.h>
 
 #include "core/failure.h"
-#include "core/fiber/admission.h"
-#include "core/fiber/expire.h"
-#include "core/fiber/reuse.h"
 #include "core/sched/internal.h"
 #include "core/sched/run_queue.h"
 #include "core/stack/stack_slab.h"

@@ -1,8 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "base/mem.h"
-#include "core/fiber/home_group.h"
+#include "core/fiber/fiber.h"
 #include "core/fiber/request.h"
-#include "core/fiber/running.h"
 #include "core/sched/internal.h"
 
 struct fiber_local {

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-#include "core/fiber/overflow.h"
+#include "core/fiber/fiber.h"
 
 #include <pthread.h>
 #include <string.h>

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-#include "core/fiber/recall.h"
+#include "core/fiber/fiber.h"
 #include "core/sched/internal.h"
 #include "skein/error.h"
 

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Validates JSON. It does not recurse, because a fiber's stack is small. */
-#include "core/json/check.h"
+#include "core/json/json.h"
 
 #include <string.h>
 

@@ -3,7 +3,7 @@
  * The JSON writer. Until `error` is set, `data` holds the beginning of a valid text, and has room
  * for one more byte, the NUL. Once `error` is set, nothing more is written.
  */
-#include "core/json/writer.h"
+#include "core/json/json.h"
 
 #include <float.h>
 #include <math.h>
@@ -17,7 +17,6 @@
 #include "base/mem.h"
 #include "base/usage.h"
 #include "base/utf8.h"
-#include "core/json/check.h"
 
 #define CAPACITY_MIN 256
 /*

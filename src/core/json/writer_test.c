@@ -11,7 +11,7 @@
 
 #include "base/mem.h"
 #include "base/prng.h"
-#include "core/json/check.h"
+#include "core/json/json.h"
 #include "skein/json.h"
 
 #define REPLACED "\xef\xbf\xbd"

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Runs one statement on a connection that many fibers share. shared.h has the invariants. */
-#include "core/fiber/home_group.h"
+#include "core/fiber/fiber.h"
 #include "db/number.h"
 #include "db/postgres/shared.h"
 #include "skein/timer.h"

@@ -12,7 +12,7 @@
 
 #include "base/units.h"
 #include "core/failure.h"
-#include "core/fiber/home_group.h"
+#include "core/fiber/fiber.h"
 #include "db/postgres/shared.h"
 #include "skein/timer.h"
 

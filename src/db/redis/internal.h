@@ -67,7 +67,7 @@ typedef int redis_connect_fn(void *arg, const struct redis_node *node, struct re
 struct skein_redis {
     uint64_t magic; /* base/usage.h */
     struct skein_shard *shard;
-    struct skein_group *group; /* core/fiber/home_group.h */
+    struct skein_group *group; /* core/fiber/fiber.h */
     struct owner_hold hold;
     struct skein_redis_options options;
     redis_connect_fn *connect; /* may be NULL */

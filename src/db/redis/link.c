@@ -4,7 +4,7 @@
  * the writer. The writer runs after every fiber that was ready, so one write takes all their
  * commands. The reader hands the replies out in order.
  */
-#include "core/fiber/home_group.h"
+#include "core/fiber/fiber.h"
 #include "db/redis/internal.h"
 #include "skein/timer.h"
 

@@ -5,7 +5,7 @@
 #include "base/options.h"
 #include "base/usage.h"
 #include "core/failure.h"
-#include "core/fiber/home_group.h"
+#include "core/fiber/fiber.h"
 #include "db/number.h"
 #include "db/redis/internal.h"
 #include "skein/dns.h"

@@ -4,7 +4,7 @@
 
 #include "base/usage.h"
 #include "core/failure.h"
-#include "core/json/writer.h"
+#include "core/json/json.h"
 #include "db/sql/array.h"
 #include "db/sql/pool.h"
 

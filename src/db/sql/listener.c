@@ -13,7 +13,7 @@
 
 #include "base/options.h"
 #include "base/utf8.h"
-#include "core/fiber/expire.h"
+#include "core/fiber/fiber.h"
 #include "core/owner.h"
 #include "core/why.h"
 #include "db/sql/driver.h"

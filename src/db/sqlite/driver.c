@@ -14,8 +14,7 @@
 #include "core/stand_in.h"
 #include "db/number.h"
 #include "db/sql/driver.h"
-#include "db/sqlite/error_names.h"
-#include "db/sqlite/simulated.h"
+#include "db/sqlite/internal.h"
 #include "skein/file.h"
 #include "skein/shard.h"
 

@@ -2,7 +2,7 @@
 /* Parses the table, column and constraint out of a message such as "UNIQUE constraint failed:
  * users.email", because SQLite reports them nowhere else. These messages never contain the rejected
  * values. */
-#include "db/sqlite/error_names.h"
+#include "db/sqlite/internal.h"
 
 #include <sqlite3.h>
 

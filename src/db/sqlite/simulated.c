@@ -5,7 +5,7 @@
  * allocator and not from the simulated machine, because the connections of a crashed machine are
  * closed from outside that machine.
  */
-#include "db/sqlite/simulated.h"
+#include "db/sqlite/internal.h"
 
 #include <errno.h>
 #include <pthread.h>

@@ -8,7 +8,7 @@
 #include "base/list.h"
 #include "base/mem.h"
 #include "base/options.h"
-#include "core/fiber/home_group.h"
+#include "core/fiber/fiber.h"
 #include "core/owner.h"
 #include "core/why.h"
 #include "http/h2/h2.h"

@@ -19,7 +19,7 @@ struct skein_http_client {
     uint64_t magic; /* base/usage.h */
     struct skein_http_client_options options;
     struct skein_shard *shard;
-    /* The scheduling group of the client's own fibers (core/fiber/home_group.h). */
+    /* The scheduling group of the client's own fibers (core/fiber/fiber.h). */
     struct skein_group *group;
     struct owner_hold hold;
     struct skein_budget budget;

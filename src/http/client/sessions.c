@@ -8,7 +8,7 @@
 
 #include "base/list.h"
 #include "base/mem.h"
-#include "core/fiber/home_group.h"
+#include "core/fiber/fiber.h"
 #include "http/client/client.h"
 #include "http/h2/h2.h"
 #include "net/pool/pool_internal.h"

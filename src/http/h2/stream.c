@@ -3,9 +3,8 @@
 #include <errno.h>
 
 #include "base/list.h"
-#include "core/fiber/admission.h"
+#include "core/fiber/fiber.h"
 #include "core/fiber/request.h"
-#include "core/fiber/reuse.h"
 #include "http/h2/session.h"
 #include "http/front/front.h"
 #include "skein/memory.h"

@@ -4,7 +4,7 @@
 #include <stdio.h>
 
 #include "base/mem.h"
-#include "core/fiber/admission.h"
+#include "core/fiber/fiber.h"
 #include "http/server/server.h"
 #include "net/listener.h"
 #include "skein/file.h"

@@ -8,7 +8,7 @@
 #include "base/mem.h"
 #include "base/usage.h"
 #include "core/failure.h"
-#include "core/fiber/expire.h"
+#include "core/fiber/fiber.h"
 
 /* The longest single wait for input. Even a read without a timeout needs a finite deadline, because
  * fiber_expire cannot interrupt it otherwise. */

@@ -12,6 +12,7 @@
 #include "node/service.h"
 #include "replica/audit.h"
 #include "replica/inspect.h"
+#include "replica/replica.h"
 #include "replica/session/sessions.h"
 #include "replica/snapshot/backup.h"
 #include "skein/memory.h"

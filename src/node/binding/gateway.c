@@ -21,7 +21,7 @@
 #include "base/list.h"
 #include "base/mem.h"
 #include "base/usage.h"
-#include "core/fiber/deep_stack.h"
+#include "core/fiber/fiber.h"
 #include "skein/fiber.h"
 
 #define PENDING_BYTES_MAX ((size_t)64 << 20)

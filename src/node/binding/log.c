@@ -3,7 +3,7 @@
 
 #include <string.h>
 
-#include "core/fiber/deep_stack.h"
+#include "core/fiber/fiber.h"
 
 /* A line has 1 KiB, and the simulator adds two fields. */
 #define LINE_BYTES_MAX 1200

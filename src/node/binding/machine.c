@@ -5,7 +5,7 @@
 
 #include "base/crc32c.h"
 #include "base/usage.h"
-#include "core/fiber/deep_stack.h"
+#include "core/fiber/fiber.h"
 #include "node/versions.h"
 #include "obs/log.h"
 #include "replica/api/adapter.h"

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Commands between versions that encode them differently (docs/design/0093-service-upgrades.md). */
 #include "base/mem.h"
-#include "core/fiber/deep_stack.h"
+#include "core/fiber/fiber.h"
 #include "node/binding/machine.h"
 #include "node/service.h"
 

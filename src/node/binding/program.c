@@ -7,13 +7,13 @@
 #include <stdio.h>
 
 #include "base/mem_cache.h"
-#include "core/fiber/deep_stack.h"
+#include "core/fiber/fiber.h"
 #include "core/sched/sanitizer.h"
 #include "core/sched/watchdog.h"
 #include "node/binding/gateway.h"
 #include "node/binding/log.h"
 #include "node/binding/machine.h"
-#include "node/log_output.h"
+#include "node/process.h"
 #include "node/service.h"
 #include "skein/runtime.h"
 

@@ -7,7 +7,7 @@
 
 #include "base/usage.h"
 #include "cluster/admin/resources.h"
-#include "core/fiber/deep_stack.h"
+#include "core/fiber/fiber.h"
 #include "node/binding/log.h"
 #include "node/binding/machine.h"
 #include "node/binding/sim_link.h"

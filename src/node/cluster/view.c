@@ -7,6 +7,7 @@
 #include "replica/control.h"
 #include "replica/inspect.h"
 #include "replica/reconfig/steer.h"
+#include "replica/replica.h"
 #include "skein/call.h"
 
 /* Field by field, so that the padding stays zero for the digest. */

@@ -10,6 +10,7 @@
 #include "base/usage.h"
 #include "core/owner.h"
 #include "core/why.h"
+#include "replica/replica.h"
 #include "replica/state/log.h"
 #include "replica/api/table_machine.h"
 #include "replica/log_timer.h"

@@ -5,7 +5,8 @@
 #include <stdatomic.h>
 
 #include "base/list.h"
-#include "replica/replica.h"
+#include "replica/machine.h"
+#include "skein/fiber.h"
 #include "skein/machine.h"
 
 /*

@@ -6,7 +6,7 @@
 #include "replica/state/log.h"
 #include "replica/api/adapter.h"
 #include "replica/compat/edition_raise.h"
-#include "replica/compat/migration.h"
+#include "replica/compat/compat.h"
 #include "replica/fence.h"
 #include "replica/state/replica.h"
 #include "skein/shard.h"

@@ -26,6 +26,7 @@ struct skein_replica {
     _Atomic uint64_t remote_count; /* calls from other shards that are in flight */
 };
 
+struct replica_options;
 struct replica_peers;
 /*
  * api_prepare - check @options, and fill in the internal replica's options, including a link that

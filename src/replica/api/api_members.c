@@ -8,9 +8,10 @@
 #include "base/usage.h"
 #include "net/addr.h"
 #include "replica/api/api.h"
-#include "replica/reconfig/admission.h"
+#include "replica/reconfig/reconfig.h"
 #include "replica/membership/member_change.h"
 #include "replica/membership/peers.h"
+#include "replica/replica.h"
 #include "replica/state/replica.h"
 #include "skein/fiber.h"
 

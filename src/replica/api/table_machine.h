@@ -23,7 +23,7 @@ void table_machine_complete(struct skein_machine_ops *ops, struct skein_machine_
 int table_machine_merge(void *table, struct skein_source *source) SKEIN_MUST_CHECK;
 uint64_t table_machine_count_bytes(void *table);
 
-/* table_machine_prolong_migration - call migration_prolong (replica/compat/migration.h), which
+/* table_machine_prolong_migration - call migration_prolong (replica/compat/compat.h), which
  * makes migrations last longer when a service is simulated. */
 void table_machine_prolong_migration(const bool *is_paused);
 

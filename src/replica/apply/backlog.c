@@ -7,7 +7,7 @@
 #include "base/units.h"
 #include "raft/raft.h"
 #include "replica/apply/apply.h"
-#include "replica/apply/backlog.h"
+#include "replica/apply/internal.h"
 #include "replica/request/group_commit.h"
 #include "replica/state/replica.h"
 #include "skein/shard.h"

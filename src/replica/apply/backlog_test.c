@@ -5,6 +5,7 @@
  */
 
 #include "base/units.h"
+#include "replica/replica.h"
 #include "tests/support/replica_cluster.h"
 #include "replica/state/replica.h"
 #include "skein/shard.h"

@@ -5,7 +5,7 @@
  * edition of the store.
  */
 #include "replica/compat/edition_raise.h"
-#include "replica/compat/migration.h"
+#include "replica/compat/compat.h"
 #include "replica/edition.h"
 
 #include <inttypes.h>
@@ -16,6 +16,7 @@
 #include "replica/fence.h"
 #include "replica/link/link_relay.h"
 #include "replica/membership/indexes.h"
+#include "replica/replica.h"
 #include "replica/request/request.h"
 #include "replica/state/log.h"
 #include "replica/txn/participant.h"

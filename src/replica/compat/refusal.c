@@ -1,8 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-#include "replica/compat/refusal.h"
+#include "replica/compat/compat.h"
 
 #include "replica/compat/oldest.h"
 #include "replica/membership/indexes.h"
+#include "replica/replica.h"
 #include "replica/state/log.h"
 #include "replica/state/replica.h"
 #include "skein/error.h"

@@ -10,6 +10,7 @@
 #include "replica/membership/indexes.h"
 #include "replica/session/sessions_internal.h"
 #include "replica/state/replica.h"
+#include "replica/submit.h"
 #include "skein/error.h"
 #include "skein/shard.h"
 

@@ -7,6 +7,7 @@
 #include "base/mem.h"
 #include "base/mutation.h"
 #include "replica/control.h"
+#include "replica/replica.h"
 #include "replica/request/request.h"
 #include "replica/session/fence_record.h"
 #include "replica/session/sessions_internal.h"

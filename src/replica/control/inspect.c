@@ -4,7 +4,7 @@
 #include "replica/control.h"
 #include "replica/link/link_relay.h"
 #include "replica/transport/link_secure.h"
-#include "replica/send/beat.h"
+#include "replica/send/send.h"
 #include "replica/state/replica.h"
 #include "skein/shard.h"
 

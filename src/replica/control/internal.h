@@ -7,6 +7,7 @@
 /* The side of control.h and fence.h that only the replica itself uses. */
 
 struct host;
+struct replica_command;
 struct request;
 
 /* fence_admits_writes - on the leader: refuse the queued writes of other generations.

@@ -25,6 +25,7 @@
 #include "base/sometimes.h"
 #include "base/units.h"
 #include "replica/fence.h"
+#include "replica/replica.h"
 #include "replica/session/sessions_internal.h"
 #include "replica/state/replica.h"
 #include "replica/timeouts.h"

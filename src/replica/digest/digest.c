@@ -19,6 +19,7 @@
 #include "replica/compat/edition_raise.h"
 #include "replica/control.h"
 #include "replica/digest/internal.h"
+#include "replica/replica.h"
 #include "replica/send/busy.h"
 #include "replica/state/log.h"
 #include "skein/error.h"

@@ -3,19 +3,20 @@
 #include "base/units.h"
 #include "core/backoff.h"
 #include "replica/compat/edition_raise.h"
-#include "replica/driver/round.h"
+#include "replica/driver/driver.h"
 #include "replica/membership/indexes.h"
 #include "replica/peer/status_msg.h"
 #include "replica/peer/foreign_cluster.h"
 #include "replica/reconfig/members.h"
 #include "replica/reconfig/roles.h"
 #include "replica/recovery/startup.h"
+#include "replica/replica.h"
 #include "replica/send/outbox.h"
 #include "replica/state/log.h"
 #include "skein/shard.h"
 #include "raft/membership/confchange.h"
 #include "raft/quiesce.h"
-#include "replica/reconfig/hint.h"
+#include "replica/reconfig/reconfig.h"
 #include "replica/recovery/lost_quorum.h"
 #include "replica/membership/cluster_id.h"
 #include "replica/reconfig/member_change_groups.h"
@@ -226,7 +227,7 @@ let_in(struct replica *replica, uint64_t applicant)
         members_on_applicant(replica, applicant))
         return;
     int old = members_find(replica, replica_raft_node(applicant));
-    /* It was emptied just now, its number is given twice (twin.h), or the group has slept since. */
+    /* It was emptied just now, its number is given twice (twin.c), or the group has slept since. */
     if (old >= 0 && answers(replica, replica->config.ids[old])) {
         raft_wake_to_ask(replica->raft, replica->config.ids[old]);
         replica_signal(replica);

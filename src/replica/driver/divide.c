@@ -27,7 +27,7 @@
 #include "replica/driver/offline.h"
 #include "replica/fence.h"
 #include "replica/history/folder.h"
-#include "replica/propose/write_limit.h"
+#include "replica/propose/propose.h"
 #include "replica/session/fence_record.h"
 #include "replica/session/sessions_internal.h"
 #include "replica/snapshot/checkpoint.h"

@@ -4,6 +4,7 @@
 #include "base/mem.h"
 #include "replica/apply/fatal.h"
 #include "replica/liveness/peer_table.h"
+#include "replica/replica.h"
 #include "replica/state/replica.h"
 #include "skein/group.h"
 #include "skein/shard.h"

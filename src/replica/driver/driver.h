@@ -5,8 +5,10 @@
 #include <stdbool.h>
 #include <stdint.h>
 
+#include "base/bytes.h"
 #include "base/list.h"
 #include "replica/request/wave.h"
+#include "replica/state/replica.h"
 #include "skein/fiber.h"
 #include "skein/timer.h"
 
@@ -33,5 +35,25 @@ void driver_detach(struct host *host);
 /* ---- round.c ---- */
 /* round_run - everything that is due for @host. It may suspend. **Returns** when it is next due. */
 uint64_t round_run(struct host *host);
+
+/* ---- inbox.c ---- */
+
+#define REPLICA_INBOX_BYTES_MAX ((uint64_t)128 << 20)
+
+void inbox_on_message(void *owner, uint32_t from, struct bytes message);
+void inbox_on_lost(void *owner, uint32_t node);
+void inbox_on_down(void *owner, uint32_t node);
+void inbox_process(struct host *host);
+
+/* ---- round.c ---- */
+
+/* What a round of the driver calls within this folder. */
+
+/* membership_turn - gossip when it is time, decide when everybody was heard. Suspends when it
+ * writes. */
+void membership_turn(struct host *host, uint64_t now_ns);
+void membership_on_message(struct host *host, uint32_t from, struct bytes message);
+/* stall_tick - a leader whose disk does not answer hands leadership over. */
+void stall_tick(struct replica *replica, uint64_t now_ns);
 
 #endif

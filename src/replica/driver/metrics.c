@@ -5,6 +5,7 @@
 #include "replica/inspect.h"
 #include "replica/peer/balance.h"
 #include "replica/peer/claim.h"
+#include "replica/replica.h"
 #include "replica/state/replica.h"
 #include "replica/txn/participant.h"
 #include "skein/metrics.h"

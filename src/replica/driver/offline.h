@@ -5,7 +5,6 @@
 #include "disk/checkpoint/checkpoint.h"
 #include "replica/history/format.h"
 #include "replica/locks/locks.h"
-#include "replica/replica.h"
 
 /*
  * A replica without Raft, a log or peers, to which a tool applies recorded entries command by
@@ -13,6 +12,9 @@
  * position. replica_machine, replica_edition, replica_log_time_ms and fence_offline_generation work
  * on it. The functions that can fail may suspend.
  */
+
+struct replica;
+struct replica_machine_ops;
 
 /* offline_open - create an offline replica with an empty state. @dir must exist, and is for a state
  * machine that keeps files. */

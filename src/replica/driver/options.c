@@ -3,7 +3,7 @@
 
 #include <stdio.h>
 
-#include "config/rows.h"
+#include "config/program.h"
 #include "replica/keys/ticket.h"
 #include "replica/membership/peers.h"
 #include "replica/state/replica.h"

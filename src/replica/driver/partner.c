@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "replica/driver/partner.h"
 
+#include "replica/replica.h"
 #include "replica/txn/participant.h"
 #include "replica/wire/entry.h"
 #include "skein/shard.h"

@@ -6,7 +6,7 @@
  */
 #include <inttypes.h>
 
-#include "replica/driver/round.h"
+#include "replica/driver/driver.h"
 #include "replica/state/log.h"
 #include "replica/state/replica.h"
 #include "skein/error.h"

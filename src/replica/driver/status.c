@@ -4,8 +4,10 @@
 #include "replica/peer/status_msg.h"
 #include "replica/reconfig/join_wait.h"
 #include "replica/recovery/lost_quorum.h"
-#include "replica/send/beat.h"
+#include "replica/replica.h"
+#include "replica/send/send.h"
 #include "replica/state/replica.h"
+#include "replica/submit.h"
 
 #include <stdio.h>
 #include <string.h>

@@ -1,7 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "replica/driver/view.h"
 
-#include "replica/send/beat.h"
+#include "replica/replica.h"
+#include "replica/send/send.h"
 #include "replica/state/replica.h"
 
 void

@@ -8,7 +8,6 @@
 #include "base/units.h"
 #include "replica/membership/peers.h"
 #include "replica/options.h"
-#include "replica/replica.h"
 #include "skein/error.h"
 
 #define TICKET_VERSION 1

@@ -177,7 +177,7 @@ link_relay_watch_twin(struct replica_link *link, void (*on_twin)(void *arg), voi
 }
 
 /* Reports a twin to the watcher, if there is one. A member has no watcher, because its peers tell
- * it which process must end (peer/twin.h). */
+ * it which process must end (peer/peer.h). */
 static bool
 report_twin(void *owner)
 {

@@ -5,7 +5,7 @@
 #include <string.h>
 
 #include "replica/membership/witness.h"
-#include "replica/replica.h"
+#include "replica/open.h"
 #include "skein/shard.h"
 #include "disk/smallfile.h"
 #include "skein/error.h"

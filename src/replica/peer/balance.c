@@ -6,6 +6,7 @@
 #include "base/units.h"
 #include "replica/membership/indexes.h"
 #include "replica/peer/status_msg.h"
+#include "replica/replica.h"
 #include "replica/state/log.h"
 #include "replica/state/reach.h"
 #include "replica/state/replica.h"

@@ -6,9 +6,10 @@
 #include <string.h>
 
 #include "disk/smallfile.h"
-#include "replica/reconfig/admission.h"
+#include "replica/reconfig/reconfig.h"
 #include "replica/membership/cluster_id.h"
 #include "replica/membership/witness.h"
+#include "replica/replica.h"
 #include "replica/state/log.h"
 #include "replica/state/replica.h"
 #include "skein/file.h"

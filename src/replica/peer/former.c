@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-#include "replica/peer/former.h"
+#include "replica/peer/peer.h"
 
 #include <string.h>
 

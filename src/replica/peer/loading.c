@@ -2,6 +2,7 @@
 #include "replica/peer/loading.h"
 
 #include "base/units.h"
+#include "replica/replica.h"
 #include "replica/state/replica.h"
 #include "skein/shard.h"
 

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-#include "replica/peer/silence.h"
+#include "replica/peer/peer.h"
 
 #include "base/amount.h"
 #include "base/audit_act.h"
@@ -9,7 +9,8 @@
 #include "replica/liveness/internal.h"
 #include "replica/liveness/peer_table.h"
 #include "replica/membership/indexes.h"
-#include "replica/request/follower_reads.h"
+#include "replica/replica.h"
+#include "replica/request/internal.h"
 #include "replica/request/forward.h"
 #include "replica/request/request.h"
 #include "replica/state/reach.h"

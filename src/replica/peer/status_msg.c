@@ -9,18 +9,19 @@
 #include "base/units.h"
 #include "obs/log.h"
 #include "replica/compat/edition_raise.h"
-#include "replica/compat/refusal.h"
+#include "replica/compat/compat.h"
 #include "replica/liveness/peer_table.h"
 #include "replica/membership/indexes.h"
 #include "replica/membership/peers.h"
 #include "replica/peer/balance.h"
 #include "replica/peer/foreign_cluster.h"
 #include "replica/peer/sickness.h"
+#include "replica/replica.h"
 #include "replica/send/outbox.h"
 #include "replica/state/log.h"
 #include "replica/state/reach.h"
 #include "replica/state/replica.h"
-#include "replica/peer/twin.h"
+#include "replica/peer/peer.h"
 #include "replica/timeouts.h"
 #include "skein/error.h"
 #include "skein/shard.h"
@@ -102,7 +103,7 @@ tell(struct host *host, struct peer *peer, bool only_news)
         peer->told = told;
     }
     envelope_put_status_msg(&out, &status_msg);
-    /* If the status reports that two processes have the peer's node number (twin.h), send it on the
+    /* If the status reports that two processes have the peer's node number (twin.c), send it on the
      * standby connection too. The duplicate process has only the connection that it dialled, which
      * may not be the connection in use. */
     if (status_msg.first && host->link->ops->send_aside) {

@@ -6,7 +6,7 @@
 #include <stdint.h>
 
 #include "base/bytes.h"
-#include "replica/replica.h"
+#include "skein/socket.h"
 
 /*
  * The node status message, which each node sends to the others once a second. If both nodes have a
@@ -19,7 +19,7 @@
  *   (replica/edition.h).
  * - The clock bounds log time (trusted_time.h), and a shortage makes nodes refuse growing writes.
  * - The peers that it hears, and its address, can make the leader refuse a change of members.
- * - The process ids reveal a duplicate node, which then exits (twin.h).
+ * - The process ids reveal a duplicate node, which then exits (twin.c).
  *
  * A false message can therefore stop a node, so it needs the same trust in its sender as a Raft
  * message.

@@ -1,7 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-#include "replica/peer/twin.h"
+#include "replica/peer/peer.h"
 
 #include "replica/membership/indexes.h"
+#include "replica/replica.h"
 #include "replica/state/log.h"
 #include "replica/state/replica.h"
 #include "skein/error.h"

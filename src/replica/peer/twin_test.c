@@ -13,7 +13,7 @@
 
 #include "base/prng.h"
 #include "replica/state/replica.h"
-#include "replica/peer/twin.h"
+#include "replica/peer/peer.h"
 #include "skein/error.h"
 #include "skein/fiber.h"
 

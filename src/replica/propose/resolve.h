@@ -50,7 +50,7 @@ struct resolved {
  * resolve_build - make an entry of the first @count queued writes, of which the first
  * @resolved_count are executed now. It may take fewer. The entry is empty if the writes must
  * wait; the replica is signalled when they can go on. It suspends only then, while a machine on
- * disk reads ahead, and to pause in long work (replica/send/pause.h).
+ * disk reads ahead, and to pause in long work (replica/send/send.h).
  */
 struct resolved resolve_build(struct replica *replica, uint32_t resolved_count, uint32_t count,
                               bool is_ahead);

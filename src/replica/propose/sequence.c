@@ -1,9 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-#include "replica/propose/sequence.h"
+#include "replica/propose/propose.h"
 
 #include "base/mem.h"
 #include "base/sometimes.h"
 #include "replica/propose/resolve.h"
+#include "replica/replica.h"
 #include "replica/request/group_commit.h"
 #include "replica/request/request.h"
 #include "replica/request/wave.h"

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-#include "replica/propose/write_limit.h"
+#include "replica/propose/propose.h"
 
 #include <inttypes.h>
 

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-#include "replica/reconfig/admission.h"
+#include "replica/reconfig/reconfig.h"
 
 #include <inttypes.h>
 #include <stdio.h>
@@ -15,8 +15,8 @@
 #include "replica/reconfig/join_wait.h"
 #include "replica/reconfig/keys.h"
 #include "replica/reconfig/open_tickets.h"
-#include "replica/reconfig/relay_users.h"
 #include "replica/registry.h"
+#include "replica/replica.h"
 #include "replica/state/replica.h"
 #include "skein/error.h"
 #include "skein/shard.h"

@@ -9,6 +9,7 @@
 #include "replica/membership/peers.h"
 #include "replica/membership/quorum.h"
 #include "replica/reconfig/reservations.h"
+#include "replica/replica.h"
 #include "replica/state/reach.h"
 #include "replica/state/replica.h"
 

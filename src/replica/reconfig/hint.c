@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-#include "replica/reconfig/hint.h"
+#include "replica/reconfig/reconfig.h"
 
 #include <string.h>
 
@@ -10,6 +10,7 @@
 #include "replica/membership/indexes.h"
 #include "replica/membership/member_change.h"
 #include "replica/reconfig/members.h"
+#include "replica/replica.h"
 #include "replica/send/outbox.h"
 #include "replica/state/replica.h"
 #include "skein/shard.h"

@@ -7,6 +7,7 @@
 
 #include "base/mem.h"
 #include "base/units.h"
+#include "replica/replica.h"
 #include "replica/state/log.h"
 #include "skein/shard.h"
 

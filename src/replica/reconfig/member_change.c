@@ -33,6 +33,7 @@
 #include "replica/reconfig/keys.h"
 #include "replica/reconfig/member_change_groups.h"
 #include "replica/reconfig/members.h"
+#include "replica/replica.h"
 #include "replica/state/log.h"
 #include "replica/state/replica.h"
 #include "skein/error.h"

@@ -8,6 +8,7 @@
 #include "base/units.h"
 #include "replica/membership/indexes.h"
 #include "replica/reconfig/members.h"
+#include "replica/replica.h"
 #include "replica/request/reads.h"
 #include "replica/state/log.h"
 #include "replica/state/replica.h"

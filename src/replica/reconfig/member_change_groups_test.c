@@ -6,6 +6,7 @@
 #include <string.h>
 
 #include "base/units.h"
+#include "replica/replica.h"
 #include "tests/support/replica_cluster.h"
 #include "replica/state/replica.h"
 #include "skein/error.h"

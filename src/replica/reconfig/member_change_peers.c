@@ -5,7 +5,7 @@
  *
  *   removed    it has applied the entry that removes it
  *   forgotten  it missed that entry, has no leader, and most peers refuse it, or a member's relay
- *              proves its removal (refusals.h)
+ *              proves its removal (refusals.c)
  *   replaced   the leader addresses another Raft id with this node's number
  *
  * Invariant: the node keeps running while any of its Raft groups may need its vote. The verdict is
@@ -19,8 +19,9 @@
 #include "replica/reconfig/keys.h"
 #include "replica/reconfig/member_change_groups.h"
 #include "replica/reconfig/members.h"
-#include "replica/reconfig/refusals.h"
+#include "replica/reconfig/reconfig.h"
 #include "replica/reconfig/removal.h"
+#include "replica/replica.h"
 #include "replica/request/forward.h"
 #include "replica/request/reads.h"
 #include "replica/request/request.h"

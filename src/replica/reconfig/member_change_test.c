@@ -12,10 +12,11 @@
 #include "obs/log.h"
 #include "replica/membership/member_change.h"
 #include "replica/reconfig/members.h"
+#include "replica/replica.h"
 #include "replica/request/request.h"
 #include "tests/support/replica_cluster.h"
 #include "replica/state/replica.h"
-#include "replica/reconfig/pending_change.h"
+#include "replica/reconfig/reconfig.h"
 #include "skein/error.h"
 #include "skein/shard.h"
 

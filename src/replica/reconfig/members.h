@@ -11,7 +11,7 @@ void members_sync_peers(struct host *host);
 /* members_add_contacts - add @nodes to the configured peers, or update their keys. */
 void members_add_contacts(struct host *host, const struct roster *nodes);
 /* members_lonely - whether the replica has had no leader for a long time. It then announces itself
- * to its peers, to find a leader that it does not know (hint.h) or to learn that it was removed. */
+ * to its peers, to find a leader that it does not know (hint.c) or to learn that it was removed. */
 bool members_lonely(const struct replica *replica, uint64_t now_ns);
 /* members_tick - disconnect removed peers, and stop this node if it was removed. */
 void members_tick(struct host *host, uint64_t now_ns);

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-#include "replica/reconfig/pending_change.h"
+#include "replica/reconfig/reconfig.h"
 
 #include <stdio.h>
 #include <string.h>
@@ -7,6 +7,7 @@
 #include "base/units.h"
 #include "replica/membership/indexes.h"
 #include "replica/membership/member_change.h"
+#include "replica/replica.h"
 #include "replica/send/outbox.h"
 #include "replica/state/replica.h"
 #include "skein/error.h"

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-#include "replica/reconfig/promotion.h"
+#include "replica/reconfig/reconfig.h"
 
 #include <inttypes.h>
 #include <stdio.h>
@@ -9,6 +9,7 @@
 #include "replica/reconfig/guard.h"
 #include "replica/reconfig/join_wait.h"
 #include "replica/reconfig/members.h"
+#include "replica/replica.h"
 #include "replica/state/reach.h"
 
 /* A learner that dials the leader keeps up even if nobody can dial it. As a voter, it would be

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-#include "replica/reconfig/refusals.h"
+#include "replica/reconfig/reconfig.h"
 
 #include <string.h>
 

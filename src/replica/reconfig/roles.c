@@ -6,6 +6,7 @@
 #include "replica/control.h"
 #include "replica/membership/indexes.h"
 #include "replica/reconfig/members.h"
+#include "replica/replica.h"
 #include "replica/state/replica.h"
 
 #define ROLES_VERSION 1

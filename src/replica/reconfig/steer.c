@@ -4,7 +4,7 @@
 #include <string.h>
 
 #include "raft/quiesce.h"
-#include "replica/reconfig/hint.h"
+#include "replica/reconfig/reconfig.h"
 #include "replica/reconfig/members.h"
 #include "replica/state/reach.h"
 #include "replica/state/replica.h"

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-#include "replica/recovery/aside.h"
+#include "replica/recovery/recovery.h"
 
 #include <errno.h>
 #include <inttypes.h>

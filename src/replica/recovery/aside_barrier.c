@@ -20,7 +20,7 @@
 #include "base/mutation.h"
 #include "core/backoff.h"
 #include "replica/membership/indexes.h"
-#include "replica/recovery/aside.h"
+#include "replica/recovery/recovery.h"
 #include "replica/send/outbox.h"
 #include "replica/state/log.h"
 #include "skein/error.h"

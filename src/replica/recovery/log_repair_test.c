@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Goal: whatever is damaged, and however often, a disk keeps the term it was in and its vote. */
 
-#include "replica/recovery/log_repair.h"
+#include "replica/recovery/recovery.h"
 #include "tests/support/replica_cluster.h"
 
 /* The second damage is found before the vote has come back into the log: what lies before it knows

@@ -4,7 +4,8 @@
 #include <stdio.h>
 
 #include "replica/membership/indexes.h"
-#include "replica/send/beat.h"
+#include "replica/replica.h"
+#include "replica/send/send.h"
 #include "replica/state/log.h"
 #include "replica/state/replica.h"
 #include "skein/shard.h"

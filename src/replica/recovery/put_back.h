@@ -7,7 +7,7 @@
 #include "skein/error.h"
 
 /*
- * Undoes the quarantine of one replica (aside.h): its identity, log and state return together.
+ * Undoes the quarantine of one replica (aside.c): its identity, log and state return together.
  * The successor is the identity that the quarantine has created.
  *
  *   1. Create the folder put-back/. No node opens the directory while it exists.

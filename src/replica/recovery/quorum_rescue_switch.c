@@ -8,7 +8,7 @@
 #include <string.h>
 
 #include "disk/explain.h"
-#include "replica/recovery/aside.h"
+#include "replica/recovery/recovery.h"
 #include "replica/recovery/put_back.h"
 #include "skein/error.h"
 #include "skein/file.h"

@@ -7,7 +7,7 @@
 
 #include "base/mem.h"
 #include "base/sometimes.h"
-#include "replica/recovery/scrub.h"
+#include "replica/recovery/recovery.h"
 #include "replica/snapshot/log_hold.h"
 #include "replica/state/log.h"
 #include "replica/state/replica.h"

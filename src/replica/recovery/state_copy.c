@@ -6,7 +6,7 @@
  * and names the node from which it wants a copy. Neither side waits for an answer, so a lost
  * message or a restart needs no special handling.
  */
-#include "replica/recovery/state_copy.h"
+#include "replica/recovery/recovery.h"
 
 #include <string.h>
 
@@ -15,6 +15,7 @@
 #include "replica/apply/apply.h"
 #include "replica/apply/load.h"
 #include "replica/membership/indexes.h"
+#include "replica/replica.h"
 #include "replica/request/reads.h"
 #include "replica/request/request.h"
 #include "replica/send/outbox.h"

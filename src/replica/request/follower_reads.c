@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-#include "replica/request/follower_reads.h"
+#include "replica/request/internal.h"
 
 #include "base/amount.h"
 #include "base/mutation.h"
@@ -8,7 +8,7 @@
 #include "replica/request/reads.h"
 #include "replica/request/detour.h"
 #include "replica/request/request.h"
-#include "replica/send/beat.h"
+#include "replica/send/send.h"
 #include "replica/state/replica.h"
 #include "replica/state/trusted_time.h"
 #include "skein/shard.h"
@@ -50,7 +50,7 @@ shares_clock(struct host *host, const struct peer *leader)
 
 /* Whether this follower can ask the leader for a read index and answer reads itself. That needs a
  * direct path, because only forwarded requests can take a detour. The leader must also accept read
- * reports (read_report.h), or it would evict the keys that are read here as unused. */
+ * reports (read_report.c), or it would evict the keys that are read here as unused. */
 static bool
 can_ask_leader(struct replica *replica, uint64_t now_ns)
 {

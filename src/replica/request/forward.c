@@ -10,7 +10,7 @@
 #include "base/spare.h"
 #include "replica/request/forward.h"
 #include "replica/membership/indexes.h"
-#include "replica/request/read_report.h"
+#include "replica/request/internal.h"
 #include "replica/request/request.h"
 #include "replica/request/timing.h"
 #include "replica/send/outbox.h"

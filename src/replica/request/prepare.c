@@ -6,6 +6,7 @@
 #include "base/units.h"
 #include "replica/control.h"
 #include "replica/locks/protocol.h"
+#include "replica/replica.h"
 #include "replica/request/answer.h"
 #include "replica/request/reads.h"
 #include "replica/request/request.h"

@@ -1,10 +1,11 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-#include "replica/request/read_report.h"
+#include "replica/request/internal.h"
 
 #include <string.h>
 
 #include "base/amount.h"
 #include "base/sometimes.h"
+#include "replica/replica.h"
 #include "replica/send/outbox.h"
 #include "replica/state/replica.h"
 

@@ -8,6 +8,7 @@
  * Heartbeats may be lost, so leaving some out cannot make a read stale (thesis section 6.4).
  */
 #include "replica/membership/indexes.h"
+#include "replica/replica.h"
 #include "replica/request/reads.h"
 #include "replica/state/replica.h"
 

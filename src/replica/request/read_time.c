@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-#include "replica/request/read_time.h"
+#include "replica/request/internal.h"
 
 #include "base/amount.h"
 #include "base/sometimes.h"

@@ -8,7 +8,7 @@
  *   STALE         here, at once while the last round is recent enough, else by a round
  *
  * A linearizable read with prefers_local takes the route of FOLLOWER while that is quick
- * (follower_reads.h).
+ * (follower_reads.c).
  *
  * A "round" is one ReadIndex exchange, in which a quorum confirms that the leader still leads.
  *
@@ -22,9 +22,8 @@
 #include "base/mutation.h"
 #include "base/sometimes.h"
 #include "replica/request/answer.h"
-#include "replica/request/follower_reads.h"
+#include "replica/request/internal.h"
 #include "replica/request/group_commit.h"
-#include "replica/request/read_report.h"
 #include "replica/request/reads.h"
 #include "replica/request/request.h"
 #include "skein/shard.h"

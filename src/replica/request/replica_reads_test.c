@@ -9,6 +9,7 @@
 #include "base/wire.h"
 #include "core/backend.h"
 #include "replica/request/reads.h"
+#include "replica/submit.h"
 #include "skein/shard.h"
 #include "tests/support/replica_cluster.h"
 #include "replica/state/replica.h"

@@ -9,8 +9,8 @@
 #include "core/group_commit.h"
 #include "replica/delivery.h"
 #include "replica/order.h"
-#include "replica/replica.h"
 #include "replica/request/timing.h"
+#include "replica/submit.h"
 #include "replica/texts.h"
 #include "replica/txn/participant.h"
 #include "skein/fiber.h"
@@ -41,7 +41,7 @@ enum request_state {
  * (replica/propose/resolve.h). RESOLVE_LONG means long work, and is used for reads too. */
 enum resolve_need { RESOLVE_UNKNOWN, RESOLVE_NO, RESOLVE_YES, RESOLVE_LONG };
 
-/* A write's state in replica/propose/sequence.h. SEQUENCE_FREE means that the write is not a
+/* A write's state in replica/propose/propose.h. SEQUENCE_FREE means that the write is not a
  * blocked client's attempt, and so is never held. */
 struct request_sequence {
     enum { SEQUENCE_UNKNOWN, SEQUENCE_FREE, SEQUENCE_HELD, SEQUENCE_RELEASED } state;

@@ -2,6 +2,7 @@
 #include "replica/request/wave.h"
 
 #include "base/sometimes.h"
+#include "replica/replica.h"
 #include "replica/request/request.h"
 #include "replica/state/replica.h"
 #include "skein/shard.h"

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-#include "replica/request/window.h"
+#include "replica/request/internal.h"
 
 #include <string.h>
 

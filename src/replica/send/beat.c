@@ -6,7 +6,8 @@
  * The hosts of a shared driver are too many to send beats. Their groups wake when the connection
  * breaks, when a request is not answered at once, or when status messages stay away.
  */
-#include "replica/send/beat.h"
+#include "replica/replica.h"
+#include "replica/send/send.h"
 #include "replica/membership/indexes.h"
 #include "replica/send/outbox.h"
 #include "replica/state/replica.h"

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-#include "replica/send/commit_notice.h"
+#include "replica/send/send.h"
 
 #include "replica/send/deferred_append.h"
 #include "skein/shard.h"

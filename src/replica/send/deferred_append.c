@@ -3,6 +3,7 @@
 
 #include "base/sometimes.h"
 #include "replica/membership/indexes.h"
+#include "replica/replica.h"
 
 /* Appends that may wait longer must follow each other within this time, and be fewer than this. */
 #define GAP_NS_MAX UINT64_C(50000000)

@@ -4,6 +4,7 @@
 #include "base/spare.h"
 #include "replica/link/bulk.h"
 #include "replica/membership/indexes.h"
+#include "replica/replica.h"
 #include "replica/send/deferred_append.h"
 #include "replica/state/replica.h"
 #include "skein/shard.h"

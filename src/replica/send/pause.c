@@ -1,7 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-#include "replica/send/pause.h"
+#include "replica/send/send.h"
 
 #include "replica/membership/indexes.h"
+#include "replica/replica.h"
 #include "replica/send/outbox.h"
 #include "replica/state/replica.h"
 #include "skein/shard.h"

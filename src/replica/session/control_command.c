@@ -3,6 +3,7 @@
  * u8 priority | u8 bytes | origin | u8 bytes | correlation id | the state machine's command. */
 #include <string.h>
 
+#include "raft/raft.h"
 #include "replica/control.h"
 #include "replica/session/sessions.h"
 #include "replica/wire/entry.h"

@@ -9,7 +9,7 @@
 
 #define FENCE_GENERATION_KEY "pg"
 #define FENCE_MAP_KEY "pm"
-#define FENCE_MIGRATION_KEY "pe" /* replica/compat/migration.h */
+#define FENCE_MIGRATION_KEY "pe" /* replica/compat/compat.h */
 /* The record with this key holds an enum fence_child. It exists in the child of a split until that
  * child has applied the fence. */
 #define FENCE_CHILD_KEY "pc"

@@ -10,6 +10,7 @@
 #include "base/units.h"
 #include "replica/replica.h"
 #include "replica/state/replica.h"
+#include "replica/submit.h"
 #include "skein/shard.h"
 #include "replica/membership/member_change.h"
 #include "tests/support/replica_cluster.h"

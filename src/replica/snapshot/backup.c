@@ -17,6 +17,7 @@
 
 #include "base/mem.h"
 #include "base/sometimes.h"
+#include "replica/replica.h"
 #include "replica/snapshot/transfer.h"
 #include "replica/snapshot/checkpoint.h"
 #include "replica/state/replica.h"

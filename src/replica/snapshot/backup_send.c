@@ -16,6 +16,7 @@
 #include "base/sometimes.h"
 #include "core/io/space.h"
 #include "replica/control.h"
+#include "replica/replica.h"
 #include "replica/snapshot/backup.h"
 #include "replica/snapshot/state_stream.h"
 #include "replica/state/replica.h"

@@ -11,7 +11,8 @@
 
 #include "base/units.h"
 #include "disk/checkpoint/checkpoint.h"
-#include "replica/recovery/scrub.h"
+#include "replica/recovery/recovery.h"
+#include "replica/replica.h"
 #include "replica/snapshot/backup.h"
 #include "replica/snapshot/checkpoint.h"
 #include "tests/support/replica_cluster.h"

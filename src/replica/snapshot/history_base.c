@@ -9,6 +9,7 @@
 #include "disk/checkpoint/checkpoint_block.h"
 #include "replica/history/folder.h"
 #include "replica/history/recorder.h"
+#include "replica/replica.h"
 #include "replica/snapshot/backup.h"
 #include "replica/state/replica.h"
 #include "skein/file.h"

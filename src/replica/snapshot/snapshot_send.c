@@ -21,6 +21,7 @@
 #include "raft/inspect.h"
 #include "replica/membership/indexes.h"
 #include "replica/liveness/peer_table.h"
+#include "replica/replica.h"
 #include "replica/send/outbox.h"
 #include "replica/snapshot/log_hold.h"
 #include "replica/snapshot/send.h"
@@ -107,7 +108,7 @@ hold_log(struct snapshot_send *send, uint64_t index)
 /* ---- choosing between the log, a file and a stream ---- */
 
 /* Returns whether the peer has reported its edition. Until then it may still turn out to be too old
- * (replica/compat/refusal.h). */
+ * (replica/compat/compat.h). */
 static bool
 has_reported(const struct snapshot_send *send)
 {

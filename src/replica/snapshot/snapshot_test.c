@@ -14,7 +14,7 @@
 #include "base/units.h"
 #include "disk/checkpoint/checkpoint.h"
 #include "disk/checkpoint/checkpoint_block.h"
-#include "replica/apply/snapshot_receive.h"
+#include "replica/apply/internal.h"
 #include "replica/wire/envelope.h"
 #include "replica/membership/member_change.h"
 #include "replica/edition.h"

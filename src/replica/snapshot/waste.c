@@ -7,6 +7,7 @@
 #include "base/units.h"
 #include "core/housekeeping.h"
 #include "replica/inspect.h"
+#include "replica/replica.h"
 #include "replica/state/replica.h"
 #include "skein/fiber.h"
 #include "table/size.h"

@@ -2,6 +2,7 @@
 #include "replica/audit.h"
 
 #include "replica/state/replica.h"
+#include "replica/submit.h"
 
 struct audit_replica
 audit_replica_of(const struct replica *replica)

@@ -3,6 +3,7 @@
 #define REPLICA_STATE_DIGEST_JOB_H
 
 #include "replica/digest.h"
+#include "skein/fiber.h"
 
 /* A Raft group's newest digest (digest/digest.c). */
 struct digest_job {

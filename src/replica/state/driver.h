@@ -62,7 +62,7 @@ struct host_schedule {
     uint64_t all_committed_ns;
 };
 
-/* ---- send/commit_notice.h ---- */
+/* ---- send/commit_notice.c ---- */
 
 struct commit_notice {
     bool is_owed;    /* entries were appended since the last notice */

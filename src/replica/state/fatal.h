@@ -7,6 +7,8 @@
 
 /* The parts of a host and of a Raft group that concern crashes (apply/fatal.h). */
 
+struct raft_entry;
+
 /* What the host's state machines are doing, for the record of a crash. */
 struct host_running {
     const struct replica *replica; /* the replica that is applying `entry` */

@@ -8,7 +8,7 @@
 #include "replica/membership/identity.h"
 #include "replica/membership/roster.h"
 #include "replica/liveness/peer_path.h"
-#include "replica/replica.h"
+#include "replica/open.h"
 #include "replica/state/driver.h"
 #include "replica/state/fatal.h"
 #include "replica/state/members.h"
@@ -18,6 +18,7 @@
 #include "replica/state/snapshots.h"
 #include "replica/state/throttle.h"
 #include "replica/state/trusted_time.h"
+#include "replica/status.h"
 #include "replica/wire/envelope.h"
 #include "skein/fiber.h"
 
@@ -58,7 +59,7 @@ struct peer {
     uint64_t refused_ns;     /* when it last refused this node as unknown; 0 if never */
     uint64_t key_refused_ns; /* when it last refused this node's key; 0 if never */
     uint64_t busy_until_ns;  /* the end of the long work that it announced (replica/send/busy.h) */
-    bool pauses;             /* that long work can be interrupted (replica/send/pause.h) */
+    bool pauses;             /* that long work can be interrupted (replica/send/send.h) */
     bool has_dropped_messages; /* a message to it may be lost, and the next round must react */
     bool has_hung_up;          /* the link reported it down, and no message has arrived since */
     bool has_missed_beats;     /* not heard for an election timeout, so its groups were woken */
@@ -67,7 +68,7 @@ struct peer {
     bool shares_timing;        /* its last status had this node's tick and election ticks */
     struct peer_told told;
     bool has_status_msg; /* it has sent a status message (status_msg.h) */
-    /* Process ids for twin.h, each 0 if unknown: the newest process with this node number, the
+    /* Process ids for twin.c, each 0 if unknown: the newest process with this node number, the
      * process before it, and the addressee of the peer's last status message. */
     uint64_t process, process_before, named;
     uint64_t process_since_ns; /* when `process` was first heard */
@@ -77,7 +78,7 @@ struct peer {
     uint64_t applicant, applied_ns;
     /* The newest edition that it reads; 0.0 if it has not reported one since it connected. */
     struct replica_edition edition;
-    bool is_refused; /* its release is too old (compat/refusal.h) */
+    bool is_refused; /* its release is too old (compat/compat.h) */
     uint8_t rank;
     struct skein_addr client_addr;
     char client_host[REPLICA_HOST_BYTES];
@@ -85,7 +86,7 @@ struct peer {
     struct reach_met met;        /* the members that it has ever reported hearing */
     uint8_t shortage;            /* as it last reported: replica_report_shortage */
     uint64_t room_bytes;         /* as it last reported: replica_report_room */
-    uint64_t write_rate;         /* as it last reported: propose/write_limit.h */
+    uint64_t write_rate;         /* as it last reported: propose/propose.h */
     /* Its load as a leader (balance.h), and when its last status came. */
     uint64_t load, status_msg_ns;
     uint64_t token;   /* the token that its process gave us for forwarding; 0 if none */

@@ -33,7 +33,7 @@ struct host_keys {
     uint64_t next_warning_ns;
 };
 
-/* ---- reconfig/hint.h ---- */
+/* ---- reconfig/hint.c ---- */
 
 struct host_hint {
     struct roster nodes;
@@ -62,7 +62,7 @@ struct replica_removal {
     uint64_t replaced_ns, replaced_until_ns;
 };
 
-/* ---- reconfig/pending_change.h ---- */
+/* ---- reconfig/pending_change.c ---- */
 
 struct replica_pending_change {
     struct envelope_pending_change heard; /* id 0: none */

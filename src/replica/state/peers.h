@@ -13,7 +13,7 @@
 /* How often a dormant host is ticked, and so sends its status message. */
 #define BEAT_DORMANT_NS UINT64_C(10000000000)
 
-/* ---- driver/inbox.h ---- */
+/* ---- driver/inbox.c ---- */
 
 struct inbox_message {
     uint32_t from;
@@ -38,7 +38,7 @@ struct busy {
         ring; /* Links the hosts on this shard, which all have the same until_ns and worked_ns. */
 };
 
-/* ---- send/pause.h ---- */
+/* ---- send/pause.c ---- */
 
 struct pause {
     bool is_active; /* the current work has paused at least once */
@@ -97,7 +97,7 @@ struct host_sickness {
     uint32_t doubling_count;
 };
 
-/* ---- peer/silence.h ---- */
+/* ---- peer/silence.c ---- */
 
 struct peer_silence {
     /* When the peer last sent a message as a leader, and the longest recent gap between such
@@ -108,7 +108,7 @@ struct peer_silence {
     bool is_noticed;     /* it is silent, and this host has acted on that */
 };
 
-/* ---- peer/former.h ---- */
+/* ---- peer/former.c ---- */
 
 struct host_former {
     struct roster left_behind;

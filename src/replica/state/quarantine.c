@@ -5,6 +5,7 @@
 #include <string.h>
 
 #include "base/mem.h"
+#include "replica/replica.h"
 #include "replica/state/log.h"
 #include "replica/state/replica.h"
 #include "skein/error.h"

@@ -6,6 +6,7 @@
 #include "replica/link/link_relay.h"
 #include "replica/membership/indexes.h"
 #include "replica/liveness/peer_table.h"
+#include "replica/replica.h"
 #include "replica/state/replica.h"
 #include "skein/shard.h"
 

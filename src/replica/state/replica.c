@@ -8,8 +8,10 @@
 #include "replica/fence.h"
 #include "replica/membership/indexes.h"
 #include "replica/liveness/peer_table.h"
+#include "replica/replica.h"
 #include "replica/session/fence_record.h"
 #include "replica/session/sessions_internal.h"
+#include "replica/submit.h"
 #include "replica/timeouts.h"
 #include "skein/shard.h"
 

@@ -96,7 +96,7 @@ struct replica {
     /* the driver */
     struct skein_list ready_link, awake_link; /* host_schedule.ready and .awake */
     bool ready, awake;
-    bool repairing;     /* recovery/log_repair.h */
+    bool repairing;     /* recovery/recovery.h */
     bool is_batching;   /* queued requests wait for more to join them (group_commit.c) */
     bool resolve_waits; /* a write waits until the whole log is applied */
     bool awaits;        /* requests wait for a disk or a peer */

@@ -63,7 +63,7 @@ struct returning {
 
 /* ---- request/reads.h ---- */
 
-/* What reads need in order to wait for log time (request/read_time.h). */
+/* What reads need in order to wait for log time (request/internal.h). */
 struct read_time {
     struct log_timer *timer; /* NULL: reads never wait */
     bool is_wanted;          /* reads wait for the timer's next command */
@@ -73,7 +73,7 @@ struct read_time {
 };
 
 /* The data about a follower's reads that it has not yet reported to the leader
- * (request/read_report.h). */
+ * (request/internal.h). */
 struct read_report {
     struct wire_writer usage_records;
     uint64_t load_bytes; /* as in struct group_load */
@@ -93,7 +93,7 @@ struct replica_reads {
     uint32_t beat_answer_count;
     struct read_time time;
     struct read_report report;
-    /* A read was forwarded because this index was not applied in time (request/follower_reads.h).
+    /* A read was forwarded because this index was not applied in time (request/internal.h).
      */
     uint64_t missed_index;
     struct returning returning;
@@ -151,7 +151,7 @@ struct fence {
     struct skein_waitq *map_changed; /* woken when a new map is applied; may be NULL */
 };
 
-/* ---- propose/sequence.h ---- */
+/* ---- propose/sequence.c ---- */
 
 struct replica_sequence {
     struct replica_sequencer *sequencer; /* may be NULL */

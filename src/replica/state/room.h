@@ -89,7 +89,7 @@ struct replica_room {
         uint64_t bytes, written_bytes, freed_bytes;
         struct replica_pin pin;
     } file;
-    /* For propose/write_limit.h. */
+    /* For propose/propose.h. */
     uint64_t next_write_ns, admitted_bytes, held_since_ns;
 };
 
@@ -115,7 +115,7 @@ bool room_may_hold_log(struct replica *replica, uint64_t bytes);
  * are missing even then. */
 uint64_t room_expect_snapshot(struct replica *replica, uint64_t bytes);
 
-/* ---- the state of propose/write_limit.h ---- */
+/* ---- the state of propose/propose.h ---- */
 
 struct host_room {
     struct skein_list pins;

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "replica/state/signal.h"
 
+#include "replica/replica.h"
 #include "replica/state/replica.h"
 #include "skein/shard.h"
 

@@ -3,6 +3,7 @@
 
 #include "base/units.h"
 #include "replica/membership/indexes.h"
+#include "replica/replica.h"
 #include "replica/state/replica.h"
 #include "skein/shard.h"
 

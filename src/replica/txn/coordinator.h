@@ -3,9 +3,8 @@
 #define TXN_COORDINATOR_H
 
 #include "base/prng.h"
-#include "replica/replica.h"
 #include "replica/locks/protocol.h"
-#include "replica/timeouts.h"
+#include "replica/submit.h"
 #include "skein/fiber.h"
 
 /*
@@ -21,6 +20,8 @@
  * -SKEIN_EMOVED make another attempt. The body also returns -SKEIN_EAGAIN if a check has failed.
  * Whatever is still locked when it returns is aborted. Everything runs on one shard.
  */
+
+struct timeouts;
 
 #define TXN_HOT_COUNT 256u
 
@@ -62,8 +63,6 @@ struct txn_coordinator {
     uint64_t hot_until_ns[TXN_HOT_COUNT];
 };
 
-/* txn_timeout_ms - the length of a wait of this @kind. */
-uint32_t txn_timeout_ms(struct txn_coordinator *coordinator, enum timeout kind);
 void txn_coordinator_deinit(struct txn_coordinator *coordinator);
 
 /* txn_is_silent - whether @partition has not answered this coordinator's last call. */

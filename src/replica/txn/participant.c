@@ -26,6 +26,7 @@
 #include "replica/audit.h"
 #include "replica/control.h"
 #include "replica/fence.h"
+#include "replica/replica.h"
 #include "replica/session/sessions_internal.h"
 #include "replica/state/replica.h"
 #include "skein/error.h"

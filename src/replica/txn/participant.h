@@ -2,13 +2,15 @@
 #ifndef TXN_PARTICIPANT_H
 #define TXN_PARTICIPANT_H
 
-#include "replica/replica.h"
 #include "replica/locks/locks.h"
 
 /*
  * A replica's part in transactions (docs/design/0049-transactions.md). participant.c applies their
  * requests, and request/parking.c keeps the requests that wait for a lock. Nothing here suspends.
  */
+
+struct replica;
+struct replica_command;
 
 struct txn_status {
     uint64_t lock_count;

@@ -29,14 +29,14 @@ enum envelope_kind {
     ENVELOPE_BOOTSTRAP,
     /* Sent when all Raft groups sleep, and before long work (replica/send/busy.h). */
     ENVELOPE_BEAT,
-    ENVELOPE_RECOVERED,      /* to nodes that a recovery left behind (replica/peer/former.h) */
+    ENVELOPE_RECOVERED,      /* to nodes that a recovery left behind (replica/peer/peer.h) */
     ENVELOPE_STATUS_MSG,     /* replica/peer/status_msg.h */
-    ENVELOPE_PENDING_CHANGE, /* replica/reconfig/pending_change.h */
-    ENVELOPE_ROSTER,         /* replica/reconfig/hint.h */
+    ENVELOPE_PENDING_CHANGE, /* replica/reconfig/reconfig.h */
+    ENVELOPE_ROSTER,         /* replica/reconfig/reconfig.h */
     ENVELOPE_ROSTER_AT,      /* replica/reconfig/keys.h */
     ENVELOPE_SIDE,           /* replica/control/side.c */
     ENVELOPE_QUARANTINE,     /* replica/recovery/state_copy.c */
-    ENVELOPE_READ_REPORT     /* replica/request/read_report.h */
+    ENVELOPE_READ_REPORT     /* replica/request/internal.h */
 };
 
 #define ENVELOPE_SIDE_HEADER_BYTES 17u
@@ -223,7 +223,7 @@ struct envelope_status_msg {
     struct skein_addr client;
     uint64_t load;                  /* see balance.h; UINT64_MAX if not reported */
     struct replica_edition edition; /* the newest edition that the sender reads */
-    /* Process ids that detect duplicate nodes (twin.h). Each is 0 if it is not reported. */
+    /* Process ids that detect duplicate nodes (twin.c). Each is 0 if it is not reported. */
     uint64_t process; /* the sender's process */
     /* The `addressee` field of the last status message that the sender received from the
      * recipient. */
@@ -231,7 +231,7 @@ struct envelope_status_msg {
     uint64_t addressee; /* the process that this message is for */
     uint64_t first;     /* a live process with the addressee's node number that started before it */
     uint64_t wall_ms;   /* the sender's clock (trusted_time.h); 0: not reported */
-    uint64_t write_rate; /* the limit of replica/propose/write_limit.h; 0 means no limit */
+    uint64_t write_rate; /* the limit of replica/propose/propose.h; 0 means no limit */
     uint8_t shortage;    /* the resources that the sender is short of, one bit each */
     char client_host[REPLICA_HOST_BYTES]; /* overrides the address in `client`, unless empty */
     struct link_claim claim;

@@ -15,7 +15,7 @@
 #include "replica/wire/entry.h"
 #include "replica/wire/envelope.h"
 #include "replica/link_frame.h"
-#include "replica/request/window.h"
+#include "replica/request/internal.h"
 #include "skein/error.h"
 
 static void

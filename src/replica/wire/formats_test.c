@@ -16,6 +16,7 @@
 #include "replica/keys/ticket.h"
 #include "replica/link_frame.h"
 #include "replica/membership/identity.h"
+#include "replica/open.h"
 #include "replica/session/fence_record.h"
 #include "replica/session/sessions_internal.h"
 #include "replica/wire/entry.h"

@@ -7,6 +7,7 @@
 #include "base/sometimes.h"
 #include "kv/server/pubsub/feed/internal.h"
 #include "kv/server/timeouts.h"
+#include "replica/replica.h"
 
 /* The failure detector can be wrong, so a partition reported as down gets this long to answer. */
 #define GRACE_NS (100 * MS_NS)

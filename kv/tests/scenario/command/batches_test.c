@@ -5,7 +5,9 @@
  */
 #include <inttypes.h>
 
+#include "kv/command/command.h"
 #include "kv/command/edition.h"
+#include "kv/command/reply.h"
 #include "kv/machine/cost/long_work.h"
 #include "kv/machine/machine_internal.h"
 #include "kv/machine/scripting.h"

@@ -9,6 +9,7 @@
  */
 #include <string.h>
 
+#include "kv/command/command.h"
 #include "kv/machine/txn_commands.h"
 #include "kv/rdb/rdb.h"
 #include "kv/sim/commands/reference.h"

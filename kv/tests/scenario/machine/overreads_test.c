@@ -9,6 +9,7 @@
 #include <unistd.h>
 
 #include "kv/acl/rules.h"
+#include "kv/command/command.h"
 #include "kv/command/edition.h"
 #include "kv/command/glob.h"
 #include "kv/lua/vm_internal.h"

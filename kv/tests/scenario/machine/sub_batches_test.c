@@ -3,6 +3,7 @@
  * kv/machine/txn_commands.h, also when their arguments do not. */
 #include <string.h>
 
+#include "kv/command/command.h"
 #include "kv/machine/txn_commands.h"
 #include "replica/locks/locks.h"
 #include "replica/locks/protocol.h"

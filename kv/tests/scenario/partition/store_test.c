@@ -7,6 +7,7 @@
 #include "kv/server/pubsub/feed.h"
 #include "kv/server/shortage.h"
 #include "node/replicas.h"
+#include "replica/replica.h"
 #include "replica/white_box.h"
 #include "tests/scenario/fixture/partitions.h"
 

@@ -7,6 +7,7 @@
 #include "cluster/partition/report/replica_reports.h"
 #include "cluster/partition/timeouts.h"
 #include "replica/inspect.h"
+#include "replica/replica.h"
 #include "skein/config.h"
 #include "skein/health.h"
 #include "skein/memory.h"

@@ -7,7 +7,9 @@
 
 #include "cluster/admin/internal.h"
 #include "cluster/partition/node.h"
+#include "replica/replica.h"
 #include "replica/snapshot/backup.h"
+#include "replica/status.h"
 #include "replica/wire/entry.h"
 #include "skein/call.h"
 #include "skein/file.h"

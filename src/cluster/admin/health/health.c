@@ -4,6 +4,7 @@
 
 #include "cluster/admin/internal.h"
 #include "cluster/admin/relays.h"
+#include "replica/replica.h"
 #include "skein/metrics.h"
 #include "skein/version.h"
 

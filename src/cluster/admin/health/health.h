@@ -3,6 +3,9 @@
 #define ADMIN_HEALTH_H
 
 #include <jansson.h>
+#include <stdbool.h>
+#include <stdint.h>
+#include <sys/stat.h>
 
 #include "cluster/member_list.h"
 #include "cluster/partition/operator.h"
@@ -141,5 +144,34 @@ void health_backup_tick(struct skein_admin *admin);
 void health_judge_history(struct health *health);
 void health_judge_shipping(struct health *health);
 void health_shipping_tick(struct skein_admin *admin);
+
+/* ---- replaced.c ---- */
+
+/* The folders in which a restore or a recovery has set a data directory's old files aside. These
+ * functions ask the kernel, and block. */
+
+#define REPLACED_PREFIX "replaced-"
+
+/* replaced_is_name - whether an entry of a data directory is such a folder. */
+bool replaced_is_name(const char *name);
+
+/* replaced_walk - visit each regular file at or below @path, without following links. */
+typedef void replaced_visit_fn(void *arg, const char *path, const struct stat *file);
+void replaced_walk(const char *path, replaced_visit_fn *visit, void *arg);
+
+/* replaced_bytes - the disk space that all such folders of @data_dir take. */
+uint64_t replaced_bytes(const char *data_dir);
+/* replaced_bytes_of - the same for any entries. @wants must refuse "." and "..". */
+uint64_t replaced_bytes_of(const char *data_dir, bool (*wants)(const char *name));
+
+/* ---- storage_risk.c ---- */
+
+/* Why a data directory can lose writes although every sync has succeeded. */
+struct storage_risk {
+    const char *message, *fix;
+};
+
+/* storage_risk_find - a static value, or NULL if no risk is known. It blocks. */
+const struct storage_risk *storage_risk_find(const char *data_dir);
 
 #endif

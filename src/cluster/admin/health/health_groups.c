@@ -3,6 +3,8 @@
  * others can survive. */
 #include "cluster/admin/internal.h"
 #include "cluster/partition/report/redundancy.h"
+#include "replica/replica.h"
+#include "replica/status.h"
 
 #define RESTART_FIX "bring the missing nodes back; if they are lost, run skein cluster "
 

@@ -6,6 +6,7 @@
 #include "cluster/admin/internal.h"
 #include "cluster/admin/relays.h"
 #include "cluster/admin/crashes.h"
+#include "replica/replica.h"
 
 #define LAG_ENTRIES_MAX 5000
 #define DISK_FREE_PERCENT_MIN 5

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-#include "cluster/admin/health/replaced.h"
+#include "cluster/admin/health/health.h"
 
 #include <dirent.h>
 #include <stdio.h>

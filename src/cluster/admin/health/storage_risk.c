@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-#include "cluster/admin/health/storage_risk.h"
+#include "cluster/admin/health/health.h"
 
 #include <stdbool.h>
 #include <stdint.h>

@@ -21,6 +21,7 @@
 #include "obs/log.h"
 #include "replica/edition.h"
 #include "replica/inspect.h"
+#include "replica/replica.h"
 #include "skein/version.h"
 
 #define LOOK_NS (500 * MS_NS)

@@ -7,6 +7,7 @@
 #include "replica/edition.h"
 #include "replica/membership/witness.h"
 #include "replica/reconfig/steer.h"
+#include "replica/replica.h"
 
 #define POLL_NS_MIN (2 * MS_NS)
 #define POLL_NS_MAX (500 * MS_NS)

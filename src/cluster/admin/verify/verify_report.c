@@ -4,6 +4,7 @@
 
 #include "cluster/admin/internal.h"
 #include "replica/edition.h"
+#include "replica/replica.h"
 #include "skein/metrics.h"
 
 /* A replacement stays a notice for this long, because its cause may be the node's hardware. */

@@ -1,7 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "cluster/gossip/discovery/discovery.h"
 
-#include "cluster/gossip/discovery/mdns.h"
 #include "cluster/gossip/discovery/source.h"
 #include "cluster/gossip/node/node.h"
 #include "core/backoff.h"

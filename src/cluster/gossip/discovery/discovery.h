@@ -32,4 +32,18 @@ bool discovery_has_looked(const struct discovery *discovery);
 /* discovery_count_for - at how many listed addresses the node @id has answered. */
 uint32_t discovery_count_for(const struct discovery *discovery, const struct skein_public_key *id);
 
+/* ---- mdns.c ---- */
+
+/* Announces this node by multicast DNS and looks for the others. */
+
+struct mdns;
+
+/* mdns_open - start answering, in the cluster's scope. Close *@out_mdns also after a failure. */
+int mdns_open(struct mdns **out_mdns, struct skein_cluster *cluster,
+              char out_why[SKEIN_CLUSTER_WHY_BYTES]) SKEIN_MUST_CHECK;
+/* mdns_find - ask, wait a moment, and report the nodes that were heard recently. */
+void mdns_find(struct mdns *mdns, struct skein_cluster_found *out_found);
+/* mdns_close - withdraw the records, after the cluster's scope was joined. @mdns may be NULL. */
+void mdns_close(struct mdns *mdns);
+
 #endif

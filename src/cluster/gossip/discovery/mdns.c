@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-#include "cluster/gossip/discovery/mdns.h"
+#include "cluster/gossip/discovery/discovery.h"
 
 #include <net/if.h>
 #include <netinet/in.h>

@@ -14,6 +14,7 @@
 #include "cluster/partition/replica/owner.h"
 #include "replica/api/api.h"
 #include "replica/locks/locks.h"
+#include "replica/replica.h"
 #include "replica/session/sessions.h"
 #include "skein/call.h"
 #include "skein/file.h"

@@ -6,6 +6,7 @@
 #include "base/list.h"
 #include "cluster/partition/node.h"
 #include "cluster/partition/report/replica_reports.h"
+#include "disk/progress.h"
 #include "replica/state/throttle.h"
 #include "skein/fiber.h"
 

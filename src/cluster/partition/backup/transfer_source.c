@@ -15,6 +15,7 @@
 #include "cluster/partition/backup/transfer.h"
 #include "replica/control.h"
 #include "replica/fence.h"
+#include "replica/replica.h"
 #include "replica/snapshot/backup.h"
 #include "replica/snapshot/state_stream.h"
 #include "replica/timeouts.h"

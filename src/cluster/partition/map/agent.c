@@ -26,6 +26,7 @@
 #include "replica/inspect.h"
 #include "replica/membership/relays.h"
 #include "replica/membership/roster.h"
+#include "replica/replica.h"
 #include "skein/file.h"
 
 #define FILE_NAME "map"

@@ -4,6 +4,7 @@
 #include "cluster/partition/internal.h"
 #include "cluster/partition/map/drain.h"
 #include "replica/control.h"
+#include "replica/replica.h"
 
 #define RETRY_NS (10 * MS_NS)
 

@@ -4,6 +4,7 @@
 #include "cluster/partition/internal.h"
 #include "replica/control.h"
 #include "replica/reconfig/steer.h"
+#include "replica/replica.h"
 
 static bool
 has_storage(const struct partition_node *node)

@@ -17,6 +17,7 @@
 #include "replica/control.h"
 #include "replica/membership/member_change.h"
 #include "replica/reconfig/steer.h"
+#include "replica/replica.h"
 
 /* The measured request rates need this long to reflect a change of the map. */
 #define CALM_NS (10 * SECOND_NS)

@@ -14,6 +14,7 @@
 #include "disk/account.h"
 #include "replica/control.h"
 #include "replica/inspect.h"
+#include "replica/replica.h"
 
 /*
  * Idle partitions are reported this often. That suffices, because the root keeps a measurement for

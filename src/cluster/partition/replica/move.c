@@ -27,6 +27,7 @@
 #include "replica/inspect.h"
 #include "replica/membership/member_change.h"
 #include "replica/reconfig/steer.h"
+#include "replica/replica.h"
 
 /* Whether a node that the map wants as a voter already votes, and so could lead. */
 static bool

@@ -3,7 +3,6 @@
 #define PARTITION_OWNER_H
 
 #include "replica/membership/identity.h"
-#include "replica/replica.h"
 #include "skein/file.h"
 
 /*

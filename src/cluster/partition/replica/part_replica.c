@@ -24,6 +24,7 @@
 #include "replica/membership/identity.h"
 #include "replica/reconfig/steer.h"
 #include "replica/options.h"
+#include "replica/replica.h"
 #include "skein/file.h"
 
 #define TURN_NS_MIN (2 * MS_NS)

@@ -12,6 +12,7 @@
 #include "replica/membership/member_change.h"
 #include "replica/peer/sickness.h"
 #include "replica/reconfig/steer.h"
+#include "replica/replica.h"
 
 /* A follower within so many entries of the leader can take over without a noticeable pause. */
 #define CAUGHT_UP_ENTRIES 64u

@@ -16,6 +16,7 @@
 #include "cluster/partition/timeouts.h"
 #include "disk/crash_log.h"
 #include "replica/reconfig/steer.h"
+#include "replica/replica.h"
 #include "skein/error.h"
 #include "skein/shard.h"
 

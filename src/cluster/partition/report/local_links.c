@@ -23,6 +23,7 @@
 #include "replica/control.h"
 #include "replica/link/link_relay.h"
 #include "replica/reconfig/steer.h"
+#include "replica/replica.h"
 
 /* ---- presence ---- */
 

@@ -19,6 +19,7 @@
 #include "replica/inspect.h"
 #include "replica/peer/sickness.h"
 #include "replica/reconfig/steer.h"
+#include "replica/replica.h"
 #include "replica/timeouts.h"
 
 /*

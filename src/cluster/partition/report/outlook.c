@@ -6,6 +6,7 @@
 
 #include "base/amount.h"
 #include "cluster/partition/internal.h"
+#include "replica/replica.h"
 
 struct abort_note {
     struct partition_host *host;

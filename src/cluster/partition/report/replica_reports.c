@@ -11,6 +11,7 @@
 #include "cluster/partition/transport/ask.h"
 #include "replica/control.h"
 #include "replica/reconfig/steer.h"
+#include "replica/replica.h"
 
 #define HANDSHAKE_ROUND_TRIPS 4u
 

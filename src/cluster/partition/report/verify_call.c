@@ -11,6 +11,7 @@
 #include "cluster/partition/internal.h"
 #include "cluster/partition/timeouts.h"
 #include "cluster/partition/transport/ask.h"
+#include "replica/replica.h"
 #include "replica/timeouts.h"
 
 /* ---- asking ---- */

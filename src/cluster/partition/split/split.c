@@ -24,6 +24,7 @@
 #include "obs/log.h"
 #include "replica/control.h"
 #include "replica/inspect.h"
+#include "replica/replica.h"
 
 #define PAUSE_NS (10 * MS_NS)
 /* The parent is fenced only once less than this remains to be sent to the children, so that the

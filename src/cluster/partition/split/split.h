@@ -3,6 +3,7 @@
 #define PARTITION_SPLIT_H
 
 #include "cluster/partition/internal.h"
+#include "disk/progress.h"
 
 /* The state of a split on its source node, which split.c and split_copy.c share. */
 

@@ -14,6 +14,7 @@
 #include "cluster/partition/timeouts.h"
 #include "replica/control.h"
 #include "replica/inspect.h"
+#include "replica/replica.h"
 #include "replica/snapshot/backup.h"
 #include "replica/wire/entry.h"
 

@@ -33,6 +33,7 @@
 #include "replica/inspect.h"
 #include "replica/membership/cluster_id.h"
 #include "replica/membership/identity.h"
+#include "replica/replica.h"
 #include "skein/group.h"
 
 #define POLL_NS (200 * MS_NS)

@@ -6,6 +6,7 @@
 #include "cluster/partition/timeouts.h"
 #include "net/stream/borrowed.h"
 #include "obs/log.h"
+#include "replica/replica.h"
 #include "skein/file.h"
 #include "skein/group.h"
 #include "skein/socket.h"

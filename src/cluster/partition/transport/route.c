@@ -4,6 +4,7 @@
 #include "cluster/partition/internal.h"
 #include "cluster/partition/timeouts.h"
 #include "replica/audit.h"
+#include "replica/replica.h"
 #include "replica/session/sessions.h"
 
 #define LAN_ROUND_TRIP_NS_MAX (20 * MS_NS)

@@ -4,6 +4,7 @@
 #include "base/mem.h"
 #include "cluster/partition/internal.h"
 #include "cluster/partition/timeouts.h"
+#include "replica/replica.h"
 #include "skein/error.h"
 #include "skein/shard.h"
 

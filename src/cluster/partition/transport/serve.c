@@ -7,6 +7,7 @@
 #include "replica/control.h"
 #include "replica/inspect.h"
 #include "replica/outcome.h"
+#include "replica/replica.h"
 #include "skein/group.h"
 
 #define WORKING_NS (200 * MS_NS)

@@ -4,6 +4,8 @@
 #include "cluster/partition/internal.h"
 #include "core/sched/internal.h"
 #include "replica/edition.h"
+#include "replica/replica.h"
+#include "replica/status.h"
 #include "sim/library_tests.h"
 #include "tests/scenario/fixture/admin.h"
 #include "skein/node.h"

@@ -3,6 +3,7 @@
  * server, which the scenario plays, has answered. */
 #include "net/addr.h"
 #include "replica/edition.h"
+#include "replica/replica.h"
 #include "tests/scenario/fixture/admin.h"
 
 #define PORT 8080

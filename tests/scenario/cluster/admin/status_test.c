@@ -4,6 +4,7 @@
 
 #include "base/units.h"
 #include "raft/internal.h"
+#include "replica/replica.h"
 #include "replica/white_box.h"
 #include "tests/scenario/fixture/admin.h"
 #include "sim/world/disk.h"

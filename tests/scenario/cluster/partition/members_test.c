@@ -3,6 +3,7 @@
  * leaves the map. A map status calls the cluster settled only if nothing is about to change. */
 #include "replica/control.h"
 #include "replica/reconfig/steer.h"
+#include "replica/replica.h"
 #include "tests/scenario/fixture/partitions.h"
 
 /* What lies past the count of a change must not matter. */

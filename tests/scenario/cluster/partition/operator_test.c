@@ -1,6 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Goal: what an operator does to a partitioned cluster works, and without faults it is quick and
  * pauses no key for long. */
+#include "replica/replica.h"
+#include "replica/status.h"
 #include "tests/scenario/fixture/partitions.h"
 #include "sim/world/net.h"
 

@@ -13,6 +13,8 @@
 #include "replica/membership/identity.h"
 #include "replica/membership/member_change.h"
 #include "replica/reconfig/steer.h"
+#include "replica/replica.h"
+#include "replica/status.h"
 #include "tests/scenario/fixture/cluster.h"
 #include "tests/scenario/fixture/counter.h"
 #include "sim/world/disk.h"

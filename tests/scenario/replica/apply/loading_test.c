@@ -8,6 +8,7 @@
 
 #include "disk/wal/wal_int.h"
 #include "replica/control.h"
+#include "replica/replica.h"
 
 /* **Returns** node 2, which has just started, and needs a snapshot with the ids 0 to 4. */
 static struct replica *

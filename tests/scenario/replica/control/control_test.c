@@ -8,6 +8,7 @@
 
 #include "raft/inspect.h"
 #include "replica/control.h"
+#include "replica/replica.h"
 #include "replica/snapshot/backup.h"
 #include "replica/wire/entry.h"
 

@@ -7,6 +7,7 @@
 
 #include "replica/control.h"
 #include "replica/options.h"
+#include "replica/replica.h"
 #include "replica/snapshot/backup.h"
 
 #define FILE_BYTES 536576 /* of the test machine */

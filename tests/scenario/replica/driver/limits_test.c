@@ -10,6 +10,7 @@
 #include "replica/control.h"
 #include "replica/options.h"
 #include "replica/recovery/quorum_rescue.h"
+#include "replica/replica.h"
 #include "replica/snapshot/backup.h"
 #include "replica/wire/entry.h"
 #include "skein/replica.h"

@@ -5,6 +5,8 @@
  */
 #include "tests/scenario/fixture/replicas.h"
 
+#include "replica/replica.h"
+
 static struct skein_scope scope;
 
 static void

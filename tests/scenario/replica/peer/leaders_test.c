@@ -5,6 +5,8 @@
  */
 #include "tests/scenario/fixture/replicas.h"
 
+#include "replica/replica.h"
+
 #define GROUP_COUNT 6
 
 REPLICA_SCENARIO(priority_returns, 3)

@@ -9,6 +9,7 @@
 #include "replica/peer/claim.h"
 #include "replica/reconfig/steer.h"
 #include "replica/recovery/quorum_rescue.h"
+#include "replica/replica.h"
 #include "replica/snapshot/backup.h"
 
 static uint64_t
@@ -250,7 +251,7 @@ REPLICA_SCENARIO(busy_follower, 2)
     test_cut(cluster, follower);
     sleep_ms(FIXTURE_TICK_MS);
     EXPECT(known->busy_until_ns == 0 && known->edition.log == 0);
-    EXPECT(!known->lost);
+    EXPECT(!known->has_dropped_messages);
 }
 
 /* ---- two clusters of one name ---- */

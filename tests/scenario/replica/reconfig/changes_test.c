@@ -8,6 +8,7 @@
 
 #include "replica/reconfig/steer.h"
 #include "replica/recovery/quorum_rescue.h"
+#include "replica/replica.h"
 
 #define LONELY_MS (10 * FIXTURE_TIMEOUT_MS)
 #define LINGER_MS (4 * FIXTURE_TIMEOUT_MS)

@@ -10,6 +10,7 @@
 #include "disk/wal/wal_reference.h"
 #include "disk/wal/wal_shared.h"
 #include "replica/recovery/quorum_rescue.h"
+#include "replica/replica.h"
 #include "sim/world/disk_internal.h"
 
 /* Unlike EXPECT_DURABLE, this also sees names that were removed. */

@@ -9,6 +9,7 @@
 #include "disk/smallfile.h"
 #include "disk/wal/wal_group.h"
 #include "replica/recovery/machine_name.h"
+#include "replica/replica.h"
 #include "replica/wire/entry.h"
 #include "skein/config.h"
 #include "skein/replica.h"

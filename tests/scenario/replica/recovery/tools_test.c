@@ -11,6 +11,7 @@
 #include "replica/control.h"
 #include "replica/membership/cluster_id.h"
 #include "replica/recovery/quorum_rescue.h"
+#include "replica/replica.h"
 #include "replica/snapshot/backup.h"
 
 #define GROUP_COUNT 3

@@ -5,6 +5,7 @@
  */
 #include "tests/scenario/fixture/replicas.h"
 
+#include "replica/replica.h"
 #include "replica/wire/entry.h"
 
 #define WARM_UP_ID 1

@@ -6,6 +6,7 @@
 #include "tests/scenario/fixture/replicas.h"
 
 #include "replica/control.h"
+#include "replica/replica.h"
 
 #define LONG_ID 1
 #define LONG_MS 300

@@ -12,6 +12,7 @@
 #include "replica/history/folder.h"
 #include "replica/liveness/internal.h"
 #include "replica/liveness/peer_entry.h"
+#include "replica/replica.h"
 #include "replica/snapshot/backup.h"
 #include "skein/file.h"
 #include "table/size.h"

@@ -8,6 +8,7 @@
 
 #include "disk/checkpoint/checkpoint_block.h"
 #include "replica/reconfig/steer.h"
+#include "replica/replica.h"
 
 REPLICA_SCENARIO(without_loss, 3)
 {

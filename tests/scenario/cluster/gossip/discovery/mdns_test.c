@@ -9,7 +9,7 @@
 #include <netinet/in.h>
 #include <sys/ioctl.h>
 
-#include "cluster/gossip/discovery/mdns.h"
+#include "cluster/gossip/discovery/discovery.h"
 #include "cluster/gossip/discovery/mdns_wire.h"
 #include "tests/scenario/fixture/mdns_link.h"
 #include "tests/scenario/fixture/cluster.h"

@@ -2,6 +2,7 @@
 /* Goal: a split that is interrupted at any moment loses no write and leaves no directory behind, is
  * tried again ever later, and never divides a lock. Idle partitions sleep, and failures wake them.
  */
+#include "replica/replica.h"
 #include "replica/txn/participant.h"
 #include "replica/white_box.h"
 #include "replica/wire/entry.h"
