@@ -122,6 +122,61 @@ enum kv_needs {
     KV_NEEDS_CLIENTS /* the clients of the other nodes */
 };
 
+/* The operation with which a command combines sets or sorted sets. It bounds the work and the size
+ * of the result. */
+enum kv_combines {
+    KV_COMBINES_NOTHING,
+    KV_COMBINES_UNION,
+    KV_COMBINES_INTERSECTION,
+    KV_COMBINES_DIFFERENCE
+};
+
+/* The end of a list or a sorted set from which a command of the form "key [count]" takes elements
+ * (kv/machine/cost/takes.h). */
+enum kv_pops { KV_POPS_NOTHING, KV_POPS_FIRST, KV_POPS_LAST };
+
+/* What a reply holds, where the command's reach does not tell. */
+enum kv_replies_with {
+    KV_REPLIES_ANY,
+    KV_REPLIES_NUMBER,    /* only a number, however many elements it visits */
+    KV_REPLIES_FIELDS,    /* the values of the hash's fields that it names */
+    KV_REPLIES_TIME_LEFT, /* the time until an expiry, which depends on its partition's clock */
+};
+
+/* When a write changes nothing and replies 0 (kv/machine/noop.h). */
+enum kv_noop {
+    KV_NOOP_UNKNOWN,
+    KV_NOOP_IF_PRESENT, /* all keys or members that it names exist */
+    KV_NOOP_IF_ABSENT,  /* none of them exists */
+};
+
+/* The commands that need code of their own outside their function, and why. A new command that
+ * resembles one of them probably needs the same. */
+enum kv_special {
+    KV_SPECIAL_NONE,
+    KV_SPECIAL_BITFIELD, /* its operations decide how far the string grows */
+    KV_SPECIAL_BITOP,    /* whether a repeated key matters depends on its operation */
+    KV_SPECIAL_COPY,     /* it needs as much memory as its source has */
+    KV_SPECIAL_FCALL,    /* FUNCTION STATS reports it while it runs */
+    KV_SPECIAL_FLUSHALL, /* a transaction must forget the keys of all databases */
+    KV_SPECIAL_FLUSHDB,  /* a transaction must forget the keys of one database */
+    KV_SPECIAL_GETEX,    /* a new expiry may copy the string */
+    KV_SPECIAL_MSET,     /* a transaction divides a short one directly into its pairs */
+    KV_SPECIAL_PUBLISH,  /* a transaction chooses the partition for its message */
+    KV_SPECIAL_RESTORE,  /* its work follows the size of its payload */
+    KV_SPECIAL_SORT,     /* its patterns read keys that it does not name */
+    KV_SPECIAL_SWAPDB,   /* it changes which keys two whole databases have */
+    KV_SPECIAL_XCLAIM,   /* it may add a pending entry for each of its ids */
+    KV_SPECIAL_XINFO,    /* its reply depends on the version of Redis that is reported */
+    /* These are the internal commands of the same names. */
+    KV_SPECIAL_EFFECTS,
+    KV_SPECIAL_INSTALL,
+    KV_SPECIAL_SHARED,
+    KV_SPECIAL_TRY,
+    KV_SPECIAL_WAITER,
+    KV_SPECIAL_WEIGH,
+};
+
 /* Which arguments are channels. */
 enum kv_channels { KV_CHANNELS_NONE, KV_CHANNELS_FIRST, KV_CHANNELS_EACH, KV_CHANNELS_PATTERNS };
 
@@ -174,6 +229,14 @@ struct kv_command {
     bool manages_functions; /* the command is FUNCTION */
     bool of_patterns;       /* it subscribes to patterns, or unsubscribes from them */
     bool wakes;             /* it can make data available to a blocked client */
+    bool renames;           /* it gives a value another key, or moves it to another database */
+    bool has_weights;       /* each of its source keys has a weight */
+    bool keeps_elements;    /* a write that removes no element from its collection */
+    uint8_t combines;       /* enum kv_combines */
+    uint8_t pops;           /* enum kv_pops */
+    uint8_t replies;        /* enum kv_replies_with */
+    uint8_t noop;           /* enum kv_noop */
+    uint8_t special;        /* enum kv_special */
     /* The next five fields are for LOCAL commands. A passive command can be answered without first
      * submitting the commands that were pipelined before it. It never suspends, does not read the
      * data, and does not change how earlier replies are sent. */

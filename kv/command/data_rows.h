@@ -16,14 +16,14 @@ ROW("bitcount", bitcount, -2, READ, F_READONLY, ONE, BITMAP, "key [start [end [B
 ROW("bitfield", bitfield, -2, WRITE, F_WRITE | F_DENYOOM, ONE, BITMAP,
     "key [GET type offset|SET type offset value|INCRBY type offset increment|OVERFLOW mode]+",
     "Read and change integers of any width.", .edition = 3, .reach = KV_REACH_EDIT, .revised = 6,
-    .growth = KV_GROWS_UNKNOWN)
+    .growth = KV_GROWS_UNKNOWN, .special = KV_SPECIAL_BITFIELD)
 ROW("bitfield_ro", bitfield, -2, READ, F_READONLY | F_FAST, ONE, BITMAP, "key [GET type offset]+",
-    "Read integers of any width.", .edition = 3)
+    "Read integers of any width.", .edition = 3, .special = KV_SPECIAL_BITFIELD)
 ROW("bitop", bitop, -4, WRITE, F_WRITE | F_DENYOOM, FROM_SECOND, BITMAP,
     "<AND|OR|XOR|NOT|DIFF|DIFF1|ANDOR|ONE> destination key+", "Combine strings bit by bit.",
     .edition = 3,
     .uses = {OW | UPDATE, RO | ACCESS}, .reach = KV_REACH_WHOLE, .has_new_options = true,
-    .revised = 8, .growth = KV_GROWS_UNKNOWN)
+    .revised = 8, .growth = KV_GROWS_UNKNOWN, .special = KV_SPECIAL_BITOP)
 ROW("bitpos", bitpos, -3, READ, F_READONLY, ONE, BITMAP, "key bit [start [end [BYTE|BIT]]]",
     "Find the first set or clear bit.", .edition = 3, .reach = KV_REACH_WHOLE, .revised = 6)
 ROW("blmove", lmove, 6, WRITE, F_WRITE | F_DENYOOM | F_BLOCKING, TWO, LIST,
@@ -55,7 +55,8 @@ ROW("bzpopmin", bzpopmin, -3, WRITE, F_WRITE | F_BLOCKING | F_FAST, ALL_BUT_LAST
     .blocks = KV_BLOCKS_ZPOP, .uses = {RW | ACCESS | DELETE})
 ROW("copy", copy, -3, WRITE, F_WRITE | F_DENYOOM, TWO, GENERIC,
     "source destination [DB db] [REPLACE]", "Copy a key.", .uses = {RO | ACCESS, OW | UPDATE},
-    .reach = KV_REACH_WHOLE, .has_new_options = true, .growth = KV_GROWS_UNKNOWN, .wakes = true)
+    .reach = KV_REACH_WHOLE, .has_new_options = true, .growth = KV_GROWS_UNKNOWN, .wakes = true,
+    .special = KV_SPECIAL_COPY)
 ROW("dbsize", dbsize, 1, READ, F_READONLY | F_FAST, NO_KEYS, SERVER, "",
     "Count the keys of the database.", .scatter = KV_SCATTER_SUM, .categories = KEYSPACE,
     .reach = KV_REACH_EXPIRED)
@@ -64,7 +65,7 @@ ROW("decr", decr, 2, WRITE, F_WRITE | F_DENYOOM | F_FAST, ONE, STRING, "key",
 ROW("decrby", decrby, 3, WRITE, F_WRITE | F_DENYOOM | F_FAST, ONE, STRING, "key decrement",
     "Subtract from an integer.", .brief = true)
 ROW("del", del, -2, WRITE, F_WRITE, ALL, GENERIC, "key+", "Delete keys.", .scatter = KV_SCATTER_SUM,
-    .uses = {RM | DELETE}, .brief = true)
+    .uses = {RM | DELETE}, .brief = true, .noop = KV_NOOP_IF_ABSENT)
 ROW("delex", delex, -2, WRITE, F_WRITE | F_FAST, ONE, STRING,
     "key [IFEQ old|IFNE old|IFDEQ digest|IFDNE digest]", "Delete a key, depending on its value.",
     .edition = 6, .uses = {RW | ACCESS | DELETE}, .reach = KV_REACH_STRING, .brief = true)
@@ -93,17 +94,17 @@ ROW("expiretime", expiretime, 2, READ, F_READONLY | F_FAST, ONE, GENERIC, "key",
     "Get a key's expiry in seconds.")
 ROW("fcall", fcall, -3, WRITE, F_NOSCRIPT | F_STALE | F_NO_MANDATORY_KEYS | F_MOVABLEKEYS, NO_KEYS,
     SCRIPTING, "function numkeys [key]+ [arg]+", "Call a function.", .edition = 3,
-    .counts_keys = true, .script = true, .categories = READ_ONLY)
+    .counts_keys = true, .script = true, .categories = READ_ONLY, .special = KV_SPECIAL_FCALL)
 ROW("fcall_ro", fcall, -3, READ,
     F_READONLY | F_NOSCRIPT | F_STALE | F_NO_MANDATORY_KEYS | F_MOVABLEKEYS, NO_KEYS, SCRIPTING,
     "function numkeys [key]+ [arg]+", "Call a function that only reads.", .edition = 3,
-    .counts_keys = true, .script = true)
+    .counts_keys = true, .script = true, .special = KV_SPECIAL_FCALL)
 ROW("flushall", flushall, -1, WRITE, F_WRITE, NO_KEYS, SERVER, "[ASYNC|SYNC]",
     "Delete the keys of all databases.", .scatter = KV_SCATTER_OK,
-    .categories = DANGEROUS | WRITES_ALL | AUDITED | KEYSPACE)
+    .categories = DANGEROUS | WRITES_ALL | AUDITED | KEYSPACE, .special = KV_SPECIAL_FLUSHALL)
 ROW("flushdb", flushdb, -1, WRITE, F_WRITE, NO_KEYS, SERVER, "[ASYNC|SYNC]",
     "Delete the keys of the database.", .scatter = KV_SCATTER_OK,
-    .categories = DANGEROUS | WRITES_ALL | AUDITED | KEYSPACE)
+    .categories = DANGEROUS | WRITES_ALL | AUDITED | KEYSPACE, .special = KV_SPECIAL_FLUSHDB)
 ROW("function", function, -2, WRITE, F_WRITE | F_NOSCRIPT, NO_KEYS, SCRIPTING,
     "<LOAD|LIST|DELETE|FLUSH|DUMP|RESTORE|STATS> [arg]+", "Manage libraries of functions.",
     .scatter = KV_SCATTER_ANY, .edition = 3, .script = true, .categories = EVERYTHING,
@@ -151,13 +152,13 @@ ROW("getdel", getdel, 2, WRITE, F_WRITE | F_FAST, ONE, STRING, "key", "Get a str
     .uses = {RW | ACCESS | DELETE})
 ROW("getex", getex, -2, WRITE, F_WRITE | F_FAST, ONE, STRING,
     "key [EX seconds|PX ms|EXAT unix-seconds|PXAT unix-ms|PERSIST]",
-    "Get a string and change its expiry.")
+    "Get a string and change its expiry.", .special = KV_SPECIAL_GETEX)
 ROW("getrange", getrange, 4, READ, F_READONLY, ONE, STRING, "key start end",
     "Get part of a string.")
 ROW("getset", getset, 3, WRITE, F_WRITE | F_DENYOOM | F_FAST, ONE, STRING, "key value",
     "Replace a string and get the old one.")
 ROW("hdel", hdel, -3, WRITE, F_WRITE | F_FAST, ONE, HASH, "key field+", "Delete fields.",
-    .edition = 3, .uses = {RW | DELETE}, .brief = true)
+    .edition = 3, .uses = {RW | DELETE}, .brief = true, .noop = KV_NOOP_IF_ABSENT)
 ROW("hexists", hexists, 3, READ, F_READONLY | F_FAST, ONE, HASH, "key field",
     "Check whether a field exists.", .edition = 3, .uses = {RO})
 ROW("hexpire", hexpire, -6, WRITE, F_WRITE | F_FAST, ONE, HASH,
@@ -170,7 +171,7 @@ ROW("hexpireat", hexpireat, -6, WRITE, F_WRITE | F_FAST, ONE, HASH,
 ROW("hexpiretime", hexpiretime, -5, READ, F_READONLY | F_FAST, ONE, HASH, "key FIELDS count field+",
     "Get the expiry of fields in seconds.", .edition = 5)
 ROW("hget", hget, 3, READ, F_READONLY | F_FAST, ONE, HASH, "key field", "Get a field's value.",
-    .edition = 3)
+    .edition = 3, .replies = KV_REPLIES_FIELDS)
 ROW("hgetall", hgetall, 2, READ, F_READONLY, ONE, HASH, "key", "Get all fields and values.",
     .edition = 3, .reach = KV_REACH_WHOLE)
 ROW("hgetdel", hgetdel, -5, WRITE, F_WRITE | F_FAST, ONE, HASH, "key FIELDS count field+",
@@ -187,7 +188,7 @@ ROW("hkeys", hkeys, 2, READ, F_READONLY, ONE, HASH, "key", "List the fields.", .
 ROW("hlen", hlen, 2, READ, F_READONLY | F_FAST, ONE, HASH, "key", "Count the fields.", .edition = 3,
     .uses = {RO})
 ROW("hmget", hmget, -3, READ, F_READONLY | F_FAST, ONE, HASH, "key field+", "Get several values.",
-    .edition = 3)
+    .edition = 3, .replies = KV_REPLIES_FIELDS)
 ROW("hmset", hmset, -4, WRITE, F_WRITE | F_DENYOOM | F_FAST, ONE, HASH, "key <field value>+",
     "Set fields.", .edition = 3, .uses = {RW | UPDATE}, .brief = true)
 ROW("hpersist", hpersist, -5, WRITE, F_WRITE | F_FAST, ONE, HASH, "key FIELDS count field+",
@@ -202,7 +203,7 @@ ROW("hpexpireat", hpexpireat, -6, WRITE, F_WRITE | F_FAST, ONE, HASH,
 ROW("hpexpiretime", hpexpiretime, -5, READ, F_READONLY | F_FAST, ONE, HASH,
     "key FIELDS count field+", "Get the expiry of fields in milliseconds.", .edition = 5)
 ROW("hpttl", hpttl, -5, READ, F_READONLY | F_FAST, ONE, HASH, "key FIELDS count field+",
-    "Get the milliseconds until fields expire.", .edition = 5)
+    "Get the milliseconds until fields expire.", .edition = 5, .replies = KV_REPLIES_TIME_LEFT)
 ROW("hrandfield", hrandfield, -2, READ, F_READONLY, ONE, HASH, "key [count [WITHVALUES]]",
     "Get random fields.", .edition = 3, .reach = KV_REACH_DRAWS)
 ROW("hscan", hscan, -3, READ, F_READONLY, ONE, HASH,
@@ -215,11 +216,12 @@ ROW("hsetex", hsetex, -6, WRITE, F_WRITE | F_DENYOOM | F_FAST, ONE, HASH,
     "FIELDS count <field value>+",
     "Set fields and their expiry.", .edition = 5, .has_new_options = true)
 ROW("hsetnx", hsetnx, 4, WRITE, F_WRITE | F_DENYOOM | F_FAST, ONE, HASH, "key field value",
-    "Set a field unless it exists.", .edition = 3, .uses = {RW | INSERT}, .brief = true)
+    "Set a field unless it exists.", .edition = 3, .uses = {RW | INSERT}, .brief = true,
+    .noop = KV_NOOP_IF_PRESENT)
 ROW("hstrlen", hstrlen, 3, READ, F_READONLY | F_FAST, ONE, HASH, "key field",
     "Get the length of a value.", .edition = 3, .uses = {RO})
 ROW("httl", httl, -5, READ, F_READONLY | F_FAST, ONE, HASH, "key FIELDS count field+",
-    "Get the seconds until fields expire.", .edition = 5)
+    "Get the seconds until fields expire.", .edition = 5, .replies = KV_REPLIES_TIME_LEFT)
 ROW("hvals", hvals, 2, READ, F_READONLY, ONE, HASH, "key", "List the values.", .edition = 3,
     .reach = KV_REACH_WHOLE)
 ROW("incr", incr, 2, WRITE, F_WRITE | F_DENYOOM | F_FAST, ONE, STRING, "key",
@@ -243,7 +245,7 @@ ROW("lindex", lindex, 3, READ, F_READONLY, ONE, LIST, "key index", "Get an eleme
     .edition = 3)
 ROW("linsert", linsert, 5, WRITE, F_WRITE | F_DENYOOM, ONE, LIST,
     "key <BEFORE|AFTER> pivot element", "Insert next to another element.", .edition = 3,
-    .uses = {RW | INSERT}, .reach = KV_REACH_WHOLE)
+    .uses = {RW | INSERT}, .reach = KV_REACH_WHOLE, .replies = KV_REPLIES_NUMBER)
 ROW("llen", llen, 2, READ, F_READONLY | F_FAST, ONE, LIST, "key", "Count the elements.",
     .edition = 3, .uses = {RO})
 ROW("lmove", lmove, 5, WRITE, F_WRITE | F_DENYOOM, TWO, LIST,
@@ -254,19 +256,20 @@ ROW("lmpop", lmpop, -4, WRITE, F_WRITE | F_MOVABLEKEYS, NO_KEYS, LIST,
     .edition = 3, .find_keys = kv_keys_counted, .uses = {RW | ACCESS | DELETE},
     .reach = KV_REACH_COUNTED)
 ROW("lpop", lpop, -2, WRITE, F_WRITE | F_FAST, ONE, LIST, "key [count]", "Pop the first elements.",
-    .edition = 3, .uses = {RW | ACCESS | DELETE}, .reach = KV_REACH_NUMBER)
+    .edition = 3, .uses = {RW | ACCESS | DELETE}, .reach = KV_REACH_NUMBER, .pops = KV_POPS_FIRST)
 ROW("lpos", lpos, -3, READ, F_READONLY, ONE, LIST,
     "key element [RANK rank] [COUNT count] [MAXLEN length]", "Find the index of an element.",
     .edition = 3, .reach = KV_REACH_WHOLE)
 ROW("lpush", lpush, -3, WRITE, F_WRITE | F_DENYOOM | F_FAST, ONE, LIST, "key element+",
-    "Add elements at the front.", .edition = 3, .uses = {RW | INSERT}, .brief = true, .wakes = true)
+    "Add elements at the front.", .edition = 3, .uses = {RW | INSERT}, .brief = true, .wakes = true,
+    .keeps_elements = true)
 ROW("lpushx", lpushx, -3, WRITE, F_WRITE | F_DENYOOM | F_FAST, ONE, LIST, "key element+",
     "Add elements at the front of an existing list.", .edition = 3, .uses = {RW | INSERT},
     .brief = true)
 ROW("lrange", lrange, 4, READ, F_READONLY, ONE, LIST, "key start stop", "Get a range of elements.",
     .edition = 3, .reach = KV_REACH_RANKS)
 ROW("lrem", lrem, 4, WRITE, F_WRITE, ONE, LIST, "key count element", "Remove equal elements.",
-    .edition = 3, .uses = {RW | DELETE}, .reach = KV_REACH_WHOLE)
+    .edition = 3, .uses = {RW | DELETE}, .reach = KV_REACH_WHOLE, .replies = KV_REPLIES_NUMBER)
 ROW("lset", lset, 4, WRITE, F_WRITE | F_DENYOOM, ONE, LIST, "key index element",
     "Replace an element by index.", .edition = 3, .uses = {RW | UPDATE}, .brief = true)
 ROW("ltrim", ltrim, 4, WRITE, F_WRITE, ONE, LIST, "key start stop",
@@ -279,9 +282,10 @@ ROW("mget", mget, -2, READ, F_READONLY | F_FAST, ALL, STRING, "key+", "Get sever
     .scatter = KV_SCATTER_GATHER)
 ROW("move", move, 3, WRITE, F_WRITE | F_FAST, ONE, GENERIC, "key db",
     "Move a key to another database.", .brief = true, .edition = 3, .reach = KV_REACH_STRING,
-    .wakes = true)
+    .wakes = true, .renames = true)
 ROW("mset", mset, -3, WRITE, F_WRITE | F_DENYOOM, PAIRS, STRING, "<key value>+",
-    "Set several strings.", .scatter = KV_SCATTER_OK, .uses = {OW | UPDATE}, .brief = true)
+    "Set several strings.", .scatter = KV_SCATTER_OK, .uses = {OW | UPDATE}, .brief = true,
+    .special = KV_SPECIAL_MSET)
 ROW("msetex", msetex, -4, WRITE, F_WRITE | F_DENYOOM | F_MOVABLEKEYS, NO_KEYS, STRING,
     "numkeys <key value>+ [NX|XX] [EX seconds|PX ms|EXAT unix-seconds|PXAT unix-ms|KEEPTTL]",
     "Set several strings and their expiry.", .edition = 6, .find_keys = kv_keys_counted_pairs,
@@ -311,47 +315,52 @@ ROW("pfmerge", pfmerge, -2, WRITE, F_WRITE | F_DENYOOM, ALL, HYPERLOGLOG, "desti
 ROW("psetex", psetex, 4, WRITE, F_WRITE | F_DENYOOM, ONE, STRING, "key ms value",
     "Set a string that expires after milliseconds.", .uses = {OW | UPDATE}, .brief = true)
 ROW("pttl", pttl, 2, READ, F_READONLY | F_FAST, ONE, GENERIC, "key",
-    "Get the milliseconds until a key expires.")
+    "Get the milliseconds until a key expires.", .replies = KV_REPLIES_TIME_LEFT)
 ROW("publish", publish, 3, WRITE, F_PUBSUB | F_LOADING | F_STALE | F_FAST, NO_KEYS, PUBSUB,
     "channel message", "Send a message to the subscribers on all nodes.",
-    .scatter = KV_SCATTER_ANYWHERE, .edition = 3, .publishes = true, .channels = KV_CHANNELS_FIRST)
+    .scatter = KV_SCATTER_ANYWHERE, .edition = 3, .publishes = true, .channels = KV_CHANNELS_FIRST,
+    .special = KV_SPECIAL_PUBLISH)
 ROW("randomkey", randomkey, 1, READ, F_READONLY, NO_KEYS, GENERIC, "", "Get a random key.",
     .scatter = KV_SCATTER_ANY, .lists_keys = true, .reach = KV_REACH_ANY_KEY)
 ROW("rename", rename, 3, WRITE, F_WRITE, TWO, GENERIC, "key newkey", "Rename a key.", .brief = true,
-    .uses = {RW | ACCESS | DELETE, OW | UPDATE}, .reach = KV_REACH_STRING, .wakes = true)
+    .uses = {RW | ACCESS | DELETE, OW | UPDATE}, .reach = KV_REACH_STRING, .wakes = true,
+    .renames = true)
 ROW("renamenx", renamenx, 3, WRITE, F_WRITE | F_FAST, TWO, GENERIC, "key newkey",
     "Rename a key unless the new one exists.", .uses = {RW | ACCESS | DELETE, OW | INSERT},
-    .brief = true, .reach = KV_REACH_STRING, .wakes = true)
+    .brief = true, .reach = KV_REACH_STRING, .wakes = true, .renames = true)
 ROW("restore", restore, -4, WRITE, F_WRITE | F_DENYOOM, ONE, GENERIC,
     "key ttl-ms payload [REPLACE] [ABSTTL] [IDLETIME seconds] [FREQ count]",
     "Create a key from what DUMP returned.", .edition = 3, .revised = 7, .uses = {OW | UPDATE},
-    .categories = DANGEROUS, .growth = KV_GROWS_UNKNOWN, .wakes = true)
+    .categories = DANGEROUS, .growth = KV_GROWS_UNKNOWN, .wakes = true,
+    .special = KV_SPECIAL_RESTORE)
 ROW("restore-asking", restore, -4, WRITE, F_WRITE | F_DENYOOM | F_ASKING, ONE, GENERIC,
     "key ttl-ms payload [REPLACE] [ABSTTL]", "RESTORE, as a Redis Cluster node sends it.",
     .edition = 3, .revised = 7, .uses = {OW | UPDATE}, .categories = DANGEROUS,
-    .growth = KV_GROWS_UNKNOWN, .wakes = true)
+    .growth = KV_GROWS_UNKNOWN, .wakes = true, .special = KV_SPECIAL_RESTORE)
 ROW("rpop", rpop, -2, WRITE, F_WRITE | F_FAST, ONE, LIST, "key [count]", "Pop the last elements.",
-    .edition = 3, .uses = {RW | ACCESS | DELETE}, .reach = KV_REACH_NUMBER)
+    .edition = 3, .uses = {RW | ACCESS | DELETE}, .reach = KV_REACH_NUMBER, .pops = KV_POPS_LAST)
 ROW("rpoplpush", rpoplpush, 3, WRITE, F_WRITE | F_DENYOOM, TWO, LIST, "source destination",
     "Move the last element to the front of a list.", .edition = 3,
     .uses = {RW | ACCESS | DELETE, RW | INSERT}, .wakes = true)
 ROW("rpush", rpush, -3, WRITE, F_WRITE | F_DENYOOM | F_FAST, ONE, LIST, "key element+",
-    "Add elements at the end.", .edition = 3, .uses = {RW | INSERT}, .brief = true, .wakes = true)
+    "Add elements at the end.", .edition = 3, .uses = {RW | INSERT}, .brief = true, .wakes = true,
+    .keeps_elements = true)
 ROW("rpushx", rpushx, -3, WRITE, F_WRITE | F_DENYOOM | F_FAST, ONE, LIST, "key element+",
     "Add elements at the end of an existing list.", .edition = 3, .uses = {RW | INSERT},
     .brief = true)
 ROW("sadd", sadd, -3, WRITE, F_WRITE | F_DENYOOM | F_FAST, ONE, SET, "key member+", "Add members.",
-    .edition = 3, .uses = {RW | INSERT}, .brief = true)
+    .edition = 3, .uses = {RW | INSERT}, .brief = true, .noop = KV_NOOP_IF_PRESENT)
 ROW("scan", scan, -2, READ, F_READONLY, NO_KEYS, GENERIC,
     "cursor [MATCH pattern] [COUNT count] [TYPE type]", "Iterate over the keys.",
     .scatter = KV_SCATTER_WALK, .revised = 5, .reach = KV_REACH_CURSOR, .lists_keys = true)
 ROW("scard", scard, 2, READ, F_READONLY | F_FAST, ONE, SET, "key", "Count the members.",
     .edition = 3, .uses = {RO})
 ROW("sdiff", sdiff, -2, READ, F_READONLY, ALL, SET, "key+", "Subtract sets.", .edition = 3,
-    .reach = KV_REACH_WHOLE, .growth = KV_GROWS_UNKNOWN)
+    .reach = KV_REACH_WHOLE, .growth = KV_GROWS_UNKNOWN, .combines = KV_COMBINES_DIFFERENCE)
 ROW("sdiffstore", sdiff, -3, WRITE, F_WRITE | F_DENYOOM, ALL, SET, "destination key+",
     "Store the difference of sets.", .edition = 3, .uses = {OW | UPDATE, RO | ACCESS},
-    .reach = KV_REACH_WHOLE, .revised = 8, .growth = KV_GROWS_UNKNOWN)
+    .reach = KV_REACH_WHOLE, .revised = 8, .growth = KV_GROWS_UNKNOWN,
+    .combines = KV_COMBINES_DIFFERENCE)
 ROW("set", set, -3, WRITE, F_WRITE | F_DENYOOM, ONE, STRING,
     "key value [NX|XX|IFEQ old|IFNE old|IFDEQ digest|IFDNE digest] [GET] "
     "[EX seconds|PX ms|EXAT unix-seconds|PXAT unix-ms|KEEPTTL]",
@@ -362,18 +371,20 @@ ROW("setbit", setbit, 4, WRITE, F_WRITE | F_DENYOOM, ONE, BITMAP, "key offset va
 ROW("setex", setex, 4, WRITE, F_WRITE | F_DENYOOM, ONE, STRING, "key seconds value",
     "Set a string that expires after seconds.", .uses = {OW | UPDATE}, .brief = true)
 ROW("setnx", setnx, 3, WRITE, F_WRITE | F_DENYOOM | F_FAST, ONE, STRING, "key value",
-    "Set a string unless it exists.", .uses = {OW | INSERT}, .brief = true)
+    "Set a string unless it exists.", .uses = {OW | INSERT}, .brief = true,
+    .noop = KV_NOOP_IF_PRESENT)
 ROW("setrange", setrange, 4, WRITE, F_WRITE | F_DENYOOM, ONE, STRING, "key offset value",
     "Overwrite part of a string.", .uses = {RW | UPDATE}, .reach = KV_REACH_OFFSET,
     .growth = KV_GROWS_TO_BYTE, .brief = true)
 ROW("sinter", sinter, -2, READ, F_READONLY, ALL, SET, "key+", "Intersect sets.", .edition = 3,
-    .reach = KV_REACH_WHOLE, .growth = KV_GROWS_UNKNOWN)
+    .reach = KV_REACH_WHOLE, .growth = KV_GROWS_UNKNOWN, .combines = KV_COMBINES_INTERSECTION)
 ROW("sintercard", sintercard, -3, READ, F_READONLY | F_MOVABLEKEYS, NO_KEYS, SET,
     "numkeys key+ [LIMIT limit]", "Count the intersection of sets.", .edition = 3,
-    .find_keys = kv_keys_counted, .reach = KV_REACH_WHOLE)
+    .find_keys = kv_keys_counted, .reach = KV_REACH_WHOLE, .combines = KV_COMBINES_INTERSECTION)
 ROW("sinterstore", sinter, -3, WRITE, F_WRITE | F_DENYOOM, ALL, SET, "destination key+",
     "Store the intersection of sets.", .edition = 3, .uses = {OW | UPDATE, RO | ACCESS},
-    .reach = KV_REACH_WHOLE, .revised = 8, .growth = KV_GROWS_UNKNOWN)
+    .reach = KV_REACH_WHOLE, .revised = 8, .growth = KV_GROWS_UNKNOWN,
+    .combines = KV_COMBINES_INTERSECTION)
 ROW("sismember", sismember, 3, READ, F_READONLY | F_FAST, ONE, SET, "key member",
     "Check one member.", .edition = 3, .uses = {RO})
 ROW("smembers", smembers, 2, READ, F_READONLY, ONE, SET, "key", "List the members.", .edition = 3,
@@ -387,43 +398,47 @@ ROW("sort", sort, -2, WRITE, F_WRITE | F_DENYOOM | F_MOVABLEKEYS, ONE, GENERIC,
     "key [BY pattern] [LIMIT offset count] [GET pattern]+ [ASC|DESC] [ALPHA] [STORE destination]",
     "Sort a collection.", .edition = 3, .find_keys = kv_keys_sort,
     .uses = {RO | ACCESS, OW | UPDATE}, .reach = KV_REACH_SORTED,
-    .categories = COLLECTIONS | DANGEROUS, .revised = 6, .growth = KV_GROWS_UNKNOWN, .wakes = true)
+    .categories = COLLECTIONS | DANGEROUS, .revised = 6, .growth = KV_GROWS_UNKNOWN, .wakes = true,
+    .special = KV_SPECIAL_SORT)
 ROW("sort_ro", sort, -2, READ, F_READONLY | F_MOVABLEKEYS, ONE, GENERIC,
     "key [BY pattern] [LIMIT offset count] [GET pattern]+ [ASC|DESC] [ALPHA]",
     "Sort a collection without storing.", .edition = 3, .reach = KV_REACH_SORTED,
-    .categories = COLLECTIONS | DANGEROUS, .revised = 6, .growth = KV_GROWS_UNKNOWN)
+    .categories = COLLECTIONS | DANGEROUS, .revised = 6, .growth = KV_GROWS_UNKNOWN,
+    .special = KV_SPECIAL_SORT)
 ROW("spop", spop, -2, WRITE, F_WRITE | F_FAST, ONE, SET, "key [count]", "Remove random members.",
     .edition = 3, .uses = {RW | ACCESS | DELETE}, .reach = KV_REACH_NUMBER)
 ROW("spublish", publish, 3, WRITE, F_PUBSUB | F_LOADING | F_STALE | F_FAST, ONE, PUBSUB,
     "shardchannel message", "Send a message on a shard channel.", .edition = 3, .publishes = true,
-    .uses = {NOT_KEY}, .channels = KV_CHANNELS_FIRST)
+    .uses = {NOT_KEY}, .channels = KV_CHANNELS_FIRST, .special = KV_SPECIAL_PUBLISH)
 ROW("srandmember", srandmember, -2, READ, F_READONLY, ONE, SET, "key [count]",
     "Get random members.", .edition = 3, .reach = KV_REACH_DRAWS)
 ROW("srem", srem, -3, WRITE, F_WRITE | F_FAST, ONE, SET, "key member+", "Remove members.",
-    .edition = 3, .uses = {RW | DELETE}, .brief = true)
+    .edition = 3, .uses = {RW | DELETE}, .brief = true, .noop = KV_NOOP_IF_ABSENT)
 ROW("sscan", sscan, -3, READ, F_READONLY, ONE, SET, "key cursor [MATCH pattern] [COUNT count]",
     "Iterate over the members.", .edition = 3, .revised = 5, .reach = KV_REACH_CURSOR)
 ROW("strlen", strlen, 2, READ, F_READONLY | F_FAST, ONE, STRING, "key",
     "Get the length of a string.", .uses = {RO})
 ROW("substr", getrange, 4, READ, F_READONLY, ONE, STRING, "key start end", "Get part of a string.")
 ROW("sunion", sunion, -2, READ, F_READONLY, ALL, SET, "key+", "Unite sets.", .edition = 3,
-    .reach = KV_REACH_WHOLE, .growth = KV_GROWS_UNKNOWN)
+    .reach = KV_REACH_WHOLE, .growth = KV_GROWS_UNKNOWN, .combines = KV_COMBINES_UNION)
 ROW("sunionstore", sunion, -3, WRITE, F_WRITE | F_DENYOOM, ALL, SET, "destination key+",
     "Store the union of sets.", .edition = 3, .uses = {OW | UPDATE, RO | ACCESS},
-    .reach = KV_REACH_WHOLE, .revised = 8, .growth = KV_GROWS_UNKNOWN)
+    .reach = KV_REACH_WHOLE, .revised = 8, .growth = KV_GROWS_UNKNOWN,
+    .combines = KV_COMBINES_UNION)
 ROW("swapdb", swapdb, 3, WRITE, F_WRITE | F_FAST, NO_KEYS, SERVER, "db db",
     "Exchange two databases.", .edition = 3, .scatter = KV_SCATTER_OK,
-    .categories = DANGEROUS | READS_ALL | WRITES_ALL | AUDITED | KEYSPACE)
+    .categories = DANGEROUS | READS_ALL | WRITES_ALL | AUDITED | KEYSPACE,
+    .special = KV_SPECIAL_SWAPDB)
 ROW("touch", exists, -2, READ, F_READONLY | F_FAST, ALL, GENERIC, "key+", "Mark keys as used.",
     .scatter = KV_SCATTER_SUM, .uses = {RO})
 ROW("ttl", ttl, 2, READ, F_READONLY | F_FAST, ONE, GENERIC, "key",
-    "Get the seconds until a key expires.")
+    "Get the seconds until a key expires.", .replies = KV_REPLIES_TIME_LEFT)
 ROW("type", type, 2, READ, F_READONLY | F_FAST, ONE, GENERIC, "key", "Get a key's type.",
     .uses = {RO})
 ROW("unlink", del, -2, WRITE, F_WRITE | F_FAST, ALL, GENERIC, "key+", "Delete keys.",
-    .scatter = KV_SCATTER_SUM, .uses = {RM | DELETE}, .brief = true)
+    .scatter = KV_SCATTER_SUM, .uses = {RM | DELETE}, .brief = true, .noop = KV_NOOP_IF_ABSENT)
 ROW("xack", xack, -4, WRITE, F_WRITE | F_FAST, ONE, STREAM, "key group id+", "Acknowledge entries.",
-    .edition = 3, .uses = {RW | UPDATE}, .brief = true)
+    .edition = 3, .uses = {RW | UPDATE}, .brief = true, .keeps_elements = true)
 ROW("xackdel", xackdel, -6, WRITE, F_WRITE | F_FAST, ONE, STREAM,
     "key group [KEEPREF|DELREF|ACKED] IDS numids id+", "Acknowledge entries and delete them.",
     .edition = 6, .uses = {RW | UPDATE | DELETE})
@@ -431,7 +446,7 @@ ROW("xadd", xadd, -5, WRITE, F_WRITE | F_DENYOOM | F_FAST, ONE, STREAM,
     "key [NOMKSTREAM] [KEEPREF|DELREF|ACKED] [IDMPAUTO producer|IDMP producer iid] "
     "[<MAXLEN|MINID> [=|~] threshold [LIMIT count]] <*|id> <field value>+",
     "Append an entry.", .edition = 3, .uses = {RW | UPDATE}, .reach = KV_REACH_TRIMMED,
-    .brief = true, .has_new_options = true, .wakes = true)
+    .brief = true, .has_new_options = true, .wakes = true, .keeps_elements = true)
 ROW("xautoclaim", xautoclaim, -6, WRITE, F_WRITE | F_FAST, ONE, STREAM,
     "key group consumer min-idle-ms start [COUNT count] [JUSTID]",
     "Take over idle pending entries.", .edition = 3, .uses = {RW | DELETE},
@@ -443,7 +458,7 @@ ROW("xcfgset", xcfgset, -2, WRITE, F_WRITE | F_FAST, ONE, STREAM,
 ROW("xclaim", xclaim, -6, WRITE, F_WRITE | F_FAST, ONE, STREAM,
     "key group consumer min-idle-ms id+ [IDLE ms] [TIME unix-ms] [RETRYCOUNT count] [FORCE] "
     "[JUSTID] [LASTID id]", "Take over pending entries by ID.", .edition = 3, .uses = {RW | UPDATE},
-    .growth = KV_GROWS_UNKNOWN)
+    .growth = KV_GROWS_UNKNOWN, .special = KV_SPECIAL_XCLAIM)
 ROW("xdel", xdel, -3, WRITE, F_WRITE | F_FAST, ONE, STREAM, "key id+", "Delete entries.",
     .edition = 3, .uses = {RW | DELETE}, .brief = true)
 ROW("xdelex", xdelex, -5, WRITE, F_WRITE | F_FAST, ONE, STREAM,
@@ -459,7 +474,7 @@ ROW("xidmprecord", xidmprecord, 5, WRITE, F_WRITE | F_DENYOOM | F_FAST, ONE, STR
     .uses = {RW | UPDATE}, .brief = true)
 ROW("xinfo", xinfo, -2, READ, F_READONLY, SECOND, STREAM, "<STREAM|GROUPS|CONSUMERS> key [arg]+",
     "Describe a stream or its groups.", .edition = 3, .revised = 7, .reach = KV_REACH_PENDING,
-    SUBCOMMANDS({"consumers/4 groups/3 help/2 stream/-3"}))
+    SUBCOMMANDS({"consumers/4 groups/3 help/2 stream/-3"}), .special = KV_SPECIAL_XINFO)
 ROW("xlen", xlen, 2, READ, F_READONLY | F_FAST, ONE, STREAM, "key", "Count the entries.",
     .edition = 3, .uses = {RO})
 ROW("xnack", xnack, -7, WRITE, F_WRITE | F_FAST, ONE, STREAM,
@@ -490,33 +505,36 @@ ROW("xtrim", xtrim, -4, WRITE, F_WRITE, ONE, STREAM,
     .uses = {RW | DELETE}, .reach = KV_REACH_TRIMMED, .has_new_options = true, .brief = true)
 ROW("zadd", zadd, -4, WRITE, F_WRITE | F_DENYOOM | F_FAST, ONE, SORTED_SET,
     "key [NX|XX] [GT|LT] [CH] [INCR] <score member>+", "Add members or change their scores.",
-    .edition = 3, .uses = {RW | UPDATE}, .brief = true, .wakes = true)
+    .edition = 3, .uses = {RW | UPDATE}, .brief = true, .wakes = true, .keeps_elements = true)
 ROW("zcard", zcard, 2, READ, F_READONLY | F_FAST, ONE, SORTED_SET, "key", "Count the members.",
     .edition = 3, .uses = {RO})
 ROW("zcount", zcount, 4, READ, F_READONLY | F_FAST, ONE, SORTED_SET, "key min max",
     "Count the members in a range of scores.", .edition = 3)
 ROW("zdiff", zdiff, -3, READ, F_READONLY | F_MOVABLEKEYS, NO_KEYS, SORTED_SET,
     "numkeys key+ [WITHSCORES]", "Subtract sorted sets.", .edition = 3,
-    .find_keys = kv_keys_counted, .reach = KV_REACH_WHOLE, .growth = KV_GROWS_UNKNOWN)
+    .find_keys = kv_keys_counted, .reach = KV_REACH_WHOLE, .growth = KV_GROWS_UNKNOWN,
+    .combines = KV_COMBINES_DIFFERENCE)
 ROW("zdiffstore", zdiff, -4, WRITE, F_WRITE | F_DENYOOM | F_MOVABLEKEYS, ONE, SORTED_SET,
     "destination numkeys key+", "Store the difference of sorted sets.", .edition = 3,
     .find_keys = kv_keys_counted_store, .uses = {OW | UPDATE, RO | ACCESS}, .reach = KV_REACH_WHOLE,
-    .revised = 8, .growth = KV_GROWS_UNKNOWN, .wakes = true)
+    .revised = 8, .growth = KV_GROWS_UNKNOWN, .wakes = true, .combines = KV_COMBINES_DIFFERENCE)
 ROW("zincrby", zincrby, 4, WRITE, F_WRITE | F_DENYOOM | F_FAST, ONE, SORTED_SET,
     "key increment member", "Add to a score.", .edition = 3, .brief = true, .wakes = true)
 ROW("zinter", zinter, -3, READ, F_READONLY | F_MOVABLEKEYS, NO_KEYS, SORTED_SET,
     "numkeys key+ [WEIGHTS weight+] [AGGREGATE <SUM|MIN|MAX|COUNT>] [WITHSCORES]",
     "Intersect sorted sets.", .edition = 3, .find_keys = kv_keys_counted, .reach = KV_REACH_WHOLE,
     .revised = 8,
-    .has_new_options = true, .growth = KV_GROWS_UNKNOWN)
+    .has_new_options = true, .growth = KV_GROWS_UNKNOWN, .combines = KV_COMBINES_INTERSECTION,
+    .has_weights = true)
 ROW("zintercard", zintercard, -3, READ, F_READONLY | F_MOVABLEKEYS, NO_KEYS, SORTED_SET,
     "numkeys key+ [LIMIT limit]", "Count the intersection of sorted sets.", .edition = 3,
-    .find_keys = kv_keys_counted, .reach = KV_REACH_WHOLE)
+    .find_keys = kv_keys_counted, .reach = KV_REACH_WHOLE, .combines = KV_COMBINES_INTERSECTION)
 ROW("zinterstore", zinter, -4, WRITE, F_WRITE | F_DENYOOM | F_MOVABLEKEYS, ONE, SORTED_SET,
     "destination numkeys key+ [WEIGHTS weight+] [AGGREGATE <SUM|MIN|MAX|COUNT>]",
     "Store the intersection of sorted sets.", .edition = 3, .find_keys = kv_keys_counted_store,
     .uses = {OW | UPDATE, RO | ACCESS}, .reach = KV_REACH_WHOLE, .has_new_options = true,
-    .revised = 7, .growth = KV_GROWS_UNKNOWN, .wakes = true)
+    .revised = 7, .growth = KV_GROWS_UNKNOWN, .wakes = true, .combines = KV_COMBINES_INTERSECTION,
+    .has_weights = true)
 ROW("zlexcount", zlexcount, 4, READ, F_READONLY | F_FAST, ONE, SORTED_SET, "key min max",
     "Count the members in a range of names.", .edition = 3, .revised = 5)
 ROW("zmpop", zmpop, -4, WRITE, F_WRITE | F_MOVABLEKEYS, NO_KEYS, SORTED_SET,
@@ -527,10 +545,10 @@ ROW("zmscore", zmscore, -3, READ, F_READONLY | F_FAST, ONE, SORTED_SET, "key mem
     "Get several scores.", .edition = 3)
 ROW("zpopmax", zpopmax, -2, WRITE, F_WRITE | F_FAST, ONE, SORTED_SET, "key [count]",
     "Pop the highest members.", .edition = 3, .uses = {RW | ACCESS | DELETE},
-    .reach = KV_REACH_NUMBER)
+    .reach = KV_REACH_NUMBER, .pops = KV_POPS_LAST)
 ROW("zpopmin", zpopmin, -2, WRITE, F_WRITE | F_FAST, ONE, SORTED_SET, "key [count]",
     "Pop the lowest members.", .edition = 3, .uses = {RW | ACCESS | DELETE},
-    .reach = KV_REACH_NUMBER)
+    .reach = KV_REACH_NUMBER, .pops = KV_POPS_FIRST)
 ROW("zrandmember", zrandmember, -2, READ, F_READONLY, ONE, SORTED_SET, "key [count [WITHSCORES]]",
     "Get random members.", .edition = 3, .reach = KV_REACH_DRAWS)
 ROW("zrange", zrange, -4, READ, F_READONLY, ONE, SORTED_SET,
@@ -549,7 +567,7 @@ ROW("zrangestore", zrange, -5, WRITE, F_WRITE | F_DENYOOM, TWO, SORTED_SET,
 ROW("zrank", zrank, -3, READ, F_READONLY | F_FAST, ONE, SORTED_SET, "key member [WITHSCORE]",
     "Get a member's rank from the lowest.", .edition = 3)
 ROW("zrem", zrem, -3, WRITE, F_WRITE | F_FAST, ONE, SORTED_SET, "key member+", "Remove members.",
-    .edition = 3, .uses = {RW | DELETE}, .brief = true)
+    .edition = 3, .uses = {RW | DELETE}, .brief = true, .noop = KV_NOOP_IF_ABSENT)
 ROW("zremrangebylex", zlexcount, 4, WRITE, F_WRITE, ONE, SORTED_SET, "key min max",
     "Remove a range by name.", .edition = 3, .revised = 5, .uses = {RW | DELETE},
     .reach = KV_REACH_RANGE, .brief = true)
@@ -579,10 +597,11 @@ ROW("zunion", zunion, -3, READ, F_READONLY | F_MOVABLEKEYS, NO_KEYS, SORTED_SET,
     "Unite sorted sets.",
     .edition = 3, .find_keys = kv_keys_counted, .reach = KV_REACH_WHOLE,
     .revised = 8, .has_new_options = true,
-    .growth = KV_GROWS_UNKNOWN)
+    .growth = KV_GROWS_UNKNOWN, .combines = KV_COMBINES_UNION, .has_weights = true)
 ROW("zunionstore", zunion, -4, WRITE, F_WRITE | F_DENYOOM | F_MOVABLEKEYS, ONE, SORTED_SET,
     "destination numkeys key+ [WEIGHTS weight+] [AGGREGATE <SUM|MIN|MAX|COUNT>]",
     "Store the union of sorted sets.", .edition = 3, .find_keys = kv_keys_counted_store,
     .uses = {OW | UPDATE, RO | ACCESS}, .reach = KV_REACH_WHOLE, .has_new_options = true,
-    .revised = 7, .growth = KV_GROWS_UNKNOWN, .wakes = true)
+    .revised = 7, .growth = KV_GROWS_UNKNOWN, .wakes = true, .combines = KV_COMBINES_UNION,
+    .has_weights = true)
 /* clang-format on */

@@ -45,7 +45,7 @@ survey(struct bytes batch, struct kv_pending_writes *writes, struct traits *out)
         if (kv_bound_add_plain(writes, &out->returns, argv[0], argc, bytes))
             continue;
         const struct kv_command *command = kv_data_command_find(argv[0]);
-        out->has_script |= command && command->script && command->exec != kv_exec_cmd_effects;
+        out->has_script |= command && command->script && command->special != KV_SPECIAL_EFFECTS;
         if (!command || !kv_command_arity_ok(command, argc)) {
             out->returns.fixed_bytes += KV_UNBOUNDED_BYTES;
             continue;

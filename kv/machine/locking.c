@@ -49,7 +49,7 @@ bool
 kv_command_reads_patterns(const struct kv_command *command, const struct kv_arg *argv,
                           uint32_t argc)
 {
-    for (uint32_t i = 3; i < argc && command->exec == kv_exec_cmd_sort; i++)
+    for (uint32_t i = 3; i < argc && command->special == KV_SPECIAL_SORT; i++)
         if (argv[i].count && memchr(argv[i].data, '*', argv[i].count))
             return true;
     return false;

@@ -68,7 +68,7 @@ describe(struct kv_script_host *host, const struct kv_arg *argv, uint32_t argc)
     kv_keyspace_meta_each(host->exec->keys, KV_ROWS_OF(KV_ROW_FUNCTION), count_row,
                           &function_count);
     kv_batch_begin(&batch, host->exec->limits);
-    if (host->exec->command->exec == kv_exec_cmd_fcall)
+    if (host->exec->command->special == KV_SPECIAL_FCALL)
         add_command(&batch, 0, argv, argc, COMMAND_BYTES_MAX);
     out->count = 0;
     wire_put_u64(out, library_count);

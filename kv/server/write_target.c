@@ -36,7 +36,7 @@ visit_target(const struct kv_write_target *target, bool only_growing, visit_fn *
     while (rc == 0 && reader.left > 0 &&
            (rc = kv_batch_next(&reader, &argv, &capacity, &argc)) == 0) {
         const struct kv_command *command = kv_data_command_find(argv[0]);
-        if (!command || (command->internal && command->exec != kv_exec_cmd_publish))
+        if (!command || (command->internal && command->special != KV_SPECIAL_PUBLISH))
             continue;
         if (!only_growing || kv_command_may_grow(command, argv))
             visit_command(command, argv, argc, visit, arg);

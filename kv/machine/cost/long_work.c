@@ -181,10 +181,8 @@ static uint64_t
 whole_elements(struct keyspace *keys, const struct kv_command *command, const struct kv_arg *argv,
                struct kv_key_range range)
 {
-    bool intersects =
-        command->exec == kv_exec_cmd_sinter || command->exec == kv_exec_cmd_sintercard ||
-        command->exec == kv_exec_cmd_zinter || command->exec == kv_exec_cmd_zintercard;
-    bool subtracts = command->exec == kv_exec_cmd_sdiff || command->exec == kv_exec_cmd_zdiff;
+    bool intersects = command->combines == KV_COMBINES_INTERSECTION;
+    bool subtracts = command->combines == KV_COMBINES_DIFFERENCE;
     if (command->kind != KV_READ || (!intersects && !subtracts))
         return size_of_all(keys, argv, range);
     uint64_t total = 0, visited = 0;
@@ -345,7 +343,7 @@ sorted_elements(const struct kv_arg *argv, uint32_t argc, struct kv_key_range ra
 static uint64_t
 padding_steps(struct keyspace *keys, const struct kv_command *command, const struct kv_arg *argv)
 {
-    uint64_t end = magnitude(argv[2]) / (command->exec == kv_exec_cmd_setbit ? 8 : 1);
+    uint64_t end = magnitude(argv[2]) / (command->growth == KV_GROWS_TO_BIT ? 8 : 1);
     uint64_t steps = smaller(end, KV_VALUE_BYTES_MAX) / STRING_STEP_BYTES;
     return steps < COMMAND_US_MIN / WRITE_US ? 0 : steps - smaller(steps, size_of(keys, argv[1]));
 }
@@ -446,16 +444,16 @@ kv_command_expected_us(struct keyspace *keys, const struct kv_arg *argv, uint32_
     const struct kv_command *command = kv_data_command_find(argv[0]);
     if (!command || !kv_command_arity_ok(command, argc))
         return 0;
-    if (command->exec == kv_exec_cmd_effects)
+    if (command->special == KV_SPECIAL_EFFECTS)
         return argv[1].count == KV_EFFECTS_HEAD_BYTES
                    ? wire_load(argv[1].data + 4, 4) / COMMAND_US_MIN * COMMAND_US_MIN
                    : 0;
-    if (command->exec == kv_exec_cmd_install)
+    if (command->special == KV_SPECIAL_INSTALL)
         return argc > 5 ? argv[5].count / INSTALLED_BYTES_PER_US / COMMAND_US_MIN * COMMAND_US_MIN
                         : 0;
-    if (command->exec == kv_exec_cmd_weigh)
+    if (command->special == KV_SPECIAL_WEIGH)
         return weighed_us(keys, argv[1]);
-    if (command->exec == kv_exec_cmd_restore)
+    if (command->special == KV_SPECIAL_RESTORE)
         return argv[3].count / COMMAND_US_MIN * COMMAND_US_MIN; /* a microsecond for each byte */
     uint64_t count = argc < MANY_ARGUMENTS ? 0 : argc;
     bool visits_few = command->reach == KV_REACH_FEW ||
@@ -509,7 +507,7 @@ filled_steps(const struct kv_command *command, const struct kv_arg *argv, uint32
     uint64_t bytes = 0;
     if (command->reach == KV_REACH_OFFSET)
         bytes = magnitude(argv[2]) / (command->growth == KV_GROWS_TO_BIT ? 8 : 1);
-    for (uint32_t i = 4; i < argc && command->exec == kv_exec_cmd_bitfield; i++) {
+    for (uint32_t i = 4; i < argc && command->special == KV_SPECIAL_BITFIELD; i++) {
         bool is_index = argv[i].count > 0 && argv[i].data[0] == '#';
         uint64_t offset =
             magnitude((struct kv_arg){argv[i].data + is_index, argv[i].count - is_index});
@@ -522,7 +520,7 @@ filled_steps(const struct kv_command *command, const struct kv_arg *argv, uint32
 bool
 kv_command_may_take_long(const struct kv_command *command, const struct kv_arg *argv, uint32_t argc)
 {
-    return command->reach == KV_REACH_OFFSET || command->exec == kv_exec_cmd_bitfield ||
+    return command->reach == KV_REACH_OFFSET || command->special == KV_SPECIAL_BITFIELD ||
            can_repeat_work(command, argv, argc);
 }
 
@@ -550,8 +548,8 @@ add_work(struct batch_work *work, struct keyspace *keys, const struct kv_command
         work->visited += visited;
     if (command->kind != KV_WRITE)
         return;
-    if (command->script || command->exec == kv_exec_cmd_swapdb ||
-        command->exec == kv_exec_cmd_restore)
+    if (command->script || command->special == KV_SPECIAL_SWAPDB ||
+        command->special == KV_SPECIAL_RESTORE)
         work->made += UNTIMED_ELEMENTS_MAX;
     else if (command->growth == KV_GROWS_UNKNOWN || command->reach == KV_REACH_STRING)
         work->made += visited;
@@ -575,9 +573,7 @@ survey_work(struct keyspace *keys, struct kv_batch_reader reader)
             continue;
         uint64_t filled = filled_steps(command, argv, argc, &reader.limits);
         work.costly_count += can_repeat_work(command, argv, argc);
-        work.move_count += command->exec == kv_exec_cmd_rename ||
-                           command->exec == kv_exec_cmd_renamenx ||
-                           command->exec == kv_exec_cmd_move;
+        work.move_count += command->renames;
         work.visited += filled;
         work.made += filled;
         if (!keys)

@@ -44,8 +44,8 @@ kv_find_repeats(struct keyspace *keys, const struct kv_arg *names, uint32_t coun
 bool
 kv_command_skips_repeats(const struct kv_command *command, const struct kv_arg *argv)
 {
-    if (command->exec == kv_exec_cmd_bitop)
+    if (command->special == KV_SPECIAL_BITOP)
         return !kv_exec_is(argv[1], "xor") && !kv_exec_is(argv[1], "one");
     /* Each repeat has a weight of its own, and a sum of doubles depends on their order. */
-    return command->exec != kv_exec_cmd_zunion && command->exec != kv_exec_cmd_zinter;
+    return !command->has_weights;
 }

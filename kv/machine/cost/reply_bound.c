@@ -94,8 +94,7 @@ value_count(const struct kv_command *command, const struct kv_arg *argv, uint32_
         return argc > 2 ? capped(magnitude(argv[2])) : 1;
     if (command->reach == KV_REACH_RANKS)
         return ranked_count(argv, argc);
-    return command->exec == kv_exec_cmd_lrem || command->exec == kv_exec_cmd_linsert ? 0
-                                                                                     : ALL_VALUES;
+    return command->replies == KV_REPLIES_NUMBER ? 0 : ALL_VALUES;
 }
 
 /* An error may quote an argument, and a pop may name its key. */

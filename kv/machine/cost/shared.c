@@ -167,11 +167,10 @@ reply_bytes(struct keyspace *keys, const struct kv_command *command, const struc
 {
     struct kv_key_range range = kv_command_keys(command, argv, argc);
     uint64_t element_count = argc, bytes = 0;
-    if (command->exec == kv_exec_cmd_hget || command->exec == kv_exec_cmd_hmget)
+    if (command->replies == KV_REPLIES_FIELDS)
         return field_bytes(keys, argv, argc);
     /* These return only numbers, however large the value is. */
-    if (command->group == KV_GROUP_BITMAP || command->exec == kv_exec_cmd_lrem ||
-        command->exec == kv_exec_cmd_linsert)
+    if (command->group == KV_GROUP_BITMAP || command->replies == KV_REPLIES_NUMBER)
         return (uint64_t)argc * FRAME_BYTES;
     if (command->reach != KV_REACH_FEW && command->group != KV_GROUP_STRING)
         element_count += UNCOUNTED_ELEMENTS + kv_command_expected_us(keys, argv, argc);

@@ -10,12 +10,6 @@
 #define ELEMENT_FRAME_BYTES 48u
 #define FIELD_FRAME_BYTES 16u
 
-static bool
-pops_list(const struct kv_command *command)
-{
-    return command->exec == kv_exec_cmd_lpop || command->exec == kv_exec_cmd_rpop;
-}
-
 static uint64_t
 parse_count(struct kv_arg arg)
 {
@@ -28,8 +22,7 @@ parse_count(struct kv_arg arg)
 uint64_t
 kv_take_count(const struct kv_command *command, const struct kv_arg *argv, uint32_t argc)
 {
-    if (pops_list(command) || command->exec == kv_exec_cmd_zpopmin ||
-        command->exec == kv_exec_cmd_zpopmax)
+    if (command->pops)
         return argc == 2 ? 1 : parse_count(argv[2]);
     if (command->blocks != KV_BLOCKS_GROUP)
         return 0;
@@ -70,9 +63,7 @@ may_move_elements(const struct kv_command *command)
 {
     if (command->kind != KV_WRITE || command->group == KV_GROUP_STRING)
         return false;
-    return command->exec != kv_exec_cmd_lpush && command->exec != kv_exec_cmd_rpush &&
-           command->exec != kv_exec_cmd_zadd && command->exec != kv_exec_cmd_xadd &&
-           command->exec != kv_exec_cmd_xack;
+    return !command->keeps_elements;
 }
 
 bool
@@ -115,11 +106,12 @@ popped_bytes(const struct kv_take *take, struct keyspace *keys, uint64_t bytes_m
     struct kv_object object;
     struct tree_cursor cursor;
     struct kv_element element;
-    if (!kv_object_open(&object, keys, take->argv[1], pops_list(command) ? KV_LIST : KV_ZSET))
+    if (!kv_object_open(&object, keys, take->argv[1],
+                        command->group == KV_GROUP_LIST ? KV_LIST : KV_ZSET))
         return 0;
     uint64_t bytes = 0, size = kv_object_size(&object);
     uint64_t count = take->call_count * take->element_count;
-    bool from_end = command->exec == kv_exec_cmd_rpop || command->exec == kv_exec_cmd_zpopmax;
+    bool from_end = command->pops == KV_POPS_LAST;
     kv_elements_open(&cursor, &object, from_end && count < size ? size - count : 0);
     for (; count > 0 && bytes <= bytes_max && kv_elements_next(&cursor, &element); count--)
         bytes += ELEMENT_FRAME_BYTES + element.name.count;

@@ -83,8 +83,7 @@ static bool
 may_copy_string(const struct kv_command *command)
 {
     return command->reach == KV_REACH_EDIT || command->reach == KV_REACH_OFFSET ||
-           command->exec == kv_exec_cmd_getex || command->exec == kv_exec_cmd_rename ||
-           command->exec == kv_exec_cmd_renamenx || command->exec == kv_exec_cmd_move;
+           command->special == KV_SPECIAL_GETEX || command->renames;
 }
 
 enum kv_amplifies
@@ -112,7 +111,7 @@ static uint64_t
 pending_bytes(const struct kv_command *command, const struct kv_arg *argv, uint32_t argc)
 {
     uint64_t count = argc;
-    if (command->exec != kv_exec_cmd_xclaim)
+    if (command->special != KV_SPECIAL_XCLAIM)
         count =
             kv_take_count(command, argv, argc) * kv_key_count(kv_command_keys(command, argv, argc));
     if (count == 0 || argv[2].count + argv[3].count > TREE_PAGE_BYTES)
@@ -143,7 +142,7 @@ amplified_bytes(struct keyspace *keys, const struct kv_command *command, const s
 {
     struct keyspace_entry entry = {0};
     int64_t offset = 0;
-    if (command->blocks == KV_BLOCKS_GROUP || command->exec == kv_exec_cmd_xclaim)
+    if (command->blocks == KV_BLOCKS_GROUP || command->special == KV_SPECIAL_XCLAIM)
         return pending_bytes(command, argv, argc);
     if (command->growth == KV_GROWS_UNKNOWN)
         return KV_ROOM_UNLIMITED;
@@ -295,11 +294,11 @@ bound_command(struct bound *bound, struct keyspace *keys, const struct kv_comman
     bound->named_count += count;
     if (command->kind != KV_WRITE || count == 0 || bound->named_count > BOUND_KEYS_MAX)
         return false;
-    if (command->exec == kv_exec_cmd_sunion || command->exec == kv_exec_cmd_zunion)
+    if (command->combines == KV_COMBINES_UNION)
         return bound_combination(bound, keys, argv, range, false);
-    if (command->exec == kv_exec_cmd_sinter || command->exec == kv_exec_cmd_zinter)
+    if (command->combines == KV_COMBINES_INTERSECTION)
         return bound_combination(bound, keys, argv, range, true);
-    if (command->exec == kv_exec_cmd_copy && !was_written(bound, argv[1])) {
+    if (command->special == KV_SPECIAL_COPY && !was_written(bound, argv[1])) {
         bound->bytes += 2 * size_of(keys, argv[1], true);
         bound->written[bound->written_count++] = argv[2];
         return true;

@@ -20,12 +20,12 @@
      .syntax = syntax_,                                                                   \
      .summary = summary_,                                                                 \
      __VA_ARGS__},
-#define INTERNAL(name_, arity_, kind_, exec_) \
-    INTERNAL_OF(KV_EDITION_TYPES, name_, arity_, kind_, exec_)
-#define INTERNAL_OF(edition_, name_, arity_, kind_, exec_)                          \
+#define INTERNAL(name_, arity_, kind_, exec_, ...) \
+    INTERNAL_OF(KV_EDITION_TYPES, name_, arity_, kind_, exec_, __VA_ARGS__)
+#define INTERNAL_OF(edition_, name_, arity_, kind_, exec_, ...)                     \
     {                                                                               \
         .name = name_, .arity = arity_, .kind = kind_, .exec = kv_exec_cmd_##exec_, \
-        .edition = edition_, .internal = true                                       \
+        .edition = edition_, .internal = true, __VA_ARGS__                          \
     }
 
 const struct kv_command kv_data_commands[] = {
@@ -44,12 +44,14 @@ static const struct kv_command internal_commands[] = {
                              .arity = 4,
                              .kind = KV_WRITE,
                              .exec = kv_exec_cmd_effects,
+                             .special = KV_SPECIAL_EFFECTS,
                              .edition = KV_EDITION_TYPES,
                              .script = true,
                              .internal = true},
     [KV_INTERNAL_META] = INTERNAL("meta", -2, KV_WRITE, meta),
-    [KV_INTERNAL_PUBLISH] = INTERNAL("publish", 4, KV_WRITE, publish),
-    [KV_INTERNAL_WAITER] = INTERNAL("waiter", -2, KV_READ, waiter),
+    [KV_INTERNAL_PUBLISH] =
+        INTERNAL("publish", 4, KV_WRITE, publish, .special = KV_SPECIAL_PUBLISH),
+    [KV_INTERNAL_WAITER] = INTERNAL("waiter", -2, KV_READ, waiter, .special = KV_SPECIAL_WAITER),
     [KV_INTERNAL_EVICT] = INTERNAL("evict", -2, KV_WRITE, evict),
     [KV_INTERNAL_PRUNE] = INTERNAL("prune", 2, KV_WRITE, prune),
     [KV_INTERNAL_EDITION] = INTERNAL("edition", 1, KV_READ, edition),
@@ -60,10 +62,14 @@ static const struct kv_command internal_commands[] = {
                             .edition = KV_EDITION_FIELDS,
                             .internal = true},
     [KV_INTERNAL_FETCH] = INTERNAL_OF(KV_EDITION_TXN, "share", -2, KV_READ, fetch),
-    [KV_INTERNAL_INSTALL] = INTERNAL_OF(KV_EDITION_TXN, "install", -2, KV_WRITE, install),
-    [KV_INTERNAL_TRY] = INTERNAL_OF(KV_EDITION_TXN, "try", 2, KV_READ, try),
-    [KV_INTERNAL_SHARED] = INTERNAL_OF(KV_EDITION_SHARED, "shared", -1, KV_READ, shared),
-    [KV_INTERNAL_WEIGH] = INTERNAL_OF(KV_EDITION_WEIGH, "weigh", 2, KV_READ, weigh),
+    [KV_INTERNAL_INSTALL] = INTERNAL_OF(KV_EDITION_TXN, "install", -2, KV_WRITE, install,
+                                        .special = KV_SPECIAL_INSTALL),
+    [KV_INTERNAL_TRY] =
+        INTERNAL_OF(KV_EDITION_TXN, "try", 2, KV_READ, try, .special = KV_SPECIAL_TRY),
+    [KV_INTERNAL_SHARED] =
+        INTERNAL_OF(KV_EDITION_SHARED, "shared", -1, KV_READ, shared, .special = KV_SPECIAL_SHARED),
+    [KV_INTERNAL_WEIGH] =
+        INTERNAL_OF(KV_EDITION_WEIGH, "weigh", 2, KV_READ, weigh, .special = KV_SPECIAL_WEIGH),
     [KV_INTERNAL_VICTIMS] = INTERNAL("victims", 3, KV_READ, victims),
 };
 

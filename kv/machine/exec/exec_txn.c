@@ -381,8 +381,8 @@ run_on(struct keyspace *copy, const struct kv_exec *outer, struct kv_batch_reade
             unused.count = 0;
             exec.out = &unused;
         }
-        if (command && !command->script && command->exec != kv_exec_cmd_try &&
-            command->exec != kv_exec_cmd_weigh && kv_command_arity_ok(command, argc))
+        if (command && !command->script && command->special != KV_SPECIAL_TRY &&
+            command->special != KV_SPECIAL_WEIGH && kv_command_arity_ok(command, argc))
             kv_exec_run(&exec, command, argv, argc);
     }
     wire_writer_deinit(&unused);

@@ -47,7 +47,7 @@ amplified_bytes(const struct kv_command *command, const struct kv_arg *argv, uin
     enum kv_growth growth = command->growth;
     uint64_t bytes = AMPLIFIED_BYTES;
     int64_t offset;
-    if (command->exec == kv_exec_cmd_bitfield) {
+    if (command->special == KV_SPECIAL_BITFIELD) {
         bytes = bitfield_bytes(argv, argc);
     } else if (growth != KV_GROWS_UNKNOWN) {
         if (!kv_resp_integer(argv[2].data, argv[2].count, &offset) || offset < 0)

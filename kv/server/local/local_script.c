@@ -173,12 +173,12 @@ kv_conn_batch_add(struct kv_conn *conn, struct wire_writer *batch, const struct 
     if (command->script) {
         own.lack = (uint8_t)kv_conn_lack(conn, &(struct kv_write_target){command, argv, argc});
         own.is_traced = context->is_traced;
-        if (command->exec == kv_exec_cmd_fcall)
+        if (command->special == KV_SPECIAL_FCALL)
             conn->server->scripts.function_ns = skein_coarse_now_ns();
     }
     if (command->revised || command->script) {
         kv_compat_raise(batch, command, kv_server_edition(conn->server));
-        if (command->exec == kv_exec_cmd_xinfo &&
+        if (command->special == KV_SPECIAL_XINFO &&
             conn->server->options.redis_version >= KV_REDIS_VERSION_ALL_FIELDS &&
             add_with_all_fields(batch, &own, argv, argc))
             return;

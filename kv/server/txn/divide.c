@@ -40,8 +40,7 @@ struct division {
 static bool
 replies_with_time_left(const struct kv_command *command)
 {
-    return command->exec == kv_exec_cmd_ttl || command->exec == kv_exec_cmd_pttl ||
-           command->exec == kv_exec_cmd_httl || command->exec == kv_exec_cmd_hpttl;
+    return command->replies == KV_REPLIES_TIME_LEFT;
 }
 
 /* The commands are not validated here. This node has built the batch, so they are known and have
@@ -61,8 +60,8 @@ kv_attempt_is_divisible(const struct kv_attempt *attempt)
                         kv_batch_open(&reader, attempt->request->call->command) == 0;
     while (is_divisible && kv_batch_next(&reader, &argv, &capacity, &argc) == 0) {
         const struct kv_command *command = kv_data_command_find(argv[0]);
-        is_divisible = !command->script && command->exec != kv_exec_cmd_waiter &&
-                       (command->exec != kv_exec_cmd_shared || argc > 1) &&
+        is_divisible = !command->script && command->special != KV_SPECIAL_WAITER &&
+                       (command->special != KV_SPECIAL_SHARED || argc > 1) &&
                        (!needs_one_clock || !replies_with_time_left(command)) &&
                        (command->scatter != KV_SCATTER_REFUSED ||
                         kv_layout_find(attempt->layout, kv_route(command, argv, argc)));
@@ -149,14 +148,14 @@ static const struct kv_part *
 part_for(const struct kv_attempt *attempt, const struct kv_command *command,
          const struct kv_arg *argv, uint32_t argc)
 {
-    bool is_sharded = command->exec == kv_exec_cmd_publish && argc > 3 && argv[3].data[0];
+    bool is_sharded = command->special == KV_SPECIAL_PUBLISH && argc > 3 && argv[3].data[0];
     struct kv_slots slots = is_sharded ? kv_slots_of(argv[1]) : kv_route(command, argv, argc);
     const struct kv_part *part = kv_layout_find(attempt->layout, slots);
     bool is_anywhere = kv_slots_is_empty(slots) ||
                        (!part && kv_scatter_is_refused(&attempt->limits, command, argv, argc));
     if (!is_anywhere)
         return part;
-    if (attempt->message_part && command->exec == kv_exec_cmd_publish)
+    if (attempt->message_part && command->special == KV_SPECIAL_PUBLISH)
         return attempt->message_part;
     return attempt->used_count > 0 ? attempt->used[0]->part : attempt->layout->parts;
 }
@@ -211,7 +210,7 @@ divide(struct division *division)
         const struct kv_part *part = part_for(attempt, command, argv, argc);
         if ((rc = spend_on_command(attempt, argv, argc, !part)) < 0)
             break;
-        if (!part && command->exec == kv_exec_cmd_mset && argc <= SHORT_MSET_ARGC_MAX) {
+        if (!part && command->special == KV_SPECIAL_MSET && argc <= SHORT_MSET_ARGC_MAX) {
             add_pairs(division, reader.context, argv, argc);
             continue;
         }

@@ -76,7 +76,7 @@ change_databases(struct execution *run, struct kv_exec *exec, const struct kv_co
     size_t reply_at = kv_exec_position(exec);
     kv_remote_emit(run->remote);
     /* A flush runs on an empty keyspace here, only to check its arguments. */
-    exec->keys = command->exec == kv_exec_cmd_swapdb ? keys : kv_keyspace_open_scratch();
+    exec->keys = command->special == KV_SPECIAL_SWAPDB ? keys : kv_keyspace_open_scratch();
     kv_exec_run(exec, command, argv, argc);
     if (exec->keys != keys)
         kv_keyspace_close_scratch(exec->keys, keys);
@@ -85,8 +85,8 @@ change_databases(struct execution *run, struct kv_exec *exec, const struct kv_co
         exec->out->data[reply_at] == '-')
         return;
     for (uint8_t db = 0; db < KV_DB_COUNT; db++)
-        if (command->exec == kv_exec_cmd_flushall ||
-            (command->exec == kv_exec_cmd_flushdb && db == keys->db))
+        if (command->special == KV_SPECIAL_FLUSHALL ||
+            (command->special == KV_SPECIAL_FLUSHDB && db == keys->db))
             keys->dbs[db].space = keys->space_count++;
     run->remote->change_count++;
     for (uint32_t i = 0; i < run->attempt->layout->count; i++) {
@@ -284,7 +284,7 @@ run_command(void *owner, struct kv_exec *exec, const struct kv_command *command,
     }
     if (kv_remote_is_stopped(run->remote))
         kv_exec_error(exec, "ERR the transaction was interrupted");
-    else if (command->exec == kv_exec_cmd_publish)
+    else if (command->special == KV_SPECIAL_PUBLISH)
         publish(run, exec, command, argv, argc);
     else if (has_keys)
         kv_exec_run(exec, command, argv, argc);

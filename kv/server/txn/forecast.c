@@ -42,11 +42,11 @@ void
 kv_remote_begin_forecast(struct kv_remote *remote, const struct kv_command *command,
                          const struct kv_arg *argv, uint32_t argc, bool is_alone)
 {
-    bool is_union = command->exec == kv_exec_cmd_sunion || command->exec == kv_exec_cmd_zunion;
+    bool is_union = command->combines == KV_COMBINES_UNION;
     bool stores = command->kind == KV_WRITE;
     remote->forecast =
         (struct kv_forecast){.stores_sources = is_union && stores, .is_alone = is_alone};
-    if (!is_union && command->exec != kv_exec_cmd_sdiff && command->exec != kv_exec_cmd_zdiff)
+    if (!is_union && command->combines != KV_COMBINES_DIFFERENCE)
         return;
     struct kv_key_range keys = kv_command_keys(command, argv, argc);
     for (uint32_t n = 0, count = kv_key_count(keys); n < count; n++) {

@@ -65,7 +65,7 @@ kv_txn_list_keys(struct bytes batch, struct wire_writer *out_keys)
         return false;
     while (kv_batch_next(&reader, &argv, &capacity, &argc) == 0) {
         const struct kv_command *command = kv_data_command_find(argv[0]);
-        if (command->exec == kv_exec_cmd_publish || command->exec == kv_exec_cmd_waiter ||
+        if (command->special == KV_SPECIAL_PUBLISH || command->special == KV_SPECIAL_WAITER ||
             kv_shared_is_limit(argv, argc))
             continue;
         /* A request with a WATCH guard, a tracking origin or a command on a whole database joins no
